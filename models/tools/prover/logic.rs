@@ -47,6 +47,17 @@ pub struct System {
     pub invariants: Vec<Invariant>,
     /// The `run` lines of the proof.
     pub runs: Vec<WrittenRun>,
+    /// The places of the declarations in the text.
+    pub places: Places,
+}
+
+/// The places of some kinds of declaration, each in the order of its list in [`System`].
+#[derive(Clone, Debug, Default)]
+pub struct Places {
+    pub sorts: Vec<Span>,
+    pub symbols: Vec<Span>,
+    pub quorums: Vec<Span>,
+    pub actions: Vec<Span>,
 }
 
 /// A `definition`: a name for a formula with parameters.

@@ -11,12 +11,16 @@
 //!
 //! The induction also needs all steps to give the same meaning to a state, a message or an
 //! immutable symbol. In a check of a world, `ledger.rs` compares them.
+//!
+//! [`conformance`] puts the same search in front of the logged steps of a foreign program.
 
+pub mod conformance;
 mod diagnosis;
 mod evaluation;
 mod ledger;
 pub(crate) mod program;
 mod query;
+mod relaxation;
 mod search;
 mod table;
 mod values;

@@ -3,7 +3,7 @@
 use std::borrow::Cow;
 use std::ops::Range;
 
-use annotate_snippets::{AnnotationKind, Level, Renderer, Snippet};
+use annotate_snippets::{AnnotationKind, Group, Level, Renderer, Snippet};
 
 /// One of the two files of a specification.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -81,6 +81,30 @@ impl Source {
     /// The line in which a span begins, counted from 1.
     pub(crate) fn line(&self, span: Span) -> usize {
         self.text(span.file)[..span.start].matches('\n').count() + 1
+    }
+
+    /// The comment at the end of the line in which a span ends. Empty if there is none.
+    pub(crate) fn comment(&self, span: Span) -> &str {
+        let rest = self.text(span.file)[span.end..].lines().next();
+        let comment = rest.and_then(|rest| rest.split_once('#'));
+        comment.map_or("", |(_, comment)| comment.trim())
+    }
+
+    /// The lines of a declaration with the comment right above it, and labels under some `parts`.
+    pub(crate) fn excerpt(&self, declaration: Span, parts: &[(Span, String)]) -> String {
+        let text = self.text(declaration.file);
+        let above = text[..declaration.start].split_inclusive('\n').rev();
+        let comment = above.take_while(|line| line.starts_with('#'));
+        let start = declaration.start - comment.map(str::len).sum::<usize>();
+        let labels = parts.iter().map(|(span, label)| {
+            let part = AnnotationKind::Primary.span(span.range());
+            part.label(label)
+        });
+        let snippet = Snippet::source(text)
+            .path(self.file_name(declaration.file))
+            .annotations(labels)
+            .annotation(AnnotationKind::Visible.span(start..declaration.end));
+        Renderer::plain().render(&[Group::with_level(Level::ERROR).element(snippet)])
     }
 
     pub(crate) fn error(&self, Mistake { span, message }: Mistake) -> SpecificationError {

@@ -21,6 +21,18 @@ impl Context<'_> {
     pub(super) fn declare(&mut self, declaration: &At<Declaration<'_>>) -> Result<(), Mistake> {
         self.check_place(declaration)?;
         self.scope.clear();
+        self.add_meaning(declaration)?;
+        // Each list of places catches up with its list of declarations.
+        let (system, span) = (&mut self.system, declaration.span);
+        let places = &mut system.places;
+        places.sorts.resize(system.vocabulary.sorts.len(), span);
+        places.symbols.resize(system.vocabulary.symbols.len(), span);
+        places.quorums.resize(system.quorums.len(), span);
+        places.actions.resize(system.actions.len(), span);
+        Ok(())
+    }
+
+    fn add_meaning(&mut self, declaration: &At<Declaration<'_>>) -> Result<(), Mistake> {
         match &declaration.it {
             Declaration::Sort {
                 name,

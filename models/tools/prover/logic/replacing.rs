@@ -22,6 +22,34 @@ impl Formula {
             }
         }
     }
+
+    /// The formula for the case that one of its parts has this `truth`, simplified.
+    pub(crate) fn assuming(&self, part: &Self, truth: bool) -> Self {
+        let constant = |truth| if truth { Self::TRUE } else { Self::FALSE };
+        // One side with the value `decisive` decides the whole, and the other value is needless.
+        let join = |sides: &[Self], decisive: bool, connect: fn(Vec<Self>) -> Self| {
+            let mut sides: Vec<Self> = sides.iter().map(|it| it.assuming(part, truth)).collect();
+            sides.retain(|it| *it != constant(!decisive));
+            if sides.contains(&constant(decisive)) {
+                constant(decisive)
+            } else if sides.len() == 1 {
+                sides.remove(0)
+            } else {
+                connect(sides)
+            }
+        };
+        match self {
+            _ if self == part => constant(truth),
+            Self::And(sides) => join(sides, false, Self::And),
+            Self::Or(sides) => join(sides, true, Self::Or),
+            Self::Not(body) => match body.assuming(part, truth) {
+                body if body == Self::TRUE => Self::FALSE,
+                body if body == Self::FALSE => Self::TRUE,
+                body => body.negated(),
+            },
+            Self::Atom(..) | Self::Compare(..) | Self::Quantified(..) => self.clone(),
+        }
+    }
 }
 
 impl Term {

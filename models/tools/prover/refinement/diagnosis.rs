@@ -6,16 +6,14 @@ use quorate_checker_core::refinement::{BrokenRule, Refusal};
 
 use super::evaluation::Evaluator;
 use super::program::{Program, plan_calls};
-use super::search::{DeadEnd, Point, Score, Search};
-use super::values::{Value, is_hash, show};
+use super::search::{DeadEnd, Point, STATES_MAX, Score, Search};
+use super::values::{Value, is_hash};
 use super::view::Call;
 use crate::logic::{Action, Formula, Kind, SymbolId, System, VariableId};
 use crate::source::Source;
 
 /// The most differences that a message lists.
 const CLAUSES_MAX: usize = 4;
-/// The number of states, from the end of the descent, at which other calls are tried.
-const STATES_MAX: usize = 8;
 
 /// Tests the axioms on the values that the evaluator knows.
 pub(super) fn check_axioms(
@@ -84,15 +82,18 @@ pub(super) fn check_testable(
     Ok(())
 }
 
-fn bindings(
+pub(super) fn bindings(
     evaluator: &Evaluator<'_>,
     variables: &[VariableId],
     values: impl Iterator<Item = Value>,
 ) -> Vec<String> {
     let bindings = variables.iter().zip(values).map(|(variable, value)| {
         let variable = &evaluator.system.vocabulary.variables[*variable];
-        let value = show(&evaluator.system.vocabulary, variable.sort, value);
-        format!("{} = {value}", variable.name)
+        format!(
+            "{} = {}",
+            variable.name,
+            evaluator.show(variable.sort, value)
+        )
     });
     bindings.collect()
 }
@@ -129,10 +130,12 @@ pub(super) fn wrong_start(source: &Source, differences: &[String]) -> String {
 }
 
 /// A call that would bring a step nearer to its goal, if not for some guards.
-struct NearMiss {
-    call: Call,
+pub(super) struct NearMiss {
+    pub(super) call: Call,
     /// The indices of the guards that are false.
-    guards: Vec<usize>,
+    pub(super) guards: Vec<usize>,
+    /// The state in which they are false.
+    pub(super) point: Point,
     /// The distance from the goal that remains after the call and a descent.
     distance: usize,
     /// True if the step shows no sign of the call itself: see [`is_pretext`].
@@ -144,12 +147,21 @@ struct NearMiss {
 }
 
 impl NearMiss {
+    /// The ways in which the call fails to be the step, the worst first.
+    pub(super) fn faults(&self) -> impl Ord + use<> {
+        (
+            self.is_pretext,
+            self.distance,
+            self.guards.len(),
+            self.inventions,
+        )
+    }
+
     /// The lower this is, the likelier the step was meant to be the call.
     fn rank(&self, system: &System) -> impl Ord + use<> {
-        let faults = (self.distance, self.guards.len(), self.inventions);
         // An action with more guards that hold is less likely to fit by chance.
         let guards = system.actions[self.call.action].guards.len();
-        (self.is_pretext, faults, self.length, Reverse(guards))
+        (self.faults(), self.length, Reverse(guards))
     }
 }
 
@@ -276,7 +288,11 @@ fn is_about_actor(system: &System, action: &Action, guard: &Formula) -> bool {
 
 /// The calls that come nearer to the goal than `nearest` without one guard or, if none of those
 /// reaches it, without two. The likeliest comes first.
-fn near_misses(search: &mut Search<'_, '_>, trail: &[Point], nearest: &Point) -> Vec<NearMiss> {
+pub(super) fn near_misses(
+    search: &mut Search<'_, '_>,
+    trail: &[Point],
+    nearest: &Point,
+) -> Vec<NearMiss> {
     let actions = &search.evaluator.system.actions;
     let mut misses = Vec::new();
     for count in 1..=2 {
@@ -407,5 +423,6 @@ fn near_miss(
         length: end.calls.len(),
         call,
         guards: waived,
+        point: point.clone(),
     })
 }

@@ -6,19 +6,27 @@ use std::rc::Rc;
 use quorate_machine::{NodeId, NodeSet};
 
 use super::program::{Effect, PlannedUpdate};
-use super::query::{Cell, Operation, Test};
+use super::query::{Cell, Limits, Operation, Test};
 use super::table::{Table, columns, covers};
-use super::values::{Argument, Quorum, Value, member};
+use super::values::{Argument, Quorum, UNMENTIONED, Value, member, show};
 use crate::logic::{self, COLUMNS_MAX, Comparison, Kind, NODE, SortId, SymbolId, System, Term};
 
 /// The state of a node: one table for each symbol. States share the tables in which they agree.
 pub(super) type Tables = [Rc<Table>];
+
+/// A narrow search still takes all rows of a scan that has no more than so many.
+pub(super) const FEW_ROWS: usize = 8;
 
 /// The meaning of the immutable symbols: the part of an abstraction that knows no machine.
 pub(super) trait Immutables {
     fn quorum(&self, name: &str, arguments: &[Value]) -> Option<Quorum>;
     fn relation(&self, name: &str, arguments: &[Value]) -> Option<bool>;
     fn function(&self, name: &str, arguments: &[Value]) -> Option<Value>;
+
+    /// The name by which a foreign program knows a value, if it has one.
+    fn name(&self, _: SortId, _: Value) -> Option<String> {
+        None
+    }
 }
 
 /// One difference that an update makes.
@@ -39,6 +47,7 @@ pub(super) enum Change<'a> {
 pub(super) type Visit<'v, 'a> = &'v mut dyn FnMut(&mut Evaluator<'a>) -> bool;
 
 /// The values of up to [`COLUMNS_MAX`] terms.
+#[derive(Clone, Copy)]
 struct Row {
     values: [Value; COLUMNS_MAX],
     len: usize,
@@ -48,12 +57,24 @@ impl Row {
     fn cells(&self) -> &[Value] {
         &self.values[..self.len]
     }
+
+    /// The row with one more value, if there is one.
+    fn and(mut self, value: Option<Value>) -> Self {
+        if let Some(value) = value {
+            self.values[self.len] = value;
+            self.len += 1;
+        }
+        self
+    }
 }
 
 pub(super) struct Evaluator<'a> {
     pub(super) system: &'a System,
-    immutables: &'a dyn Immutables,
-    nodes: NodeSet,
+    pub(super) immutables: &'a dyn Immutables,
+    pub(super) nodes: NodeSet,
+    /// True if the search for calls looks only at those rows of a long table whose first unknown
+    /// value is in its [domain](Self::domain). Its cost then depends on the size of the domains.
+    pub(super) is_narrow: bool,
     /// The views whose values a query may try.
     mentioned: Vec<&'a [Table]>,
     samples: &'a [(SortId, Value)],
@@ -77,6 +98,7 @@ impl<'a> Evaluator<'a> {
             system,
             immutables,
             nodes,
+            is_narrow: false,
             mentioned,
             samples: &[],
             domains: vec![OnceCell::new(); system.vocabulary.sorts.len()],
@@ -94,6 +116,25 @@ impl<'a> Evaluator<'a> {
     /// Fails if the abstraction did not know an immutable symbol.
     pub(super) fn finish(&self) -> Result<(), String> {
         self.unknown.get().cloned().map_or(Ok(()), Err)
+    }
+
+    /// Prints a value, by the program's own name if it has one.
+    pub(super) fn show(&self, sort: SortId, value: Value) -> String {
+        let name = self.immutables.name(sort, value);
+        name.unwrap_or_else(|| show(&self.system.vocabulary, sort, value))
+    }
+
+    /// Prints a row of a table of `node`, as in `vote(n1, 2, n0)` or `term(n1) = 2`.
+    pub(super) fn show_row(&self, node: NodeId, symbol: SymbolId, row: &[Value]) -> String {
+        let symbol = &self.system.vocabulary.symbols[symbol];
+        let owner = (symbol.kind == Kind::Local).then(|| node.value());
+        let values = owner.iter().chain(row).zip(&symbol.columns);
+        let mut cells: Vec<String> = values
+            .map(|(value, column)| self.show(column.sort, *value))
+            .collect();
+        let result = cells.pop_if(|_| symbol.is_function);
+        let result = result.map(|it| format!(" = {it}")).unwrap_or_default();
+        format!("{}({}){result}", symbol.name, cells.join(", "))
     }
 
     fn known<T>(&self, answer: Option<T>, method: &str, name: &str) -> Option<T> {
@@ -137,6 +178,23 @@ impl<'a> Evaluator<'a> {
         Rc::clone(self.domains[sort].get_or_init(collect))
     }
 
+    /// The [domain](Self::domain) of a sort, and one value for each gap in it.
+    pub(super) fn domain_with_gaps(&self, sort: SortId) -> Vec<Value> {
+        let declared = &self.system.vocabulary.sorts[sort];
+        let mut values = self.domain(sort).to_vec();
+        if sort == NODE || declared.is_enumeration() {
+            return values;
+        }
+        if declared.is_ordered {
+            values.extend(self.domain(sort).iter().map(|it| it.saturating_add(1)));
+        } else {
+            values.push(UNMENTIONED);
+        }
+        values.sort_unstable();
+        values.dedup();
+        values
+    }
+
     fn row<'t>(&self, terms: impl IntoIterator<Item = &'t Term>, tables: &Tables) -> Row {
         let mut row = Row {
             values: [0; COLUMNS_MAX],
@@ -149,7 +207,7 @@ impl<'a> Evaluator<'a> {
         row
     }
 
-    fn term(&self, term: &Term, tables: &Tables) -> Value {
+    pub(super) fn term(&self, term: &Term, tables: &Tables) -> Value {
         let (id, terms) = match term {
             Term::Variable(variable) => return self.values[*variable],
             Term::Zero => return 0,
@@ -182,7 +240,7 @@ impl<'a> Evaluator<'a> {
         self.known(truth, "relation", &symbol.name).unwrap_or(false)
     }
 
-    fn quorum(&self, quorum: &logic::Quorum, tables: &Tables) -> Option<Quorum> {
+    pub(super) fn quorum(&self, quorum: &logic::Quorum, tables: &Tables) -> Option<Quorum> {
         let name = &self.system.quorums[quorum.kind].name;
         let arguments = self.row(&quorum.arguments, tables);
         self.known(
@@ -193,7 +251,7 @@ impl<'a> Evaluator<'a> {
     }
 
     /// Those of `nodes` that satisfy a test as the value of `variable`.
-    fn satisfying(
+    pub(super) fn satisfying(
         &mut self,
         nodes: NodeSet,
         variable: usize,
@@ -266,12 +324,14 @@ impl<'a> Evaluator<'a> {
                     self.solve(rest, tables, visit)
                 })
             }
-            Operation::Try(variable) => {
+            Operation::Try(variable, limits) => {
                 let domain = self.domain(self.system.vocabulary.sort_of(*variable));
-                domain.iter().any(|value| {
-                    self.values[*variable] = *value;
-                    self.solve(rest, tables, visit)
-                })
+                within(&domain, self.limits(limits, tables))
+                    .iter()
+                    .any(|value| {
+                        self.values[*variable] = *value;
+                        self.solve(rest, tables, visit)
+                    })
             }
             Operation::Either(branches) => branches.iter().any(|branch| {
                 self.solve(branch, tables, &mut |this| this.solve(rest, tables, visit))
@@ -280,18 +340,38 @@ impl<'a> Evaluator<'a> {
                 symbol,
                 cells,
                 prefix,
+                limits,
+                is_choice,
             } => {
-                let known = cells[..*prefix].iter().filter_map(|cell| match cell {
-                    Cell::Fits(term) => Some(term),
-                    Cell::Binds(_) => None,
-                });
-                let known = self.row(known, tables);
-                let mut rows = tables[*symbol].starting_with(known.cells());
-                rows.any(|row| {
+                let known = self.row(cells[..*prefix].iter().filter_map(Cell::term), tables);
+                let limits = self.limits(limits, tables);
+                let [first, last] = limits.map(|limit| known.and(limit));
+                let mut rows = tables[*symbol].between(first.cells(), last.cells());
+                let values = match cells.get(*prefix) {
+                    Some(Cell::Binds(variable)) if *is_choice && self.is_narrow => {
+                        let domain = self.domain(self.system.vocabulary.sort_of(*variable));
+                        let first_omitted = rows.clone().nth(domain.len().max(FEW_ROWS));
+                        first_omitted.map(|_| domain)
+                    }
+                    Some(_) | None => None,
+                };
+                let mut take = |row: &[Value]| {
                     self.fit(*symbol, cells, row, tables) && self.solve(rest, tables, visit)
+                };
+                let Some(values) = values else {
+                    return rows.any(take);
+                };
+                within(&values, limits).iter().any(|value| {
+                    let beginning = known.and(Some(*value));
+                    let mut rows = tables[*symbol].starting_with(beginning.cells());
+                    rows.any(&mut take)
                 })
             }
         }
+    }
+
+    fn limits(&self, limits: &Limits, tables: &Tables) -> [Option<Value>; 2] {
+        [&limits.least, &limits.greatest].map(|limit| Some(self.term(limit.as_ref()?, tables)))
     }
 
     /// Gives the variables of a scan their values from a row. Returns whether the row fits.
@@ -359,16 +439,12 @@ impl<'a> Evaluator<'a> {
                         new: 0,
                     })
             }),
-            Effect::Assign { keeps, finds } => {
-                // Of the infinitely many rows that the update may concern, only two finite sets can
-                // change: the true ones that the value makes false, and those that it makes true.
-                let is_stopped = table.rows().any(|row| {
-                    self.matches(update, row, tables)
-                        && !self.holds(keeps, tables)
-                        && visit(Change::Remove(row))
+            Effect::Assign { removes, adds } => {
+                let is_stopped = self.solve(removes, tables, &mut |this| {
+                    visit(Change::Remove(this.row(&update.arguments, tables).cells()))
                 });
                 is_stopped
-                    || self.solve(finds, tables, &mut |this| {
+                    || self.solve(adds, tables, &mut |this| {
                         let row = this.row(&update.arguments, tables);
                         !table.has(row.cells()) && visit(Change::Add(row.cells()))
                     })
@@ -394,4 +470,10 @@ impl<'a> Evaluator<'a> {
                 }
             })
     }
+}
+
+/// Those of some ascending values that lie between two limits, each of which is included.
+pub(super) fn within(values: &[Value], [least, greatest]: [Option<Value>; 2]) -> &[Value] {
+    let values = &values[values.partition_point(|it| Some(*it) < least)..];
+    &values[..values.partition_point(|it| greatest.is_none_or(|greatest| *it <= greatest))]
 }

@@ -387,14 +387,7 @@ impl Ledger {
     /// True if no step can have made a row of this relation true. The actions tell that, and not
     /// the claims, since a fact may record what an action has done although no message says it.
     fn has_stayed_empty(&self, relation: SymbolId) -> bool {
-        let actions = self.system.actions.iter().enumerate();
-        let may_be_set = actions
-            .filter(|(index, _)| self.taken.has(*index))
-            .flat_map(|(_, action)| &action.updates)
-            .chain(&self.system.init)
-            .filter(|update| update.symbol == relation)
-            .any(|update| !matches!(&update.value, Assigned::Formula(it) if *it == Formula::FALSE));
-        !may_be_set && self.system.vocabulary.symbols[relation].kind != Kind::Immutable
+        is_never_set(self.system, relation, |action| self.taken.has(action))
     }
 
     /// Tests the axioms in one instance, and marks those that have values to be tested on.
@@ -439,7 +432,7 @@ impl Ledger {
 
 /// The truth that a formula has whenever some relations are empty, or `None` if that depends on
 /// more. No sort and no quorum is empty, so a quantifier has the forced truth of its body.
-fn forced_truth(formula: &Formula, is_empty: &dyn Fn(SymbolId) -> bool) -> Option<bool> {
+pub(super) fn forced_truth(formula: &Formula, is_empty: &dyn Fn(SymbolId) -> bool) -> Option<bool> {
     // One true side decides an `|`, and one false side an `&`.
     let of_sides = |sides: &[Formula], decisive: bool| {
         let truths: Vec<_> = sides.iter().map(|it| forced_truth(it, is_empty)).collect();
@@ -550,4 +543,20 @@ impl Immutables for Recalled<'_> {
         }
         self.otherwise.function(name, arguments)
     }
+}
+
+/// True if neither `init` nor an action that `is_taken` can make a row of a relation true.
+pub(super) fn is_never_set(
+    system: &System,
+    relation: SymbolId,
+    is_taken: impl Fn(usize) -> bool,
+) -> bool {
+    let actions = system.actions.iter().enumerate();
+    let may_be_set = actions
+        .filter(|(index, _)| is_taken(*index))
+        .flat_map(|(_, action)| &action.updates)
+        .chain(&system.init)
+        .filter(|update| update.symbol == relation)
+        .any(|update| !matches!(&update.value, Assigned::Formula(it) if *it == Formula::FALSE));
+    !may_be_set && system.vocabulary.symbols[relation].kind != Kind::Immutable
 }

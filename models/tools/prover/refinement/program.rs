@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use super::query::{Accuracy, Literal, Operation, Planner, Query, Test, Unbounded};
+use super::query::{Accuracy, Cell, Limits, Literal, Operation, Planner, Query, Test, Unbounded};
 use crate::logic::{
     Action, Assigned, Formula, Kind, Mention, NODE, NamedFormula, SortId, SymbolId, System, Term,
     Update, VariableId,
@@ -48,6 +48,15 @@ pub(super) struct PlannedAction {
     /// True if the action only emits facts. More facts never disable an action, so such an action
     /// can be taken whenever it is possible.
     pub(super) only_emits: bool,
+    /// The parameters on which the updates depend. The others are only witnesses for the guards.
+    pub(super) effective: Vec<VariableId>,
+    /// Finds those witnesses, given the node and the effective parameters.
+    pub(super) witnesses: Query,
+    /// Finds each value of the only effective parameter once, if the others are witnesses.
+    pub(super) effects: Option<Query>,
+    /// A parameter that may have any value, which only one fact then tells, and that fact. An
+    /// example is the command of a proposal.
+    pub(super) free_choice: Option<(VariableId, SymbolId)>,
 }
 
 #[derive(Debug)]
@@ -70,8 +79,26 @@ pub(super) enum Effect {
     Set(Query, Term),
     /// Sets a function to 0 for all values of the patterns, which may be infinitely many.
     Reset,
-    /// Assigns a relation: `keeps` tests an old row, and `finds` lists all new rows.
-    Assign { keeps: Test, finds: Query },
+    /// Assigns a relation. Of the infinitely many rows that this may concern, only two finite sets
+    /// can change: `removes` finds the true rows that become false, and `adds` those that become
+    /// true if they are false.
+    Assign { removes: Query, adds: Query },
+}
+
+impl PlannedUpdate {
+    /// True if an operation scans the very rows that the update concerns.
+    pub(super) fn is_scanned_by(&self, operation: &Operation) -> bool {
+        let is_same = |(cell, argument): (&Cell, &Term)| match cell {
+            Cell::Binds(variable) => *argument == Term::Variable(*variable),
+            Cell::Fits(term) => argument == term,
+        };
+        matches!(operation, Operation::Scan { symbol, cells, .. }
+            if *symbol == self.symbol && cells.iter().zip(&self.arguments).all(is_same))
+    }
+
+    pub(super) fn is_emit(&self) -> bool {
+        matches!(self.effect, Effect::Emit(_))
+    }
 }
 
 impl Marks {
@@ -161,28 +188,101 @@ fn plan_action(system: &System, action: &Action) -> Result<PlannedAction, Mistak
         .for_each(|it| it.formula.mentions(&mut read));
     let own = action.updates.iter().filter(|it| !is_of_ghost(system, it));
     own.for_each(|it| it.mentions(&mut read));
+    let effective = effective_parameters(system, action);
     Ok(PlannedAction {
         calls: plan_calls(system, action, &[]),
         guards,
         reads,
-        only_emits: updates
-            .iter()
-            .all(|it| matches!(it.effect, Effect::Emit(_))),
+        only_emits: updates.iter().all(PlannedUpdate::is_emit),
+        witnesses: plan_parameters(system, action, &[], &effective),
+        effects: plan_effects(system, action, &effective),
+        free_choice: free_choice(system, action),
+        effective,
         updates,
+    })
+}
+
+fn variables_of(update: &Update) -> BTreeSet<VariableId> {
+    let mut read = match &update.value {
+        Assigned::Term(term) => term.variables(),
+        Assigned::Formula(formula) => formula.free_variables(),
+    };
+    read.extend(update.arguments.iter().flat_map(Term::variables));
+    read.extend(update.condition.free_variables());
+    read
+}
+
+fn effective_parameters(system: &System, action: &Action) -> Vec<VariableId> {
+    let own = action.updates.iter().filter(|it| !is_of_ghost(system, it));
+    let read: BTreeSet<VariableId> = own.flat_map(variables_of).collect();
+    let parameters = action.parameters.iter().copied();
+    parameters.filter(|it| read.contains(it)).collect()
+}
+
+fn plan_effects(system: &System, action: &Action, effective: &[VariableId]) -> Option<Query> {
+    let mut chosen = effective.iter().filter(|it| **it != action.parameters[0]);
+    let only = *chosen
+        .next()
+        .filter(|_| chosen.next().is_none() && action.parameters.len() > 2)?;
+    Some(vec![
+        Operation::Try(only, Limits::default()),
+        Operation::Filter(Test::HasSolution(plan_parameters(
+            system,
+            action,
+            &[],
+            effective,
+        ))),
+    ])
+}
+
+fn free_choice(system: &System, action: &Action) -> Option<(VariableId, SymbolId)> {
+    let vocabulary = &system.vocabulary;
+    action.parameters.iter().find_map(|parameter| {
+        let sort = vocabulary.sort_of(*parameter);
+        let mut guards = action.guards.iter();
+        let is_free = !guards.any(|it| it.formula.free_variables().contains(parameter));
+        let mut readers = action.updates.iter().filter(|update| {
+            !is_of_ghost(system, update) && variables_of(update).contains(parameter)
+        });
+        let only = readers.next().filter(|_| readers.next().is_none())?;
+        let is_always_emitted = vocabulary.symbols[only.symbol].kind == Kind::Fact
+            && only.path().is_empty()
+            && only.is_always_true();
+        let is_unordered = sort != NODE && !vocabulary.sorts[sort].is_ordered;
+        (is_free && is_always_emitted && is_unordered).then_some((*parameter, only.symbol))
     })
 }
 
 /// Plans the search for the parameters with which all guards hold, except the `waived` ones. Each
 /// guard must have a plan of its own.
 pub(super) fn plan_calls(system: &System, action: &Action, waived: &[usize]) -> Query {
+    plan_parameters(system, action, waived, &[])
+}
+
+/// As [`plan_calls`], if some parameters are `given` besides the node.
+fn plan_parameters(
+    system: &System,
+    action: &Action,
+    waived: &[usize],
+    given: &[VariableId],
+) -> Query {
     let guards = action.guards.iter().enumerate();
     let kept = guards.filter(|(place, _)| !waived.contains(place));
     let literals: Vec<Literal<'_>> = kept.map(|(_, it)| (true, &it.formula)).collect();
-    let planner = Planner::new(&system.vocabulary, &action.parameters[..1]);
+    let planner = Planner::new(
+        &system.vocabulary,
+        &[&action.parameters[..1], given].concat(),
+    );
     let query = planner.query(&literals, &action.parameters, Accuracy::MayMiss);
-    query
+    let mut query = query
         .ok()
-        .expect("a query that may miss can try values for any parameter")
+        .expect("a query that may miss can try values for any parameter");
+    for operation in &mut query {
+        if let Operation::Scan { is_choice, .. } = operation {
+            *is_choice = true;
+        }
+    }
+    query
 }
 
 fn is_of_ghost(system: &System, update: &Update) -> bool {
@@ -212,10 +312,9 @@ fn plan_update(
     patterns.retain(|it| !given.contains(it));
 
     let planner = Planner::new(&system.vocabulary, &given);
-    let of_row = Planner::new(&system.vocabulary, &[given, patterns.clone()].concat());
     // An update has no safe direction of error: a row too many and a row too few both give a state
     // that the specification does not reach.
-    let exactly = |planner: &Planner<'_>, formula: &Formula| planner.test(formula, Accuracy::Exact);
+    let exactly = |literals: &[Literal<'_>]| planner.query(literals, &patterns, Accuracy::Exact);
     let fail = |it: Unbounded| unbounded(system, update.span, &it);
     let effect = match &update.value {
         // An `emit` is the exception: with a row too few, the node only knows less than is true. So
@@ -226,27 +325,29 @@ fn plan_update(
         }
         // A table leaves out the rows whose result is 0, so these need not be listed.
         Assigned::Term(Term::Zero | Term::Value(_, 0)) if !patterns.is_empty() => Effect::Reset,
-        Assigned::Term(term) => {
-            let rows = planner.query(&[], &patterns, Accuracy::Exact);
-            Effect::Set(rows.map_err(fail)?, term.clone())
+        Assigned::Term(term) => Effect::Set(exactly(&[]).map_err(fail)?, term.clone()),
+        Assigned::Formula(value) => {
+            // `log(n, K) := log(n, K) & K < i | K = i` then removes the rows from `i` on, and adds
+            // one. Neither query looks at the rest of the log.
+            let row = Formula::Atom(update.symbol, update.arguments.clone());
+            let [if_true, if_false] = [true, false].map(|truth| value.assuming(&row, truth));
+            Effect::Assign {
+                removes: exactly(&[(true, &row), (false, &if_true)]).map_err(fail)?,
+                adds: if if_false == Formula::FALSE {
+                    vec![Operation::Either(Vec::new())]
+                } else {
+                    exactly(&[(true, &if_false)]).map_err(fail)?
+                },
+            }
         }
-        Assigned::Formula(value) => Effect::Assign {
-            keeps: exactly(&of_row, value).map_err(fail)?,
-            finds: if *value == Formula::FALSE {
-                vec![Operation::Either(Vec::new())]
-            } else {
-                planner
-                    .query(&[(true, value)], &patterns, Accuracy::Exact)
-                    .map_err(fail)?
-            },
-        },
     };
+    let condition = planner.test(&update.condition, Accuracy::Exact);
     Ok(PlannedUpdate {
         symbol: update.symbol,
         node: node.first().cloned(),
         arguments: arguments.to_vec(),
         patterns,
-        condition: exactly(&planner, &update.condition).map_err(fail)?,
+        condition: condition.map_err(fail)?,
         effect,
     })
 }

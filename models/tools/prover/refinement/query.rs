@@ -25,19 +25,40 @@ pub(super) enum Operation {
         symbol: SymbolId,
         cells: Vec<Cell>,
         prefix: usize,
+        /// The limits of the cell after those.
+        limits: Limits,
+        /// True if the scan only chooses among calls, so that it may leave out rows.
+        is_choice: bool,
     },
     /// Gives a variable the value of a term, plus 1, 0 or -1.
     Let(VariableId, Term, i8),
     /// Tries each node or value of an enumeration or, for another sort, each value that the step
     /// mentions.
-    Try(VariableId),
+    Try(VariableId, Limits),
     Either(Vec<Query>),
+}
+
+/// Terms between which a variable must lie, by comparisons that later operations test. They only
+/// save work: `commit(n) < i` lets the search for `i` begin near the end of a long log.
+#[derive(Debug, Default)]
+pub(super) struct Limits {
+    pub(super) least: Option<Term>,
+    pub(super) greatest: Option<Term>,
 }
 
 #[derive(Debug)]
 pub(super) enum Cell {
     Binds(VariableId),
     Fits(Term),
+}
+
+impl Cell {
+    pub(super) fn term(&self) -> Option<&Term> {
+        match self {
+            Self::Fits(term) => Some(term),
+            Self::Binds(_) => None,
+        }
+    }
 }
 
 /// A formula all of whose free variables have values.
@@ -152,7 +173,7 @@ impl<'a> Planner<'a> {
         }
         for variable in wanted {
             if !planner.bound.contains(variable) {
-                query.push(planner.try_one(&[*variable], accuracy)?);
+                query.push(planner.try_one(&[*variable], &[], accuracy)?);
             }
         }
         Ok(query)
@@ -178,7 +199,9 @@ impl<'a> Planner<'a> {
             ));
         }
         let choices = open.iter().enumerate().filter_map(|(place, literal)| {
-            let operation = self.equation(*literal).or_else(|| self.scan(*literal));
+            let operation = self
+                .equation(*literal)
+                .or_else(|| self.scan(*literal, open));
             Some((
                 place,
                 operation.or_else(|| self.either(*literal, accuracy))?,
@@ -187,19 +210,20 @@ impl<'a> Planner<'a> {
         let cheapest = choices.min_by_key(|(_, operation)| match operation {
             Operation::Let(..) => (0, 0),
             Operation::Scan { prefix, .. } => (1, usize::MAX - prefix),
-            Operation::Filter(_) | Operation::Try(_) | Operation::Either(_) => (2, 0),
+            Operation::Filter(_) | Operation::Try(..) | Operation::Either(_) => (2, 0),
         });
         if let Some((place, operation)) = cheapest {
             self.bound.extend(self.unbound(open.remove(place)));
             return Ok(operation);
         }
         let unbound: Vec<VariableId> = open.iter().flat_map(|it| self.unbound(*it)).collect();
-        self.try_one(&unbound, accuracy)
+        self.try_one(&unbound, open, accuracy)
     }
 
     fn try_one(
         &mut self,
         variables: &[VariableId],
+        open: &[Literal<'_>],
         accuracy: Accuracy,
     ) -> Result<Operation, Unbounded> {
         // All nodes and all values of an enumeration are known, so trying each misses nothing.
@@ -212,8 +236,25 @@ impl<'a> Planner<'a> {
             .iter()
             .find(may_try)
             .ok_or(Unbounded(variables[0]))?;
+        let limits = self.limits(variable, open);
         self.bound.insert(variable);
-        Ok(Operation::Try(variable))
+        Ok(Operation::Try(variable, limits))
+    }
+
+    /// The limits that some of the `open` literals set to a variable.
+    fn limits(&self, variable: VariableId, open: &[Literal<'_>]) -> Limits {
+        let mut limits = Limits::default();
+        for (sign, formula) in open {
+            if let Formula::Compare(Comparison::AtMost, left, right) = formula {
+                let (low, high) = if *sign { (left, right) } else { (right, left) };
+                if *high == Term::Variable(variable) && self.is_known(low) {
+                    limits.least = Some(low.clone());
+                } else if *low == Term::Variable(variable) && self.is_known(high) {
+                    limits.greatest = Some(high.clone());
+                }
+            }
+        }
+        limits
     }
 
     fn is_known(&self, term: &Term) -> bool {
@@ -242,7 +283,7 @@ impl<'a> Planner<'a> {
         }
     }
 
-    fn scan(&self, literal: Literal<'_>) -> Option<Operation> {
+    fn scan(&self, literal: Literal<'_>, open: &[Literal<'_>]) -> Option<Operation> {
         let (true, Formula::Atom(id, terms)) = literal else {
             return None;
         };
@@ -263,14 +304,24 @@ impl<'a> Planner<'a> {
                 Cell::Fits(term.clone())
             }
         });
-        let cells = cells.collect();
+        let cells: Vec<Cell> = cells.collect();
         let prefix = columns
-            .take_while(|(term, column)| column.extent == Extent::Exact && self.is_known(term));
-        inner.unbound(literal).is_empty().then(|| Operation::Scan {
-            symbol: *id,
-            cells,
-            prefix: prefix.count(),
-        })
+            .take_while(|(term, column)| column.extent == Extent::Exact && self.is_known(term))
+            .count();
+        let limits = match cells.get(prefix) {
+            Some(Cell::Binds(variable)) => self.limits(*variable, open),
+            Some(Cell::Fits(_)) | None => Limits::default(),
+        };
+        inner
+            .unbound(literal)
+            .is_empty()
+            .then_some(Operation::Scan {
+                symbol: *id,
+                cells,
+                prefix,
+                limits,
+                is_choice: false,
+            })
     }
 
     /// Plans a disjunction, if each of its parts can find all values without trying any.
@@ -280,7 +331,7 @@ impl<'a> Planner<'a> {
         let wanted = self.unbound(literal);
         let plan = |part: &Literal<'_>| {
             let query = self.query(&[*part], &wanted, accuracy).ok()?;
-            let tries = query.iter().any(|it| matches!(it, Operation::Try(_)));
+            let tries = query.iter().any(|it| matches!(it, Operation::Try(..)));
             (!tries || accuracy != Accuracy::MayMiss).then_some(query)
         };
         // A literal that is no disjunction would be planned by this function again, without end.

@@ -14,11 +14,11 @@ use std::rc::Rc;
 use foldhash::quality::FixedState;
 use quorate_machine::NodeId;
 
-use super::evaluation::{Change, Evaluator, Tables};
+use super::evaluation::{Change, Evaluator, FEW_ROWS, Tables};
 use super::program::{PlannedUpdate, Program};
 use super::query::Operation;
-use super::table::{Table, columns, covers_row};
-use super::values::{Argument, Value, show};
+use super::table::{Table, columns, covers_row, exact_count};
+use super::values::{Argument, Value};
 use super::view::Call;
 use crate::logic::{Kind, Symbol, SymbolId};
 
@@ -26,6 +26,12 @@ use crate::logic::{Kind, Symbol, SymbolId};
 const WORK_PER_ROW: u64 = 20_000;
 /// The search for the calls of one action ends after this many operations.
 const CALLS_WORK_MAX: u64 = 30_000_000;
+/// A step may take an action once for each value between the old and the new result of a function,
+/// as when a log is applied again after a restart. The descents of a narrow search, whose calls
+/// are cheap, may together take so many further calls for that.
+const FURTHER_CALLS_MAX: usize = 30_000;
+/// The number of states that a trail keeps from the end of its descent.
+pub(super) const STATES_MAX: usize = 8;
 /// The most rows of the goal that one action of a descent may remove. A small limit ends the
 /// evaluation of a useless action early.
 const LOSSES_MAX: i64 = 4;
@@ -39,14 +45,14 @@ pub(super) struct Point {
     /// The number of rows in which this state differs from the goal.
     pub(super) distance: usize,
     /// The calls that led here, without those that only emit facts.
-    pub(super) calls: Vec<Call>,
+    pub(super) calls: Vec<Rc<Call>>,
     /// The actions that only emit facts, and have emitted some on the way here.
-    emitters: BTreeSet<usize>,
+    pub(super) emitters: BTreeSet<usize>,
 }
 
 /// The end of a search that has failed.
 pub(super) struct DeadEnd {
-    /// The states of the first descent. The last is the nearest to the goal.
+    /// The first state of the first descent, and its last ones. The last is nearest to the goal.
     pub(super) trail: Vec<Point>,
     /// False if the search gave up while some states were left.
     pub(super) is_exhausted: bool,
@@ -77,6 +83,10 @@ pub(super) struct Search<'s, 'a> {
     pub(super) goal: &'s [Table],
     /// An action that is not to be taken.
     banned: Option<usize>,
+    /// True if the search has left out some calls for lack of time.
+    has_skipped: bool,
+    /// The part of [`FURTHER_CALLS_MAX`] that is left.
+    further_calls: usize,
 }
 
 impl<'s, 'a> Search<'s, 'a> {
@@ -87,19 +97,30 @@ impl<'s, 'a> Search<'s, 'a> {
         goal: &'s [Table],
     ) -> Self {
         Self {
+            further_calls: if evaluator.is_narrow {
+                FURTHER_CALLS_MAX
+            } else {
+                0
+            },
             program,
             evaluator,
             node,
             goal,
             banned: None,
+            has_skipped: false,
         }
+    }
+
+    /// The initial state, with some facts that follow from it.
+    pub(super) fn initial(&mut self) -> Point {
+        let symbols = self.evaluator.system.vocabulary.symbols.iter();
+        let blank: Vec<Table> = symbols.map(Table::new).collect();
+        self.start(&blank, true)
     }
 
     /// Checks that the goal is the initial state, with no facts but those that follow from it.
     pub(super) fn check_initial(mut self) -> Result<(), Vec<String>> {
-        let symbols = self.evaluator.system.vocabulary.symbols.iter();
-        let blank: Vec<Table> = symbols.map(Table::new).collect();
-        let start = self.start(&blank, true);
+        let start = self.initial();
         if start.distance == 0 {
             Ok(())
         } else {
@@ -113,6 +134,21 @@ impl<'s, 'a> Search<'s, 'a> {
         before: &[Table],
         suggested: &[Call],
     ) -> Result<Point, DeadEnd> {
+        self.explain_directly(before, suggested).or_else(|trail| {
+            self.detour(trail[0].clone())
+                .map_err(|is_exhausted| DeadEnd {
+                    trail,
+                    is_exhausted,
+                })
+        })
+    }
+
+    /// As [`Self::explain`], without detours. Fails with the trail of the first descent.
+    pub(super) fn explain_directly(
+        &mut self,
+        before: &[Table],
+        suggested: &[Call],
+    ) -> Result<Point, Vec<Point>> {
         let start = self.start(before, false);
         let mut trail = Vec::new();
         let mut end = self.descend(start.clone(), suggested, &mut trail);
@@ -130,13 +166,11 @@ impl<'s, 'a> Search<'s, 'a> {
                 self.banned = None;
             }
         }
-        if end.distance != 0 {
-            end = self.detour(start).map_err(|is_exhausted| DeadEnd {
-                trail,
-                is_exhausted,
-            })?;
+        if end.distance == 0 {
+            Ok(end)
+        } else {
+            Err(trail)
         }
-        Ok(end)
     }
 
     /// The state with these tables and the facts of `init`. With `is_first`, also its local state.
@@ -181,7 +215,7 @@ impl<'s, 'a> Search<'s, 'a> {
         has_changed
     }
 
-    fn bind(&mut self, call: &Call) {
+    pub(super) fn bind(&mut self, call: &Call) {
         let parameters = &self.evaluator.system.actions[call.action].parameters;
         for (parameter, value) in parameters.iter().zip(&call.arguments) {
             self.evaluator.values[*parameter] = *value;
@@ -208,7 +242,7 @@ impl<'s, 'a> Search<'s, 'a> {
         self.bind(call);
         let mut next = point.clone();
         // Copying a state takes about as long as this many operations.
-        self.evaluator.work += 100;
+        self.evaluator.work += 100 + point.calls.len() as u64 / 8;
         let mut changed = BTreeSet::new();
         for update in &self.program.actions[call.action].updates {
             // Each update reads the state before the call, as it does for the prover.
@@ -216,7 +250,7 @@ impl<'s, 'a> Search<'s, 'a> {
                 changed.insert(update.symbol);
             }
         }
-        next.calls.push(call.clone());
+        next.calls.push(Rc::new(call.clone()));
         self.saturate(&mut next, changed);
         next
     }
@@ -278,7 +312,7 @@ impl<'s, 'a> Search<'s, 'a> {
         let actor = self.evaluator.system.actions[action].parameters[0];
         self.evaluator.values[actor] = self.node.value();
         let limit = self.evaluator.work + CALLS_WORK_MAX;
-        self.evaluator.solve(query, tables, &mut |evaluator| {
+        self.has_skipped |= self.evaluator.solve(query, tables, &mut |evaluator| {
             visit(evaluator);
             evaluator.work > limit
         });
@@ -297,11 +331,25 @@ impl<'s, 'a> Search<'s, 'a> {
             let ours = &*point.tables[id];
             let goal = &self.goal[id];
             if symbol.kind == Kind::Local && ours != goal {
-                let shared = ours.rows().filter(|row| goal.has(row)).count();
-                point.distance += ours.len() + goal.len() - 2 * shared;
+                point.distance += ours.differences(goal).count();
                 self.evaluator.work += ours.len() as u64;
             }
         }
+    }
+
+    /// The distance of a state from the goal, and then the sum of the amounts by which its
+    /// functions miss their results there.
+    fn remoteness(&self, point: &Point) -> (usize, Value) {
+        let mut sum: Value = 0;
+        let symbols = self.evaluator.system.vocabulary.symbols.iter().enumerate();
+        for (id, _) in symbols.filter(|(_, it)| it.kind == Kind::Local && it.is_function) {
+            let (ours, goal) = (&point.tables[id], &self.goal[id]);
+            for (row, _) in ours.differences(goal) {
+                let arguments = &row[..row.len() - 1];
+                sum = sum.saturating_add(ours.result(arguments).abs_diff(goal.result(arguments)));
+            }
+        }
+        (point.distance, sum)
     }
 
     /// True if an action changes something in which a state differs from the goal.
@@ -384,7 +432,7 @@ impl<'s, 'a> Search<'s, 'a> {
     }
 
     /// Takes calls that make progress, until there is none. The next suggested call is preferred as
-    /// soon as it is possible. Adds each state to `trail`, and returns the last.
+    /// soon as it is possible. Leaves a [trail](DeadEnd::trail), and returns the last state.
     pub(super) fn descend(
         &mut self,
         mut point: Point,
@@ -392,10 +440,29 @@ impl<'s, 'a> Search<'s, 'a> {
         trail: &mut Vec<Point>,
     ) -> Point {
         let mut suggested = suggested.iter().peekable();
-        // Two calls that each seem to make progress can undo each other.
-        for _ in 0..4 * (point.distance + suggested.len()) + 16 {
+        // Two calls that each seem to make progress can undo each other. So a descent may take only
+        // so many calls, and then as many again if it has come nearer to the goal.
+        let calls_max = 4 * (point.distance + suggested.len()) + 16;
+        let mut nearest = None;
+        for count in 1.. {
             if point.distance == 0 {
                 break;
+            }
+            if count % (calls_max + 1) == 0 {
+                let Some(left) = self.further_calls.checked_sub(calls_max) else {
+                    break;
+                };
+                let remoteness = self.remoteness(&point);
+                if nearest
+                    .replace(remoteness)
+                    .is_some_and(|it| it <= remoteness)
+                {
+                    break;
+                }
+                self.further_calls = left;
+            }
+            if trail.len() > STATES_MAX {
+                trail.remove(1);
             }
             let mut next = suggested.peek().and_then(|call| self.take(&point, call));
             if next.is_some() {
@@ -420,7 +487,11 @@ impl<'s, 'a> Search<'s, 'a> {
     /// Tries sequences of any calls, the short and promising ones first. If none leads to the goal,
     /// returns whether all were tried.
     fn detour(&mut self, start: Point) -> Result<Point, bool> {
-        let rows = self.goal.iter().map(Table::len).sum::<usize>() + start.distance;
+        let size = |table: &Table| match table.len() {
+            count if self.evaluator.is_narrow => count.min(FEW_ROWS),
+            count => count,
+        };
+        let rows = self.goal.iter().map(size).sum::<usize>() + start.distance;
         let limit = self.evaluator.work + WORK_PER_ROW * (rows as u64 + 10);
         let identity = |point: &Point| FixedState::default().hash_one(&point.tables);
         let mut seen = HashSet::from([identity(&start)]);
@@ -443,7 +514,7 @@ impl<'s, 'a> Search<'s, 'a> {
                 );
             }
             point = loop {
-                let Reverse((_, index)) = queue.pop().ok_or(true)?;
+                let Reverse((_, index)) = queue.pop().ok_or(!self.has_skipped)?;
                 // A queued call also takes memory, which this charge limits.
                 if self.evaluator.work + 20 * moves.len() as u64 > limit {
                     return Err(false);
@@ -563,24 +634,8 @@ impl<'s, 'a> Search<'s, 'a> {
         Some(self.show(id, similar))
     }
 
-    fn show(&self, symbol: SymbolId, row: &[Value]) -> String {
-        let symbol = &self.evaluator.system.vocabulary.symbols[symbol];
-        let mut cells = Vec::from_iter((symbol.kind == Kind::Local).then(|| self.node.to_string()));
-        cells.extend(
-            columns(symbol)
-                .iter()
-                .zip(row)
-                .map(|(it, value)| show(&self.evaluator.system.vocabulary, it.sort, *value)),
-        );
-        let result = cells
-            .pop_if(|_| symbol.is_function)
-            .map(|it| format!(" = {it}"));
-        format!(
-            "{}({}){}",
-            symbol.name,
-            cells.join(", "),
-            result.unwrap_or_default()
-        )
+    pub(super) fn show(&self, symbol: SymbolId, row: &[Value]) -> String {
+        self.evaluator.show_row(self.node, symbol, row)
     }
 }
 
@@ -588,12 +643,7 @@ fn apply(table: &mut Table, change: Change<'_>) {
     match change {
         Change::Add(row) => table.insert(row),
         Change::Remove(row) => table.remove(row),
-        Change::Set { arguments, new, .. } => {
-            table.remove(arguments);
-            if new != 0 {
-                table.insert(&[arguments, &[new]].concat());
-            }
-        }
+        Change::Set { arguments, new, .. } => table.set(arguments, new),
     }
 }
 
@@ -611,10 +661,18 @@ impl Scoring<'_> {
         let goal = &self.goal[id];
         let gain = match change {
             Change::Add(row) if symbol.kind == Kind::Fact => {
-                let is_met = |&(fact, wanted): &(SymbolId, usize)| {
-                    fact == id && covers_row(columns(symbol), row, goal.row(wanted))
+                // The missing facts are sorted, so those with equal exact arguments are adjacent.
+                let exact = exact_count(columns(symbol));
+                let order = |&(fact, wanted): &(SymbolId, usize)| {
+                    let of_rows = || goal.row(wanted)[..exact].cmp(&row[..exact]);
+                    fact.cmp(&id).then_with(of_rows)
                 };
-                i64::from(self.point.missing.iter().any(is_met))
+                let missing = &self.point.missing;
+                let is_met = missing[missing.partition_point(|it| order(it).is_lt())..]
+                    .iter()
+                    .take_while(|it| order(it).is_eq())
+                    .any(|(_, wanted)| covers_row(columns(symbol), row, goal.row(*wanted)));
+                i64::from(is_met)
             }
             Change::Add(row) if goal.has(row) => 1,
             Change::Add(_) => {

@@ -14,6 +14,9 @@ use crate::logic::{NODE, Sort, SortId, Vocabulary};
 /// in `view.local("phase", "voting")`, or `hashed("voting")` for the result of a function.
 pub type Value = u128;
 
+/// Stands for a value of a sort without an order that nothing has mentioned yet.
+pub(super) const UNMENTIONED: Value = Value::MAX;
+
 /// The value of a pair, such as a round and a node. Pairs compare by `high` first.
 ///
 /// ```

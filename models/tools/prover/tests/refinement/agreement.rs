@@ -3,18 +3,22 @@
 //!
 //! Each step is an action that is taken whatever its guards say, in half of the cases with a
 //! further change. So many steps are wrong by a single guard or a single row.
+//!
+//! The judge of logs must also be right the other way round: it refuses no step that the
+//! brute-force search explains, and no step that is made of several possible actions.
 
 use std::collections::{BTreeSet, VecDeque};
 
 use fastrand::Rng;
 use quorate_machine::{NodeId, NodeSet};
-use quorate_prover::Value;
+use quorate_prover::conformance::{Atom, Edit, Judge, Objection, Step, unchecked};
+use quorate_prover::{Quorum, Specification, Value};
 
 use crate::brute_force::{Sizes, Space, State, Values};
 use crate::generator::{generate, generate_with_enumeration};
 use crate::leaked;
 use crate::literal::{Literal, Row};
-use crate::tree::{Kind, Shape, Sort, Statement, Symbol, Tree};
+use crate::tree::{Kind, Shape, Sort, Statement, Symbol, Tree, Variable};
 
 /// The terms of the search. Refinement has infinitely many, so steps stay well below the largest.
 const SIZES: Sizes = Sizes { nodes: 2, terms: 7 };
@@ -67,13 +71,7 @@ impl Run<'_> {
         let mut before = vec![0; self.space.cells.len()];
         (0..before.len()).for_each(|cell| self.randomize(cell, &mut before));
         let action = &self.tree.actions[self.rng.usize(..self.tree.actions.len())];
-        let mut values = Values::default();
-        for parameter in &action.parameters[1..] {
-            values[parameter.level] = match parameter.sort {
-                Sort::Node => self.rng.usize(..SIZES.nodes),
-                Sort::Term => self.rng.usize(..self.tree.values.unwrap_or(TERMS_USED)),
-            };
-        }
+        let values = self.arguments(&action.parameters[1..]);
         let is_guard = |it: &Statement| matches!(it, Statement::Require(_));
         let (guards, updates) = action.body.split_at(action.body.partition_point(is_guard));
         let mut after = before.clone();
@@ -89,6 +87,91 @@ impl Run<'_> {
             }
         }
         (before, after, false)
+    }
+
+    /// The state after some random calls whose guards hold.
+    fn walk(&mut self, mut state: State) -> State {
+        for _ in 0..12 {
+            let action = &self.tree.actions[self.rng.usize(..self.tree.actions.len())];
+            let values = self.arguments(&action.parameters[1..]);
+            let mut next = state.clone();
+            if self.space.run(&action.body, &mut next, values) {
+                state = next;
+            }
+        }
+        state
+    }
+
+    fn arguments(&mut self, parameters: &[Variable]) -> Values {
+        let mut values = Values::default();
+        for parameter in parameters {
+            values[parameter.level] = match parameter.sort {
+                Sort::Node => self.rng.usize(..SIZES.nodes),
+                Sort::Term => self.rng.usize(..self.tree.values.unwrap_or(TERMS_USED)),
+            };
+        }
+        values
+    }
+
+    /// The verdict of the judge of logs on a step of n0.
+    fn judge(&self, specification: &Specification, states: [&State; 2]) -> Result<(), Objection> {
+        let mut judge = Judge::new(specification)?;
+        let system = judge.system();
+        let id = |name: &str| {
+            system
+                .vocabulary
+                .symbols
+                .iter()
+                .position(|it| it.name == name)
+        };
+        judge.begin(SIZES.nodes);
+        let literal = self.literal(states[0]);
+        for (name, table) in &literal.immutable {
+            let symbol = id(name).unwrap();
+            let is_function = system.vocabulary.symbols[symbol].is_function;
+            for (arguments, result) in table.iter().filter(|(_, it)| is_function || **it != 0) {
+                let values = arguments.iter().chain(is_function.then_some(result));
+                let values = values.copied().collect();
+                judge.give(&Atom { symbol, values })?;
+            }
+        }
+        for (name, table) in &literal.quorums {
+            let kind = system
+                .quorums
+                .iter()
+                .position(|it| it.name == *name)
+                .unwrap();
+            for (arguments, thresholds) in table {
+                let (count, nodes) = thresholds[0];
+                judge.give_quorum(kind, arguments, Quorum::at_least(count, nodes))?;
+            }
+        }
+        let atom = |row: &Row| Atom {
+            symbol: id(&row.name).unwrap(),
+            values: row.arguments.iter().map(|it| Value::from(*it)).collect(),
+        };
+        let [old, new] = states.map(|state| self.rows(state));
+        unchecked::assume(
+            &mut judge,
+            NodeId(0),
+            &old.iter().map(atom).collect::<Vec<_>>(),
+        );
+        let cleared = old
+            .iter()
+            .filter(|row| !row.is_fact)
+            .map(|row| Edit::Clear(atom(row).symbol));
+        let added = new
+            .iter()
+            .filter(|row| !row.is_fact)
+            .map(|row| Edit::Add(atom(row)));
+        let step = Step {
+            node: NodeId(0),
+            is_restart: false,
+            hears: Vec::new(),
+            edits: cleared.chain(added).collect(),
+            says: new.iter().filter(|row| row.is_fact).map(atom).collect(),
+        };
+        judge.step(&step, &|_, _| None).map(drop)
     }
 
     fn rows(&self, state: &State) -> Vec<Row> {
@@ -181,9 +264,13 @@ fn each_accepted_step_stays_within_an_enumeration() {
     compare_steps(generate_with_enumeration);
 }
 
-fn compare_steps(generate: fn(u64) -> Tree) {
-    let mut tally = Tally::default();
-    for seed in 0..3_000 {
+/// Visits the random specifications of some seeds, as far as refinement can use them.
+fn each_specification(
+    generate: fn(u64) -> Tree,
+    seeds: u64,
+    mut visit: impl FnMut(&str, &'static Specification, &mut Run<'_>),
+) {
+    for seed in 0..seeds {
         let mut tree = generate(seed);
         tree.axioms.clear();
         tree.init.clear();
@@ -200,6 +287,13 @@ fn compare_steps(generate: fn(u64) -> Tree) {
                 .expect("there is no limit"),
             rng: Rng::with_seed(seed),
         };
+        visit(&format!("seed {seed}:\n{text}"), specification, &mut run);
+    }
+}
+
+fn compare_steps(generate: fn(u64) -> Tree) {
+    let mut tally = Tally::default();
+    each_specification(generate, 3_000, |text, specification, run| {
         for _ in 0..20 {
             let (before, after, is_action) = run.step();
             if before == after {
@@ -214,11 +308,11 @@ fn compare_steps(generate: fn(u64) -> Tree) {
             }
             match run.reaches(&before, &after) {
                 Some(true) => tally.confirmed += 1,
-                Some(false) => panic!("seed {seed}:\n{text}\n\naccepts {old:?}\nto {new:?}"),
+                Some(false) => panic!("{text}\n\naccepts {old:?}\nto {new:?}"),
                 None => tally.open += 1,
             }
         }
-    }
+    });
     println!("{tally:?}");
     assert!(
         tally.confirmed > 1_000 && tally.refused > 1_000,
@@ -226,6 +320,55 @@ fn compare_steps(generate: fn(u64) -> Tree) {
     );
     assert!(
         (tally.open + tally.missed) * 20 < tally.confirmed,
+        "{tally:?}"
+    );
+}
+
+#[test]
+fn the_judge_of_logs_agrees_with_brute_force() {
+    compare_verdicts(generate);
+}
+
+#[test]
+fn the_judge_of_logs_agrees_within_an_enumeration() {
+    compare_verdicts(generate_with_enumeration);
+}
+
+fn compare_verdicts(generate: fn(u64) -> Tree) {
+    let mut tally = Tally::default();
+    each_specification(generate, 4_000, |text, specification, run| {
+        for round in 0..12 {
+            let (before, mut after, _) = run.step();
+            let is_walk = round % 3 == 0;
+            if is_walk {
+                after = run.walk(before.clone());
+            }
+            if before == after {
+                continue;
+            }
+            let (is_accepted, count) = match run.judge(specification, [&before, &after]) {
+                Ok(()) => (true, &mut tally.confirmed),
+                Err(Objection::Refused(_)) => (false, &mut tally.refused),
+                Err(Objection::GaveUp(_) | Objection::Mistake(_)) => {
+                    tally.open += 1;
+                    continue;
+                }
+            };
+            *count += 1;
+            let is_right = is_walk
+                .then_some(true)
+                .or_else(|| run.reaches(&before, &after));
+            let [old, new] = [&before, &after].map(|state| run.rows(state));
+            assert!(
+                is_right != Some(!is_accepted),
+                "{text}\n\naccepted: {is_accepted}, from {old:?}\nto {new:?}"
+            );
+        }
+    });
+    println!("{tally:?}");
+    assert!(tally.confirmed > 500 && tally.refused > 500, "{tally:?}");
+    assert!(
+        tally.open * 20 < tally.confirmed + tally.refused,
         "{tally:?}"
     );
 }

@@ -1,0 +1,106 @@
+//! Finds a proved invariant that the new state of a node breaks by itself.
+//!
+//! The estimates of `relaxation.rs` let each symbol vary independently. So they cannot see that
+//! `done` never exceeds `commit`, or that a log has no holes. The proof knows such things.
+
+use std::rc::Rc;
+
+use super::explanation::{Rule, results_in};
+use crate::logic::{Binder, Formula, Kind, NODE, NamedFormula, System, Term, VariableId};
+use crate::refinement::diagnosis::bindings;
+use crate::refinement::query::{Accuracy, Planner};
+use crate::refinement::search::Search;
+use crate::refinement::table::Table;
+use crate::refinement::values::Argument;
+use crate::report::Verdict;
+use crate::specification::Specification;
+
+/// An invariant that the goal of a search breaks, whatever the other nodes and the past are like.
+/// There is none unless the specification is proved, which is tried only once it matters.
+pub(super) fn broken(specification: &Specification, search: &mut Search<'_, '_>) -> Option<Rule> {
+    let system = search.evaluator.system;
+    let tables: Vec<Rc<Table>> = search.goal.iter().cloned().map(Rc::new).collect();
+    let mut invariants = system.invariants.iter();
+    let rule = invariants.find_map(|it| test(specification, search, &it.formula, &tables))?;
+    let report = specification.prove_once().ok()?;
+    (report.verdict() == Verdict::Proved).then_some(rule)
+}
+
+fn test(
+    specification: &Specification,
+    search: &mut Search<'_, '_>,
+    invariant: &NamedFormula,
+    tables: &[Rc<Table>],
+) -> Option<Rule> {
+    let system = search.evaluator.system;
+    // The invariant holds for all nodes, and so for the case that each of them is this one.
+    let is_node = |it: &VariableId| system.vocabulary.sort_of(*it) == NODE;
+    let nodes: Vec<VariableId> = invariant
+        .variables
+        .iter()
+        .copied()
+        .filter(is_node)
+        .collect();
+    for node in &nodes {
+        search.evaluator.values[*node] = search.node.value();
+    }
+    let local = weakened(system, &invariant.body, &nodes, true).assuming(&Formula::TRUE, true);
+    let planner = Planner::new(&system.vocabulary, &nodes);
+    let refutation = planner
+        .query(&[(false, &local)], &[], Accuracy::MayMiss)
+        .ok()?;
+    if !search.evaluator.solve(&refutation, tables, &mut |_| true) {
+        return None;
+    }
+    let variables: Vec<VariableId> = local.free_variables().into_iter().collect();
+    let values = variables.iter().map(|it| search.evaluator.values[*it]);
+    let mut values = bindings(search.evaluator, &variables, values);
+    values.extend(results_in(search, &local, tables));
+    let (name, formula) = (&invariant.name, system.text(&local));
+    Some(Rule {
+        cause: format!("the invariant `{name}` is false"),
+        text: format!(
+            "No node can have this state. The invariant `{name}` ({}) proves\n  {formula}\n\
+             which is false here: {}.\n",
+            specification.source.place(invariant.span),
+            values.join(", ")
+        ),
+    })
+}
+
+/// A consequence of a formula that reads only the local state of `nodes`. Without `is_positive`, a
+/// formula of that kind from which it follows.
+fn weakened(
+    system: &System,
+    formula: &Formula,
+    nodes: &[VariableId],
+    is_positive: bool,
+) -> Formula {
+    let each = |parts: &[Formula]| {
+        let parts = parts
+            .iter()
+            .map(|it| weakened(system, it, nodes, is_positive));
+        parts.collect()
+    };
+    let mut is_local = true;
+    formula.mentions(&mut |it| {
+        is_local &= system.vocabulary.symbols[it.symbol].kind == Kind::Local
+            && matches!(it.arguments[0], Term::Variable(owner) if nodes.contains(&owner));
+    });
+    match formula {
+        Formula::And(parts) => Formula::And(each(parts)),
+        Formula::Or(parts) => Formula::Or(each(parts)),
+        Formula::Not(body) => weakened(system, body, nodes, !is_positive).negated(),
+        Formula::Quantified(binder @ (Binder::Forall | Binder::Exists), variables, body) => {
+            weakened(system, body, nodes, is_positive).quantified(binder.clone(), variables.clone())
+        }
+        Formula::Atom(..) | Formula::Compare(..) if is_local => formula.clone(),
+        Formula::Atom(..) | Formula::Compare(..) | Formula::Quantified(..) => {
+            if is_positive {
+                Formula::TRUE
+            } else {
+                Formula::FALSE
+            }
+        }
+    }
+}
