@@ -29,6 +29,9 @@ use super::trace_of;
 const STATES_MAX: usize = 100_000;
 /// The most runs of a simulation in which an action is looked for.
 const SEEDS_MAX: u64 = 100;
+/// The actions that a specification has only for other people's implementations. The suite
+/// `conform` has a log that takes them.
+const FOREIGN_ACTIONS: [(&str, &str); 2] = [("raft", "truncate"), ("raft", "rewind")];
 
 pub(super) fn tests(registry: &Arc<Vec<Suite>>) -> Vec<Trial> {
     let mut tests = Vec::new();
@@ -124,7 +127,8 @@ fn each_action_is_taken(registry: &[Suite], built_in: BuiltIn) -> Result<(), Fai
         .collect();
     let mut runs = (0..SEEDS_MAX).flat_map(|seed| plans.iter().map(move |plan| (plan, seed)));
     loop {
-        let untaken = specification.untaken_actions()?;
+        let mut untaken = specification.untaken_actions()?;
+        untaken.retain(|action| !FOREIGN_ACTIONS.contains(&(specification.name(), action)));
         if untaken.is_empty() {
             return Ok(());
         }

@@ -12,19 +12,19 @@ sort node
 immutable constant coordinator: node      # it may be a participant too
 
 # The state of the coordinator.
-local relation begun(node)
+local relation begun(node)                # it has begun the transaction, even if it has forgotten
 local relation counting(node)             # it waits for votes
 local relation asked(node, node)          # the participants, as long as it remembers them
 local relation has_record(node)           # the commit record is on its disk
 
 # The state of a participant, all of it on disk.
 local relation in_doubt(node)             # it has voted yes, and does not know the outcome
-local relation finished(node)
+local relation finished(node)             # it has committed or aborted
 
 fact participant(node)                    # the coordinator has asked this node to prepare
-fact voted_yes(node)
+fact voted_yes(node)                      # the participant can commit, whatever happens to it
 fact outcome_commit                       # the coordinator's decision, which the client is told
-fact outcome_abort
+fact outcome_abort                        # the coordinator's other decision
 fact no_record                            # the coordinator's "abort": it has no commit record
 fact committed(node)                      # the participant has applied its writes
 fact aborted(node)                        # the participant has discarded its writes
@@ -58,7 +58,7 @@ action refuse(n: node) {                  # until it votes yes, a participant is
 }
 
 # The decision. Only a commit is recorded.
-action decide_commit(n: node) {
+action decide_commit(n: node) {           # only after a yes from each participant
     require counting(n) & (asked(n, P) -> voted_yes(P))
     counting(n) := false
     has_record(n) := true
@@ -72,13 +72,13 @@ action decide_abort(n: node) {            # after a refusal, after a timeout, or
 }
 
 # Phase 2: a participant in doubt learns the outcome, from the coordinator or from another one.
-action commit(n: node) {
+action commit(n: node) {                  # only on the word of the coordinator
     require in_doubt(n) & outcome_commit
     in_doubt(n) := false
     finished(n) := true
     emit committed(n)
 }
-action abort(n: node) {
+action abort(n: node) {                   # after its yes, a participant cannot decide alone
     require in_doubt(n) & (no_record | exists P. aborted(P))
     in_doubt(n) := false
     finished(n) := true
@@ -87,7 +87,7 @@ action abort(n: node) {
 
 # Presumed abort. Once the coordinator has forgotten a commit, it says `no_record` of that commit
 # too. This misleads nobody, because no participant is in doubt any more.
-action forget(n: node) {
+action forget(n: node) {                  # only after each participant has committed
     require has_record(n) & (asked(n, P) -> committed(P))
     has_record(n) := false
     asked(n, P) := false

@@ -9,29 +9,29 @@
 sort node
 sort command
 ordered sort term
-ordered sort index
+ordered sort index                        # the first entry has the index 1
 
 quorum majority
 axiom [majorities_meet] any majority meets any majority
 
-local function term(node): term
-local relation voted(node, node)          # in the current term
-local relation candidate(node)
-local relation leader(node)
-local relation log(node, index, term)     # the entries on disk that are not compacted
+local function term(node): term           # its current term
+local relation voted(node, node)          # the candidate that it has voted for in the current term
+local relation candidate(node)            # it is collecting votes
+local relation leader(node)               # it has won the election of its current term
+local relation log(node, index, term)     # the entries on disk, from the last compacted one on
 local function last(node): index          # the last entry on disk
-local function last_term(node): term
-local function commit(node): index
+local function last_term(node): term      # the term of that entry
+local function commit(node): index        # the last entry that it knows to be committed
 local function done(node): index          # the last entry that its state machine has applied
-local function end(node): index           # the last index that a leader has proposed
+local function end(node): index           # the last index that a leader has proposed; 0 for others
 
 fact asks(node, term, index, term)        # a candidate asks for votes, and names its last entry
-fact vote(node, term, node)
-fact entry(term, index, term)             # the leader of a term has this entry
-fact holds(index, term, command)          # the command in an entry
+fact vote(node, term, node)               # a voter, a term, and the candidate that gets the vote
+fact entry(term, index, term)             # the leader of a term has an entry of this index and term
+fact holds(index, term, command)          # an entry's command, said by the step that creates it
 fact stored(node, term, ..index)          # a node has the leader's log up to an index
 fact decided(term, ..index)               # the leader's log is committed up to an index
-fact applied(index, command)
+fact applied(index, command)              # a state machine has applied this command at this index
 fact reached(..index)                     # some state machine has applied all up to an index
 
 ghost relation was_applied(index)
@@ -52,21 +52,21 @@ safety [write_stays] applied(I, X) & top_term <= T & entry(T, I, U) -> holds(I, 
 action resign(n: node) {                  # by a timeout, by a crash, or for no reason
     candidate(n) := false;  leader(n) := false;  end(n) := 0
 }
-action advance(n: node, t: term) {
+action advance(n: node, t: term) {        # a vote is forgotten only for a higher term
     require term(n) < t & !candidate(n) & !leader(n)
     term(n) := t;  voted(n, M) := false
 }
-action campaign(n: node) {
+action campaign(n: node) {                # a candidate votes for itself
     require 0 < term(n) & !voted(n, M)
     candidate(n) := true;  voted(n, n) := true
     emit asks(n, term(n), last(n), last_term(n));  emit vote(n, term(n), n)
 }
-action grant(n, c: node, i: index, u: term) {
+action grant(n, c: node, i: index, u: term) {   # one vote a term, for a log as new as its own
     require asks(c, term(n), i, u) & (voted(n, M) -> M = c)
     require last_term(n) < u | last_term(n) = u & last(n) <= i
     voted(n, M) := M = c;  emit vote(n, term(n), c)
 }
-action win(n: node) {
+action win(n: node) {                     # only the votes of the current term count
     require candidate(n) & majority M. vote(M, term(n), n)
     candidate(n) := false;  leader(n) := true;  end(n) := last(n)
 }
@@ -74,11 +74,11 @@ action win(n: node) {
 # Replication (§5.3). A leader writes to its own disk by `store`, as a follower does.
 definition matches(n: node, i: index, u: term) = entry(term(n), i, u) & log(n, i, u)
 
-action propose(n: node, i: index, x: command) {
+action propose(n: node, i: index, x: command) {   # a leader appends to the end of its log
     require leader(n) & next(end(n), i)
     end(n) := i;  emit entry(term(n), i, term(n));  emit holds(i, term(n), x)
 }
-action send(n: node, i: index, u: term) {
+action send(n: node, i: index, u: term) {   # a leader tells only what it has itself
     require leader(n) & log(n, i, u)
     emit entry(term(n), i, u);  emit decided(term(n), commit(n))
 }
@@ -87,7 +87,7 @@ action store(n: node, j, i: index, w, u: term) {   # replaces a conflicting entr
     log(n, K, T) := log(n, K, T) & K < i | K = i & T = u
     last(n) := i;  last_term(n) := u
 }
-action acknowledge(n: node, i: index, u: term) {
+action acknowledge(n: node, i: index, u: term) {   # only an entry that the leader has too
     require entry(term(n), i, u) & (log(n, i, u) | i <= commit(n))
     emit stored(n, term(n), i)
 }
@@ -98,21 +98,21 @@ action decide(n: node, i: index, u: term) {
     require majority M. stored(M, term(n), i)
     commit(n) := i
 }
-action learn(n: node, j, i: index, w: term) {
+action learn(n: node, j, i: index, w: term) {   # only as far as its log matches that of the leader
     require matches(n, j, w) & commit(n) < i & i <= j & decided(term(n), i)
     commit(n) := i
 }
-action apply(n: node, i: index, u: term, x: command) {
+action apply(n: node, i: index, u: term, x: command) {   # committed entries, in their order
     require next(done(n), i) & i <= commit(n) & log(n, i, u) & holds(i, u, x)
     done(n) := i;  emit applied(i, x);  emit reached(i)
 }
 
 # Snapshots (§7) and restarts.
-action compact(n: node, i: index) {
+action compact(n: node, i: index) {       # only committed entries are dropped
     require i <= commit(n)
     log(n, K, T) := log(n, K, T) & i <= K
 }
-action install(n: node, i: index, u: term) {
+action install(n: node, i: index, u: term) {   # a snapshot replaces only a log that lacks its entry
     require entry(term(n), i, u) & decided(term(n), i) & !log(n, i, u) & commit(n) < i
     require reached(i)
     log(n, K, T) := K = i & T = u
@@ -123,6 +123,17 @@ action forget(n: node, i: index, u: term) {           # the commit index is not 
     commit(n) := i;  done(n) := i
 }
 
+# Other implementations also do this, although ours do not.
+action truncate(n: node, j, i: index, w, u: term) {   # drops a conflicting entry and all after it
+    require log(n, j, w) & next(j, i) & entry(term(n), i, u) & !log(n, i, u) & commit(n) < i
+    log(n, K, T) := log(n, K, T) & K < i
+    last(n) := j;  last_term(n) := w
+}
+action rewind(n: node, i: index) {        # the commit index is on disk, but not the state machine
+    require i <= done(n)
+    done(n) := i
+}
+
 # The ghosts record the past for the promises. No action depends on them.
 before decide { if top < i { top := i;  top_term := u } }
 before apply {
@@ -130,3 +141,4 @@ before apply {
 }
 before install { includes(n, I) := I <= i }
 before forget { includes(n, I) := I <= i }
+before rewind { includes(n, I) := I <= i }

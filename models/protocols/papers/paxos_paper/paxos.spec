@@ -19,8 +19,8 @@ local function promised(node): number       # acceptor: it accepts nothing below
 local function accepted(node): number       # acceptor: its latest accepted proposal, or 0
 
 fact wanted(value)                          # a client has asked for this value
-fact promise(node, number, number..)        # it had accepted nothing above the second number
-fact proposal(number, value)
+fact promise(node, number, number..)        # promises a number; it had accepted none above the next
+fact proposal(number, value)                # a proposer asks the acceptors to accept this value
 fact vote(node, number)                     # the acceptor has accepted the proposal of this number
 fact chosen(value)                          # a client is told that this value is chosen
 
@@ -35,7 +35,7 @@ action prepare(n: node, b: number) {
     preparing(n, b) := true
     promised(n) := b;  emit promise(n, b, accepted(n))
 }
-action promise(n: node, b: number) {
+action promise(n: node, b: number) {        # a promise only ever rises
     require promised(n) < b
     promised(n) := b;  emit promise(n, b, accepted(n))
 }
@@ -46,11 +46,11 @@ action propose(n: node, b, a: number, v: value) {
     require a = 0 & wanted(v) | proposal(a, v)
     preparing(n, b) := false;  emit proposal(b, v)
 }
-action accept(n: node, b: number, v: value) {
+action accept(n: node, b: number, v: value) {   # to accept a proposal is also to promise its number
     require promised(n) <= b & proposal(b, v)
     promised(n) := b;  accepted(n) := b;  emit vote(n, b)
 }
-action learn(n: node, b: number, v: value) {
+action learn(n: node, b: number, v: value) {   # a majority has accepted one and the same proposal
     require proposal(b, v) & majority M. vote(M, b)
     emit chosen(v)
 }
