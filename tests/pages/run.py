@@ -140,8 +140,9 @@ class Checkout(Place):
         self.folder.mkdir()
         for entry in ROOT.iterdir():
             (self.folder / entry.name).symlink_to(entry)
-        # This stands in for the program that the slow `cargo install` makes.
+        # These stand in for the programs that the slow `cargo install` makes.
         link(quorate, scratch / "built")
+        link(quorate.with_name("conform"), scratch / "built")
         self.variables["CARGO_INSTALL_ROOT"] = str(scratch / "installed")
         # `cargo exercise 1 --reset` must not discard the work of whoever runs the gate.
         self.variables["QUORATE_EXERCISES"] = str(scratch / "exercises")
@@ -263,7 +264,7 @@ def parse_arguments():
     modes = parser.add_subparsers(dest="mode", required=True)
     modes.add_parser("list", help="lists all commands, and where each is run")
     checkout = modes.add_parser("checkout", help="runs the pages that need only a clone")
-    checkout.add_argument("quorate", type=path, help="the program `quorate`")
+    checkout.add_argument("quorate", type=path, help="the program `quorate`, beside `conform`")
     checkout.add_argument("--slow", action="store_true", help="runs the slow commands too")
     examples = modes.add_parser("examples", help="runs the other pages, without slow commands")
     examples.add_argument("deployed", type=path, help="the folder of the examples' programs")

@@ -1,0 +1,102 @@
+//! One line of a log. The doc comments become the descriptions of the JSON Schema.
+
+use schemars::JsonSchema;
+use serde::Deserialize;
+use serde_json::{Map, Value as Json};
+
+/// A line with `nodes` begins a run. A line with `node` is one step of one node: all that it does
+/// with one input.
+#[derive(Deserialize, JsonSchema)]
+#[serde(
+    deny_unknown_fields,
+    expecting = "an object, such as {\"nodes\": [\"a\", \"b\", \"c\"]}"
+)]
+#[schemars(extend("oneOf" = [{"required": ["nodes"]}, {"required": ["node"]}]))]
+pub(crate) struct Line {
+    /// The names of all nodes of the run.
+    #[schemars(with = "Option<Vec<Name>>", length(min = 1, max = 64))]
+    pub(crate) nodes: Option<Vec<Json>>,
+    /// The node that takes the step.
+    #[schemars(with = "Option<Name>")]
+    pub(crate) node: Option<Json>,
+    /// The facts in the message that the node receives. An earlier step must have said each.
+    pub(crate) hears: Option<Vec<Row>>,
+    /// The node's state after the step, by symbol. A symbol that is left out has not changed.
+    #[schemars(with = "Option<std::collections::BTreeMap<String, StateOfSymbol>>")]
+    pub(crate) state: Option<Map<String, Json>>,
+    /// The facts in the messages that the node sends, and in what it tells its clients.
+    pub(crate) says: Option<Vec<Row>>,
+    /// True if the node has crashed and started again. `state` is then its whole state.
+    #[serde(default)]
+    pub(crate) restart: bool,
+    /// Rows of immutable symbols and of quorums. That of a function ends with its result.
+    pub(crate) given: Option<Vec<Row>>,
+    /// A text for people, such as the seed or the real message.
+    pub(crate) note: Option<String>,
+}
+
+/// The name of a symbol, and then its arguments.
+#[derive(Deserialize, JsonSchema)]
+#[serde(transparent)]
+pub(crate) struct Row(
+    // serde's own error would not say what a row looks like.
+    #[schemars(with = "Vec<Json>", extend("minItems" = 1, "prefixItems" = [{"type": "string"}]))]
+    pub(crate) Json,
+);
+
+/// The program's own name for a node.
+#[derive(JsonSchema)]
+#[schemars(untagged)]
+#[expect(dead_code, reason = "only the schema has this type")]
+enum Name {
+    Text(String),
+    Number(i64),
+}
+
+/// The new value of a local symbol, without its first argument, which is the node itself.
+#[derive(JsonSchema)]
+#[schemars(untagged, deny_unknown_fields)]
+#[expect(dead_code, reason = "only the schema has this type")]
+enum StateOfSymbol {
+    /// The rows that have changed. Those of `remove` are removed first.
+    Changes {
+        add: Option<Vec<Json>>,
+        remove: Option<Vec<Json>>,
+    },
+    /// All rows, or a pair as the result of a function without further arguments. A row of one
+    /// value is written as that value.
+    Rows(Vec<Json>),
+    /// The result of a function without further arguments, or the only value of a relation.
+    Value(Name),
+    /// The truth of a relation without further arguments.
+    Truth(bool),
+    /// No rows.
+    Empty(()),
+}
+
+impl Line {
+    pub(crate) fn parse(bytes: &[u8]) -> Result<Self, String> {
+        // serde would read a list as the fields in their order.
+        if !bytes.trim_ascii_start().starts_with(b"{") {
+            return Err(
+                "each line must be a JSON object. Send the program's other output to \
+                        standard error"
+                    .to_owned(),
+            );
+        }
+        serde_json::from_slice(bytes.trim_ascii_end()).map_err(|error| {
+            let words = error.to_string();
+            let (words, _) = words.rsplit_once(" at line ").unwrap_or((&words, ""));
+            let advice = if error.is_eof() {
+                ". Write each object on one line, and flush it before the program ends"
+            } else {
+                ""
+            };
+            format!("{words}, at column {}{advice}", error.column())
+        })
+    }
+}
+
+pub(crate) fn schema() -> String {
+    format!("{:#}\n", schemars::schema_for!(Line).as_value())
+}

@@ -1,0 +1,210 @@
+//! The words for a step that is not accepted, and for the verdict on a whole log.
+
+use quorate_drawing::text::wrap;
+use quorate_prover::conformance::{Explanation, Judge, Step};
+
+use crate::reader::Reader;
+use crate::words::{WIDTH, at_most, counted, enumeration, paragraph};
+
+/// The most facts or changes that a report lists in one place.
+const ITEMS_MAX: usize = 12;
+/// The most effects that a sentence names.
+const EFFECTS_MAX: usize = 4;
+
+pub(crate) const PASSED: u8 = 0;
+const REFUSED: u8 = 1;
+const NO_VERDICT: u8 = 3;
+
+/// The counts for a whole log.
+#[derive(Default)]
+pub(crate) struct Tally {
+    pub(crate) runs: usize,
+    /// The steps that were accepted.
+    pub(crate) steps: usize,
+    /// The runs that have ended with a refusal.
+    pub(crate) refused: usize,
+    /// The runs that have ended because the search gave up.
+    pub(crate) given_up: usize,
+    /// The causes for which runs have ended, in the order of their first runs.
+    pub(crate) causes: Vec<Cause>,
+}
+
+/// The runs that have ended for the same reason.
+pub(crate) struct Cause {
+    pub(crate) words: String,
+    pub(crate) runs: usize,
+    pub(crate) first_line: usize,
+}
+
+/// A step that is not accepted.
+pub(crate) struct Finding<'a> {
+    pub(crate) specification: &'a str,
+    /// False if the search only gave up.
+    pub(crate) is_refused: bool,
+    /// The numbers of the line and of the run, counted from 1.
+    pub(crate) line: usize,
+    pub(crate) run: usize,
+    /// The notes of the run and of the step.
+    pub(crate) notes: [Option<&'a str>; 2],
+    pub(crate) reader: &'a Reader<'a>,
+    pub(crate) step: &'a Step,
+    pub(crate) explanation: &'a Explanation,
+}
+
+impl Finding<'_> {
+    pub(crate) fn headline(&self) -> String {
+        let verdict = if self.is_refused {
+            "REFUSED"
+        } else {
+            "NO VERDICT"
+        };
+        let node = self.reader.node_name(self.step.node);
+        let note = self.notes[0]
+            .map(|note| format!(" ({note})"))
+            .unwrap_or_default();
+        format!(
+            "{verdict}: line {}, node {node}, in run {}{note}",
+            self.line, self.run
+        )
+    }
+
+    pub(crate) fn reason(&self) -> String {
+        let effects = enumeration(&at_most(EFFECTS_MAX, &self.explanation.unexplained));
+        let name = self.specification;
+        let opening = if self.is_refused {
+            format!("No actions of {name}.spec have the effect of this step")
+        } else {
+            format!("The search has found no actions of {name}.spec for this step")
+        };
+        format!("{opening}. Nothing explains how the node could {effects}.")
+    }
+
+    /// A clause that is the same for all steps with the same fault.
+    pub(crate) fn cause(&self) -> String {
+        let Explanation {
+            rule, invariant, ..
+        } = self.explanation;
+        let cause = &invariant.as_ref().unwrap_or(rule).cause;
+        if self.is_refused {
+            cause.clone()
+        } else {
+            format!("{cause}, but the search gave up")
+        }
+    }
+
+    pub(crate) fn full(&self) -> String {
+        let Self {
+            step, explanation, ..
+        } = self;
+        let mut text = paragraph(&self.headline());
+        let restart = step.is_restart.then_some("the node restarts");
+        let input = self.notes[1].or(restart).map(str::to_owned);
+        let parts = [
+            ("  input    ", Vec::from_iter(input)),
+            ("  hears    ", self.reader.facts(&step.hears)),
+            ("  changes  ", explanation.changes.clone()),
+            ("  says     ", self.reader.facts(&step.says)),
+        ];
+        for (title, items) in parts.iter().filter(|(_, items)| !items.is_empty()) {
+            let items = at_most(ITEMS_MAX, items).join("; ");
+            text += &wrap(title, &" ".repeat(title.len()), &items, WIDTH);
+        }
+        text += &format!("\n{}", paragraph(&self.reason()));
+        text.extend(
+            explanation
+                .invariant
+                .iter()
+                .chain([&explanation.rule])
+                .map(|it| &*it.text),
+        );
+        self.advice().iter().for_each(|it| text += &paragraph(it));
+        text + "\n"
+    }
+
+    fn advice(&self) -> Vec<String> {
+        let Self {
+            step, explanation, ..
+        } = self;
+        let similar = explanation.similar_fact.as_ref();
+        let mut advice = Vec::from_iter(similar.map(|fact| format!("The node knows {fact}.")));
+        let mut add = |applies: bool, words: &str| advice.extend(applies.then(|| words.to_owned()));
+        add(
+            explanation.needs_unheard_facts,
+            "The step would be allowed if the node had heard all that the others have said. Either \
+             it acts too early, or `hears` leaves out a message.",
+        );
+        add(
+            step.is_restart,
+            "Either the program has not stored this state, or the log leaves it out: at a restart, \
+             `state` must be the whole state.",
+        );
+        add(
+            !self.is_refused,
+            "The search gave up, so the step may be right. If it handles several inputs, log a \
+             step for each.",
+        );
+        advice
+    }
+}
+
+/// The verdict on a whole log, and its exit status.
+pub(crate) fn summary(name: &str, tally: &Tally, judge: &Judge<'_>) -> (String, u8) {
+    let Tally {
+        refused, given_up, ..
+    } = *tally;
+    let (runs, steps) = (counted(tally.runs, "run"), counted(tally.steps, "step"));
+    let promises = judge.promises();
+    let idle: Vec<&str> = promises
+        .iter()
+        .filter(|(_, applies)| !applies)
+        .map(|it| it.0)
+        .collect();
+    let (mut sentences, status) = if refused > 0 {
+        let words = format!("REFUSED: {refused} of {runs}. {name}.spec allows the {steps} before.");
+        (vec![words], REFUSED)
+    } else if given_up > 0 {
+        (
+            vec![format!("NO VERDICT: {name}.spec allows {steps}.")],
+            NO_VERDICT,
+        )
+    } else if tally.steps == 0 {
+        return (paragraph("NO VERDICT: the log has no steps."), NO_VERDICT);
+    } else if !promises.is_empty() && idle.len() == promises.len() {
+        let words = format!(
+            "NO VERDICT: {name}.spec allows the {steps} of {runs}, but nothing is decided in them. \
+             Let the runs go on for longer, and let the nodes say what they decide."
+        );
+        (vec![words], NO_VERDICT)
+    } else {
+        let words = format!(
+            "PASSED: {name}.spec allows the {steps} of {runs}. Other runs may still break it."
+        );
+        (vec![words], PASSED)
+    };
+    sentences.extend(tally.causes.iter().map(
+        |Cause {
+             words,
+             runs,
+             first_line,
+         }| {
+            format!(
+                "- {}, first in line {first_line}: {words}.",
+                counted(*runs, "run")
+            )
+        },
+    ));
+    if given_up > 0 {
+        sentences.push(format!("The search gave up in {given_up} of {runs}."));
+    }
+    let listed = |words: &str, names: &[&str]| {
+        let is_shown = status != REFUSED && !names.is_empty();
+        is_shown.then(|| format!("{words}: {}.", enumeration(names)))
+    };
+    sentences.extend(listed(
+        "Actions that no step has taken",
+        &judge.untaken_actions(),
+    ));
+    sentences.extend(listed("Promises that the log does not test", &idle));
+    sentences.extend(listed("Facts that no step has said", &judge.unsaid_facts()));
+    (sentences.iter().map(|it| paragraph(it)).collect(), status)
+}

@@ -1,0 +1,184 @@
+//! Follows the runs of a log line by line, and counts their verdicts.
+
+use quorate_drawing::text;
+use quorate_prover::conformance::{Judge, Objection, Step};
+
+use crate::diagram::{self, Window};
+use crate::line::Line;
+use crate::reader::Reader;
+use crate::report::{self, Cause, Finding, Tally};
+use crate::{Arguments, print};
+
+/// The first steps of so many causes are reported in full. Further ones are only counted.
+const REPORTS_MAX: usize = 5;
+/// The number of steps on a web page, unless `--steps` says otherwise.
+const STEPS_ON_PAGE: u16 = 30;
+
+pub(crate) struct Session<'a> {
+    /// The name of the specification.
+    name: &'a str,
+    arguments: &'a Arguments,
+    judge: Judge<'a>,
+    /// The number of the current line, counted from 1.
+    line: usize,
+    run: Option<Run<'a>>,
+    tally: Tally,
+}
+
+struct Run<'a> {
+    reader: Reader<'a>,
+    note: Option<String>,
+    /// The last steps, if they may have to be drawn.
+    window: Option<Window>,
+    /// True once a step was not accepted. The later ones would be judged from a wrong state.
+    is_over: bool,
+}
+
+impl<'a> Session<'a> {
+    pub(crate) fn new(name: &'a str, judge: Judge<'a>, arguments: &'a Arguments) -> Self {
+        Self {
+            name,
+            arguments,
+            judge,
+            line: 0,
+            run: None,
+            tally: Tally::default(),
+        }
+    }
+
+    /// Judges the next line. Fails if it has a mistake.
+    pub(crate) fn read(&mut self, bytes: &[u8]) -> Result<(), String> {
+        self.line += 1;
+        let bytes = bytes.strip_prefix("\u{feff}".as_bytes()).unwrap_or(bytes);
+        if bytes.trim_ascii().is_empty() {
+            return Ok(());
+        }
+        let result = Line::parse(bytes).and_then(|line| match (&line.nodes, &line.node) {
+            (Some(_), None) => self.begin(line),
+            (None, Some(_)) => self.step(&line),
+            (Some(_), Some(_)) | (None, None) => {
+                Err("a line has either `nodes`, to begin a run, or `node`, for a step".to_owned())
+            }
+        });
+        result.map_err(|mistake| format!("line {}: {mistake}.", self.line))
+    }
+
+    fn begin(&mut self, mut line: Line) -> Result<(), String> {
+        if line.hears.is_some() || line.state.is_some() || line.says.is_some() || line.restart {
+            return Err(
+                "the line that begins a run has only `nodes`, `given` and `note`".to_owned(),
+            );
+        }
+        self.end_run()?;
+        let nodes = line.nodes.take().unwrap_or_default();
+        let node_count = nodes.len();
+        let mut reader = Reader::new(self.judge.system(), nodes)?;
+        self.judge.begin(node_count);
+        reader.give(&line, &mut self.judge)?;
+        let Arguments { steps, html, .. } = self.arguments;
+        let steps = steps.or(html.as_ref().map(|_| STEPS_ON_PAGE));
+        let steps = steps.filter(|count| *count > 0 && self.tally.causes.is_empty());
+        self.tally.runs += 1;
+        self.run = Some(Run {
+            reader,
+            note: line.note,
+            window: steps.map(|count| Window::new(node_count, count.into())),
+            is_over: false,
+        });
+        Ok(())
+    }
+
+    fn end_run(&mut self) -> Result<(), String> {
+        let Some(run) = self.run.take().filter(|run| !run.is_over) else {
+            return Ok(());
+        };
+        let verdict = self.judge.end(&|sort, value| run.reader.name(sort, value));
+        verdict.map_err(|mistake| format!("in the run that ends here, {mistake}"))
+    }
+
+    fn step(&mut self, line: &Line) -> Result<(), String> {
+        let (Some(run), Some(node)) = (&mut self.run, &line.node) else {
+            return Err(
+                r#"begin each run with a line such as {"nodes": ["a", "b", "c"]}"#.to_owned(),
+            );
+        };
+        if run.is_over {
+            return Ok(());
+        }
+        run.reader.give(line, &mut self.judge)?;
+        let step = run.reader.step(node, line)?;
+        let verdict = self
+            .judge
+            .step(&step, &|sort, value| run.reader.name(sort, value));
+        if let Some(window) = &mut run.window {
+            let actions = verdict.as_deref().unwrap_or_default();
+            window.push(self.line, line.note.clone(), &step, actions, &self.judge);
+        }
+        match verdict {
+            Ok(_) => {
+                self.tally.steps += 1;
+                Ok(())
+            }
+            Err(objection) => {
+                run.is_over = true;
+                self.object(line, &step, objection)
+            }
+        }
+    }
+
+    /// Reports a step that is not accepted: in full if it is the first with its cause.
+    fn object(&mut self, line: &Line, step: &Step, objection: Objection) -> Result<(), String> {
+        let (explanation, is_refused, count) = match objection {
+            Objection::Mistake(mistake) => return Err(mistake),
+            Objection::Refused(explanation) => (explanation, true, &mut self.tally.refused),
+            Objection::GaveUp(explanation) => (explanation, false, &mut self.tally.given_up),
+        };
+        *count += 1;
+        let run = self.run.as_ref().expect("a step belongs to a run");
+        let finding = Finding {
+            specification: self.name,
+            is_refused,
+            line: self.line,
+            run: self.tally.runs,
+            notes: [run.note.as_deref(), line.note.as_deref()],
+            reader: &run.reader,
+            step,
+            explanation: &explanation,
+        };
+        let (words, causes) = (finding.cause(), &mut self.tally.causes);
+        if let Some(known) = causes.iter_mut().find(|it| it.words == words) {
+            known.runs += 1;
+            return Ok(());
+        }
+        causes.push(Cause {
+            words,
+            runs: 1,
+            first_line: self.line,
+        });
+        if causes.len() > REPORTS_MAX {
+            return Ok(());
+        }
+        let drawn = run
+            .window
+            .as_ref()
+            .map(|it| it.draw(&finding, self.judge.system()));
+        if let Some(drawn) = drawn.as_ref().filter(|_| self.arguments.steps.is_some()) {
+            print(&(text::story(drawn) + "\n"));
+        }
+        print(&finding.full());
+        if let Some((drawn, path)) = drawn.zip(self.arguments.html.as_ref()) {
+            std::fs::write(path, diagram::document(drawn, &finding))
+                .map_err(|error| format!("cannot write {}: {error}", path.display()))?;
+        }
+        Ok(())
+    }
+
+    /// Prints the verdict on the whole log, and returns the exit status.
+    pub(crate) fn finish(mut self) -> Result<u8, String> {
+        self.end_run()
+            .map_err(|mistake| format!("line {}: {mistake}.", self.line))?;
+        let (summary, status) = report::summary(self.name, &self.tally, &self.judge);
+        print(&summary);
+        Ok(status)
+    }
+}

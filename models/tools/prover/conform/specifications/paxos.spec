@@ -1,0 +1,1 @@
+../../../../protocols/papers/paxos_paper/paxos.spec

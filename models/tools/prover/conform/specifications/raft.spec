@@ -1,0 +1,1 @@
+../../../../protocols/consensus/raft/raft.spec

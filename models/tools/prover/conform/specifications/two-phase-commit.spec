@@ -1,0 +1,1 @@
+../../../../protocols/commit/two_phase_commit/two-phase-commit.spec

@@ -1,0 +1,61 @@
+//! Runs the program `conform`, as its users do.
+//!
+//! - `raft.rs` has wrong steps of Raft with their correct twins, after short and long logs.
+//! - `recorded.rs` judges logs of real programs. `.ci/run foreign-logs` makes many more.
+//! - `input.rs` has the format, the mistakes in it, and specifications of a user's own.
+//!
+//! The prover's suite `refinement` compares the judge with brute force.
+
+mod input;
+mod raft;
+mod recorded;
+
+use std::io::Write;
+use std::process::{Command, Stdio};
+
+const PASSED: i32 = 0;
+const REFUSED: i32 = 1;
+const MISTAKE: i32 = 2;
+const NO_VERDICT: i32 = 3;
+
+struct Outcome {
+    status: Option<i32>,
+    /// Standard output and standard error, with single spaces between the words.
+    text: String,
+}
+
+fn command(arguments: &[&str]) -> Command {
+    let mut command = Command::new(env!("CARGO_BIN_EXE_conform"));
+    command.args(arguments);
+    command
+        .stdin(Stdio::piped())
+        .stdout(Stdio::piped())
+        .stderr(Stdio::piped());
+    command
+}
+
+fn conform(arguments: &[&str], log: impl AsRef<[u8]>) -> Outcome {
+    let mut child = command(arguments).spawn().unwrap();
+    // The program stops reading at a mistake.
+    _ = child.stdin.take().unwrap().write_all(log.as_ref());
+    let output = child.wait_with_output().unwrap();
+    let text = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
+    Outcome {
+        status: output.status.code(),
+        text: text.split_whitespace().collect::<Vec<_>>().join(" "),
+    }
+}
+
+impl Outcome {
+    #[track_caller]
+    fn is(&self, status: i32, phrases: &[&str]) {
+        assert_eq!(self.status, Some(status), "{}", self.text);
+        for phrase in phrases {
+            assert!(
+                self.text.contains(phrase),
+                "expected `{phrase}` in: {}",
+                self.text
+            );
+        }
+    }
+}
