@@ -4,9 +4,6 @@ Pages use ordinary relative links and literal code, so that they can be read wit
 The build fails if a link has no target, or if a block of Rust is not an excerpt of a source file
 that its page links to. Pages that run as doctests may have any Rust. Links that leave the book are
 redirected to BOOK_SOURCE_URL, or else to this checkout.
-
-A paragraph that is only a link such as `[The idea](file.rs "header: Opening, An example")` is
-replaced by those parts of the file's `//!` header. Without mdBook it remains a working link.
 """
 
 import json
@@ -20,13 +17,6 @@ ROOT = BOOK.parent.parent
 CODE_BLOCK = re.compile(r"^```([^\n]*)\n(.*?)^```", re.M | re.S)
 # The first alternative consumes code, in which brackets are not links.
 LINK = re.compile(r"(`+).*?\1|\]\((?!\w+:)(?P<path>[^)#\s]*)(?P<anchor>#[^)\s]*)?\)", re.S)
-INCLUSION = re.compile(r'^\[[^]]*\]\((?P<path>\S+) "header: (?P<parts>[^"]*)"\)$', re.M)
-# A paragraph or an item of a header that begins with a label, such as `**Assumes.**`.
-LABELLED = re.compile(r"^(?:- )?(\*\*(?P<name>[^*]+)\.\*\*.*(?:\n(?!- ).+)*)", re.M)
-# To rustdoc, a block of code is Rust unless it names another language.
-DOCTEST = re.compile(r"```(rust|no_run|ignore|should_panic|compile_fail|,)*")
-# A link of rustdoc, to an item or to a page. Again the first alternative consumes code.
-DOC_LINK = re.compile(r"(`+).*?\1|\[(?P<text>[^][]+)\](?P<target>\([^)\s]*\))?", re.S)
 
 
 def read(path):
@@ -46,53 +36,10 @@ def without_spaces(code):
     return "".join(code.split())
 
 
-def parts_of_header(source):
-    """The sections and the labelled paragraphs of a file's header, by their names.
-
-    `Opening` is the text between the title and the first of those.
-    """
-    sections = {"Opening": ""}
-    name = "Opening"
-    fence = None
+def header_as_shown(source):
+    """A file's `//!` header without the hidden lines of doctests, as `BLESS` copies it to pages."""
     lines = re.findall(r"^//! ?(.*)", read(source), re.M)
-    for line in lines[1:] if lines and lines[0].startswith("# ") else lines:
-        if line.startswith("```"):
-            language = "rust" if DOCTEST.fullmatch(line) else line[3:]
-            fence = language if fence is None else None
-            line = "```" + (fence or "")
-        elif fence is not None:
-            if fence == "rust" and re.match(r"\s*#( |$)", line):
-                continue  # A hidden line of a doctest.
-        elif line.startswith("# "):
-            name = line[2:]
-            sections[name] = ""
-            continue
-        elif re.match(r"#+ ", line):
-            line = "#" + line  # The part stands in a section of the page.
-        sections[name] += line + "\n"
-    labelled = {it["name"]: it[1] for it in LABELLED.finditer(sections["Opening"])}
-    sections["Opening"] = LABELLED.split(sections["Opening"])[0]
-    return {name: text.strip() for name, text in (sections | labelled).items() if text.strip()}
-
-
-def without_doc_link(link):
-    is_kept = link["text"] is None or re.match(r"\(https?:", link["target"] or "")
-    return link[0] if is_kept else link["text"]
-
-
-def included(page, inclusion):
-    """The text that replaces an inclusion. Exits if the file lacks a part."""
-    source = target_of(page, inclusion)
-    if not source.is_file():
-        sys.exit(f"{page}: {inclusion['path']} does not exist")
-    parts = parts_of_header(source)
-    names = inclusion["parts"].split(", ")
-    for name in names:
-        if name not in parts:
-            sys.exit(f"{page}: the header of {source.name} has no {name!r}, only {list(parts)}")
-    text = DOC_LINK.sub(without_doc_link, "\n\n".join(parts[name] for name in names))
-    origin = f"From the header of [{source.relative_to(ROOT)}]({inclusion['path']})."
-    return f"{text}\n\n<small>{origin}</small>"
+    return "\n".join(line for line in lines if not re.match(r"\s*#( |$)", line))
 
 
 def is_doctested(page):
@@ -106,8 +53,7 @@ def is_doctested(page):
 
 def problems(page):
     text = read(page)
-    inclusions = [target_of(page, inclusion) for inclusion in INCLUSION.finditer(text)]
-    sources = [without_spaces(read(source)) for source in inclusions]
+    sources = []
     for link in LINK.finditer(text):
         if link["path"] is None:
             continue
@@ -115,7 +61,7 @@ def problems(page):
         if not target.exists():
             yield f"{link['path']} does not exist"
         elif target.suffix in (".rs", ".py"):
-            sources.append(without_spaces(read(target)))
+            sources += [without_spaces(read(target)), without_spaces(header_as_shown(target))]
         elif target.suffix == ".md" and link["anchor"] and link["anchor"] not in anchors(target):
             yield f"{target.name} has no heading {link['anchor']}"
     for language, code in CODE_BLOCK.findall(text):
@@ -151,10 +97,7 @@ def main():
     for chapter in chapters(book["items"]):
         page = BOOK / chapter["source_path"]
         listed.add(page)
-        content = INCLUSION.sub(lambda inclusion: included(page, inclusion), chapter["content"])
-        if '"header:' in content:
-            sys.exit(f"{page}: a link that includes a header must be alone on its line")
-        chapter["content"] = LINK.sub(lambda link: redirect(page, link), content)
+        chapter["content"] = LINK.sub(lambda link: redirect(page, link), chapter["content"])
     errors = [f"{page}: not in SUMMARY.md" for page in BOOK.rglob("*.md") if page not in listed]
     for page in sorted([*listed, *ROOT.glob("*.md")]):
         errors += [f"{page}: {problem}" for problem in problems(page)]

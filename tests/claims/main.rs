@@ -14,6 +14,7 @@
 //! - Each specification must be proved, and worlds must refine it: see [`proofs`].
 //! - Each specification must be unsafe with its protocol's classic mistake: see [`mistakes`].
 //! - The tables of the documents must be those of the registry.
+//! - What the book copies from the headers of source files must be up to date: see [`headers`].
 //!
 //! A run shows its [`progress`], and if it passes, it ends with a [`summary`] of what it has shown.
 //!
@@ -28,6 +29,7 @@ mod chapter;
 mod counts;
 mod cuts;
 mod graft;
+mod headers;
 mod mistakes;
 mod overview;
 mod progress;
@@ -331,6 +333,10 @@ fn pages_of_protocols(registry: &Arc<Vec<Suite>>) -> Vec<Trial> {
         let table = tables::summary(&shared, &Transitions::read()?);
         between(&root().join(COUNTS_PAGE), &table)
     })];
+    tests.push(trial(
+        "documents::the headers that the book copies",
+        pages_have_current_headers,
+    ));
     for (at, protocol) in registry.iter().enumerate() {
         if overview::quotes_promises(protocol.name) {
             let name = protocol.name;
@@ -352,6 +358,21 @@ fn pages_of_protocols(registry: &Arc<Vec<Suite>>) -> Vec<Trial> {
         }));
     }
     tests
+}
+
+/// Compares the text that the pages of protocols copy from source files with those files' headers.
+fn pages_have_current_headers() -> Result<(), Failed> {
+    let _guard = PAGE_LOCK.lock()?;
+    for file in fs::read_dir(root().join(PROTOCOLS_FOLDER))? {
+        let file = file?;
+        let path = file.path();
+        if path.extension().is_some_and(|kind| kind == "md") {
+            let page = format!("{PROTOCOLS_FOLDER}/{}", file.file_name().to_string_lossy());
+            let text = fs::read_to_string(&path)?;
+            compare(&path, &headers::regenerate(&root(), &page, &text)?)?;
+        }
+    }
+    Ok(())
 }
 
 fn every_trace_has_a_bug(registry: &[Suite]) -> Result<(), Failed> {
@@ -442,10 +463,14 @@ const CUTS_PAGE: &str = "models/book/concepts/cuts.md";
 const EVIDENCE_PAGE: &str = "models/book/proofs/evidence.md";
 const PROGRESS_PAGE: &str = "models/book/concepts/progress.md";
 const PROOFS_PAGE: &str = "models/book/proofs/README.md";
+const PROTOCOLS_FOLDER: &str = "models/book/protocols";
 
 const BEGIN: &str = "<!-- the registry: BLESS=1 cargo test documents -->\n";
 const BEGIN_PROMISES: &str = "<!-- the promises: BLESS=1 cargo test documents -->\n";
 const END: &str = "<!-- end -->";
+
+/// Held while a page is read and written, since two tests may write different parts of one page.
+static PAGE_LOCK: Mutex<()> = Mutex::new(());
 
 /// Compares what stands in a file between the lines [`BEGIN`] and [`END`].
 fn between(path: &Path, expected: &str) -> Result<(), Failed> {
@@ -454,9 +479,7 @@ fn between(path: &Path, expected: &str) -> Result<(), Failed> {
 
 /// Compares what stands in a file between the line `begin` and the next [`END`].
 fn after_line(path: &Path, begin: &str, expected: &str) -> Result<(), Failed> {
-    // Two tests may write different parts of one page.
-    static ONE_AT_A_TIME: Mutex<()> = Mutex::new(());
-    let _guard = ONE_AT_A_TIME.lock()?;
+    let _guard = PAGE_LOCK.lock()?;
     let text = fs::read_to_string(path)?;
     let missing = || format!("{} lacks the line {begin}", path.display());
     let (before, rest) = text.split_once(begin).ok_or_else(missing)?;

@@ -254,7 +254,8 @@ fn three_members_race_for_a_lock_without_errors() {
 #[test]
 fn what_a_wrong_clock_costs() {
     let page = include_str!("../../models/book/protocols/database.md");
-    let (_, rest) = page.split_once("```text\n").unwrap();
+    let (_, section) = page.split_once("### What a wrong clock costs").unwrap();
+    let (_, rest) = section.split_once("```text\n").unwrap();
     let (lines, _) = rest.split_once("```").unwrap();
     for members in [start(5, ""), start_agreed(5)] {
         eventually("a comparison", || members.info(2, "clock") == "agrees");
