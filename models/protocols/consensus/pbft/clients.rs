@@ -116,7 +116,13 @@ pub(super) fn clients(name: &str, cluster: &Cluster, scripts: &[Script]) -> Mode
                         .durable_states()
                         .all(|(_, durable)| durable.view <= final_view)
             },
-            QuietSuffix::without_history,
+            // Only a random run, which has no bound on the views, can have left that view before.
+            |suffix| {
+                suffix.without_history().when(move |state| {
+                    let mut states = state.durable_states();
+                    states.all(|(_, durable)| durable.view <= final_view)
+                })
+            },
         )
         .drop_obsolete(
             |_, _| true,

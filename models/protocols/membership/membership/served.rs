@@ -99,6 +99,8 @@ fn healthy(name: &str, bounds: Bounds, make: Make<'_, Membership>) -> Model {
                     && nodes.all(|(_, node)| node.volatile.singleton.lease.requests == 0)
             })
         })
+        // The condition tells a run without crashes by the world's own budget of them.
+        .only_within_bounds(STABLE)
 }
 
 /// The steps that lead to a state in which the first worker has the lease, and the second believes

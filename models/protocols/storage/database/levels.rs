@@ -20,6 +20,8 @@ const OVERLAP: Promise = Promise {
 /// person can read it at several levels.
 const CLUSTER: Cluster = Cluster {
     coordinators: 0,
+    // Each call names its own level. One at ALL may wait for a node that stays down.
+    read: Level::All,
     ..NO_READ_REPAIR
 };
 const LEVELS: [Level; 3] = [Level::One, Level::Quorum, Level::All];
