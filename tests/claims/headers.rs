@@ -19,7 +19,7 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::path::Path;
 
-/// How the first line of a region starts.
+/// The start of the first line of a region.
 const BEGIN: &str = "<!-- the header of ";
 const BEGIN_SUFFIX: &str = "): BLESS=1 cargo test documents -->";
 const END: &str = "<!-- end -->";
