@@ -169,7 +169,7 @@ pub(crate) fn summary(name: &str, tally: &Tally, judge: &Judge<'_>) -> (String, 
         )
     } else if tally.steps == 0 {
         return (paragraph("NO VERDICT: the log has no steps."), NO_VERDICT);
-    } else if !promises.is_empty() && idle.len() == promises.len() {
+    } else if !judge.has_decided() {
         let words = format!(
             "NO VERDICT: {name}.spec allows the {steps} of {runs}, but nothing is decided in them. \
              Let the runs go on for longer, and let the nodes say what they decide."

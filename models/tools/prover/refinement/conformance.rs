@@ -27,7 +27,7 @@ use super::relaxation::{Prospect, prospect};
 use super::search::{Point, Search};
 use super::table::{Table, columns};
 use super::values::{Quorum, Value};
-use crate::logic::{Formula, Invariant, Kind, SortId, SymbolId, System};
+use crate::logic::{Invariant, Kind, SortId, SymbolId, System};
 use crate::specification::Specification;
 pub use explanation::{Comments, Explanation, Rule, comments};
 use given::{Given, Named};
@@ -492,21 +492,26 @@ impl<'a> Judge<'a> {
                 is_never_set(self.system, relation, |action| self.has_taken(action))
             }
         };
-        // Facts are what a program tells its clients. Without any, nothing has been decided.
-        let is_decided = |formula: &Formula| {
-            let mut has_fact = self.program.promised.is_empty();
-            formula.mentions(&mut |it| has_fact |= self.program.promised.contains(&it.symbol));
-            has_fact
-        };
         let promises = self.system.invariants.iter().filter(|it| it.is_safety);
-        let applies = |it: &&Invariant| forced_truth(&it.formula.body, &is_empty) != Some(true);
-        let is_any_decided = promises
-            .clone()
-            .filter(applies)
-            .any(|it| is_decided(&it.formula.body));
+        let applies = |it: &Invariant| forced_truth(&it.formula.body, &is_empty) != Some(true);
         promises
-            .map(|it| (it.formula.name.as_str(), is_any_decided && applies(&it)))
+            .map(|it| (it.formula.name.as_str(), applies(it)))
             .collect()
+    }
+
+    /// True if the actions so far have made some promise more than trivially true, whether or not
+    /// the log has said their facts. If there are promises about facts, only those count.
+    pub fn has_decided(&self) -> bool {
+        let promised = &self.program.promised;
+        let is_empty = |relation| is_never_set(self.system, relation, |it| self.has_taken(it));
+        let mut promises = self.system.invariants.iter().filter(|it| it.is_safety);
+        promises.any(|Invariant { formula, .. }| {
+            let mut counts = promised.is_empty();
+            formula
+                .body
+                .mentions(&mut |it| counts |= promised.contains(&it.symbol));
+            counts && forced_truth(&formula.body, &is_empty) != Some(true)
+        })
     }
 }
 

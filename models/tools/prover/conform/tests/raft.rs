@@ -339,6 +339,19 @@ fn a_log_in_which_nothing_is_applied_has_no_verdict() {
 }
 
 #[test]
+fn a_pass_says_that_unsaid_commands_are_not_tested() {
+    let mut log = cluster(3);
+    for says in log
+        .iter_mut()
+        .filter_map(|line| line.get_mut("says")?.as_array_mut())
+    {
+        says.retain(|fact| fact[0] != "applied");
+    }
+    let phrase = "the log does not test: state_machine_safety";
+    conform(&["raft", "-"], text(&[&log])).is(PASSED, &[phrase]);
+}
+
+#[test]
 fn a_log_without_hears_is_judged_on_request() {
     let mut log = cluster(3);
     for line in &mut log {
