@@ -1,6 +1,5 @@
 //! Worlds with correct clients, which wait for their replies.
 
-use quorate_checker::property::QuietSuffix;
 use quorate_checker::scope::observed;
 use quorate_checker::state::{Envelope, nobody_waits};
 use quorate_checker::variant::Variant;
@@ -99,9 +98,7 @@ pub(super) fn clients(name: &str, cluster: &Cluster, scripts: &[Script]) -> Mode
             .fires_only_in_quiet_suffix("retransmissions", |timer| *timer == Timer::Resend)
             .never(kind!(deliver Message::Status));
     }
-    let mut views = (cluster.last_view.0..).map(View);
-    let is_correct = |view: &View| !cluster.byzantine.contains(cluster.sizes.primary(*view));
-    let final_view = views.find(is_correct).expect("a correct replica");
+    let final_view = final_view(&cluster);
     let obsolete = cluster.obsolete(Scope::Whole);
     cluster
         .recovering(world, Scope::Whole)
@@ -118,10 +115,9 @@ pub(super) fn clients(name: &str, cluster: &Cluster, scripts: &[Script]) -> Mode
             },
             // Only a random run, which has no bound on the views, can have left that view before.
             |suffix| {
-                suffix.without_history().when(move |state| {
-                    let mut states = state.durable_states();
-                    states.all(|(_, durable)| durable.view <= final_view)
-                })
+                suffix
+                    .without_history()
+                    .when(move |state| state.durable_states().all(|(_, it)| it.view <= final_view))
             },
         )
         .drop_obsolete(
@@ -230,4 +226,11 @@ fn operation(op: Op) -> Operation {
             value: value.to_owned(),
         },
     }
+}
+
+/// The last view that a search may reach or, if its primary is Byzantine, the next correct one's.
+fn final_view(cluster: &Cluster) -> View {
+    let mut views = (cluster.last_view.0..).map(View);
+    let is_correct = |view: &View| !cluster.byzantine.contains(cluster.sizes.primary(*view));
+    views.find(is_correct).expect("a correct replica")
 }
