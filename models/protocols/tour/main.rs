@@ -7,12 +7,11 @@ use std::error::Error;
 use std::process::ExitCode;
 
 use quorate_checker::action::Action;
-use quorate_checker::check::{Check, Suite};
+use quorate_checker::check::{Check, Settings, Suite};
 use quorate_checker::engine::{self, Options, example, ignore_progress, search};
-use quorate_checker::reference::{self, Found};
 use quorate_checker::refinement::REFINES;
 use quorate_checker::state::FailureKind;
-use quorate_checker::tooling::{AnyWorld, thousands};
+use quorate_checker::tooling::thousands;
 use quorate_checker::trace::{replay, with_mistakes_early};
 use quorate_prover::Verdict;
 use quorate_tour::raft_paper::properties::STATE_MACHINE_SAFETY;
@@ -85,39 +84,29 @@ fn check(suite: &Suite) -> Outcome {
     print_row("", "states", "stateright", "our checker");
     for name in SMALL_WORLDS {
         let world = find(suite, name)?.world().without_progress();
-        // stateright has neither of these reductions.
-        let world = world.without_symmetry().without_fusion();
-        let states = exhausted(&world)?;
-        let theirs = reference::search(world.clone(), 1, None, &mut ignore_progress);
-        if theirs.verdict != engine::Verdict::Exhausted || theirs.unique != states {
-            let Found {
-                verdict, unique, ..
-            } = theirs;
-            return Err(
-                format!("for stateright, {name} is {verdict} after {unique} states").into(),
-            );
+        let check = Check::holds(move || world.clone());
+        // This runs both searches, and has a mismatch unless they find the same number of states.
+        let settings = Settings::one_of(usize::MAX);
+        let report = check.run_by_stateright(suite.name, &settings, &mut ignore_progress)?;
+        if let Some(mismatch) = report.mismatch {
+            return Err(format!("{mismatch}\n{}", report.trace.unwrap_or_default()).into());
         }
-        print_row(world.summary(), &thousands(states), "HOLDS", "HOLDS");
+        print_row(
+            &check.summary(),
+            &thousands(report.unique),
+            "HOLDS",
+            "HOLDS",
+        );
     }
     let world = find(suite, LARGE_WORLD)?.world().without_progress();
-    print_row(
-        world.summary(),
-        &thousands(exhausted(&world)?),
-        "not run",
-        "HOLDS",
-    );
-    Ok(())
-}
-
-/// The number of states of a world in which quorate's engine finds that every property holds.
-fn exhausted(world: &AnyWorld) -> Outcome<usize> {
-    let outcome = search(world, Options::default(), &mut ignore_progress);
+    let outcome = search(&world, Options::default(), &mut ignore_progress);
     if outcome.verdict != engine::Verdict::Exhausted {
-        let name = world.name();
-        let advice = format!("`cargo papers check raft_paper {name}` shows why");
-        return Err(format!("the world {name} is {}: {advice}", outcome.verdict).into());
+        let advice = format!("`cargo papers check raft_paper {LARGE_WORLD}` shows why");
+        return Err(format!("the world {LARGE_WORLD} is {}: {advice}", outcome.verdict).into());
     }
-    Ok(outcome.unique)
+    let states = thousands(outcome.unique);
+    print_row(world.summary(), &states, "not run", "HOLDS");
+    Ok(())
 }
 
 fn print_row(cluster: &str, states: &str, stateright: &str, engine: &str) {
