@@ -78,11 +78,8 @@ impl Line {
     pub(crate) fn parse(bytes: &[u8]) -> Result<Self, String> {
         // serde would read a list as the fields in their order.
         if !bytes.trim_ascii_start().starts_with(b"{") {
-            return Err(
-                "each line must be a JSON object. Send the program's other output to \
-                        standard error"
-                    .to_owned(),
-            );
+            let advice = "Send the program's other output to standard error";
+            return Err(format!("each line must be a JSON object. {advice}"));
         }
         serde_json::from_slice(bytes.trim_ascii_end()).map_err(|error| {
             let words = error.to_string();

@@ -93,7 +93,7 @@ fn run(arguments: &Arguments) -> Result<u8, String> {
         Some(specification) => specification,
         None => &read(name)?,
     };
-    let mut judge = Judge::new(specification)?;
+    let mut judge = Judge::new(specification).map_err(|error| error.to_string())?;
     let Some(path) = &arguments.log else {
         print(&expectations::list(specification, judge.system())?);
         return Ok(0);

@@ -364,13 +364,18 @@ impl<'a> Reader<'a> {
     pub(crate) fn give(&mut self, line: &Line, judge: &mut Judge<'_>) -> Result<(), String> {
         for row in line.given.iter().flatten() {
             let (name, cells) = split(row, "given")?;
-            let Some(kind) = self.system.quorums.iter().position(|it| it.name == name) else {
-                judge.give(&self.atom(self.symbol(name, Kind::Immutable, "given")?, cells)?)?;
-                continue;
+            let given = match self.system.quorums.iter().position(|it| it.name == name) {
+                None => {
+                    judge.give(&self.atom(self.symbol(name, Kind::Immutable, "given")?, cells)?)
+                }
+                Some(kind) => {
+                    let (size, cells) = cells.split_last().unwrap_or((&Json::Null, &[]));
+                    let sorts = &self.system.quorums[kind].parameters;
+                    let arguments = self.values(name, sorts, cells)?;
+                    judge.give_quorum(kind, &arguments, self.quorum(name, size)?)
+                }
             };
-            let (size, cells) = cells.split_last().unwrap_or((&Json::Null, &[]));
-            let arguments = self.values(name, &self.system.quorums[kind].parameters, cells)?;
-            judge.give_quorum(kind, &arguments, self.quorum(name, size)?)?;
+            given.map_err(|error| error.to_string())?;
         }
         Ok(())
     }

@@ -39,13 +39,14 @@ pub(crate) struct Cause {
 /// A step that is not accepted.
 pub(crate) struct Finding<'a> {
     pub(crate) specification: &'a str,
-    /// False if the search only gave up.
+    /// True if the step is proved wrong. Otherwise the search gave up, and the step may be right.
     pub(crate) is_refused: bool,
     /// The numbers of the line and of the run, counted from 1.
     pub(crate) line: usize,
     pub(crate) run: usize,
-    /// The notes of the run and of the step.
-    pub(crate) notes: [Option<&'a str>; 2],
+    /// The `note` in the run's first line, and that in the step's line.
+    pub(crate) run_note: Option<&'a str>,
+    pub(crate) step_note: Option<&'a str>,
     pub(crate) reader: &'a Reader<'a>,
     pub(crate) step: &'a Step,
     pub(crate) explanation: &'a Explanation,
@@ -59,7 +60,8 @@ impl Finding<'_> {
             "NO VERDICT"
         };
         let node = self.reader.node_name(self.step.node);
-        let note = self.notes[0]
+        let note = self
+            .run_note
             .map(|note| format!(" ({note})"))
             .unwrap_or_default();
         format!(
@@ -98,7 +100,7 @@ impl Finding<'_> {
         } = self;
         let mut text = paragraph(&self.headline());
         let restart = step.is_restart.then_some("the node restarts");
-        let input = self.notes[1].or(restart).map(str::to_owned);
+        let input = self.step_note.or(restart).map(str::to_owned);
         let parts = [
             ("  input    ", Vec::from_iter(input)),
             ("  hears    ", self.reader.facts(&step.hears)),
@@ -153,12 +155,6 @@ pub(crate) fn summary(name: &str, tally: &Tally, judge: &Judge<'_>) -> (String, 
         refused, given_up, ..
     } = *tally;
     let (runs, steps) = (counted(tally.runs, "run"), counted(tally.steps, "step"));
-    let promises = judge.promises();
-    let idle: Vec<&str> = promises
-        .iter()
-        .filter(|(_, applies)| !applies)
-        .map(|it| it.0)
-        .collect();
     let (mut sentences, status) = if refused > 0 {
         let words = format!("REFUSED: {refused} of {runs}. {name}.spec allows the {steps} before.");
         (vec![words], REFUSED)
@@ -181,18 +177,10 @@ pub(crate) fn summary(name: &str, tally: &Tally, judge: &Judge<'_>) -> (String, 
         );
         (vec![words], PASSED)
     };
-    sentences.extend(tally.causes.iter().map(
-        |Cause {
-             words,
-             runs,
-             first_line,
-         }| {
-            format!(
-                "- {}, first in line {first_line}: {words}.",
-                counted(*runs, "run")
-            )
-        },
-    ));
+    for cause in &tally.causes {
+        let (runs, line) = (counted(cause.runs, "run"), cause.first_line);
+        sentences.push(format!("- {runs}, first in line {line}: {}.", cause.words));
+    }
     if given_up > 0 {
         sentences.push(format!("The search gave up in {given_up} of {runs}."));
     }
@@ -204,7 +192,10 @@ pub(crate) fn summary(name: &str, tally: &Tally, judge: &Judge<'_>) -> (String, 
         "Actions that no step has taken",
         &judge.untaken_actions(),
     ));
-    sentences.extend(listed("Promises that the log does not test", &idle));
+    sentences.extend(listed(
+        "Promises that the log does not test",
+        &judge.untested_promises(),
+    ));
     sentences.extend(listed("Facts that no step has said", &judge.unsaid_facts()));
     (sentences.iter().map(|it| paragraph(it)).collect(), status)
 }

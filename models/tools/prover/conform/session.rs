@@ -129,7 +129,7 @@ impl<'a> Session<'a> {
     /// Reports a step that is not accepted: in full if it is the first with its cause.
     fn object(&mut self, line: &Line, step: &Step, objection: Objection) -> Result<(), String> {
         let (explanation, is_refused, count) = match objection {
-            Objection::Mistake(mistake) => return Err(mistake),
+            Objection::Mistake(mistake) => return Err(mistake.to_string()),
             Objection::Refused(explanation) => (explanation, true, &mut self.tally.refused),
             Objection::GaveUp(explanation) => (explanation, false, &mut self.tally.given_up),
         };
@@ -140,7 +140,8 @@ impl<'a> Session<'a> {
             is_refused,
             line: self.line,
             run: self.tally.runs,
-            notes: [run.note.as_deref(), line.note.as_deref()],
+            run_note: run.note.as_deref(),
+            step_note: line.note.as_deref(),
             reader: &run.reader,
             step,
             explanation: &explanation,

@@ -28,6 +28,7 @@ use super::search::{Point, Search};
 use super::table::{Table, columns};
 use super::values::{Quorum, Value};
 use crate::logic::{Invariant, Kind, SortId, SymbolId, System};
+use crate::source::SpecificationError;
 use crate::specification::Specification;
 pub use explanation::{Comments, Explanation, Rule, comments};
 use given::{Given, Named};
@@ -45,7 +46,7 @@ pub struct Atom {
 /// A change of a node's local state.
 #[derive(Clone, Debug)]
 pub enum Edit {
-    /// Makes a relation false, or a function 0, for all arguments.
+    /// Removes all rows of a symbol. A relation is then false everywhere, and a function is 0.
     Clear(SymbolId),
     /// Makes a row of a relation true, or gives a function a result.
     Add(Atom),
@@ -71,16 +72,22 @@ pub struct Step {
 /// The reason why a step is not accepted. The run cannot go on after it.
 #[derive(Debug)]
 pub enum Objection {
-    /// The step cannot be judged, because the log has a mistake. The sentence says what to change.
-    Mistake(String),
+    /// The step cannot be judged, because the log has a mistake.
+    Mistake(LogError),
     /// No actions of the specification explain the step.
     Refused(Box<Explanation>),
     /// The search has neither found such actions, nor shown that there are none.
     GaveUp(Box<Explanation>),
 }
 
-impl From<String> for Objection {
-    fn from(mistake: String) -> Self {
+/// A mistake in a log, as opposed to one in the program that wrote it. Prints as a sentence that
+/// says what to change.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{0}")]
+pub struct LogError(String);
+
+impl From<LogError> for Objection {
+    fn from(mistake: LogError) -> Self {
         Self::Mistake(mistake)
     }
 }
@@ -124,21 +131,19 @@ impl<'a> Judge<'a> {
     ///
     /// # Errors
     ///
-    /// If the specification has a mistake, or cannot judge a log. The text says why.
-    pub fn new(specification: &'a Specification) -> Result<Self, String> {
-        let system = specification.system().map_err(|it| it.to_string())?;
-        let program = specification.program().map_err(|it| it.to_string())?;
+    /// If the specification has a mistake, or has an axiom that no log can show to be true.
+    pub fn new(specification: &'a Specification) -> Result<Self, SpecificationError> {
+        let (system, program) = (specification.system()?, specification.program()?);
         let source = &specification.source;
         let mut axioms = system.axioms.iter().zip(&program.axioms);
         if let Some((axiom, _)) = axioms.find(|(_, planned)| planned.refutation.is_err()) {
-            return Err(format!(
-                "{}.spec cannot judge a log: its axiom `{}` ({}) says that some value exists among \
+            let message = format!(
+                "{}.spec cannot judge a log: its axiom `{}` says that some value exists among \
                  infinitely many, which no log can show. Name that value by an immutable function \
                  or constant.",
-                source.name,
-                axiom.name,
-                source.place(axiom.span)
-            ));
+                source.name, axiom.name
+            );
+            return Err(source.error(axiom.span.mistake(message)));
         }
         Ok(Self {
             specification,
@@ -170,7 +175,7 @@ impl<'a> Judge<'a> {
     /// # Errors
     ///
     /// If that contradicts what an earlier line has given or has relied on.
-    pub fn give(&mut self, atom: &Atom) -> Result<(), String> {
+    pub fn give(&mut self, atom: &Atom) -> Result<(), LogError> {
         self.given.add(self.system, atom)
     }
 
@@ -184,7 +189,7 @@ impl<'a> Judge<'a> {
         kind: usize,
         arguments: &[Value],
         quorum: Quorum,
-    ) -> Result<(), String> {
+    ) -> Result<(), LogError> {
         self.given.add_quorum(self.system, kind, arguments, quorum)
     }
 
@@ -274,7 +279,7 @@ impl<'a> Judge<'a> {
         let mistake = |words: &str, atom: &Atom, rest: &str| {
             let evaluator = Evaluator::new(system, immutables, self.given.nodes, Vec::new());
             let atom = evaluator.show_row(step.node, atom.symbol, &atom.values);
-            Objection::Mistake(format!("{words} {atom}, {rest}"))
+            Objection::Mistake(LogError(format!("{words} {atom}, {rest}")))
         };
         let mut before = known.map_or_else(|| self.initial(step.node, immutables), Ok)?;
         for fact in &step.hears {
@@ -436,10 +441,10 @@ impl<'a> Judge<'a> {
         search.explain_directly(&before, &[]).is_ok()
     }
 
-    fn check_axioms(&self, evaluator: &mut Evaluator<'_>) -> Result<(), String> {
+    fn check_axioms(&self, evaluator: &mut Evaluator<'_>) -> Result<(), LogError> {
         let verdict = diagnosis::check_axioms(&self.specification.source, self.program, evaluator);
         self.given.check_complete(evaluator)?;
-        verdict.map_err(|it| format!("{}; change `given`", it.diagnosis))
+        verdict.map_err(|it| LogError(format!("{}; change `given`", it.diagnosis)))
     }
 
     /// Ends a run. Tests the axioms on all values that were given in it.
@@ -447,7 +452,7 @@ impl<'a> Judge<'a> {
     /// # Errors
     ///
     /// If an axiom is false.
-    pub fn end(&self, names: Names<'_>) -> Result<(), String> {
+    pub fn end(&self, names: Names<'_>) -> Result<(), LogError> {
         let immutables = self.given.named(self.system, names);
         let (nodes, tables) = (self.given.nodes, vec![&*self.given.tables]);
         let samples = self.given.arguments_of_quorums(self.system);
@@ -482,9 +487,9 @@ impl<'a> Judge<'a> {
         self.is_taken[index] && (is_claimed || !action.only_emits)
     }
 
-    /// The names of the `safety` lines, each with true if the steps so far could have broken it. A
-    /// promise about applied commands says nothing of a log in which no node says `applied`.
-    pub fn promises(&self) -> Vec<(&'a str, bool)> {
+    /// The names of the `safety` lines that no step so far could have broken. A promise about
+    /// applied commands says nothing of a log in which no node says `applied`.
+    pub fn untested_promises(&self) -> Vec<&'a str> {
         let symbols = &self.system.vocabulary.symbols;
         let is_empty = |relation: SymbolId| match symbols[relation].kind {
             Kind::Fact => !self.is_said[relation],
@@ -492,10 +497,11 @@ impl<'a> Judge<'a> {
                 is_never_set(self.system, relation, |action| self.has_taken(action))
             }
         };
-        let promises = self.system.invariants.iter().filter(|it| it.is_safety);
-        let applies = |it: &Invariant| forced_truth(&it.formula.body, &is_empty) != Some(true);
-        promises
-            .map(|it| (it.formula.name.as_str(), applies(it)))
+        self.system
+            .invariants
+            .iter()
+            .filter(|it| it.is_safety && forced_truth(&it.formula.body, &is_empty) == Some(true))
+            .map(|it| it.formula.name.as_str())
             .collect()
     }
 

@@ -78,7 +78,7 @@ impl Page {
     }
 }
 
-/// The rows of a table from some place on, in ascending order.
+/// An iterator over the rows of a table, in ascending order. It may begin at any row.
 #[derive(Clone)]
 pub(super) struct Rows<'a> {
     table: &'a Table,

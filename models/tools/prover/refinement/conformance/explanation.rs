@@ -4,6 +4,7 @@
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
 
+use super::LogError;
 use crate::logic::{Binder, Formula, Kind, NODE, SymbolId, Update, VariableId};
 use crate::refinement::diagnosis::{NearMiss, bindings, near_misses};
 use crate::refinement::evaluation::Tables;
@@ -197,21 +198,22 @@ fn writers(source: &Source, search: &Search<'_, '_>, nearest: &Point) -> Rule {
     Rule { cause, text }
 }
 
-/// The sentence for a call that has a `parameter` which only a `fact` could tell, and none does.
+/// The error for a step that takes an action, but does not say the `fact` from which alone the value
+/// of the action's `parameter` could be known.
 pub(super) fn of_unsaid_value(
     search: &Search<'_, '_>,
     call: &Call,
     parameter: VariableId,
     fact: SymbolId,
-) -> String {
+) -> LogError {
     let system = search.evaluator.system;
-    format!(
+    LogError(format!(
         "the step takes the action `{}`, but does not tell its `{}`: say `{}` in this very step, \
          once for each such action",
         system.actions[call.action].name,
         system.vocabulary.variables[parameter].name,
         system.vocabulary.symbols[fact].name
-    )
+    ))
 }
 
 fn call_text(search: &Search<'_, '_>, call: &Call) -> String {

@@ -5,13 +5,13 @@ use std::collections::BTreeMap;
 
 use quorate_machine::NodeSet;
 
-use super::{Atom, Names, blank};
+use super::{Atom, LogError, Names, blank};
 use crate::logic::{SortId, System};
 use crate::refinement::evaluation::{Evaluator, Immutables};
 use crate::refinement::table::Table;
 use crate::refinement::values::{Quorum, UNMENTIONED, Value};
 
-/// The quorum that needs no row.
+/// A log need not give the quorum with this name. It is then more than half of the nodes.
 const MAJORITY: &str = "majority";
 
 pub(super) struct Given {
@@ -41,20 +41,20 @@ impl Given {
         &mut self,
         system: &System,
         Atom { symbol, values }: &Atom,
-    ) -> Result<(), String> {
+    ) -> Result<(), LogError> {
         let declared = &system.vocabulary.symbols[*symbol];
         let name = &declared.name;
         let table = &mut self.tables[*symbol];
         if declared.is_function && table.has(&values[..values.len() - 1]) && !table.has(values) {
-            return Err(format!(
+            return Err(LogError(format!(
                 "`{name}` is immutable, and has already been given another result for these \
                  arguments"
-            ));
+            )));
         }
         if self.denied.get_mut()[*symbol].has(values) {
-            return Err(format!(
+            return Err(LogError(format!(
                 "an earlier step has taken this row of `{name}` to be false: give it sooner"
-            ));
+            )));
         }
         table.insert(values);
         Ok(())
@@ -66,15 +66,15 @@ impl Given {
         kind: usize,
         arguments: &[Value],
         quorum: Quorum,
-    ) -> Result<(), String> {
+    ) -> Result<(), LogError> {
         let entry = self.quorums.get_mut().entry((kind, arguments.to_vec()));
         if *entry.or_insert_with(|| quorum.clone()) == quorum {
             return Ok(());
         }
-        Err(format!(
+        Err(LogError(format!(
             "the quorum `{}` cannot change within a run: give it in the run's first line",
             system.quorums[kind].name
-        ))
+        )))
     }
 
     /// The arguments for which quorums are given. No table has them.
@@ -97,13 +97,13 @@ impl Given {
     }
 
     /// Fails if an evaluator has needed a value that the log has not given.
-    pub(super) fn check_complete(&self, evaluator: &Evaluator<'_>) -> Result<(), String> {
+    pub(super) fn check_complete(&self, evaluator: &Evaluator<'_>) -> Result<(), LogError> {
         evaluator.finish().map_err(|_| {
             let lacking = self.lacking.take().unwrap_or_default();
-            format!(
+            LogError(format!(
                 "the step depends on {lacking}, which the log has not given: add its row to \
                  `given`, in this line or an earlier one"
-            )
+            ))
         })
     }
 }

@@ -15,8 +15,10 @@ use crate::refinement::values::Argument;
 use crate::report::Verdict;
 use crate::specification::Specification;
 
-/// An invariant that the goal of a search breaks, whatever the other nodes and the past are like.
-/// There is none unless the specification is proved, which is tried only once it matters.
+/// Finds an invariant that the node's new state, which is the goal of the `search`, breaks by itself.
+///
+/// Only a proved invariant shows that the state cannot be reached. A proof takes time, so it is
+/// made only after a broken invariant is found. Returns `None` if the proof fails.
 pub(super) fn broken(specification: &Specification, search: &mut Search<'_, '_>) -> Option<Rule> {
     let system = search.evaluator.system;
     let tables: Vec<Rc<Table>> = search.goal.iter().cloned().map(Rc::new).collect();
@@ -68,8 +70,9 @@ fn test(
     })
 }
 
-/// A consequence of a formula that reads only the local state of `nodes`. Without `is_positive`, a
-/// formula of that kind from which it follows.
+/// Replaces each part of a formula that reads more than the local state of `nodes` by a constant.
+/// The result follows from the formula. Under a negation, where `is_positive` is false, the formula
+/// follows from the result.
 fn weakened(
     system: &System,
     formula: &Formula,

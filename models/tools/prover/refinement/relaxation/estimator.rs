@@ -282,9 +282,9 @@ impl<'r, 'a> Estimator<'r, 'a> {
         &mut self,
         query: &[Operation],
         of: &Estimate,
-        it: Certainty,
+        certainty: Certainty,
     ) -> bool {
-        self.solve(query, of, it, &mut |_| true)
+        self.solve(query, of, certainty, &mut |_| true)
     }
 
     /// Visits the values that may solve a query, or some that surely do, until `visit` returns

@@ -115,7 +115,7 @@ impl Run<'_> {
 
     /// The verdict of the judge of logs on a step of n0.
     fn judge(&self, specification: &Specification, states: [&State; 2]) -> Result<(), Objection> {
-        let mut judge = Judge::new(specification)?;
+        let mut judge = Judge::new(specification).unwrap();
         let system = judge.system();
         let id = |name: &str| {
             system
