@@ -302,8 +302,9 @@ pub fn changes(old: &Node, new: &Node) -> Vec<Change> {
     compare_nodes(old, new, false)
 }
 
-/// As [`changes`], but a collection whose elements differ is one [`Edit::Replaced`] of the whole
-/// collection. So each result has the value of its field in both states.
+/// The fields in which two states differ, each with its value in both states. Unlike [`changes`],
+/// this does not list the elements that a collection gains or loses. It reports the whole collection
+/// as [replaced](Edit::Replaced).
 pub fn differing_fields(one: &Node, other: &Node) -> Vec<Change> {
     compare_nodes(one, other, true)
 }

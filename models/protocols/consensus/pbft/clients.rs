@@ -113,7 +113,8 @@ pub(super) fn clients(name: &str, cluster: &Cluster, scripts: &[Script]) -> Mode
                         .durable_states()
                         .all(|(_, durable)| durable.view <= final_view)
             },
-            // Only a random run, which has no bound on the views, can have left that view before.
+            // A random run has no bound on the views, so it may be past that view already. The
+            // promise then does not apply.
             |suffix| {
                 suffix
                     .without_history()
@@ -228,7 +229,8 @@ fn operation(op: Op) -> Operation {
     }
 }
 
-/// The last view that a search may reach or, if its primary is Byzantine, the next correct one's.
+/// The view in which the cluster must settle once faults end: the first one, from the world's last
+/// view on, whose primary is correct.
 fn final_view(cluster: &Cluster) -> View {
     let mut views = (cluster.last_view.0..).map(View);
     let is_correct = |view: &View| !cluster.byzantine.contains(cluster.sizes.primary(*view));

@@ -99,7 +99,8 @@ fn healthy(name: &str, bounds: Bounds, make: Make<'_, Membership>) -> Model {
                     && nodes.all(|(_, node)| node.volatile.singleton.lease.requests == 0)
             })
         })
-        // The condition tells a run without crashes by the world's own budget of them.
+        // The condition above takes an unused budget of crashes to mean that no node has crashed. A
+        // random run has a larger budget, so there it would also be true after a crash.
         .only_within_bounds(STABLE)
 }
 

@@ -204,7 +204,7 @@ impl Machine for Replica {
                 out.send(from, Message::Digests { call_id, digests });
             }
             Message::Digests { call_id, digests } => {
-                // An answer may be that to an earlier question, or to an earlier comparison.
+                // A late answer may belong to an earlier level, or to an earlier comparison.
                 let places = digests.iter().map(|(place, _)| *place).collect();
                 if state.volatile.asked == Some((call_id, places)) {
                     self.compare(state, call_id, digests, out);

@@ -101,9 +101,11 @@ impl Ghost<Reader> for Read {
     }
 }
 
-/// The letters of two replicas, as their clients have set them, and the comparisons in progress.
+/// Keeps its own copy of the leaves of both replicas, and checks the result of each comparison
+/// against it.
 #[derive(Clone, PartialEq, Eq, Hash)]
 pub(super) struct Compared {
+    /// The letter in each leaf of each replica.
     letters: BTreeMap<NodeId, Vec<char>>,
     /// For each comparison in progress, the leaves that have been written since it began.
     open: BTreeMap<CallId, BTreeSet<u8>>,

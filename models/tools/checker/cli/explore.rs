@@ -33,9 +33,9 @@ pub(super) fn explore(
     let named = (is_named || violation.is_some()).then_some(check);
     let playground = Playground::new(protocol, named, traces, address.ip());
     if let Some(violation) = violation {
-        playground
-            .iter()
-            .for_each(|it| it.remember(check, &violation));
+        if let Some(playground) = &playground {
+            playground.remember(check, &violation);
+        }
         let Violation {
             world,
             property,

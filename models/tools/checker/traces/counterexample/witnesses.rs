@@ -355,10 +355,8 @@ impl Reading {
     }
 
     /// True if the property reads just this field, and not only another element of its collection.
-    fn has_read_exactly(&self, part: &str, path: &str) -> bool {
-        self.read
-            .iter()
-            .any(|read| read.part == part && read.path == path)
+    fn has_read_exactly(&self, path: &str) -> bool {
+        self.read.iter().any(|read| read.path == path)
     }
 
     /// The first fields that the property reads, with their whole values.
@@ -383,25 +381,25 @@ fn conflicting_fields(one: &Reading, other: &Reading) -> Vec<Witness> {
         let is_collection = old.starts_with(['[', '{']);
         // An empty collection has no byte to change, and so is never seen to be read.
         if is_read == [true; 2] || is_collection && is_read.contains(&true) {
-            let is_exact = [one, other]
-                .iter()
-                .any(|it| it.has_read_exactly(part, &field));
-            conflicts.push((is_exact, field, [old, new]));
+            conflicts.push((field, [old, new]));
         }
     }
     // If the property reads one element of a collection, only that element is shown.
-    let exact: Vec<String> = conflicts
+    let is_read_element = |field: &String| {
+        field.contains('[') && [one, other].iter().any(|it| it.has_read_exactly(field))
+    };
+    let collections: Vec<String> = conflicts
         .iter()
-        .filter(|(is_exact, field, _)| *is_exact && field.contains('['))
-        .map(|(_, field, _)| without_indices(field))
+        .filter(|(field, _)| is_read_element(field))
+        .map(|(field, _)| without_indices(field))
         .collect();
-    conflicts.retain(|(is_exact, field, _)| {
-        *is_exact && field.contains('[') || !exact.contains(&without_indices(field))
+    conflicts.retain(|(field, _)| {
+        is_read_element(field) || !collections.contains(&without_indices(field))
     });
     conflicts.truncate(FIELDS_MAX);
     let mut witnesses = Vec::new();
     for (side, reading) in [one, other].into_iter().enumerate() {
-        for (_, path, values) in &conflicts {
+        for (path, values) in &conflicts {
             witnesses.push(field(reading.node, path, &values[side]));
         }
     }
