@@ -303,8 +303,8 @@ pub fn changes(old: &Node, new: &Node) -> Vec<Change> {
 }
 
 /// The fields in which two states differ, each with its value in both states. Unlike [`changes`],
-/// this does not list the elements that a collection gains or loses. It reports the whole collection
-/// as [replaced](Edit::Replaced).
+/// this does not list the elements that a collection gains or loses. It reports the whole
+/// collection as [replaced](Edit::Replaced).
 pub fn differing_fields(one: &Node, other: &Node) -> Vec<Change> {
     compare_nodes(one, other, true)
 }

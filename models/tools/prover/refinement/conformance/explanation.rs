@@ -198,8 +198,8 @@ fn writers(source: &Source, search: &Search<'_, '_>, nearest: &Point) -> Rule {
     Rule { cause, text }
 }
 
-/// The error for a step that takes an action, but does not say the `fact` from which alone the value
-/// of the action's `parameter` could be known.
+/// The error for a step that takes an action, but does not say the `fact` from which alone the
+/// value of the action's `parameter` could be known.
 pub(super) fn of_unsaid_value(
     search: &Search<'_, '_>,
     call: &Call,

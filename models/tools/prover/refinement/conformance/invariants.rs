@@ -15,7 +15,7 @@ use crate::refinement::values::Argument;
 use crate::report::Verdict;
 use crate::specification::Specification;
 
-/// Finds an invariant that the node's new state, which is the goal of the `search`, breaks by itself.
+/// Finds an invariant that the node's new state breaks by itself. That state is the search's goal.
 ///
 /// Only a proved invariant shows that the state cannot be reached. A proof takes time, so it is
 /// made only after a broken invariant is found. Returns `None` if the proof fails.
