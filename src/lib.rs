@@ -1,29 +1,36 @@
 //! The classic protocols of distributed systems as pure state machines, model-checked, then
 //! deployed.
 //!
-//! This crate re-exports the parts that you deploy: [`machine`], the framework; [`protocols`], in
-//! which each protocol is a [`machine::Machine`]; and [`runtime`], which runs them over UDP. The
-//! last two need the features of the same names, which are on by default. The feature `papers`
-//! adds Raft, PBFT and epidemics as their papers state them, and two stores, each in one file.
+//! No version is published yet, so depend on a copy of the repository. These features are enough
+//! for the samples of all systems. Add `runtime` to run one over UDP.
 //!
-//! The protocols' properties, and the small finite models in which they are checked exhaustively,
-//! are in the crate `quorate-models`. With the feature `checker`, `prelude` has what you need to
-//! check a protocol of your own. With the feature `deploy`, the same program also serves it.
-//! With the feature `proofs`, it also proves a specification of the protocol for any number of
-//! nodes, and checks that your code follows that specification. With the feature `inference`, it
-//! searches for the invariants that the proof needs.
-//!
-//! A machine is a plain value that holds the configuration of one node, and does no I/O:
-//!
+//! ```toml
+//! [dependencies.quorate]
+//! path = "../quorate"
+//! default-features = false
+//! features = ["protocols", "simulation"]
 //! ```
-//! use quorate::machine::{NodeId, NodeSet};
-//! use quorate::protocols::storage::gossip::Gossip;
 //!
-//! let members = NodeSet::first(3);
-//! let node = |me| Gossip::new(me, members.into());
-//! let cluster: Vec<Gossip> = members.iter().map(node).collect();
-//! assert_eq!(cluster[2].me, NodeId(2));
-//! ```
+#![cfg_attr(feature = "protocols", doc = include_str!("systems.md"))]
+//!
+//! # Features
+//!
+//! A module is on these pages only if its feature is on. The module [`machine`] is always there. It
+//! has the trait [`Machine`](machine::Machine), which every protocol implements.
+//!
+//! | feature | what it adds |
+//! |---|---|
+//! | `papers` | Paxos, Raft, PBFT and epidemics as their papers state them, and two small stores |
+//! | `protocols` | all systems of the library, those of `papers` included |
+//! | `simulation` | a cluster in one thread, with simulated time and faults |
+//! | `runtime` | the adapter that runs a node over UDP |
+//! | `server` | settings, metrics, a port for Redis clients and the operator's procedures |
+//! | `command` | the program `quorate`; this is the default feature |
+//! | `checker` | the model checker, for a protocol of your own: see [`prelude`] |
+//! | `proofs` | proofs of your specification, and the check that your code follows it |
+//! | `inference` | a search for the invariants that such a proof needs |
+//! | `deploy` | a server for your protocol, and `simulator`, which tests whole servers |
+//! | `distributed-search` | a search of one model by several processes |
 #![cfg_attr(not(any(feature = "runtime", feature = "checker")), no_std)]
 
 #[cfg(feature = "checker")]
@@ -33,19 +40,26 @@ pub mod state_machine;
 
 #[cfg(feature = "checker")]
 pub use quorate_checker as checker;
+#[doc(inline)]
 pub use quorate_machine as machine;
 #[cfg(feature = "papers")]
+#[doc(inline)]
 pub use quorate_papers as papers;
 #[cfg(feature = "protocols")]
+#[doc(inline)]
 pub use quorate_protocols as protocols;
 #[cfg(feature = "proofs")]
 pub use quorate_prover as proofs;
 #[cfg(feature = "runtime")]
+#[doc(inline)]
 pub use quorate_runtime as runtime;
 #[cfg(feature = "server")]
 pub use quorate_server as server;
 #[cfg(feature = "deploy")]
 pub use quorate_server_simulation as simulator;
+#[cfg(feature = "simulation")]
+#[doc(inline)]
+pub use quorate_simulation as simulation;
 
 /// The names that a protocol of your own needs. Those for checking it need the feature `checker`,
 /// those for a state machine on Raft need `protocols`, and those for a specification need `proofs`.

@@ -401,3 +401,33 @@ impl<P: Protocol> Machine for Member<P> {
         Some((event.0, event.1.kind()))
     }
 }
+
+/// A machine whose callers give a request and get a reply, and never see the id of the call.
+///
+/// The method `call` of a deployed node and that of a simulation need this trait. Every
+/// [`Protocol`] has it. For a [`Machine`] of your own, implement it together with
+/// [`Machine::answered`].
+pub trait Calls: Machine {
+    /// A call without its id.
+    type Request;
+    /// The reply to a call that took effect.
+    type Reply;
+
+    /// Builds the machine's call from a request and its id. Ids differ between nodes and restarts.
+    fn call(id: CallId, request: Self::Request) -> Self::Call;
+    /// Extracts the answer from an event that [answers](Machine::answered) a call.
+    fn answer(event: Self::Event) -> Answer<Self::Reply>;
+}
+
+impl<P: Protocol> Calls for Member<P> {
+    type Request = P::Call;
+    type Reply = P::Reply;
+
+    fn call(id: CallId, request: P::Call) -> Self::Call {
+        Numbered(id, request)
+    }
+
+    fn answer(event: Self::Event) -> Answer<P::Reply> {
+        event.1
+    }
+}

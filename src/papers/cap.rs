@@ -61,6 +61,22 @@ type Replica = Node<Cap>;
 
 state! {
     /// The protocol, with its mode. All nodes have the same mode.
+    ///
+    /// ```
+    /// use quorate::papers::cap::{Call, Cap};
+    /// use quorate::simulation::{Answer, NodeId, Simulation};
+    ///
+    /// let get_during_partition = |mode| {
+    ///     let mut cluster = Simulation::of_protocol(3, mode);
+    ///     cluster.isolate(NodeId(0));
+    ///     cluster.call(NodeId(1), Call::Put("x".into(), "blue".into()));
+    ///     cluster.call(NodeId(0), Call::Get("x".into()))
+    /// };
+    /// assert_eq!(get_during_partition(Cap::CONSISTENT), Answer::Refused);
+    /// let stale = get_during_partition(Cap::AVAILABLE);
+    /// assert!(matches!(stale, Answer::Reply(record) if record.value.is_none()));
+    /// ```
+    #[doc(alias("APSystem", "CPSystem", "DistributedNode"))]
     #[derive(Copy)]
     pub struct Cap {
         /// The nodes that a get must reach.

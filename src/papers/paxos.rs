@@ -92,6 +92,19 @@ impl fmt::Debug for Proposal {
 
 state! {
     /// The protocol. It has no settings.
+    ///
+    /// ```
+    /// use quorate::papers::paxos::{Call, Paxos};
+    /// use quorate::simulation::{Answer, NodeId, Simulation};
+    ///
+    /// let mut cluster = Simulation::of_protocol(3, Paxos);
+    /// cluster.isolate(NodeId(2));
+    /// assert_eq!(cluster.call(NodeId(0), Call::Propose('a')), Answer::Reply('a'));
+    ///
+    /// // n2 has missed all of that. It proposes another value, and learns the chosen one.
+    /// cluster.heal();
+    /// assert_eq!(cluster.call(NodeId(2), Call::Propose('b')), Answer::Reply('a'));
+    /// ```
     pub struct Paxos;
 
     /// A client's call. Its reply is the chosen value, which may be that of another client.

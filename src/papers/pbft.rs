@@ -87,6 +87,20 @@ const RETRANSMISSION: Duration = Duration::from_millis(300);
 
 state! {
     /// The protocol. There are no settings: *f* follows from the number of members.
+    ///
+    /// ```
+    /// use quorate::papers::pbft::{Operation, Pbft};
+    /// use quorate::simulation::{Answer, NodeId, Simulation};
+    ///
+    /// // Four replicas keep a counter, and tolerate one faulty replica. n0 is the first primary.
+    /// let mut cluster = Simulation::of_protocol(4, Pbft);
+    /// assert_eq!(cluster.call(NodeId(1), Operation::Add(5)), Answer::Reply(5));
+    ///
+    /// // The primary falls silent, so the others change the view.
+    /// cluster.lose(|from, _to, _message| from == NodeId(0));
+    /// assert_eq!(cluster.call(NodeId(2), Operation::Add(2)), Answer::Reply(7));
+    /// ```
+    #[doc(alias = "PBFTNode")]
     #[derive(Copy)]
     pub struct Pbft;
 

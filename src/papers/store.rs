@@ -73,6 +73,23 @@ type Replica = Node<Store>;
 
 state! {
     /// The protocol. It has no settings.
+    ///
+    /// ```
+    /// use quorate::papers::store::{Call, Store};
+    /// use quorate::simulation::{Answer, Simulation, ms};
+    ///
+    /// let mut cluster = Simulation::of_protocol(3, Store);
+    /// cluster.run_for(ms(2_000)); // The nodes elect a leader. All others refuse calls.
+    /// let put = Call::Put("x".into(), "blue".into());
+    /// let mut nodes = cluster.live().iter();
+    /// let leader = nodes.find(|node| cluster.call(*node, put.clone()) != Answer::Refused);
+    ///
+    /// cluster.crash(leader.unwrap());
+    /// cluster.run_for(ms(2_000));
+    /// let mut gets = cluster.live().iter().map(|node| cluster.call(node, Call::Get("x".into())));
+    /// assert!(gets.any(|answer| answer == Answer::Reply(Some("blue".into()))));
+    /// ```
+    #[doc(alias = "StrongConsistencyStore")]
     #[derive(Copy)]
     pub struct Store;
 

@@ -2,7 +2,7 @@
 //!
 //! Each protocol is a [`quorate_machine::Machine`]: a function `(state, input) -> (state, outputs)`
 //! that runs unchanged in a model checker and on a network. The simplest to read is
-//! [`storage::register`].
+//! [`storage::register`]. The front page of the crate `quorate` leads to a sample of each.
 //!
 //! | purpose | modules |
 //! |---|---|
@@ -12,6 +12,7 @@
 //! | eventual and causal consistency | [`storage::gossip`], [`storage::causal`], [`storage::sync`] |
 //! | failure detection and group membership | [`membership::detector`], [`membership::swim`] |
 //! | avoiding split brain | [`membership::split_brain`], [`membership::lease`], [`membership::singleton`]; [`membership`] combines them |
+//! | logical clocks, Merkle trees, hash rings and CRDTs | [`values`] |
 //! | retries, batching and caching | [`clients::service`], [`clients::batch`], [`clients::cache`], [`clients::backoff`] |
 //!
 //! Each family of protocols is a crate of its own, such as `quorate-consensus`, so that a change to
@@ -29,20 +30,6 @@
 //! - The *journal* is a node's write-ahead log, which holds the changes of its durable state.
 //! - A *cut* is a network partition, possibly of a single link or in a single direction. A *deaf*
 //!   node can send but not receive, and a *mute* node can receive but not send.
-//!
-//! The values that protocols are built from are also useful alone, such as vector clocks:
-//!
-//! ```
-//! use quorate_machine::NodeId;
-//! use quorate_protocols::values::clock::Vector;
-//!
-//! let mut sender = Vector::new();
-//! let mut receiver = Vector::new();
-//! sender.tick(NodeId(0)).unwrap();
-//! assert!(!receiver.dominates(&sender));
-//! receiver.receive(NodeId(1), &sender).unwrap();
-//! assert!(receiver.dominates(&sender));
-//! ```
 #![no_std]
 
 #[doc(inline)]

@@ -12,7 +12,7 @@ use std::time::Duration;
 use quorate_machine::protocol::{Member, Protocol};
 use quorate_machine::{Durable, Machine, NodeId, NodeSet};
 
-pub use handle::{CallError, Calls, Events, EventsError, Handle};
+pub use handle::{CallError, Events, EventsError, Handle};
 
 use crate::InvariantBudget;
 use crate::any_machine::AnyMachine;

@@ -8,11 +8,13 @@
 //!
 //! The crates are not published yet, so depend on them by path, in a copy of this repository. They
 //! need Rust 1.90, and a C compiler for `ring`. The samples below also use `tempfile` and
-//! `pollster`.
+//! `pollster`. If you depend on the crate `quorate` instead, write `quorate::runtime` for
+//! `quorate_runtime`, and likewise for the other two.
 //!
 //! ```toml
 //! [dependencies]
 //! quorate-machine = { path = "../quorate/src/machine" }
+//! quorate-protocols = { path = "../quorate/src/protocols" }
 //! quorate-runtime = { path = "../quorate/src/runtime" }
 //! serde = "1" # for the macro `state!`
 //! ```
@@ -72,9 +74,42 @@
 //! - **[`Security::Trusted`] protects nothing.** On any network that others can reach, give each
 //!   node a [`SecretKey`](net::SecretKey) and the public keys of all nodes in [`Security::Keys`].
 //!
+//! # Start one of the library's machines
+//!
 //! [`start`] runs any [`Machine`](quorate_machine::Machine) that is not a
-//! [`Protocol`](quorate_machine::protocol::Protocol). Drive such a machine with [`Handle::submit`]
-//! and [`Handle::events`], or implement [`Calls`].
+//! [`Protocol`](quorate_machine::protocol::Protocol). [`Handle::call_with`] makes its calls, and
+//! Raft also takes [`Handle::call`]. Here two failure detectors run, and then one stops.
+//!
+//! ```rust
+//! use quorate_machine::NodeSet;
+//! use quorate_protocols::membership::detector::{Call, Detector, Event};
+//! use quorate_runtime::{NodeId, Options, Security, start};
+//!
+//! # let data = tempfile::tempdir()?;
+//! let addresses = ["127.0.0.1:7112".parse()?, "127.0.0.1:7113".parse()?];
+//! let members = NodeSet::first(2);
+//! let first_start = |me: NodeId| {
+//!     let folder = data.path().join(me.to_string());
+//!     let options = Options::new(me, addresses, folder, Security::Trusted);
+//!     start("detector", &members, Detector::new(me, members), options.bootstrap())
+//! };
+//! let (n0, n1) = (first_start(NodeId(0))?, first_start(NodeId(1))?);
+//!
+//! n1.shutdown()?;
+//! loop {
+//!     let answer = n0.call_with(|call_id| Call::Suspects { call_id })?;
+//!     if matches!(answer, Event::Suspects { suspects, .. } if suspects.contains(NodeId(1))) {
+//!         break;
+//!     }
+//!     std::thread::sleep(std::time::Duration::from_millis(100));
+//! }
+//! # Ok::<(), Box<dyn std::error::Error>>(())
+//! ```
+//!
+//! `cargo run --example raft` runs three nodes of Raft in this way. It stops their leader, and
+//! restarts it from its journal. Its source is `src/runtime/examples/raft.rs`.
+//!
+//! # Starting and stopping
 //!
 //! Starting and stopping a node block, since they wait for the disk. [`Handle::shutdown`] finishes
 //! the writes that have begun, frees the port and the journal, and returns the reason if the node
@@ -144,8 +179,8 @@ pub mod files;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 pub use embedded::{
-    CallError, Calls, Events, EventsError, Handle, OpenedJournal, Options, Security, Start,
-    StartError, open_journal, start, start_as, start_protocol,
+    CallError, Events, EventsError, Handle, OpenedJournal, Options, Security, Start, StartError,
+    open_journal, start, start_as, start_protocol,
 };
 pub use event_loop::{EventLoop, Io, Observed, Observer, Panic, Stop, catch_panic};
 pub use identity::Identity;

@@ -16,13 +16,15 @@ Rows, all by default:
   own-protocol   the example \`lock\`, from nothing to its first verdict; CPU time
   test           \`cargo tour\`, then \`cargo test\`, then \`cargo test-long\`, in one fresh clone,
                  compiling included; CPU time
+  deploy         \`cargo run --example raft\` and \`cargo install --path .\`, each from nothing;
+                 CPU time
   rebuild        \`cargo model\` built again after a change to Raft's elections; CPU time"
 
 rows=("$@")
-(($# > 0)) || rows=(list own-protocol test rebuild)
+(($# > 0)) || rows=(list own-protocol test deploy rebuild)
 for row in "${rows[@]}"; do
     case $row in
-    list | own-protocol | test | rebuild) ;;
+    list | own-protocol | test | deploy | rebuild) ;;
     -h | --help) echo "$usage"; exit ;;
     *) printf 'build_cost.sh: unknown row %s\n%s\n' "$row" "$usage" >&2; exit 2 ;;
     esac
@@ -105,6 +107,11 @@ if has_row test; then
     figure "cargo tour and cargo test" "$total" "CPU s"
     in_turn "cargo test-long" cargo test-long
     figure "all three commands" "$total" "CPU s"
+fi
+
+if has_row deploy; then
+    in_turn "cargo run --example raft" cargo run --target-dir "$folder/example" --example raft
+    in_turn "cargo install" cargo install --target-dir "$folder/install" --root "$folder" --path .
 fi
 
 # This row comes last, since it changes the sources.

@@ -52,7 +52,7 @@ fn served_within(time: Duration, seed: u64, bug: Option<Arc<dyn Modification<Bac
     let mut simulation = Simulation::new((0..3).map(node), FAST, seed);
     simulation.bug = bug;
     for client in [1, 2] {
-        simulation.call(NodeId(client), |call_id| Call { call_id });
+        simulation.submit(NodeId(client), |call_id| Call { call_id });
     }
     pick!(simulation.run_for(time), (_, Event::Returned { .. }) => ()).len()
 }

@@ -114,7 +114,7 @@ impl<M: Machine> Store<M> {
     fn write_all(&mut self, ids: RangeInclusive<CallId>) {
         for id in ids {
             let writer = self.writer();
-            self.cluster.call(writer, |_| (self.write)(id));
+            self.cluster.submit(writer, |_| (self.write)(id));
             self.cluster.run_for(ms(1));
         }
     }
@@ -144,7 +144,7 @@ fn request_id(id: CallId) -> RequestId {
 fn raft() {
     let mut store = Store::new(
         3,
-        |me, all| server::Server::new(me, all, 10_000, None),
+        |me, all| server::Server::new(me, all),
         |id| server::Call::new(id, put(id), Some(request_id(id))),
         |state| state.volatile.raft.store.values.count(),
     );

@@ -257,6 +257,12 @@ proptest! {
     }
 
     #[test]
+    fn vectors_sort_with_each_cause_before_its_effects(one in counts(), other in counts()) {
+        prop_assert_eq!(of(one).cmp(&of(other)), one.cmp(&other));
+        prop_assert!(!of(one).happens_before(&of(other)) || of(one) < of(other));
+    }
+
+    #[test]
     fn vectors_are_merged_and_compared_count_by_count(
         one in counts(),
         other in counts(),

@@ -72,7 +72,7 @@ fn gossip(members: usize, seed: u64) -> Simulation<Gossip> {
 fn write(group: &mut Simulation<Gossip>, count: usize, per_second: u32) {
     for _ in 0..count {
         let node = any_member(group);
-        group.call(node, |call_id| Call::Put {
+        group.submit(node, |call_id| Call::Put {
             call_id,
             key: call_id.to_string(),
             value: "16 bytes of data".into(),

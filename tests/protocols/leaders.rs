@@ -14,9 +14,7 @@ fn one_deaf_leader_after_another_is_replaced() {
     let leads = |state: &State<Server>| matches!(state.volatile.raft.role, Role::Leader(_));
     for seed in 0..4 {
         let mut hearing = NodeSet::first(5);
-        let machines = hearing
-            .iter()
-            .map(|me| Server::new(me, hearing, 10_000, None));
+        let machines = hearing.iter().map(|me| Server::new(me, hearing));
         let mut cluster = Cluster::new(&SimulatedRaft, machines.collect(), seed);
         for _ in 0..2 {
             let leader = |it: &Cluster<'_, SimulatedRaft>| {

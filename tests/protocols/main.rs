@@ -38,6 +38,7 @@ mod ring;
 mod service;
 mod simulated;
 mod simulated_worlds;
+mod simulation_calls;
 mod singleton;
 mod split_brain;
 mod store;

@@ -59,7 +59,7 @@ fn assert_all_ids_are_good<M: Machine>(
     let send = |simulation: &mut Simulation<M>, call_id: CallId| {
         let member = NodeId((call_id % CLIENTS + call_id / CLIENTS) % MEMBERS as u64);
         let now = u64::try_from(simulation.now.as_millis()).unwrap() + 1;
-        simulation.call(member, |_| command(call_id, now));
+        simulation.submit(member, |_| command(call_id, now));
     };
     (0..CLIENTS).for_each(|call_id| send(&mut simulation, call_id));
     let calls = 2 * COMMANDS * CLIENTS;

@@ -295,7 +295,7 @@ fn replaying_a_received_snapshot_frees_the_old_one_first() {
 
 #[test]
 fn a_received_snapshot_shares_unchanged_values_with_the_old_store() {
-    let server = Server::new(NodeId(0), NodeSet::first(2), 1000, None);
+    let server = <Server>::deployed(NodeId(0), NodeSet::first(2), 1000, None);
     let mut durable = raft::Durable::<Keyspace>::default();
     durable.snapshot.store.values.execute(&put("same", 100));
     durable.snapshot.store.values.execute(&put("changed", 100));
@@ -360,7 +360,7 @@ fn the_log_before_a_snapshot_is_bounded_in_bytes() {
     // Few long entries, and then many short ones: twice as many entries as the last snapshot
     // covers would include the long ones.
     let long_entries_kept = |kept_bytes_max| {
-        let mut server = Server::new(NodeId(0), NodeSet::first(1), 1000, None);
+        let mut server = <Server>::deployed(NodeId(0), NodeSet::first(1), 1000, None);
         server.snapshot_bytes = 10_000;
         server.kept_bytes_max = kept_bytes_max;
         let step = |state: State<Server>, input| quorate_machine::step(&server, state, input).state;

@@ -405,6 +405,31 @@ fn the_readme_quotes_real_code() {
 }
 
 #[test]
+fn each_class_of_the_chapter_is_in_the_table_of_systems_and_is_an_alias() {
+    let read = |path| fs::read_to_string(root().join(path)).expect("the file can be read");
+    let (chapter, table) = (
+        read("models/book/protocols/chapter.md"),
+        read("src/systems.md"),
+    );
+    let code: String = sources("src").into_iter().map(|(_, text)| text).collect();
+    let aliases: String = code
+        .lines()
+        .filter(|it| it.contains("#[doc(alias"))
+        .collect();
+    let quoted = chapter.split('`').skip(1).step_by(2);
+    for class in quoted.filter(|it| it.starts_with(char::is_uppercase)) {
+        assert!(
+            table.contains(&format!("`{class}`")),
+            "src/systems.md lacks {class}"
+        );
+        assert!(
+            aliases.contains(&format!("{class:?}")),
+            "no type has the alias {class}"
+        );
+    }
+}
+
+#[test]
 fn the_readme_of_each_top_folder_lists_its_folders_and_tools() {
     for top in ["src", "models", "tests"] {
         let folder = root().join(top);

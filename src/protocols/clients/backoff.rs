@@ -62,6 +62,20 @@ use quorate_machine::protocol::Answer;
 use quorate_machine::{CallId, Machine, Map, NodeId, Outbox, State};
 
 /// One node: the server, or a client.
+///
+/// ```
+/// use quorate::protocols::clients::backoff::{Backoff, Call, Event};
+/// use quorate::simulation::{NodeId, Simulation, ms};
+///
+/// // n0 is the server. Five clients call it at the same moment, so their requests collide.
+/// let mut cluster = Simulation::of(6, |me, _| Backoff::new(me));
+/// for client in 1..=5 {
+///     cluster.submit(NodeId(client), |call_id| Call { call_id });
+/// }
+/// let events = cluster.run_for(ms(5_000));
+/// assert!(events.iter().any(|(_, it)| matches!(it, Event::Waits { .. })));
+/// assert_eq!(events.iter().filter(|(_, it)| matches!(it, Event::Returned { .. })).count(), 5);
+/// ```
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Backoff {
     /// This node.

@@ -79,6 +79,20 @@ pub const BYTES_MAX: u32 = 960;
 pub const ITEM_BYTES_MAX: u32 = 768;
 
 /// One node: the server, or a batcher.
+///
+/// ```
+/// use quorate::protocols::clients::batch::{Batch, Call, Event};
+/// use quorate::simulation::{NodeId, Simulation, ms};
+///
+/// // n0 keeps a log. n1 collects the items of its callers, and sends them together.
+/// let mut cluster = Simulation::of(2, Batch::new);
+/// for value in ["a", "b", "c"] {
+///     cluster.submit(NodeId(1), |call_id| Call::Append { call_id, value: value.into() });
+/// }
+/// let events = cluster.run_for(ms(1_000));
+/// assert!(events.iter().any(|(_, it)| matches!(it, Event::Sent { items: 3, .. })));
+/// assert_eq!(events.iter().filter(|(_, it)| matches!(it, Event::Returned { .. })).count(), 3);
+/// ```
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Batch {
     /// This node.

@@ -85,6 +85,23 @@ pub const LIFETIME_TICKS: u32 = 4;
 pub const KEPT_TICKS: u32 = 240;
 
 /// One node: the store, or a cache.
+///
+/// ```
+/// use quorate::protocols::clients::cache::{Age, Cache, Call, Event, Fallback, Need};
+/// use quorate::simulation::{NodeId, Simulation};
+///
+/// // n0 is the store, and n1 is a cache in front of it.
+/// let mut cluster = Simulation::of(2, Cache::new);
+/// let (key, value) = ("x".into(), "blue".into());
+/// cluster.call_with(NodeId(1), |call_id| Call::Put { call_id, key, value });
+/// let (need, fallback) = (Need::Cached, Fallback::Never);
+/// let get = |call_id| Call::Get { call_id, key: "x".into(), need, fallback };
+/// cluster.call_with(NodeId(1), get);
+///
+/// cluster.crash(NodeId(0)); // The cache still answers, and says how old its value may be.
+/// let cached = cluster.call_with(NodeId(1), get);
+/// assert!(matches!(cached, Some(Event::Got { value: Some(_), age: Age::Ticks(_), .. })));
+/// ```
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Cache {
     /// This node.

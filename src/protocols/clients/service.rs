@@ -88,6 +88,24 @@ pub use retry::{Budget, RetryLimits};
 pub use session::{RECORDS_MAX, RequestId, Seen, Sessions};
 
 /// One node: the server, or a caller.
+///
+/// ```
+/// use quorate::protocols::clients::service::{Add, Call, Event, Outcome};
+/// use quorate::protocols::clients::service::{Request, RequestId, Service, Tenant};
+/// use quorate::simulation::{NodeId, Simulation};
+///
+/// // n0 keeps a sum. n1 calls it, with retries, a circuit breaker and a bulkhead.
+/// let mut cluster = Simulation::of(2, |me, _| Service::new(me));
+/// let request_id = RequestId { client: 7, serial: 1 };
+/// let request = Request { request_id, acknowledged: 0, operation: Add { by: 5 } };
+/// for again in [false, true] {
+///     let add = |call_id| Call { call_id, tenant: Tenant(0), request: request.clone(), again };
+///     // The request is sent twice, and executed once.
+///     let answer = cluster.call_with(NodeId(1), add);
+///     assert!(matches!(answer, Some(Event::Returned { outcome: Outcome::Done(5), .. })));
+/// }
+/// ```
+#[doc(alias("Bulkhead", "CircuitBreaker"))]
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Service<W = Counting> {
     /// The operations of the service.

@@ -89,6 +89,25 @@ pub const VOTING_MAX: usize = 1024;
 
 /// One node of two-phase commit. The node coordinates the transactions that are begun at it, and
 /// participates in every transaction that writes its keys.
+///
+/// ```
+/// use quorate::protocols::commit::two_phase_commit::{Call, Commit, Event, Outcome, Writes};
+/// use quorate::simulation::{NodeId, Simulation, ms};
+///
+/// let mut cluster = Simulation::of(3, Commit::new);
+/// let set = |key: &str, value: &str| Writes::from_iter([(key.into(), value.into())]);
+/// let writes = [(NodeId(1), set("alice", "90")), (NodeId(2), set("bob", "110"))];
+/// let begin = |call_id| Call::Begin { call_id, branches: writes.iter().cloned().collect() };
+///
+/// cluster.isolate(NodeId(2)); // One participant cannot vote, so neither of them writes.
+/// let answer = cluster.call_with(NodeId(0), begin);
+/// assert!(matches!(answer, Some(Event::Done { outcome: Outcome::Abort, .. })));
+/// cluster.heal();
+/// cluster.run_for(ms(1_000));
+/// let answer = cluster.call_with(NodeId(0), begin);
+/// assert!(matches!(answer, Some(Event::Done { outcome: Outcome::Commit, .. })));
+/// ```
+#[doc(alias("TwoPhaseCommit", "2PC"))]
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Commit {
     /// This node.
@@ -438,6 +457,15 @@ impl Machine for Commit {
 }
 
 impl Commit {
+    /// A node with the settings of a deployment.
+    pub fn new(me: NodeId, members: NodeSet) -> Self {
+        Self {
+            me,
+            members,
+            timeouts: Timeouts::DEFAULT,
+        }
+    }
+
     /// Begins a transaction, with this node as its coordinator.
     fn on_begin(
         &self,

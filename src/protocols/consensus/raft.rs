@@ -149,7 +149,7 @@ mod whole;
 pub use catch_up::CatchUp;
 pub use durable::{Change, Durable};
 pub use flow::{InFlight, NO_WINDOW, Pace};
-pub use interface::{Call, Event, Refusal, Timer};
+pub use interface::{Call, Event, Refusal, Request, Timer};
 pub use lease::Lease;
 pub use log::{Command, Entry, Index, Log, Position, Term};
 pub use membership::{CurrentMembership, MemberChange, Membership};

@@ -71,6 +71,21 @@ use quorate_machine::{CallId, Machine, Map, NodeId, NodeSet, Outbox, State};
 pub mod phi;
 
 /// One node of the heartbeat failure detector.
+///
+/// ```
+/// use quorate::protocols::membership::detector::{Detector, Event};
+/// use quorate::simulation::{NodeId, Simulation, ms};
+///
+/// let mut cluster = Simulation::of(3, Detector::new);
+/// assert_eq!(cluster.run_for(ms(1_000)), []); // Heartbeats flow, and nobody is suspected.
+///
+/// let peer = NodeId(2);
+/// cluster.crash(peer);
+/// assert!(cluster.run_for(ms(1_000)).contains(&(NodeId(0), Event::Suspected { peer })));
+/// cluster.restart(peer);
+/// assert!(cluster.run_for(ms(1_000)).contains(&(NodeId(0), Event::Trusted { peer })));
+/// ```
+#[doc(alias = "HeartbeatMonitor")]
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Detector {
     /// This node.

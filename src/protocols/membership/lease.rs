@@ -99,6 +99,24 @@ impl fmt::Debug for Epoch {
 }
 
 /// One node: the authority, the resource, or a holder.
+///
+/// ```
+/// use quorate::protocols::membership::lease::{Call, Event, Lease, Outcome};
+/// use quorate::simulation::{NodeId, Simulation, ms};
+///
+/// // n0 and n1 compete for the lease. n2 grants it, and n3 is the resource that it guards.
+/// let mut cluster = Simulation::of(4, Lease::new);
+/// let acquire = |call_id| Call::Acquire { call_id };
+/// let first = cluster.call_with(NodeId(0), acquire);
+/// assert!(matches!(first, Some(Event::Done { outcome: Outcome::Acquired(_), .. })));
+///
+/// cluster.isolate(NodeId(0));
+/// cluster.run_for(ms(15_000)); // The lease expires.
+/// let second = cluster.call_with(NodeId(1), acquire);
+/// assert!(matches!(second, Some(Event::Done { outcome: Outcome::Acquired(_), .. })));
+/// let late = cluster.call_with(NodeId(0), |call_id| Call::Write { call_id, value: "x".into() });
+/// assert!(matches!(late, Some(Event::Done { outcome: Outcome::NotHolding, .. })));
+/// ```
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Lease {
     /// This node.

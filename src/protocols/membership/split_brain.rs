@@ -89,6 +89,23 @@ pub use roster::{Durable, MEMBERS_MAX, Stage, Stages};
 pub use view::{Alone, CHANGES_MAX, Roster, Strategy, Turn, Verdict, View, resolve};
 
 /// One node of a cluster that resolves partitions.
+///
+/// ```
+/// use quorate::protocols::membership::split_brain::{Answer, Call, Event, SplitBrain};
+/// use quorate::simulation::{NodeId, Simulation, ms};
+///
+/// let mut cluster = Simulation::of(3, SplitBrain::new);
+/// cluster.run_for(ms(10_000));
+/// cluster.isolate(NodeId(2));
+/// cluster.run_for(ms(10_000));
+///
+/// let may_serve = |call_id| Call::MayServe { call_id };
+/// let majority = cluster.call_with(NodeId(0), may_serve);
+/// assert!(matches!(majority, Some(Event::Answered { answer: Answer::Serve, .. })));
+/// let minority = cluster.call_with(NodeId(2), may_serve);
+/// assert!(matches!(minority, Some(Event::Answered { answer: Answer::Refuse, .. })));
+/// ```
+#[doc(alias = "SplitBrainPrevention")]
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct SplitBrain {
     /// This node.

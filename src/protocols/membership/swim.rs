@@ -104,6 +104,20 @@ pub use view::Suspicion;
 const LARGE: usize = 10;
 
 /// One member.
+///
+/// ```
+/// use quorate::protocols::membership::swim::{Call, Event, Status, Swim};
+/// use quorate::simulation::{NodeId, Simulation, ms};
+///
+/// let mut cluster = Simulation::of(10, |me, members| Swim::new(me, members.into()));
+/// cluster.crash(NodeId(9));
+/// cluster.run_for(ms(20_000));
+///
+/// let answer = cluster.call_with(NodeId(0), |call_id| Call::Members { call_id });
+/// let Some(Event::Members { states, .. }) = answer else { panic!("{answer:?}") };
+/// assert_eq!(states[&NodeId(1)].status, Status::Alive);
+/// assert_eq!(states[&NodeId(9)].status, Status::Dead);
+/// ```
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Swim {
     /// This member.

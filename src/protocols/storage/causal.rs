@@ -101,6 +101,27 @@ pub const CATCH_UP_MAX: usize = 256;
 pub const HELD_MAX: usize = 1024;
 
 /// One node of the store.
+///
+/// ```
+/// use quorate::protocols::storage::causal::{Call, Causal, Event};
+/// use quorate::protocols::values::clock::Vector;
+/// use quorate::simulation::{NodeId, Simulation, ms};
+///
+/// let mut cluster = Simulation::of(3, Causal::new);
+/// cluster.isolate(NodeId(2));
+/// let (key, value, token) = ("x".into(), "blue".into(), Vector::new());
+/// let put = cluster.call_with(NodeId(0), |call_id| Call::Put { call_id, token, key, value });
+/// let Some(Event::Done { token, .. }) = put else { panic!("{put:?}") };
+///
+/// // The token says what the client has seen. A node that lacks some of that does not serve it.
+/// let get = |call_id| Call::Get { call_id, token: token.clone(), key: "x".into() };
+/// assert!(matches!(cluster.call_with(NodeId(2), get), Some(Event::Refused { .. })));
+/// cluster.heal();
+/// cluster.run_for(ms(2_000));
+/// let fresh = cluster.call_with(NodeId(2), get);
+/// assert!(matches!(fresh, Some(Event::Got { value: Some(value), .. }) if value == "blue"));
+/// ```
+#[doc(alias = "CausalConsistencyStore")]
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Causal {
     /// This node.

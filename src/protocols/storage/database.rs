@@ -167,6 +167,24 @@ pub const WRITE_BYTES_MAX: usize = 896;
 pub const WRITE_KEYS_MAX: usize = 16;
 
 /// One node of the database.
+///
+/// ```
+/// use quorate::protocols::storage::database::{Call, Database, Event, Level, Placement};
+/// use quorate::simulation::{NodeId, NodeSet, Simulation};
+///
+/// let ring = Placement::ring(NodeSet::first(5), 3)?; // Each key has three of the five nodes.
+/// let mut cluster = Simulation::of(5, |me, _| Database::new(me, ring.clone()));
+/// let now = 1_000; // The client's clock, in any unit.
+/// cluster.call_with(NodeId(0), |id| Call::put(id, now, "x", "blue", Level::Quorum));
+///
+/// cluster.crash(ring.replicas("x").iter().last().unwrap());
+/// let quorum = cluster.call_with(NodeId(0), |id| Call::get(id, "x", Level::Quorum));
+/// assert!(matches!(quorum, Some(Event::Read { values, .. }) if values == ["blue"]));
+/// let all = cluster.call_with(NodeId(0), |id| Call::get(id, "x", Level::All));
+/// assert!(matches!(all, Some(Event::Failed { .. })));
+/// # Ok::<(), Box<dyn std::error::Error>>(())
+/// ```
+#[doc(alias = "DistributedDatabase")]
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Database {
     /// This node. It can coordinate any call, and need not be a replica.

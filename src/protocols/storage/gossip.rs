@@ -109,6 +109,25 @@ pub type Key = String;
 pub type Value = Option<String>;
 
 /// One node of the store.
+///
+/// ```
+/// use quorate::protocols::storage::gossip::{Call, Event, Gossip, Overwrites};
+/// use quorate::simulation::{NodeId, Simulation, ms};
+///
+/// let mut cluster = Simulation::of(5, |me, members| Gossip::new(me, members.into()));
+/// cluster.isolate(NodeId(4));
+/// let (key, value, overwrites) = ("x".into(), "blue".into(), Overwrites::Local);
+/// cluster.call_with(NodeId(0), |call_id| Call::Put { call_id, key, value, overwrites });
+///
+/// let get = |call_id| Call::Get { call_id, key: "x".into() };
+/// let stale = cluster.call_with(NodeId(4), get); // The isolated node answers all the same.
+/// assert!(matches!(stale, Some(Event::Got { values, .. }) if values.is_empty()));
+/// cluster.heal();
+/// cluster.run_for(ms(2_000));
+/// let fresh = cluster.call_with(NodeId(4), get);
+/// assert!(matches!(fresh, Some(Event::Got { values, .. }) if values == ["blue"]));
+/// ```
+#[doc(alias = "EventualConsistencyStore")]
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Gossip {
     /// This node.

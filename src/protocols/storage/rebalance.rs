@@ -91,12 +91,10 @@ use core::time::Duration;
 use serde::{Deserialize, Serialize};
 
 use crate::database::{
-    self, Cell, Cleanup, Conflicts, Database, Hints, Key, Limits, Placement, Promise, Promises,
-    QuorumMode, ReadRepair, Tombstones, Turns,
+    self, Cell, Cleanup, Conflicts, Database, Key, Placement, Promise, Tombstones,
 };
 use quorate_machine::protocol::Answer;
 use quorate_machine::{CallId, Machine, Map, NodeId, NodeSet, Outbox, Output, State};
-use quorate_values::merkle::keyed::Shape;
 use quorate_values::ring::{Epoch, Member, Move, Rack, Ring, RingError, Token};
 use quorate_values::timeouts::spread;
 
@@ -104,7 +102,9 @@ mod log;
 mod steps;
 mod streaming;
 
-pub use database::view::{Proposal, Stage, Step, VIRTUAL_NODES_MAX, View, WriteQuorum, Writers};
+pub use database::view::{
+    Proposal, Stage, Step, VIRTUAL_NODES, VIRTUAL_NODES_MAX, View, WriteQuorum, Writers,
+};
 pub use log::{Ballot, Log, PendingChange, Round, Vote};
 pub use streaming::Stream;
 
@@ -114,8 +114,6 @@ pub const CHUNK_BYTES_MAX: usize = 896;
 /// The default replication factor of a deployment. If the initial ring has fewer members, their
 /// number is used instead.
 pub const FACTOR: u32 = 3;
-/// The number of virtual nodes of each member of a deployment.
-pub const VIRTUAL_NODES: u32 = 16;
 
 /// One node of the database on a changing ring.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -543,31 +541,10 @@ impl Rebalance {
         let first = Ring::new(factor, members.iter().map(member))?;
         let all = members.union(spares);
         let may_change = !spares.is_empty();
-        let database = Database {
-            me,
-            placement: Placement::from(first.clone()),
-            conflicts: Conflicts::LastWriterWins,
-            read_repair: ReadRepair::Blocking,
-            hints: Hints::Kept { max: 100_000 },
-            quorum_mode: QuorumMode::Strict,
-            anti_entropy: Some(Shape {
-                fan_bits: 4,
-                bucket_max: 8,
-            }),
-            tombstones: if may_change {
-                Tombstones::Kept
-            } else {
-                Tombstones::Collected
-            },
-            promises: Promises::Freed,
-            turns: Turns::Taken,
-            // With the default timeouts, a call fails after two to four seconds.
-            retries_max: Some(20),
-            // Each client takes about 60 bytes of every message that carries the key.
-            clients_max: 16,
-            limits: Limits::default(),
-            timeouts: database::Timeouts::DEFAULT,
-        };
+        let mut database = Database::new(me, first.clone().into());
+        if may_change {
+            database.tombstones = Tombstones::Kept;
+        }
         Ok(Self {
             log: Log::Members,
             nodes: if may_change { all } else { NodeSet::EMPTY },

@@ -76,6 +76,25 @@ pub const PENDING_MAX: usize = 1024;
 
 /// One node of the register. The nodes listed in `quorums` are the replicas. Any node can
 /// coordinate operations, whether or not it is a replica.
+///
+/// ```
+/// use quorate::machine::Quorums;
+/// use quorate::protocols::storage::register::{Call, Event, Register};
+/// use quorate::simulation::{NodeId, NodeSet, Simulation};
+///
+/// // N = 5, R = 2 and W = 4. `Quorums::new` fails unless R + W > N.
+/// let quorums = Quorums::new(NodeSet::first(5), 2, 4)?;
+/// let mut cluster = Simulation::of(5, |me, _| Register::new(me, quorums));
+/// cluster.crash(NodeId(4));
+/// let (key, value) = ("x".into(), "blue".into());
+/// cluster.call_with(NodeId(0), |call_id| Call::Put { call_id, key, value });
+///
+/// cluster.restart(NodeId(4)); // It has missed the put, but any second replica has it.
+/// let got = cluster.call_with(NodeId(4), |call_id| Call::Get { call_id, key: "x".into() });
+/// assert!(matches!(got, Some(Event::Got { value: Some(value), .. }) if value == "blue"));
+/// # Ok::<(), Box<dyn std::error::Error>>(())
+/// ```
+#[doc(alias = "QuorumSystem")]
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Register {
     /// This node.
@@ -134,8 +153,8 @@ pub enum Call {
 /// A register only reads and writes.
 ///
 /// ```
-/// use quorate_storage::register::Call;
-/// use quorate_values::kv::{FromOperation, Operation};
+/// use quorate::protocols::storage::register::Call;
+/// use quorate::protocols::values::kv::{FromOperation, Operation};
 ///
 /// let get = Call::from_operation(7, Operation::Get { key: "x".into() }, ());
 /// assert_eq!(get, Some(Call::Get { call_id: 7, key: "x".into() }));
@@ -473,6 +492,16 @@ impl Machine for Register {
 }
 
 impl Register {
+    /// A node with the settings of a deployment, whose gets are linearizable.
+    pub fn new(me: NodeId, quorums: Quorums) -> Self {
+        Self {
+            me,
+            quorums,
+            reads: Reads::Atomic,
+            timeouts: Timeouts::DEFAULT,
+        }
+    }
+
     /// Answers a query with this replica's version.
     fn on_query(
         &self,

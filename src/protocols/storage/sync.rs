@@ -78,6 +78,22 @@ pub const VALUE_BYTES_MAX: usize = 768;
 pub const BUCKET_MAX: u32 = 6;
 
 /// One replica.
+///
+/// ```
+/// use quorate::protocols::storage::sync::{Call, Event, Sync};
+/// use quorate::protocols::values::merkle::Sha256;
+/// use quorate::simulation::{NodeId, Simulation, ms};
+///
+/// let mut cluster = Simulation::of(2, |me, members| Sync::new(me, members, Sha256));
+/// let (key, value) = ("x".into(), Some("blue".into()));
+/// cluster.call_with(NodeId(0), |call_id| Call::Put { call_id, key, value });
+///
+/// // A put is only stored locally. The replicas find it when they next compare their trees.
+/// cluster.run_for(ms(5_000));
+/// let got = cluster.call_with(NodeId(1), |call_id| Call::Get { call_id, key: "x".into() });
+/// assert!(matches!(got, Some(Event::Got { value: Some(value), .. }) if value == "blue"));
+/// ```
+#[doc(alias = "DistributedDataSync")]
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Sync<H> {
     /// This node.

@@ -65,13 +65,11 @@ mod hasher;
 pub mod keyed;
 mod log;
 mod proof;
-#[cfg(feature = "sha256")]
 mod sha256;
 
 pub use hasher::Hasher;
 pub use log::{InvalidLevels, Log};
 pub use proof::{Consistency, Head, Inclusion, Refusal};
-#[cfg(feature = "sha256")]
 pub use sha256::{Sha256, Sha256Digest};
 
 /// Returns the number of entries in the left subtree of a tree with `size` entries: the largest

@@ -53,7 +53,7 @@ impl Token {
     /// `Murmur3Partitioner` computes. Only the empty key has the smallest token.
     ///
     /// ```
-    /// use quorate_values::ring::Token;
+    /// use quorate::protocols::values::ring::Token;
     ///
     /// assert_eq!(Token::of(b"test"), Token(-6_017_608_668_500_074_083));
     /// ```
@@ -125,8 +125,8 @@ impl Member {
 /// number of replicas of every key.
 ///
 /// ```
-/// use quorate_machine::NodeId;
-/// use quorate_values::ring::{Member, Rack, Ring, Token};
+/// use quorate::machine::NodeId;
+/// use quorate::protocols::values::ring::{Member, Rack, Ring, Token};
 ///
 /// let member = |node| (NodeId(node), Member::new(NodeId(node), Rack(0), 16));
 /// let ring = Ring::new(3, (0..5).map(member))?;
@@ -136,7 +136,7 @@ impl Member {
 /// let (node, sixth) = member(5);
 /// let next = ring.joined(node, &sixth)?;
 /// assert!(ring.epoch() < next.epoch());
-/// # Ok::<(), quorate_values::ring::RingError>(())
+/// # Ok::<(), quorate::protocols::values::ring::RingError>(())
 /// ```
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(try_from = "SerializedRing", into = "SerializedRing")]

@@ -7,7 +7,7 @@ use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
 use std::{fmt, io};
 
-use quorate_machine::protocol::{Answer, Member, Numbered, Protocol};
+use quorate_machine::protocol::{Answer, Calls};
 use quorate_machine::{CallId, Machine, NodeId, Value};
 
 use super::driver::{CALLS_MAX, Driver, Outcome, Request, Shared, Subscriber};
@@ -19,36 +19,6 @@ use crate::random;
 const EVENTS_MAX: usize = 4096;
 /// The stack size of the node's thread, in bytes. A served member has as much.
 const STACK_BYTES: usize = 8 << 20;
-
-/// A machine whose events answer its calls, so that [`Handle::call`] can wait for an answer.
-///
-/// The member of every [`Protocol`] implements this trait. For a [`Machine`] of your own,
-/// implement it together with [`Machine::answered`].
-pub trait Calls: Machine {
-    /// A call without its id.
-    type Request;
-    /// The reply to a call that took effect.
-    type Reply;
-
-    /// Builds the machine's call from a request and its id. The handle counts ids from a random
-    /// start, so that they differ between nodes and restarts.
-    fn call(id: CallId, request: Self::Request) -> Self::Call;
-    /// Extracts the answer from an event that [answers](Machine::answered) a call.
-    fn answer(event: Self::Event) -> Answer<Self::Reply>;
-}
-
-impl<P: Protocol> Calls for Member<P> {
-    type Request = P::Call;
-    type Reply = P::Reply;
-
-    fn call(id: CallId, request: P::Call) -> Self::Call {
-        Numbered(id, request)
-    }
-
-    fn answer(event: Self::Event) -> Answer<P::Reply> {
-        event.1
-    }
-}
 
 /// The reason why a call has no reply. Except after [`CallError::Unknown`], the call has no effect.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
@@ -207,21 +177,20 @@ impl<M: Machine> Handle<M> {
     }
 }
 
-impl<M: Calls> Handle<M> {
+/// # Calls that wait for their answers
+impl<M: Machine> Handle<M> {
     /// Calls the machine, and blocks until it answers or
-    /// [`call_timeout`](super::Options::call_timeout) has passed.
+    /// [`call_timeout`](super::Options::call_timeout) has passed. This is for every protocol, and
+    /// for Raft. Other machines need [`Handle::call_with`].
     ///
     /// # Errors
     ///
     /// See [`CallError`]. Only after [`CallError::Unknown`] may the call have an effect.
-    pub fn call(&self, request: M::Request) -> Result<M::Reply, CallError> {
-        let answer = self.begin(request)?;
-        // The node's thread enforces the timeout too, but a slow handler may block that thread.
-        let outcome = match Instant::now().checked_add(self.call_timeout) {
-            Some(deadline) => answer.recv_deadline(deadline).ok(),
-            None => answer.recv().ok(),
-        };
-        reply::<M>(outcome)
+    pub fn call(&self, request: M::Request) -> Result<M::Reply, CallError>
+    where
+        M: Calls,
+    {
+        reply::<M>(self.call_with(|id| M::call(id, request))?)
     }
 
     /// Like [`Handle::call`], but for any async executor. Dropping the future does not undo the
@@ -231,16 +200,52 @@ impl<M: Calls> Handle<M> {
     /// # Errors
     ///
     /// The same as for [`Handle::call`].
-    pub async fn call_async(&self, request: M::Request) -> Result<M::Reply, CallError> {
-        reply::<M>(self.begin(request)?.into_recv_async().await.ok())
+    pub async fn call_async(&self, request: M::Request) -> Result<M::Reply, CallError>
+    where
+        M: Calls,
+    {
+        reply::<M>(self.call_with_async(|id| M::call(id, request)).await?)
     }
 
-    fn begin(&self, request: M::Request) -> Result<flume::Receiver<Outcome>, CallError> {
+    /// Makes one of the machine's own calls, which `build` makes from a new id. Blocks until an
+    /// event [answers](Machine::answered) it, and returns that event.
+    ///
+    /// **Look at the event**: it may be the machine's refusal, with its reason.
+    ///
+    /// # Errors
+    ///
+    /// [`CallError::Unknown`] if no answer comes in time. Never [`CallError::Refused`].
+    pub fn call_with(&self, build: impl FnOnce(CallId) -> M::Call) -> Result<M::Event, CallError> {
+        let answer = self.begin(build)?;
+        // The node's thread enforces the timeout too, but a slow handler may block that thread.
+        let outcome = match Instant::now().checked_add(self.call_timeout) {
+            Some(deadline) => answer.recv_deadline(deadline).ok(),
+            None => answer.recv().ok(),
+        };
+        event::<M>(outcome)
+    }
+
+    /// Like [`Handle::call_with`], but for any async executor, as [`Handle::call_async`] is.
+    ///
+    /// # Errors
+    ///
+    /// The same as for [`Handle::call_with`].
+    pub async fn call_with_async(
+        &self,
+        build: impl FnOnce(CallId) -> M::Call,
+    ) -> Result<M::Event, CallError> {
+        event::<M>(self.begin(build)?.into_recv_async().await.ok())
+    }
+
+    fn begin(
+        &self,
+        build: impl FnOnce(CallId) -> M::Call,
+    ) -> Result<flume::Receiver<Outcome>, CallError> {
         let id = self.shared.next_call_id.fetch_add(1, Ordering::Relaxed);
         let (answer_to, answer) = flume::bounded(1);
         self.request(Request::Call {
             id,
-            call: erased(M::call(id, request)),
+            call: erased(build(id)),
             answer_to,
         })?;
         Ok(answer)
@@ -260,15 +265,19 @@ fn typed<M: Machine>(event: AnyEvent) -> M::Event {
     event.expect("a node's events are those of its machine")
 }
 
-fn reply<M: Calls>(outcome: Option<Outcome>) -> Result<M::Reply, CallError> {
+fn event<M: Machine>(outcome: Option<Outcome>) -> Result<M::Event, CallError> {
     match outcome.ok_or(CallError::Unknown)? {
         Outcome::Busy => Err(CallError::Busy),
         Outcome::Rejected => Err(CallError::Rejected),
-        Outcome::Answered(event) => match M::answer(typed::<M>(event)) {
-            Answer::Reply(reply) => Ok(reply),
-            Answer::Refused => Err(CallError::Refused),
-            Answer::Unknown => Err(CallError::Unknown),
-        },
+        Outcome::Answered(event) => Ok(typed::<M>(event)),
+    }
+}
+
+fn reply<M: Calls>(event: M::Event) -> Result<M::Reply, CallError> {
+    match M::answer(event) {
+        Answer::Reply(reply) => Ok(reply),
+        Answer::Refused => Err(CallError::Refused),
+        Answer::Unknown => Err(CallError::Unknown),
     }
 }
 

@@ -25,7 +25,7 @@ fn patient_pair() -> Simulation<Cache> {
 
 /// Gets a key, and runs for a while. Returns the values of all gets that succeed meanwhile.
 fn get(cluster: &mut Simulation<Cache>, need: Need, wait_ms: u64) -> Vec<Option<String>> {
-    cluster.call(CACHE, |call_id| Call::Get {
+    cluster.submit(CACHE, |call_id| Call::Get {
         call_id,
         key: KEY.into(),
         need,
@@ -51,7 +51,7 @@ fn a_cache_does_not_go_back_after_a_slow_answer() {
     let mut cluster = patient_pair();
     assert_eq!(get(&mut cluster, Need::Cached, 5), [None]);
     cluster.faults.cuts.insert((STORE, CACHE));
-    cluster.call(CACHE, |call_id| Call::Put {
+    cluster.submit(CACHE, |call_id| Call::Put {
         call_id,
         key: KEY.into(),
         value: "new".into(),

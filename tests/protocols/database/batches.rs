@@ -101,9 +101,9 @@ fn a_failed_batch_becomes_whole_when_its_coordinator_gains_the_key_that_is_missi
         if is_lost { Vec::new() } else { vec![message] }
     }));
     let keys = [moving, staying];
-    cluster.call(SPARE, |_| rebalance::Call::Database(batch(&keys)));
+    cluster.submit(SPARE, |_| rebalance::Call::Database(batch(&keys)));
     cluster.run_for(Duration::from_secs(5));
-    cluster.call(NodeId(0), |call_id| rebalance::Call::Change {
+    cluster.submit(NodeId(0), |call_id| rebalance::Call::Change {
         call_id,
         proposal,
     });

@@ -34,7 +34,7 @@ struct Outcomes {
 
 fn increment(simulation: &mut Simulation<Database>, node: NodeId) {
     let now = u64::try_from(simulation.now.as_millis()).unwrap();
-    simulation.call(node, |call_id| Call::Transact {
+    simulation.submit(node, |call_id| Call::Transact {
         call_id,
         now,
         request_id: None,
@@ -163,9 +163,9 @@ fn a_key_that_is_written_all_the_time_can_be_read_on_a_very_slow_network() {
     simulation.speed.round_trip = Duration::from_millis(300);
     let mut events = Vec::new();
     for now in 1..50 {
-        simulation.call(NodeId(0), |_| write(now, KEY, Some("A")));
+        simulation.submit(NodeId(0), |_| write(now, KEY, Some("A")));
         if now == 5 {
-            simulation.call(NodeId(1), |call_id| Call::Read {
+            simulation.submit(NodeId(1), |call_id| Call::Read {
                 call_id,
                 key: KEY.into(),
                 level: Level::All,

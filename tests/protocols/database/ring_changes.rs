@@ -33,7 +33,7 @@ pub(super) fn key_with(is_wanted: impl Fn(&str) -> bool) -> String {
 /// Cuts a replica off, and writes a key there.
 fn write_alone(cluster: &mut Simulation<Rebalance>, replica: NodeId, key: &str) {
     cluster.isolate(replica);
-    cluster.call(replica, |call_id| {
+    cluster.submit(replica, |call_id| {
         Call::Database(database::Call::Write {
             call_id,
             now: 1,
@@ -60,7 +60,7 @@ fn a_node_that_has_joined_takes_part_in_anti_entropy() {
     });
     let mut cluster = Simulation::new(machines, FAST, 1);
     let proposal = node(SPARE).join(SPARE);
-    cluster.call(NodeId(0), |call_id| Call::Change { call_id, proposal });
+    cluster.submit(NodeId(0), |call_id| Call::Change { call_id, proposal });
     cluster.run_for(Duration::from_secs(3));
     let (_, joined) = after_announcement(&node(SPARE));
     let key = key_with(|key| joined.writers(key).new.contains(SPARE));
@@ -89,7 +89,7 @@ fn a_removed_member_keeps_the_only_copy_of_a_write_until_the_new_replicas_have_i
     });
     write_alone(&mut cluster, removed, &key);
     let proposal = Proposal::Leave { node: removed };
-    cluster.call(NodeId(0), |call_id| Call::Change { call_id, proposal });
+    cluster.submit(NodeId(0), |call_id| Call::Change { call_id, proposal });
     cluster.run_for(Duration::from_secs(3));
 
     // The member learns of its removal, but its writes are lost for longer than a hint would last,
@@ -102,7 +102,7 @@ fn a_removed_member_keeps_the_only_copy_of_a_write_until_the_new_replicas_have_i
     cluster.run_for(Duration::from_secs(3));
     cluster.restart(removed);
     let proposal = node(SPARE).join(SPARE);
-    cluster.call(NodeId(0), |call_id| Call::Change { call_id, proposal });
+    cluster.submit(NodeId(0), |call_id| Call::Change { call_id, proposal });
     cluster.run_for(Duration::from_secs(3));
     cluster.interceptor = None;
     cluster.run_for(Duration::from_millis(1_100));
@@ -265,7 +265,7 @@ fn a_change_is_refused_if_moving_keys_lack_a_majority_of_their_old_replicas() {
     cluster.crash(NodeId(3));
     cluster.run_for(Duration::from_secs(4));
     let proposal = Proposal::Leave { node: NodeId(3) };
-    cluster.call(NodeId(0), |call_id| Call::Change { call_id, proposal });
+    cluster.submit(NodeId(0), |call_id| Call::Change { call_id, proposal });
     let events = cluster.run_for(Duration::from_secs(1));
     let refusals = pick!(events, (_, Event::Refused { refusal, .. }) => refusal);
     assert!(matches!(refusals[..], [Refusal::Unreachable(_)]));

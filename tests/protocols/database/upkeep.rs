@@ -112,7 +112,7 @@ fn hinting_cluster() -> Simulation<Database> {
 /// Writes each key at the first member, ten in a second.
 fn write_keys(cluster: &mut Simulation<Database>, keys: Range<usize>) {
     for key in keys {
-        cluster.call(N0, |_| write(1, &key.to_string(), Some("A")));
+        cluster.submit(N0, |_| write(1, &key.to_string(), Some("A")));
         cluster.run_for(SECOND / 10);
     }
 }
@@ -147,7 +147,7 @@ fn hints_for_a_dead_replica_expire_unless_they_must_last() {
     for (interlude, batches) in interludes.into_iter().flat_map(|it| [(it, 0), (it, 1)]) {
         let mut cluster = hinting_cluster();
         for _ in 0..batches {
-            cluster.call(N0, |call_id| Call::Write {
+            cluster.submit(N0, |call_id| Call::Write {
                 call_id,
                 now: 1,
                 writes: vec![("a".into(), None), ("b".into(), None)],
@@ -218,9 +218,9 @@ fn collections_go_on_after_the_rest_of_their_garbage_was_overwritten() {
     let mut cluster = littered_cluster(1);
     await_first_collection(&mut cluster);
     for key in 0..120 {
-        cluster.call(N0, |_| write(2, &key.to_string(), Some("A")));
+        cluster.submit(N0, |_| write(2, &key.to_string(), Some("A")));
     }
-    cluster.call(N0, |_| write(3, "0", None));
+    cluster.submit(N0, |_| write(3, "0", None));
     cluster.run_for(41 * SECOND);
     assert_eq!(cells_at(&cluster, N0), 119);
 }

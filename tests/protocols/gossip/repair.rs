@@ -50,7 +50,7 @@ fn delete(call_id: CallId, key: &str) -> Call {
 pub(super) fn write(cluster: &mut Simulation<Gossip>, node: NodeId, key: &str) {
     let value = "v".repeat(VALUE_BYTES_MAX);
     let blind = Overwrites::Read(Vector::new());
-    cluster.call(node, |call_id| put(call_id, key, &value, blind));
+    cluster.submit(node, |call_id| put(call_id, key, &value, blind));
     cluster.run_for(Duration::from_millis(3));
 }
 
@@ -152,7 +152,7 @@ fn a_long_repair_ends_despite_loss_while_its_origin_keeps_writing() {
     cluster.restart(ORIGIN);
     cluster.interceptor = Some(Box::new(|_, _, message| lose_long_batches(message)));
     for _ in 0..150 {
-        cluster.call(ORIGIN, |call_id| put(call_id, "x", "A", Overwrites::Local));
+        cluster.submit(ORIGIN, |call_id| put(call_id, "x", "A", Overwrites::Local));
         cluster.run_for(Duration::from_millis(100));
     }
     let laggard = &cluster.members[&LAGGARD].state.durable;
@@ -185,7 +185,7 @@ fn repeated_fetches_do_not_multiply_while_the_origin_keeps_writing() {
     cluster.faults.lateness_max = Duration::from_millis(40);
     let fetches = count(&mut cluster, |it| matches!(it, Message::Fetch { .. }));
     for _ in 0..600 {
-        cluster.call(ORIGIN, |call_id| put(call_id, "x", "A", Overwrites::Local));
+        cluster.submit(ORIGIN, |call_id| put(call_id, "x", "A", Overwrites::Local));
         cluster.run_for(Duration::from_millis(4));
     }
     assert!(agree_within(&mut cluster, 5, BACKLOG + 1));
@@ -219,7 +219,7 @@ fn tallies_stop_travelling_while_a_member_is_down_even_if_deletes_continue() {
     let tallies = count(&mut cluster, |it| matches!(it, Message::Tally { .. }));
     let mut tallies_in_ten_seconds = || {
         for node in [0, 1, 2, 0, 1].map(NodeId) {
-            cluster.call(node, |call_id| delete(call_id, "x"));
+            cluster.submit(node, |call_id| delete(call_id, "x"));
             cluster.run_for(Duration::from_secs(2));
         }
         tallies.take()
@@ -271,14 +271,14 @@ fn a_deleted_value_does_not_return_as_the_sibling_of_a_late_write() {
 
     // The writer misses the delete. Its clock is as late, so the sweep gets halfway.
     hold_writes_of(&mut cluster, deleter);
-    cluster.call(deleter, |call_id| delete(call_id, "x"));
+    cluster.submit(deleter, |call_id| delete(call_id, "x"));
     write(&mut cluster, writer, "y");
     cluster.run_for(Duration::from_millis(1_500));
 
     // The writer adds a sibling, whose push is late. Then it gets the delete, and the sweep ends.
     let late = hold_writes_of(&mut cluster, writer);
     let blind = Overwrites::Read(Vector::new());
-    cluster.call(writer, |call_id| put(call_id, "x", "B", blind));
+    cluster.submit(writer, |call_id| put(call_id, "x", "B", blind));
     cluster.run_for(Duration::from_secs(10));
     assert!(
         !cluster.members[&deleter]

@@ -97,7 +97,7 @@ fn a_write_reaches_all_although_the_lost_ones_before_it_exceed_a_batch() {
 fn a_write_brings_along_a_lost_one_even_if_it_overwrites_it() {
     for lost in ["x", "another key"] {
         let mut cluster = with_lost_pushes(&[lost]);
-        cluster.call(ROOT, |call_id| put(call_id, "x", "A", Overwrites::Local));
+        cluster.submit(ROOT, |call_id| put(call_id, "x", "A", Overwrites::Local));
         cluster.run_for(Duration::from_millis(100));
         // The links become slow, so each member asks its parent before the parent has an answer.
         cluster.speed.round_trip = Duration::from_millis(200);

@@ -31,12 +31,12 @@ fn renew(call_id: CallId) -> Call {
 fn a_lost_message_costs_neither_a_renewal_nor_a_write_beside_it() {
     for lost in [AUTHORITY, RESOURCE] {
         let mut cluster = Simulation::new((0..4).map(node), FAST, 0);
-        cluster.call(HOLDERS[0], acquire);
+        cluster.submit(HOLDERS[0], acquire);
         cluster.run_for(TERM / 4);
         for _ in 0..6 {
             cluster.faults.cuts.insert((lost, HOLDERS[0]));
-            cluster.call(HOLDERS[0], renew);
-            cluster.call(HOLDERS[0], write);
+            cluster.submit(HOLDERS[0], renew);
+            cluster.submit(HOLDERS[0], write);
             let mut events = cluster.run_for(TERM / 20);
             cluster.heal();
             events.extend(cluster.run_for(TERM / 4));
@@ -57,14 +57,14 @@ fn a_holder_with_a_slow_clock_never_gets_the_token_of_its_successor() {
     };
     let mut cluster = Simulation::new([slow, node(1), node(2)], FAST, 0);
     cluster.faults.cuts.insert((AUTHORITY, HOLDERS[0]));
-    cluster.call(HOLDERS[0], acquire);
+    cluster.submit(HOLDERS[0], acquire);
     cluster.run_for(TERM / 2);
     cluster.isolate(HOLDERS[0]);
     cluster.run_for(TERM * 2);
     let mut tokens = Vec::new();
     for _ in 0..10 {
-        cluster.call(HOLDERS[1], acquire);
-        cluster.call(HOLDERS[1], renew);
+        cluster.submit(HOLDERS[1], acquire);
+        cluster.submit(HOLDERS[1], renew);
         let events = cluster.run_for(TERM / 2);
         tokens.extend(pick!(events, (node, Event::Held { epoch, .. }) => (node, epoch)));
         cluster.heal();
@@ -81,12 +81,12 @@ fn a_holder_with_a_slow_clock_is_told_that_its_successor_has_written() {
     };
     let mut cluster = Simulation::new([slow, node(1), node(2), node(3)], FAST, 0);
     for holder in HOLDERS {
-        cluster.call(holder, acquire);
+        cluster.submit(holder, acquire);
         cluster.run_for(TERM / 2);
-        cluster.call(holder, write);
+        cluster.submit(holder, write);
         cluster.run_for(TERM);
     }
-    cluster.call(HOLDERS[0], write);
+    cluster.submit(HOLDERS[0], write);
     let events = cluster.run_for(TERM / 10);
     let outcomes = pick!(events, (_, Event::Done { outcome, .. }) => outcome);
     assert_eq!(outcomes, [Outcome::Fenced]);

@@ -48,7 +48,7 @@ impl Service {
         for worker in &self.workers {
             let value = String::new();
             self.cluster
-                .call(*worker, |call_id| Call::Write { call_id, value });
+                .submit(*worker, |call_id| Call::Write { call_id, value });
         }
         let mut writer = None;
         let end = self.cluster.now + SECOND / 4;
@@ -269,7 +269,7 @@ fn in_a_large_cluster_every_worker_knows_that_all_are_alive() {
     for worker in [NodeId(0), NodeId(65)] {
         service
             .cluster
-            .call(worker, |call_id| Call::Members { call_id });
+            .submit(worker, |call_id| Call::Members { call_id });
         let events = service.cluster.run_for(FAST.round_trip);
         let views = pick!(events, (_, Event::Swim(swim::Event::Members { states, .. })) => states);
         let alive = views[0]

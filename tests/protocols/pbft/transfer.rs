@@ -118,7 +118,7 @@ impl Transfer {
                 operation,
             };
             (0..WRITE_MS).for_each(|_| self.tick());
-            self.simulation.call(NodeId(0), |_| call);
+            self.simulation.submit(NodeId(0), |_| call);
         }
     }
 

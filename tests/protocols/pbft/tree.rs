@@ -102,7 +102,7 @@ impl Store {
             since,
             ..RequestId::new(since, 1)
         };
-        self.0.call(PRIMARY, |call_id| Call {
+        self.0.submit(PRIMARY, |call_id| Call {
             call_id,
             request_id,
             operation,

@@ -79,7 +79,9 @@ fn during_a_transfer(configure: impl Fn(&mut Server)) -> (Cluster, [NodeId; 3]) 
 fn one_snapshot_is_enough_while_writes_go_on() {
     let deployed: Configure = |server| {
         let raft = &mut server.raft;
-        raft.snapshots = Server::new(raft.me, raft.members, 5, None).raft.snapshots;
+        raft.snapshots = <Server>::deployed(raft.me, raft.members, 5, None)
+            .raft
+            .snapshots;
     };
     for configure in COMPACTIONS.map(|it| it.0).into_iter().chain([deployed]) {
         // A new leader sends its latest snapshot, whereas the first one may send an older one.

@@ -37,7 +37,7 @@ fn a_batch_of_short_commands_fits_into_a_datagram() {
     }));
     simulation.run_for(ms(1000));
     for node in all.iter().flat_map(|node| [node; 200]) {
-        simulation.call(node, |call_id| Call::Command {
+        simulation.submit(node, |call_id| Call::Command {
             call_id,
             request_id: RequestId::new(u64::MAX - call_id, 1),
             operation: Instruction::Command(Encoded::command::<Register>(&1).unwrap()),
@@ -60,7 +60,7 @@ fn timeouts_are_accepted_up_to_the_bounds_that_the_advice_names() {
     ];
     for (name, drift_ms, lowest) in bounds {
         for value in [lowest - 1, lowest] {
-            let mut server = Server::new(NodeId(0), NodeSet::first(3), 1000, drift_ms);
+            let mut server = <Server>::deployed(NodeId(0), NodeSet::first(3), 1000, drift_ms);
             let mut timeouts = server.raft.timeouts.by_name();
             timeouts.extend(server.timeouts.by_name());
             *timeouts.iter_mut().find(|it| it.name == name).unwrap().ms = value;

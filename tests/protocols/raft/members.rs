@@ -18,7 +18,7 @@ pub(super) const SPARE: NodeId = NodeId(3);
 pub(super) fn start(voters: usize, seed: u64, configure: impl Fn(&mut Server)) -> Cluster {
     let nodes = NodeSet::first(voters + 1);
     let servers = nodes.iter().map(|me| {
-        let mut server = Server::new(me, NodeSet::first(voters), 10_000, None);
+        let mut server = Server::new(me, NodeSet::first(voters));
         server.raft.spares = nodes.difference(server.raft.members);
         configure(&mut server);
         server

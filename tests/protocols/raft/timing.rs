@@ -45,7 +45,7 @@ impl Trio {
     fn new(seed: u64, speed: Speed, change: fn(&mut Server)) -> Self {
         let all = NodeSet::first(3);
         let server = |me| {
-            let mut server = Server::new(me, all, 10_000, None);
+            let mut server = Server::new(me, all);
             change(&mut server);
             server
         };
@@ -118,7 +118,7 @@ impl Trio {
                 value: "v".repeat(bytes),
             },
         };
-        self.simulation.call(leader, |_| call);
+        self.simulation.submit(leader, |_| call);
     }
 
     /// Cuts off the leader, and returns the time until another one commits, if that is under 10 s.

@@ -184,7 +184,7 @@ fn a_member_that_has_left_falls_silent_whatever_it_was_doing() {
             group.speed.round_trip = Duration::from_millis(38);
             group.crash(NodeId(2));
             group.run_for(PERIOD * moment / 3);
-            group.call(NodeId(0), |call_id| Call::Leave { call_id });
+            group.submit(NodeId(0), |call_id| Call::Leave { call_id });
             group.run_for(PERIOD);
             group.crash(NodeId(1));
             group.run_for(PERIOD);

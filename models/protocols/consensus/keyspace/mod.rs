@@ -222,7 +222,7 @@ where
 /// A member as the server runs it, but without a flow-control window, election backoff or a commit
 /// index in its journal. The worlds of Raft check those features.
 fn raft_member(me: NodeId, all: NodeSet) -> Server {
-    let mut server = Server::new(me, all, 100, None);
+    let mut server = <Server>::deployed(me, all, 100, None);
     server.raft.window_bytes_max = raft::NO_WINDOW;
     server.raft.election_doublings_max = 0;
     server.commit_interval = 0;

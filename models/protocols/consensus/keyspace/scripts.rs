@@ -32,7 +32,7 @@ fn with_client(world: Model<Server>, node: u64, script: Vec<Operation>) -> Model
 /// One member takes a snapshot after every second entry, and may crash once.
 pub(super) fn snapshots() -> Model<Server> {
     let all = NodeSet::first(1);
-    let member = Variant::correct(Server::new(NodeId(0), all, 2, None));
+    let member = Variant::correct(<Server>::deployed(NodeId(0), all, 2, None));
     let binary = b"\xff\x01x";
     let script = vec![
         at(

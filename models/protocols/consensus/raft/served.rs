@@ -189,7 +189,7 @@ impl Setup {
             raft: mut served,
             timeouts,
             ..
-        } = Server::new(me, members, 1, self.lease_drift_ms);
+        } = <Server>::deployed(me, members, 1, self.lease_drift_ms);
         // A leader with a flow-control window counts the heartbeats until it resends a snapshot.
         // Each value of the count is another state, so the interval is kept short.
         served.timeouts.snapshot_resend_ms = 2 * served.timeouts.heartbeat_ms;

@@ -58,7 +58,7 @@ impl SystemUnderTest for SimulatedRaft {
     fn machines(&self, rng: &mut Rng, members: Option<usize>) -> Vec<Server> {
         let voters = NodeSet::first(members.unwrap_or_else(|| rng.any_of(&[2, 3, 3, 3, 4])));
         let nodes = NodeSet::first(voters.len() + 1);
-        let mut server = Server::new(NodeId(0), voters, 10_000, None);
+        let mut server = Server::new(NodeId(0), voters);
         server.snapshot_bytes = rng.any_of(&[150, 10_000]);
         server.kept_bytes_max = rng.any_of(&[150, 10_000]);
         server.timeouts.give_up_ms = 600;

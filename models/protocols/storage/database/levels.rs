@@ -4,7 +4,6 @@
 //! R + W > N. Nothing is promised for lower levels, and the playground lets a person see that.
 
 use quorate_storage::database::{Call, Database, Event, Level, Stamp};
-use quorate_values::clock::Vector;
 
 use super::obsolete::{obsolete_at_receiver, obsolete_at_sender};
 use super::{Bug, Cluster, KEY, Model, NO_READ_REPAIR, answered_call, clients};
@@ -89,23 +88,12 @@ impl Ghost<Variant<Database>> for History {
 }
 
 fn read(call_id: CallId, level: Level) -> Call {
-    let key = KEY.to_owned();
-    Call::Read {
-        call_id,
-        key,
-        level,
-    }
+    Call::get(call_id, KEY, level)
 }
 
 /// A write whose id is also its value and its time.
 fn write(call_id: CallId, level: Level) -> Call {
-    Call::Write {
-        call_id,
-        now: call_id,
-        writes: vec![(KEY.to_owned(), Some(call_id.to_string()))],
-        level,
-        context: Vector::new(),
-    }
+    Call::put(call_id, call_id, KEY, &call_id.to_string(), level)
 }
 
 fn world(name: &str, make: Make<'_, Database>) -> Model<History> {

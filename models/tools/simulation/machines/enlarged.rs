@@ -652,6 +652,6 @@ impl Driver {
         let node = action.node().unwrap_or(NodeId(0));
         let chosen = &mut self.stage.lock().chosen;
         chosen.push(Chosen { action, drawn });
-        self.simulation.call(node, |_| chosen.len() - 1);
+        self.simulation.submit(node, |_| chosen.len() - 1);
     }
 }

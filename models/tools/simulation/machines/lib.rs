@@ -1,5 +1,7 @@
 //! The simulation of bare machines: a cluster in one thread, with simulated time, links and disks.
 //!
+//! **To try a protocol, you need only [`Simulation`].** The rest of this crate is for testing one.
+//!
 //! A world of the checker has every run of a few nodes and calls. A simulation has only a sample
 //! of the runs, but each has all features, hundreds of calls, and limits so small that they are
 //! reached. The crate knows no protocol, and needs no server. It has three layers:
@@ -56,8 +58,12 @@ pub use monitor::Monitor;
 pub use network::{FAST, Faults, Network, Speed, Traffic};
 pub use plan::{Failure, Path, Plan};
 #[doc(inline)]
-pub use quorate_checker_core::world::Rng;
-pub use simulation::{Heartbeats, Interceptor, Member, Rules, Sent, Simulation, encoded_bytes};
+pub use quorate_checker_core::{action::Cut, world::Rng};
+#[doc(no_inline)]
+pub use quorate_machine::{NodeId, NodeSet, protocol::Answer};
+pub use simulation::{
+    CALL_TIMEOUT, Heartbeats, Interceptor, Member, Rules, Sent, Simulation, encoded_bytes,
+};
 pub use swarm::{Options, Simulated};
 pub use system_under_test::{
     Adversary, Attempt, Bug, Collection, Observer, Promises, Retries, SystemUnderTest, Tolerance,

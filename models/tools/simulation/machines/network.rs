@@ -404,7 +404,7 @@ impl dyn AnySimulation {
                 return Some(Emitted { node, events });
             }
         }
-        self.now = end;
+        self.now = end.max(self.now);
         None
     }
 

@@ -13,17 +13,24 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use quorate_checker_core::action::Cut;
+use quorate_checker_core::calls::Answers as _;
 use quorate_checker_core::refinement::{Oracle, StateRef, Step};
 use quorate_checker_core::value::AnyValue;
 use quorate_checker_core::variant::{Modification, handle_modified};
-use quorate_machine::{Durable, Input, Machine, NodeId, NodeSet, Outbox, Output, State, handle};
+use quorate_machine::protocol::{self, Answer, Calls, Protocol};
+use quorate_machine::{
+    CallId, Durable, Input, Machine, NodeId, NodeSet, Outbox, Output, State, handle,
+};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use crate::erased::{AnyInput, AnyOutput};
 use crate::monitor::{AnyTaken, Monitor, Observed};
-use crate::network::{AnySimulation, AnyStopped, Network, Speed, Stepped};
+use crate::network::{AnySimulation, AnyStopped, FAST, Network, Speed, Stepped};
 use crate::wait::Wait;
+
+/// The simulated time for which [`Simulation::call`] waits for an answer.
+pub const CALL_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The repetition of heartbeats, by which the runtime hides a slow disk: a node whose messages wait
 /// for a flush sends its last heartbeat to each peer again.
@@ -92,7 +99,27 @@ pub struct Rules<M: Machine> {
     pub broken_promise: fn(&M, &M::Durable, &State<M>) -> Option<&'static str>,
 }
 
-/// The nodes of a cluster, and the [`Network`] between them. A new simulation has no faults.
+/// A whole cluster in one thread, with simulated time, links and disks. Use it to try a protocol,
+/// or to test your use of one. The same program always gives the same run.
+///
+/// Time passes only while the simulation [runs](Simulation::run_for), or waits for the answer to a
+/// [call](Simulation::call). A new simulation has no faults. You can [crash](Simulation::crash) a
+/// node, [isolate](Simulation::isolate) it, or set the [faults](Network::faults) of all links.
+///
+/// ```
+/// use quorate::papers::raft::{Command, Raft};
+/// use quorate::simulation::{Answer, NodeId, Simulation, ms};
+///
+/// let mut cluster = Simulation::of_protocol(3, Raft);
+/// cluster.faults.lost_percent = 10;
+/// cluster.crash(NodeId(2));
+/// cluster.run_for(ms(2_000));
+///
+/// // In the paper's Raft, only the leader takes a call.
+/// let answers = [0, 1].map(|node| cluster.call(NodeId(node), Command::Set('x', 1)));
+/// assert!(answers.contains(&Answer::Refused));
+/// assert!(answers.iter().any(|answer| matches!(answer, Answer::Reply(_))));
+/// ```
 pub struct Simulation<M: Machine> {
     /// The live members. Removing a member kills it.
     pub members: BTreeMap<NodeId, Member<M>>,
@@ -108,6 +135,8 @@ pub struct Simulation<M: Machine> {
     /// All messages as their senders made them, if they are to be kept.
     pub sent: Option<Vec<Sent<M>>>,
     network: Network,
+    /// The events that happened while a call waited, and that no run has returned yet.
+    unreported: Vec<(NodeId, M::Event)>,
 }
 
 impl<M: Machine> Deref for Simulation<M> {
@@ -124,7 +153,23 @@ impl<M: Machine> DerefMut for Simulation<M> {
     }
 }
 
+impl<P: Protocol> Simulation<protocol::Member<P>> {
+    /// Like [`Simulation::of`], for `count` nodes of a [`Protocol`]. If the protocol signs, each
+    /// node gets a simulated key.
+    pub fn of_protocol(count: usize, protocol: P) -> Self {
+        let first = protocol::Member::new(protocol, NodeId(0), NodeSet::EMPTY);
+        Self::of(count, |me, members| first.peer(me, members))
+    }
+}
+
 impl<M: Machine> Simulation<M> {
+    /// Boots `count` nodes, at most 64, on a [fast](FAST) network. They have the ids `NodeId(0)`,
+    /// `NodeId(1)` and so on. `machine` gets the id of a node, and the ids of all nodes.
+    pub fn of(count: usize, machine: impl Fn(NodeId, NodeSet) -> M) -> Self {
+        let members = NodeSet::first(count);
+        Self::new(members.iter().map(|me| machine(me, members)), FAST, 0)
+    }
+
     /// Boots the machines with empty disks, as n0, n1 and so on. The seed determines the delays of
     /// the timers, and every other random choice.
     pub fn new(machines: impl IntoIterator<Item = M>, speed: Speed, seed: u64) -> Self {
@@ -140,6 +185,7 @@ impl<M: Machine> Simulation<M> {
             heartbeats: None,
             sent: None,
             network: Network::new(speed, seed),
+            unreported: Vec::new(),
         };
         simulation.start_all(machines);
         simulation
@@ -220,18 +266,64 @@ impl<M: Machine> Simulation<M> {
         self.give_at(time, to, AnyInput::Message { from, message });
     }
 
-    /// Makes a call at the current time. `call` builds it from a number that no other call has.
-    pub fn call(&mut self, node: NodeId, call: impl FnOnce(u64) -> M::Call) {
-        let call = AnyValue::new(call(self.serial));
-        self.give(node, AnyInput::Call(call));
+    /// Calls a node, and runs until it answers. This is for every [`Protocol`], and for Raft. Other
+    /// machines need [`Simulation::call_with`].
+    ///
+    /// The outcome is [unknown](Answer::Unknown) if the node is down, or gives no answer within
+    /// [`CALL_TIMEOUT`].
+    pub fn call(&mut self, node: NodeId, request: M::Request) -> Answer<M::Reply>
+    where
+        M: Calls,
+    {
+        let event = self.call_with(node, |id| M::call(id, request));
+        event.map_or(Answer::Unknown, M::answer)
     }
 
-    /// Runs until the time `end`, and passes each event to `on_event`, which may make new calls.
+    /// Makes one of the machine's own calls, which `build` makes from a new id. Runs until an event
+    /// [answers](Machine::answered) it, and returns that event, which may be a refusal.
+    ///
+    /// Returns `None` if the node is down, or gives no answer within [`CALL_TIMEOUT`]. All other
+    /// events of that time are kept for the next [run](Simulation::run_for).
+    pub fn call_with(
+        &mut self,
+        node: NodeId,
+        build: impl FnOnce(CallId) -> M::Call,
+    ) -> Option<M::Event> {
+        let id = self.submit(node, build);
+        let end = self.now + CALL_TIMEOUT;
+        let mut answer = None;
+        while answer.is_none() {
+            let emitted = self.erased().next_events(end)?;
+            for event in emitted.events.iter().map(AnyValue::typed::<M::Event>) {
+                let answered = M::answered(event).map(|(id, _)| id);
+                if emitted.node == node && answered == Some(id) {
+                    answer = Some(event.clone());
+                } else {
+                    self.unreported.push((emitted.node, event.clone()));
+                }
+            }
+        }
+        answer
+    }
+
+    /// Makes a call at the current time, and does not wait for its answer. `build` makes the call
+    /// from a new id, which is also returned.
+    pub fn submit(&mut self, node: NodeId, build: impl FnOnce(CallId) -> M::Call) -> CallId {
+        let id = self.serial;
+        self.give(node, AnyInput::Call(AnyValue::new(build(id))));
+        id
+    }
+
+    /// Runs until the time `end`, and passes each event to `on_event`, which may
+    /// [submit](Simulation::submit) new calls.
     pub fn run_until(
         &mut self,
         end: Duration,
         mut on_event: impl FnMut(&mut Self, NodeId, M::Event),
     ) {
+        for (node, event) in std::mem::take(&mut self.unreported) {
+            on_event(self, node, event);
+        }
         while let Some(emitted) = self.erased().next_events(end) {
             for event in &emitted.events {
                 on_event(self, emitted.node, event.typed::<M::Event>().clone());

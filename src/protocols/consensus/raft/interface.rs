@@ -1,11 +1,16 @@
 //! The inputs and outputs of a node besides its messages: calls, timers and events.
 
+use alloc::string::String;
+
 use serde::{Deserialize, Serialize};
 
 use super::{
-    Application, Entry, Index, KeyValues, MemberChange, Outcome, Position, RequestId, Term,
+    Application, Entry, Index, KeyValues, MemberChange, Operation, Outcome, Position, Raft,
+    RequestId, Term,
 };
-use quorate_machine::{CallId, NodeId, NodeSet};
+use quorate_machine::protocol::{Answer, Calls};
+use quorate_machine::{CallId, Machine, NodeId, NodeSet};
+use quorate_values::keyspace::Keyspace;
 use quorate_values::kv::IntoReply;
 
 /// A call of the application. The event that answers it repeats the `call_id`.
@@ -56,6 +61,56 @@ impl<A: Application<Query = <A as Application>::Operation>> Call<A> {
                 call_id,
                 key: operation,
             },
+        }
+    }
+}
+
+/// A command or a read, without a call id. The method `call` of a deployed node, and that of a
+/// simulation, make a [`Call`] of it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Request<A: Application = KeyValues> {
+    /// Executes an operation at most once, however often it is repeated with this request id.
+    ///
+    /// Give each client one id, and let it count its commands. A new client id for each command
+    /// works only until the cluster has seen [`Raft::clients_max`] of them: see
+    /// [`RequestId::since`].
+    Command(RequestId, A::Operation),
+    /// Reads without a log entry. If the query is an operation that writes, its effect is dropped.
+    Read(A::Query),
+}
+
+impl Request<Keyspace> {
+    /// Writes a key. The reply is [`Reply::Done`](super::Reply::Done).
+    pub fn put(request_id: RequestId, key: impl Into<String>, value: impl Into<String>) -> Self {
+        let (key, value) = (key.into(), value.into());
+        Self::Command(request_id, Operation::Put { key, value })
+    }
+
+    /// Reads a key. The reply is [`Reply::Value`](super::Reply::Value).
+    pub fn get(key: impl Into<String>) -> Self {
+        Self::Read(Operation::Get { key: key.into() })
+    }
+}
+
+impl<A: Application> Calls for Raft<A> {
+    type Request = Request<A>;
+    type Reply = A::Reply;
+
+    fn call(call_id: CallId, request: Request<A>) -> Call<A> {
+        match request {
+            Request::Command(request_id, operation) => Call::Command {
+                call_id,
+                request_id,
+                operation,
+            },
+            Request::Read(key) => Call::Read { call_id, key },
+        }
+    }
+
+    fn answer(event: Event<A>) -> Answer<A::Reply> {
+        match Self::answered(&event) {
+            Some((_, Answer::Refused)) => Answer::Refused,
+            Some(_) | None => event.into_reply().map_or(Answer::Unknown, Answer::Reply),
         }
     }
 }

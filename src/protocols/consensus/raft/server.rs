@@ -21,7 +21,7 @@ use core::mem::{replace, take};
 use core::ops::Range;
 use core::time::Duration;
 
-use quorate_machine::protocol::Answer;
+use quorate_machine::protocol::{Answer, Calls};
 use quorate_machine::{CallId, Machine, Map, NodeId, NodeSet, Outbox, Output, State};
 use serde::{Deserialize, Serialize};
 
@@ -35,6 +35,8 @@ use quorate_values::timeouts::spread;
 
 /// A call of a [`Server`]. Membership changes and transfers are not forwarded.
 pub type Call<A = Keyspace> = super::Call<A>;
+/// A command or a read for a [`Server`], without a call id.
+pub type Request<A = Keyspace> = super::Request<A>;
 /// A message of a [`Server`].
 pub type Message<A = Keyspace> = super::Message<A>;
 /// An event of a [`Server`].
@@ -42,6 +44,27 @@ pub type Event<A = Keyspace> = super::Event<A>;
 
 /// One member of a deployed cluster. A follower knows its leader, and so can forward calls, only if
 /// [pre-votes](super::Elections::PreVote) are enabled.
+///
+/// This sample writes a key, crashes the leader, and reads the key. `cargo run --example raft`
+/// does the same over UDP.
+///
+/// ```
+/// use quorate::protocols::consensus::raft::server::{Event, Request, Server};
+/// use quorate::protocols::consensus::raft::{Reply, RequestId};
+/// use quorate::simulation::{Answer, NodeId, Simulation, ms};
+///
+/// let mut cluster = Simulation::of(3, Server::new);
+/// let put = Request::put(RequestId::new(7, 1), "x", "blue"); // The first write of client 7.
+/// assert_eq!(cluster.call(NodeId(0), put), Answer::Reply(Reply::Done));
+///
+/// let events = cluster.run_for(ms(100));
+/// let (leader, _) = events.iter().rfind(|(_, it)| matches!(it, Event::Elected { .. })).unwrap();
+/// cluster.crash(*leader);
+/// let survivor = cluster.live().iter().next().unwrap();
+/// let get = cluster.call(survivor, Request::get("x"));
+/// assert_eq!(get, Answer::Reply(Reply::Value(Some("blue".into()))));
+/// ```
+#[doc(alias("RaftCluster", "RaftNode"))]
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Server<A: Application = Keyspace> {
     /// The settings of Raft.
@@ -288,15 +311,24 @@ fn share_unchanged_values<A: Application>(chunk: &mut Chunk<A>, own: &A) {
     }
 }
 
+impl<A: Application> Calls for Server<A> {
+    type Request = Request<A>;
+    type Reply = A::Reply;
+
+    fn call(call_id: CallId, request: Request<A>) -> Call<A> {
+        Raft::call(call_id, request)
+    }
+
+    fn answer(event: Event<A>) -> Answer<A::Reply> {
+        Raft::answer(event)
+    }
+}
+
 impl Server {
-    /// Returns [a deployed member](Server::deployed) with a keyspace.
-    pub fn new(
-        me: NodeId,
-        members: NodeSet,
-        snapshot_entries: u32,
-        lease_drift_ms: Option<u32>,
-    ) -> Self {
-        Self::deployed(me, members, snapshot_entries, lease_drift_ms)
+    /// Returns a member with a keyspace, which takes a snapshot every 10,000 entries and has no
+    /// leases. [`Server::deployed`] has these choices, and takes any application.
+    pub fn new(me: NodeId, members: NodeSet) -> Self {
+        Self::deployed(me, members, 10_000, None)
     }
 }
 

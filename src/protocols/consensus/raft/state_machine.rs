@@ -83,9 +83,9 @@ impl<S: StateMachine> Previous<S> {
     /// that `TryFrom` rejects is declined until the upgrade.
     ///
     /// ```
-    /// use quorate_consensus::raft::{Previous, StateMachine};
+    /// use quorate::protocols::consensus::raft::{Previous, StateMachine};
     ///
-    /// quorate_machine::state! {
+    /// quorate::machine::state! {
     ///     #[derive(Default)] struct Sum(u64);
     ///     #[derive(Default)] struct CountedSum { sum: u64, terms: u64 }
     /// }

@@ -78,9 +78,9 @@ pub struct Fence {
 /// follow. Such a cell is neither used nor taken for deleted: its holder must be asked again.
 ///
 /// ```
-/// use quorate_machine::NodeId;
-/// use quorate_storage::database::{Cell, Stamp, Version, may_be_deleted};
-/// use quorate_values::clock::HybridTime;
+/// use quorate::machine::NodeId;
+/// use quorate::protocols::storage::database::{Cell, Stamp, Version, may_be_deleted};
+/// use quorate::protocols::values::clock::HybridTime;
 ///
 /// let at = |physical| Stamp { time: HybridTime { physical, counter: 0 }, writer: NodeId(0) };
 /// let cell = Cell::Last(Version { stamp: at(1), value: Some("A".into()), lineage: None });

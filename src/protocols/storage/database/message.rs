@@ -52,6 +52,28 @@ pub enum Call {
     Suspect { nodes: NodeSet },
 }
 
+impl Call {
+    /// The [write](Call::Write) of one key, where the last writer wins. `now` is the physical time.
+    pub fn put(call_id: CallId, now: u64, key: &str, value: &str, level: Level) -> Self {
+        Self::Write {
+            call_id,
+            now,
+            writes: alloc::vec![(key.into(), Some(value.into()))],
+            level,
+            context: Vector::new(),
+        }
+    }
+
+    /// The [read](Call::Read) of one key.
+    pub fn get(call_id: CallId, key: &str, level: Level) -> Self {
+        Self::Read {
+            call_id,
+            key: key.into(),
+            level,
+        }
+    }
+}
+
 /// The parts of a [`Call`] besides its operation. They depend on the way in which the cluster
 /// writes a key.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -1,9 +1,9 @@
 //! The replicas of each key (Dynamo, §4.2 and §4.3), and the sets of them that form a quorum.
 
-use super::view::{View, WriteQuorum, Writers};
+use super::view::{VIRTUAL_NODES, View, WriteQuorum, Writers};
 use super::{Database, Key, Level};
 use quorate_machine::NodeSet;
-use quorate_values::ring::Ring;
+use quorate_values::ring::{Member, Rack, Ring, RingError};
 
 /// Placement of keys on nodes.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -22,6 +22,17 @@ impl From<Ring> for Placement {
 }
 
 impl Placement {
+    /// Places each key on `factor` of the `members` by consistent hashing. For members in several
+    /// racks, build a [`Ring`], and convert it with `into`.
+    ///
+    /// # Errors
+    ///
+    /// Fails if `factor` is 0 or exceeds the number of members.
+    pub fn ring(members: NodeSet, factor: u32) -> Result<Self, RingError> {
+        let member = |node| (node, Member::new(node, Rack(0), VIRTUAL_NODES));
+        Ring::new(factor, members.iter().map(member)).map(Self::from)
+    }
+
     /// Nodes that get writes of the key: its replicas and, during a ring change, its pending
     /// replicas.
     pub fn replicas(&self, key: &str) -> NodeSet {

@@ -2,7 +2,9 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::Database;
+use super::{Database, Placement};
+use quorate_machine::NodeId;
+use quorate_values::merkle::keyed::Shape;
 
 /// Resolution of two concurrent writes of one key. It is the same for all keys and all nodes, and
 /// decides which calls they take: [`Call::Transact`](super::Call::Transact) with agreement, and
@@ -157,6 +159,29 @@ quorate_values::timeouts! {
 }
 
 impl Database {
+    /// A node with the settings of a deployment whose ring never changes. The last writer wins,
+    /// quorums are strict, and read repair, hints and anti-entropy are all on.
+    pub fn new(me: NodeId, placement: Placement) -> Self {
+        Self {
+            me,
+            placement,
+            conflicts: Conflicts::LastWriterWins,
+            read_repair: ReadRepair::Blocking,
+            hints: Hints::Kept { max: 100_000 },
+            quorum_mode: QuorumMode::Strict,
+            anti_entropy: Some(Shape::DEFAULT),
+            tombstones: Tombstones::Collected,
+            promises: Promises::Freed,
+            turns: Turns::Taken,
+            // With the default timeouts, a call fails after two to four seconds.
+            retries_max: Some(20),
+            // Each client takes about 60 bytes of every message that carries the key.
+            clients_max: 16,
+            limits: Limits::default(),
+            timeouts: Timeouts::DEFAULT,
+        }
+    }
+
     /// Returns an explanation if the timeouts are inconsistent with each other, and otherwise
     /// `None`.
     pub fn conflict(&self) -> Option<&'static str> {

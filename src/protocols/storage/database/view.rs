@@ -9,6 +9,8 @@ use super::level::Level;
 use quorate_machine::{NodeId, NodeSet};
 use quorate_values::ring::{Epoch, Member, Move, Rack, Ring, RingError, Token, moves};
 
+/// The number of tokens (virtual nodes) of each member of a deployment.
+pub const VIRTUAL_NODES: u32 = 16;
 /// The maximum number of tokens (virtual nodes) that a joining node may have.
 pub const VIRTUAL_NODES_MAX: u32 = 256;
 

@@ -61,8 +61,8 @@ impl<T> Version<T> {
 /// and so claims knowledge of all of that node's writes up to the count.
 ///
 /// ```
-/// use quorate_values::clock::{Siblings, Vector};
-/// use quorate_machine::NodeId;
+/// use quorate::protocols::values::clock::{Siblings, Vector};
+/// use quorate::machine::NodeId;
 ///
 /// let replica = NodeId(0);
 /// let mut cart = Siblings::default();
@@ -74,7 +74,7 @@ impl<T> Version<T> {
 /// let read = cart.context();
 /// cart.write(replica, &read, "milk and eggs")?;
 /// assert_eq!(cart.values().collect::<Vec<_>>(), [&"milk and eggs"]);
-/// # Ok::<(), quorate_values::clock::Exhausted>(())
+/// # Ok::<(), quorate::protocols::values::clock::Exhausted>(())
 /// ```
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(try_from = "Vec<Version<T>>")]

@@ -15,7 +15,7 @@ use super::Exhausted;
 /// across restarts.
 ///
 /// ```
-/// use quorate_values::clock::Hybrid;
+/// use quorate::protocols::values::clock::Hybrid;
 ///
 /// const DRIFT_MAX_MS: u64 = 500;
 /// let mut fast = Hybrid::default();
@@ -24,7 +24,7 @@ use super::Exhausted;
 /// let received = slow.receive(1_000, sent, DRIFT_MAX_MS).expect("20 ms are no drift");
 /// assert!(sent < received);
 /// assert!(slow.receive(1_000, fast.tick(9_000)?, DRIFT_MAX_MS).is_err());
-/// # Ok::<(), quorate_values::clock::Exhausted>(())
+/// # Ok::<(), quorate::protocols::values::clock::Exhausted>(())
 /// ```
 #[derive(
     Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize,

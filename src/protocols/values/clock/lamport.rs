@@ -13,15 +13,15 @@ use quorate_machine::NodeId;
 /// The clock of one node: the time of its last event, 0 before the first.
 ///
 /// ```
-/// use quorate_values::clock::Lamport;
-/// use quorate_machine::NodeId;
+/// use quorate::protocols::values::clock::Lamport;
+/// use quorate::machine::NodeId;
 ///
 /// let mut here = Lamport::default();
 /// let mut there = Lamport::default();
 /// let sent = here.tick(NodeId(0))?;
 /// let received = there.receive(NodeId(1), sent)?;
 /// assert!(sent < received);
-/// # Ok::<(), quorate_values::clock::Exhausted>(())
+/// # Ok::<(), quorate::protocols::values::clock::Exhausted>(())
 /// ```
 #[derive(
     Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize,

@@ -1,5 +1,6 @@
 //! Vector clocks and version vectors: one count per node.
 
+use core::cmp::{Ordering, Reverse};
 use core::fmt;
 
 use serde::{Deserialize, Serialize};
@@ -16,23 +17,28 @@ use quorate_machine::{Map, NodeId};
 /// [`tick`](Self::tick) when a replica writes, and [`merge`](Self::merge) when it merges the state
 /// of another replica. The set of nodes need not be known in advance.
 ///
-/// The derived `Ord` is for sorting and searching only. [`compare`](Self::compare) gives the causal
-/// order.
+/// **`a < b` does not mean that `a` happened before `b`.** Use
+/// [`happens_before`](Self::happens_before) or [`compare`](Self::compare) for that. The operators
+/// are a total order, since vectors are kept in sorted collections. That order puts each cause
+/// before its effects, but it also orders concurrent vectors.
 ///
 /// ```
-/// use quorate_values::clock::{Relation, Vector};
-/// use quorate_machine::NodeId;
+/// use quorate::machine::NodeId;
+/// use quorate::protocols::values::clock::{Relation, Vector};
 ///
-/// let mut here = Vector::default();
-/// let mut there = Vector::default();
-/// here.tick(NodeId(0))?;
-/// there.tick(NodeId(1))?;
-/// assert_eq!(here.compare(&there), Relation::Concurrent);
-/// there.receive(NodeId(1), &here)?;
-/// assert_eq!(here.compare(&there), Relation::Before);
-/// # Ok::<(), quorate_values::clock::Exhausted>(())
+/// let (mut alice, mut bob) = (Vector::new(), Vector::new());
+/// alice.tick(NodeId(0))?;
+/// bob.tick(NodeId(1))?;
+/// assert_eq!(bob.compare(&alice), Relation::Concurrent);
+/// assert!(!bob.happens_before(&alice));
+/// assert!(bob < alice); // This is only their order in a sorted list.
+///
+/// bob.receive(NodeId(1), &alice)?; // Bob gets a message that carries Alice's clock.
+/// assert!(alice.happens_before(&bob));
+/// # Ok::<(), Box<dyn std::error::Error>>(())
 /// ```
-#[derive(Clone, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[doc(alias = "VectorClock")]
+#[derive(Clone, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(try_from = "Map<NodeId, u64>", into = "Map<NodeId, u64>")]
 pub struct Vector(Map<NodeId, u64>);
 
@@ -47,6 +53,22 @@ pub enum Relation {
     After,
     /// Neither happens before the other.
     Concurrent,
+}
+
+/// Compares the counts of n0 first, then those of n1, and so on. No count of a cause is greater
+/// than that of its effect, so the cause comes first.
+impl Ord for Vector {
+    fn cmp(&self, other: &Self) -> Ordering {
+        // If only one vector lists a node, then that vector has the greater count for it.
+        let key = |(node, count)| (Reverse(node), count);
+        self.iter().map(key).cmp(other.iter().map(key))
+    }
+}
+
+impl PartialOrd for Vector {
+    fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
+        Some(self.cmp(other))
+    }
 }
 
 impl fmt::Debug for Vector {
@@ -84,6 +106,11 @@ impl Vector {
     /// True if each count of this vector is at least the corresponding count of `other`.
     pub fn dominates(&self, other: &Self) -> bool {
         other.iter().all(|(node, count)| count <= self.get(node))
+    }
+
+    /// True if the event with this vector is a cause of the event with the `other` one.
+    pub fn happens_before(&self, other: &Self) -> bool {
+        self.compare(other) == Relation::Before
     }
 
     /// Compares two vectors causally.

@@ -14,8 +14,8 @@ use quorate_machine::{Element, Map, NodeId};
 /// superseded.
 ///
 /// ```
-/// use quorate_values::crdt::{Join, OrSet};
-/// use quorate_machine::NodeId;
+/// use quorate::protocols::values::crdt::{Join, OrSet};
+/// use quorate::machine::NodeId;
 ///
 /// let mut here = OrSet::default();
 /// here.add(NodeId(0), "milk")?;
@@ -24,7 +24,7 @@ use quorate_machine::{Element, Map, NodeId};
 /// here.add(NodeId(0), "milk")?;
 /// there.join(&here);
 /// assert!(there.contains(&"milk"), "nobody removed the second milk");
-/// # Ok::<(), quorate_values::clock::Exhausted>(())
+/// # Ok::<(), quorate::protocols::values::clock::Exhausted>(())
 /// ```
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(bound(

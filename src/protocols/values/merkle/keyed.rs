@@ -21,7 +21,6 @@ pub trait KeyHasher: Hasher {
     fn position(&self, key: &str) -> u64;
 }
 
-#[cfg(feature = "sha256")]
 impl KeyHasher for super::Sha256 {
     fn position(&self, key: &str) -> u64 {
         let digest = self.leaf(key.as_bytes());
@@ -106,6 +105,12 @@ impl Place {
 }
 
 impl Shape {
+    /// Sixteen children for each inner node, and up to eight keys in a bucket.
+    pub const DEFAULT: Self = Self {
+        fan_bits: 4,
+        bucket_max: 8,
+    };
+
     fn fan(self) -> u64 {
         1 << self.fan_bits
     }
@@ -127,6 +132,23 @@ impl Shape {
 /// The tree is stored as two sorted, persistent maps without pointers, so clones share structure
 /// and a walk is a series of look-ups. A change recomputes one digest for each inner place above
 /// the key, which is about `log(n)` digests for n keys.
+///
+/// ```
+/// use quorate::protocols::values::merkle::keyed::{KeyedTree, Shape};
+/// use quorate::protocols::values::merkle::{Hasher, Sha256};
+///
+/// let digest = |key: &str, value: &str| Sha256.leaf(format!("{key:?}={value:?}").as_bytes());
+/// let keys = (0..1_000).map(|number| format!("key{number}"));
+/// let entries = keys.map(|key| (key.clone(), digest(&key, "blue")));
+/// let ours = KeyedTree::of(&Sha256, Shape::DEFAULT, entries);
+/// let mut theirs = ours.clone();
+/// theirs.insert(&Sha256, Shape::DEFAULT, "key7", digest("key7", "red"));
+///
+/// let difference = ours.difference(&Sha256, Shape::DEFAULT, &theirs);
+/// assert_eq!(difference.keys, ["key7"]);
+/// assert!(difference.compared < 50); // Far fewer digests than there are keys.
+/// ```
+#[doc(alias = "MerkleTree")]
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(bound = "")]
 pub struct KeyedTree<D: Value> {

@@ -18,21 +18,26 @@ use quorate_machine::{Seq, Value};
 /// All calls must use the hasher that the log was built with.
 ///
 /// ```
-/// # #[cfg(feature = "sha256")] {
-/// use quorate_values::merkle::{Log, Sha256};
+/// use quorate::protocols::values::merkle::{Log, Sha256};
 ///
 /// let mut log = Log::new();
 /// for entry in ["a", "b", "c"] {
 ///     log.append(&Sha256, entry.as_bytes());
 /// }
-/// let older = log.head(&Sha256, 2).unwrap();
-/// let newer = log.head(&Sha256, 3).unwrap();
+/// let head = log.head(&Sha256, 3).unwrap(); // The size 3, and the root hash at that size.
+///
+/// // Whoever knows only the head can verify that "b" is at index 1.
 /// let proof = log.inclusion(&Sha256, 1, 3).unwrap();
-/// assert_eq!(proof.verify(&Sha256, b"b", 1, &newer), Ok(()));
-/// let proof = log.consistency(&Sha256, 2, 3).unwrap();
-/// assert_eq!(proof.verify(&Sha256, &older, &newer), Ok(()));
-/// # }
+/// assert!(proof.verify(&Sha256, b"b", 1, &head).is_ok());
+/// assert!(proof.verify(&Sha256, b"x", 1, &head).is_err());
+///
+/// // They can also verify that the log has only grown since it had two entries.
+/// let older = log.head(&Sha256, 2).unwrap();
+/// assert!(log.consistency(&Sha256, 2, 3).unwrap().verify(&Sha256, &older, &head).is_ok());
 /// ```
+///
+/// To find the entries in which two replicas differ, use a [`KeyedTree`](super::keyed::KeyedTree).
+#[doc(alias = "MerkleTree")]
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(bound = "", try_from = "Vec<Seq<D>>", into = "Vec<Seq<D>>")]
 pub struct Log<D: Value> {

@@ -12,7 +12,7 @@ use crate::settings::Cluster;
 use crate::settings::profile::Profile;
 use quorate_machine::{CallId, NodeId, NodeSet, Quorums, State};
 use quorate_protocols::storage::register::{
-    Call, Event, KEY_BYTES_MAX, Reads, Refusal, Register, Timeouts, VALUE_BYTES_MAX,
+    Call, Event, KEY_BYTES_MAX, Refusal, Register, VALUE_BYTES_MAX,
 };
 use quorate_protocols::storage::replace::Rebuild as _;
 use quorate_protocols::timeouts::Timeout;
@@ -30,12 +30,7 @@ impl FromSettings for Register {
     }
 
     fn machine(cluster: &Cluster, node: NodeId) -> Self {
-        Self {
-            me: node,
-            quorums: cluster.quorums,
-            reads: Reads::Atomic,
-            timeouts: Timeouts::DEFAULT,
-        }
+        Self::new(node, cluster.quorums)
     }
 }
 

@@ -28,13 +28,7 @@ pub(crate) fn factories() -> [Factory<AnyMachine>; 17] {
         protocol("cap_available", 1..=64, Cap::AVAILABLE, identity),
         protocol("store", 1..=64, Store, identity),
         protocol("epidemics_paper", 2..=64, Epidemics, identity),
-        machine(("commit", 1), 1..=64, |me, members| {
-            two_phase_commit::Commit {
-                me,
-                members,
-                timeouts: two_phase_commit::Timeouts::DEFAULT,
-            }
-        }),
+        machine(("commit", 1), 1..=64, two_phase_commit::Commit::new),
         machine(("paxos_commit", 1), 1..=64, |me, members| {
             paxos_commit::PaxosCommit {
                 me,

@@ -252,7 +252,7 @@ fn served_worlds_differ_from_what_is_served_in_sizes_only() {
 #[test]
 fn a_mode_is_told_from_a_size() {
     use quorate_protocols::consensus::raft::{Elections, Flow};
-    let served = Server::new(NodeId(0), (0..3).map(NodeId).collect(), 100, None);
+    let served = <Server>::deployed(NodeId(0), (0..3).map(NodeId).collect(), 100, None);
     let differs = |change: fn(&mut Server)| {
         let mut changed = served.clone();
         change(&mut changed);
