@@ -462,7 +462,7 @@ const COUNTS_PAGE: &str = "models/book/protocols/counts.md";
 const CUTS_PAGE: &str = "models/book/concepts/cuts.md";
 const EVIDENCE_PAGE: &str = "models/book/proofs/evidence.md";
 const PROGRESS_PAGE: &str = "models/book/concepts/progress.md";
-const PROOFS_PAGE: &str = "models/book/proofs/README.md";
+const PROOFS_PAGE: &str = "models/book/proofs/specifications.md";
 const PROTOCOLS_FOLDER: &str = "models/book/protocols";
 
 const BEGIN: &str = "<!-- the registry: BLESS=1 cargo test documents -->\n";

@@ -43,8 +43,8 @@ const PARTS: [(&str, &str); 2] = [
 
 /// The protocols without a specification, each with the reason. A specification knows only safety.
 const UNPROVED: [(&str, &str); 2] = [
-    ("detector", "nothing: its promises are about time"),
-    ("backoff", "nothing: its promise is about progress"),
+    ("detector", "nothing; it promises only timing"),
+    ("backoff", "nothing; it promises only progress"),
 ];
 
 /// The protocols that are parts of others, or are put together from others. They have no row.
@@ -219,17 +219,10 @@ fn default_worlds(protocol: &Suite) -> Vec<AnyWorld> {
     checks.map(Check::world).collect()
 }
 
-/// The numbers of a protocol's default worlds and scenarios, in words.
-fn count_of_worlds(protocol: &Suite) -> String {
-    let checks = protocol.worlds.iter();
-    let checks = checks.filter(|check| check.depth == Depth::Default);
-    let (scenarios, worlds): (Vec<_>, Vec<_>) = checks.partition(|check| check.is_scenario());
-    let worlds = worlds.len();
-    match scenarios.len() {
-        0 => format!("{worlds} worlds"),
-        1 => format!("{worlds} worlds and a scenario"),
-        scenarios => format!("{worlds} worlds and {scenarios} scenarios"),
-    }
+/// The number of a protocol's default worlds, without the scenarios.
+fn count_of_worlds(protocol: &Suite) -> usize {
+    let is_counted = |check: &&Check| check.depth == Depth::Default && !check.is_scenario();
+    protocol.worlds.iter().filter(is_counted).count()
 }
 
 /// The README's table: for each protocol its links, what is proved, what is only checked, and its
@@ -242,37 +235,24 @@ pub(super) fn protocols(registry: &[Suite]) -> Result<String, String> {
         }
     }
     let mut text = String::from(
-        "| | protocol | proved of its specification | only checked | checked in \
-         | one of the cases |\n\
-         |---|---|---|---|---|---|\n",
+        "| protocol | proved for any size | only checked | worlds |\n|---|---|---|--:|\n",
     );
-    for section in ROWS.chunk_by(|row, next| row.section == next.section) {
-        for (place, row) in section.iter().enumerate() {
-            let name = row.protocol;
-            let protocol = registry.iter().find(|it| it.name == name);
-            let protocol = protocol.ok_or(format!("{name} is no protocol"))?;
-            row.confirm(protocol, &default_worlds(protocol))?;
-            let source = source(name).ok_or(format!("{name} has no source"))?;
-            let title = protocol
-                .summary
-                .split([':', ','])
-                .next()
-                .unwrap_or_default();
-            let mut worlds = count_of_worlds(protocol);
-            if row.is_timed() {
-                worlds += " of timed clusters";
-            }
-            let _ = writeln!(
-                text,
-                "| {} | [{title}](models/book/protocols/{name}.md), [`{name}`]({}) | {} | {} | \
-                 [{worlds}](tests/traces/{name}/README.md) | {} |",
-                if place == 0 { row.section } else { "" },
-                source.display(),
-                theorems(row)?,
-                row.checked.words,
-                row.special
-            );
-        }
+    for row in ROWS {
+        let name = row.protocol;
+        let protocol = registry.iter().find(|it| it.name == name);
+        let protocol = protocol.ok_or(format!("{name} is no protocol"))?;
+        row.confirm(protocol, &default_worlds(protocol))?;
+        let source = source(name).ok_or(format!("{name} has no source"))?;
+        let _ = writeln!(
+            text,
+            "| [{}](models/book/protocols/{name}.md) ([`{name}`]({})) | {} | {} | \
+             [{}](tests/traces/{name}/README.md) |",
+            row.title,
+            source.display(),
+            theorems(row)?,
+            row.checked.words,
+            count_of_worlds(protocol)
+        );
     }
     Ok(text)
 }

@@ -7,17 +7,13 @@ use quorate_prover::Specification;
 
 /// The handwritten part of a protocol's row.
 pub(super) struct Row {
-    /// The section of the textbook chapter.
-    pub(super) section: &'static str,
+    /// The protocol's name, for a reader who does not know quorate.
+    pub(super) title: &'static str,
     pub(super) protocol: &'static str,
     /// The main promises that are proved of a specification.
     pub(super) proved: &'static [Theorem],
     /// The main promise that no specification makes.
     pub(super) checked: Checked,
-    /// A case that is special to the checks of this protocol.
-    pub(super) special: &'static str,
-    /// A world that has that case.
-    world: &'static str,
 }
 
 /// A promise that is proved of a specification, and checked of the code.
@@ -76,10 +72,6 @@ const NETWORK: &str = "any message may be lost, repeated or late";
 const TIMED: [&str; 2] = ["detector", "split_brain"];
 
 impl Row {
-    pub(super) fn is_timed(&self) -> bool {
-        TIMED.contains(&self.protocol)
-    }
-
     /// Requires that `worlds` bear out this row, and the paragraph above the table.
     pub(super) fn confirm(&self, protocol: &Suite, worlds: &[AnyWorld]) -> Result<(), String> {
         let lacks = |what: &str| {
@@ -105,10 +97,7 @@ impl Row {
                 return lacks(&format!("a seeded bug that violates {name:?}"));
             }
         }
-        if !worlds.iter().any(|world| world.name() == self.world) {
-            return lacks(&format!("the world {}", self.world));
-        }
-        if self.is_timed() {
+        if TIMED.contains(&self.protocol) {
             return Ok(());
         }
         if worlds.iter().all(|world| world.fault_budget().crashes == 0) {
@@ -147,26 +136,24 @@ const LINEARIZABLE_REGISTER: &[&str] = &[
 /// The rows, in the order of the textbook chapter.
 pub(super) const ROWS: &[Row] = &[
     Row {
-        section: "The CAP theorem",
+        title: "A store that chooses consistency or availability",
         protocol: "cap",
         proved: &[Theorem {
-            words: "consistent mode: linearizable",
+            words: "the consistent mode is linearizable",
             specification: "register",
             safety: LINEARIZABLE_REGISTER,
             properties: &["linearizable"],
         }],
         checked: Checked {
-            words: "available mode: answers, and converges",
+            words: "the available mode always answers, and converges",
             properties: &["answers locally", "all copies converge"],
         },
-        special: "a crash and a partition together",
-        world: "cp-crash-and-cut",
     },
     Row {
-        section: "Strong consistency",
+        title: "Two-phase commit",
         protocol: "commit",
         proved: &[Theorem {
-            words: "all commit, or none does",
+            words: "all nodes commit, or none does",
             specification: "two-phase-commit",
             safety: &["agreement"],
             properties: &["AC1 agreement"],
@@ -175,14 +162,12 @@ pub(super) const ROWS: &[Row] = &[
             words: "transactions finish",
             properties: &["transactions finish"],
         },
-        special: "two transactions",
-        world: "two-transactions-crash",
     },
     Row {
-        section: "Strong consistency",
+        title: "Paxos Commit",
         protocol: "paxos_commit",
         proved: &[Theorem {
-            words: "all commit, or none does",
+            words: "all nodes commit, or none does",
             specification: "paxos-commit",
             safety: &["agreement"],
             properties: &["AC1 agreement"],
@@ -191,14 +176,12 @@ pub(super) const ROWS: &[Row] = &[
             words: "no single crash blocks it",
             properties: &["AC5 non-blocking"],
         },
-        special: "a node that stays down",
-        world: "crash-stop",
     },
     Row {
-        section: "Strong consistency",
+        title: "A store with a leader",
         protocol: "store",
         proved: &[Theorem {
-            words: "no chosen write is lost, and replies are current",
+            words: "no committed write is lost, and no reply is stale",
             specification: "store",
             safety: &["one_chain", "writes_follow", "replies_are_current"],
             properties: &["committed writes survive"],
@@ -207,31 +190,27 @@ pub(super) const ROWS: &[Row] = &[
             words: "linearizable",
             properties: &["linearizable"],
         },
-        special: "a new leader that has missed a write",
-        world: "new-leader",
     },
     Row {
-        section: "Eventual consistency",
+        title: "Basic gossip, as in Demers et al., 1987",
         protocol: "epidemics_paper",
         proved: &[Theorem {
-            words: "no site goes back to an older entry",
+            words: "no node goes back to an older entry",
             specification: "epidemics",
             safety: &["never_back"],
             properties: &["a replaced value never returns"],
         }],
         checked: Checked {
-            words: "all sites converge",
+            words: "all nodes converge",
             properties: &["all sites converge"],
         },
-        special: "old copies of a deleted key",
-        world: "deletion",
     },
     Row {
-        section: "Eventual consistency",
+        title: "Gossip for large clusters",
         protocol: "gossip",
         proved: &[Theorem {
-            words: "no deleted write returns; if the last writer wins, the same writes give the \
-                    same value",
+            words: "no deleted value comes back; with last-writer-wins, nodes that have the same \
+                    writes agree",
             specification: "gossip",
             safety: &["no_resurrection", "same_writes_same_value"],
             properties: &["no resurrection", "same writes, same state"],
@@ -240,35 +219,31 @@ pub(super) const ROWS: &[Row] = &[
             words: "all nodes converge",
             properties: &["convergence"],
         },
-        special: "broadcast trees",
-        world: "tree",
     },
     Row {
-        section: "Causal consistency",
+        title: "Logical clocks",
         protocol: "clock",
         proved: &[
             Theorem {
-                words: "a cause has a lower stamp than its effect",
+                words: "a cause has a lower timestamp than its effect",
                 specification: "lamport",
                 safety: &["clock_condition"],
                 properties: &["clock condition"],
             },
             Theorem {
-                words: "only a cause has a lower vector",
+                words: "with vector clocks, the converse holds too",
                 specification: "vector-clock",
                 safety: &["only_causes_are_below"],
                 properties: &["strong clock condition"],
             },
         ],
         checked: Checked {
-            words: "hybrid time stays near physical time",
+            words: "a clock that mixes a counter with real time stays close to real time",
             properties: &["bounded by the physical clocks", "within the drift"],
         },
-        special: "clocks that are set back",
-        world: "hybrid-set-back",
     },
     Row {
-        section: "Causal consistency",
+        title: "Causal consistency",
         protocol: "causal",
         proved: &[Theorem {
             words: "no effect is seen before its cause",
@@ -280,11 +255,9 @@ pub(super) const ROWS: &[Row] = &[
             words: "clients read their writes, and updates arrive",
             properties: &["read your writes", "everything is delivered everywhere"],
         },
-        special: "conflicting writes",
-        world: "served-conflicts",
     },
     Row {
-        section: "Consensus",
+        title: "Paxos, as in the paper",
         protocol: "paxos_paper",
         proved: &[Theorem {
             words: "only one value is chosen",
@@ -293,17 +266,15 @@ pub(super) const ROWS: &[Row] = &[
             properties: &["only a single value is chosen"],
         }],
         checked: Checked {
-            words: "calls return",
+            words: "requests are answered",
             properties: &["every call returns"],
         },
-        special: "three proposers",
-        world: "three-proposers",
     },
     Row {
-        section: "Consensus",
+        title: "Raft, as in the paper",
         protocol: "raft_paper",
         proved: &[Theorem {
-            words: "all apply the same log",
+            words: "all nodes apply the same log",
             specification: "raft",
             safety: &["state_machine_safety", "in_order"],
             properties: &["State Machine Safety"],
@@ -312,14 +283,12 @@ pub(super) const ROWS: &[Row] = &[
             words: "linearizable",
             properties: &["linearizable"],
         },
-        special: "the paper's Figure 8",
-        world: "figure-8",
     },
     Row {
-        section: "Consensus",
+        title: "Raft, with all extensions",
         protocol: "raft",
         proved: &[Theorem {
-            words: "one log, and no commit is lost, even as members change",
+            words: "all nodes apply the same log, and no commit is lost, even as members change",
             specification: "raft-members",
             safety: &["state_machine_safety", "in_order", "write_stays"],
             properties: &["State Machine Safety", "committed entries survive"],
@@ -328,14 +297,12 @@ pub(super) const ROWS: &[Row] = &[
             words: "linearizable",
             properties: &["linearizable"],
         },
-        special: "snapshots and changes of members",
-        world: "served-reads-snapshots-membership",
     },
     Row {
-        section: "Consensus",
+        title: "Viewstamped Replication",
         protocol: "vsr",
         proved: &[Theorem {
-            words: "one log, and no commit is lost, without a log on disk",
+            words: "all nodes apply the same log, and no commit is lost",
             specification: "vsr",
             safety: &["agreement", "in_order", "commits_survive"],
             properties: &["committed operations survive"],
@@ -344,11 +311,9 @@ pub(super) const ROWS: &[Row] = &[
             words: "linearizable",
             properties: &["linearizable"],
         },
-        special: "two recoveries at once",
-        world: "overlapping-recoveries",
     },
     Row {
-        section: "Byzantine faults",
+        title: "PBFT, as in the paper",
         protocol: "pbft_paper",
         proved: &[Theorem {
             words: "correct replicas agree, if fewer than a third lie",
@@ -360,11 +325,9 @@ pub(super) const ROWS: &[Row] = &[
             words: "linearizable",
             properties: &["linearizable"],
         },
-        special: "a forged new view",
-        world: "forged-new-view",
     },
     Row {
-        section: "Byzantine faults",
+        title: "PBFT, with all extensions",
         protocol: "pbft",
         proved: &[Theorem {
             words: "correct replicas agree, if fewer than a third lie",
@@ -376,43 +339,38 @@ pub(super) const ROWS: &[Row] = &[
             words: "linearizable",
             properties: &["linearizable"],
         },
-        special: "checkpoints under a Byzantine primary",
-        world: "checkpoint-byzantine-primary",
     },
     Row {
-        section: "Quorums",
+        title: "Quorum reads and writes",
         protocol: "register",
         proved: &[Theorem {
-            words: "linearizable, without a leader",
+            words: "linearizable",
             specification: "register",
             safety: LINEARIZABLE_REGISTER,
             properties: &["linearizable"],
         }],
         checked: Checked {
-            words: "calls return",
+            words: "requests are answered",
             properties: &["calls return"],
         },
-        special: "two crashes",
-        world: "two-crashes",
     },
     Row {
-        section: "Merkle trees",
+        title: "Merkle trees",
         protocol: "merkle",
         proved: &[Theorem {
-            words: "a client's view of the log only grows",
+            words: "a client accepts a server's list only if it extends the list that the client \
+                    saw before",
             specification: "merkle",
             safety: &["append_only"],
             properties: &["accepted heads are append-only"],
         }],
         checked: Checked {
-            words: "a fork is found",
+            words: "a server that shows different lists to two clients is detected",
             properties: &["a fork is found"],
         },
-        special: "a log that forks",
-        world: "fork-crash",
     },
     Row {
-        section: "Merkle trees",
+        title: "Repair by Merkle trees",
         protocol: "sync",
         proved: &[Theorem {
             words: "no replica goes back to an older entry",
@@ -424,107 +382,94 @@ pub(super) const ROWS: &[Row] = &[
             words: "replicas converge",
             properties: &["converged"],
         },
-        special: "a write that races with a deletion",
-        world: "deletes",
     },
     Row {
-        section: "Heartbeats",
+        title: "Heartbeats",
         protocol: "detector",
         proved: &[],
         checked: Checked {
             words: "every crash is detected",
             properties: &["strong completeness"],
         },
-        special: "delayed heartbeats",
-        world: "two",
     },
     Row {
-        section: "Heartbeats",
+        title: "SWIM membership",
         protocol: "swim",
         proved: &[Theorem {
-            words: "old news never overrides newer news",
+            words: "a member's old status never replaces a newer one",
             specification: "swim",
             safety: &["never_back", "no_revival"],
             properties: &["no revival by a stale alive"],
         }],
         checked: Checked {
-            words: "crashes are detected, and views converge",
+            words: "crashes are detected, and all nodes agree on the members",
             properties: &["strong completeness", "views converge"],
         },
-        special: "a lost disk",
-        world: "lost-disk",
     },
     Row {
-        section: "Split brain",
+        title: "Split-brain prevention",
         protocol: "split_brain",
         proved: &[Theorem {
-            words: "after a takeover one side serves, given fixed members, bounded delays and \
-                    equal clocks",
+            words: "only one side of a partition serves once the cluster has reacted, if members \
+                    are fixed, delays are bounded, and clocks agree",
             specification: "split-brain",
             safety: &["one_side"],
             properties: &["one side"],
         }],
         checked: Checked {
-            words: "nodes rejoin",
+            words: "nodes rejoin after the partition",
             properties: &["rejoin"],
         },
-        special: "links that fail in one direction",
-        world: "one-way",
     },
     Row {
-        section: "Split brain",
+        title: "Leases and fencing",
         protocol: "lease",
         proved: &[Theorem {
-            words: "one holder at a time, if drift is bounded",
+            words: "one holder at a time, if clock drift is bounded",
             specification: "lease",
             safety: &["one_holder"],
             properties: &["one holder at a time"],
         }],
         checked: Checked {
-            words: "a lease passes on",
+            words: "an expired lease goes to another node",
             properties: &["a lease passes on"],
         },
-        special: "two competing writers",
-        world: "two-writers",
     },
     Row {
-        section: "A database",
+        title: "A database like Cassandra",
         protocol: "database",
         proved: &[
             Theorem {
-                words: "with fixed replicas and R + W > N, reads are fresh",
+                words: "if the replicas are fixed, no read is stale when read and write quorums \
+                    overlap",
                 specification: "quorums",
                 safety: &["reads_are_fresh"],
                 properties: &["acknowledged writes are visible"],
             },
             Theorem {
-                words: "with fixed replicas and agreed writes, no write is lost, and answers are \
-                    current",
+                words: "in its optional Paxos mode, no write is lost and no reply is stale, if \
+                    the replicas are fixed",
                 specification: "database",
                 safety: &["one_chain", "applied_is_true", "answers_are_current"],
                 properties: &["a command takes effect at one moment"],
             },
         ],
         checked: Checked {
-            words: "replicas converge; with agreed writes, each key is linearizable",
+            words: "replicas converge; in Paxos mode, each key is linearizable",
             properties: &["replicas converge", "linearizable"],
         },
-        special: "sloppy quorums and hints",
-        world: "sloppy-healed",
     },
     Row {
-        section: "Clients",
+        title: "Exponential back-off",
         protocol: "backoff",
         proved: &[],
         checked: Checked {
-            words: "everyone is served",
+            words: "every client is served",
             properties: &["everyone is served"],
         },
-        special: "two competing clients",
-        world: "two-clients",
     },
     Row {
-        section: "Clients",
+        title: "Retries and circuit breakers",
         protocol: "service",
         proved: &[Theorem {
             words: "no request is executed twice",
@@ -533,14 +478,12 @@ pub(super) const ROWS: &[Row] = &[
             properties: &["executed at most once"],
         }],
         checked: Checked {
-            words: "calls return",
+            words: "requests are answered",
             properties: &["calls return"],
         },
-        special: "a circuit breaker",
-        world: "breaker",
     },
     Row {
-        section: "Clients",
+        title: "Batching",
         protocol: "batch",
         proved: &[Theorem {
             words: "items are appended in order, and none twice",
@@ -549,26 +492,22 @@ pub(super) const ROWS: &[Row] = &[
             properties: &["order is kept", "executed at most once"],
         }],
         checked: Checked {
-            words: "calls return",
+            words: "requests are answered",
             properties: &["calls return"],
         },
-        special: "an item that is too long",
-        world: "too-long",
     },
     Row {
-        section: "Clients",
+        title: "A read-through cache",
         protocol: "cache",
         proved: &[Theorem {
-            words: "no value is more ticks old than its answer says",
+            words: "each reply gives the age of its value in timer ticks, and never understates it",
             specification: "cache",
             safety: &["age_is_true"],
             properties: &["reported age is an upper bound"],
         }],
         checked: Checked {
-            words: "ticks are not postponed",
-            properties: &["ticks are not postponed"],
+            words: "unused values are freed",
+            properties: &["cached values are freed"],
         },
-        special: "puts that overtake each other",
-        world: "overtaking",
     },
 ];
