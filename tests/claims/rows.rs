@@ -358,14 +358,13 @@ pub(super) const ROWS: &[Row] = &[
         title: "Merkle trees",
         protocol: "merkle",
         proved: &[Theorem {
-            words: "a client accepts a server's list only if it extends the list that the client \
-                    saw before",
+            words: "a client notices if a server rewrites its append-only log",
             specification: "merkle",
             safety: &["append_only"],
             properties: &["accepted heads are append-only"],
         }],
         checked: Checked {
-            words: "a server that shows different lists to two clients is detected",
+            words: "a server that shows different logs to two clients is caught",
             properties: &["a fork is found"],
         },
     },
@@ -410,8 +409,8 @@ pub(super) const ROWS: &[Row] = &[
         title: "Split-brain prevention",
         protocol: "split_brain",
         proved: &[Theorem {
-            words: "only one side of a partition serves once the cluster has reacted, if members \
-                    are fixed, delays are bounded, and clocks agree",
+            words: "when one side of a partition takes over, all other sides have stopped \
+                    (assuming fixed members, bounded delays, and clocks that agree)",
             specification: "split-brain",
             safety: &["one_side"],
             properties: &["one side"],
