@@ -274,6 +274,12 @@ pub trait Machine: Clone + Debug + Eq + Hash + Send + Sync + 'static {
         false
     }
 
+    /// The node for which these settings were made, if they name one. The runtime refuses to start
+    /// them as another node, since two nodes that act under one id would break any protocol.
+    fn node_id(&self) -> Option<NodeId> {
+        None
+    }
+
     /// The count of members that may be Byzantine. The default is 0.
     ///
     /// A deployed node stops taking part if others report that its journal has lost data. It

@@ -400,6 +400,10 @@ impl<P: Protocol> Machine for Member<P> {
     fn answered(event: &Self::Event) -> Option<(CallId, Answer<()>)> {
         Some((event.0, event.1.kind()))
     }
+
+    fn node_id(&self) -> Option<NodeId> {
+        Some(self.id)
+    }
 }
 
 /// A machine whose callers give a request and get a reply, and never see the id of the call.

@@ -88,6 +88,9 @@ const RETRANSMISSION: Duration = Duration::from_millis(300);
 state! {
     /// The protocol. There are no settings: *f* follows from the number of members.
     ///
+    /// It has no checkpoints, so it suits only a few hundred calls. For more, use
+    /// `protocols::consensus::pbft`.
+    ///
     /// ```
     /// use quorate::papers::pbft::{Operation, Pbft};
     /// use quorate::simulation::{Answer, NodeId, Simulation};

@@ -132,6 +132,14 @@ pub enum StartError {
     /// The node is not among the members.
     #[error("{0} is not among the members: list its address")]
     NotAMember(NodeId),
+    /// The machine was made for another node than [`Options::node`].
+    #[error("the machine was made for {machine}, but the options are for {node}: use one id")]
+    WrongMachine {
+        /// The node of the options.
+        node: NodeId,
+        /// The node that the machine names as its own.
+        machine: NodeId,
+    },
     /// The members of a [`Protocol`] are not numbered from 0 without a gap, or one is above 63.
     #[error("{0} has too large an id: number a protocol's members from 0, to at most 63")]
     IdTooLarge(NodeId),
@@ -253,9 +261,13 @@ pub fn start_protocol<P: Protocol>(
 
 /// Starts a node of any [`Machine`], and returns once its journal is open and its socket bound.
 ///
-/// `parameters` are the settings on which all members must agree, such as their ids and the quorum
-/// sizes. A node refuses datagrams and journals that differ in those, or in `name`. The machine has
-/// version 1: for another, call [`start_as`] with [`Identity::of_machine`].
+/// `options` must have an address for each node that the machine talks to.
+///
+/// `parameters` are the settings on which all members must agree, such as `&(members, factor)` for
+/// a database. Any value will do, as long as all members give the same. A node refuses journals and
+/// drops datagrams that differ in those, or in `name`. Calls then time out, and only the node's log
+/// says why. The machine has version 1: for another, call [`start_as`] with
+/// [`Identity::of_machine`].
 ///
 /// # Errors
 ///
@@ -280,8 +292,13 @@ pub fn start_as<M: Machine>(
     machine: M,
     options: Options,
 ) -> Result<Handle<M>, StartError> {
-    let call_timeout = options.call_timeout;
-    let machine = AnyMachine::new(machine, options.node, ());
+    let Options {
+        node, call_timeout, ..
+    } = options;
+    if let Some(machine) = machine.node_id().filter(|id| *id != node) {
+        return Err(StartError::WrongMachine { node, machine });
+    }
+    let machine = AnyMachine::new(machine, node, ());
     Ok(Handle::spawn(
         boot(identity, machine, options)?,
         call_timeout,

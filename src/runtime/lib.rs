@@ -3,8 +3,9 @@
 //! machine without I/O. It is the same code that the model checker checks. This adapter around it
 //! is tested, not model-checked: `cargo test --test adapter`.
 //!
-//! To replicate a state machine of your own with Raft, use `Handle` of the crate `quorate-server`
-//! instead. That crate adds settings, metrics, request ids and changes of the members.
+//! To replicate a state machine of your own with Raft, use the crate `quorate-server` instead,
+//! which is the feature `server` of `quorate`. It adds settings, metrics, request ids and changes
+//! of the members.
 //!
 //! The crates are not published yet, so depend on them by path, in a copy of this repository. They
 //! need Rust 1.90, and a C compiler for `ring`. The samples below also use `tempfile` and
@@ -46,7 +47,7 @@
 //!     fn on_message(&self, _: &mut Node<Self>, _: NodeId, (): ()) {}
 //! }
 //!
-//! # let data = tempfile::tempdir()?;
+//! let data = tempfile::tempdir()?;
 //! let members = ["127.0.0.1:7111".parse()?];
 //! let options = Options::new(NodeId(0), members, data.path(), Security::Trusted);
 //! let node = start_protocol("tally", Tally, options.clone().bootstrap())?;
@@ -85,7 +86,7 @@
 //! use quorate_protocols::membership::detector::{Call, Detector, Event};
 //! use quorate_runtime::{NodeId, Options, Security, start};
 //!
-//! # let data = tempfile::tempdir()?;
+//! let data = tempfile::tempdir()?;
 //! let addresses = ["127.0.0.1:7112".parse()?, "127.0.0.1:7113".parse()?];
 //! let members = NodeSet::first(2);
 //! let first_start = |me: NodeId| {

@@ -41,11 +41,9 @@ const PARTS: [(&str, &str); 2] = [
     ("split_brain", "with fixed members"),
 ];
 
-/// The protocols without a specification, each with the reason. A specification knows only safety.
-const UNPROVED: [(&str, &str); 2] = [
-    ("detector", "nothing; it promises only timing"),
-    ("backoff", "nothing; it promises only progress"),
-];
+/// The protocols without a specification. Their promises are about time and progress, and a
+/// specification knows only safety.
+const UNPROVED: [&str; 2] = ["detector", "backoff"];
 
 /// The protocols that are parts of others, or are put together from others. They have no row.
 const SERVING: [&str; 5] = [
@@ -183,8 +181,9 @@ pub(super) fn proved() -> Result<String, String> {
 fn theorems(row: &Row) -> Result<String, String> {
     let protocol = row.protocol;
     if row.proved.is_empty() {
-        return look_up(&UNPROVED, protocol)
-            .map(str::to_owned)
+        return UNPROVED
+            .contains(&protocol)
+            .then(|| "(no proof)".to_owned())
             .ok_or(format!("the README's row of {protocol} needs a theorem"));
     }
     let mut links = Vec::new();

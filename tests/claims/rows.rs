@@ -231,14 +231,14 @@ pub(super) const ROWS: &[Row] = &[
                 properties: &["clock condition"],
             },
             Theorem {
-                words: "with vector clocks, the converse holds too",
+                words: "vector clocks also tell which events are unrelated",
                 specification: "vector-clock",
                 safety: &["only_causes_are_below"],
                 properties: &["strong clock condition"],
             },
         ],
         checked: Checked {
-            words: "a clock that mixes a counter with real time stays close to real time",
+            words: "hybrid clocks (a counter plus wall-clock time) stay close to wall-clock time",
             properties: &["bounded by the physical clocks", "within the drift"],
         },
     },
@@ -383,11 +383,11 @@ pub(super) const ROWS: &[Row] = &[
         },
     },
     Row {
-        title: "Heartbeats",
+        title: "Failure detection by heartbeats",
         protocol: "detector",
         proved: &[],
         checked: Checked {
-            words: "every crash is detected",
+            words: "every crash is detected in time, if delays are bounded",
             properties: &["strong completeness"],
         },
     },
@@ -439,15 +439,13 @@ pub(super) const ROWS: &[Row] = &[
         protocol: "database",
         proved: &[
             Theorem {
-                words: "if the replicas are fixed, no read is stale when read and write quorums \
-                    overlap",
+                words: "while no node joins or leaves, quorum reads see all completed quorum writes",
                 specification: "quorums",
                 safety: &["reads_are_fresh"],
                 properties: &["acknowledged writes are visible"],
             },
             Theorem {
-                words: "in its optional Paxos mode, no write is lost and no reply is stale, if \
-                    the replicas are fixed",
+                words: "under the same condition, its optional Paxos mode loses no write",
                 specification: "database",
                 safety: &["one_chain", "applied_is_true", "answers_are_current"],
                 properties: &["a command takes effect at one moment"],

@@ -144,7 +144,7 @@ fn request_id(id: CallId) -> RequestId {
 fn raft() {
     let mut store = Store::new(
         3,
-        |me, all| server::Server::new(me, all),
+        server::Server::new,
         |id| server::Call::new(id, put(id), Some(request_id(id))),
         |state| state.volatile.raft.store.values.count(),
     );

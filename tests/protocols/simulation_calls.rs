@@ -1,20 +1,19 @@
 //! The calls of a `Simulation` that wait for their answers, as a user of the library makes them.
 
+use quorate_papers::store::{self, Store};
 use quorate_protocols::consensus::raft::server::{Request, Server};
 use quorate_protocols::consensus::raft::{Operation, Reply, RequestId};
 use quorate_protocols::membership::detector::{Call, Detector, Event};
+use quorate_protocols::storage::database::{Database, Placement};
 use quorate_simulation::{Answer, CALL_TIMEOUT, NodeId, Simulation, ms};
 
 #[test]
-fn a_node_that_is_down_or_absent_gives_no_answer_and_no_event_is_lost_meanwhile() {
+fn a_node_that_is_down_gives_no_answer_and_no_event_is_lost_meanwhile() {
     let mut cluster = Simulation::of(2, Detector::new);
     let peer = NodeId(1);
     cluster.crash(peer);
-    for node in [peer, NodeId(70)] {
-        let answer = cluster.call_with(node, |call_id| Call::Suspects { call_id });
-        assert_eq!(answer, None);
-    }
-    assert_eq!(cluster.now, 2 * CALL_TIMEOUT);
+    let answer = cluster.call_with(peer, |call_id| Call::Suspects { call_id });
+    assert_eq!((answer, cluster.now), (None, CALL_TIMEOUT));
     let suspicion = (NodeId(0), Event::Suspected { peer });
     assert_eq!(cluster.run_for(ms(1)), [suspicion]);
     assert_eq!(cluster.run_for(ms(1)), []);
@@ -45,4 +44,30 @@ fn a_request_that_is_repeated_until_it_has_a_reply_takes_effect_once() {
         assert_eq!(reply, Reply::Value(Some(serial.to_string())));
     }
     assert!(failed_attempts >= 10);
+}
+
+#[test]
+fn time_passes_in_a_loop_of_refused_calls() {
+    let mut cluster = Simulation::of_protocol(3, Store);
+    let get = store::Call::Get("x".into());
+    let mut attempts = (0..10_000).map(|it| cluster.call(NodeId(it % 3), get.clone()));
+    assert!(attempts.any(|answer| answer == Answer::Reply(None)));
+}
+
+#[test]
+#[should_panic = "this simulation has no node n3"]
+fn a_fault_at_a_node_that_does_not_exist_is_refused() {
+    Simulation::of(3, Detector::new).crash(NodeId(3));
+}
+
+#[test]
+#[should_panic = "time stands still"]
+fn a_timer_without_a_delay_does_not_hang_the_simulation() {
+    let mut cluster = Simulation::of(2, |me, members| {
+        let mut node = Database::new(me, Placement::Full(members));
+        node.timeouts.collect_ms = 0;
+        node.timeouts.compare_ms = 0;
+        node
+    });
+    cluster.run_for(ms(10));
 }

@@ -346,6 +346,15 @@ fn a_message_that_cannot_be_read_back_stops_its_sender() {
 }
 
 #[test]
+fn a_machine_that_was_made_for_another_node_is_refused() {
+    let cluster = Cluster::new(2);
+    let members = NodeSet::first(2);
+    let of_n0 = Member::new(Courier, NodeId(0), members);
+    let started = quorate_runtime::start("courier", &members, of_n0, cluster.options(1));
+    assert!(matches!(started, Err(StartError::WrongMachine { .. })));
+}
+
+#[test]
 fn each_wrong_option_has_its_error() {
     let cluster = Cluster::new(2);
     let error = |change: &dyn Fn(&mut Options)| {

@@ -268,6 +268,10 @@ impl Machine for Backoff {
             Event::Tried { .. } | Event::Waits { .. } => None,
         }
     }
+
+    fn node_id(&self) -> Option<NodeId> {
+        Some(self.me)
+    }
 }
 
 impl Backoff {

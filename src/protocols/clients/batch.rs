@@ -425,6 +425,10 @@ impl Machine for Batch {
             Event::Queued { .. } | Event::Sent { .. } | Event::Appended { .. } => None,
         }
     }
+
+    fn node_id(&self) -> Option<NodeId> {
+        Some(self.me)
+    }
 }
 
 fn bytes(value: &str) -> u64 {

@@ -549,4 +549,8 @@ impl Machine for Cache {
             Event::Ticked | Event::Stored { .. } => None,
         }
     }
+
+    fn node_id(&self) -> Option<NodeId> {
+        Some(self.me)
+    }
 }

@@ -577,6 +577,10 @@ impl<W: Work> Machine for Service<W> {
             | Event::Executed { .. } => None,
         }
     }
+
+    fn node_id(&self) -> Option<NodeId> {
+        Some(self.me)
+    }
 }
 
 /// A range from the delay to twice the delay.

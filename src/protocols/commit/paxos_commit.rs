@@ -397,6 +397,10 @@ impl Machine for PaxosCommit {
     fn answered(event: &Event) -> Option<(CallId, Answer<()>)> {
         crate::two_phase_commit::Commit::answered(event)
     }
+
+    fn node_id(&self) -> Option<NodeId> {
+        Some(self.me)
+    }
 }
 
 impl PaxosCommit {

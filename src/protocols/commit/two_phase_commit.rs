@@ -454,6 +454,10 @@ impl Machine for Commit {
             | Event::TimedOut { .. } => None,
         }
     }
+
+    fn node_id(&self) -> Option<NodeId> {
+        Some(self.me)
+    }
 }
 
 impl Commit {

@@ -279,6 +279,10 @@ impl<K: Keys> Machine for Pbft<K> {
             | Event::Entered { .. } => None,
         }
     }
+
+    fn node_id(&self) -> Option<NodeId> {
+        Some(self.me)
+    }
 }
 
 impl<K: Keys> Pbft<K> {

@@ -333,6 +333,10 @@ impl Machine for Detector {
             Event::Suspected { .. } | Event::Trusted { .. } => None,
         }
     }
+
+    fn node_id(&self) -> Option<NodeId> {
+        Some(self.me)
+    }
 }
 
 impl Detector {

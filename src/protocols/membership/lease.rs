@@ -455,11 +455,16 @@ impl Machine for Lease {
         };
         Some((*call_id, answer))
     }
+
+    fn node_id(&self) -> Option<NodeId> {
+        Some(self.me)
+    }
 }
 
 impl Lease {
     /// A node with the settings of a deployment, in which a lease lasts ten seconds. The last
     /// member is the resource, the one before it the authority, and all others may hold the lease.
+    /// So there must be at least three members.
     pub fn new(me: NodeId, members: NodeSet) -> Self {
         let mut holders: Vec<NodeId> = members.iter().collect();
         Self {

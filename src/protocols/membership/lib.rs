@@ -273,6 +273,10 @@ impl Machine for Membership {
             Event::Singleton(event) => Singleton::answered(event),
         }
     }
+
+    fn node_id(&self) -> Option<NodeId> {
+        Some(self.swim.me)
+    }
 }
 
 impl Membership {

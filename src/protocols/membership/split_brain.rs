@@ -448,6 +448,10 @@ impl Machine for SplitBrain {
             Event::StatusChanged(_) => None,
         }
     }
+
+    fn node_id(&self) -> Option<NodeId> {
+        Some(self.me)
+    }
 }
 
 impl SplitBrain {

@@ -618,6 +618,10 @@ impl Machine for Swim {
             | Event::Changed { .. } => None,
         }
     }
+
+    fn node_id(&self) -> Option<NodeId> {
+        Some(self.me)
+    }
 }
 
 impl Swim {

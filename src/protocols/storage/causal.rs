@@ -492,6 +492,10 @@ impl Machine for Causal {
             Event::Sent(_) | Event::Delivered(_) => None,
         }
     }
+
+    fn node_id(&self) -> Option<NodeId> {
+        Some(self.me)
+    }
 }
 
 impl Causal {

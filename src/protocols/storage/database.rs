@@ -174,7 +174,7 @@ pub const WRITE_KEYS_MAX: usize = 16;
 ///
 /// let ring = Placement::ring(NodeSet::first(5), 3)?; // Each key has three of the five nodes.
 /// let mut cluster = Simulation::of(5, |me, _| Database::new(me, ring.clone()));
-/// let now = 1_000; // The client's clock, in any unit.
+/// let now = 1_800_000_000_000; // Give each write the current time, in milliseconds.
 /// cluster.call_with(NodeId(0), |id| Call::put(id, now, "x", "blue", Level::Quorum));
 ///
 /// cluster.crash(ring.replicas("x").iter().last().unwrap());
@@ -321,6 +321,10 @@ impl Machine for Database {
                 failure: Failure::TimedOut | Failure::TooOld,
             } => Some((*call_id, protocol::Answer::Unknown)),
         }
+    }
+
+    fn node_id(&self) -> Option<NodeId> {
+        Some(self.me)
     }
 }
 

@@ -323,6 +323,10 @@ impl Machine for Gossip {
             Event::Refused { call_id, .. } => Some((*call_id, Answer::Refused)),
         }
     }
+
+    fn node_id(&self) -> Option<NodeId> {
+        Some(self.me)
+    }
 }
 
 impl Gossip {

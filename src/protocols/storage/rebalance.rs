@@ -501,6 +501,10 @@ impl Machine for Rebalance {
             Event::Proposed { .. } | Event::Learned { .. } | Event::Streamed { .. } => None,
         }
     }
+
+    fn node_id(&self) -> Option<NodeId> {
+        Some(self.database.me)
+    }
 }
 
 impl Rebalance {

@@ -489,6 +489,10 @@ impl Machine for Register {
             Event::Refused { call_id, .. } => Some((*call_id, Answer::Refused)),
         }
     }
+
+    fn node_id(&self) -> Option<NodeId> {
+        Some(self.me)
+    }
 }
 
 impl Register {

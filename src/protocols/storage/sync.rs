@@ -366,6 +366,10 @@ impl<H: KeyHasher> Machine for Sync<H> {
             Event::Stored { .. } => None,
         }
     }
+
+    fn node_id(&self) -> Option<NodeId> {
+        Some(self.me)
+    }
 }
 
 impl<H: KeyHasher> Sync<H> {

@@ -33,7 +33,7 @@ pub struct RequestId {
     pub serial: u64,
     /// The logical time of the store when the client chose this id, as reported by any replica.
     /// [`Records`] compares it with the time up to which records have expired, to distinguish a new
-    /// command from a forgotten one.
+    /// command from a forgotten one. With Raft, it is the index of a recent `Event::Committed`.
     pub since: u64,
 }
 

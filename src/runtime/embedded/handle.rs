@@ -207,8 +207,8 @@ impl<M: Machine> Handle<M> {
         reply::<M>(self.call_with_async(|id| M::call(id, request)).await?)
     }
 
-    /// Makes one of the machine's own calls, which `build` makes from a new id. Blocks until an
-    /// event [answers](Machine::answered) it, and returns that event.
+    /// Makes one of the machine's own calls, which `build` makes from a new id. The call must carry
+    /// that id. Blocks until an event [answers](Machine::answered) it, and returns that event.
     ///
     /// **Look at the event**: it may be the machine's refusal, with its reason.
     ///

@@ -20,6 +20,9 @@ use crate::monitor::Monitor;
 use crate::recording::{Happening, Recording};
 use crate::tally::kind_of;
 
+/// The most timers that fire at one moment, before a timer without a delay counts as endless.
+const TIMERS_AT_ONCE_MAX: u32 = 100_000;
+
 /// The speed of all links and disks.
 #[derive(Clone, Copy, Debug)]
 pub struct Speed {
@@ -42,11 +45,11 @@ pub struct Faults {
     pub lost_percent: u64,
     /// The messages that arrive a second time, late.
     pub repeated_percent: u64,
-    /// The messages that are late.
+    /// The messages that are late, by up to [`Faults::lateness_max`].
     pub late_percent: u64,
     /// The nodes whose messages are all late, in both directions.
     pub slow: NodeSet,
-    /// The longest time by which a message is late.
+    /// The longest time by which a message is late. It is zero at first, so set it too.
     pub lateness_max: Duration,
     /// The links that lose every message, each as its sender and its receiver.
     pub cuts: BTreeSet<(NodeId, NodeId)>,
@@ -168,6 +171,11 @@ impl Network {
             crashed: BTreeMap::new(),
             agenda: BTreeMap::new(),
         }
+    }
+
+    /// True if the node has ever been up.
+    pub(crate) fn has_booted(&self, node: NodeId) -> bool {
+        self.processes.contains_key(&node)
     }
 
     fn process(&mut self, node: NodeId) -> &mut Process {
@@ -396,8 +404,18 @@ impl dyn AnySimulation {
 
     /// Runs until a step emits events, and returns those. Returns `None` at the time `end`.
     pub(crate) fn next_events(&mut self, end: Duration) -> Option<Emitted> {
+        let mut timers_at_once = 0;
         while let Some(first) = self.agenda.first_entry().filter(|it| it.key().time < end) {
             let (moment, (node, input)) = first.remove_entry();
+            if self.now < moment.time {
+                timers_at_once = 0;
+            } else if let AnyInput::Timer(timer) = &input {
+                timers_at_once += 1;
+                assert!(
+                    timers_at_once < TIMERS_AT_ONCE_MAX,
+                    "time stands still, because {node} keeps firing {timer:?}: give it a delay"
+                );
+            }
             self.now = moment.time;
             let events = self.step(node, &input);
             if !events.is_empty() {

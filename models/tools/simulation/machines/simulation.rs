@@ -29,7 +29,7 @@ use crate::monitor::{AnyTaken, Monitor, Observed};
 use crate::network::{AnySimulation, AnyStopped, FAST, Network, Speed, Stepped};
 use crate::wait::Wait;
 
-/// The simulated time for which [`Simulation::call`] waits for an answer.
+/// The simulated time for which [`Simulation::call`] waits for an answer: 30 seconds.
 pub const CALL_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The repetition of heartbeats, by which the runtime hides a slow disk: a node whose messages wait
@@ -105,6 +105,8 @@ pub struct Rules<M: Machine> {
 /// Time passes only while the simulation [runs](Simulation::run_for), or waits for the answer to a
 /// [call](Simulation::call). A new simulation has no faults. You can [crash](Simulation::crash) a
 /// node, [isolate](Simulation::isolate) it, or set the [faults](Network::faults) of all links.
+/// To crash, restart, isolate or call a node that does not exist is a mistake in your test, and
+/// panics.
 ///
 /// ```
 /// use quorate::papers::raft::{Command, Raft};
@@ -165,8 +167,18 @@ impl<P: Protocol> Simulation<protocol::Member<P>> {
 impl<M: Machine> Simulation<M> {
     /// Boots `count` nodes, at most 64, on a [fast](FAST) network. They have the ids `NodeId(0)`,
     /// `NodeId(1)` and so on. `machine` gets the id of a node, and the ids of all nodes.
+    ///
+    /// # Panics
+    ///
+    /// If `count` exceeds 64.
+    #[track_caller]
     pub fn of(count: usize, machine: impl Fn(NodeId, NodeSet) -> M) -> Self {
         let members = NodeSet::first(count);
+        assert!(
+            members.len() == count,
+            "a `NodeSet` holds at most 64 nodes: for more, use `Simulation::new` with a protocol \
+             that takes a `Group`, such as gossip or SWIM"
+        );
         Self::new(members.iter().map(|me| machine(me, members)), FAST, 0)
     }
 
@@ -217,18 +229,30 @@ impl<M: Machine> Simulation<M> {
         events.iter().map(AnyValue::typed).cloned().collect()
     }
 
+    /// Refuses an id that has never booted. A test with such a typo would pass without its fault.
+    #[track_caller]
+    fn assert_exists(&self, node: NodeId) {
+        assert!(self.has_booted(node), "this simulation has no node {node}");
+    }
+
     /// Stops a member, unless it is down. It keeps its disk, and the messages that it has sent.
+    #[track_caller]
     pub fn crash(&mut self, node: NodeId) {
+        self.assert_exists(node);
         self.erased().crash(node);
     }
 
     /// Boots a member from its disk, whether it is up or has crashed.
+    #[track_caller]
     pub fn restart(&mut self, node: NodeId) {
+        self.assert_exists(node);
         self.erased().restart(node);
     }
 
     /// Cuts every link to and from a member.
+    #[track_caller]
     pub fn isolate(&mut self, node: NodeId) {
+        self.assert_exists(node);
         self.cut(&Cut::Isolate(node));
     }
 
@@ -238,19 +262,25 @@ impl<M: Machine> Simulation<M> {
     }
 
     /// From now on, loses the messages for which `is_lost` is true, given their sender and their
-    /// receiver. This replaces the [interceptor](Simulation::interceptor).
+    /// receiver. This replaces the [interceptor](Simulation::interceptor). Set that to `None` to
+    /// end the losses.
     pub fn lose(&mut self, mut is_lost: impl FnMut(NodeId, NodeId, &M::Message) -> bool + 'static) {
         self.interceptor = Some(Box::new(move |from, to, message| {
             Vec::from_iter((!is_lost(from, to, &message)).then_some(message))
         }));
     }
 
-    /// Ends all faults, and restarts the crashed members. Late messages may still arrive.
+    /// Ends all cuts and all [faults](Network::faults) of the links, and restarts the crashed
+    /// members. Late messages may still arrive. This does not end [`Simulation::lose`].
     pub fn heal(&mut self) {
         self.erased().heal();
     }
 
     /// Keeps the disk of a live node busy for this time, after the flush that is under way.
+    ///
+    /// # Panics
+    ///
+    /// If the node is down.
     pub fn occupy_disk(&mut self, node: NodeId, time: Duration) {
         self.erased().occupy_disk(node, time);
     }
@@ -271,6 +301,7 @@ impl<M: Machine> Simulation<M> {
     ///
     /// The outcome is [unknown](Answer::Unknown) if the node is down, or gives no answer within
     /// [`CALL_TIMEOUT`].
+    #[track_caller]
     pub fn call(&mut self, node: NodeId, request: M::Request) -> Answer<M::Reply>
     where
         M: Calls,
@@ -279,25 +310,31 @@ impl<M: Machine> Simulation<M> {
         event.map_or(Answer::Unknown, M::answer)
     }
 
-    /// Makes one of the machine's own calls, which `build` makes from a new id. Runs until an event
-    /// [answers](Machine::answered) it, and returns that event, which may be a refusal.
+    /// Makes one of the machine's own calls, which `build` makes from a new id. The call must carry
+    /// that id. Runs until an event [answers](Machine::answered) it, and returns that event, which
+    /// may be a refusal. Even an immediate answer takes one round trip, so that time passes in a
+    /// loop of retries.
     ///
-    /// Returns `None` if the node is down, or gives no answer within [`CALL_TIMEOUT`]. All other
-    /// events of that time are kept for the next [run](Simulation::run_for).
+    /// Returns `None` if the node is down, or gives no answer within [`CALL_TIMEOUT`]. The call may
+    /// then still take effect later. All other events are kept for the next
+    /// [run](Simulation::run_for).
+    #[track_caller]
     pub fn call_with(
         &mut self,
         node: NodeId,
         build: impl FnOnce(CallId) -> M::Call,
     ) -> Option<M::Event> {
+        self.assert_exists(node);
         let id = self.submit(node, build);
-        let end = self.now + CALL_TIMEOUT;
+        let start = self.now;
+        let mut end = start + CALL_TIMEOUT;
         let mut answer = None;
-        while answer.is_none() {
-            let emitted = self.erased().next_events(end)?;
+        while let Some(emitted) = self.erased().next_events(end) {
             for event in emitted.events.iter().map(AnyValue::typed::<M::Event>) {
                 let answered = M::answered(event).map(|(id, _)| id);
                 if emitted.node == node && answered == Some(id) {
                     answer = Some(event.clone());
+                    end = start + self.speed.round_trip;
                 } else {
                     self.unreported.push((emitted.node, event.clone()));
                 }

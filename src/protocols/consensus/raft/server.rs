@@ -289,6 +289,10 @@ impl<A: Application> Machine for Server<A> {
     fn answered(event: &Event<A>) -> Option<(CallId, Answer<()>)> {
         Raft::answered(event)
     }
+
+    fn node_id(&self) -> Option<NodeId> {
+        Some(self.raft.me)
+    }
 }
 
 /// An estimate of the memory of an entry, in bytes.

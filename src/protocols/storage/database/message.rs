@@ -53,7 +53,11 @@ pub enum Call {
 }
 
 impl Call {
-    /// The [write](Call::Write) of one key, where the last writer wins. `now` is the physical time.
+    /// The [write](Call::Write) of one key, where the last writer wins.
+    ///
+    /// `now` is the current time, such as the milliseconds since 1970, and must fit in 48 bits. The
+    /// write with the later time wins. So if you pass a constant, **an acknowledged write may lose
+    /// to an earlier one** that another node has coordinated.
     pub fn put(call_id: CallId, now: u64, key: &str, value: &str, level: Level) -> Self {
         Self::Write {
             call_id,

@@ -33,6 +33,9 @@ impl KeyHasher for super::Sha256 {
 }
 
 /// The fan-out and bucket size of a tree. Nodes that compare trees must use the same shape.
+///
+/// A tree does not store its shape. Give it the same one in every call, or its results are wrong.
+/// A field outside its range may cause a panic.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Shape {
     /// The base-2 logarithm of the number of children of an inner node, from 1 to 4. A larger value
