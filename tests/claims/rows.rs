@@ -439,7 +439,8 @@ pub(super) const ROWS: &[Row] = &[
         protocol: "database",
         proved: &[
             Theorem {
-                words: "while no node joins or leaves, quorum reads see all completed quorum writes",
+                words: "while no node joins or leaves, quorum reads see all completed quorum \
+                        writes",
                 specification: "quorums",
                 safety: &["reads_are_fresh"],
                 properties: &["acknowledged writes are visible"],
