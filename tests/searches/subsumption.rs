@@ -276,7 +276,7 @@ fn keeping_going_in_a_large_world_loses_no_violation_of_its_first_states() {
         .unwrap();
     assert!(report.cores.is_some());
     assert_eq!(report.violated, ["nobody aborts", "nobody commits"]);
-    assert!(report.trace.unwrap().contains("none is shorter"));
+    assert!(report.trace.unwrap().contains("the fewest possible"));
 }
 
 fn run(check: &Check, options: Options) -> Report {

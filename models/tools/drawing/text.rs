@@ -3,7 +3,7 @@
 //!
 //! ```text
 //! # raft/late-vote: a vote of an earlier term is counted
-//! # "Election Safety" is violated; 7 steps, none is shorter
+//! # "Election Safety" is violated; 7 steps, the fewest possible
 //!
 //!  1  n0's timer fires: Election
 //!       n0 sends n1, n2: RequestVote { term: t1, last: 0@t0 }

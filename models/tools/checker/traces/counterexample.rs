@@ -201,7 +201,7 @@ fn headline(property: Option<&Property>, steps: usize, source: Source, has_cycle
     };
     let least = match source {
         Source::Search | Source::Property if has_cycle => ", no way into such a cycle is shorter",
-        Source::Search | Source::Property => ", none is shorter",
+        Source::Search | Source::Property => ", the fewest possible",
         Source::Shrunk => ", all of them needed, but others may be shorter",
         Source::Given => "",
     };
