@@ -187,7 +187,7 @@ pub(super) const ROWS: &[Row] = &[
             properties: &["committed writes survive"],
         }],
         checked: Checked {
-            words: "linearizable",
+            words: "linearizable, which adds that no request takes effect twice",
             properties: &["linearizable"],
         },
     },
@@ -195,7 +195,7 @@ pub(super) const ROWS: &[Row] = &[
         title: "Basic gossip, as in Demers et al., 1987",
         protocol: "epidemics_paper",
         proved: &[Theorem {
-            words: "no node goes back to an older entry",
+            words: "no node replaces a value by an older one",
             specification: "epidemics",
             safety: &["never_back"],
             properties: &["a replaced value never returns"],
@@ -372,7 +372,7 @@ pub(super) const ROWS: &[Row] = &[
         title: "Repair by Merkle trees",
         protocol: "sync",
         proved: &[Theorem {
-            words: "no replica goes back to an older entry",
+            words: "no replica replaces a value by an older one",
             specification: "epidemics",
             safety: &["never_back"],
             properties: &["no resurrection"],

@@ -391,16 +391,20 @@ fn retired_words_stay_out() {
 }
 
 #[test]
-fn the_readme_quotes_real_code() {
+fn the_first_pages_quote_real_code() {
     let read = |path| fs::read_to_string(root().join(path)).expect("the file can be read");
-    let readme = read("README.md");
-    for (fence, source) in [
-        ("```rust\n", "src/papers/raft.rs"),
-        ("```text\n", "models/protocols/consensus/raft/raft.spec"),
+    let specification = "models/protocols/consensus/raft/raft.spec";
+    for (page, fence, source) in [
+        ("README.md", "```rust\n", "src/papers/raft.rs"),
+        ("README.md", "```text\n", specification),
+        ("models/book/proofs/README.md", "```text\n", specification),
     ] {
-        let (_, rest) = readme.split_once(fence).expect("the README has the block");
-        let block = rest.split("```").next().unwrap_or_default();
-        assert!(read(source).contains(block), "{source} lacks {block}");
+        let text = read(page);
+        assert!(text.contains(fence), "{page} no longer quotes {source}");
+        for rest in text.split(fence).skip(1) {
+            let block = rest.split("```").next().unwrap_or_default();
+            assert!(read(source).contains(block), "{source} lacks {block}");
+        }
     }
 }
 

@@ -337,7 +337,7 @@ fn election_bugs() -> Vec<Check> {
 fn log_bugs() -> Vec<Check> {
     vec![
         Check::violates(STATE_MACHINE_SAFETY, || {
-            let summary = "Figure 8: a leader commits an entry of an earlier term by its copies";
+            let summary = "Figure 8: a leader counts copies to commit an entry of an earlier term";
             FIGURE_8.with_bug("figure-8-counted", Bug::CountsOldTerms, summary)
         }),
         Check::violates(LOG_MATCHING, || {
