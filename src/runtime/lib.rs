@@ -9,13 +9,13 @@
 //!
 //! The crates are not published yet, so depend on them by path, in a copy of this repository. They
 //! need Rust 1.90, and a C compiler for `ring`. The samples below also use `tempfile` and
-//! `pollster`. If you depend on the crate `quorate` instead, write `quorate::runtime` for
-//! `quorate_runtime`, and likewise for the other two.
+//! `pollster`. If you depend on the crate `quorate` instead, the three crates below are its modules
+//! `machine`, `protocols::membership` and `runtime`.
 //!
 //! ```toml
 //! [dependencies]
 //! quorate-machine = { path = "../quorate/src/machine" }
-//! quorate-protocols = { path = "../quorate/src/protocols" }
+//! quorate-membership = { path = "../quorate/src/protocols/membership" } # for the second sample
 //! quorate-runtime = { path = "../quorate/src/runtime" }
 //! serde = "1" # for the macro `state!`
 //! ```
@@ -83,7 +83,7 @@
 //!
 //! ```rust
 //! use quorate_machine::NodeSet;
-//! use quorate_protocols::membership::detector::{Call, Detector, Event};
+//! use quorate_membership::detector::{Call, Detector, Event};
 //! use quorate_runtime::{NodeId, Options, Security, start};
 //!
 //! let data = tempfile::tempdir()?;

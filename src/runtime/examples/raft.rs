@@ -2,15 +2,18 @@
 //!
 //! Each node has a UDP socket and a journal of its own. They share one process here only so that
 //! one program can stop and restart them. On three machines, each would call `start_node` once.
+//!
+//! If you depend on the crate `quorate`, the three crates below are its modules
+//! `protocols::consensus`, `machine` and `runtime`.
 
 use std::error::Error;
 use std::net::{SocketAddr, UdpSocket};
 use std::path::Path;
 use std::time::Duration;
 
+use quorate_consensus::raft::server::{Event, Request, Server};
+use quorate_consensus::raft::{Reply, RequestId};
 use quorate_machine::{NodeId, NodeSet};
-use quorate_protocols::consensus::raft::server::{Event, Request, Server};
-use quorate_protocols::consensus::raft::{Reply, RequestId};
 use quorate_runtime::{CallError, Events, Handle, Options, Security, Start, StartError, start};
 
 type Node = Handle<Server>;
