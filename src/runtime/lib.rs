@@ -9,8 +9,8 @@
 //!
 //! The crates are not published yet, so depend on them by path, in a copy of this repository. They
 //! need Rust 1.90, and a C compiler for `ring`. The samples below also use `tempfile` and
-//! `pollster`. If you depend on the crate `quorate` instead, the three crates below are its modules
-//! `machine`, `protocols::membership` and `runtime`.
+//! `pollster`. If you depend on the crate `quorate` instead, change the samples' imports to
+//! `quorate::machine`, `quorate::protocols::membership` and `quorate::runtime`.
 //!
 //! ```toml
 //! [dependencies]

@@ -3,8 +3,8 @@
 //! Each node has a UDP socket and a journal of its own. They share one process here only so that
 //! one program can stop and restart them. On three machines, each would call `start_node` once.
 //!
-//! If you depend on the crate `quorate`, the three crates below are its modules
-//! `protocols::consensus`, `machine` and `runtime`.
+//! To copy this into a project that depends on the crate `quorate`, change the imports to
+//! `quorate::protocols::consensus`, `quorate::machine` and `quorate::runtime`.
 
 use std::error::Error;
 use std::net::{SocketAddr, UdpSocket};
