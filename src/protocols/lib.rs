@@ -12,7 +12,7 @@
 //! | eventual and causal consistency | [`storage::gossip`], [`storage::causal`], [`storage::sync`] |
 //! | failure detection and group membership | [`membership::detector`], [`membership::swim`] |
 //! | avoiding split brain | [`membership::split_brain`], [`membership::lease`], [`membership::singleton`]; [`membership`] combines them |
-//! | logical clocks, Merkle trees, hash rings and CRDTs | [`values`] |
+//! | logical clocks, Merkle trees and hash rings | [`values`] |
 //! | retries, batching and caching | [`clients::service`], [`clients::batch`], [`clients::cache`], [`clients::backoff`] |
 //!
 //! Each family of protocols is a crate of its own, such as `quorate-consensus`, so that a change to

@@ -68,8 +68,7 @@ const UPGRADE_INTERVAL: Duration = Duration::from_millis(500);
 /// A member of a cluster.
 ///
 /// A copy of this code takes seconds to compile. So the machine is the only type parameter, here
-/// and in the methods: `quorate serve`, Maelstrom and the simulator then share one copy for each
-/// machine.
+/// and in the methods: `quorate serve` and the simulator then share one copy for each machine.
 pub struct Member<M: Served> {
     event_loop: EventLoop<M, Watch>,
     requests: RequestTable<M>,

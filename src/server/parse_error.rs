@@ -14,14 +14,6 @@ pub enum ParseError {
         /// The protocols that this program serves.
         known: Vec<&'static str>,
     },
-    /// No workload of Maelstrom has this name.
-    #[error("unknown workload `{name}`: choose one of {}", .known.join(", "))]
-    Workload {
-        /// The name that was given.
-        name: String,
-        /// The supported workloads.
-        known: Vec<&'static str>,
-    },
     /// The text is not a session token.
     #[error("that is no session of this cluster of {protocol}: give what SESSION printed")]
     Session {

@@ -49,7 +49,7 @@ mod timestamps;
 
 pub use built_in::{BuiltIn, Visitor, pbft};
 #[cfg(feature = "built-in")]
-pub(crate) use built_in::{maelstrom, without_glue};
+pub(crate) use built_in::without_glue;
 pub use calls::{Audit, Calls, Sessions};
 pub use commands::{Answer, Command, MemberChange};
 pub use export::{Export, FullCopy, SalvageError, Salvaged, Transactions};

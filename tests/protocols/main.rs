@@ -10,7 +10,6 @@ mod catching_up;
 mod causal;
 mod citations;
 mod clock;
-mod crdt;
 mod database;
 mod detector;
 mod expired;

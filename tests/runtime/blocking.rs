@@ -6,7 +6,8 @@ use std::marker::PhantomData;
 use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
-use quorate_machine::{Machine, NodeId, State};
+use quorate_machine::{Durable, Machine, NodeId, State};
+use quorate_runtime::journal::JournalError;
 use quorate_runtime::net::{Counters, Refusal, Transport};
 use quorate_runtime::{EventLoop, Io, Stop};
 use quorate_server::member::inline_disk::{Disk, Inline};
@@ -93,5 +94,18 @@ impl<M: Machine, D: Disk<M::Durable>> BlockingNode<M, D> {
     fn until_timer(&self) -> Option<Duration> {
         let due = self.event_loop.wakes_at()?;
         Some(due.saturating_sub(self.started.elapsed()))
+    }
+}
+
+/// A disk that discards everything, for a node that never restarts.
+pub(crate) struct NoDisk;
+
+impl<D: Durable> Disk<D> for NoDisk {
+    fn commit(&mut self, _: &[D::Change]) -> Result<(), JournalError> {
+        Ok(())
+    }
+
+    fn tidy(&mut self, _: &D) -> Result<(), JournalError> {
+        Ok(())
     }
 }

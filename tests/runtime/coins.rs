@@ -9,10 +9,12 @@ use quorate_machine::protocol::{Member, Node, Numbered, Protocol};
 use quorate_machine::{CallId, NodeId, NodeSet, state};
 use quorate_runtime::net::Transport;
 use quorate_runtime::{EventLoop, Identity, Io};
-use quorate_server::member::inline_disk::{Inline, NoDisk};
+use quorate_server::member::inline_disk::Inline;
 use quorate_server::member::recording::format::Entry;
 use quorate_server::member::recording::{Recorder, Recording, replay};
 use tempfile::NamedTempFile;
+
+use crate::blocking::NoDisk;
 
 const ME: NodeId = NodeId(0);
 /// So many that two throws are practically never equal.

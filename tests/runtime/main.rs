@@ -27,7 +27,6 @@ mod keyspace;
 mod levels;
 mod limits;
 mod logs;
-mod maelstrom;
 mod members;
 mod memory;
 mod metrics;

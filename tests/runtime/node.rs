@@ -13,11 +13,11 @@ use quorate_runtime::journal::{Journal, JournalError, Problem};
 use quorate_runtime::net::Transport;
 use quorate_runtime::net::{Refusal, Wire};
 use quorate_runtime::{Effect, Runner, SELF_MESSAGES_MAX, Stop};
-use quorate_server::member::inline_disk::{Disk, NoDisk};
+use quorate_server::member::inline_disk::Disk;
 use serde::{Deserialize, Serialize};
 use tempfile::TempDir;
 
-use crate::blocking::BlockingNode;
+use crate::blocking::{BlockingNode, NoDisk};
 use crate::identity;
 use crate::plain::Plain as _;
 

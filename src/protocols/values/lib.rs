@@ -1,12 +1,10 @@
-//! Values that protocols are made of: clocks, hash trees, hash rings, CRDTs, a key-value state
-//! machine.
+//! Values that protocols are made of: clocks, hash trees, hash rings, a key-value state machine.
 #![no_std]
 
 extern crate alloc;
 
 pub mod bytes;
 pub mod clock;
-pub mod crdt;
 pub mod group;
 pub mod keyspace;
 pub mod kv;

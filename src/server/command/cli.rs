@@ -919,7 +919,7 @@ pub(super) fn fail_with(status: u8, error: &dyn Error) -> ExitCode {
 
 /// Like [`fail`], but ends the log first. If the log is in JSON, the error is written as a log
 /// event, so that every line on standard error is JSON.
-pub(super) fn fail_in_log(options: LogOptions, log: Log, status: u8, what: String) -> ExitCode {
+fn fail_in_log(options: LogOptions, log: Log, status: u8, what: String) -> ExitCode {
     if options.is_json() {
         tracing::error!(event = "failed", "{what}");
     } else {

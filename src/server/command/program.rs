@@ -1,8 +1,8 @@
 //! The command line of a server: the subcommands of every protocol, and with the feature `built-in`
 //! those that only the `quorate` program has.
 
+use std::env;
 use std::process::ExitCode;
-use std::{env, io};
 
 use clap::error::ErrorKind;
 use clap::{CommandFactory as _, FromArgMatches as _, Parser, Subcommand};
@@ -12,10 +12,7 @@ use super::cli::{self, FAILURE, INVALID, MemberCommand, fail, fail_with, print};
 use super::client::{ClientArguments, run_client};
 #[cfg(feature = "built-in")]
 use super::demo::{Demonstration, demo};
-use super::log::LogOptions;
 use super::registry::Registry;
-#[cfg(feature = "built-in")]
-use crate::ports::maelstrom;
 
 const CLIENT_EXAMPLE: &str = "\
 Example, with the settings of any member:
@@ -27,14 +24,6 @@ that the book lists work there too:
 redis-cli -p 6379 set colour green.
 
 Exit status: 0 success; 1 no value; 2 invalid command; 3 no answer of a quorum in time.";
-
-const MAELSTROM_EXAMPLE: &str = "\
-Example, with Maelstrom (https://github.com/jepsen-io/maelstrom), which starts the nodes:
-  path/to/maelstrom test -w lin-kv --bin target/release/quorate --node-count 3 --concurrency 2n \\
-      --time-limit 20 --rate 50 --nemesis partition -- maelstrom --workload lin-kv
-
-Messages use standard input and output, the log standard error. With --latency 200, \
-add --timer-factor 5.";
 
 const DEMO_EXAMPLE: &str = "Example:\n  quorate demo raft";
 
@@ -62,14 +51,6 @@ enum BuiltInCommand {
     /// Send a command to a cluster
     #[command(after_help = CLIENT_EXAMPLE)]
     Client(ClientArguments),
-    /// Run one node of a cluster under Jepsen's Maelstrom
-    #[command(after_help = MAELSTROM_EXAMPLE)]
-    Maelstrom {
-        #[command(flatten)]
-        options: maelstrom::Options,
-        #[command(flatten)]
-        log: LogOptions,
-    },
     /// Demonstrate a protocol with members on this machine
     ///
     /// Starts the members, injects faults such as partitions, and checks the protocol's guarantees.
@@ -115,7 +96,6 @@ fn run_built_in(command: BuiltInCommand, registry: &Registry) -> ExitCode {
     let protocols = &registry.profiles();
     match command {
         BuiltInCommand::Client(arguments) => run_client(arguments, protocols),
-        BuiltInCommand::Maelstrom { options, log } => run_maelstrom(options, log),
         BuiltInCommand::Completions { shell } => print_completions(shell, registry),
         BuiltInCommand::Demo { show } => match env::current_exe() {
             Err(error) => fail_with(INVALID, &error),
@@ -137,15 +117,6 @@ fn print_completions(shell: clap_complete::Shell, registry: &Registry) -> ExitCo
     let mut script = Vec::new();
     clap_complete::generate(shell, &mut parser(registry), "quorate", &mut script);
     print(String::from_utf8_lossy(&script).trim_end())
-}
-
-#[cfg(feature = "built-in")]
-fn run_maelstrom(options: maelstrom::Options, log: LogOptions) -> ExitCode {
-    let installed = log.install();
-    match maelstrom::run(options, io::stdin(), io::stdout().lock()) {
-        Ok(()) => ExitCode::SUCCESS,
-        Err(error) => cli::fail_in_log(log, installed, FAILURE, error.to_string()),
-    }
 }
 
 /// Prints help and version as requested, and any other error on one line.

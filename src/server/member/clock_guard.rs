@@ -4,7 +4,7 @@
 //! Members probe each other's clocks, and [`Comparison`] decides from the answers whether a stamp
 //! can be trusted. This file sends the probes and answers as *notes*, which are short datagrams
 //! that bypass the machine, and logs the verdicts. Notes need sessions, so members run without the
-//! guard under Maelstrom, and in those runs of the simulator in which they have no keys.
+//! guard in those runs of the simulator in which they have no keys.
 
 use std::time::Duration;
 

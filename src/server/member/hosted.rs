@@ -13,8 +13,8 @@ use crate::served::Line;
 
 /// A [`Member`](super::Member) with the type of its machine erased.
 ///
-/// The tasks of `quorate serve`, and Maelstrom's workloads of linearizable stores, use only this
-/// trait. They are thus compiled once, and not for each machine.
+/// The tasks of `quorate serve` use only this trait. They are thus compiled once, and not for each
+/// machine.
 pub(crate) trait Hosted {
     /// See [`Member::run_batch`](super::Member::run_batch).
     fn run_batch(

@@ -1,6 +1,6 @@
 //! Synchronous commits on the thread of the event loop, for nodes that have only one thread: nodes
-//! under Maelstrom, in replayed traces and in tests. `quorate serve` uses the runtime's `Writer`
-//! instead, which has a thread of its own.
+//! in replayed traces and in tests. `quorate serve` uses the runtime's `Writer` instead, which has
+//! a thread of its own.
 
 use quorate_machine::{Durable, Machine, Output, Sealed};
 use quorate_runtime::journal::{Flush, Journal, JournalError};
@@ -72,20 +72,5 @@ impl<M: Machine, D: Disk<M::Durable>> Flush<M> for Inline<M, D> {
 
     fn in_flight(&self) -> usize {
         0
-    }
-}
-
-/// A disk that discards everything. It is for a node that never restarts under the same id, such as
-/// a client, which draws a new id at each start.
-#[derive(Clone, Copy, Debug, Default)]
-pub struct NoDisk;
-
-impl<D: Durable> Disk<D> for NoDisk {
-    fn commit(&mut self, _: &[D::Change]) -> Result<(), JournalError> {
-        Ok(())
-    }
-
-    fn tidy(&mut self, _: &D) -> Result<(), JournalError> {
-        Ok(())
     }
 }

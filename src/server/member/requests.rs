@@ -17,8 +17,8 @@ use quorate_protocols::values::bytes::Bytes;
 use quorate_protocols::values::wall_clock::Doubt;
 use std::sync::mpsc::SyncSender;
 
-/// The time after which a member without a client port gives a call up: under Maelstrom, and in
-/// the simulator. `quorate serve` uses `command_ms` instead.
+/// The time after which a member without a client port, as in the simulator, gives a call up.
+/// `quorate serve` uses `command_ms` instead.
 pub const CALL_TIMEOUT: Duration = Duration::from_secs(5);
 /// The maximum number of requests that the node takes in one batch.
 pub(crate) const REQUESTS_MAX: usize = 1024;

@@ -25,8 +25,6 @@ mod causal;
 mod database;
 mod gossip;
 mod log;
-#[cfg(feature = "built-in")]
-pub(crate) mod maelstrom;
 mod membership;
 pub mod pbft;
 pub(super) mod raft;

@@ -197,8 +197,8 @@ impl Machine for Replica {
         Volatile::default()
     }
 
-    /// Passes the command through JSON, as the members of a Maelstrom cluster do, and executes it.
-    /// The event contains the original command, so that the ghost notices if the encoding has
+    /// Passes the command through JSON, in which `Bytes` has an encoding of its own, and executes
+    /// it. The event contains the original command, so that the ghost notices if the encoding has
     /// changed the command.
     fn on_call(&self, state: &mut State<Self>, command: Command, out: &mut Outbox<Self>) {
         let text = serde_json::to_string(&command).expect("a command is encodable");

@@ -75,18 +75,6 @@ struct Ring {
 }
 
 impl KeyRing {
-    /// Returns a key ring whose keys anybody can compute from the node ids. Use it only in tests
-    /// without Byzantine members.
-    pub(crate) fn predictable(
-        cluster: u64,
-        node: NodeId,
-        members: quorate_machine::NodeSet,
-    ) -> Self {
-        let key = |node: NodeId| SecretKey::from_seed(&[node.0.to_le_bytes()[0]; 32]);
-        let public = members.iter().map(|node| (node, key(node).public()));
-        Self::new(cluster, node, key(node), public.collect())
-    }
-
     /// The key ring of `node`, with its secret key.
     pub fn new(
         cluster: u64,
