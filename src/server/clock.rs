@@ -17,7 +17,7 @@ std::thread_local! {
     static SIMULATED: Cell<Option<(u64, i64)>> = const { Cell::new(None) };
 }
 
-/// Injects an error into this process's clock, for demonstrations and tests.
+/// Injects an error into this process's clock, for tests.
 pub(crate) fn set_error(ms: i64, is_forced: bool) {
     ERROR_MS.store(ms, Ordering::Relaxed);
     IS_ERROR_FORCED.store(is_forced, Ordering::Relaxed);

@@ -7,8 +7,6 @@
 mod cli;
 #[cfg(feature = "built-in")]
 mod client;
-#[cfg(feature = "built-in")]
-mod demo;
 mod handle;
 pub mod local_cluster;
 mod log;

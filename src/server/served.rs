@@ -47,9 +47,9 @@ pub mod state;
 mod status;
 mod timestamps;
 
-pub use built_in::{BuiltIn, Visitor, pbft};
 #[cfg(feature = "built-in")]
 pub(crate) use built_in::without_glue;
+pub use built_in::{BuiltIn, Visitor, pbft};
 pub use calls::{Audit, Calls, Sessions};
 pub use commands::{Answer, Command, MemberChange};
 pub use export::{Export, FullCopy, SalvageError, Salvaged, Transactions};

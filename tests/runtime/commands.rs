@@ -193,8 +193,6 @@ client put key
 => required arguments were not provided: <VALUE>
 client get key
 => `cluster` is not set
-demo paxos
-=> invalid value 'paxos' for '[NAME]' [possible values: raft, cap]
 ";
 
 #[test]

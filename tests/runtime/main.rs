@@ -15,7 +15,6 @@ mod connections;
 mod counters;
 mod database;
 mod deadlines;
-mod demo;
 mod every_protocol;
 mod formats;
 mod fuzz;

@@ -275,8 +275,6 @@ fn in_the_server_only_served_names_a_protocol() {
         if server_layer(&path) == server_layer(&server.join("served")) {
             continue;
         }
-        // A demonstration is about one protocol, and chooses it by name as a user would.
-        let is_demonstration = path == server.join("command/demo.rs");
         for line in code(&text) {
             let has_path = paths.split(' ').any(|path| line.contains(path));
             let mut after_enum = line.split("BuiltIn::").skip(1);
@@ -288,7 +286,7 @@ fn in_the_server_only_served_names_a_protocol() {
             let mut literals = line.split('"').skip(1).step_by(2);
             let has_name = literals.any(|literal| names.split(' ').any(|name| name == literal));
             assert!(
-                !(has_path || has_variant || has_name && is_about_protocols && !is_demonstration),
+                !(has_path || has_variant || has_name && is_about_protocols),
                 "{}: ask for a capability or the profile instead of `{line}`",
                 path.display()
             );

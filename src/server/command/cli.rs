@@ -608,7 +608,7 @@ struct Serve {
     /// Check the settings and keys, and start nothing
     #[arg(long)]
     check_config: bool,
-    /// Let clients inject faults, for demonstrations and tests
+    /// Let clients inject faults, for tests
     #[arg(long)]
     chaos: bool,
     /// Record all inputs and outputs in this new file, for `replay` and `check-history`

@@ -1,8 +1,6 @@
 //! Clusters whose members are child processes of this process.
 //!
-//! The demonstrations, the simulator's fault-injection tests, and most other tests and benchmarks
-//! start their members with this module. It is part of the server because the `quorate` command
-//! needs it for its demonstrations, and must not depend on the simulator or the checker.
+//! The nemesis, and most other tests and benchmarks, start their members with this module.
 //!
 //! No member outlives its parent. Dropping a [`LocalCluster`] kills the members, and if the parent
 //! is killed, each member stops because its standard input ends.

@@ -1,4 +1,4 @@
-//! Loopback addresses for the short-lived clusters of demonstrations and tests.
+//! Loopback addresses for the short-lived clusters of tests and benchmarks.
 
 use std::ops::Range;
 

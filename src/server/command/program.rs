@@ -1,17 +1,14 @@
 //! The command line of a server: the subcommands of every protocol, and with the feature `built-in`
 //! those that only the `quorate` program has.
 
-use std::env;
 use std::process::ExitCode;
 
 use clap::error::ErrorKind;
 use clap::{CommandFactory as _, FromArgMatches as _, Parser, Subcommand};
 
-use super::cli::{self, FAILURE, INVALID, MemberCommand, fail, fail_with, print};
+use super::cli::{self, INVALID, MemberCommand, fail, print};
 #[cfg(feature = "built-in")]
 use super::client::{ClientArguments, run_client};
-#[cfg(feature = "built-in")]
-use super::demo::{Demonstration, demo};
 use super::registry::Registry;
 
 const CLIENT_EXAMPLE: &str = "\
@@ -24,8 +21,6 @@ that the book lists work there too:
 redis-cli -p 6379 set colour green.
 
 Exit status: 0 success; 1 no value; 2 invalid command; 3 no answer of a quorum in time.";
-
-const DEMO_EXAMPLE: &str = "Example:\n  quorate demo raft";
 
 /// Runs model-checked distributed protocols as clusters of processes
 #[derive(Debug, Parser)]
@@ -51,15 +46,6 @@ enum BuiltInCommand {
     /// Send a command to a cluster
     #[command(after_help = CLIENT_EXAMPLE)]
     Client(ClientArguments),
-    /// Demonstrate a protocol with members on this machine
-    ///
-    /// Starts the members, injects faults such as partitions, and checks the protocol's guarantees.
-    #[command(after_help = DEMO_EXAMPLE)]
-    Demo {
-        /// The scenario to run
-        #[arg(value_name = "NAME", value_enum, default_value_t = Demonstration::Raft)]
-        show: Demonstration,
-    },
     /// Print a script that completes commands and flags in a shell
     #[command(after_help = "Example:\n  source <(quorate completions bash)")]
     Completions {
@@ -74,7 +60,7 @@ enum BuiltInCommand {
 /// | status | meaning |
 /// |---|---|
 /// | 0 | success |
-/// | 1 | a key without a value, a member that has failed, or a failed demonstration |
+/// | 1 | a key without a value, or a member that has failed |
 /// | 2 | invalid arguments or settings, and nothing was started |
 /// | 3 | no quorum or member answered in time |
 pub fn main(name: &'static str, registry: &Registry) -> ExitCode {
@@ -93,17 +79,9 @@ pub fn main(name: &'static str, registry: &Registry) -> ExitCode {
 
 #[cfg(feature = "built-in")]
 fn run_built_in(command: BuiltInCommand, registry: &Registry) -> ExitCode {
-    let protocols = &registry.profiles();
     match command {
-        BuiltInCommand::Client(arguments) => run_client(arguments, protocols),
+        BuiltInCommand::Client(arguments) => run_client(arguments, &registry.profiles()),
         BuiltInCommand::Completions { shell } => print_completions(shell, registry),
-        BuiltInCommand::Demo { show } => match env::current_exe() {
-            Err(error) => fail_with(INVALID, &error),
-            Ok(executable) => match demo(show, &executable, protocols) {
-                Ok(()) => ExitCode::SUCCESS,
-                Err(why) => fail(FAILURE, &why),
-            },
-        },
     }
 }
 

@@ -56,7 +56,7 @@ mod socket;
 pub(super) enum FaultInjection {
     /// Clients may not inject faults.
     Refused,
-    /// Clients may inject faults. This is for demonstrations and tests.
+    /// Clients may inject faults. This is for tests.
     Allowed,
 }
 

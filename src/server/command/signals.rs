@@ -11,7 +11,7 @@ use signal_hook::consts::{SIGINT, SIGTERM};
 use signal_hook::flag::register_conditional_shutdown;
 
 /// Sets `stop` when a signal asks the process to stop.
-pub(crate) fn stop_on_signals(stop: &Arc<AtomicBool>) -> io::Result<()> {
+fn stop_on_signals(stop: &Arc<AtomicBool>) -> io::Result<()> {
     for signal in [SIGINT, SIGTERM] {
         signal_hook::flag::register(signal, Arc::clone(stop))?;
     }

@@ -4,7 +4,7 @@ use std::fmt;
 
 use quorate_machine::NodeSet;
 
-/// Faults to inject into a node's datagrams, for demonstrations and tests.
+/// Faults to inject into a node's datagrams, for tests.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Chaos {
     /// Drops all traffic between the node and the given nodes, in both directions.

@@ -1,4 +1,4 @@
-//! Faults that a node injects into its own datagrams, for demonstrations and tests.
+//! Faults that a node injects into its own datagrams, for tests.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
