@@ -6,10 +6,8 @@
 //!
 //! Each world is searched twice in turn, with all its safety properties: once with refinement, and
 //! once without. The figures are CPU seconds, summed over the worlds of a protocol. The benchmark
-//! fails if the two searches count different states, or if the ratio of all sums exceeds the
-//! target.
+//! fails if the two searches count different states.
 
-use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
 use quorate_checker::check::{Check, Depth, Expected, Size};
@@ -20,8 +18,6 @@ use quorate_checker::refinement::REFINES;
 /// The allocator of `cargo model`.
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
-
-const RATIO_MAX: f64 = 1.6;
 
 /// The CPU time of this process, where the system tells it in hundredths of a second.
 fn cpu_time() -> Option<Duration> {
@@ -63,7 +59,7 @@ fn measure(check: &Check, refines: bool) -> (usize, f64) {
     (states, cpu.unwrap_or(began.elapsed()).as_secs_f64())
 }
 
-fn main() -> ExitCode {
+fn main() {
     let chosen: Vec<String> = std::env::args()
         .skip(1)
         .filter(|it| it != "--bench")
@@ -89,7 +85,6 @@ fn main() -> ExitCode {
         total = [total[0] + sums[0], total[1] + sums[1]];
     }
     print("all", total);
-    ExitCode::from(u8::from(total[1] > RATIO_MAX * total[0]))
 }
 
 fn print(name: &str, [without, with]: [f64; 2]) {

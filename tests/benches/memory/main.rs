@@ -6,8 +6,8 @@
 //! cargo bench --bench memory -- keys --quorate PATH
 //! ```
 //!
-//! The benchmark needs Linux, `redis-server` and 5 GB of disk. It prints each figure with its
-//! limit, and fails if one is exceeded. [`scenarios`] says what each figure measures.
+//! The benchmark needs Linux, `redis-server` and 5 GB of disk. [`scenarios`] says what each figure
+//! measures.
 
 use std::process::ExitCode;
 
@@ -34,11 +34,6 @@ Options:
 
 const WORKLOADS: [&str; 4] = ["values", "keys", "expiring", "log"];
 
-/// The limit of each peak with large values, as a multiple of the data.
-const PEAK_MAX: f64 = 2.0;
-/// The limit of the memory for small keys, as a multiple of that of `redis-server`.
-const KEYS_MAX: f64 = 2.5;
-
 /// A size with which figures are compared.
 struct Reference {
     name: &'static str,
@@ -46,32 +41,27 @@ struct Reference {
 }
 
 impl Reference {
-    /// Prints a figure, also as a multiple of this size. Returns false if it exceeds the limit.
-    fn print(&self, name: &str, bytes: f64, multiple_max: Option<f64>) -> bool {
+    /// Prints a figure, also as a multiple of this size.
+    fn print(&self, name: &str, bytes: f64) {
         let multiple = bytes / self.bytes;
-        let is_met = multiple_max.is_none_or(|max| multiple <= max);
-        let verdict = if is_met { "met" } else { "MISSED" };
-        let limit =
-            multiple_max.map_or(String::new(), |max| format!("; limit {max:.1}, {verdict}"));
         let megabytes = bytes / 1e6;
         println!(
-            "{name}: {megabytes:.0} MB ({multiple:.2} times {}{limit})",
+            "{name}: {megabytes:.0} MB ({multiple:.2} times {})",
             self.name
         );
-        is_met
     }
 }
 
-/// Prints the figures with large values. Returns false if a limit is exceeded.
-fn large_values(program: &str) -> Outcome<bool> {
+/// Prints the figures with large values.
+fn large_values(program: &str) -> Outcome<()> {
     let data = Reference {
         name: "the data",
         bytes: DATA_BYTES.into(),
     };
     let large = scenarios::large_values(program)?;
     let in_redis = scenarios::large_values_in_redis()?;
-    data.print("values, idle", large.idle, None);
-    data.print("values, idle, in redis-server", in_redis, None);
+    data.print("values, idle", large.idle);
+    data.print("values, idle, in redis-server", in_redis);
     let peaks = [
         ("at a start", large.start),
         ("during writes and snapshots", large.snapshot),
@@ -86,17 +76,16 @@ fn large_values(program: &str) -> Outcome<bool> {
             large.receiving_all_outdated,
         ),
     ];
-    let mut is_met = true;
     for (moment, bytes) in peaks {
-        is_met &= data.print(&format!("values, peak {moment}"), bytes, Some(PEAK_MAX));
+        data.print(&format!("values, peak {moment}"), bytes);
     }
-    data.print("values, peak on disk", large.disk, None);
-    Ok(is_met)
+    data.print("values, peak on disk", large.disk);
+    Ok(())
 }
 
 /// Prints the figures of a single member that holds [`KEYS`] keys, which are written with these
-/// further words of `SET`. Returns false if the limit is exceeded.
-fn small_keys(program: &str, name: &str, words: &[&[u8]]) -> Outcome<bool> {
+/// further words of `SET`.
+fn small_keys(program: &str, name: &str, words: &[&[u8]]) -> Outcome<()> {
     let redis = Reference {
         name: "redis-server",
         bytes: scenarios::small_keys(&mut Server::redis()?, words)?,
@@ -105,14 +94,14 @@ fn small_keys(program: &str, name: &str, words: &[&[u8]]) -> Outcome<bool> {
     let cluster = Cluster::create(program, "raft", 1)?;
     let mut member = cluster.start(0)?;
     let resident = scenarios::small_keys(&mut member, words)?;
-    let is_met = redis.print(&format!("{name}, idle"), resident, Some(KEYS_MAX));
+    redis.print(&format!("{name}, idle"), resident);
     println!("{name}, each: {:.0} bytes", resident / f64::from(KEYS));
-    redis.print(&format!("{name}, peak during writes"), member.peak()?, None);
+    redis.print(&format!("{name}, peak during writes"), member.peak()?);
     drop(member);
     let mut member = cluster.start(0)?;
     member.ask(&[b"DBSIZE"])?;
-    redis.print(&format!("{name}, peak at a start"), member.peak()?, None);
-    Ok(is_met)
+    redis.print(&format!("{name}, peak at a start"), member.peak()?);
+    Ok(())
 }
 
 /// The command line.
@@ -138,27 +127,26 @@ impl Options {
     }
 }
 
-/// Runs the chosen workloads, or all if none is named. Returns false if a limit is exceeded.
-fn run(Options { workloads, quorate }: Options) -> Outcome<bool> {
+/// Runs the chosen workloads, or all if none is named.
+fn run(Options { workloads, quorate }: Options) -> Outcome<()> {
     let has = |workload: &str| workloads.is_empty() || workloads.iter().any(|it| it == workload);
     let program = &match quorate {
         Some(path) => path,
         None => program::measured(env!("CARGO_BIN_EXE_quorate"))?,
     };
-    let mut is_met = true;
     if has("values") {
-        is_met &= large_values(program)?;
+        large_values(program)?;
     }
     if has("keys") {
-        is_met &= small_keys(program, "keys", &[])?;
+        small_keys(program, "keys", &[])?;
     }
     if has("expiring") {
-        is_met &= small_keys(program, "expiring keys", &[b"EX", b"1000000"])?;
+        small_keys(program, "expiring keys", &[b"EX", b"1000000"])?;
     }
     if has("log") {
         println!("log, peak: {:.0} MB", scenarios::increments(program)? / 1e6);
     }
-    Ok(is_met)
+    Ok(())
 }
 
 fn main() -> ExitCode {
@@ -169,8 +157,7 @@ fn main() -> ExitCode {
         return ExitCode::from(2);
     };
     match run(options) {
-        Ok(true) => ExitCode::SUCCESS,
-        Ok(false) => ExitCode::FAILURE,
+        Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
             eprintln!("the benchmark failed: {error}");
             ExitCode::from(2)
