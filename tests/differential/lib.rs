@@ -43,11 +43,6 @@
 //! counterpart.
 #![allow(missing_docs, reason = "the names say it; this crate is not published")]
 
-#[expect(
-    dead_code,
-    reason = "snapshots and membership changes are not compared"
-)]
-#[path = "../../models/libraries/raft/application.rs"]
 mod application;
 pub mod cluster;
 pub mod history;

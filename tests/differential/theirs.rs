@@ -70,10 +70,7 @@ impl Member for Theirs {
     }
 
     fn restart(&mut self) -> Effects {
-        let mut durable = self.host.durable();
-        // Here the state machine is in memory, so the committed entries are applied again.
-        durable.applied.clear();
-        self.host = boot(self.me, self.settings, durable);
+        self.host = boot(self.me, self.settings, self.host.durable());
         self.act(|_| {})
     }
 

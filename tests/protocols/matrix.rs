@@ -123,7 +123,8 @@ fn is_sequential_in_a_row(turns: &[Turn]) -> bool {
     for (id, turn) in (1..).zip(turns) {
         let call = Numbered(id, turn.call.clone());
         Ghost::<MachineOf<Cap>>::on_call(&mut calls, turn.client, NodeId(0), &call);
-        calls.record_answer(NodeId(0), id, turn.answer.clone());
+        let answer = Numbered(id, turn.answer.clone());
+        Ghost::<MachineOf<Cap>>::on_event(&mut calls, NodeId(0), &answer);
     }
     is_sequential(&calls)
 }

@@ -234,7 +234,7 @@ fn the_layers_of_the_server_use_only_those_below() {
 /// The `lib.rs` of each crate declares its modules from the bottom up.
 #[test]
 fn the_layers_of_the_checker_use_only_those_below() {
-    let packages = "core distributed-search examples hosting stateright tests";
+    let packages = "core distributed-search examples stateright tests";
     for (folder, others) in [
         ("models/tools/checker", packages),
         ("models/tools/checker/core", ""),

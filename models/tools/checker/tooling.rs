@@ -1,5 +1,5 @@
-//! The interface for tools that build on the checker, such as the simulations, the atlas and the
-//! host of libraries, and for their tests. It may change in any release.
+//! The interface for tools that build on the checker, such as the simulations and the atlas, and
+//! for their tests. It may change in any release.
 //!
 //! Begin with [`AnyWorld`], the form in which every tool takes a world.
 
@@ -9,7 +9,7 @@ use crate::check::Check;
 pub use crate::cli::arguments::parser_without_replay;
 pub use crate::cli::check::hosts::set_network;
 pub use crate::cli::check::order::cheapest_first;
-pub use crate::cli::printing::thousands;
+pub use crate::cli::printing::{size_in_words, thousands};
 pub use crate::cli::progress::advise_if_slow;
 pub use crate::cli::saved_traces::{OpenError, is_trace, replay_traces};
 use crate::engine::ignore_progress;

@@ -87,7 +87,7 @@ impl Check {
     ///
     /// Pinned counts are ignored. What never happens in fifty runs or more fails the check, if it
     /// would fail a search. The exception is a `sometimes` property, which may only be rare,
-    /// unless it stands for a kind of work that must succeed.
+    /// unless it is [`REPLIES`](crate::calls::REPLIES).
     ///
     /// # Errors
     ///

@@ -3,6 +3,7 @@
 
 use quorate_checker_core::tooling::{AnyWorld, expression_for};
 
+use crate::calls::REPLIES;
 use crate::check::{Check, Expected};
 use crate::engine::{Outcome, TransitionCount, Verdict};
 use crate::property::Kind;
@@ -63,10 +64,11 @@ impl Check {
                 count.kind, count.times
             ));
         }
-        if let Some(work) = unreached(outcome).find(|name| world.is_work(name)) {
+        // A `sometimes` property that random runs miss may only be rare, but a reply is not.
+        if unreached(outcome).any(|name| name == REPLIES) {
             return Some(format!(
-                "{}. If it is not meant to, declare `.except({work:?})`",
-                never_happens(work)
+                "{}. If it is not meant to, declare `.except({REPLIES:?})`",
+                never_happens(REPLIES)
             ));
         }
         let mut kinds = outcome.coverage.iter();

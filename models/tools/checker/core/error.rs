@@ -205,9 +205,6 @@ pub enum Rule {
     UnorderedIds,
     /// Messages that the world drops as obsolete never have an effect again.
     Obsolete,
-    /// Two states of a library that `quorate-hosting` checks behave alike if they have the same
-    /// digest, which is the text by which the search identifies such a state.
-    CompleteDigest,
     /// The specification that a world refines is proved.
     ProvedSpecification,
     /// The abstractions of all steps give one meaning to each state, message and immutable symbol.
@@ -255,10 +252,6 @@ impl Rule {
             }
             Self::Obsolete => {
                 "Narrow the conditions of `.drop_obsolete(..)`, so that this message is kept."
-            }
-            Self::CompleteDigest => {
-                "The search would take two different states for one. Find what the two lists of \
-                 inputs leave different in the instance, and add it to `Library::digest`."
             }
             Self::ProvedSpecification => {
                 "To follow a specification shows nothing unless that is safe. Mend the \

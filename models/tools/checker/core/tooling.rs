@@ -1,5 +1,5 @@
-//! The interface for tools: the checker's other crates, the simulations, the host of libraries, and
-//! their tests. It may change in any release.
+//! The interface for tools: the checker's other crates, the simulations, and their tests. It may
+//! change in any release.
 //!
 //! Begin with [`AnyWorld`], the form in which every tool takes a world. A [`Run`] takes the steps
 //! that a tool chooses, and [`guarded`] turns the panics of a protocol into errors.
@@ -36,17 +36,9 @@ pub use crate::steps::narration::{failure, network_changes, outputs, sentence_in
 pub use crate::steps::quiet_suffix::log::{Cause, Log, Taken};
 
 // The guards around the user's code.
-pub use crate::nodes::panics::{Panic, guarded, panic_message, quietly};
+pub use crate::nodes::panics::{Panic, guarded, quietly};
 pub use crate::nodes::watchdog::resident_megabytes;
 pub use crate::steps::inspector::SAMPLES;
-
-// The means by which the host of a library builds its worlds.
-pub use crate::nodes::bound_reports::note_filter;
-pub use crate::worlds::builder::safety::with_built_in;
-pub use crate::worlds::builder::work::{Required, with_work};
-pub use crate::worlds::simulation_machines::{
-    SampledMachines, reworded_in_simulations, simulated_by,
-};
 
 // A machine for the real processes that replay a counterexample.
 pub use crate::nodes::byte_machine::{Bytes, EncodedMachine, EncodedOutput, LocalInput, Stepped};

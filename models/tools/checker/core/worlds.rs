@@ -14,7 +14,6 @@ pub mod picture;
 pub(crate) mod playground_calls;
 pub mod prefix;
 pub(crate) mod random_calls;
-pub(crate) mod simulation_machines;
 pub(crate) mod step_cache;
 pub(crate) mod validation;
 pub mod world;

@@ -89,8 +89,7 @@ impl Space<'_> {
             let clause = format!("the held-back timers, {:?}, are never set", late.words);
             influence.note(clause, timers.any(|timer| !timer.may_fire));
         }
-        let assumption = world.assumption.as_ref();
-        if let Some(assumption) = assumption.filter(|it| !world.is_built_in(it.words)) {
+        if let Some(assumption) = &world.assumption {
             let excludes = (0..short(self.environments.len())).any(|it| self.is_excluded(it));
             let clause = format!("the assumption {:?} excludes no step", assumption.words);
             influence.note(clause, excludes);

@@ -4,16 +4,12 @@
 //! [rules](crate::error::Rule), and something must have happened. A [`Sample`] collects that
 //! evidence from finished [runs](Run), so that one piece of code can judge searches and runs alike.
 //!
-//! The rules are tested on some of the runs, step by step. The exception is a hosted library, whose
-//! nodes cannot be copied: to repeat one step, a node would have to replay all its earlier inputs.
-//! So its runs are taken twice as a whole, which tests determinism. The rules about encodings and
-//! journals concern only our own wrappers there.
+//! The rules are tested on some of the runs, step by step.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
 use std::time::Instant;
 
-use quorate_machine::{NodeId, NodeSet};
+use quorate_machine::NodeSet;
 
 use crate::engine::coverage::{self, unheard};
 use crate::engine::outcome::{Finding, Outcome, Verdict};
@@ -34,14 +30,6 @@ const STEPS_PER_INSPECTED: usize = 32;
 const INSPECTED_MAX: usize = 100_000;
 /// Of the first inspected steps, one in this many gets the expensive tests.
 const INSPECTED_PER_THOROUGH: usize = 25;
-
-/// A step that a node has taken in a run.
-struct Taken<'r> {
-    node: NodeId,
-    before: WorldState,
-    action: &'r Action,
-    effect: Arc<Effect>,
-}
 
 /// The evidence of the random runs of one world so far.
 pub struct Sample<'w> {
@@ -122,32 +110,13 @@ impl<'w> Sample<'w> {
     fn replay(&mut self, run: &Run, is_inspected: bool) {
         let world = run.world();
         let mut state = world.initial();
-        let mut to_retake = Vec::new();
         self.test_goals(world, &state);
         for action in &run.path {
             if is_inspected {
-                to_retake.extend(self.inspect(world, &state, action));
+                self.inspect(world, &state, action);
             }
             state = world.apply(&state, action).unwrap_or(state);
             self.test_goals(world, &state);
-        }
-        self.retake(world, to_retake);
-    }
-
-    /// Takes the steps of a run a second time, one node after the other. Each node thus goes
-    /// forward from its start, and replays nothing. And nodes that share state, such as a static
-    /// variable, now disturb each other in another way than they did in the run.
-    fn retake(&self, world: &AnyWorld, mut steps: Vec<Taken<'_>>) {
-        let Some(inspector) = &self.inspector else {
-            return;
-        };
-        steps.sort_by_key(|step| step.node);
-        for step in &steps {
-            if let Some((id, input)) = world.input(&step.before, step.action)
-                && let Some(before) = step.before.node(id)
-            {
-                inspector.retake(id, before, &input, step.action.outcomes(), &step.effect);
-            }
         }
     }
 
@@ -162,31 +131,19 @@ impl<'w> Sample<'w> {
         });
     }
 
-    /// Tests the rules on one step. Returns the step instead if it is that of a hosted library,
-    /// which is [taken again](Self::retake) with the rest of its run.
-    fn inspect<'r>(
-        &mut self,
-        world: &AnyWorld,
-        state: &WorldState,
-        action: &'r Action,
-    ) -> Option<Taken<'r>> {
+    /// Tests the rules on one step.
+    fn inspect(&mut self, world: &AnyWorld, state: &WorldState, action: &Action) {
         self.inspected += 1;
-        let inspector = self.inspector.as_mut()?;
+        let Some(inspector) = &mut self.inspector else {
+            return;
+        };
         inspector.inspect_ghost(&state.environment.ghost);
-        if world.has_sampled_machines {
-            let (node, effect) = world.effect(state, action)?;
+        if let Some((id, input)) = world.input(state, action)
+            && let Some(node) = state.node(id)
+            && let Some(effect) = inspector.step(id, node, &input, action.outcomes())
+        {
             self.note_offers(world, state, &effect);
-            return Some(Taken {
-                node,
-                before: state.clone(),
-                action,
-                effect,
-            });
         }
-        let (id, input) = world.input(state, action)?;
-        let effect = inspector.step(id, state.node(id)?, &input, action.outcomes())?;
-        self.note_offers(world, state, &effect);
-        None
     }
 
     /// Notes the kinds of the inputs that a step offers to later ones.

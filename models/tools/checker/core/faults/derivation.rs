@@ -17,6 +17,7 @@ use crate::faults::domains::Domains;
 use crate::faults::forgeable_messages::Builder;
 use crate::faults::message_shape::Shape;
 use crate::faults::message_tree::{decode, each_signed};
+use crate::nodes::panics::raise;
 use crate::nodes::variant::Variant;
 use crate::states::state::Envelope;
 use crate::values::permutation::{Content, content};
@@ -78,7 +79,7 @@ impl<M: Value> Derived<M> {
         // A correct node that has altered a signed value passes on a signature that is of no use.
         signed.retain(|value| is_genuine(&Symbolic(NodeId(0)), value));
         let messages = self.messages(&signed);
-        let messages = messages.unwrap_or_else(|why| CheckError::InvalidWorld(why).raise());
+        let messages = messages.unwrap_or_else(|why| raise(CheckError::InvalidWorld(why)));
         let mut forged = Vec::new();
         for to in self.receivers {
             let allowed = messages.iter().filter(|it| self.domains.allows(to, it));

@@ -17,7 +17,7 @@ pub(crate) type Filters = BTreeMap<String, bool>;
 
 /// Tells the search that the filter which `words` describe has looked at an input, and whether it
 /// `withholds` that input. The verdict names a filter that never does.
-pub fn note_filter(words: &str, withholds: bool) {
+pub(crate) fn note_filter(words: &str, withholds: bool) {
     FILTERS.with_borrow_mut(|filters| {
         let Some(filters) = filters else {
             return;

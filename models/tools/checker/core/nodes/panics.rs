@@ -108,20 +108,8 @@ fn install_hook() {
     });
 }
 
-impl CheckError {
-    /// Ends the running check with this error. A machine that wraps other code calls this from a
-    /// handler when it finds a rule broken, since a panic there would count as a counterexample.
-    ///
-    /// # Panics
-    ///
-    /// If no check is running on this thread.
-    pub fn raise(self) -> ! {
-        raise(self)
-    }
-}
-
 /// The message of a panic, given the payload that [`std::panic::catch_unwind`] returned.
-pub fn panic_message(payload: &(dyn Any + Send)) -> String {
+fn panic_message(payload: &(dyn Any + Send)) -> String {
     // `panic!` has a `String` as its payload if it formats arguments, and a `&str` otherwise.
     let message = payload.downcast_ref::<String>().map(String::as_str);
     let message = message.or_else(|| payload.downcast_ref::<&str>().copied());

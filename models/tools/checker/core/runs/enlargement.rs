@@ -81,9 +81,7 @@ impl AnyWorld {
             0 => format!("+{nodes}-nodes-{rounds}-rounds"),
             byzantine => format!("+{nodes}-nodes-{byzantine}-byzantine-{rounds}-rounds"),
         };
-        if self.sampled.is_none() {
-            guarded(|| world.use_whole_machines())?;
-        }
+        guarded(|| world.use_whole_machines())?;
         world.original = guarded(|| self.enlarged_original(nodes))?.map(Arc::new);
         world.rounds = rounds;
         world.faults.crashes = guarded(|| self.crashes_in(rounds))?;
@@ -107,9 +105,7 @@ impl AnyWorld {
     fn enlarged_original(&self, nodes: usize) -> Option<Self> {
         let original = self.original_like_this()?;
         let mut enlarged = original.resized(nodes, None).ok()?;
-        if original.sampled.is_none() {
-            enlarged.use_whole_machines();
-        }
+        enlarged.use_whole_machines();
         Some(enlarged)
     }
 
@@ -171,8 +167,8 @@ impl AnyWorld {
         if nodes != self.len() && !self.can_grow() {
             return Err(format!(
                 "can only have its {} nodes: build another world for another number. Nodes are \
-                 added only to a world of `World::of` or `Cluster::new` that is no channel, and \
-                 that has `.simulated_from_boot()` if it has `.begins_after(..)`",
+                 added only to a world of `World::of`, which needs `.simulated_from_boot()` if it \
+                 has `.begins_after(..)`",
                 self.len()
             ));
         } else if !(self.len()..=64).contains(&nodes) {
@@ -185,7 +181,6 @@ impl AnyWorld {
         let byzantine = byzantine.unwrap_or_else(|| self.share_of_byzantine(nodes));
         let new_byzantine = self.new_byzantine(added, byzantine)?;
         let mut world = self.clone();
-        world.use_sampled_machines(nodes);
         if nodes != self.len() {
             world.build_machines(nodes);
             world.summary = format!("{}, enlarged to {nodes} nodes", self.summary);
@@ -201,11 +196,7 @@ impl AnyWorld {
 
     /// True if the world can make the machines of a larger cluster, and has no prefix to repeat.
     fn can_grow(&self) -> bool {
-        let makes_machines = match &self.sampled {
-            Some(sampled) => sampled.can_grow,
-            None => self.resize.is_some(),
-        };
-        makes_machines && self.prefix.is_empty()
+        self.resize.is_some() && self.prefix.is_empty()
     }
 
     /// Builds the machines of a cluster with so many `nodes` anew, from the protocol's settings.

@@ -18,8 +18,7 @@
 //! search: first every step, then every second, and so on, down to one in [`STRIDE`]. Other steps
 //! may be *rechecked*, which is a cheaper test. With the full budget of [`SAMPLES`], every step
 //! that is not sampled is rechecked; with a tenth of that budget, every tenth step is. The steps
-//! that `recovers` properties simulate are not inspected. Nor are those of a library's nodes in a
-//! simulation, which are only [taken again](Inspector::retake).
+//! that `recovers` properties simulate are not inspected.
 
 use std::collections::BTreeSet;
 use std::fmt::Debug;
@@ -305,24 +304,6 @@ impl<'w> Inspector<'w> {
             self.repeat(at, &effect, if is_suspect { REPEATS } else { 1 }, detail);
         }
         Some(effect)
-    }
-
-    /// Computes a step once more, and tests only that it has the `effect` that it had before.
-    pub(crate) fn retake(
-        &self,
-        id: NodeId,
-        before: &AnyNode,
-        input: &NodeInput<'_>,
-        outcomes: &[usize],
-        effect: &Effect,
-    ) {
-        let at = At {
-            id,
-            before,
-            input,
-            outcomes,
-        };
-        self.repeat(at, effect, 1, Detail::Quick);
     }
 
     /// True if the step creates a `HashMap` or a `HashSet` of the standard library, whose order of

@@ -32,7 +32,6 @@ use crate::worlds::picture::Draw;
 use crate::worlds::playground_calls::Menu;
 use crate::worlds::prefix::AnyStep;
 use crate::worlds::random_calls::{Drawn, RandomCalls};
-use crate::worlds::simulation_machines::Sampled;
 use crate::worlds::step_cache::Memo;
 
 /// A property that every world has: no handler panics, whatever its input.
@@ -75,10 +74,6 @@ pub struct AnyWorld {
     pub(crate) random_calls: Option<RandomCalls>,
     /// In an enlarged world with such a function, the calls that it has drawn.
     pub(crate) drawn: Option<Drawn>,
-    /// The machines of the enlarged world, if it has its own.
-    pub(crate) sampled: Option<Sampled>,
-    /// True in the enlarged world that has got those machines.
-    pub(crate) has_sampled_machines: bool,
     /// True if [`AnyWorld::enlarged`] or [`AnyWorld::playground`] has made this world.
     pub(crate) is_enlarged: bool,
     /// True if [`AnyWorld::playground`] has made this world.
@@ -95,8 +90,6 @@ pub struct AnyWorld {
     pub faults: Faults,
     pub(crate) ghost: AnyGhost,
     pub(crate) properties: Vec<Property>,
-    /// The `sometimes` properties that random runs must reach: see [`super::work`].
-    pub(super) work: Vec<Property>,
     pub(crate) boundary: Option<Condition>,
     pub(crate) boundary_words: Option<String>,
     pub(crate) obsolete: Option<Obsolete>,
@@ -125,7 +118,7 @@ pub struct AnyWorld {
     pub(crate) reruns: Vec<AnyValue>,
     /// The names of the properties about failures of nodes, such as [`NO_PANIC`].
     pub(crate) about_failures: Vec<&'static str>,
-    /// The names of the promises, and the words of the assumptions, that no author has asked for.
+    /// The names of the promises that no author has asked for.
     pub(super) built_in: Vec<&'static str>,
     /// The names of all promises that were ever added, including those that were removed since.
     pub(super) promised: Vec<&'static str>,
@@ -191,8 +184,6 @@ impl Clone for AnyWorld {
             rounds: self.rounds,
             random_calls: self.random_calls.clone(),
             drawn: self.drawn.clone(),
-            sampled: self.sampled.clone(),
-            has_sampled_machines: self.has_sampled_machines,
             is_enlarged: self.is_enlarged,
             is_playground: self.is_playground,
             menu: self.menu.clone(),
@@ -202,7 +193,6 @@ impl Clone for AnyWorld {
             faults: self.faults.clone(),
             ghost: self.ghost.clone(),
             properties: self.properties.clone(),
-            work: self.work.clone(),
             boundary: self.boundary.clone(),
             obsolete: self.obsolete.clone(),
             steps: self.steps,
@@ -260,8 +250,6 @@ impl AnyWorld {
             rounds: 1,
             random_calls: None,
             drawn: None,
-            sampled: None,
-            has_sampled_machines: false,
             is_enlarged: false,
             is_playground: false,
             menu: None,
@@ -271,7 +259,6 @@ impl AnyWorld {
             faults: Faults::NONE,
             ghost,
             properties: Vec::new(),
-            work: Vec::new(),
             boundary: None,
             boundary_words: None,
             beginning: String::new(),

@@ -15,7 +15,6 @@ pub(crate) mod safety;
 pub(crate) mod refinement;
 
 mod progress;
-pub(crate) mod work;
 
 // The means to make a world finite, and then smaller.
 pub(crate) mod bounds;

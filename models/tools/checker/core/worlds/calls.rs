@@ -109,42 +109,6 @@ pub type HistoryCheck<C, R> =
 /// The ghost (history variable) of [`World::of`].
 pub type Calls<P> = CallHistory<<P as Protocol>::Call, <P as Protocol>::Reply>;
 
-/// A ghost that keeps a [`CallHistory`]. A world with such a ghost has the methods
-/// [`World::linearizable`], [`World::returns_within`], [`World::tolerates`] and
-/// [`World::serves_despite`].
-///
-/// Those methods take calls and replies in the user's types. If these are not a [`Value`], as
-/// with a third-party library, the history stores them in another form.
-#[diagnostic::on_unimplemented(
-    message = "the clients of this world do not wait for answers",
-    note = "build the world with `World::of`, or for a library with `Cluster::answering_world`"
-)]
-pub trait RecordsCalls<M: Machine>: Ghost<M> {
-    /// A call, as the user writes it.
-    type Call: Clone;
-    /// A reply, as the user writes it.
-    type Reply;
-    /// A call, as the history stores it.
-    type StoredCall: Value;
-    /// A reply, as the history stores it.
-    type StoredReply: Value;
-
-    /// The calls and answers so far.
-    fn calls(&self) -> &CallHistory<Self::StoredCall, Self::StoredReply>;
-
-    /// Converts a call of the history to the user's type.
-    fn load(call: &Self::StoredCall) -> Self::Call;
-
-    /// Converts a reply to the form that the history stores.
-    fn store(reply: Self::Reply) -> Self::StoredReply;
-
-    /// The machine's input for the call with this id.
-    fn input(id: CallId, call: Self::Call) -> M::Call;
-
-    /// True if `event` answers a call with a reply, and not with a refusal or an unknown outcome.
-    fn is_reply(event: &M::Event) -> bool;
-}
-
 /// All calls of type `C`, and their answers with replies of type `R`, in their order.
 #[derive(Clone, PartialEq, Eq, Hash)]
 pub struct CallHistory<C, R> {
@@ -236,7 +200,7 @@ impl<C: Value, R: Value> CallHistory<C, R> {
     }
 
     /// Records that a client calls `node`. Ids count from 1.
-    pub fn record_call(&mut self, node: NodeId, id: CallId, call: C) {
+    fn record_call(&mut self, node: NodeId, id: CallId, call: C) {
         let operation = operation_id(id);
         let before = std::mem::take(&mut self.history);
         // A call is retried under the same id. An earlier attempt that was refused is removed from
@@ -263,7 +227,7 @@ impl<C: Value, R: Value> CallHistory<C, R> {
     }
 
     /// Records that `node` answers the call with this id.
-    pub fn record_answer(&mut self, node: NodeId, id: CallId, answer: Answer<R>) {
+    fn record_answer(&mut self, node: NodeId, id: CallId, answer: Answer<R>) {
         if let Ok(at) = self.open.binary_search(&(id, Some(node))) {
             self.open.remove(at);
             let returned = self.history.returned(operation_id(id), answer);
@@ -276,7 +240,7 @@ impl<C: Value, R: Value> CallHistory<C, R> {
     }
 
     /// Records that `node` crashes, so that nobody waits for its answers any longer.
-    pub fn record_crash(&mut self, node: NodeId) {
+    fn record_crash(&mut self, node: NodeId) {
         for (_, called) in &mut self.open {
             called.take_if(|called| *called == node);
         }
@@ -344,31 +308,9 @@ impl<M: Answers> Ghost<Variant<M>> for CallHistory<M::Request, M::Reply> {
     }
 }
 
-impl<M: Answers> RecordsCalls<Variant<M>> for CallHistory<M::Request, M::Reply> {
-    type Call = M::Request;
-    type Reply = M::Reply;
-    type StoredCall = M::Request;
-    type StoredReply = M::Reply;
-
-    fn calls(&self) -> &Self {
-        self
-    }
-
-    fn load(call: &M::Request) -> M::Request {
-        call.clone()
-    }
-
-    fn store(reply: M::Reply) -> M::Reply {
-        reply
-    }
-
-    fn input(id: CallId, call: M::Request) -> Numbered<M::Request> {
-        Numbered(id, call)
-    }
-
-    fn is_reply(answer: &Numbered<Answer<M::Reply>>) -> bool {
-        matches!(answer.1, Answer::Reply(_))
-    }
+/// True if a call is answered with a reply, and not with a refusal or an unknown outcome.
+fn is_reply<R>(Numbered(_, answer): &Numbered<Answer<R>>) -> bool {
+    matches!(answer, Answer::Reply(_))
 }
 
 /// The members of a cluster with `count` nodes, with the settings of `first`.
@@ -427,12 +369,12 @@ impl<M: Answers> AnsweringWorld<M> {
 }
 
 /// # Calls and answers
-impl<M: Machine, G: RecordsCalls<M>> World<M, G> {
+impl<M: Answers> AnsweringWorld<M> {
     /// Adds the properties [`RETURNS_ONCE`] and [`RETURNS`]. [`World::of`] has already done so.
     #[must_use]
     pub fn expects_answers(self) -> Self {
         self.always(observed(RETURNS_ONCE), |world| {
-            !world.ghost.calls().has_stray_answer
+            !world.ghost.has_stray_answer
         })
         .returns_within(PATIENCE)
         .with(|world| world.built_in.extend([RETURNS_ONCE.name, RETURNS.name]))
@@ -488,8 +430,8 @@ impl<M: Machine, G: RecordsCalls<M>> World<M, G> {
                     .without_messages();
                 suffix.plan.rerun = Some(Arc::new(|event| {
                     let event = event.typed();
-                    let is_new = G::finished(event).is_some_and(|id| id > NEW_CALL);
-                    is_new.then(|| G::is_reply(event))
+                    let is_new = M::answered(event).is_some_and(|(id, _)| id > NEW_CALL);
+                    is_new.then(|| is_reply(event))
                 }));
                 suffix
             },
@@ -516,7 +458,7 @@ impl<M: Machine, G: RecordsCalls<M>> World<M, G> {
     /// # }
     /// ```
     #[must_use]
-    pub fn serves_despite(self, cuts: Vec<Cut>, to_settle: Duration, call: G::Call) -> Self {
+    pub fn serves_despite(self, cuts: Vec<Cut>, to_settle: Duration, call: M::Request) -> Self {
         let all = NodeSet::first(self.len());
         let world = self.with(|world| {
             if let Some(cut) = cuts.iter().find(|cut| cut.with_majority(all).is_empty()) {
@@ -525,19 +467,20 @@ impl<M: Machine, G: RecordsCalls<M>> World<M, G> {
                 ));
             }
         });
-        let is_reply =
-            |event: &M::Event| G::finished(event) >= Some(NEW_CALL) && G::is_reply(event);
+        let is_new_reply = |event: &M::Event| {
+            M::answered(event).is_some_and(|(id, _)| id >= NEW_CALL) && is_reply(event)
+        };
         world.tolerates_cuts(
             SERVES_WHILE_CUT,
             PATIENCE,
             cuts,
             |_, _| true,
             |suffix, cut| {
-                let call_at = |node: NodeId| G::input(NEW_CALL + node.0, call.clone());
+                let call_at = |node: NodeId| Numbered(NEW_CALL + node.0, call.clone());
                 suffix
                     .without_history()
                     .then_keeps(to_settle, |_| ())
-                    .then_serves_on_record(cut.with_majority(all), call_at, is_reply)
+                    .then_serves_on_record(cut.with_majority(all), call_at, is_new_reply)
             },
         )
     }

@@ -6,17 +6,14 @@ use std::hash::Hash;
 use std::sync::Arc;
 
 use quorate_linearizability::{Limits, Verdict, check_function};
-use quorate_machine::Machine;
 
 use crate::properties::explanation::explain;
 use crate::properties::scope::observed;
 use crate::values::value::AnyValue;
-use crate::worlds::World;
-use crate::worlds::builder::work::Required;
-use crate::worlds::calls::{HistoryCheck, LINEARIZABLE, REPLIES, RecordsCalls};
+use crate::worlds::calls::{AnsweringWorld, Answers, HistoryCheck, LINEARIZABLE, REPLIES};
 
 /// # Linearizability
-impl<M: Machine, G: RecordsCalls<M>> World<M, G> {
+impl<M: Answers> AnsweringWorld<M> {
     /// Requires the history to be linearizable: the replies must be those of a single object that
     /// starts as `S::default()` and executes each call with `apply`, at some instant between the
     /// call and its return (Herlihy and Wing, TOPLAS 12(3), 1990).
@@ -40,23 +37,21 @@ impl<M: Machine, G: RecordsCalls<M>> World<M, G> {
     #[must_use]
     pub fn linearizable<S: Clone + Default + Eq + Hash>(
         self,
-        apply: impl Fn(&mut S, G::Call) -> G::Reply + Send + Sync + 'static,
+        apply: impl Fn(&mut S, M::Request) -> M::Reply + Send + Sync + 'static,
     ) -> Self {
-        let check: HistoryCheck<G::StoredCall, G::StoredReply> =
+        let check: HistoryCheck<M::Request, M::Reply> =
             Arc::new(move |operations, form, limits| {
-                let apply = |object: &mut S, call: &G::StoredCall| {
-                    form(G::store(apply(object, G::load(call))))
-                };
+                let apply = |object: &mut S, call: &M::Request| form(apply(object, call.clone()));
                 check_function(S::default(), apply, |_| (), operations, limits)
             });
         self.with(|world| world.specification = Some(Arc::new(Arc::clone(&check))))
             .except(REPLIES)
-            .work(Required::Everywhere, observed(REPLIES), |world| {
-                let operations = world.ghost.calls().operations();
+            .sometimes(observed(REPLIES), |world| {
+                let operations = world.ghost.operations();
                 operations.iter().any(|one| one.reply.is_some())
             })
             .always(observed(LINEARIZABLE), move |world| {
-                let operations = world.ghost.calls().operations();
+                let operations = world.ghost.operations();
                 let replies: Vec<_> = operations
                     .iter()
                     .map(|one| one.reply.cloned().map(AnyValue::new))

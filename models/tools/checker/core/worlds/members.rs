@@ -46,10 +46,9 @@ impl<S: SystemModel, G: Ghost<TimedCluster<S>>> World<TimedCluster<S>, G> {
         let members = || self.machines().flat_map(|cluster| &cluster.machines);
         let are_numbered = (0..).zip(members()).all(|(number, (id, _))| id.0 == number);
         if self.len() != 1 || !are_numbered {
-            return self.mistaken(
-                "`.with_members(..)` needs one cluster, whose members are numbered from n0 without \
-                 gaps",
-            );
+            let mistake = "`.with_members(..)` needs one cluster, whose members are numbered from \
+                           n0 without gaps";
+            return self.with(|world| world.note_mistake(mistake.to_owned()));
         }
         let machines = members().map(|(_, machine)| machine.clone()).collect();
         let mut members = AnyWorld::from(declare(World::new(self.name(), machines, ghost)));

@@ -53,8 +53,6 @@ pub const N4: NodeId = NodeId(4);
 /// use quorate_checker::prefix::{Pattern, pattern};
 ///
 /// let is_large: Pattern<Option<u8>> = pattern!(Some(number) if *number > 9);
-/// assert!(is_large.matches(&Some(10)));
-/// assert!(!is_large.matches(&None));
 /// ```
 #[doc(hidden)]
 #[macro_export]
@@ -77,16 +75,6 @@ impl<T> Pattern<T> {
     /// Creates a pattern from any test. `text` describes the values that pass it.
     pub const fn new(text: &'static str, test: fn(&T) -> bool) -> Self {
         Self { text, test }
-    }
-
-    /// True if the value matches the pattern.
-    pub fn matches(&self, value: &T) -> bool {
-        (self.test)(value)
-    }
-
-    /// The pattern as it was written.
-    pub const fn text(&self) -> &'static str {
-        self.text
     }
 }
 
@@ -192,23 +180,17 @@ pub const fn restart<Message, Timer>(node: NodeId) -> PrefixStep<Message, Timer>
 }
 
 impl<Message: 'static, Timer: 'static> PrefixStep<Message, Timer> {
-    /// Erases the types. The two functions lead from a world's messages and timers to the values
-    /// that the patterns test.
-    pub(super) fn erase<M: 'static, T: 'static>(
-        self,
-        unwrap_message: fn(&M) -> Option<&Message>,
-        unwrap_timer: fn(&T) -> Option<&Timer>,
-    ) -> AnyStep {
+    pub(super) fn erase(self) -> AnyStep {
         let selector = match self.selector {
             Selector::Call { client, node } => Selector::Call { client, node },
             Selector::Deliver { from, to, message } => Selector::Deliver {
                 from,
                 to,
-                message: AnyPattern::new(message, unwrap_message),
+                message: AnyPattern::new(message),
             },
             Selector::Fire { node, timer } => Selector::Fire {
                 node,
-                timer: AnyPattern::new(timer, unwrap_timer),
+                timer: AnyPattern::new(timer),
             },
             Selector::Crash(node) => Selector::Crash(node),
             Selector::Restart(node) => Selector::Restart(node),
@@ -228,13 +210,10 @@ struct AnyPattern {
 }
 
 impl AnyPattern {
-    fn new<Outer: 'static, Inner: 'static>(
-        pattern: Pattern<Inner>,
-        unwrap: fn(&Outer) -> Option<&Inner>,
-    ) -> Self {
+    fn new<T: 'static>(pattern: Pattern<T>) -> Self {
         Self {
             text: pattern.text,
-            test: Arc::new(move |value| unwrap(value.typed()).is_some_and(pattern.test)),
+            test: Arc::new(move |value| (pattern.test)(value.typed())),
         }
     }
 }

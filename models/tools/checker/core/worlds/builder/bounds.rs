@@ -119,17 +119,9 @@ impl<M: Machine, G: Ghost<M>> World<M, G> {
             .with(|world| world.bounds_of_settings.push(words.to_owned()))
     }
 
-    /// Makes the world invalid, for code that builds worlds from a user's settings and finds them
-    /// wrong. A check then prints `advice`, and gives no verdict.
-    #[must_use]
-    pub fn mistaken(self, advice: &str) -> Self {
-        self.with(|world| world.note_mistake(advice.to_owned()))
-    }
-
     /// Declares that the world's one node simulates a whole cluster, as a
     /// [`TimedCluster`](crate::clocks::TimedCluster) does. The verdict then prints `words`,
-    /// which give the cluster's size and faults, instead of those of that node. A world that
-    /// hands its messages over by itself, as that of a library's replicas does, says so here too.
+    /// which give the cluster's size and faults, instead of those of that node.
     #[must_use]
     pub fn simulates(self, words: &str) -> Self {
         self.with(|world| world.simulated = Some(words.to_owned()))
@@ -188,7 +180,10 @@ impl<M: Machine, G: Ghost<M>> World<M, G> {
     /// ```
     #[must_use]
     pub fn begins_after(self, words: &str, steps: &[PrefixStep<M::Message, M::Timer>]) -> Self {
-        self.begins_after_wrapped(words, steps, |message| Some(message), |timer| Some(timer))
+        self.with(|world| {
+            world.prefix = steps.iter().copied().map(PrefixStep::erase).collect();
+            words.clone_into(&mut world.beginning);
+        })
     }
 
     /// Lets random runs begin when the nodes boot, and not after the steps of
@@ -197,26 +192,6 @@ impl<M: Machine, G: Ghost<M>> World<M, G> {
     #[must_use]
     pub fn simulated_from_boot(self) -> Self {
         self.with(|world| world.is_simulated_from_boot = true)
-    }
-
-    /// As [`World::begins_after`], for a machine that wraps the messages and timers which the steps
-    /// name. The two functions unwrap them. A value that they map to `None` matches no pattern.
-    #[must_use]
-    pub fn begins_after_wrapped<Message: 'static, Timer: 'static>(
-        self,
-        words: &str,
-        steps: &[PrefixStep<Message, Timer>],
-        message: fn(&M::Message) -> Option<&Message>,
-        timer: fn(&M::Timer) -> Option<&Timer>,
-    ) -> Self {
-        let mut prefix = Vec::new();
-        for step in steps {
-            prefix.push(step.erase(message, timer));
-        }
-        self.with(|world| {
-            world.prefix = prefix;
-            words.clone_into(&mut world.beginning);
-        })
     }
 
     /// Assumes a condition that the properties need but no machine can enforce, such as a bound on

@@ -185,21 +185,8 @@ impl<M: Machine, G: Ghost<M>> World<M, G> {
         let guards = self.preconditions_of(&[name]);
         let is_kept =
             |it: &Property| it.name != name && guards.iter().all(|guard| guard != it.name);
-        self.with(|world| {
-            world.properties.retain(is_kept);
-            world.work.retain(is_kept);
-        })
+        self.with(|world| world.properties.retain(is_kept))
     }
-}
-
-/// Marks the promises or the assumptions with these names as ones that the world's author has not
-/// asked for: see [`AnyWorld::has_own_promise`].
-#[must_use]
-pub fn with_built_in<M: Machine, G: Ghost<M>>(
-    world: World<M, G>,
-    names: &[&'static str],
-) -> World<M, G> {
-    world.with(|world| world.built_in.extend(names))
 }
 
 impl AnyWorld {
@@ -249,15 +236,12 @@ impl AnyWorld {
     #[must_use]
     pub fn only(mut self, names: &[&str]) -> Self {
         let known: Vec<&str> = self.properties.iter().map(|it| it.name).collect();
-        let is_known = |name: &str| known.contains(&name) || self.is_work(name);
-        let unknown: Vec<_> = names.iter().filter(|name| !is_known(name)).collect();
-        for name in unknown {
+        for name in names.iter().filter(|name| !known.contains(name)) {
             let mistake = format!("no property is called {name:?}: choose from {known:?}");
             self.mistakes.push(mistake);
         }
         self.properties
             .retain(|property| names.contains(&property.name));
-        self.work.retain(|work| names.contains(&work.name));
         self.set_aside.clear();
         self
     }
