@@ -17,18 +17,22 @@ fn code(text: &str) -> impl Iterator<Item = &str> {
 
 /// The sources of what is pure.
 fn pure() -> Vec<(PathBuf, String)> {
-    ["src/machine", "src/papers", "src/protocols"]
+    let mut all = ["src/machine", "src/papers", "src/protocols"]
         .map(sources)
-        .concat()
+        .concat();
+    all.retain(|(path, _)| !is_in_a_suite(path));
+    all
+}
+
+fn is_in_a_suite(path: &Path) -> bool {
+    let within = path.strip_prefix(root()).expect("it was found there");
+    within.iter().any(|folder| folder == "tests")
 }
 
 /// The sources of the libraries and the programs, without their suites of tests.
 fn without_suites() -> Vec<(PathBuf, String)> {
     let mut all = ["src", "models"].map(sources).concat();
-    all.retain(|(path, _)| {
-        let within = path.strip_prefix(root()).expect("it was found there");
-        within.iter().all(|folder| folder != "tests")
-    });
+    all.retain(|(path, _)| !is_in_a_suite(path));
     all
 }
 
@@ -44,8 +48,13 @@ fn protocols_name_no_std_no_float_and_no_hash_map() {
         "SystemTime",
     ];
     for (path, text) in pure() {
-        // A serializer must have the methods for floats, if only to refuse them.
-        for line in code(&text).filter(|line| !line.starts_with("fn serialize_f")) {
+        // A format must have serde's methods for floats, if only to refuse them.
+        let is_for_serde = |line: &&str| {
+            ["serialize_f", "visit_f", "i128 f32 f64"]
+                .iter()
+                .any(|method| line.contains(method))
+        };
+        for line in code(&text).filter(|line| !is_for_serde(line)) {
             let line = line.replace("no_std", "");
             let named = banned.iter().find(|word| line.contains(**word));
             assert_eq!(named, None, "{}: {line}", path.display());
