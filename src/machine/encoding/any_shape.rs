@@ -59,6 +59,6 @@ pub fn deserialize<'de, T: Value, D: Deserializer<'de>>(from: D) -> Result<T, D:
     }
     match Form::deserialize(from)? {
         Form::Plain(value) => Ok(value),
-        Form::Named(bytes) => read(&bytes).map_err(D::Error::custom),
+        Form::Named(bytes) => read(&bytes, None).map_err(D::Error::custom),
     }
 }

@@ -9,7 +9,51 @@ use crate::NodeId;
 
 /// A signature of one statement.
 #[derive(Clone, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-pub struct Signature(pub Vec<u8>);
+pub struct Signature(#[serde(with = "byte_string")] pub Vec<u8>);
+
+/// In a format with names, a signature is one string of bytes instead of a list of 64 numbers.
+mod byte_string {
+    use alloc::vec::Vec;
+    use core::{fmt, iter};
+
+    use serde::de::{SeqAccess, Visitor};
+    use serde::{Deserialize as _, Deserializer, Serializer};
+
+    pub(super) fn serialize<S: Serializer>(bytes: &[u8], to: S) -> Result<S::Ok, S::Error> {
+        if to.is_human_readable() {
+            to.serialize_bytes(bytes)
+        } else {
+            to.collect_seq(bytes)
+        }
+    }
+
+    pub(super) fn deserialize<'de, D: Deserializer<'de>>(from: D) -> Result<Vec<u8>, D::Error> {
+        if from.is_human_readable() {
+            from.deserialize_any(BytesVisitor)
+        } else {
+            Vec::deserialize(from)
+        }
+    }
+
+    struct BytesVisitor;
+
+    impl<'de> Visitor<'de> for BytesVisitor {
+        type Value = Vec<u8>;
+
+        fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+            f.write_str("the bytes of a signature")
+        }
+
+        fn visit_bytes<E>(self, bytes: &[u8]) -> Result<Vec<u8>, E> {
+            Ok(bytes.into())
+        }
+
+        /// JSON writes bytes as a list.
+        fn visit_seq<A: SeqAccess<'de>>(self, mut list: A) -> Result<Vec<u8>, A::Error> {
+            iter::from_fn(|| list.next_element().transpose()).collect()
+        }
+    }
+}
 
 /// Prints a slash and the first four bytes in hexadecimal. Prints nothing if the signature is empty
 /// or begins with four zeros, as the checker's do, which keeps traces readable.
