@@ -8,6 +8,7 @@ mod members;
 mod operating;
 mod serving;
 mod timing;
+mod user_state;
 
 use std::convert::Infallible;
 use std::time::Duration;

@@ -35,6 +35,7 @@ use serde::{Deserialize, Serialize};
 /// Commands change the state in place, so it may be made of ordinary collections. It is cloned once
 /// for each snapshot, and encoded as a whole for the journal and for a member that lags. The three
 /// types may use any of serde's attributes, but must be [decoded](encoding) as they were.
+/// They may hold hash tables, but `apply` must not depend on the order of their iteration.
 pub trait StateMachine: Data + Default {
     /// A command of a client.
     type Command: Data;
@@ -350,6 +351,8 @@ impl<S: StateMachine> AnyState for S {
 
     fn compare(&self, other: &dyn AnyState) -> Ordering {
         match (other as &dyn Any).downcast_ref::<S>() {
+            // The order of `im::HashMap` calls equal maps unequal if their hashers differ.
+            Some(other) if self == other => Ordering::Equal,
             Some(other) => self.cmp(other),
             None => S::VERSION.cmp(&other.version()),
         }

@@ -13,8 +13,9 @@
 //! | the decoding of a logged command or of a snapshot | the member stops, and names what does not fit |
 //!
 //! Two releases of a program may encode one value differently, for example after a new field. So
-//! nothing that members must agree on depends on bytes that each of them makes for itself. Only the
-//! bytes in the log are the same at all.
+//! may two processes, if the value has a hash table. Therefore nothing that members must agree on
+//! depends on bytes that each of them makes for itself. Only the bytes in the log are the same at
+//! all.
 
 use alloc::boxed::Box;
 use alloc::format;
@@ -92,7 +93,11 @@ pub struct Whole<S, G = Unguarded> {
     content: Content,
     /// The count of commands that the state has been given.
     command_count: u64,
-    hashing: Hashing,
+    hashing: Local<Hashing>,
+    /// The version and the bytes from which the content was decoded, until the next instruction.
+    /// A snapshot is written again with these. Otherwise `decode` would see other bytes after an
+    /// edit of the state's type, or with a hash table, and would take that for a loss of data.
+    source: Local<Option<(u32, Bytes)>>,
     /// The failure of this member's last attempt at a snapshot. So no snapshot has one.
     snapshot_fault: Option<SnapshotFault>,
     types: PhantomData<(S, G)>,
@@ -104,12 +109,15 @@ pub struct Whole<S, G = Unguarded> {
 pub struct Checksum {
     /// The count of commands after which the state was hashed.
     pub command_count: u64,
-    /// The hash of the encoded state.
+    /// A hash of the encoded state that ignores the order of its bytes.
     pub hash: u64,
 }
 
-/// The progress of this process in hashing the state. It is no part of the state, so no snapshot
-/// has it, and all values of this type count as equal.
+/// Data of this process that is no part of the state. All values of this type count as equal.
+#[derive(Clone, Default)]
+struct Local<T>(T);
+
+/// The progress of this process in hashing the state.
 #[derive(Clone, Copy, Default)]
 struct Hashing {
     latest: Option<Checksum>,
@@ -249,7 +257,7 @@ impl<S: StateMachine, G: Guard> Whole<S, G> {
 
     /// The latest hash of the state that this process has taken.
     pub fn checksum(&self) -> Option<Checksum> {
-        self.hashing.latest
+        self.hashing.0.latest
     }
 
     /// The reply of [`StateMachine::read`] in this state, if it has one.
@@ -341,7 +349,7 @@ impl<S: StateMachine, G: Guard> Whole<S, G> {
     fn hash_if_due(&mut self) {
         self.command_count += 1;
         let command_count = self.command_count;
-        if command_count < self.hashing.due {
+        if command_count < self.hashing.0.due {
             return;
         }
         let state = self.state();
@@ -350,10 +358,10 @@ impl<S: StateMachine, G: Guard> Whole<S, G> {
         // With multiples of a power of two, members hash after the same commands, wherever each of
         // them has begun.
         let interval = (bytes.len() / HASHED_BYTES + 1).next_power_of_two() as u64;
-        self.hashing = Hashing {
+        self.hashing.0 = Hashing {
             latest: Some(Checksum {
                 command_count,
-                hash: murmur3(&bytes).0,
+                hash: unordered_hash(&bytes),
             }),
             due: (command_count + 1).next_multiple_of(interval),
         };
@@ -447,6 +455,16 @@ impl<S: StateMachine, G: Guard> Whole<S, G> {
     }
 }
 
+/// A hash that is the same for any order of the bytes, and so for any order of a hash table.
+fn unordered_hash(bytes: &[u8]) -> u64 {
+    let mut counts = [0_u32; 256];
+    for byte in bytes {
+        let count = &mut counts[usize::from(*byte)];
+        *count = count.wrapping_add(1);
+    }
+    murmur3(counts.map(u32::to_le_bytes).as_flattened()).0
+}
+
 fn concatenate<'a>(parts: impl Iterator<Item = &'a Bytes>) -> Vec<u8> {
     parts.map(|part| &**part).collect::<Vec<_>>().concat()
 }
@@ -464,6 +482,7 @@ impl<S: StateMachine, G: Guard> Application for Whole<S, G> {
     const FORGOTTEN: Applied<S> = Applied::Forgotten;
 
     fn execute(&mut self, instruction: &Instruction<S>) -> Applied<S> {
+        self.source.0 = None;
         match instruction {
             Instruction::Command(command) => self.apply(command),
             Instruction::Upgrade(version) => {
@@ -634,7 +653,8 @@ impl<S, G> Default for Whole<S, G> {
                 imported: Map::new(),
             },
             command_count: 0,
-            hashing: Hashing::default(),
+            hashing: Local::default(),
+            source: Local::default(),
             snapshot_fault: None,
             types: PhantomData,
         }
@@ -651,6 +671,10 @@ enum Stored {
 
 impl<S: StateMachine, G: Guard> Serialize for Whole<S, G> {
     fn serialize<T: Serializer>(&self, serializer: T) -> Result<T::Ok, T::Error> {
+        if let Some((version, bytes)) = &self.source.0 {
+            let stored = Stored::Live(*version, bytes.clone());
+            return (stored, self.command_count).serialize(serializer);
+        }
         let stored = match &self.content {
             Content::Empty { version, imported } => Stored::Empty(*version, imported.clone()),
             Content::Live(Shared(state)) => {
@@ -669,10 +693,14 @@ impl<S: StateMachine, G: Guard> Serialize for Whole<S, G> {
 /// may replace it.
 impl<'de, S: StateMachine, G: Guard> Deserialize<'de> for Whole<S, G> {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        // Only `decode` needs the source, which takes as much memory as the state.
+        let is_by_name = deserializer.is_human_readable();
+        let mut source = None;
         let (stored, command_count) = Deserialize::deserialize(deserializer)?;
         let content = match stored {
             Stored::Empty(version, imported) => Content::Empty { version, imported },
             Stored::Live(version, bytes) => {
+                source = is_by_name.then(|| (version, bytes.clone()));
                 Self::content_of(version, || load::<S>(version, Some(&bytes)))
             }
             Stored::Unknown(version) => Content::Unknown {
@@ -683,6 +711,7 @@ impl<'de, S: StateMachine, G: Guard> Deserialize<'de> for Whole<S, G> {
         Ok(Self {
             content,
             command_count,
+            source: Local(source),
             ..Self::default()
         })
     }
@@ -747,26 +776,26 @@ impl Hash for Shared {
     }
 }
 
-impl Ord for Hashing {
+impl<T> Ord for Local<T> {
     fn cmp(&self, _: &Self) -> Ordering {
         Ordering::Equal
     }
 }
 
-impl PartialOrd for Hashing {
+impl<T> PartialOrd for Local<T> {
     fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
         Some(self.cmp(other))
     }
 }
 
-impl PartialEq for Hashing {
+impl<T> PartialEq for Local<T> {
     fn eq(&self, _: &Self) -> bool {
         true
     }
 }
 
-impl Eq for Hashing {}
+impl<T> Eq for Local<T> {}
 
-impl Hash for Hashing {
+impl<T> Hash for Local<T> {
     fn hash<H: Hasher>(&self, _: &mut H) {}
 }
