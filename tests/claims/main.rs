@@ -337,7 +337,7 @@ fn pages_of_protocols(registry: &Arc<Vec<Suite>>) -> Vec<Trial> {
         "documents::the headers that the book copies",
         pages_have_current_headers,
     ));
-    for (at, protocol) in registry.iter().enumerate() {
+    for protocol in registry.iter() {
         if overview::quotes_promises(protocol.name) {
             let name = protocol.name;
             let page = root().join(format!("models/book/protocols/{name}.md"));
@@ -346,16 +346,6 @@ fn pages_of_protocols(registry: &Arc<Vec<Suite>>) -> Vec<Trial> {
                 move || after_line(&page, BEGIN_PROMISES, &overview::quoted_promises(name)?),
             ));
         }
-        let name = format!("documents::tests/traces/{}/README.md", protocol.name);
-        let shared = Arc::clone(registry);
-        tests.push(trial(name, move || {
-            let protocol = &shared[at];
-            let folder = root().join("tests/traces").join(protocol.name);
-            compare(
-                &folder.join("README.md"),
-                &tables::page(protocol, &Transitions::read()?),
-            )
-        }));
     }
     tests
 }
@@ -388,7 +378,7 @@ fn every_trace_has_a_bug(registry: &[Suite]) -> Result<(), Failed> {
         }
         for file in fs::read_dir(&folder)? {
             let file = file?.path();
-            if file.extension().is_some_and(|kind| kind == "txt") && !expected.contains(&file) {
+            if !expected.contains(&file) {
                 return Err(format!("{} is of no seeded bug: remove it", file.display()).into());
             }
         }

@@ -12,7 +12,6 @@ use quorate_prover::cli::BuiltIn;
 
 use super::root;
 use super::rows::{ROWS, Row};
-use super::tables::file_of_model;
 
 /// The specifications that the book shows on the page of another.
 const SHARED_PAGES: [(&str, &str); 5] = [
@@ -105,6 +104,20 @@ pub(super) fn quotes_promises(protocol: &str) -> bool {
     refined
         .iter()
         .any(|it| own_page(it.specification).is_none())
+}
+
+/// The path of a file in the folder of a protocol's model, from the root of the repository, if the
+/// file exists.
+fn file_of_model(protocol: &str, file: &str) -> Option<String> {
+    let folder = match protocol {
+        "commit" => "two_phase_commit",
+        name => name,
+    };
+    let families = root().join("models/protocols").read_dir().ok()?.flatten();
+    families
+        .map(|family| family.file_name().to_string_lossy().into_owned())
+        .map(|family| format!("models/protocols/{family}/{folder}/{file}"))
+        .find(|path| root().join(path).exists())
 }
 
 /// The promises of those specifications of a protocol that have no page of their own. Each
@@ -244,8 +257,7 @@ pub(super) fn protocols(registry: &[Suite]) -> Result<String, String> {
         let source = source(name).ok_or(format!("{name} has no source"))?;
         let _ = writeln!(
             text,
-            "| [{}](models/book/protocols/{name}.md) ([`{name}`]({})) | {} | {} | \
-             [{}](tests/traces/{name}/README.md) |",
+            "| [{}](models/book/protocols/{name}.md) ([`{name}`]({})) | {} | {} | {} |",
             row.title,
             source.display(),
             theorems(row)?,

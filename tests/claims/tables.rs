@@ -1,17 +1,14 @@
 //! The tables of the documents, as the registry and the record of deep runs give them.
 
-use std::collections::BTreeMap;
 use std::fmt::Write as _;
 
 use quorate_checker::check::{Check, Depth, Expected, Size, Suite};
 use quorate_checker::engine::Subsumed;
-use quorate_checker::property::Kind;
 use quorate_checker::tooling::record::Run;
-use quorate_checker::tooling::{AnyWorld, thousands};
+use quorate_checker::tooling::{AnyWorld, size_in_words};
 
 use super::second_opinion::violates_safety;
 use super::transitions::Transitions;
-use super::{MATRIX, root};
 
 /// The figures of the checks that `cargo test` and `cargo test-long` run. No deep check is among
 /// them.
@@ -78,7 +75,7 @@ pub(super) fn summary(registry: &[Suite], transitions: &Transitions) -> String {
     for protocol in protocols() {
         let Suite { name, summary, .. } = protocol;
         let cells = Figures::of([protocol], transitions).cells();
-        let link = format!("[`{name}`](../../../tests/traces/{name}/README.md)");
+        let link = format!("[`{name}`]({name}.md)");
         let _ = writeln!(text, "| {link} | {summary} | {cells} |");
     }
     let all = Figures::of(protocols(), transitions);
@@ -95,19 +92,6 @@ fn size_of_run(run: &Run) -> Size {
             unique: run.states,
             generated: run.transitions,
         },
-    }
-}
-
-/// The size of a search, in words that say what is counted.
-fn searched(size: Size) -> String {
-    match size {
-        Size::States { unique: 1, .. } => "1 state".to_owned(),
-        Size::States { unique, .. } => format!("{} states", thousands(unique)),
-        Size::Subsumed(Subsumed { cores, maximal }) => format!(
-            "{} maximal states of {} cores",
-            thousands(maximal),
-            thousands(cores)
-        ),
     }
 }
 
@@ -152,7 +136,7 @@ pub(super) fn deep(registry: &[Suite], runs: &[Run]) -> String {
                     recorded,
                     "| {head} | {} | {} | {:.0} | {} | {} | {} |",
                     run.verdict,
-                    searched(size_of_run(run)),
+                    size_in_words(size_of_run(run)),
                     run.seconds,
                     run.workers,
                     run.commit,
@@ -173,126 +157,4 @@ pub(super) fn deep(registry: &[Suite], runs: &[Run]) -> String {
 fn bounds(world: &AnyWorld) -> String {
     let bounds = world.bounds().join("; ").replace('|', "\\|");
     format!("{}<br>*Bounds:* {bounds}", world.summary())
-}
-
-const DEEP: &str = "[deep](../../deep/README.md)";
-
-/// The properties, the worlds and the seeded bugs of a protocol.
-pub(super) fn page(protocol: &Suite, transitions: &Transitions) -> String {
-    let mut text = format!("# {}\n\n{}.\n", protocol.name, protocol.summary);
-    if !protocol.worlds.is_empty() {
-        text += &properties(protocol);
-        text += &worlds(protocol, transitions);
-    }
-    text += if protocol.name == MATRIX {
-        "\n## Refuted cells\n\nIn each, the correct store lacks a guarantee; the trace is a \
-        shortest one. stateright confirms those that violate a safety property.\n\n| cell "
-    } else {
-        "\n## Seeded bugs\n\nEach violates a property; the trace is a shortest one. \
-        stateright confirms those that violate a safety property. If a bug is a change of the \
-        code, the correct code must pass the same steps.\n\n| bug "
-    };
-    text += "| | violates | steps | stateright |\n|---|---|---|---:|---|\n";
-    for bug in &protocol.bugs {
-        if let Expected::Violates { property, steps } = bug.expected {
-            let name = bug.name();
-            let summary = bug.summary();
-            let deep = match bug.depth {
-                Depth::Default => String::new(),
-                Depth::Deep => format!(" ({DEEP})"),
-            };
-            let steps = steps.map(|steps| steps.to_string()).unwrap_or_default();
-            let mark = if violates_safety(bug) { "confirms" } else { "" };
-            let _ = writeln!(
-                text,
-                "| [`{name}`]({name}.txt){deep} | {summary} | *{property}* | {steps} | {mark} |"
-            );
-        }
-    }
-    text
-}
-
-/// The path of a file in the folder of a protocol's model, from the root of the repository, if the
-/// file exists.
-pub(super) fn file_of_model(protocol: &str, file: &str) -> Option<String> {
-    let folder = match protocol {
-        "commit" => "two_phase_commit",
-        name => name,
-    };
-    let families = root().join("models/protocols").read_dir().ok()?.flatten();
-    families
-        .map(|family| family.file_name().to_string_lossy().into_owned())
-        .map(|family| format!("models/protocols/{family}/{folder}/{file}"))
-        .find(|path| root().join(path).exists())
-}
-
-/// Every promise that the default worlds of a protocol check, with a seeded bug that breaks it.
-fn properties(protocol: &Suite) -> String {
-    let mut promises: BTreeMap<(bool, &str), usize> = BTreeMap::new();
-    let checks = protocol.worlds.iter();
-    for check in checks.filter(|check| check.depth == Depth::Default) {
-        for property in check.world().properties() {
-            let is_progress = match property.kind {
-                Kind::Always => false,
-                Kind::Recovers { .. } | Kind::Eventually => true,
-                Kind::Sometimes => continue,
-            };
-            *promises.entry((is_progress, property.name)).or_default() += 1;
-        }
-    }
-    let mut text = String::new();
-    let mut files = ["properties.rs", "mod.rs"].into_iter();
-    if let Some(file) = files.find_map(|file| file_of_model(protocol.name, file)) {
-        text += &format!("\nThe properties are defined in [{file}](../../../{file}).\n");
-    }
-    text += "\n## Properties\n\n\
-        | property | kind | worlds that check it | a seeded bug that violates it |\n\
-        |---|---|--:|---|\n";
-    for ((is_progress, name), worlds) in promises {
-        let bug = protocol.bugs.iter().find(
-            |bug| matches!(bug.expected, Expected::Violates { property, .. } if property == name),
-        );
-        let bug = bug.map_or_else(String::new, |bug| {
-            let bug = bug.name();
-            format!("[`{bug}`]({bug}.txt)")
-        });
-        let kind = if is_progress { "progress" } else { "safety" };
-        let _ = writeln!(text, "| *{name}* | {kind} | {worlds} | {bug} |");
-    }
-    text
-}
-
-fn worlds(protocol: &Suite, transitions: &Transitions) -> String {
-    let mut text = "\n## Worlds\n\n[`cargo test` or `cargo test-long`]\
-        (../../../models/book/internals/tests.md#what-cargo-test-runs) exhausts each of these with \
-        quorate's own engine, unless it is deep: it visits every state, or the maximal states of a \
-        [search by subsumption](../../../models/book/concepts/reductions.md#subsumption). In the \
-        same command, stateright verifies the safety properties of the marked ones again. A \
-        *scenario* is a script with a little branching.\n\n\
-        | world | | properties | searched | stateright |\n|---|---|---:|---:|---|\n"
-        .to_owned();
-    for check in &protocol.worlds {
-        if let Expected::Holds(size) = check.expected {
-            let size = match check.depth {
-                Depth::Default => searched(size),
-                Depth::Deep => DEEP.to_owned(),
-            };
-            let is_verified = transitions.is_verified(protocol, check);
-            let mark = if is_verified { "verifies" } else { "" };
-            let world = check.world();
-            let name = world.name();
-            let summary = bounds(&world);
-            let kind = if check.is_scenario() {
-                " (scenario)"
-            } else {
-                ""
-            };
-            let properties = world.properties().len();
-            let _ = writeln!(
-                text,
-                "| `{name}`{kind} | {summary} | {properties} | {size} | {mark} |"
-            );
-        }
-    }
-    text
 }

@@ -3,17 +3,23 @@
 
 use std::fs;
 
-use quorate_checker::check::{Check, Expected};
+use quorate_checker::check::{Check, Depth, Expected, Suite};
 use quorate_tidy::{all_sources, files, root, sources};
 
-/// A protocol's page in the book, with the table of its checked properties if it links to that.
-fn promises_in_book(protocol: &str) -> String {
-    let read = |path: &str| fs::read_to_string(root().join(path)).expect(path);
-    let mut page = read(&format!("models/book/protocols/{protocol}.md"));
-    let generated = format!("tests/traces/{protocol}/README.md");
-    if page.contains(&format!("{generated}#properties")) {
-        let text = read(&generated);
-        page.extend(text.split("\n## ").find(|it| it.starts_with("Properties")));
+/// A protocol's page in the book, which must name the command that prints the bounds. If the page
+/// leaves its properties to that command too, the names of those that worlds check are appended.
+fn promises_in_book(protocol: &Suite) -> String {
+    let path = format!("models/book/protocols/{}.md", protocol.name);
+    let mut page = fs::read_to_string(root().join(&path)).expect(&path);
+    let command = format!(" list {}`", protocol.name);
+    assert!(page.contains(&command), "{path} does not name `list`");
+    if page.contains("[The properties](") {
+        let checks = protocol.worlds.iter();
+        for check in checks.filter(|check| check.depth == Depth::Default) {
+            for property in check.world().properties() {
+                page.extend(["*", property.name, "*\n"]);
+            }
+        }
     }
     page
 }
@@ -47,7 +53,7 @@ fn every_protocol_page_says_what_it_guarantees() {
             assert!(page.contains(heading), "{} has no {heading}", protocol.name);
         }
         // Each property that a seeded bug violates is guaranteed here, or in the book.
-        let page = page + &promises_in_book(protocol.name);
+        let page = page + &promises_in_book(&protocol);
         for bug in &protocol.bugs {
             if let Expected::Violates { property, .. } = bug.expected {
                 let words = format!("*{property}*");

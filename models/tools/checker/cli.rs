@@ -76,7 +76,8 @@ pub struct Extras<'a> {
     /// enlarged world.
     pub subjects: &'a [&'a dyn Simulated],
     /// A folder with the counterexample of each seeded bug, as `PROTOCOL/BUG.txt`. The playground
-    /// shows these, and searches only for one that is missing or no longer fits.
+    /// shows these, and searches only for one that is missing or no longer fits. `list` says how to
+    /// open them.
     pub traces: Option<&'a Path>,
 }
 
@@ -138,7 +139,9 @@ fn run(registry: &[Suite], command: Command, extras: Extras<'_>) -> Result<ExitC
             print!("{}", schema());
             Ok(ExitCode::SUCCESS)
         }
-        Command::List { protocol, format } => list::list(registry, protocol, format),
+        Command::List { protocol, format } => {
+            list::list(registry, protocol.as_deref(), format, extras.traces)
+        }
         Command::Check(arguments) => check::check(registry, &arguments),
         Command::Trace {
             protocol, format, ..

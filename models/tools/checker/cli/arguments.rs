@@ -23,9 +23,11 @@ pub(super) struct Arguments {
 
 #[derive(Subcommand)]
 pub(super) enum Command {
-    /// List the protocols, or the worlds and seeded bugs of one protocol.
+    /// List the protocols, or the properties of one protocol, its worlds with their bounds, and its
+    /// seeded bugs. Searches nothing.
     List {
-        /// The protocol whose worlds and seeded bugs to list [default: list the protocols]
+        /// The protocol to describe. A program with one protocol needs none [default: list the
+        /// protocols]
         protocol: Option<String>,
         /// The output format.
         #[arg(long, value_enum, default_value_t = Format::Text)]

@@ -2,7 +2,8 @@
 
 use quorate_drawing::text::wrap;
 
-use crate::check::{Check, Suite};
+use crate::check::{Check, Size, Suite};
+use crate::engine::Subsumed;
 use crate::error::CheckError;
 
 /// Prints a label and a text beside it, within 100 columns.
@@ -26,4 +27,18 @@ pub fn thousands(number: usize) -> String {
         text.push(digit);
     }
     text
+}
+
+/// The size of a search, in words that say what is counted. Public for the tests that generate
+/// this repository's tables.
+pub fn size_in_words(size: Size) -> String {
+    match size {
+        Size::States { unique: 1, .. } => "1 state".to_owned(),
+        Size::States { unique, .. } => format!("{} states", thousands(unique)),
+        Size::Subsumed(Subsumed { cores, maximal }) => format!(
+            "{} maximal states of {} cores",
+            thousands(maximal),
+            thousands(cores)
+        ),
+    }
 }

@@ -1,5 +1,5 @@
-//! Commands of `cargo model` that only a process can show: saved counterexamples, and the record
-//! of runs.
+//! Commands of `cargo model` that only a process can show: `list`, saved counterexamples, and the
+//! record of runs.
 
 use std::fs;
 use std::path::Path;
@@ -17,6 +17,38 @@ fn printed(arguments: &str, status: i32) -> String {
     let output = model(arguments);
     assert_eq!(output.status.code(), Some(status), "{output:?}");
     String::from_utf8(output.stdout).unwrap()
+}
+
+#[test]
+fn list_prints_properties_bounds_and_seeded_bugs() {
+    let listed = printed("list raft_paper", 0);
+    let words = listed.split_whitespace().collect::<Vec<_>>().join(" ");
+    for expected in [
+        "Checked in 13 worlds. Violated by vote-forgotten, counts-old-votes.",
+        "elections (1,451 states) 3 servers, 2 terms, 1 crash Bounds: 3 nodes and no client;",
+        "so a server votes again after a restart Violates \"Election Safety\" in 8 steps.",
+    ] {
+        assert!(words.contains(expected), "{expected}\n{listed}");
+    }
+    let (_, target) = listed.rsplit_once("cargo model explore ").unwrap();
+    let stored = "tests/traces/raft_paper/vote-forgotten.txt";
+    assert!(target.contains(stored), "{target}");
+
+    let output = model("list raft_papr");
+    let errors = String::from_utf8(output.stderr).unwrap();
+    assert!(errors.contains("the nearest are raft_paper"), "{errors}");
+    assert_eq!(output.status.code(), Some(2));
+}
+
+#[test]
+fn list_fits_a_terminal_of_100_columns() {
+    for protocol in ["raft", "rebalance", "matrix"] {
+        // The length of a command depends on the place of the checkout.
+        let listed = printed(&format!("list {protocol}"), 0);
+        for line in listed.lines().filter(|line| !line.contains("cargo model ")) {
+            assert!(line.chars().count() <= 100, "{line}");
+        }
+    }
 }
 
 #[test]
