@@ -22,7 +22,7 @@ pub fn prepare(target: &str) {
         "client_port" => ports::client(&corpus),
         "admin_port" => ports::admin(&corpus),
         "datagrams" => datagrams::cases(),
-        "journals" => journals::cases(&corpus),
+        "journals" => journals::cases(),
         _ => panic!("there is no target {target}"),
     };
     let folder = package.join("corpus").join(target);

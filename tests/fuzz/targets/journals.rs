@@ -1,88 +1,164 @@
 //! The recovery of each protocol's durable state from the files of a journal.
+//!
+//! `src/journal/tests/fuzz.rs` runs these cases too, as a property test.
 
 use std::collections::BTreeMap;
-use std::path::{Path, PathBuf};
+use std::convert::Infallible;
+use std::ops::Range;
+use std::path::PathBuf;
 use std::{fs, io};
 
-use quorate_machine::{Durable, NodeId};
-use quorate_runtime::Identity;
-use quorate_runtime::journal::{FileName, Fill, Journal, ReadSeek, Storage};
-use quorate_server::served::{BuiltIn, Factory, FromSettings, Served, Visitor};
-use quorate_server::settings::Cluster;
+use quorate_journal::{Directory, FileName, Fill, Identity, Journal, ReadSeek, Start, Storage};
+use quorate_machine::encoding::{decode, encode};
+use quorate_machine::{Durable, Input, Machine, NodeId, NodeSet, Output, Quorums, boot, step};
+use quorate_protocols::consensus::raft::{self, Raft};
+use quorate_protocols::storage::causal::Causal;
+use quorate_protocols::storage::database::{CallContext, Database, Level, Placement};
+use quorate_protocols::storage::gossip::{Gossip, Overwrites};
+use quorate_protocols::storage::register::Register;
+use quorate_protocols::values::group::Group;
+use quorate_protocols::values::kv::{FromOperation, Operation, RequestId};
 use tempfile::TempDir;
 
-use super::{Case, Outcome, settings};
+use super::{Case, Outcome};
 
-/// The protocols that have a journal in the corpus.
-pub(crate) const JOURNALS: [BuiltIn; 5] = [
-    BuiltIn::Register,
-    BuiltIn::Raft,
-    BuiltIn::Gossip,
-    BuiltIn::Causal,
-    BuiltIn::Database,
-];
+const ME: NodeId = NodeId(0);
+/// The client requests that make the seeds. The last overwrites the first.
+const SERIALS: Range<u64> = 1..4;
+/// The zeros that a seed keeps after the last record of a segment.
+const AHEAD_BYTES: usize = 16;
 
 /// Three cases for each protocol: segments, snapshots, and the changes in a record. Checksums stop
 /// nearly all edits of the files, so the changes are decoded and applied without a checksum.
-pub(crate) fn cases(corpus: &Path) -> Vec<Case> {
-    let cases = JOURNALS.map(|protocol| {
-        let directory = TempDir::new().unwrap();
-        let cases = Cases {
-            cluster: settings(&directory, protocol.name(), 1)[0]
-                .cluster(&BuiltIn::profiles())
-                .unwrap(),
-            segment: fs::read(corpus.join(protocol.name()).join("journal.1")).unwrap(),
-            directory,
-        };
-        protocol.visit(cases)
+pub(crate) fn cases() -> Vec<Case> {
+    let members = NodeSet::first(1);
+    let raft = <Raft>::new(ME, members, 2);
+    let register = Register::new(ME, Quorums::majority(members).unwrap());
+    let gossip = Gossip::new(ME, Group::first(1));
+    let causal = Causal::new(ME, members);
+    let database = Database::new(ME, Placement::Full(members));
+    let election = [Input::Timer(raft::Timer::Election)];
+    let raft_puts = SERIALS.map(|serial| {
+        Input::Call(raft::Call::Command {
+            call_id: serial,
+            request_id: RequestId::new(1, serial),
+            operation: put(serial),
+        })
     });
-    cases.into_iter().flatten().collect()
+    let last_write_wins = |now| CallContext::LastWriteWins {
+        now,
+        level: Level::One,
+    };
+    let all = [
+        cases_of(
+            "raft",
+            &history(&raft, election.into_iter().chain(raft_puts)),
+        ),
+        cases_of("register", &history(&register, puts(|_| ()))),
+        cases_of("gossip", &history(&gossip, puts(|_| Overwrites::Local))),
+        cases_of("causal", &history(&causal, puts(|_| <_>::default()))),
+        cases_of("database", &history(&database, puts(last_write_wins))),
+    ];
+    all.into_iter().flatten().collect()
 }
 
-struct Cases {
-    cluster: Cluster,
-    /// The protocol's journal from the corpus.
-    segment: Vec<u8>,
-    directory: TempDir,
-}
-
-impl Visitor for Cases {
-    type Output = [Case; 3];
-
-    fn visit<M: FromSettings>(self, _: Factory<M>) -> [Case; 3] {
-        let name = self.cluster.protocol.name;
-        let identity = M::identity(&self.cluster, NodeId(0));
-        let files = Files([(FileName::Segment(1), self.segment.clone())].into());
-        let recovered = Journal::open_on::<M::Durable>(Box::new(files), PathBuf::new(), &identity);
-        let state = recovered.unwrap().durable;
-        let compacted = self.directory.path().join("compacted");
-        let mut journal = Journal::create(&compacted, &identity).unwrap();
-        journal.compact(&state).unwrap();
-        [
-            segments::<M>(name, identity.clone(), self.segment, state.clone()),
-            snapshots::<M>(name, identity, &compacted),
-            changes::<M>(name, state),
-        ]
+fn put(serial: u64) -> Operation {
+    Operation::Put {
+        key: format!("key{}", serial % 2),
+        value: format!("value{serial}"),
     }
 }
 
-/// An edited segment is refused or gives the whole `state`, unless zeros replaced its last records:
+fn puts<M: Machine<Call: FromOperation>>(
+    context: impl Fn(u64) -> <M::Call as FromOperation>::Context,
+) -> impl Iterator<Item = Input<M>> {
+    SERIALS.map(move |serial| {
+        let call = M::Call::from_operation(serial, put(serial), context(serial));
+        Input::Call(call.unwrap())
+    })
+}
+
+/// The durable states through which the only member of a cluster goes, from the default on.
+fn history<M: Machine>(machine: &M, inputs: impl Iterator<Item = Input<M>>) -> Vec<M::Durable> {
+    let mut states = vec![M::Durable::default()];
+    // A stack, so that the node's messages to itself come before the next client request.
+    let mut inputs: Vec<_> = inputs.collect();
+    inputs.reverse();
+    let mut last = boot(machine, M::Durable::default());
+    loop {
+        states.push(last.state.durable.clone());
+        let Ok(outputs) = last.sealed.persist(|_| Ok::<(), Infallible>(()));
+        for output in outputs {
+            if let Output::Send { message, .. } = output {
+                inputs.push(Input::Message { from: ME, message });
+            }
+        }
+        let Some(input) = inputs.pop() else {
+            states.dedup();
+            assert!(states.len() > 3, "each write changes the state");
+            return states;
+        };
+        last = step(machine, last.state, input);
+    }
+}
+
+fn identity() -> Identity {
+    Identity {
+        cluster: 7,
+        protocol: "fuzzed".into(),
+        parameters_digest: 0,
+        node: ME,
+    }
+}
+
+fn cases_of<D: Durable>(name: &str, history: &[D]) -> [Case; 3] {
+    [
+        segments(name, history),
+        snapshots(name, history),
+        changes(name, history),
+    ]
+}
+
+/// The files of a journal with a commit for each step of `history`.
+fn written<D: Durable>(history: &[D], growth: u64) -> Files {
+    let directory = TempDir::new().unwrap();
+    let storage = Directory::lock(directory.path(), Start::Bootstrap).unwrap();
+    let (mut journal, _) = Journal::open(Box::new(storage), &identity(), Start::Bootstrap).unwrap();
+    journal.set_growth(growth);
+    for (old, new) in history.iter().zip(&history[1..]) {
+        journal.commit(&new.changes_since(old), new).unwrap();
+    }
+    drop(journal);
+    let mut files = BTreeMap::new();
+    for entry in fs::read_dir(directory.path()).unwrap().map(Result::unwrap) {
+        if let Some(name) = entry.file_name().to_str().and_then(FileName::parse) {
+            let mut bytes = fs::read(entry.path()).unwrap();
+            bytes.truncate(bytes.iter().rposition(|byte| *byte != 0).unwrap() + 1 + AHEAD_BYTES);
+            files.insert(name, bytes);
+        }
+    }
+    Files(files)
+}
+
+/// An edited segment is refused or gives the last state, unless zeros replaced its last records:
 /// the segment then is an earlier journal.
-fn segments<M: Served>(name: &str, identity: Identity, seed: Vec<u8>, state: M::Durable) -> Case {
+fn segments<D: Durable>(name: &str, history: &[D]) -> Case {
+    let files = written(history, u64::MAX);
+    let seed = files.0[&FileName::Segment(1)].clone();
+    let history = history.to_vec();
     Case {
         name: format!("{name}-segments"),
         seeds: vec![seed.clone()],
         is_sealed: true,
         run: Box::new(move |input| {
-            let files = Files([(FileName::Segment(1), input.to_vec())].into());
-            let opened = Journal::open_on::<M::Durable>(Box::new(files), PathBuf::new(), &identity);
-            let Ok(recovered) = opened else {
+            let Some((journal, state)) = files.open_with::<D>(FileName::Segment(1), input) else {
+                assert_ne!(input, seed, "the unchanged segment is refused");
                 return Outcome::Refused;
             };
-            let end = usize::try_from(recovered.journal.bytes()).unwrap();
+            let end = usize::try_from(journal.statistics().bytes).unwrap();
             let (records, rest) = input.split_at(end);
-            let is_whole_or_earlier = recovered.durable == state || rest.starts_with(&[0; 5]);
-            if seed.starts_with(records) && is_whole_or_earlier {
+            let is_earlier = history.contains(&state) && rest.starts_with(&[0; 5]);
+            if seed.starts_with(records) && (history.last() == Some(&state) || is_earlier) {
                 Outcome::Accepted
             } else {
                 Outcome::Forged
@@ -91,27 +167,21 @@ fn segments<M: Served>(name: &str, identity: Identity, seed: Vec<u8>, state: M::
     }
 }
 
-/// A snapshot is accepted only if it is unchanged. `compacted` holds a journal after a compaction.
-fn snapshots<M: Served>(name: &str, identity: Identity, compacted: &Path) -> Case {
-    let seed = fs::read(compacted.join("snapshot.2")).unwrap();
-    let mut segment = fs::read(compacted.join("journal.2")).unwrap();
-    // The segment is empty: only zeros follow its header.
-    segment.truncate(128);
+/// A snapshot is accepted only if it is unchanged.
+fn snapshots<D: Durable>(name: &str, history: &[D]) -> Case {
+    let last = history.last().unwrap().clone();
+    let files = written(&[D::default(), last.clone()], 0);
+    let seed = files.0[&FileName::Snapshot(2)].clone();
     Case {
         name: format!("{name}-snapshots"),
         seeds: vec![seed.clone()],
         is_sealed: true,
         run: Box::new(move |input| {
-            let files = Files(BTreeMap::from([
-                (FileName::Snapshot(2), input.to_vec()),
-                (FileName::Segment(2), segment.clone()),
-            ]));
-            let opens =
-                Journal::open_on::<M::Durable>(Box::new(files), PathBuf::new(), &identity).is_ok();
+            let opened = files.open_with::<D>(FileName::Snapshot(2), input);
             if input == seed {
-                assert!(opens, "the unchanged snapshot is refused");
+                assert_eq!(opened.expect("the snapshot is unchanged").1, last);
                 Outcome::Accepted
-            } else if opens {
+            } else if opened.is_some() {
                 Outcome::Forged
             } else {
                 Outcome::Refused
@@ -120,18 +190,24 @@ fn snapshots<M: Served>(name: &str, identity: Identity, compacted: &Path) -> Cas
     }
 }
 
-/// Any changes that can be decoded can be applied to `state` without a panic.
-fn changes<M: Served>(name: &str, state: M::Durable) -> Case {
-    let seed = postcard::to_stdvec(&state.changes_since(&M::Durable::default())).unwrap();
+/// Any changes that can be decoded can be applied to the last state without a panic.
+fn changes<D: Durable>(name: &str, history: &[D]) -> Case {
+    let last = history.last().unwrap().clone();
+    let seeds = history
+        .iter()
+        .zip(&history[1..])
+        .chain([(&history[0], &last)])
+        .map(|(old, new)| encode(&new.changes_since(old)).unwrap())
+        .collect();
     Case {
         name: format!("{name}-changes"),
-        seeds: vec![seed],
+        seeds,
         is_sealed: false,
         run: Box::new(move |input| {
-            let Ok(changes) = postcard::from_bytes::<Vec<_>>(input) else {
+            let Ok(changes) = decode::<Vec<D::Change>>(input) else {
                 return Outcome::Refused;
             };
-            let mut state = state.clone();
+            let mut state = last.clone();
             for change in changes {
                 state.apply(change);
             }
@@ -144,9 +220,24 @@ fn changes<M: Served>(name: &str, state: M::Durable) -> Case {
 #[derive(Clone)]
 struct Files(BTreeMap<FileName, Vec<u8>>);
 
+impl Files {
+    /// Recovers from a copy of the files in which `name` has the content `bytes`.
+    fn open_with<D: Durable>(&self, name: FileName, bytes: &[u8]) -> Option<(Journal<D>, D)> {
+        let mut files = self.clone();
+        files.0.insert(name, bytes.to_vec());
+        Journal::open(Box::new(files), &identity(), Start::Recover).ok()
+    }
+}
+
 impl Storage for Files {
+    fn place(&self) -> PathBuf {
+        PathBuf::new()
+    }
     fn share(&self) -> Box<dyn Storage> {
         Box::new(self.clone())
+    }
+    fn spawn(&self, _: Box<dyn FnOnce() + Send>) -> io::Result<()> {
+        unreachable!("recovery writes no snapshot")
     }
     fn names(&self) -> io::Result<Vec<FileName>> {
         Ok(self.0.keys().copied().collect())

@@ -1,0 +1,220 @@
+//! The write-ahead log that keeps the [durable state](quorate_machine::Durable) of a node.
+//!
+//! ```
+//! use quorate_journal::{Directory, Identity, Journal, Start};
+//! use quorate_machine::{Durable, NodeId};
+//!
+//! quorate_machine::state! {
+//!     #[derive(Default)]
+//!     struct Ballot { term: u64 }
+//! }
+//!
+//! # let directory = tempfile::tempdir()?;
+//! # let path = directory.path();
+//! let identity = Identity {
+//!     cluster: 1,
+//!     protocol: "election".into(),
+//!     parameters_digest: 0,
+//!     node: NodeId(0),
+//! };
+//! let open = |start| {
+//!     let directory = Directory::lock(path, start)?;
+//!     Journal::<Ballot>::open(Box::new(directory), &identity, start)
+//! };
+//!
+//! let (mut journal, old) = open(Start::Bootstrap)?;
+//! let new = Ballot { term: 7 };
+//! journal.commit(&new.changes_since(&old), &new)?;
+//! drop(journal);
+//!
+//! let (_journal, recovered) = open(Start::Recover)?;
+//! assert_eq!(recovered, new);
+//! # Ok::<(), Box<dyn std::error::Error>>(())
+//! ```
+//!
+//! # Snapshots and segments
+//!
+//! A journal consists of a *snapshot*, which holds the state after some commit, and *segments*,
+//! which hold one record for each later commit. A new node has no snapshot.
+//!
+//! When the segments have outgrown the snapshot, a new segment begins, and the state before it is
+//! written as the next snapshot, in the background. Meanwhile, commits continue in the new segment.
+//! Once the snapshot is durable, all older files are removed: `snapshot.3` replaces all files
+//! before `journal.3`.
+//!
+//! A crash may tear the last record, which was never acknowledged. Recovery cuts that record off.
+//! Any other fault may have destroyed acknowledged changes, so the journal is refused and left as
+//! it is. `format.rs` gives the layout of the files, and explains how the two are told apart.
+//!
+//! # Edited types
+//!
+//! Changes are stored [by name](quorate_machine::encoding), so the next release of a program may
+//! edit its types. If a stored change no longer fits, the journal is refused, and the error names
+//! the part.
+//!
+//! There is no change for a field that still has its default, and the next release may have another
+//! default. So a journal, and each snapshot, begins with the default value itself. If the program's
+//! default differs from the stored one, the first commit writes the whole state anew.
+//!
+//! # Memory
+//!
+//! The journal holds one record in memory at a time: a commit, or about 256 KiB of a snapshot. A
+//! change is never split, and has at most 4 GiB. While it is encoded or decoded, it is in memory
+//! about three times, because the encoding checks its own result.
+
+mod directory;
+mod error;
+mod format;
+mod recovery;
+mod snapshot;
+mod storage;
+mod window;
+mod writer;
+
+use std::fmt;
+use std::marker::PhantomData;
+
+use quorate_machine::encoding::{Undecodable, decode, encode};
+use quorate_machine::{Durable, NodeId};
+
+pub use directory::Directory;
+pub use error::{JournalError, Problem};
+pub use storage::{FileName, Fill, ReadSeek, Storage};
+
+use recovery::Stored;
+use snapshot::WholeState;
+use writer::Writer;
+
+/// The version of the layout of the files. No other version is read.
+const FORMAT_VERSION: u32 = 6;
+
+/// The owner of a journal. A journal is refused unless all four labels match.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Identity {
+    /// The id of the cluster.
+    pub cluster: u64,
+    /// The name of the protocol. Only its first 255 bytes are stored and compared.
+    pub protocol: String,
+    /// A checksum of the parameters on which all members must agree, such as the quorum sizes.
+    pub parameters_digest: u32,
+    /// The node that writes the journal.
+    pub node: NodeId,
+}
+
+/// Whether a node has run before. The journal cannot infer that from an empty disk: a node that has
+/// lost its disk would come back without the votes and writes that it has acknowledged.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Start {
+    /// The node has run before, so its journal must exist.
+    Recover,
+    /// The node has never run, so its journal must not exist.
+    Bootstrap,
+}
+
+/// The counters of a journal, which begin at 0 when it is opened, and its present size.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Statistics {
+    /// The commits that were written.
+    pub commits: u64,
+    /// The present length of the segments, without the zeros that are written ahead of the records.
+    /// It falls when a snapshot is complete.
+    pub bytes: u64,
+    /// The snapshots that were written.
+    pub snapshots: u64,
+    /// The snapshots that could not be written.
+    pub failed_snapshots: u64,
+}
+
+/// An open journal of the state `D`.
+///
+/// Dropping it drops its storage. A [`Directory`] then waits for a running snapshot, and releases
+/// its lock.
+pub struct Journal<D> {
+    /// All that does not depend on `D`, and so is compiled only once.
+    writer: Writer,
+    state: PhantomData<fn(D) -> D>,
+}
+
+impl<D: Durable> Journal<D> {
+    /// Creates or recovers the journal in `storage`, and returns it with the state that it holds.
+    ///
+    /// # Errors
+    ///
+    /// With [`Start::Bootstrap`], if there is a journal already. With [`Start::Recover`], if the
+    /// journal is missing, belongs to another node, is damaged, or does not fit `D`. Its files are
+    /// then left unchanged.
+    pub fn open(
+        storage: Box<dyn Storage>,
+        identity: &Identity,
+        start: Start,
+    ) -> Result<(Self, D), JournalError> {
+        let mut state = D::default();
+        let default = encode(&state);
+        let mut apply = |stored: Stored<'_>| -> Result<(), Undecodable> {
+            match stored {
+                Stored::Default(bytes) => state = decode(bytes)?,
+                Stored::Change(bytes) => state.apply(decode(bytes)?),
+            }
+            Ok(())
+        };
+        let journal = Self {
+            writer: Writer::open(storage, identity, start, default, &mut apply)?,
+            state: PhantomData,
+        };
+        Ok((journal, state))
+    }
+
+    /// Makes `changes` durable atomically: after a crash either all or none of them are there.
+    /// Without changes, there is nothing to flush.
+    ///
+    /// `state` is the state after `changes`. A snapshot of it is begun when one is due.
+    ///
+    /// # Errors
+    ///
+    /// If a change cannot be encoded, in which case nothing is written, or if the changes may not
+    /// be durable. The node must then stop, and all later commits fail.
+    pub fn commit(&mut self, changes: &[D::Change], state: &D) -> Result<(), JournalError> {
+        let mut encoded = changes.iter().map(encode);
+        self.writer
+            .commit(&mut encoded, &|| whole_state(state.clone()))
+    }
+
+    /// Sets the least length of the segments at which a snapshot is due, which is 1 MiB at first.
+    /// Four times the length of the last snapshot is added to it. A tiny value lets a simulation
+    /// compact often; on a real disk it would cost four more flushes every few commits.
+    pub fn set_growth(&mut self, bytes: u64) {
+        self.writer.set_growth(bytes);
+    }
+
+    /// Returns the journal's counters.
+    pub fn statistics(&self) -> Statistics {
+        self.writer.statistics()
+    }
+}
+
+impl<D> fmt::Debug for Journal<D> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Journal")
+            .field("path", &self.writer.path())
+            .field("statistics", &self.writer.statistics())
+            .finish()
+    }
+}
+
+fn whole_state<D: Durable>(state: D) -> WholeState {
+    Box::new(move |write| {
+        let default = D::default();
+        write(encode(&default)?)?;
+        let changes = state.changes_since(&default);
+        // The node keeps changing its state, which shares memory with this copy. A value that the
+        // node replaces is freed only once nothing here refers to it. So the copy is dropped now,
+        // and each change as soon as it is encoded.
+        drop(state);
+        for change in changes {
+            let encoded = encode(&change)?;
+            drop(change);
+            write(encoded)?;
+        }
+        Ok(())
+    })
+}

@@ -1,0 +1,172 @@
+//! Reads the files of a journal in order, and cuts off a torn record at its end.
+
+use std::io::{self, ErrorKind};
+
+use quorate_machine::encoding::Undecodable;
+
+use crate::error::{catch_panic, damaged};
+use crate::format::{HEADER_BYTES_MAX, WORD_BYTES, check_header, read_segment, read_snapshot};
+use crate::storage::remove_before;
+use crate::window::{Window, blocks};
+use crate::{FileName, Identity, JournalError, Problem, Storage};
+
+/// An encoded value of a journal.
+#[derive(Clone, Copy)]
+pub(crate) enum Stored<'a> {
+    /// The first value: the state to which the changes apply.
+    Default(&'a [u8]),
+    Change(&'a [u8]),
+}
+
+/// Decodes a value, and applies it to the state. No other part of recovery knows the state's type.
+pub(crate) type Apply<'a> = &'a mut dyn FnMut(Stored<'_>) -> Result<(), Undecodable>;
+
+/// The last segment of a journal, to which commits are appended.
+#[derive(Clone, Copy, Default)]
+pub(crate) struct Segment {
+    pub(crate) number: u64,
+    /// The end of the last record.
+    pub(crate) end: u64,
+    /// The length of the file, including the zeros ahead.
+    pub(crate) length: u64,
+}
+
+/// The result of reading the files so far.
+#[derive(Default)]
+pub(crate) struct Recovered {
+    /// The encoding of the default value with which the journal begins.
+    pub(crate) default: Option<Vec<u8>>,
+    pub(crate) last_record: u64,
+    pub(crate) snapshot_bytes: u64,
+    /// The length of all segments but the last.
+    pub(crate) earlier_bytes: u64,
+    pub(crate) segment: Segment,
+    /// The length of the torn record at the end of that segment, or 0 if there is none.
+    torn_bytes: usize,
+}
+
+/// Applies all that the files `names` hold. No file is changed until all of them are accepted.
+pub(crate) fn recover(
+    storage: &mut dyn Storage,
+    names: &[FileName],
+    identity: &Identity,
+    apply: Apply<'_>,
+) -> Result<Recovered, JournalError> {
+    let segments = || names.iter().filter_map(|name| name.segment());
+    // A crash may have left files that the last snapshot covers.
+    let last_snapshot = names.iter().filter_map(|name| name.snapshot()).max();
+    let first = last_snapshot.or(segments().min()).unwrap_or(1);
+    let last = segments().fold(first, u64::max);
+    let snapshot = (first != 1).then_some(FileName::Snapshot(first));
+
+    let mut recovered = Recovered::default();
+    for name in snapshot
+        .into_iter()
+        .chain((first..=last).map(FileName::Segment))
+    {
+        recovered
+            .read(storage, name, identity, apply)
+            .map_err(|problem| problem.at(&name.path_in(storage)))?;
+    }
+    let path = FileName::Segment(last).path_in(storage);
+    recovered.check_end().map_err(|problem| problem.at(&path))?;
+
+    // The snapshot must be durable before the files that it covers are removed.
+    storage
+        .take_over()
+        .and_then(|()| recovered.erase_torn_record(storage))
+        .and_then(|()| remove_before(storage, first))
+        .map_err(|error| Problem::Unwritable(error).at(&path))?;
+    Ok(recovered)
+}
+
+impl Recovered {
+    /// Reads the file `name`, which must be the journal's next file, and applies its records.
+    fn read(
+        &mut self,
+        storage: &dyn Storage,
+        name: FileName,
+        identity: &Identity,
+        apply: Apply<'_>,
+    ) -> Result<(), Problem> {
+        let mut file = storage.read(name).and_then(Window::new).map_err(|error| {
+            if error.kind() == ErrorKind::NotFound {
+                Problem::MissingFile
+            } else {
+                Problem::Unusable(error)
+            }
+        })?;
+        let header = file.read(0, HEADER_BYTES_MAX).map_err(Problem::Unusable)?;
+        let (header_bytes, records_before) = check_header(header, identity)?;
+        if self.torn_bytes > 0 {
+            return Err(damaged(0, "the segment before it ends in a torn record"));
+        }
+        let mut take = |value: &[u8]| {
+            let stored = if self.default.is_none() {
+                self.default = Some(value.into());
+                Stored::Default(value)
+            } else {
+                Stored::Change(value)
+            };
+            catch_panic(|| apply(stored).map_err(|error| error.to_string()))
+                .flatten()
+                .map_err(Problem::Undecodable)
+        };
+        match name {
+            FileName::Snapshot(_) => {
+                read_snapshot(&mut file, header_bytes, &mut take)?;
+                self.last_record = records_before;
+                self.snapshot_bytes = file.length() as u64;
+            }
+            FileName::Segment(number) => {
+                if records_before != self.last_record {
+                    return Err(damaged(0, "commits are missing before it"));
+                }
+                let read = read_segment(&mut file, header_bytes, records_before, &mut take)?;
+                self.last_record = read.last_record;
+                self.torn_bytes = read.torn_bytes;
+                self.earlier_bytes += self.segment.end;
+                self.segment = Segment {
+                    number,
+                    end: read.end as u64,
+                    length: file.length() as u64,
+                };
+            }
+        }
+        // The first file is created with the default value in it, so no crash explains its absence.
+        if self.default.is_none() {
+            return Err(damaged(header_bytes, "its first record is missing"));
+        }
+        Ok(())
+    }
+
+    fn end(&self) -> usize {
+        usize::try_from(self.segment.end).expect("the offset was read as a `usize`")
+    }
+
+    fn check_end(&self) -> Result<(), Problem> {
+        if self.segment.length < self.segment.end + WORD_BYTES as u64 {
+            let how = "it was cut short, or the segment after it is missing";
+            return Err(damaged(self.end(), how));
+        }
+        Ok(())
+    }
+
+    /// Overwrites the torn record with zeros, and flushes the segment to disk.
+    fn erase_torn_record(&self, storage: &mut dyn Storage) -> io::Result<()> {
+        if self.torn_bytes == 0 {
+            return Ok(());
+        }
+        tracing::info!(
+            event = "torn_record",
+            bytes = self.torn_bytes,
+            "the journal ends in a write that a crash interrupted; it was never acknowledged, and \
+             is dropped"
+        );
+        let name = FileName::Segment(self.segment.number);
+        for block in blocks(self.end()..self.end() + self.torn_bytes) {
+            storage.write(name, block.start as u64, &vec![0; block.len()])?;
+        }
+        storage.sync(name)
+    }
+}

@@ -1,0 +1,144 @@
+//! Snapshots, which are written in the background, and long records.
+
+use quorate_journal::FileName::{Segment, Snapshot};
+use quorate_journal::Start;
+use quorate_machine::{Durable, state};
+
+use crate::disk::Disk;
+use crate::{Node, Notes};
+
+/// Longer than any record that is appended to a segment.
+const LONG: usize = 9 << 20;
+
+/// Commits until a snapshot is waiting to be written.
+pub(crate) fn begin_snapshot(disk: &Disk, node: &mut Node) {
+    node.journal.set_growth(0);
+    while disk.waiting_jobs() == 0 {
+        node.add(10);
+    }
+}
+
+/// A journal of a snapshot and two segments, whose second snapshot has yet to be written.
+pub(crate) fn two_segments() -> (Disk, Node) {
+    let disk = Disk::default();
+    let mut node = disk.bootstrap();
+    begin_snapshot(&disk, &mut node);
+    disk.run_jobs();
+    begin_snapshot(&disk, &mut node);
+    node.add(6);
+    assert_eq!(disk.names(), [Snapshot(2), Segment(2), Segment(3)]);
+    (disk, node)
+}
+
+#[test]
+fn commits_continue_while_a_snapshot_waits() {
+    let (disk, mut node) = two_segments();
+    (1..100).for_each(|length| node.add(length));
+    assert_eq!(disk.waiting_jobs(), 1, "one at a time");
+    let before = node.journal.statistics();
+    disk.run_jobs();
+    assert_eq!(disk.names(), [Snapshot(3), Segment(3)]);
+    let after = node.journal.statistics();
+    assert_eq!((before.snapshots, after.snapshots), (1, 2));
+    assert_eq!(after.commits, node.notes.count);
+    assert!(after.bytes < before.bytes);
+    assert_eq!(disk.recover().bytes(), node.bytes());
+    node.add(1);
+    assert_eq!(disk.recover().notes, node.notes);
+}
+
+#[test]
+fn a_journal_is_dropped_without_waiting_for_a_job_that_never_runs() {
+    let (disk, Node { journal, notes }) = two_segments();
+    drop(journal);
+    assert_eq!(disk.recover().notes, notes);
+}
+
+#[test]
+fn any_files_that_a_snapshot_replaces_may_reappear_after_a_crash() {
+    let (disk, node) = two_segments();
+    let before = disk.files();
+    disk.run_jobs();
+    for kept in 0..1 << before.len() {
+        let mut files = disk.files();
+        for (bit, (name, bytes)) in before.iter().enumerate() {
+            if kept & (1 << bit) != 0 {
+                files.insert(*name, bytes.clone());
+            }
+        }
+        let crashed = Disk::with(files);
+        assert_eq!(crashed.recover().notes, node.notes);
+        assert_eq!(crashed.files(), disk.files(), "replaced files are removed");
+        assert_eq!(
+            crashed.take_operations()[0],
+            "take_over",
+            "before any is removed"
+        );
+    }
+}
+
+#[test]
+fn the_size_of_a_journal_is_bounded() {
+    state! { #[derive(Default)] struct Latest { text: String } }
+    let disk = Disk::default();
+    let (mut journal, mut state) = disk.open::<Latest>(Start::Bootstrap).unwrap();
+    for length in 20_000..20_200 {
+        let new = Latest {
+            text: "v".repeat(length),
+        };
+        journal.commit(&new.changes_since(&state), &new).unwrap();
+        state = new;
+        disk.run_jobs();
+        assert!(disk.files().values().map(Vec::len).sum::<usize>() < 3 << 20);
+    }
+    assert_eq!(journal.statistics().snapshots, 3);
+    assert_eq!(disk.open::<Latest>(Start::Recover).unwrap().1, state);
+}
+
+#[test]
+fn a_snapshot_of_many_records_is_read_in_blocks() {
+    let disk = Disk::default();
+    let mut node = disk.bootstrap();
+    while disk.waiting_jobs() == 0 {
+        node.add(50_000);
+    }
+    assert!(disk.recover().notes == node.notes);
+    disk.run_jobs();
+    assert!(disk.recover().notes == node.notes);
+    assert!(disk.longest_read() <= 1 << 18);
+}
+
+#[test]
+fn records_of_every_length_around_a_block_are_recovered() {
+    for length in ((1 << 18) - 240..(1 << 18)).step_by(7) {
+        let disk = Disk::default();
+        let mut node = disk.bootstrap();
+        node.add(length);
+        node.add(3);
+        assert!(disk.recover().notes == Notes::of([length, 3]));
+    }
+}
+
+#[test]
+fn a_received_state_is_not_written_again_until_the_journal_has_outgrown_it() {
+    let disk = Disk::default();
+    let mut node = disk.bootstrap();
+    node.add(LONG);
+    assert_eq!(disk.waiting_jobs(), 0);
+    (0..4).for_each(|_| node.add(LONG));
+    assert_eq!(disk.waiting_jobs(), 1);
+}
+
+#[test]
+fn a_long_commit_during_a_snapshot_is_kept_and_its_loss_is_refused() {
+    let (disk, mut node) = two_segments();
+    node.add(LONG);
+    node.add(3);
+    disk.run_jobs();
+    let recovered = disk.recover();
+    assert!(recovered.notes == node.notes);
+    assert_eq!(recovered.bytes(), node.bytes());
+    disk.edited(Segment(4), |file| file[5_000_000] ^= 1)
+        .damage();
+    disk.without(Segment(4)).damage();
+}
