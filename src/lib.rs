@@ -2,7 +2,7 @@
 //! deployed.
 //!
 //! No version is published yet, so depend on a copy of the repository. These features are enough
-//! for the samples of all systems. Add `runtime` to run one over UDP.
+//! for the samples of all systems. Add `udp` to run one over UDP.
 //!
 //! ```toml
 //! [dependencies.quorate]
@@ -23,16 +23,19 @@
 //! | `papers` | Paxos, Raft, PBFT and epidemics as their papers state them, and two small stores |
 //! | `protocols` | all systems of the library, those of `papers` included |
 //! | `simulation` | a cluster in one thread, with simulated time and faults |
-//! | `runtime` | the adapter that runs a node over UDP |
-//! | `server` | settings, metrics, a port for Redis clients and the operator's procedures |
+//! | `udp` | the adapter that runs a node over UDP |
+//! | `quic` | a transport for the adapter, with keys, encryption and long messages |
+//! | `server` | config files, a port for Redis clients, metrics, and commands such as `serve` |
 //! | `command` | the program `quorate`; this is the default feature |
 //! | `checker` | the model checker, for a protocol of your own: see [`prelude`] |
 //! | `proofs` | proofs of your specification, and the check that your code follows it |
 //! | `inference` | a search for the invariants that such a proof needs |
 //! | `deploy` | a server for your protocol, and `simulator`, which tests whole servers |
 //! | `distributed-search` | a search of one model by several processes |
-#![cfg_attr(not(any(feature = "runtime", feature = "checker")), no_std)]
+#![cfg_attr(not(any(feature = "udp", feature = "checker")), no_std)]
 
+#[cfg(feature = "deploy")]
+mod fault_tests;
 #[cfg(feature = "checker")]
 pub mod program;
 #[cfg(all(feature = "checker", feature = "protocols"))]
@@ -50,9 +53,9 @@ pub use quorate_papers as papers;
 pub use quorate_protocols as protocols;
 #[cfg(feature = "proofs")]
 pub use quorate_prover as proofs;
-#[cfg(feature = "runtime")]
+#[cfg(feature = "quic")]
 #[doc(inline)]
-pub use quorate_runtime as runtime;
+pub use quorate_quic as quic;
 #[cfg(feature = "server")]
 pub use quorate_server as server;
 #[cfg(feature = "deploy")]
@@ -60,6 +63,9 @@ pub use quorate_server_simulation as simulator;
 #[cfg(feature = "simulation")]
 #[doc(inline)]
 pub use quorate_simulation as simulation;
+#[cfg(feature = "udp")]
+#[doc(inline)]
+pub use quorate_udp as udp;
 
 /// The names that a protocol of your own needs. Those for checking it need the feature `checker`,
 /// those for a state machine on Raft need `protocols`, and those for a specification need `proofs`.

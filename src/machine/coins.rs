@@ -17,7 +17,7 @@ pub struct Choice {
 
 /// Decides the outcomes of [`Outbox::choose`], and remembers them.
 ///
-/// The coins are an input of a step, so a step stays a pure function: the runtime supplies seeded
+/// The coins are an input of a step, so a step stays a pure function: the adapter supplies seeded
 /// coins, a replay supplies the recorded outcomes, and the checker supplies every list of outcomes
 /// in turn. Clones share one sequence of outcomes.
 ///

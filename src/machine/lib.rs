@@ -21,19 +21,19 @@
 //!    network had lost them.
 //!
 //! The checker's network may lose any message at any time, so each such crash is equivalent to an
-//! execution in which the node crashes between two steps. For the same reason, the runtime may
-//! continue in memory while the disk is still writing, and may group many steps into one flush. The
-//! argument assumes a disk that keeps the writes that it has acknowledged. In a world (a finite
-//! model) whose disks lose such writes, the checker refutes the properties that depend on them.
+//! execution in which the node crashes between two steps. For the same reason, the adapter may
+//! group many steps into one flush. The argument assumes a disk that keeps the writes that it has
+//! acknowledged. In a world (a finite model) whose disks lose such writes, the checker refutes the
+//! properties that depend on them.
 //!
 //! # Time and randomness
 //!
 //! Time reaches a machine only through *the order in which its timers fire*. A timer is an
 //! identifier that is either set or not set; no state holds an instant or a tick. The checker tries
-//! every order, while the runtime draws delays from [`Machine::delay`].
+//! every order, while the adapter draws delays from [`Machine::delay`].
 //!
 //! Randomness reaches a machine only through [`Outbox::choose`]. The checker tries every outcome,
-//! while the runtime draws one from its [`Coins`].
+//! while the adapter draws one from its [`Coins`].
 
 #![no_std]
 
@@ -155,7 +155,7 @@ impl<T> Value for T where
 /// 1. If a node's durable state is `old` and later `new`, then applying the changes of
 ///    `new.changes_since(&old)` to `old`, in order, gives `new`.
 /// 2. Applying the changes of `new.changes_since(&Self::default())` to the default value also gives
-///    `new`. The runtime relies on this rule to compact its journal (write-ahead log).
+///    `new`. The adapter relies on this rule to compact its journal (write-ahead log).
 #[diagnostic::on_unimplemented(message = "declare `{Self}` inside `state! {{ .. }}` with \
     `#[derive(Default)]`, or derive `Durable` for it")]
 pub trait Durable: Value + Default {
@@ -222,7 +222,7 @@ pub trait Machine: Clone + Debug + Eq + Hash + Send + Sync + 'static {
     /// Returns the range of delays between setting `timer` and its firing: at least `start` and
     /// less than `end`.
     ///
-    /// The runtime draws each delay from this range. The checker uses the range to schedule timers
+    /// The adapter draws each delay from this range. The checker uses the range to schedule timers
     /// when it checks progress after faults have ended. When it checks safety, it ignores the range
     /// and lets a timer fire at any time.
     fn delay(&self, timer: &Self::Timer) -> Range<Duration>;
@@ -232,16 +232,15 @@ pub trait Machine: Clone + Debug + Eq + Hash + Send + Sync + 'static {
     /// step.
     ///
     /// A deployed node checks it when it boots, and before it persists a batch of steps. It spends
-    /// at most 20 µs of CPU time for each batch on that, plus 1% of a core. So an invariant may
-    /// walk the whole state, but a busy node with a large state then checks only some of its
-    /// batches.
+    /// about 20 µs for each batch on that at most, plus 1% of its time. So an invariant may walk
+    /// the whole state, but a busy node with a large state then checks only some of its batches.
     fn holds(&self, state: &State<Self>) -> bool {
         let _ = state;
         true
     }
 
     /// Returns true if the invariant holds in `after`, assuming that it held in an earlier state of
-    /// the same node, whose durable part was `before`. The runtime calls this method in place of
+    /// the same node, whose durable part was `before`. The adapter calls this method in place of
     /// [`Machine::holds`] after a batch, within the same budget. It keeps no earlier volatile
     /// state, so that handlers change that part in place.
     ///
@@ -253,39 +252,14 @@ pub trait Machine: Clone + Debug + Eq + Hash + Send + Sync + 'static {
         self.holds(after)
     }
 
-    /// Tells an operator what to do about a state in which [`Machine::holds`] is false. The default
-    /// is `None`, which means that only a mistake in the protocol leads to such a state.
+    /// If the node cannot go on from `state` for a known reason, such as a command that this release
+    /// cannot read, tells an operator what to do. The default is `None`.
     ///
-    /// A deployed node asks this after every batch, and never skips the check of a state that has a
-    /// remedy. So this must be cheap, and must return `None` for a healthy state.
+    /// A deployed node asks this before it persists each batch, and stops if there is advice. So
+    /// this must be cheap, and must return `None` for a healthy state.
     fn remedy(&self, state: &State<Self>) -> Option<String> {
         let _ = state;
         None
-    }
-
-    /// Returns true for a heartbeat: a short message which shows that its sender is alive. By
-    /// default, no message is one.
-    ///
-    /// A deployed node that waits for its disk sends nothing new, so the others could mistake it
-    /// for a dead one. It therefore repeats its last heartbeat to each of them, for up to two
-    /// seconds.
-    fn is_heartbeat(message: &Self::Message) -> bool {
-        let _ = message;
-        false
-    }
-
-    /// The node for which these settings were made, if they name one. The runtime refuses to start
-    /// them as another node, since two nodes that act under one id would break any protocol.
-    fn node_id(&self) -> Option<NodeId> {
-        None
-    }
-
-    /// The count of members that may be Byzantine. The default is 0.
-    ///
-    /// A deployed node stops taking part if others report that its journal has lost data. It
-    /// believes such a report only from more members than this.
-    fn byzantine_max(&self) -> usize {
-        0
     }
 
     /// The id by which an event will answer `call`. By default no event does, so nobody waits.
@@ -305,7 +279,7 @@ pub trait Machine: Clone + Debug + Eq + Hash + Send + Sync + 'static {
     }
 }
 
-/// The whole state of one node, apart from its timers, which the runtime or the checker tracks.
+/// The whole state of one node, apart from its timers, which the adapter or the checker tracks.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(bound = "")]
 pub struct State<M: Machine> {
@@ -414,7 +388,7 @@ impl<M: Machine> Outbox<M> {
     ///
     /// # Panics
     ///
-    /// If the outbox has no [`Coins`]. The checker and the runtime always supply them, but a
+    /// If the outbox has no [`Coins`]. The checker and the adapter always supply them, but a
     /// machine that wraps this one must pass them on with [`Outbox::nested`]. A fixed outcome
     /// instead of the panic would let the checker miss all the others.
     pub fn choose(&mut self, outcomes: usize) -> usize {

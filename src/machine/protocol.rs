@@ -77,20 +77,6 @@ pub trait Protocol: Data {
         Duration::from_millis(100)..Duration::from_millis(120)
     }
 
-    /// Returns true for a heartbeat, which a node repeats while it waits for its disk: see
-    /// [`Machine::is_heartbeat`].
-    fn is_heartbeat(message: &Self::Message) -> bool {
-        let _ = message;
-        false
-    }
-
-    /// The count of Byzantine nodes among `members` that the protocol tolerates: see
-    /// [`Machine::byzantine_max`].
-    fn byzantine_max(&self, members: NodeSet) -> usize {
-        let _ = members;
-        0
-    }
-
     /// Returns the settings to use when the protocol is served, simulated or tested. Override this
     /// if `self` was scaled down for model checking. The default returns `self` unchanged.
     #[must_use]
@@ -191,8 +177,8 @@ impl<P: Protocol> Node<P> {
     /// Returns a random number below `outcomes`, or 0 if `outcomes` is 0. `choose(2)` tosses a
     /// coin.
     ///
-    /// The checker tries every outcome, up to 1,024 in one step. A served node draws one, and
-    /// records it for a replay. The generator is not cryptographic.
+    /// The checker tries every outcome, up to 1,024 in one step. A deployed node draws one, from a
+    /// generator that is not cryptographic.
     pub fn choose(&mut self, outcomes: usize) -> usize {
         self.out.choose(outcomes)
     }
@@ -231,6 +217,15 @@ pub enum Answer<R> {
 }
 
 impl<R> Answer<R> {
+    /// Converts the reply, if there is one.
+    pub fn map<T>(self, convert: impl FnOnce(R) -> T) -> Answer<T> {
+        match self {
+            Self::Reply(reply) => Answer::Reply(convert(reply)),
+            Self::Refused => Answer::Refused,
+            Self::Unknown => Answer::Unknown,
+        }
+    }
+
     /// The same answer without its reply.
     pub fn kind(&self) -> Answer<()> {
         match self {
@@ -241,7 +236,7 @@ impl<R> Answer<R> {
     }
 }
 
-/// Adapts one node of a [`Protocol`] to the [`Machine`] trait, which the checker and the runtime
+/// Adapts one node of a [`Protocol`] to the [`Machine`] trait, which the checker and the adapter
 /// require.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Member<P> {
@@ -385,14 +380,6 @@ impl<P: Protocol> Machine for Member<P> {
         self.protocol.delay(timer)
     }
 
-    fn is_heartbeat(message: &P::Message) -> bool {
-        P::is_heartbeat(message)
-    }
-
-    fn byzantine_max(&self) -> usize {
-        self.protocol.byzantine_max(self.members)
-    }
-
     fn call_id(call: &Self::Call) -> Option<CallId> {
         Some(call.0)
     }
@@ -400,35 +387,52 @@ impl<P: Protocol> Machine for Member<P> {
     fn answered(event: &Self::Event) -> Option<(CallId, Answer<()>)> {
         Some((event.0, event.1.kind()))
     }
-
-    fn node_id(&self) -> Option<NodeId> {
-        Some(self.id)
-    }
 }
 
-/// A machine whose callers give a request and get a reply, and never see the id of the call.
+/// The ids that a host chooses for a new call.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct CallIds {
+    /// The id of the call, which differs between nodes and restarts.
+    pub call: CallId,
+    /// The id of a client that has no other call in progress, at any node. Together with `serial`,
+    /// it makes a request id.
+    pub client: u64,
+    /// The number of this call among those of `client`, counted from 1.
+    pub serial: u64,
+}
+
+/// A machine whose callers give a request and get a reply, and never see an id.
 ///
 /// The method `call` of a deployed node and that of a simulation need this trait. Every
 /// [`Protocol`] has it. For a [`Machine`] of your own, implement it together with
-/// [`Machine::answered`].
+/// [`Machine::call_id`] and [`Machine::answered`].
 pub trait Calls: Machine {
-    /// A call without its id.
-    type Request;
+    /// A call without its ids.
+    type Request: 'static;
     /// The reply to a call that took effect.
-    type Reply;
+    type Reply: 'static;
 
-    /// Builds the machine's call from a request and its id. Ids differ between nodes and restarts.
-    fn call(id: CallId, request: Self::Request) -> Self::Call;
+    /// Builds the machine's call from a request, at a node that is in `state`.
+    fn call(&self, state: &State<Self>, ids: CallIds, request: Self::Request) -> Self::Call;
+
     /// Extracts the answer from an event that [answers](Machine::answered) a call.
     fn answer(event: Self::Event) -> Answer<Self::Reply>;
+
+    /// Returns true if a deployed node should repeat `call` until it has a reply. The call must
+    /// then take effect at most once however often it is repeated, because it only reads or because
+    /// it has a request id. By default, no call is repeated.
+    fn is_retryable(call: &Self::Call) -> bool {
+        let _ = call;
+        false
+    }
 }
 
 impl<P: Protocol> Calls for Member<P> {
     type Request = P::Call;
     type Reply = P::Reply;
 
-    fn call(id: CallId, request: P::Call) -> Self::Call {
-        Numbered(id, request)
+    fn call(&self, _: &State<Self>, ids: CallIds, request: P::Call) -> Self::Call {
+        Numbered(ids.call, request)
     }
 
     fn answer(event: Self::Event) -> Answer<P::Reply> {

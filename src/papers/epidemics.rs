@@ -33,7 +33,8 @@
 //!   site of a client, *an update stays until another replaces it*, and *a replaced value never
 //!   returns*. Even *connected sites converge while a cut lasts*.
 //! - **Assumes.** The sites are fixed and not Byzantine, and their disks keep what they have
-//!   acknowledged. The whole database fits in a message. Messages may be lost, repeated or late.
+//!   acknowledged. The whole database fits in a message, which on plain UDP has at most 65,000
+//!   bytes. Messages may be lost, repeated or late.
 //! - **Leaves out.** Checksums and lists of recent updates (§1.3), the discarding of old death
 //!   certificates (§2), and spatial distributions (§3). The served protocol,
 //!   `src/protocols/storage/gossip.rs`, exchanges digests, and frees its death certificates.

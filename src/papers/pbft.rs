@@ -381,10 +381,6 @@ impl Protocol for Pbft {
         update_timer(node);
     }
 
-    fn byzantine_max(&self, members: NodeSet) -> usize {
-        faults(members)
-    }
-
     fn delay(&self, timer: &Timer) -> Range<Duration> {
         let delay = match timer {
             Timer::Retransmit | Timer::RepeatViewChange => RETRANSMISSION,

@@ -1,7 +1,4 @@
 //! Served Raft: every pair of its features is triggered in one run of three members.
-//!
-//! That the `served-*` worlds have the settings of `quorate serve` is tested in
-//! `models/tools/simulation/servers/tests/served.rs`, which can see the runtime.
 
 use std::fmt::Write as _;
 

@@ -1,4 +1,4 @@
-//! Runs libFuzzer on the parser of Redis requests.
+//! Runs libFuzzer on the parsers of Redis requests and of calls.
 #![no_main]
 
 use quorate_fuzz::{prepare, run};

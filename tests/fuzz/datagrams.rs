@@ -1,4 +1,4 @@
-//! Runs libFuzzer on the datagrams of each protocol.
+//! Runs libFuzzer on the datagrams of plain UDP and of QUIC.
 #![no_main]
 
 use quorate_fuzz::{prepare, run};

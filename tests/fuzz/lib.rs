@@ -17,10 +17,8 @@ thread_local! {
 /// to libFuzzer as the corpus. libFuzzer reads the folder afterwards.
 pub fn prepare(target: &str) {
     let package = Path::new(env!("CARGO_MANIFEST_DIR"));
-    let corpus = package.join("../runtime/corpus");
     let cases = match target {
-        "client_port" => ports::client(&corpus),
-        "admin_port" => ports::admin(&corpus),
+        "client_port" => ports::cases(),
         "datagrams" => datagrams::cases(),
         "journals" => journals::cases(),
         _ => panic!("there is no target {target}"),

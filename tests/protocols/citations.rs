@@ -93,7 +93,7 @@ fn cited_worlds_and_bugs_exist() {
 fn every_counter_names_tests_that_exist() {
     let list =
         fs::read_to_string(root().join("models/book/internals/counters.md")).expect("the list");
-    let code = [sources("tests"), sources("models/tools/simulation/servers")].concat();
+    let code = [sources("tests"), sources("src")].concat();
     let code: String = code.iter().map(|(_, text)| text.to_lowercase()).collect();
     let registry = quorate_models::registry();
     for last_column in list.lines().filter_map(|line| line.rsplit('|').nth(1)) {
@@ -102,7 +102,7 @@ fn every_counter_names_tests_that_exist() {
                 Some((protocol, world)) => registry
                     .iter()
                     .any(|it| it.name == protocol && it.checks().any(|it| it.name() == world)),
-                None => code.contains(&name.replace('-', "")),
+                None => code.contains(name),
             };
             assert!(exists, "counters.md names {name}");
         }

@@ -13,7 +13,7 @@ use quorate_protocols::values::group::Group;
 use quorate_simulation::{Simulation, Speed, ms};
 
 const SECOND: Duration = Duration::from_secs(1);
-/// The number of peers with which the runtime keeps a session.
+/// The limit on the number of peers that a member talks to.
 const SESSIONS_MAX: usize = 128;
 
 fn start<M: Machine>(

@@ -1,7 +1,8 @@
 //! The calls of a `Simulation` that wait for their answers, as a user of the library makes them.
 
+use quorate_machine::protocol::Calls;
 use quorate_papers::store::{self, Store};
-use quorate_protocols::consensus::raft::server::{Request, Server};
+use quorate_protocols::consensus::raft::server::{self, Server};
 use quorate_protocols::consensus::raft::{Operation, Reply, RequestId};
 use quorate_protocols::membership::detector::{Call, Detector, Event};
 use quorate_protocols::storage::database::{Database, Placement};
@@ -29,13 +30,18 @@ fn a_request_that_is_repeated_until_it_has_a_reply_takes_effect_once() {
             key: "x".into(),
             by: 1,
         };
-        let request = Request::Command(RequestId::new(7, serial), operation);
+        let call = |call_id| server::Call::Command {
+            call_id,
+            request_id: RequestId::new(7, serial),
+            operation: operation.clone(),
+        };
         // The first attempt may reach a leader that has just been cut off.
         if serial % 20 == 0 {
             cluster.isolate(NodeId(serial % 3));
         }
         let reply = loop {
-            match cluster.call(NodeId(serial % 3), request.clone()) {
+            let event = cluster.call_with(NodeId(serial % 3), call);
+            match event.map_or(Answer::Unknown, Server::answer) {
                 Answer::Reply(reply) => break reply,
                 Answer::Refused | Answer::Unknown => failed_attempts += 1,
             }

@@ -4,23 +4,24 @@
 use std::collections::BTreeSet;
 use std::env;
 use std::fs;
-use std::io::{BufRead as _, BufReader, Read as _, Write as _};
-use std::net::TcpStream;
+use std::io::{BufRead as _, BufReader};
 use std::ops::Range;
 use std::path::PathBuf;
 use std::process::{Child, Command, Stdio};
+use std::sync::mpsc;
 use std::time::Duration;
 
 use quorate::machine::protocol::{Member, Node, Protocol};
 use quorate::machine::{CallId, NodeId, Signed, signatures, state};
 use quorate::prelude::serde;
 use quorate::program::DEPLOY_COMMANDS;
-use quorate::runtime::net::Ed25519;
-use quorate::runtime::{Identity, Options, Security};
-use quorate::server::command::Registry;
-use quorate::server::command::loopback::free_addresses;
-use quorate::server::settings::Settings;
-use quorate::server::settings::profile::Profile;
+use quorate::quic::Quic;
+use quorate::server::config::Config;
+use quorate::udp::Deployment;
+
+use addresses::init_flags;
+
+mod addresses;
 
 const BANK: &str = env!("CARGO_BIN_EXE_bank");
 const BEN_OR: &str = env!("CARGO_BIN_EXE_ben_or");
@@ -64,25 +65,10 @@ impl Shell {
         self.expect(&line, 0, reply);
     }
 
-    /// Makes the settings of the program's `count` members, with free ports.
+    /// Creates a cluster of `count` nodes, with free ports.
     fn init(&self, count: usize) {
-        self.expect("init try", 0, "serve --config try/n2.toml");
-        let addresses = free_addresses(count).unwrap();
-        for id in 0..count {
-            let path = self.1.path().join(format!("try/n{id}.toml"));
-            let mut text = fs::read_to_string(&path).unwrap();
-            for (id, (members, clients)) in addresses.iter().enumerate() {
-                text = text.replace(
-                    &format!("127.0.0.1:{}\"", 7000 + id),
-                    &format!("{members}\""),
-                );
-                text = text.replace(
-                    &format!("127.0.0.1:{}\"", 6379 + id),
-                    &format!("{clients}\""),
-                );
-            }
-            fs::write(path, text).unwrap();
-        }
+        let line = format!("init try {}", init_flags(count));
+        self.expect(&line, 0, "serve --config try/n2.toml");
     }
 
     /// Starts a command, and waits for its first line.
@@ -94,8 +80,8 @@ impl Shell {
         running
     }
 
-    fn serve(&self, id: usize, flags: &str) -> Running {
-        self.start(&format!("serve --config try/n{id}.toml {flags}"))
+    fn serve(&self, id: usize) -> Running {
+        self.start(&format!("serve --config try/n{id}.toml"))
     }
 }
 
@@ -138,13 +124,11 @@ fn the_list_of_commands_that_need_the_feature_deploy_is_exact() {
     // A line that is indented further continues the description of a command.
     let names = lines.filter_map(|line| line.strip_prefix("  ")?.split(' ').next());
     let checker = quorate::checker::cli::parser(&[]);
-    let mut added: BTreeSet<&str> = names
-        .filter(|name| !["", "help"].contains(name) && checker.find_subcommand(name).is_none())
+    let added: BTreeSet<&str> = names
+        .filter(|name| {
+            !["", "help", "prove"].contains(name) && checker.find_subcommand(name).is_none()
+        })
         .collect();
-    // In quorate's own workspace, a program also has the built-in protocols, with their commands.
-    if !Registry::built_in().profiles().is_empty() {
-        added.retain(|name| !["scenario", "lasting-cuts"].contains(name));
-    }
     assert_eq!(added, DEPLOY_COMMANDS.iter().copied().collect());
 }
 
@@ -165,20 +149,19 @@ fn ben_or_agrees_whatever_the_coins_show() {
     let ben_or = Shell::new(BEN_OR);
     ben_or.expect("check unanimous", 0, "EXHAUSTED");
     ben_or.expect("check crash", 0, "EXHAUSTED");
-    ben_or.expect("replay --live always-tosses", 0, "processes did the same");
 }
 
 #[test]
-fn ben_or_breaks_a_tie_when_served_and_its_recordings_replay() {
+fn ben_or_breaks_a_tie_when_served() {
     let ben_or = Shell::new(BEN_OR);
     let call = |call| format!("call {call} --config try/n0.toml");
     ben_or.init(3);
     // n0 and n1 each take a bit while the other is down. As n2 never starts, only coins can decide.
     for (id, offer) in [(0, "false --at 0"), (1, "true --at 1")] {
-        let _member = ben_or.serve(id, "");
+        let _member = ben_or.serve(id);
         ben_or.expect(&format!("{} --timeout 2", call(offer)), 3, "");
     }
-    let members = [0, 1].map(|id| ben_or.serve(id, &format!("--record a{id}")));
+    let _members = [0, 1].map(|id| ben_or.serve(id));
     let [first, second] = ["false --at 0", "true --at 1"].map(|offer| {
         let line = format!("{} --timeout 60", call(offer));
         let output = ben_or.command(&line).output().unwrap();
@@ -186,9 +169,6 @@ fn ben_or_breaks_a_tie_when_served_and_its_recordings_replay() {
         output.stdout
     });
     assert_eq!(first, second);
-    drop(members);
-    ben_or.expect("replay a0", 0, "n0 of ben-or");
-    ben_or.expect("replay a1", 0, "n1 of ben-or");
 }
 
 #[test]
@@ -196,7 +176,6 @@ fn a_lease_that_never_expires_is_found_with_its_schedule() {
     let lock = Shell::new(LOCK);
     lock.expect("check", 0, "223,792 states");
     lock.expect("trace no-expirx", 2, "the nearest are no-expiry");
-    lock.expect("replay --live no-expiry", 0, "processes did the same");
 }
 
 #[test]
@@ -234,31 +213,16 @@ fn the_chain_serves_and_keeps_its_value_when_all_members_are_killed() {
         chain.expect(&format!("call {call} --config try/n0.toml"), status, reply)
     };
     chain.init(3);
-    let members = [0, 1, 2].map(|id| chain.serve(id, &format!("--record a{id}")));
+    let members = [0, 1, 2].map(|id| chain.serve(id));
     call("Get", 0, r#"{"Value":null}"#);
     call(r#"{"Put":"a"}"#, 0, "Done");
     call("Put 5", 0, "Done");
     call("Take", 2, "expected `Put` or `Get`");
-    call("Get --at 1", 2, "REFUSED here:");
+    call("Get --at 1", 1, "refused");
     drop(members);
-    chain.expect("backup --config try/n2.toml copy", 0, "copied");
-    let admin = free_addresses(3).unwrap();
-    let members =
-        [0, 1, 2].map(|id| chain.serve(id, &format!("--record b{id} --admin {}", admin[id].1)));
+    let _members = [0, 1, 2].map(|id| chain.serve(id));
     call("Get", 0, r#"{"Value":"5"}"#);
-    let mut http = TcpStream::connect(admin[2].1).unwrap();
-    let mut page = String::new();
-    http.write_all(b"GET /metrics HTTP/1.1\r\n\r\n").unwrap();
-    http.read_to_string(&mut page).unwrap();
-    assert!(page.contains("quorate_insecure 0"), "{page}");
-    drop(members);
-    chain.expect("replay a0", 0, "n0 of chain");
-    chain.expect(
-        "check-history a0 a1 a2 b0 b1 b2",
-        0,
-        "4 calls are linearizable",
-    );
-    chain.expect("check-history b0 b1 b2", 2, "not linearizable");
+    chain.expect("member remove 1 --config try/n0.toml", 2, "no members to");
 }
 
 #[test]
@@ -269,21 +233,20 @@ fn the_other_worlds_of_zyzzyva_are_exhausted() {
 }
 
 #[test]
-fn zyzzyva_decides_without_its_first_leader_and_needs_its_keys() {
+fn zyzzyva_decides_without_its_first_leader() {
     let zyzzyva = Shell::new(ZYZZYVA);
     zyzzyva.init(4);
-    let members = [1, 2, 3].map(|id| zyzzyva.serve(id, &format!("--record a{id}")));
+    let _members = [1, 2, 3].map(|id| zyzzyva.serve(id));
     zyzzyva.call_patiently("a", "\"a\"");
     zyzzyva.call_patiently("b", "\"a\"");
-    drop(members);
-    zyzzyva.expect("replay a1", 0, "n1 of zyzzyva");
-    zyzzyva.expect("rekey try 1", 2, "keys");
-    zyzzyva.expect("simulate-cluster --seeds 10", 0, "10 runs, 0 with");
+    zyzzyva.expect("simulate-cluster --seeds 5", 0, "PASS");
 }
 
 state! {
     /// A member that sends n1 the messages of its call, again and again.
     struct Attacker;
+    /// The settings of the attacked protocol.
+    enum Zyzzyva { CertificateWins, LaterViewWins }
     struct Vote { view: u32, value: char }
     /// One of Zyzzyva's messages.
     enum Message { FastTrack(Vec<Signed<Vote>>) }
@@ -323,40 +286,36 @@ impl Protocol for Attacker {
 fn a_served_member_refuses_a_certificate_with_a_wrong_signature() {
     let zyzzyva = Shell::new(ZYZZYVA);
     zyzzyva.init(4);
-    let settings = |id| Settings::read(&zyzzyva.1.path().join(format!("try/n{id}.toml"))).unwrap();
-    let cluster = settings(0).cluster(&[Profile::new("zyzzyva", 4..=4)]);
-    let cluster = cluster.unwrap();
-    let local = |id: u64| settings(id).local_member(&cluster).unwrap();
-    let secret = |id| local(id).secret(&cluster).unwrap();
-    let (members, public) = (cluster.quorums.members(), &cluster.public_keys);
-    // The label of `Identity::of_protocol`. The protocol's one setting is its second variant.
-    let keys: Vec<_> = public.values().map(Some).collect();
-    let parameters = (1_u8, members, keys);
-    let identity = Identity::of_machine(cluster.id, "zyzzyva", 1, &parameters, NodeId(0));
-    let votes = |value, keys: [u64; 4]| {
-        let votes = members.iter().zip(keys).map(|(by, key)| {
-            let signer = Ed25519::for_protocol(&identity, secret(key), public.clone());
+    let options = |id: u64| {
+        let config = Config::read(&zyzzyva.1.path().join(format!("try/n{id}.toml")));
+        config.unwrap().options().unwrap()
+    };
+    let (sender, signers) = mpsc::channel();
+    let attacker = Deployment::signing("zyzzyva", move |id, members, signer| {
+        sender.send(signer).unwrap();
+        Member::new(Attacker, id, members)
+    })
+    .parameters(&Zyzzyva::LaterViewWins);
+    // Each node has a journal already, but the attempt builds its machine, which gives its signer.
+    (0..4).for_each(|id| drop(attacker.bootstrap(&options(id))));
+    let keys: Vec<_> = signers.try_iter().collect();
+    let votes = |value, signed_by: [usize; 4]| {
+        let votes = (0..).map(NodeId).zip(signed_by).map(|(by, key)| {
             let value = Vote { view: 0, value };
             Signed {
                 by,
-                signature: signatures::sign(&signer, &value),
+                signature: signatures::sign(&keys[key], &value),
                 value,
             }
         });
         Message::FastTrack(votes.collect())
     };
-    let security = Security::Keys {
-        secret: secret(0),
-        public: public.clone(),
-    };
-    let addresses = cluster.members.values().copied();
-    let mut options = Options::new(NodeId(0), addresses, local(0).data, security).bootstrap();
-    options.cluster = cluster.id;
-    let attacker = Member::new(Attacker, NodeId(0), members);
-    let attacker = quorate::runtime::start_as(&identity, attacker, options).unwrap();
+    fs::remove_dir_all(options(0).data).unwrap();
+    attacker.bootstrap(&options(0)).unwrap();
+    let attacker = attacker.start(&options(0), Quic::bind).unwrap();
     let messages = vec![votes('x', [0, 1, 2, 0]), votes('y', [0, 1, 2, 3])];
-    attacker.call(messages).unwrap();
-    let _victim = zyzzyva.serve(1, "");
+    attacker.call(messages).wait().unwrap();
+    let _victim = zyzzyva.serve(1);
     zyzzyva.call_patiently("a", "\"y\"");
 }
 
@@ -378,27 +337,83 @@ fn the_bank_keeps_its_accounts_without_any_one_member() {
         )
     };
     bank.init(3);
-    let members = [0, 1, 2].map(|id| bank.serve(id, ""));
+    let members = [0, 1, 2].map(|id| bank.serve(id));
     call("Deposit 1 7", r#"{"Ok":7}"#);
     drop(members);
     for (pair, reply) in [([0, 1], ":4}"), ([1, 2], ":1}"), ([0, 2], "insufficient")] {
-        let _members = pair.map(|id| bank.serve(id, ""));
+        let _members = pair.map(|id| bank.serve(id));
         call("Transfer 1 2 3", reply);
         call("Balance 3", ":0}");
     }
 }
 
 #[test]
-fn simulated_clusters_hold_and_catch_a_runtime_that_does_not_flush() {
+fn simulated_clusters_pass_and_catch_a_node_that_sends_before_it_flushes() {
     for program in [BANK, CHAIN, LOCK].map(Shell::new) {
-        program.expect("simulate-cluster --seeds 30", 0, "30 runs, 0 with");
-        program.expect("simulate-cluster --seeds 30 --bug no-flush", 1, "seed ");
+        let pass = "PASS (random runs): the replies are linearizable";
+        program.expect("simulate-cluster --seeds 30", 0, pass);
+        program.expect(
+            "simulate-cluster --send-before-flush",
+            1,
+            "lost durable state",
+        );
+        program.expect("simulate-cluster --seeds 0", 1, "INCONCLUSIVE");
     }
+}
+
+#[test]
+fn a_failed_simulation_prints_the_command_that_repeats_it() {
+    let chain = Shell::new(CHAIN);
+    let output = chain
+        .command("simulate-cluster --send-before-flush")
+        .output();
+    let text = String::from_utf8(output.unwrap().stdout).unwrap();
+    let (before, command) = text.rsplit_once(CHAIN).expect(&text);
+    let violation = before.lines().find(|line| line.starts_with("seed "));
+    chain.expect(command.lines().next().unwrap(), 1, violation.unwrap());
 }
 
 #[test]
 fn the_bank_and_the_chain_survive_the_nemesis() {
     for program in [BANK, CHAIN].map(Shell::new) {
-        program.expect("nemesis --minutes 0.1", 0, "no violation found");
+        let pass = "PASS (random runs): the replies are linearizable";
+        program.expect("nemesis --minutes 0.1", 0, pass);
+    }
+}
+
+#[test]
+fn an_interrupted_nemesis_leaves_no_process_and_no_file() {
+    let chain = Shell::new(CHAIN);
+    let mut command = chain.command("nemesis --minutes 10");
+    let mut nemesis = command.env("TMPDIR", chain.1.path()).spawn().unwrap();
+    let directories = || {
+        fs::read_dir(&chain.1)
+            .unwrap()
+            .map(|entry| entry.unwrap().path())
+    };
+    let has_started = |directory: &PathBuf| {
+        fs::read_to_string(directory.join("n2.log")).is_ok_and(|log| log.contains("serves clients"))
+    };
+    let directory = loop {
+        if let Some(directory) = directories().find(has_started) {
+            break directory;
+        }
+        assert_eq!(nemesis.try_wait().unwrap(), None);
+        std::thread::sleep(Duration::from_millis(50));
+    };
+    let config = Config::read(&directory.join("n0.toml")).unwrap();
+
+    let interrupt = format!("kill -INT {}", nemesis.id());
+    assert!(
+        Command::new("sh")
+            .args(["-c", &interrupt])
+            .status()
+            .unwrap()
+            .success()
+    );
+    assert_eq!(nemesis.wait().unwrap().code(), Some(130));
+    assert_eq!(directories().count(), 0);
+    for peer in config.peers {
+        assert!(TcpStream::connect(peer.clients).is_err());
     }
 }

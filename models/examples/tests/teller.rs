@@ -1,4 +1,4 @@
-//! The embedded bank on its second day: a lost disk, a new member, restarts and an upgrade.
+//! The embedded bank on its second day: restarts, a new release and an upgrade.
 
 use std::fs;
 use std::io::{BufRead as _, BufReader, Write as _};
@@ -8,10 +8,11 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
 
-use quorate::server::command::loopback::free_addresses;
 use tempfile::TempDir;
 
-/// The settings of a cluster, in the folder `try` of a temporary one.
+mod addresses;
+
+/// The files of a cluster, in the folder `try` of a temporary one.
 struct Cluster {
     folder: TempDir,
 }
@@ -27,14 +28,9 @@ impl Cluster {
     fn init() -> Self {
         let folder = TempDir::new().unwrap();
         let cluster = Self { folder };
-        let hosts = format!("--host {} ", free_host()).repeat(3);
-        cluster.operate(&format!("init try {hosts}"));
         // Snapshots are then taken and sent all the time.
-        for id in 0..3 {
-            let path = cluster.folder.path().join(format!("try/n{id}.toml"));
-            let text = fs::read_to_string(&path).unwrap();
-            fs::write(path, format!("snapshot_entries = 50\n{text}")).unwrap();
-        }
+        let flags = addresses::init_flags(3);
+        cluster.operate(&format!("init try --set snapshot_entries=50 {flags}"));
         cluster
     }
 
@@ -60,7 +56,7 @@ impl Cluster {
         let started = Instant::now();
         loop {
             let output = self
-                .command("status --config try/n0.toml")
+                .command("status --json --config try/n0.toml")
                 .output()
                 .unwrap();
             let status = String::from_utf8(output.stdout).unwrap();
@@ -82,12 +78,13 @@ impl Cluster {
         let is_asked = Arc::clone(&is_stopping);
         let load = thread::spawn(move || {
             let mut deposits = 0;
-            while !is_asked.load(Ordering::Relaxed) {
+            while deposits < 20 || !is_asked.load(Ordering::Relaxed) {
                 // The transfer lacks funds. Version 2 still counts it, in the field that it adds.
                 writeln!(input, "Deposit 1 1\nTransfer {} 1 1", deposits + 2).unwrap();
                 assert!(replies.next().unwrap().unwrap().starts_with("Ok("));
                 assert!(replies.next().unwrap().unwrap().contains("insufficient"));
                 deposits += 1;
+                thread::sleep(Duration::from_millis(10));
             }
             deposits
         });
@@ -116,64 +113,44 @@ impl Drop for Teller {
 }
 
 #[test]
-fn no_deposit_is_lost_or_repeated_through_replace_join_restarts_an_upgrade_and_an_import() {
+fn no_deposit_is_lost_or_repeated_through_restarts_and_an_upgrade() {
     let cluster = Cluster::init();
     let mut tellers: Vec<Teller> = (0..3).map(|id| cluster.start("run", id)).collect();
-    cluster.await_status(": ready", 3);
-
-    let mut deposits = tellers[1].stop();
-    fs::remove_dir_all(cluster.folder.path().join("try/n1")).unwrap();
-    cluster.operate("bootstrap --replacing --config try/n1.toml");
-    tellers[1] = cluster.start("run", 1);
-    cluster.operate("replace 1 --config try/n1.toml");
-
-    cluster.operate(&format!("extend try --host {}", free_host()));
-    for teller in &tellers {
-        let id = teller.process.id();
-        let hang_up = Command::new("sh")
-            .args(["-c", &format!("kill -HUP {id}")])
-            .status();
-        assert!(hang_up.unwrap().success());
-    }
-    tellers.push(cluster.start("run", 3));
-    cluster.operate("join 3 --config try/n0.toml");
-
+    let mut deposits = 0;
     for run in ["run", "run-version-2"] {
         for (id, teller) in tellers.iter_mut().enumerate() {
-            cluster.await_status(": ready", 4);
-            cluster.await_status("state_version 1", 4);
             deposits += teller.stop();
             *teller = cluster.start(run, id);
         }
     }
-    cluster.await_status("state_version 2", 4);
-    thread::sleep(Duration::from_secs(2));
-    cluster.await_status("differing {}", 4);
 
-    // The old program refuses the upgraded journal, and `serve` replaces it one member at a time.
-    let mut servers = Vec::new();
-    for (id, teller) in tellers.iter_mut().enumerate() {
-        cluster.await_status(": ready", 4);
+    // `serve` and the embedding program work side by side, and only the operator upgrades.
+    deposits += tellers[0].stop();
+    let mut servers = vec![serve(&cluster, 0)];
+    cluster.await_status(r#""state_version": 1"#, 1);
+    let call = |words| format!("call {words} --timeout 60 --config try/n0.toml");
+    let too_new = cluster.command(&call("@upgrade 3")).output().unwrap();
+    assert_eq!(too_new.status.code(), Some(2));
+    let is_upgraded = |_| {
+        cluster
+            .command(&call("@upgrade 2"))
+            .status()
+            .unwrap()
+            .success()
+    };
+    assert!((0..20).any(is_upgraded));
+    for (id, teller) in tellers.iter_mut().enumerate().skip(1) {
         deposits += teller.stop();
-        let old = cluster.command(&format!("run try/n{id}.toml")).output();
-        let errors = String::from_utf8(old.unwrap().stderr).unwrap();
-        assert!(errors.contains("start the new program"), "{errors}");
         servers.push(serve(&cluster, id));
     }
+    cluster.await_status(r#""state_version": 2"#, 3);
     let balance = format!("{{\"Ok\":{deposits}}}\n");
-    let read = "call Balance 1 --timeout 30 --config try/n0.toml";
-    assert_eq!(cluster.operate(read), balance);
+    assert_eq!(cluster.operate(&call("Balance 1")), balance);
 
-    cluster.operate("export running --config try/n0.toml");
     drop(servers);
-    cluster.operate("salvage stopped --config try/n0.toml");
-    for file in ["running", "stopped"] {
-        let new = Cluster::init();
-        let _servers = [0, 1, 2].map(|id| serve(&new, id));
-        let file = cluster.folder.path().join(file);
-        new.operate(&format!("import {} --config try/n0.toml", file.display()));
-        assert_eq!(new.operate(read), balance);
-    }
+    let old = cluster.command("run try/n0.toml").output().unwrap();
+    let errors = String::from_utf8(old.stderr).unwrap();
+    assert!(errors.contains("start the new program"), "{errors}");
 }
 
 fn serve(cluster: &Cluster, id: usize) -> Teller {
@@ -183,8 +160,4 @@ fn serve(cluster: &Cluster, id: usize) -> Teller {
         is_stopping: Arc::default(),
         load: None,
     }
-}
-
-fn free_host() -> String {
-    free_addresses(1).unwrap()[0].0.ip().to_string()
 }

@@ -173,7 +173,7 @@ impl Specification for OneStore {
             )
             | (Operation::Exchange { new, .. }, None) => Effect::Replaces(Some(new.clone())),
             (Operation::Increment { .. }, Some(Reply::Value(sum))) => Effect::Replaces(sum.clone()),
-            _ => Effect::ANY,
+            _ => Effect::Updates,
         }
     }
 }

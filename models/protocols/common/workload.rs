@@ -5,9 +5,6 @@
 //! | a strong store | [`KeyValues`] | [linearizable](linearizable::check) |
 //! | a weak store | [`WeakStore`] | [a read returns nothing older than it must know](ordered) |
 //! | a log | [`Log`] | [each item is there once](log::check) |
-//!
-//! The simulator of whole members sends the same [verbs](Verb) through the Redis port, and checks
-//! the replies by the same oracles.
 
 use quorate_machine::CallId;
 use quorate_simulation::{Attempt, Rng, SystemUnderTest};

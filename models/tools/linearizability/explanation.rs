@@ -50,7 +50,7 @@ pub struct Violation {
     pub is_minimal: bool,
 }
 
-pub(crate) fn ids(object: &dyn Object, operations: &[usize]) -> Vec<OperationId> {
+fn ids(object: &dyn Object, operations: &[usize]) -> Vec<OperationId> {
     operations.iter().map(|&at| object.span(at).id).collect()
 }
 

@@ -7,9 +7,6 @@
 //!   Lee, *Multiwriter consistency conditions for shared memory registers*, SIAM J. Comput. 40(1),
 //!   2011.
 //!
-//! The crate `quorate-check-history` adds the formats of files, and specifications of stores,
-//! collections, counters and locks.
-//!
 //! An operation of unknown outcome never returns. It may have taken effect at any time since its
 //! call, or not at all. The object under test is described by a [`Specification`], or by one
 //! sequential function:
@@ -56,9 +53,7 @@ pub use explanation::{Refutation, Violation};
 pub use function::check_function;
 pub use history::{Event, History, Misuse, Operation, OperationId};
 pub use limits::{Limit, Limits, Verdict};
-pub use linearizability::{
-    Report, Undecided, check, check_parts, decide, linearizable, regular, verdicts_by_strategy,
-};
+pub use linearizability::{Report, check, linearizable, regular};
 pub use register::{
     CasCall, CasRegister, CasReply, KeyValue, KeyValueCall, Register, RegisterCall, RegisterReply,
 };

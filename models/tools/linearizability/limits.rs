@@ -10,7 +10,7 @@ pub enum Verdict {
     Valid,
     /// No such order exists.
     Invalid,
-    /// The search reached a limit, or the history does not settle the question.
+    /// The search reached a limit.
     Unknown(Limit),
 }
 
@@ -24,12 +24,6 @@ pub enum Limit {
     /// The search of this key was abandoned, because a violation on another key already decides the
     /// verdict.
     Violation,
-    /// No reply could have shown a violation. The checks of this library call such a history valid;
-    /// `check-history` does not, so that a cluster which answers nothing cannot pass a test.
-    Vacuous,
-    /// The history is invalid for a model that `check-history` guessed, but not for another that
-    /// fits it too.
-    Ambiguous,
 }
 
 impl Display for Limit {
@@ -38,8 +32,6 @@ impl Display for Limit {
             Self::Time => "the time limit",
             Self::Memory => "the memory limit",
             Self::Violation => "a violation elsewhere",
-            Self::Vacuous => "a lack of replies",
-            Self::Ambiguous => "doubt about the model",
         })
     }
 }

@@ -5,11 +5,11 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use crate::explanation::{Explanation, Refutation, Violation, ids};
+use crate::explanation::{Explanation, Refutation, Violation};
 use crate::history::{History, OperationId};
 use crate::limits::{Budget, Limit, Limits, Verdict};
 use crate::object::{NEVER, Object, Typed};
-use crate::portfolio::{Portfolio, answers, returned_by};
+use crate::portfolio::{Portfolio, returned_by};
 use crate::specification::{OperationOf, Specification};
 
 /// The minimum of work that is still spent on the other parts after one part is refuted.
@@ -26,27 +26,16 @@ pub struct Report {
     pub order: Vec<OperationId>,
     /// The parts that are not linearizable.
     pub violations: Vec<Violation>,
-    /// The parts without a verdict.
-    pub undecided: Vec<Undecided>,
-}
-
-/// The progress of a search that ended early.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Undecided {
-    /// The limit that ended the search.
-    pub limit: Limit,
-    /// The first operation of the part.
-    pub first: OperationId,
-    /// The longest valid order that was found.
-    pub explained: Vec<OperationId>,
+    /// The limit that ended the search of the first part without a verdict, if there is one.
+    pub undecided: Option<Limit>,
 }
 
 impl Report {
     /// The verdict on the whole history.
     pub fn verdict(&self) -> Verdict {
-        match (self.violations.first(), self.undecided.first()) {
+        match (self.violations.first(), self.undecided) {
             (Some(_), _) => Verdict::Invalid,
-            (None, Some(undecided)) => Verdict::Unknown(undecided.limit),
+            (None, Some(limit)) => Verdict::Unknown(limit),
             (None, None) => Verdict::Valid,
         }
     }
@@ -58,31 +47,8 @@ pub fn check<S: Specification>(
     operations: &[OperationOf<'_, S>],
     limits: Limits,
 ) -> Report {
-    check_parts(initial, by_key::<S>(operations), limits)
-}
-
-/// Does the same as [`check`] for operations that the caller has partitioned: each list is the
-/// history of an object of its own, such as one of many queues.
-pub fn check_parts<S: Specification>(
-    initial: &S,
-    parts: Vec<Vec<OperationOf<'_, S>>>,
-    limits: Limits,
-) -> Report {
-    let parts: Vec<_> = parts
-        .into_iter()
-        .flat_map(|part| by_key::<S>(&part))
-        .collect();
-    report(erase(initial, &parts), Budget::start(limits))
-}
-
-/// Gives the verdict of [`check`] without the cost of an explanation.
-pub fn decide<S: Specification>(
-    initial: &S,
-    operations: &[OperationOf<'_, S>],
-    limits: Limits,
-) -> Verdict {
     let parts = by_key::<S>(operations);
-    search(&mut erase(initial, &parts), Budget::start(limits), 0)
+    report(erase(initial, &parts), Budget::start(limits))
 }
 
 /// Checks that a history is linearizable, without limits on time or memory. Returns a valid order,
@@ -129,33 +95,6 @@ pub fn regular<S: Specification>(
         }
     }
     Ok(())
-}
-
-/// Runs each search strategy alone and without limits, to test the strategies and the hints of a
-/// specification.
-///
-/// The result has a list for each part, with the answer of each strategy that reached one: a valid
-/// order, or none if no order exists. An order must contain every operation that returned, except
-/// for the `optional` ones. The first strategy uses no hint except which operations are reads, so
-/// it can serve as the reference.
-pub fn verdicts_by_strategy<S: Specification>(
-    initial: &S,
-    operations: &[OperationOf<'_, S>],
-    optional: &[OperationId],
-) -> Vec<Vec<Option<Vec<OperationId>>>> {
-    let verdicts = |part: &Vec<OperationOf<'_, S>>| {
-        let required = part
-            .iter()
-            .map(|one| one.returned_at.is_some() && !optional.contains(&one.id));
-        let mut object = Typed::new(initial, part);
-        let answers =
-            answers(&mut object, &required.collect::<Vec<_>>()).expect("there is no limit");
-        answers
-            .into_iter()
-            .map(|answer| Some(ids(&object, &answer?)))
-            .collect()
-    };
-    by_key::<S>(operations).iter().map(verdicts).collect()
 }
 
 /// The operations of each key, sorted by the time of their calls.
@@ -217,8 +156,8 @@ struct Paused {
 
 /// Searches the parts in turns. After the first violation, the remaining parts share `extra` units
 /// of work.
-fn search(parts: &mut [Part<'_>], budget: Budget, mut extra: usize) -> Verdict {
-    let mut verdict = Verdict::Valid;
+fn search(parts: &mut [Part<'_>], budget: Budget, mut extra: usize) {
+    let mut is_refuted = false;
     let mut unstarted = 0..parts.len();
     let mut held = 0;
     // A part that runs out of memory while paused searches hold some of it is deferred. Its search
@@ -238,12 +177,12 @@ fn search(parts: &mut [Part<'_>], budget: Budget, mut extra: usize) -> Verdict {
             bytes,
         }) = next.or_else(|| deferred.pop())
         else {
-            return verdict;
+            return;
         };
         let part = &mut parts[at];
         let before = portfolio.work;
         held -= bytes;
-        let answer = if verdict == Verdict::Invalid && extra == 0 {
+        let answer = if is_refuted && extra == 0 {
             Err(Limit::Violation)
         } else {
             budget
@@ -251,7 +190,7 @@ fn search(parts: &mut [Part<'_>], budget: Budget, mut extra: usize) -> Verdict {
                 .and_then(|()| portfolio.turn(&mut *part.object, budget.without(held)))
         };
         part.work = portfolio.work;
-        if verdict == Verdict::Invalid {
+        if is_refuted {
             extra = extra.saturating_sub(part.work - before);
         }
         match answer {
@@ -280,9 +219,7 @@ fn search(parts: &mut [Part<'_>], budget: Budget, mut extra: usize) -> Verdict {
             Ok(Some(None)) | Err(_) => {
                 part.order = portfolio.stop(&mut *part.object);
                 part.verdict = answer.map_or_else(Verdict::Unknown, |_| Verdict::Invalid);
-                if verdict != Verdict::Invalid {
-                    verdict = part.verdict;
-                }
+                is_refuted |= part.verdict == Verdict::Invalid;
             }
         }
     }
@@ -347,13 +284,7 @@ fn report(mut parts: Vec<Part<'_>>, budget: Budget) -> Report {
                     .push(Explanation::new(&mut *object, budget, work).minimize(order));
             }
             Verdict::Unknown(limit) => {
-                let first = object.span(0).id;
-                let explained = ids(&*object, &order);
-                report.undecided.push(Undecided {
-                    limit,
-                    first,
-                    explained,
-                });
+                report.undecided.get_or_insert(limit);
             }
         }
     }

@@ -43,8 +43,8 @@ pub(crate) trait Object {
     fn effect(&mut self, operation: usize) -> Effect<State>;
     /// The representative of the operations that have the same call and reply as this one.
     fn class(&mut self, operation: usize) -> usize;
-    fn may_lead_to(&self, state: State, kinds: u8, operation: usize) -> bool;
-    fn precedences(&self, required: &[bool], before: &mut dyn FnMut(usize, usize));
+    /// True if `operation` can give its reply in `state` or, if it has none, changes `state`.
+    fn may_see(&self, state: State, operation: usize) -> bool;
     /// The memory of the interned states.
     fn bytes(&self) -> usize;
     /// Frees all states but the initial one.
@@ -117,7 +117,7 @@ impl<S: Specification> Object for Typed<'_, S> {
             self.states.push(self.states[NEXT].clone());
             // The hashed bytes understate the size of the state, since they leave out pointers,
             // spare capacity and the allocator's headers.
-            self.heap_bytes += 2 * hasher.1 + 32 + S::UNHASHED_BYTES;
+            self.heap_bytes += 2 * hasher.1 + 32;
         }
         state
     }
@@ -137,7 +137,7 @@ impl<S: Specification> Object for Typed<'_, S> {
             Effect::Reads => Effect::Reads,
             Effect::Overwrites(state) => Effect::Overwrites(intern(state)),
             Effect::Replaces(state) => Effect::Replaces(intern(state)),
-            Effect::Updates { kinds, is_blind } => Effect::Updates { kinds, is_blind },
+            Effect::Updates => Effect::Updates,
         }
     }
 
@@ -158,19 +158,11 @@ impl<S: Specification> Object for Typed<'_, S> {
         }
     }
 
-    fn may_lead_to(&self, state: State, kinds: u8, operation: usize) -> bool {
+    fn may_see(&self, state: State, operation: usize) -> bool {
         let state = &self.states[state];
         let operation = &self.operations[operation];
-        if kinds != 0 {
-            return S::may_lead_to(state, kinds, operation.call, operation.reply);
-        }
         let next = S::allows(state, operation.call, operation.reply);
         next.is_some_and(|next| operation.reply.is_some() || next != *state)
-    }
-
-    fn precedences(&self, required: &[bool], before: &mut dyn FnMut(usize, usize)) {
-        self.specification
-            .precedences(self.operations, required, before);
     }
 
     fn bytes(&self) -> usize {

@@ -52,11 +52,7 @@ pub(crate) struct Item {
 
 impl Item {
     pub(crate) fn is_observer(&self) -> bool {
-        self.has_reply
-            && !matches!(
-                self.effect,
-                Effect::Overwrites(_) | Effect::Updates { is_blind: true, .. }
-            )
+        self.has_reply && !matches!(self.effect, Effect::Overwrites(_))
     }
 
     /// True for a *barrier*: a required write that has certainly replaced the earlier state by its
@@ -73,7 +69,7 @@ impl Item {
     fn written(&self) -> Option<State> {
         match self.effect {
             Effect::Overwrites(state) | Effect::Replaces(state) => Some(state),
-            Effect::Reads | Effect::Updates { .. } => None,
+            Effect::Reads | Effect::Updates => None,
         }
     }
 }
@@ -96,9 +92,9 @@ pub(crate) struct Problem {
     /// The items that are [`Item::is_conditional`]. Of a class of pending items, only the last is
     /// listed.
     pub(crate) conditionals: Vec<usize>,
-    /// The union of the kinds of all updates. None if the specification gives no hints about them,
-    /// or the problem is [`Problem::plain`].
-    pub(crate) kinds: Option<u8>,
+    /// True if the sources of observers were deduced, which needs a problem without any
+    /// [`Effect::Updates`].
+    pub(crate) has_sources: bool,
     /// True if the deductions show that no valid order can contain all required operations.
     pub(crate) is_refuted: bool,
     /// Pairs `(later, earlier)` of operations whose order is known. [`Self::sort`] moves them into
@@ -113,20 +109,14 @@ impl Problem {
     }
 
     /// Builds the problem, and narrows it with the hints of the specification. The hints show which
-    /// operations must precede others, which writes each observer may have seen, and which
-    /// operations can be left out.
+    /// writes each observer may have seen, and which operations can be left out.
     pub(crate) fn deduced(
         object: &mut dyn Object,
         required: &[bool],
         budget: Budget,
     ) -> Result<Self, Limit> {
         let mut problem = Self::unsorted(object, required);
-        let edges_max = budget.memory_bytes / 256;
-        object.precedences(required, &mut |earlier, later| {
-            problem.order(earlier, later);
-            problem.edges.truncate(edges_max);
-        });
-        let mut all_kinds = 0;
+        problem.has_sources = true;
         for item in &mut problem.items {
             item.is_excluded |= item.called > item.deadline;
             if item.is_excluded || item.effect == Effect::Reads {
@@ -134,13 +124,10 @@ impl Problem {
             }
             item.effect = object.effect(item.operation);
             item.class = object.class(item.operation);
-            if let Effect::Updates { kinds, .. } = item.effect {
-                all_kinds |= kinds;
-            }
+            problem.has_sources &= item.effect != Effect::Updates;
         }
-        if all_kinds != u8::MAX {
-            problem.kinds = Some(all_kinds);
-            problem.find_sources(object, all_kinds, budget)?;
+        if problem.has_sources {
+            problem.find_sources(object, budget)?;
         }
         let mut problem = problem.sort();
         let items = &problem.items;
@@ -170,7 +157,11 @@ impl Problem {
                 is_required,
                 has_reply: span.has_reply,
                 is_excluded: reads && !is_required,
-                effect: if reads { Effect::Reads } else { Effect::ANY },
+                effect: if reads {
+                    Effect::Reads
+                } else {
+                    Effect::Updates
+                },
                 class: if is_pending {
                     object.class(operation)
                 } else {
@@ -191,7 +182,7 @@ impl Problem {
         }
     }
 
-    /// Records that `earlier` must precede `later`, a fact such as [`Object::precedences`] reports.
+    /// Records that `earlier` must precede `later` in every order that contains `later`.
     fn order(&mut self, earlier: usize, later: usize) {
         // An operation that has to precede itself is excluded.
         let Ok([first, second]) = self.items.get_disjoint_mut([earlier, later]) else {
@@ -211,12 +202,7 @@ impl Problem {
         }
     }
 
-    fn find_sources(
-        &mut self,
-        object: &dyn Object,
-        kinds: u8,
-        budget: Budget,
-    ) -> Result<(), Limit> {
+    fn find_sources(&mut self, object: &dyn Object, budget: Budget) -> Result<(), Limit> {
         let writes = Writes::new(&self.items);
         let mut expires = vec![0; self.items.len()];
         let mut all_expire = 0;
@@ -231,7 +217,7 @@ impl Problem {
             }
             let items = &self.items;
             let end = self.items[at].deadline + 1;
-            let leads = |state| object.may_lead_to(state, kinds, at);
+            let leads = |state| object.may_see(state, at);
             let since = writes.overwritten_before(items[at].called);
             let Some(candidates) = writes.between(since.unwrap_or(0), end) else {
                 // There are too many writes to examine, so assume that this observer may see any.
@@ -272,7 +258,7 @@ impl Problem {
                 self.lists.extend(&sources);
             }
         }
-        self.expire(object, kinds, &writes, &|at| all_expire.max(expires[at]));
+        self.expire(object, &writes, &|at| all_expire.max(expires[at]));
         // Observers are handled from last to first. A source that becomes required may itself be an
         // observer, such as a compare-and-swap, and then makes its own source required in turn.
         only_sources
@@ -284,13 +270,7 @@ impl Problem {
 
     /// Sets the `expires` field of each write. A write never expires if a conditional write of
     /// unknown outcome may depend on its value.
-    fn expire(
-        &mut self,
-        object: &dyn Object,
-        kinds: u8,
-        writes: &Writes,
-        expiry: &dyn Fn(usize) -> usize,
-    ) {
+    fn expire(&mut self, object: &dyn Object, writes: &Writes, expiry: &dyn Fn(usize) -> usize) {
         let classes = writes
             .pending
             .iter()
@@ -303,9 +283,7 @@ impl Problem {
         for class in classes {
             let enables = |state| {
                 conditionals.len() > WRITES_MAX
-                    || conditionals
-                        .iter()
-                        .any(|&at| object.may_lead_to(state, kinds, at))
+                    || conditionals.iter().any(|&at| object.may_see(state, at))
             };
             if !self.items[class[0]].written().is_some_and(enables) {
                 class

@@ -549,9 +549,9 @@ impl Search {
     /// [`UNOBSERVABLE`]. Returns none for a dead end, where a required observer can no longer get
     /// its reply.
     fn outlook(&mut self, problem: &Problem, object: &dyn Object, state: State) -> Option<State> {
-        let Some(kinds) = problem.kinds else {
+        if !problem.has_sources {
             return Some(state);
-        };
+        }
         let items = &problem.items;
         let deadline = self.deadline();
         let remains = |item: &&Item| self.taken[item.operation] == 0;
@@ -588,7 +588,7 @@ impl Search {
                 .is_some_and(|sources| self.remaining(sources).is_none());
             if needs_state || !is_observable {
                 self.work += 1;
-                let leads = object.may_lead_to(state, kinds, item.operation);
+                let leads = object.may_see(state, item.operation);
                 if needs_state && !leads {
                     return None;
                 }
@@ -602,7 +602,7 @@ impl Search {
             .filter(remains);
         let is_observable = is_observable
             || problem.conditionals.len() > LOOKAHEAD
-            || conditionals.any(|item| object.may_lead_to(state, kinds, item.operation));
+            || conditionals.any(|item| object.may_see(state, item.operation));
         Some(if is_observable { state } else { UNOBSERVABLE })
     }
 

@@ -14,9 +14,8 @@ pub type OperationOf<'a, S> =
 /// store. A history is then linearizable if and only if that of each part is (Herlihy & Wing,
 /// theorem 1), so no state of the whole object is needed.
 ///
-/// [`effect`](Self::effect), [`may_lead_to`](Self::may_lead_to) and
-/// [`precedences`](Self::precedences) are optional hints that shorten the search. A false hint
-/// gives false verdicts: test them with [`verdicts_by_strategy`](crate::verdicts_by_strategy).
+/// [`effect`](Self::effect) is an optional hint that shortens the search. A false hint gives false
+/// verdicts.
 pub trait Specification {
     /// A call of a client.
     type Call: Eq + Hash;
@@ -26,9 +25,6 @@ pub trait Specification {
     type Key: Ord;
     /// The state of one part.
     type Part: Clone + Eq + Hash;
-
-    /// The bytes that a state allocates and its `Hash` does not visit, for the memory limit.
-    const UNHASHED_BYTES: usize = 0;
 
     /// The part that a call concerns.
     fn key_of(call: &Self::Call) -> &Self::Key;
@@ -58,33 +54,8 @@ pub trait Specification {
         if Self::only_reads(call) {
             Effect::Reads
         } else {
-            Effect::ANY
+            Effect::Updates
         }
-    }
-
-    /// Whether the call may give `reply` in this state, or in any state that is reachable from it
-    /// by [`Effect::Updates`] of these `kinds`. For a call without a reply, whether the call may
-    /// change one of those states. Returning true is always safe.
-    fn may_lead_to(
-        _part: &Self::Part,
-        _kinds: u8,
-        _call: &Self::Call,
-        _reply: Option<&Self::Reply>,
-    ) -> bool {
-        true
-    }
-
-    /// Reports facts about all valid orders that contain the `required` operations and any of the
-    /// others. `before(a, b)` says that in every such order that contains operation `b`, operation
-    /// `a` comes before it. `before(b, b)` says that if there is a valid order, there is one
-    /// without `b`. `a` and `b` are indices into `operations`, which has the operations of one
-    /// part, sorted by time of call.
-    fn precedences(
-        &self,
-        _operations: &[OperationOf<'_, Self>],
-        _required: &[bool],
-        _before: &mut dyn FnMut(usize, usize),
-    ) {
     }
 }
 
@@ -99,19 +70,6 @@ pub enum Effect<P> {
     /// is. If the operation has no reply, it is possible in the remaining states too, and leaves
     /// them unchanged.
     Replaces(P),
-    /// Results in a state that depends on the previous one.
-    Updates {
-        /// One or more bits, whose meaning is up to [`Specification::may_lead_to`].
-        kinds: u8,
-        /// True if the operation is possible in every state.
-        is_blind: bool,
-    },
-}
-
-impl<P> Effect<P> {
-    /// An effect of which nothing is known.
-    pub const ANY: Self = Self::Updates {
-        kinds: u8::MAX,
-        is_blind: false,
-    };
+    /// Results in a state that depends on the previous one. This is true of any operation.
+    Updates,
 }

@@ -10,7 +10,7 @@
 //! forever, without any crash or lost message: they move in *lockstep*. So each client draws its
 //! wait at random, from zero up to the current bound, which is called *full jitter*. No state holds
 //! a random number. The wait is a timer: the checker tries every order in which timers can fire,
-//! and the runtime draws the delay from [`Machine::delay`].
+//! and the adapter draws the delay from [`Machine::delay`].
 //!
 //! - **Source.** Metcalfe and Boggs, *Ethernet: Distributed Packet Switching for Local Computer
 //!   Networks*, CACM 19(7), 1976 (binary exponential back-off, drawn at random); Brooker,
@@ -60,6 +60,8 @@ use serde::{Deserialize, Serialize};
 
 use quorate_machine::protocol::Answer;
 use quorate_machine::{CallId, Machine, Map, NodeId, Outbox, State};
+
+pub mod client;
 
 /// One node: the server, or a client.
 ///
@@ -267,10 +269,6 @@ impl Machine for Backoff {
             Event::Refused { call_id } => Some((*call_id, Answer::Refused)),
             Event::Tried { .. } | Event::Waits { .. } => None,
         }
-    }
-
-    fn node_id(&self) -> Option<NodeId> {
-        Some(self.me)
     }
 }
 

@@ -70,6 +70,8 @@ use quorate_machine::protocol::Answer;
 use quorate_machine::{CallId, Machine, Map, NodeId, NodeSet, Outbox, Seq, State};
 use quorate_values::timeouts::{Timeout, spread};
 
+pub mod client;
+
 /// The default maximum number of items in a batch.
 pub const ITEMS_MAX: u32 = 64;
 /// The default maximum total size of a batch's items, in bytes. The items and their length prefixes
@@ -424,10 +426,6 @@ impl Machine for Batch {
             Event::Refused { call_id, .. } => Some((*call_id, Answer::Refused)),
             Event::Queued { .. } | Event::Sent { .. } | Event::Appended { .. } => None,
         }
-    }
-
-    fn node_id(&self) -> Option<NodeId> {
-        Some(self.me)
     }
 }
 

@@ -71,6 +71,7 @@ use quorate_values::timeouts::{Timeout, spread};
 
 pub use quorate_values::operation_id::OperationId as RequestId;
 
+pub mod client;
 mod origin;
 mod reader;
 
@@ -548,9 +549,5 @@ impl Machine for Cache {
             Event::Unknown { call_id } => Some((*call_id, Answer::Unknown)),
             Event::Ticked | Event::Stored { .. } => None,
         }
-    }
-
-    fn node_id(&self) -> Option<NodeId> {
-        Some(self.me)
     }
 }

@@ -23,10 +23,10 @@
 //! - **Assumes.** The server's disk keeps what it acknowledged. A caller that crashes forgets its
 //!   calls; its application then tries again with the same request id, through any caller. An
 //!   answer names only its call, so a caller is never given one call id twice, even after a crash.
-//! - **Leaves out.** Several servers: a cluster counts as one server here, and the runtime chooses
+//! - **Leaves out.** Several servers: a cluster counts as one server here, and its host chooses
 //!   the member that answers. A replicated server needs bounded records that are part of the
 //!   replicated state: [`quorate_values::kv::Records`]. Forgetting clients: the server keeps a
-//!   session for each that ever called. Randomness: the runtime draws delays from
+//!   session for each that ever called. Randomness: the adapter draws delays from
 //!   [`Machine::delay`], and the checker tries every order of timers ([`crate::backoff`] shows why
 //!   delays must be random).
 //!
@@ -79,6 +79,7 @@ use quorate_machine::{CallId, Element, Machine, Map, NodeId, Outbox, State, Valu
 
 mod breaker;
 mod bulkhead;
+pub mod client;
 mod retry;
 mod session;
 
@@ -576,10 +577,6 @@ impl<W: Work> Machine for Service<W> {
             | Event::Cooled { .. }
             | Event::Executed { .. } => None,
         }
-    }
-
-    fn node_id(&self) -> Option<NodeId> {
-        Some(self.me)
     }
 }
 

@@ -81,6 +81,7 @@ use quorate_machine::{CallId, Machine, Map, NodeId, NodeSet, Outbox, Quorums, St
 use quorate_values::timeouts::spread;
 
 mod acceptor;
+mod client;
 mod leader;
 pub mod unchecked;
 
@@ -396,10 +397,6 @@ impl Machine for PaxosCommit {
 
     fn answered(event: &Event) -> Option<(CallId, Answer<()>)> {
         crate::two_phase_commit::Commit::answered(event)
-    }
-
-    fn node_id(&self) -> Option<NodeId> {
-        Some(self.me)
     }
 }
 

@@ -77,6 +77,7 @@ use quorate_machine::{CallId, Machine, Map, NodeId, NodeSet, Outbox, State};
 use quorate_values::timeouts::spread;
 
 mod branches;
+pub mod client;
 
 pub(crate) use branches::fits;
 pub use branches::{
@@ -453,10 +454,6 @@ impl Machine for Commit {
             | Event::Decided { .. }
             | Event::TimedOut { .. } => None,
         }
-    }
-
-    fn node_id(&self) -> Option<NodeId> {
-        Some(self.me)
     }
 }
 

@@ -217,10 +217,6 @@ impl<K: Keys> Machine for Pbft<K> {
         }
     }
 
-    fn byzantine_max(&self) -> usize {
-        self.sizes.honest - 1
-    }
-
     fn delay(&self, timer: &Timer) -> Range<Duration> {
         match timer {
             // §4.5.2: the timeout doubles with each view that fails.
@@ -278,10 +274,6 @@ impl<K: Keys> Machine for Pbft<K> {
             | Event::Transferred { .. }
             | Event::Entered { .. } => None,
         }
-    }
-
-    fn node_id(&self) -> Option<NodeId> {
-        Some(self.me)
     }
 }
 

@@ -373,10 +373,6 @@ impl<A: Application> Machine for Raft<A> {
             | Event::LeaseEnded { .. } => None,
         }
     }
-
-    fn node_id(&self) -> Option<NodeId> {
-        Some(self.me)
-    }
 }
 
 // The rules about terms and roles, which all handlers share.

@@ -68,6 +68,7 @@ use serde::{Deserialize, Serialize};
 use quorate_machine::protocol::Answer;
 use quorate_machine::{CallId, Machine, Map, NodeId, NodeSet, Outbox, State};
 
+pub mod client;
 pub mod phi;
 
 /// One node of the heartbeat failure detector.
@@ -332,10 +333,6 @@ impl Machine for Detector {
             Event::Suspects { call_id, .. } => Some((*call_id, Answer::Reply(()))),
             Event::Suspected { .. } | Event::Trusted { .. } => None,
         }
-    }
-
-    fn node_id(&self) -> Option<NodeId> {
-        Some(self.me)
     }
 }
 

@@ -78,6 +78,7 @@ use quorate_machine::{CallId, Machine, Map, NodeId, NodeSet, Outbox, State};
 pub use quorate_values::operation_id::OperationId as RequestId;
 
 mod authority;
+pub mod client;
 mod holder;
 mod resource;
 
@@ -454,10 +455,6 @@ impl Machine for Lease {
             Outcome::GaveUp | Outcome::Fenced | Outcome::Unknown => Answer::Unknown,
         };
         Some((*call_id, answer))
-    }
-
-    fn node_id(&self) -> Option<NodeId> {
-        Some(self.me)
     }
 }
 

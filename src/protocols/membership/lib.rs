@@ -71,6 +71,7 @@
 
 extern crate alloc;
 
+pub mod client;
 pub mod detector;
 pub mod lease;
 pub mod singleton;
@@ -272,10 +273,6 @@ impl Machine for Membership {
             Event::Swim(event) => Swim::answered(event),
             Event::Singleton(event) => Singleton::answered(event),
         }
-    }
-
-    fn node_id(&self) -> Option<NodeId> {
-        Some(self.swim.me)
     }
 }
 

@@ -339,10 +339,6 @@ impl Machine for Singleton {
             Event::Decided(_) => None,
         }
     }
-
-    fn node_id(&self) -> Option<NodeId> {
-        Some(self.lease.me)
-    }
 }
 
 impl Singleton {

@@ -82,6 +82,7 @@ use serde::{Deserialize, Serialize};
 use quorate_machine::protocol;
 use quorate_machine::{CallId, Machine, Map, NodeId, NodeSet, Outbox, State};
 
+pub mod client;
 mod roster;
 mod view;
 
@@ -447,10 +448,6 @@ impl Machine for SplitBrain {
             Event::Answered { call_id, .. } => Some((*call_id, protocol::Answer::Reply(()))),
             Event::StatusChanged(_) => None,
         }
-    }
-
-    fn node_id(&self) -> Option<NodeId> {
-        Some(self.me)
     }
 }
 

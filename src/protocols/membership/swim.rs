@@ -93,6 +93,7 @@ use quorate_machine::protocol::Answer;
 use quorate_machine::{CallId, Machine, Map, NodeId, NodeSet, Outbox, State};
 use quorate_values::group::{Group, MEMBERS_MAX};
 
+pub mod client;
 mod probe;
 mod view;
 
@@ -617,10 +618,6 @@ impl Machine for Swim {
             | Event::Suspected { .. }
             | Event::Changed { .. } => None,
         }
-    }
-
-    fn node_id(&self) -> Option<NodeId> {
-        Some(self.me)
     }
 }
 

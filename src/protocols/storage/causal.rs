@@ -79,6 +79,7 @@ use quorate_values::clock::{Dot, Stamp, Vector};
 use quorate_values::kv::{FromOperation, IntoReply, Operation, Reply};
 use quorate_values::timeouts::spread;
 
+pub mod client;
 mod durable;
 mod resending;
 mod stability;
@@ -491,10 +492,6 @@ impl Machine for Causal {
             Event::Refused { call_id, .. } => Some((*call_id, Answer::Refused)),
             Event::Sent(_) | Event::Delivered(_) => None,
         }
-    }
-
-    fn node_id(&self) -> Option<NodeId> {
-        Some(self.me)
     }
 }
 

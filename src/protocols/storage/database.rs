@@ -322,10 +322,6 @@ impl Machine for Database {
             } => Some((*call_id, protocol::Answer::Unknown)),
         }
     }
-
-    fn node_id(&self) -> Option<NodeId> {
-        Some(self.me)
-    }
 }
 
 impl Database {

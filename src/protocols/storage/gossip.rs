@@ -23,7 +23,8 @@
 //! - **Assumes.** The members are known, a [`Group`] of up to 1,000. They crash and restart, and
 //!   their disks keep what they acknowledged. Safety assumes nothing about the network or time.
 //! - **Leaves out.** Changing the members, and sessions: a client that moves between nodes may read
-//!   an older value than before, which [`crate::causal`] prevents.
+//!   an older value than before, which [`crate::causal`] prevents. All siblings of a key travel in
+//!   one message, and more than about 100 of the largest size do not fit a datagram.
 //!
 //! The book's page `models/book/protocols/gossip.md` has the promises, assumptions and limits,
 //! and says what frees each thing that a node stores. [`Gossip::new`] states the costs.
@@ -84,6 +85,7 @@ use quorate_values::clock::{Exhausted, Version};
 use quorate_values::group::Group;
 use quorate_values::timeouts::{spread, spread_by_fraction};
 
+pub mod client;
 mod exchange;
 mod message;
 mod poll;
@@ -322,10 +324,6 @@ impl Machine for Gossip {
             }
             Event::Refused { call_id, .. } => Some((*call_id, Answer::Refused)),
         }
-    }
-
-    fn node_id(&self) -> Option<NodeId> {
-        Some(self.me)
     }
 }
 

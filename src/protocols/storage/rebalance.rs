@@ -98,6 +98,7 @@ use quorate_machine::{CallId, Machine, Map, NodeId, NodeSet, Outbox, Output, Sta
 use quorate_values::ring::{Epoch, Member, Move, Rack, Ring, RingError, Token};
 use quorate_values::timeouts::spread;
 
+pub mod client;
 mod log;
 mod steps;
 mod streaming;
@@ -500,10 +501,6 @@ impl Machine for Rebalance {
             } => Some((*call_id, Answer::Refused)),
             Event::Proposed { .. } | Event::Learned { .. } | Event::Streamed { .. } => None,
         }
-    }
-
-    fn node_id(&self) -> Option<NodeId> {
-        Some(self.database.me)
     }
 }
 

@@ -65,6 +65,8 @@ use quorate_values::timeouts::spread;
 
 pub use quorate_values::operation_id::OperationId as Operation;
 
+pub mod client;
+
 /// The maximum length of a key, in bytes. The longest key and the longest value together fit in one
 /// datagram.
 pub const KEY_BYTES_MAX: usize = 128;
@@ -488,10 +490,6 @@ impl Machine for Register {
             }
             Event::Refused { call_id, .. } => Some((*call_id, Answer::Refused)),
         }
-    }
-
-    fn node_id(&self) -> Option<NodeId> {
-        Some(self.me)
     }
 }
 

@@ -69,6 +69,8 @@ use quorate_values::clock::Stamp;
 use quorate_values::merkle::keyed::{KeyHasher, KeyedTree, Place, Shape};
 use quorate_values::timeouts::spread;
 
+pub mod client;
+
 /// Longest key, in bytes.
 pub const KEY_BYTES_MAX: usize = 128;
 /// Longest value, in bytes.
@@ -365,10 +367,6 @@ impl<H: KeyHasher> Machine for Sync<H> {
             Event::Refused { call_id } => Some((*call_id, Answer::Refused)),
             Event::Stored { .. } => None,
         }
-    }
-
-    fn node_id(&self) -> Option<NodeId> {
-        Some(self.me)
     }
 }
 

@@ -1,237 +1,155 @@
-//! Datagrams from n1 into the transport of n0, which decodes them as messages of each protocol.
+//! Datagrams from n1 into the transports of n0, over a loopback socket.
 
-use std::collections::BTreeSet;
-use std::io::{self, Write as _};
-use std::net::SocketAddr;
+use std::convert::Infallible;
+use std::io;
+use std::net::UdpSocket;
 use std::time::Duration;
 
-use quorate_machine::{Input, NodeId};
-use quorate_runtime::net::{self, Form, Received, SecretKey, Socket, Transport, Wire};
-use quorate_runtime::{Effect, Identity, Runner};
-use quorate_server::served::{BuiltIn, Command, Factory, FromSettings, Served, Visitor};
-use quorate_server::settings::Cluster;
-use tempfile::TempDir;
+use quorate_machine::encoding::{decode, encode};
+use quorate_machine::{Input, NodeId, NodeSet, Output, boot, step};
+use quorate_protocols::consensus::raft::{Message, Raft, Timer};
+use quorate_quic::Quic;
+use quorate_udp::{Keys, Options, Received, SecretKey, Transport, Udp};
 
-use super::{Case, Outcome, settings};
+use super::{Case, Outcome};
 
 const RECEIVER: NodeId = NodeId(0);
 const SENDER: NodeId = NodeId(1);
-/// The forms of payloads, by the byte that precedes a payload in an input.
-const FORMS: [Form; 3] = [Form::Whole, Form::Compressed, Form::Several];
-/// The bytes between two payloads of an input. Unlike a length, a separator survives insertions and
-/// deletions.
-const SEPARATOR: &[u8] = b"<next>";
+const FINGERPRINT: u32 = 7;
+/// The length of the checksum with which a plain datagram begins.
+const CHECKSUM_BYTES: usize = 4;
 
-/// Three cases for each protocol: payloads, which get a valid frame so that they reach the decoder;
-/// whole frames; and handshakes.
+type Bind<T> = fn(&Options, u32) -> io::Result<T>;
+
+/// Three cases: plain datagrams; their contents, which get a valid checksum so that they reach the
+/// parser and the decoder of Raft's messages; and the first packets of QUIC handshakes.
 pub(crate) fn cases() -> Vec<Case> {
-    let cases = BuiltIn::ALL.map(|protocol| protocol.visit(Cases(protocol)));
-    cases.into_iter().flatten().collect()
-}
+    let messages = election();
+    let mut datagrams: Vec<_> = messages
+        .chunks(1)
+        .map(|alone| first_datagram(Udp::bind, alone))
+        .collect();
+    datagrams.push(first_datagram(Udp::bind, &messages));
 
-struct Cases(BuiltIn);
-
-impl Visitor for Cases {
-    type Output = [Case; 3];
-
-    fn visit<M: FromSettings>(self, _: Factory<M>) -> [Case; 3] {
-        let name = self.0.name();
-        let directory = TempDir::new().unwrap();
-        let settings = settings(&directory, name, 4);
-        let cluster = settings[0].cluster(&BuiltIn::profiles()).unwrap();
-        let local = |id: usize| settings[id].local_member(&cluster).unwrap();
-        let machines = (0..4).map(|id| M::machine_with_keys(&cluster, &local(id)).unwrap());
-        let payloads = payloads(machines.collect());
-
-        let member = |node| Member {
-            identity: M::identity(&cluster, node),
-            cluster: cluster.clone(),
-        };
-        let receiver = member(RECEIVER);
-        let sender = member(SENDER);
-        let wire = Wire::new(&sender.identity);
-        let mut opener = sender.transport_with_keys(local(1).secret(&cluster).unwrap());
-        opener.send(RECEIVER, &());
-        opener.flush();
-        let handshake = opener.socket_mut::<Inbox>().sent.take().unwrap();
-
-        let secret = local(0).secret(&cluster).unwrap();
-        let frames = Case {
-            name: format!("{name}-frames"),
-            seeds: payloads
-                .iter()
-                .map(|(form, payload)| wire.frame(*form, RECEIVER, payload))
-                .collect(),
-            is_sealed: true,
-            run: Box::new({
-                let receiver = receiver.clone();
-                move |input| deliver::<M>(receiver.transport(), [input.to_vec()])
-            }),
-        };
-        let handshakes = Case {
-            name: format!("{name}-handshakes"),
-            seeds: vec![handshake],
-            is_sealed: true,
-            run: Box::new({
-                let receiver = receiver.clone();
-                move |input| {
-                    let transport = receiver.transport_with_keys(secret.clone());
-                    let outcome = deliver::<M>(transport, [input.to_vec()]);
-                    assert_eq!(outcome, Outcome::Refused, "a message needs a session");
-                    outcome
-                }
-            }),
-        };
-        let payloads = Case {
-            name: format!("{name}-payloads"),
-            seeds: sequences(&payloads),
-            is_sealed: false,
-            run: Box::new(move |input| deliver::<M>(receiver.transport(), framed(&wire, input))),
-        };
-        [payloads, frames, handshakes]
-    }
-}
-
-/// The datagrams of an input that lists payloads, each after the byte for its form.
-fn framed(wire: &Wire, mut input: &[u8]) -> Vec<Vec<u8>> {
-    let mut datagrams = Vec::new();
-    while let Some((form, rest)) = input.split_first() {
-        let form = FORMS[usize::from(*form) % FORMS.len()];
-        let mut windows = rest.windows(SEPARATOR.len());
-        let end = windows.position(|it| it == SEPARATOR).unwrap_or(rest.len());
-        datagrams.push(wire.frame(form, RECEIVER, &rest[..end]));
-        input = rest.get(end + SEPARATOR.len()..).unwrap_or_default();
-    }
-    datagrams
-}
-
-/// The seeds for [`framed`]: each payload alone, each whole message twice in one datagram, and a
-/// few datagrams in a row.
-fn sequences(payloads: &[(Form, Vec<u8>)]) -> Vec<Vec<u8>> {
-    let piece = |form: Form, payload: &[u8]| {
-        let index = FORMS.iter().position(|known| *known == form).unwrap();
-        [&[u8::try_from(index).unwrap()], payload].concat()
+    let contents = Case {
+        name: "udp-contents".into(),
+        seeds: datagrams
+            .iter()
+            .map(|datagram| datagram[CHECKSUM_BYTES..].to_vec())
+            .collect(),
+        is_sealed: false,
+        run: Box::new(|input| {
+            let datagram = [&crc32fast::hash(input).to_le_bytes(), input].concat();
+            let messages = deliver(Udp::bind, &datagram).unwrap_or_default();
+            let decoded = messages.iter().flat_map(|bytes| decode::<Message>(bytes));
+            Outcome::accepted_if(decoded.count() > 0)
+        }),
     };
-    let mut seeds = Vec::new();
-    for (form, payload) in payloads {
-        seeds.push(piece(*form, payload));
-        if *form == Form::Whole {
-            let length = u16::try_from(payload.len()).unwrap().to_le_bytes();
-            let one = [&length[..], payload].concat();
-            seeds.push(piece(Form::Several, &one.repeat(2)));
-        }
+    let plain = Case {
+        name: "udp-datagrams".into(),
+        seeds: datagrams.clone(),
+        is_sealed: true,
+        run: Box::new(move |input| match deliver(Udp::bind, input) {
+            None => Outcome::Refused,
+            Some(_) if datagrams.iter().any(|seed| seed == input) => Outcome::Accepted,
+            Some(_) => Outcome::Forged,
+        }),
+    };
+    let handshakes = Case {
+        name: "quic-handshakes".into(),
+        seeds: vec![first_datagram(Quic::bind, &messages)],
+        is_sealed: true,
+        run: Box::new(|input| {
+            let messages = deliver(Quic::bind, input);
+            let is_empty = messages.as_ref().is_none_or(Vec::is_empty);
+            assert!(is_empty, "a message needs a session");
+            Outcome::accepted_if(messages.is_some())
+        }),
+    };
+    vec![contents, plain, handshakes]
+}
+
+fn socket() -> UdpSocket {
+    UdpSocket::bind("127.0.0.1:0").unwrap()
+}
+
+/// The options of `node`, at a free address. The keys are fixed, so that a corpus stays valid.
+fn options(node: NodeId, other: &UdpSocket) -> Options {
+    let secret = |node: NodeId| format!("{:064}", node.0).parse::<SecretKey>().unwrap();
+    let mut options = Options::new(node, [other.local_addr().unwrap(); 2], "unused");
+    options.peers.insert(node, socket().local_addr().unwrap());
+    options.keys = Some(Keys {
+        secret: secret(node),
+        public: [RECEIVER, SENDER]
+            .map(|id| (id, secret(id).public()))
+            .into(),
+    });
+    options
+}
+
+/// The first datagram that a transport sends for these messages.
+fn first_datagram<T: Transport>(bind: Bind<T>, messages: &[Vec<u8>]) -> Vec<u8> {
+    let receiver = socket();
+    let mut transport = bind(&options(SENDER, &receiver), FINGERPRINT).unwrap();
+    for message in messages {
+        transport.send(RECEIVER, message).unwrap();
     }
-    let sequence = seeds[..seeds.len().min(3)].join(SEPARATOR);
-    seeds.push(sequence);
-    seeds
+    transport.flush();
+    let mut buffer = vec![0; 1 << 16];
+    let length = receiver.recv(&mut buffer).unwrap();
+    buffer[..length].to_vec()
 }
 
-#[derive(Clone)]
-struct Member {
-    identity: Identity,
-    cluster: Cluster,
-}
+/// Sends a datagram to a new transport. Returns its messages, or `None` if it was dropped.
+fn deliver<T: Transport>(bind: Bind<T>, datagram: &[u8]) -> Option<Vec<Vec<u8>>> {
+    let sender = socket();
+    let marker = socket();
+    let marker_address = marker.local_addr().unwrap();
+    // Another process may take the free address first.
+    let (mut transport, address) = std::iter::repeat_with(|| options(RECEIVER, &sender))
+        .take(10)
+        .find_map(|options| Some((bind(&options, FINGERPRINT).ok()?, options.peers[&RECEIVER])))
+        .unwrap();
+    // This fails if the input is too long for a datagram.
+    sender.send_to(datagram, address).ok()?;
+    // The drop of a second datagram shows that the first has been handled.
+    marker.send_to(b"end", address).unwrap();
 
-impl Member {
-    /// A new transport without keys.
-    fn transport(&self) -> Transport {
-        let inbox = Inbox {
-            datagram: None,
-            sender: self.cluster.members[&SENDER],
-            sent: None,
+    let mut messages = Vec::new();
+    let mut is_dropped = false;
+    let mut has_ended = false;
+    while !has_ended {
+        transport.wait(Some(Duration::from_millis(10))).unwrap();
+        let mut note = |received: Received<'_>| match received {
+            Received::Message(_, message) => messages.push(message.to_vec()),
+            Received::Dropped(source, _) if source == marker_address => has_ended = true,
+            Received::Dropped(..) => is_dropped = true,
         };
-        Transport::with_socket(
-            Box::new(inbox),
-            &self.identity,
-            self.cluster.members.clone(),
-            0,
-        )
-    }
-
-    /// A new transport that knows the public keys of all members.
-    fn transport_with_keys(&self, secret: SecretKey) -> Transport {
-        let public = self.cluster.public_keys.clone();
-        self.transport().with_keys(secret, public)
-    }
-}
-
-/// Gives the datagrams to the transport. They count as accepted if any message is decoded.
-fn deliver<M: Served>(
-    mut transport: Transport,
-    datagrams: impl IntoIterator<Item = Vec<u8>>,
-) -> Outcome {
-    for datagram in datagrams {
-        transport.socket_mut::<Inbox>().datagram = Some(datagram);
-        while !matches!(
-            transport.receive::<M::Message>().unwrap(),
-            Received::Nothing
-        ) {}
+        transport.receive(&mut note).unwrap();
         transport.flush();
     }
-    Outcome::accepted_if(transport.counters.messages_in > 0)
+    (!is_dropped).then_some(messages)
 }
 
-/// A socket with at most one datagram.
-struct Inbox {
-    datagram: Option<Vec<u8>>,
-    sender: SocketAddr,
-    /// The first datagram that was sent.
-    sent: Option<Vec<u8>>,
-}
-
-impl Socket for Inbox {
-    fn receive(&mut self, mut buffer: &mut [u8]) -> io::Result<(usize, SocketAddr)> {
-        let datagram = self.datagram.take().ok_or(io::ErrorKind::WouldBlock)?;
-        Ok((buffer.write(&datagram)?, self.sender))
-    }
-
-    fn send(&mut self, datagram: &[u8], _: SocketAddr) -> io::Result<()> {
-        self.sent.get_or_insert_with(|| datagram.to_vec());
-        Ok(())
-    }
-}
-
-/// The payloads that members send in two simulated seconds, as far as each fits in a datagram.
-fn payloads<M: Served>(machines: Vec<M>) -> Vec<(Form, Vec<u8>)> {
-    let boot = |(id, machine)| {
-        Runner::boot(machine, NodeId(id), M::Durable::default(), id)
-            .unwrap()
-            .0
-    };
-    let mut nodes: Vec<Runner<M>> = (0..).zip(machines).map(boot).collect();
-    let mut inboxes = vec![Vec::new(); nodes.len()];
-    let mut payloads = BTreeSet::new();
-    for tick in 0..100 {
-        for (id, node) in nodes.iter_mut().enumerate() {
-            let key = String::from("log");
-            let value = "v".repeat(1 + 200 * id);
-            let command = match tick {
-                30 => Some(Command::Set { key, value }),
-                45 => Some(Command::Get { key }),
-                60 => Some(Command::Add { key, by: 1 }),
-                75 => Some(Command::Append { key, value }),
-                _ => None,
-            };
-            let call = command.and_then(|it| {
-                node.machine()
-                    .call(tick, &mut M::session(tick), node.state(), it)
-                    .ok()
-            });
-            let mut inputs: Vec<Input<M>> = std::mem::take(&mut inboxes[id]);
-            inputs.extend(call.map(Input::Call));
-            let sealed = node
-                .run_batch(Duration::from_millis(20 * tick), inputs)
-                .unwrap();
-            let outputs = sealed.map(|it| it.persist(|_| Ok::<(), ()>(())).unwrap());
-            for effect in node.release(outputs.unwrap_or_default()) {
-                if let Effect::Send { to, message } = effect {
-                    payloads.extend(net::pack(&message));
-                    let from = node.id();
-                    inboxes[usize::try_from(to.0).unwrap()].push(Input::Message { from, message });
-                }
+/// The encoded messages with which two nodes of Raft elect a leader and commit its first entry.
+fn election() -> Vec<Vec<u8>> {
+    let machines = [RECEIVER, SENDER].map(|id| <Raft>::new(id, NodeSet::first(2), 100));
+    let mut states = machines
+        .each_ref()
+        .map(|raft| boot(raft, <_>::default()).state);
+    let mut inputs = vec![(SENDER, Input::Timer(Timer::Election))];
+    let mut messages = Vec::new();
+    while let Some((from, input)) = inputs.pop() {
+        let index = usize::from(from == SENDER);
+        let next = step(&machines[index], states[index].clone(), input);
+        states[index] = next.state;
+        let Ok(outputs) = next.sealed.persist(|_| Ok::<(), Infallible>(()));
+        for output in outputs {
+            if let Output::Send { to, message } = output {
+                messages.push(encode(&message).unwrap());
+                inputs.push((to, Input::Message { from, message }));
             }
         }
     }
-    payloads.retain(|(_, payload)| net::FRAME_BYTES + payload.len() <= net::DATAGRAM_BYTES_MAX);
-    payloads.into_iter().collect()
+    messages
 }

@@ -1,14 +1,8 @@
-//! The fuzz targets. Two drivers share them: libFuzzer (`tests/fuzz/lib.rs`), and a test
-//! (`tests/runtime/fuzz.rs`).
+//! The fuzz targets. `tests/fuzz/lib.rs` gives them the inputs of libFuzzer.
 
 pub(crate) mod datagrams;
 pub(crate) mod journals;
 pub(crate) mod ports;
-
-use quorate_server::operations::init;
-use quorate_server::served::BuiltIn;
-use quorate_server::settings::{Member, Settings};
-use tempfile::TempDir;
 
 /// The result of an input that caused no panic.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -49,28 +43,4 @@ pub(crate) fn run_selected(cases: &[Case], input: &[u8]) {
         let case = &cases[usize::from(*selector) % cases.len()];
         (case.run)(input);
     }
-}
-
-/// The settings of each member of a new cluster 7. The keys are files in `directory`.
-fn settings(directory: &TempDir, protocol: &str, count: u64) -> Vec<Settings> {
-    // No socket is ever bound to these addresses.
-    let members = (0..count).map(|id| Member {
-        id,
-        address: format!("127.0.0.1:{}", 7000 + id),
-        clients: None,
-    });
-    let shared = Settings {
-        cluster: Some(7),
-        protocol: Some(protocol.into()),
-        members: Some(members.collect()),
-        ..Settings::default()
-    };
-    let files = init::write(
-        &directory.path().join("cluster"),
-        shared,
-        &BuiltIn::profiles(),
-    )
-    .unwrap();
-    let read = files.iter().map(|file| Settings::read(file).unwrap());
-    read.collect()
 }

@@ -31,7 +31,7 @@ const STEADY_TICKS: Promise = Promise {
 
 const KEPT_TICKS: u32 = 2;
 /// A get of the current value that falls back to any cached value if the store does not answer.
-/// Clients of `quorate serve` ask for this by appending `@STALE` to the key.
+/// Clients of `quorate serve` ask for this with the call `GetCurrentOrStale`.
 const GET_STALE: Operation = Operation::Get(Need::Current, Fallback::Within(KEPT_TICKS));
 
 fn machine(me: NodeId, members: NodeSet) -> Variant<Cache> {

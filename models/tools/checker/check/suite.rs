@@ -70,7 +70,7 @@ impl Suite {
         self
     }
 
-    /// Checks that at least one world uses [`Network::Repeating`], the network that the runtime
+    /// Checks that at least one world uses [`Network::Repeating`], the network that the adapter
     /// provides. The worlds of seeded bugs do not count. This looks at the declarations alone, and
     /// searches nothing.
     ///
@@ -109,11 +109,11 @@ impl Suite {
     }
 }
 
-/// The error of a protocol whose worlds all assume a more reliable network than the runtime
+/// The error of a protocol whose worlds all assume a more reliable network than the adapter
 /// provides. Their verdicts would not apply to a deployed cluster.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
-    "{protocol} is checked on {checked}, but the runtime loses, repeats and reorders messages: \
+    "{protocol} is checked on {checked}, but the adapter loses, repeats and reorders messages: \
      remove `.network(..)`, or add a world without it, and run `check`"
 )]
 pub struct KinderNetwork {

@@ -97,7 +97,7 @@ pub(crate) struct Emitted {
     pub(crate) events: Vec<AnyValue>,
 }
 
-/// All that a runtime would keep for one boot of a node.
+/// All that the adapter would keep for one boot of a node.
 struct Process {
     /// A number that no other boot of any node has.
     boot: u64,

@@ -17,7 +17,7 @@ use quorate_checker_core::calls::Answers as _;
 use quorate_checker_core::refinement::{Oracle, StateRef, Step};
 use quorate_checker_core::value::AnyValue;
 use quorate_checker_core::variant::{Modification, handle_modified};
-use quorate_machine::protocol::{self, Answer, Calls, Protocol};
+use quorate_machine::protocol::{self, Answer, CallIds, Calls, Protocol};
 use quorate_machine::{
     CallId, Durable, Input, Machine, NodeId, NodeSet, Outbox, Output, State, handle,
 };
@@ -306,7 +306,19 @@ impl<M: Machine> Simulation<M> {
     where
         M: Calls,
     {
-        let event = self.call_with(node, |id| M::call(id, request));
+        self.assert_exists(node);
+        let Some(member) = self.members.get(&node) else {
+            self.unreported = self.run_for(CALL_TIMEOUT);
+            return Answer::Unknown;
+        };
+        let (machine, state) = (member.machine.clone(), member.state.clone());
+        // Each call is the first of a new client.
+        let ids = |call| CallIds {
+            call,
+            client: call,
+            serial: 1,
+        };
+        let event = self.call_with(node, |id| machine.call(&state, ids(id), request));
         event.map_or(Answer::Unknown, M::answer)
     }
 

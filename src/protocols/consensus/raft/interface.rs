@@ -8,8 +8,8 @@ use super::{
     Application, Entry, Index, KeyValues, MemberChange, Operation, Outcome, Position, Raft,
     RequestId, Term,
 };
-use quorate_machine::protocol::{Answer, Calls};
-use quorate_machine::{CallId, Machine, NodeId, NodeSet};
+use quorate_machine::protocol::{Answer, CallIds, Calls};
+use quorate_machine::{CallId, Machine, NodeId, NodeSet, State};
 use quorate_values::keyspace::Keyspace;
 use quorate_values::kv::IntoReply;
 
@@ -65,25 +65,21 @@ impl<A: Application<Query = <A as Application>::Operation>> Call<A> {
     }
 }
 
-/// A command or a read, without a call id. The method `call` of a deployed node, and that of a
+/// A command or a read, without its ids. The method `call` of a deployed node, and that of a
 /// simulation, make a [`Call`] of it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Request<A: Application = KeyValues> {
-    /// Executes an operation at most once, however often it is repeated with this request id.
-    ///
-    /// Give each client one id, and let it count its commands. A new client id for each command
-    /// works only until the cluster has seen [`Raft::clients_max`] of them: see
-    /// [`RequestId::since`].
-    Command(RequestId, A::Operation),
+    /// Executes an operation through the log, at most once.
+    Command(A::Operation),
     /// Reads without a log entry. If the query is an operation that writes, its effect is dropped.
     Read(A::Query),
 }
 
 impl Request<Keyspace> {
     /// Writes a key. The reply is [`Reply::Done`](super::Reply::Done).
-    pub fn put(request_id: RequestId, key: impl Into<String>, value: impl Into<String>) -> Self {
+    pub fn put(key: impl Into<String>, value: impl Into<String>) -> Self {
         let (key, value) = (key.into(), value.into());
-        Self::Command(request_id, Operation::Put { key, value })
+        Self::Command(Operation::Put { key, value })
     }
 
     /// Reads a key. The reply is [`Reply::Value`](super::Reply::Value).
@@ -92,26 +88,39 @@ impl Request<Keyspace> {
     }
 }
 
+impl<A: Application> Request<A> {
+    /// The call for this request, at a node whose commit index is `commit`.
+    pub(super) fn into_call(self, ids: CallIds, commit: Index) -> Call<A> {
+        let call_id = ids.call;
+        match self {
+            Self::Command(operation) => Call::Command {
+                call_id,
+                request_id: RequestId {
+                    client: ids.client,
+                    serial: ids.serial,
+                    since: commit.0,
+                },
+                operation,
+            },
+            Self::Read(key) => Call::Read { call_id, key },
+        }
+    }
+}
+
 impl<A: Application> Calls for Raft<A> {
     type Request = Request<A>;
     type Reply = A::Reply;
 
-    fn call(call_id: CallId, request: Request<A>) -> Call<A> {
-        match request {
-            Request::Command(request_id, operation) => Call::Command {
-                call_id,
-                request_id,
-                operation,
-            },
-            Request::Read(key) => Call::Read { call_id, key },
-        }
+    fn call(&self, state: &State<Self>, ids: CallIds, request: Request<A>) -> Call<A> {
+        request.into_call(ids, state.volatile.commit)
     }
 
     fn answer(event: Event<A>) -> Answer<A::Reply> {
-        match Self::answered(&event) {
-            Some((_, Answer::Refused)) => Answer::Refused,
-            Some(_) | None => event.into_reply().map_or(Answer::Unknown, Answer::Reply),
+        if let Some((_, Answer::Refused)) = Self::answered(&event) {
+            return Answer::Refused;
         }
+        let reply = event.into_reply().filter(|reply| *reply != A::FORGOTTEN);
+        reply.map_or(Answer::Unknown, Answer::Reply)
     }
 }
 

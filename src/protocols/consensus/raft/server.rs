@@ -21,7 +21,7 @@ use core::mem::{replace, take};
 use core::ops::Range;
 use core::time::Duration;
 
-use quorate_machine::protocol::{Answer, Calls};
+use quorate_machine::protocol::{Answer, CallIds, Calls};
 use quorate_machine::{CallId, Machine, Map, NodeId, NodeSet, Outbox, Output, State};
 use serde::{Deserialize, Serialize};
 
@@ -50,11 +50,11 @@ pub type Event<A = Keyspace> = super::Event<A>;
 ///
 /// ```
 /// use quorate::protocols::consensus::raft::server::{Event, Request, Server};
-/// use quorate::protocols::consensus::raft::{Reply, RequestId};
+/// use quorate::protocols::consensus::raft::Reply;
 /// use quorate::simulation::{Answer, NodeId, Simulation, ms};
 ///
 /// let mut cluster = Simulation::of(3, Server::new);
-/// let put = Request::put(RequestId::new(7, 1), "x", "blue"); // The first write of client 7.
+/// let put = Request::put("x", "blue");
 /// assert_eq!(cluster.call(NodeId(0), put), Answer::Reply(Reply::Done));
 ///
 /// let events = cluster.run_for(ms(100));
@@ -253,10 +253,6 @@ impl<A: Application> Machine for Server<A> {
         }
     }
 
-    fn is_heartbeat(message: &Message<A>) -> bool {
-        message.is_heartbeat()
-    }
-
     fn delay(&self, timer: &Timer) -> Range<Duration> {
         let up_to_a_thirtieth_more = |ms: u32| {
             let shortest = Duration::from_millis(ms.into());
@@ -289,10 +285,6 @@ impl<A: Application> Machine for Server<A> {
     fn answered(event: &Event<A>) -> Option<(CallId, Answer<()>)> {
         Raft::answered(event)
     }
-
-    fn node_id(&self) -> Option<NodeId> {
-        Some(self.raft.me)
-    }
 }
 
 /// An estimate of the memory of an entry, in bytes.
@@ -319,8 +311,12 @@ impl<A: Application> Calls for Server<A> {
     type Request = Request<A>;
     type Reply = A::Reply;
 
-    fn call(call_id: CallId, request: Request<A>) -> Call<A> {
-        Raft::call(call_id, request)
+    fn call(&self, state: &State<Self>, ids: CallIds, request: Request<A>) -> Call<A> {
+        request.into_call(ids, state.volatile.raft.commit)
+    }
+
+    fn is_retryable(call: &Call<A>) -> bool {
+        matches!(call, Call::Command { .. } | Call::Read { .. })
     }
 
     fn answer(event: Event<A>) -> Answer<A::Reply> {

@@ -56,7 +56,8 @@ use super::{Cell, Database, Failure, Key, Message, OperationId, Promises, Stamp,
 use quorate_machine::{NodeId, NodeSet, Outbox, State};
 
 /// The size of the keys and tombstones, in bytes, beyond which a collection takes no further key.
-const COLLECTION_BYTES: usize = 16 * 1024;
+/// Their encoding, which names each field, may be three times as long, and must fit a datagram.
+const COLLECTION_BYTES: usize = 8 * 1024;
 /// The number of times that [`Timer::Resume`] repeats one request. A replica that is still silent
 /// then is asked again only when [`Timer::Collect`] fires.
 const RESENDS_MAX: u32 = 5;

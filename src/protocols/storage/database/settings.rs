@@ -107,7 +107,8 @@ pub struct Limits {
     pub collected_keys_max: usize,
 }
 
-/// The limits of a deployment.
+/// The limits of a deployment. In a message, a key takes up to about 200 bytes besides its data, so
+/// with more keys a chunk or a collection may not fit a datagram.
 impl Default for Limits {
     fn default() -> Self {
         Self {
@@ -115,8 +116,8 @@ impl Default for Limits {
             commands_max: 256,
             delivered_max: 256,
             handover_keys_max: 256,
-            chunk_keys_max: 1024,
-            collected_keys_max: 256,
+            chunk_keys_max: 256,
+            collected_keys_max: 128,
         }
     }
 }

@@ -10,7 +10,7 @@ use crate::states::state::AnyEnvelope;
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize, schemars::JsonSchema)]
 #[serde(tag = "kind", rename_all = "snake_case")]
 pub enum Network {
-    /// Messages are lost, repeated and reordered. This is what quorate's runtime provides.
+    /// Messages are lost, repeated and reordered. This is what quorate's adapter provides.
     #[default]
     Repeating,
     /// Messages are lost and reordered, but never repeated. A message that is sent twice may

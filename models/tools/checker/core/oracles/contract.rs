@@ -4,7 +4,8 @@
 use std::collections::BTreeSet;
 use std::fmt::Debug;
 
-use quorate_machine::{Durable, Input, Machine, Output, State, Step, boot, step};
+use quorate_machine::encoding::{decode, encode};
+use quorate_machine::{Durable, Input, Machine, Output, State, Step, Value, boot, step};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
@@ -21,7 +22,8 @@ pub enum Move<M: Machine> {
 ///
 /// - Equal states and inputs give equal results, and nothing panics.
 /// - [`Machine::holds`] is true of every state, and [`Machine::still_holds`] after every step.
-/// - Every value is unchanged after it is encoded and decoded.
+/// - Every value is unchanged after it is encoded and decoded. For messages and durable changes,
+///   that also holds in the [encoding of a deployed node](quorate_machine::encoding).
 /// - Applying the changes of a step to the old durable state gives the new one.
 ///
 /// # Panics
@@ -50,6 +52,9 @@ pub fn check<M: Machine>(machine: &M, moves: Vec<Move<M>>) {
                     continue;
                 }
                 encoded(&input);
+                if let Input::Message { message, .. } = &input {
+                    encoded_by_name(message);
+                }
                 let before = state.clone();
                 let twice = step(machine, state.clone(), input.clone());
                 let once = step(machine, state, input);
@@ -79,6 +84,7 @@ fn take<M: Machine>(
     let outputs = sealed.persist(|changes| {
         for change in changes {
             encoded(change);
+            encoded_by_name(change);
             journal.apply(change.clone());
         }
         Ok::<(), ()>(())
@@ -105,10 +111,21 @@ fn take<M: Machine>(
             Output::CancelTimer(timer) => {
                 timers.remove(&timer);
             }
-            Output::Send { .. } | Output::Event(_) => {}
+            Output::Send { message, .. } => encoded_by_name(&message),
+            Output::Event(_) => {}
         }
     }
     state
+}
+
+/// A deployed node stops if it cannot encode a message or a change.
+fn encoded_by_name<T: Value>(value: &T) {
+    let bytes = encode(value).unwrap_or_else(|error| panic!("{error}: {value:?}"));
+    assert_eq!(
+        decode(&bytes).as_ref(),
+        Ok(value),
+        "a value survives its encoding"
+    );
 }
 
 fn encoded<T: Serialize + DeserializeOwned + PartialEq + Debug>(value: &T) {

@@ -380,7 +380,7 @@ impl<'w> Inspector<'w> {
                 let [durable, _] = node.parts();
                 at.fail_to_encode("the durable state", &format!("{durable:?}: {error}"));
             }
-            // The runtime compacts a journal into the changes since the empty disk, so replaying
+            // The adapter compacts a journal into the changes since the empty disk, so replaying
             // those must work too.
             inspect_journal(at, &mut || node.replay_journal(None));
         }

@@ -24,7 +24,7 @@ use crate::worlds::{AnyWorld, World};
 /// # Faults
 impl<M: Machine, G: Ghost<M>> World<M, G> {
     /// Chooses what the network may do to messages. Default: [`Network::Repeating`], the only
-    /// network whose verdicts carry over to quorate's runtime.
+    /// network whose verdicts carry over to quorate's adapter.
     ///
     /// On the other networks messages can pile up without end: see [`World::link_capacity`]. Those
     /// networks also rule out [`World::drop_obsolete`], [`World::fuse_invisible_steps`] and

@@ -1,0 +1,128 @@
+//! The clients of a real cluster, each with a thread and connections to the client ports.
+
+use std::collections::BTreeMap;
+use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::thread;
+use std::time::{Duration, Instant};
+
+use quorate_machine::protocol::Answer;
+use quorate_machine::{NodeId, NodeSet};
+use quorate_server::Failure;
+use quorate_server::client::Client;
+use quorate_server::config::Config;
+
+use crate::history::History;
+use crate::workload::RequestKey;
+
+/// During a fault, a client soon turns to another node, so that both sides of a partition are busy.
+const TIMEOUT_DURING_FAULT: Duration = Duration::from_millis(400);
+/// Otherwise it waits long enough for any machine.
+const TIMEOUT: Duration = Duration::from_secs(30);
+/// The longest pause between two requests, in milliseconds.
+const PAUSE_MS_MAX: u64 = 30;
+
+/// Translates a request into the words of a command.
+pub(super) type Words = dyn Fn(RequestKey) -> Vec<String> + Send + Sync;
+
+/// The state that the clients share with the nemesis.
+pub(super) struct Clients {
+    began: Instant,
+    progress: Mutex<Progress>,
+}
+
+pub(super) struct Progress {
+    /// The order of its events is the order in which the lock was taken. A call is recorded before
+    /// it is sent, and a reply after it has arrived, so no clock is trusted.
+    pub(super) history: History,
+    /// The number of requests that each client has completed.
+    pub(super) completed: Vec<usize>,
+    pub(super) has_fault: bool,
+    pub(super) is_over: bool,
+}
+
+impl Clients {
+    pub(super) fn new(history: History, count: usize) -> Self {
+        Self {
+            began: Instant::now(),
+            progress: Mutex::new(Progress {
+                history,
+                completed: vec![0; count],
+                has_fault: false,
+                is_over: false,
+            }),
+        }
+    }
+
+    pub(super) fn lock(&self) -> MutexGuard<'_, Progress> {
+        self.progress.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(super) fn note(&self, text: String) {
+        self.lock().history.note(self.began.elapsed(), text);
+    }
+
+    /// Makes the requests of one client until the run is over.
+    pub(super) fn run(&self, client: usize, contacts: NodeSet, config: &Config, words: &Words) {
+        let mut peers: Vec<_> = config.peers.iter().collect();
+        peers.retain(|peer| contacts.contains(NodeId(peer.id)));
+        let mut connections = BTreeMap::new();
+        while let Some(timeout) = self.timeout() {
+            thread::sleep(Duration::from_millis(fastrand::u64(..PAUSE_MS_MAX)));
+            let Some(peer) = fastrand::choice(&peers) else {
+                return;
+            };
+            let open = connections.remove(&peer.id);
+            let Some(mut connection) = open.or_else(|| Client::connect(config, peer, timeout).ok())
+            else {
+                continue;
+            };
+            let key = self.call(client, NodeId(peer.id));
+            let answer = self.request(&mut connection, &words(key), timeout);
+            if answer != Answer::Unknown {
+                connections.insert(peer.id, connection);
+            }
+            let mut progress = self.lock();
+            progress.completed[client] += usize::from(matches!(answer, Answer::Reply(_)));
+            progress.history.end(self.began.elapsed(), key, answer);
+        }
+    }
+
+    /// The timeout of the next request, or `None` if the run is over.
+    fn timeout(&self) -> Option<Duration> {
+        let progress = self.lock();
+        let timeout = if progress.has_fault {
+            TIMEOUT_DURING_FAULT
+        } else {
+            TIMEOUT
+        };
+        (!progress.is_over).then_some(timeout)
+    }
+
+    fn call(&self, client: usize, node: NodeId) -> RequestKey {
+        let mut progress = self.lock();
+        let position = progress.completed[client];
+        progress
+            .history
+            .call(self.began.elapsed(), client, position, node)
+    }
+
+    fn request(
+        &self,
+        connection: &mut Client,
+        words: &[String],
+        timeout: Duration,
+    ) -> Answer<String> {
+        let words: Vec<&str> = words.iter().map(String::as_str).collect();
+        match connection.request(&words, timeout) {
+            Ok(Some(reply)) if reply == "OK" => Answer::Reply(format!("{reply:?}")),
+            Ok(Some(reply)) | Err(Failure::Failed(reply)) => Answer::Reply(reply),
+            Ok(None) => Answer::Reply("null".into()),
+            Err(Failure::Unknown(_)) => Answer::Unknown,
+            Err(Failure::Refused(_)) => Answer::Refused,
+            Err(Failure::Invalid(reason)) => {
+                self.note(format!("a request is invalid: {reason}"));
+                Answer::Refused
+            }
+        }
+    }
+}

@@ -1,0 +1,222 @@
+//! The protocols that the command `quorate` serves.
+//!
+//! Each is served through its implementation of [`Calls`], as an application would use it. This
+//! module adds the settings, Redis's commands, the fields of `status`, and the database's clock.
+
+use std::fmt::{Debug, Display};
+use std::ops::RangeInclusive;
+
+use quorate_machine::protocol::{Calls, Member, Protocol};
+use quorate_machine::{Machine, NodeId, NodeSet, Quorums};
+use quorate_papers::{cap::Cap, epidemics::Epidemics, paxos, pbft as pbft_paper, raft, store};
+use quorate_protocols::clients::service::{self, Add, Tenant};
+use quorate_protocols::clients::{backoff::Backoff, batch::Batch, cache::Cache};
+use quorate_protocols::commit::paxos_commit::{self, PaxosCommit};
+use quorate_protocols::commit::two_phase_commit::Commit;
+use quorate_protocols::consensus::vsr::Vsr;
+use quorate_protocols::membership::lease::{self, Lease};
+use quorate_protocols::membership::{Membership, detector::Detector};
+use quorate_protocols::membership::{split_brain::SplitBrain, swim::Swim};
+use quorate_protocols::storage::{causal::Causal, sync::Sync as MerkleSync};
+use quorate_protocols::values::merkle::Sha256;
+use quorate_udp::Deployment;
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+
+use crate::failure::Failure;
+use crate::key_value;
+use crate::service::{Fields, Json, Served, Service};
+use timeouts::Tunable;
+
+mod database;
+mod gossip;
+mod register;
+mod timeouts;
+
+/// All built-in protocols.
+pub fn services() -> Vec<Service> {
+    [stores(), coordination(), clients(), papers()].concat()
+}
+
+fn stores() -> Vec<Service> {
+    vec![
+        crate::raft::key_value(),
+        Service::new("vsr", 3..=64, |name| {
+            Served::new(
+                Deployment::protocol(name, &Vsr::default()),
+                |node, words| key_value::json(&node.call(words.parse()?).wait()?),
+            )
+        }),
+        register::service(),
+        database::service(),
+        gossip::service(),
+        tunable("causal", 1..=64, Causal::new, fallible),
+        plain(
+            "sync",
+            2..=64,
+            |me, members| MerkleSync::new(me, members, Sha256),
+            fallible,
+        ),
+    ]
+}
+
+/// Most calls of these protocols are about the node that gets them: its own part of the data, its
+/// own lease, or its own view.
+fn coordination() -> Vec<Service> {
+    let membership = |me, members: NodeSet| Membership::new(me, &members.into());
+    let swim = |me, members: NodeSet| Swim::new(me, members.into());
+    vec![
+        plain("commit", 1..=64, Commit::new, fallible).without_failover(),
+        plain("paxos_commit", 1..=64, paxos_commit, fallible).without_failover(),
+        plain("detector", 2..=64, Detector::new, Served::calls).without_failover(),
+        plain("swim", 2..=64, swim, Served::calls).without_failover(),
+        plain("split_brain", 2..=64, SplitBrain::new, fallible).without_failover(),
+        plain("lease", 3..=64, Lease::new, |deployment| {
+            fallible(deployment).status(|state| resource_fields(&state.durable))
+        })
+        .without_failover(),
+        tunable("membership", 3..=64, membership, |deployment| {
+            fallible(deployment).status(|state| resource_fields(&state.durable.lease))
+        }),
+    ]
+}
+
+/// In each of these, the first node is the server, and the others are its clients.
+fn clients() -> Vec<Service> {
+    vec![
+        tunable("cache", 2..=64, Cache::new, Served::calls),
+        tunable("log", 2..=64, Batch::new, fallible),
+        plain(
+            "service",
+            2..=64,
+            |me, _| service::Service::new(me),
+            counter,
+        ),
+        plain("backoff", 2..=64, |me, _| Backoff::new(me), Served::calls),
+    ]
+}
+
+fn papers() -> Vec<Service> {
+    vec![
+        Service::new("paxos_paper", 1..=64, |name| {
+            judged(
+                name,
+                &paxos::Paxos,
+                |paxos::Call::Propose(value), chosen| chosen != value,
+            )
+        }),
+        Service::protocol("raft_paper", 1..=64, raft::Raft),
+        Service::protocol("pbft_paper", 4..=64, pbft_paper::Pbft),
+        Service::protocol("cap", 1..=64, Cap::CONSISTENT),
+        Service::protocol("cap_available", 1..=64, Cap::AVAILABLE),
+        Service::protocol("epidemics_paper", 2..=64, Epidemics),
+        Service::new("store", 1..=64, |name| {
+            judged(
+                name,
+                &store::Store,
+                |call, found| matches!(call, store::Call::CompareAndSwap { expected, .. } if expected != found),
+            )
+        }),
+    ]
+}
+
+/// The service of a machine without settings.
+fn plain<M: Machine>(
+    name: &str,
+    sizes: RangeInclusive<usize>,
+    build: fn(NodeId, NodeSet) -> M,
+    serve: fn(Deployment<M>) -> Served<M>,
+) -> Service {
+    Service::new(name, sizes, move |name| {
+        serve(Deployment::machine(name, build))
+    })
+}
+
+/// The service of a machine whose only settings are timeouts.
+fn tunable<M: Machine + Tunable>(
+    name: &str,
+    sizes: RangeInclusive<usize>,
+    build: fn(NodeId, NodeSet) -> M,
+    serve: fn(Deployment<M>) -> Served<M>,
+) -> Service {
+    Service::with_settings(
+        name,
+        sizes,
+        move |name, settings: timeouts::Settings, founders| {
+            settings.timeouts.deploy(name, founders, build).map(serve)
+        },
+    )
+}
+
+/// Serves a machine whose reply may be an error.
+fn fallible<M, T, E>(deployment: Deployment<M>) -> Served<M>
+where
+    M: Calls<Request: DeserializeOwned + Send, Reply = Result<T, E>>,
+    T: Serialize + Debug + Send + 'static,
+    E: Display + Send + 'static,
+{
+    Served::new(deployment, |node, words| {
+        let reply = node.call(words.parse()?).wait()?;
+        Ok(Json::of(&reply.map_err(failed)?))
+    })
+}
+
+/// Serves a protocol whose reply shows a failure only in comparison with the call.
+fn judged<P: Protocol>(
+    name: &str,
+    protocol: &P,
+    is_failure: fn(&P::Call, &P::Reply) -> bool,
+) -> Served<Member<P>> {
+    Served::new(Deployment::protocol(name, protocol), move |node, words| {
+        let call: P::Call = words.parse()?;
+        let reply = node.call(call.clone()).wait()?;
+        Json::of(&reply).failed_if(is_failure(&call, &reply))
+    })
+}
+
+fn failed(reason: impl Display) -> Failure {
+    Failure::Failed(reason.to_string())
+}
+
+fn no_increment(protocol: &str) -> Failure {
+    Failure::invalid(format!("{protocol} has no INCR: use raft or pbft"))
+}
+
+fn paxos_commit(me: NodeId, members: NodeSet) -> PaxosCommit {
+    PaxosCommit {
+        me,
+        members,
+        acceptors: Quorums::majority(members).expect("a cluster has a member"),
+        timeouts: paxos_commit::Timeouts::DEFAULT,
+    }
+}
+
+/// No call reads the resource that a lease protects, so its node shows it, once it is written.
+fn resource_fields(durable: &lease::Durable) -> Fields {
+    let resource = &durable.resource;
+    if resource.epoch.0 == 0 {
+        return Fields::new();
+    }
+    vec![
+        ("written", resource.value.clone().into()),
+        ("fencing_token", resource.epoch.0.into()),
+    ]
+}
+
+/// A sum at the first node, which the other nodes call with retries, a breaker and a bulkhead.
+fn counter(deployment: Deployment<service::Service>) -> Served<service::Service> {
+    #[derive(Deserialize)]
+    enum Request {
+        Add {
+            by: i64,
+            #[serde(default)]
+            tenant: u32,
+        },
+    }
+
+    Served::new(deployment, |node, words| {
+        let Request::Add { by, tenant } = words.parse()?;
+        let sum = node.call((Tenant(tenant), Add { by })).wait()?;
+        Ok(Json::of(&sum.map_err(failed)?))
+    })
+}

@@ -1,0 +1,153 @@
+//! The database, on a ring that can change.
+//!
+//! A node stamps each request with its own wall clock, as Cassandra does. If that clock is set
+//! back, the machine's hybrid clock still keeps the node's stamps in order.
+
+use std::time::SystemTime;
+
+use quorate_machine::{NodeId, NodeSet, State};
+use quorate_protocols::storage::rebalance::client::{Rejection, Request, Timed};
+use quorate_protocols::storage::rebalance::{FACTOR, Rebalance};
+use quorate_protocols::values::kv::Reply;
+use quorate_udp::{CallError, Deployment, Handle};
+use serde::{Deserialize, Serialize};
+
+use super::timeouts::Timeouts;
+use super::{failed, no_increment};
+use crate::failure::Failure;
+use crate::key_value;
+use crate::service::{BadSettings, Fields, KeyCommand, KeyReply, Served, Service};
+
+/// All nodes must agree on these for ever, apart from the timeouts.
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct Settings {
+    writes: Writes,
+    /// The number of replicas of a key. The default is 3, or all members if there are fewer.
+    replication_factor: Option<u32>,
+    /// The number of nodes, those with the highest ids, that begin outside the ring and may join
+    /// it. Without spares the ring never changes, and only then are tombstones collected.
+    spares: usize,
+    /// The name of each node's rack, in the order of the ids. By default all share one rack.
+    racks: Vec<String>,
+    timeouts: Timeouts,
+}
+
+/// How the replicas order the writes of a key.
+#[derive(Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+enum Writes {
+    /// By the clocks of the nodes that take them.
+    #[default]
+    LastWriteWins,
+    /// By Paxos, which makes every request linearizable whatever the clocks say.
+    Agreed,
+}
+
+pub(super) fn service() -> Service {
+    Service::with_settings("database", 1..=64, |name, settings: Settings, founders| {
+        let served = Served::new(deployment(name, &settings, founders)?, |node, words| {
+            key_value::json(&call(node, words.parse()?)?.map_err(failed)?)
+        });
+        let execute = move |node: &_, command| execute(node, settings.writes, command);
+        Ok(served.keys(execute).status(fields))
+    })
+}
+
+fn deployment(
+    name: &str,
+    settings: &Settings,
+    founders: usize,
+) -> Result<Deployment<Rebalance>, BadSettings> {
+    if settings.spares >= founders {
+        return Err(BadSettings(format!(
+            "`spares` must be less than the {founders} nodes, so that the ring has a member"
+        )));
+    }
+    let members = NodeSet::first(founders - settings.spares);
+    let spares = NodeSet::first(founders).difference(members);
+    let default_factor = u32::try_from(members.len()).map_or(FACTOR, |count| count.min(FACTOR));
+    let factor = settings.replication_factor.unwrap_or(default_factor);
+    let racks = racks(&settings.racks, founders)?;
+    let writes = settings.writes;
+    let parameters = (writes, factor, spares, racks.clone());
+
+    let build = move |me| Rebalance::in_racks(me, members, spares, factor, racks.clone());
+    if build(NodeId(0)).is_err() {
+        return Err(BadSettings(format!(
+            "`replication_factor` must be from 1 to {}, the number of nodes that are not spares",
+            members.len()
+        )));
+    }
+    let deployment = settings
+        .timeouts
+        .clone()
+        .deploy(name, founders, move |me, _| {
+            let machine = build(me).expect("the ring is the same for all nodes, and was checked");
+            match writes {
+                Writes::LastWriteWins => machine,
+                Writes::Agreed => machine.with_agreement(),
+            }
+        })?;
+    Ok(deployment.parameters(&parameters))
+}
+
+/// The nodes of each rack, with the racks in the order of their first nodes.
+fn racks(names: &[String], founders: usize) -> Result<Vec<NodeSet>, BadSettings> {
+    let all = NodeSet::first(founders);
+    if names.is_empty() {
+        return Ok(vec![all]);
+    }
+    if names.len() != founders {
+        return Err(BadSettings(format!(
+            "`racks` must name the rack of each of the {founders} nodes, spares included"
+        )));
+    }
+    let mut racks = Vec::new();
+    for name in names {
+        let mates = all.iter().zip(names).filter(|(_, other)| *other == name);
+        let rack = mates.map(|(node, _)| node).collect();
+        if !racks.contains(&rack) {
+            racks.push(rack);
+        }
+    }
+    Ok(racks)
+}
+
+fn call(node: &Handle<Rebalance>, request: Request) -> Result<Result<Reply, Rejection>, CallError> {
+    let since_1970 = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default();
+    let now = u64::try_from(since_1970.as_millis()).unwrap_or(u64::MAX);
+    node.call(Timed { now, request }).wait()
+}
+
+/// Only with agreed writes does `DEL` learn whether the key had a value. Otherwise it replies `OK`
+/// in place of a count.
+fn execute(
+    node: &Handle<Rebalance>,
+    writes: Writes,
+    command: KeyCommand,
+) -> Result<KeyReply, Failure> {
+    let request = match command.clone() {
+        KeyCommand::Get(key) => Request::Get { key },
+        KeyCommand::Set(key, value) => Request::Put { key, value },
+        KeyCommand::Del(key) => Request::Delete { key },
+        KeyCommand::Incr(_) => return Err(no_increment("database")),
+    };
+    let reply = call(node, request)?.map_err(Failure::invalid)?;
+    if writes == Writes::LastWriteWins && reply == Reply::Done {
+        return Ok(KeyReply::Ok);
+    }
+    key_value::execute(command, |_| Ok(reply))
+}
+
+/// The ring is shown once it has changed. A change is complete when its step is `Settled`.
+fn fields(state: &State<Rebalance>) -> Fields {
+    let durable = &state.durable;
+    let mut fields = vec![("stored_keys", durable.database.table.cells.len().into())];
+    if let Some(view) = &durable.view {
+        let members = view.next().members();
+        fields.push(("ring", members.iter().map(|node| node.0).collect()));
+        fields.push(("ring_step", format!("{:?}", view.stage().step).into()));
+    }
+    fields
+}

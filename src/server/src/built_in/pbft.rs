@@ -1,0 +1,69 @@
+//! The key-value store on PBFT.
+//!
+//! The node that a client connects to signs the requests in its own name, and waits for enough
+//! equal replies. So a client has to trust that node, and no other.
+
+use quorate_machine::State;
+use quorate_protocols::consensus::pbft::{
+    self, DeployedKeys, OPERATION_BYTES_MAX, Pbft, REPLICAS_MAX, ViewStatus,
+};
+use quorate_protocols::timeouts::Timeout;
+use quorate_protocols::values::kv::{Operation, Reply};
+use quorate_udp::{Deployment, Handle};
+
+use super::timeouts::{Settings, Tunable};
+use crate::failure::Failure;
+use crate::key_value;
+use crate::service::{Fields, Served, Service};
+
+type Replica = Pbft<DeployedKeys>;
+
+/// Four replicas tolerate one that is Byzantine.
+pub(super) fn service() -> Service {
+    Service::with_settings("pbft", 4..=REPLICAS_MAX, |name, settings: Settings, _| {
+        let timeouts = settings.timeouts.apply(pbft::Timeouts::DEFAULT)?;
+        let deployment = Deployment::signing(name, move |me, members, signer| Pbft {
+            timeouts,
+            ..Pbft::deployed(me, members, signer)
+        });
+        let served = Served::new(deployment, |node, words| {
+            key_value::json(&call(node, words.parse()?)?)
+        });
+        Ok(served
+            .keys(|node, command| key_value::execute(command, |operation| call(node, operation)))
+            .status(fields))
+    })
+}
+
+fn call(node: &Handle<Replica>, operation: Operation) -> Result<Reply, Failure> {
+    // The replica would only refuse it, and so advise the client to try again.
+    if operation.bytes() > OPERATION_BYTES_MAX {
+        return Err(Failure::invalid(format!(
+            "a key and its values have at most {OPERATION_BYTES_MAX} bytes together"
+        )));
+    }
+    Ok(node.call(operation).wait()?)
+}
+
+fn fields(state: &State<Replica>) -> Fields {
+    let durable = &state.durable;
+    let view_status = match durable.status {
+        ViewStatus::Active => "active",
+        ViewStatus::Changing => "changing",
+    };
+    vec![
+        ("view", durable.view.0.into()),
+        ("view_status", view_status.into()),
+        ("executed", durable.service.executed.0.into()),
+    ]
+}
+
+impl Tunable for pbft::Timeouts {
+    fn timeouts(&mut self) -> Vec<Timeout<'_>> {
+        self.by_name()
+    }
+
+    fn contradiction(&self) -> Option<&'static str> {
+        self.conflict()
+    }
+}

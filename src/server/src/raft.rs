@@ -1,0 +1,228 @@
+//! Serves Raft: its settings, its status, its membership changes, and the key-value store on it.
+
+use std::collections::BTreeMap;
+
+use quorate_machine::{NodeId, NodeSet, State};
+use quorate_protocols::consensus::raft::server::{Call, Event, Request, Server};
+use quorate_protocols::consensus::raft::{Application, MemberChange, Membership, Refusal, Role};
+use quorate_protocols::values::timeouts::Timeout;
+use quorate_udp::{CallError, Deployment, Handle};
+use serde::Deserialize;
+use serde_json::json;
+
+use crate::failure::Failure;
+
+use crate::service::{BadSettings, Fields, MembershipOf, Served};
+
+/// The table `[settings]` of Raft, and of a state machine on it.
+#[derive(Clone, Debug, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub struct Settings {
+    /// The number of entries between two snapshots. The default is 10,000.
+    pub snapshot_entries: u32,
+    /// Lets the leader read under a lease, if no clock gains more than this on another within an
+    /// election timeout. This and `election_ms` are then fixed for the life of the cluster.
+    pub lease_drift_ms: Option<u32>,
+    /// The timeouts that differ from their defaults, by name, such as `election_ms`.
+    pub timeouts: BTreeMap<String, u32>,
+}
+
+impl Default for Settings {
+    fn default() -> Self {
+        Self {
+            snapshot_entries: 10_000,
+            lease_drift_ms: None,
+            timeouts: BTreeMap::new(),
+        }
+    }
+}
+
+impl Settings {
+    /// Deploys Raft with these settings and the application `A`.
+    ///
+    /// # Errors
+    ///
+    /// If a setting is unknown or out of range, or contradicts another.
+    pub fn deployment<A: Application>(
+        self,
+        name: &str,
+    ) -> Result<Deployment<Server<A>>, BadSettings> {
+        let sample = self.server::<A>(NodeId(0), NodeSet::first(1))?;
+        let election_ms = sample.raft.timeouts.election_ms;
+        let lease = self.lease_drift_ms.map(|drift_ms| (drift_ms, election_ms));
+        let deployment = Deployment::machine(name, move |me, members| {
+            self.server(me, members).expect("the settings were checked")
+        });
+        // A lease is safe only if every voter waits as long as the leader believes.
+        Ok(match lease {
+            Some(lease) => deployment.parameters(&lease),
+            None => deployment,
+        })
+    }
+
+    fn server<A: Application>(
+        &self,
+        me: NodeId,
+        members: NodeSet,
+    ) -> Result<Server<A>, BadSettings> {
+        if self.snapshot_entries == 0 {
+            return Err(BadSettings("`snapshot_entries` must be at least 1".into()));
+        }
+        let mut server = Server::deployed(me, members, self.snapshot_entries, self.lease_drift_ms);
+        let mut timeouts = server.raft.timeouts.by_name();
+        timeouts.extend(server.timeouts.by_name());
+        set_timeouts(timeouts, &self.timeouts)?;
+        match server
+            .raft
+            .timeouts_conflict()
+            .or(server.timeouts.conflict())
+        {
+            Some(advice) => Err(BadSettings(advice.into())),
+            None => Ok(server),
+        }
+    }
+}
+
+/// Gives the timeouts that are named in `chosen` their values.
+pub(crate) fn set_timeouts(
+    mut timeouts: Vec<Timeout<'_>>,
+    chosen: &BTreeMap<String, u32>,
+) -> Result<(), BadSettings> {
+    let names: Vec<_> = timeouts.iter().map(|timeout| timeout.name).collect();
+    for (name, &ms) in chosen {
+        let Some(timeout) = timeouts.iter_mut().find(|timeout| timeout.name == name) else {
+            let names = names.join(", ");
+            return Err(BadSettings(format!(
+                "no timeout is named `{name}`: use {names}"
+            )));
+        };
+        if ms == 0 {
+            return Err(BadSettings(format!("`{name}` must be at least 1")));
+        }
+        *timeout.ms = ms;
+    }
+    Ok(())
+}
+
+/// The service `raft`: a linearizable key-value store. `CALL` takes its operations.
+#[cfg(feature = "built-in")]
+pub fn key_value() -> crate::Service {
+    use quorate_protocols::values::kv::{Operation, Reply};
+
+    use crate::{Service, key_value};
+
+    fn call(node: &Handle<Server>, operation: Operation) -> Result<Reply, Failure> {
+        let request = if let Operation::Get { key } = operation {
+            Request::get(key)
+        } else {
+            Request::Command(operation)
+        };
+        Ok(node.call(request).wait()?)
+    }
+
+    Service::with_settings("raft", 1..=64, |name, settings: Settings, _| {
+        let served = Served::new(settings.deployment(name)?, |node, words| {
+            key_value::json(&call(node, words.parse()?)?)
+        })
+        .keys(|node, command| key_value::execute(command, |operation| call(node, operation)))
+        .status(status);
+        Ok(with_membership(served, || Request::get("")))
+    })
+}
+
+/// The status fields of any Raft node.
+pub(crate) fn status<A: Application>(state: &State<Server<A>>) -> Fields {
+    let raft = &state.volatile.raft;
+    let role = match raft.role {
+        Role::Leader(_) => "leader",
+        Role::Follower { leader: Some(_) } => "follower",
+        Role::Follower { leader: None } => "leaderless",
+        Role::PreCandidate { .. } | Role::Candidate { .. } => "candidate",
+    };
+    let ids = |nodes: NodeSet| nodes.iter().map(|node| node.0).collect();
+    let mut fields = vec![
+        ("role", json!(role)),
+        ("term", json!(state.durable.term.0)),
+        ("commit", json!(raft.commit.0)),
+        ("snapshot", json!(state.durable.snapshot.position.index.0)),
+        ("voters", ids(raft.members.membership.voters)),
+        ("learners", ids(raft.members.membership.learners)),
+    ];
+    if let Some((leader, index)) = state.volatile.contradiction {
+        let text = format!(
+            "{leader} lacks the committed entry {}: a disk lost data",
+            index.0
+        );
+        fields.push(("contradiction", json!(text)));
+    }
+    fields
+}
+
+/// Adds `member add` and `member remove`. `read` makes any request that only reads.
+pub(crate) fn with_membership<A: Application>(
+    mut served: Served<Server<A>>,
+    read: fn() -> Request<A>,
+) -> Served<Server<A>> {
+    served.membership = Some(MembershipOf {
+        read: Box::new(move |node| {
+            leaders_members(node)?;
+            // A deposed leader may not know it yet. A linearizable read finds that out.
+            node.call(read()).wait()?;
+            leaders_members(node)
+        }),
+        change: change_members,
+    });
+    served
+}
+
+fn leaders_members<A: Application>(node: &Handle<Server<A>>) -> Result<Membership, Failure> {
+    let members = node.inspect(|state, _| {
+        let raft = &state.volatile.raft;
+        if !matches!(raft.role, Role::Leader(_)) {
+            Err(Refusal::NotLeader)
+        } else if raft.members.index > raft.commit {
+            Err(Refusal::ChangeUnderWay)
+        } else {
+            Ok(raft.members.membership)
+        }
+    });
+    members.wait()?.map_err(explain)
+}
+
+fn change_members<A: Application>(
+    node: &Handle<Server<A>>,
+    change: MemberChange,
+) -> Result<(), Failure> {
+    let call = node.call_with(move |_, ids| Call::Members {
+        call_id: ids.call,
+        change,
+    });
+    match call.wait()? {
+        Some(Event::Replied { .. }) => Ok(()),
+        Some(Event::Refused { refusal, .. }) => Err(explain(refusal)),
+        _ => Err(CallError::Unknown.into()),
+    }
+}
+
+/// The text with which a node refuses a membership change because it does not lead.
+pub(crate) const NOT_LEADER: &str = "this node is not the leader";
+
+fn explain(refusal: Refusal) -> Failure {
+    Failure::Refused(match refusal {
+        Refusal::NotLeader => NOT_LEADER.into(),
+        Refusal::Busy => "the leader has too many calls".into(),
+        Refusal::TransferUnderWay => "the leader is handing over its leadership".into(),
+        Refusal::ChangeUnderWay => "the previous membership change is not committed yet".into(),
+        Refusal::NoCommitInTerm => "the new leader has not committed an entry yet".into(),
+        Refusal::NoQuorumAfterChange { voters, silent } => format!(
+            "the voters would be {voters}, of which {silent} did not answer, so the cluster would \
+             stop: start those nodes, or remove them first"
+        ),
+        Refusal::LearnerBehind { learner, .. } => {
+            format!("{learner} has not caught up: see that it runs and can reach the leader")
+        }
+        Refusal::Invalid | Refusal::FixedMembers | Refusal::NoReads => {
+            "the change does not fit the present members".into()
+        }
+    })
+}

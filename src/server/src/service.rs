@@ -1,0 +1,353 @@
+//! The interface by which a protocol is served, whether it is built in or a user's.
+
+use std::fmt::Debug;
+use std::io;
+use std::ops::RangeInclusive;
+use std::sync::Arc;
+
+use quorate_machine::protocol::{Answer, Calls, Protocol};
+use quorate_machine::{Machine, State};
+use quorate_protocols::consensus::raft::{MemberChange, Membership};
+use quorate_udp::{CallError, Deployment, Handle, Options, StartError, Statistics, Stop};
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+
+pub use crate::failure::Failure;
+pub use crate::words::Words;
+
+/// A protocol under its name, as the commands `init` and `serve` know it.
+///
+/// [`Service::protocol`] serves any [`Protocol`]. [`Service::new`] and [`Service::with_settings`]
+/// take a [`Served`], which can also offer Redis's commands and status fields.
+#[derive(Clone)]
+pub struct Service {
+    name: String,
+    sizes: RangeInclusive<usize>,
+    pub(crate) has_failover: bool,
+    pub(crate) configure: Arc<Configure>,
+}
+
+type Configure =
+    dyn Fn(&toml::Table, usize) -> Result<Arc<dyn Startable>, BadSettings> + Send + Sync;
+
+/// The reason why the table `[settings]` of a config file does not suit the protocol.
+#[derive(Clone, Debug, thiserror::Error)]
+#[error("{0}")]
+pub struct BadSettings(pub String);
+
+impl Service {
+    /// Serves a [`Protocol`] in clusters of these sizes. `CALL` takes its calls.
+    pub fn protocol<P: Protocol>(name: &str, sizes: RangeInclusive<usize>, protocol: P) -> Self {
+        Self::new(name, sizes, move |name| {
+            Served::calls(Deployment::protocol(name, &protocol))
+        })
+    }
+
+    /// Serves a machine that has no settings. `serve` gets `name`, for its [`Deployment`].
+    pub fn new<M: Machine>(
+        name: &str,
+        sizes: RangeInclusive<usize>,
+        serve: impl Fn(&str) -> Served<M> + Send + Sync + 'static,
+    ) -> Self {
+        #[derive(Deserialize)]
+        struct NoSettings {}
+
+        Self::with_settings(name, sizes, move |name, NoSettings {}, _| Ok(serve(name)))
+    }
+
+    /// Serves a machine whose settings are in the table `[settings]` of each node's config file.
+    /// `serve` gets `name`, the settings and the number of founders.
+    ///
+    /// A key that `S` does not read is refused. Give `S` defaults for all its fields. Declare those
+    /// on which all nodes must agree for ever as [`Deployment::parameters`].
+    pub fn with_settings<M: Machine, S: DeserializeOwned>(
+        name: &str,
+        sizes: RangeInclusive<usize>,
+        serve: impl Fn(&str, S, usize) -> Result<Served<M>, BadSettings> + Send + Sync + 'static,
+    ) -> Self {
+        let own_name = name.to_owned();
+        Self {
+            name: name.into(),
+            sizes,
+            has_failover: true,
+            configure: Arc::new(move |table, founders| {
+                let settings = crate::words::parse_table(table).map_err(BadSettings)?;
+                Ok(Arc::new(serve(&own_name, settings, founders)?))
+            }),
+        }
+    }
+
+    /// Keeps the command `call` from trying other nodes. This is for a protocol whose calls mean
+    /// something else at another node, such as "leave the group".
+    #[must_use]
+    pub fn without_failover(mut self) -> Self {
+        self.has_failover = false;
+        self
+    }
+
+    /// The protocol's name.
+    pub fn name(&self) -> &str {
+        &self.name
+    }
+
+    /// The numbers of nodes that can found a cluster.
+    pub fn sizes(&self) -> RangeInclusive<usize> {
+        self.sizes.clone()
+    }
+}
+
+/// A [`Deployment`], and the translation of clients' commands into its calls.
+///
+/// The functions that get a [`Handle`] run on the thread of the client's connection, and block it
+/// until the outcome is known.
+pub struct Served<M: Machine> {
+    deployment: Deployment<M>,
+    call: Box<dyn Fn(&Handle<M>, Words<'_>) -> Result<Json, Failure> + Send + Sync>,
+    keys: Option<Box<dyn Fn(&Handle<M>, KeyCommand) -> Result<KeyReply, Failure> + Send + Sync>>,
+    status: fn(&State<M>) -> Fields,
+    pub(crate) membership: Option<MembershipOf<M>>,
+}
+
+/// The functions that read and change the members of a machine.
+pub(crate) struct MembershipOf<M: Machine> {
+    /// Returns the committed membership, if this node is the leader.
+    pub(crate) read: Box<dyn Fn(&Handle<M>) -> Result<Membership, Failure> + Send + Sync>,
+    pub(crate) change: fn(&Handle<M>, MemberChange) -> Result<(), Failure>,
+}
+
+/// A protocol's own fields of `status`, in snake case. They are also exported as metrics, and the
+/// changes of all but numbers are logged.
+pub type Fields = Vec<(&'static str, Value)>;
+
+impl<M: Machine> Served<M> {
+    /// `call` executes `CALL`. It usually parses the words, makes a call, and waits for the reply.
+    pub fn new(
+        deployment: Deployment<M>,
+        call: impl Fn(&Handle<M>, Words<'_>) -> Result<Json, Failure> + Send + Sync + 'static,
+    ) -> Self {
+        Self {
+            deployment,
+            call: Box::new(call),
+            keys: None,
+            status: |_| Fields::new(),
+            membership: None,
+        }
+    }
+
+    /// `CALL` takes a [`Calls::Request`], and any reply is a success.
+    pub fn calls(deployment: Deployment<M>) -> Self
+    where
+        M: Calls<Request: DeserializeOwned + Send, Reply: Serialize + Debug + Send>,
+    {
+        Self::calls_failing_if(deployment, |_| false)
+    }
+
+    /// Like [`Served::calls`], but a reply for which `is_failure` is true, such as that of an
+    /// aborted transaction, is reported as [`Failure::Failed`].
+    pub fn calls_failing_if(deployment: Deployment<M>, is_failure: fn(&M::Reply) -> bool) -> Self
+    where
+        M: Calls<Request: DeserializeOwned + Send, Reply: Serialize + Debug + Send>,
+    {
+        Self::new(deployment, move |node, words| {
+            let reply = node.call(words.parse()?).wait()?;
+            Json::of(&reply).failed_if(is_failure(&reply))
+        })
+    }
+
+    /// For a machine without [`Calls`]. `CALL` takes a [`Machine::Call`], in which the server fills
+    /// in any field named `call_id`. The reply is the event that [answers](Machine::answered) the
+    /// call. For a call without an id it is `null`, once the call's changes are durable.
+    pub fn machine(deployment: Deployment<M>) -> Self {
+        Self::new(deployment, |node, words| {
+            let call: M::Call = words.with_call_id(fastrand::u64(..)).parse()?;
+            let Some(event) = node.call_with(|_, _| call).wait()? else {
+                return Ok(Json::of(&()));
+            };
+            let json = Json::of(&event).without_call_id();
+            match M::answered(&event) {
+                Some((_, Answer::Refused)) => Err(Failure::Refused(json.0)),
+                Some((_, Answer::Unknown)) => Err(Failure::Unknown(json.0)),
+                Some((_, Answer::Reply(()))) | None => Ok(json),
+            }
+        })
+    }
+
+    /// Adds `GET`, `SET`, `DEL` and `INCR`. `execute` answers a command that the store lacks, and a
+    /// value that it cannot hold unchanged, with [`Failure::Invalid`].
+    #[must_use]
+    pub fn keys<F>(mut self, execute: F) -> Self
+    where
+        F: Fn(&Handle<M>, KeyCommand) -> Result<KeyReply, Failure> + Send + Sync + 'static,
+    {
+        self.keys = Some(Box::new(execute));
+        self
+    }
+
+    /// Adds fields to `status`. `fields` runs on the node's thread, so it should be quick.
+    #[must_use]
+    pub fn status(mut self, fields: fn(&State<M>) -> Fields) -> Self {
+        self.status = fields;
+        self
+    }
+}
+
+/// One of Redis's commands. The client port has checked that keys and values are UTF-8.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum KeyCommand {
+    /// `GET key`, which is answered with [`KeyReply::Value`].
+    Get(String),
+    /// `SET key value`, which is answered with [`KeyReply::Ok`].
+    Set(String, String),
+    /// `DEL key`, which is answered with the [number](KeyReply::Integer) of keys removed.
+    Del(String),
+    /// `INCR key`, which is answered with the new [number](KeyReply::Integer).
+    Incr(String),
+}
+
+/// The reply to a [`KeyCommand`].
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum KeyReply {
+    /// `OK`.
+    Ok,
+    /// A key's value, if it has one.
+    Value(Option<String>),
+    /// A number.
+    Integer(i64),
+}
+
+/// The reply to `CALL`, as JSON text.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Json(pub(crate) String);
+
+impl Json {
+    /// A reply that JSON cannot represent, such as a map with compound keys, becomes a string with
+    /// its `Debug` output.
+    pub fn of(reply: &(impl Serialize + Debug)) -> Self {
+        Self(serde_json::to_string(reply).unwrap_or_else(|_| Self::quote(reply)))
+    }
+
+    /// Reports this reply as a success, or as a failure.
+    ///
+    /// # Errors
+    ///
+    /// [`Failure::Failed`], if `is_failure` is true.
+    pub fn failed_if(self, is_failure: bool) -> Result<Self, Failure> {
+        if is_failure {
+            Err(Failure::Failed(self.0))
+        } else {
+            Ok(self)
+        }
+    }
+
+    fn quote(reply: &dyn Debug) -> String {
+        Value::from(format!("{reply:?}")).to_string()
+    }
+
+    /// The id of a call is the server's own, and means nothing to the client.
+    fn without_call_id(self) -> Self {
+        let Ok(Value::Object(mut outer)) = serde_json::from_str(&self.0) else {
+            return self;
+        };
+        if outer.remove("call_id").is_none()
+            && let Some(Value::Object(fields)) = outer.values_mut().next()
+        {
+            fields.remove("call_id");
+        }
+        Self(Value::Object(outer).to_string())
+    }
+}
+
+/// Makes a node's transport, given the cluster's fingerprint.
+pub(crate) type Bind<'a> = &'a mut dyn FnMut(&Options, u32) -> io::Result<crate::roster::Network>;
+
+/// A [`Served`] of any machine. This trait and the next are all that is compiled for each machine.
+pub(crate) trait Startable: Send + Sync {
+    fn has_membership(&self) -> bool;
+    fn bootstrap(&self, options: &Options) -> Result<(), StartError>;
+    fn start(
+        self: Arc<Self>,
+        options: &Options,
+        bind: Bind<'_>,
+    ) -> Result<Box<dyn Running>, StartError>;
+}
+
+/// A running node of any machine.
+pub(crate) trait Running: Send + Sync {
+    fn call(&self, words: Words<'_>) -> Result<Json, Failure>;
+    fn execute(&self, command: KeyCommand) -> Result<KeyReply, Failure>;
+    fn status(&self) -> Result<(Fields, Statistics), CallError>;
+    fn members(&self) -> Result<Membership, Failure>;
+    fn change_members(&self, change: MemberChange) -> Result<(), Failure>;
+    fn join(&self) -> Result<(), Stop>;
+    fn shutdown(&self) -> Result<(), Stop>;
+}
+
+impl<M: Machine> Startable for Served<M> {
+    fn has_membership(&self) -> bool {
+        self.membership.is_some()
+    }
+
+    fn bootstrap(&self, options: &Options) -> Result<(), StartError> {
+        self.deployment.bootstrap(options)
+    }
+
+    fn start(
+        self: Arc<Self>,
+        options: &Options,
+        bind: Bind<'_>,
+    ) -> Result<Box<dyn Running>, StartError> {
+        let handle = self.deployment.start(options, bind)?;
+        Ok(Box::new(Started {
+            served: self,
+            handle,
+        }))
+    }
+}
+
+struct Started<M: Machine> {
+    served: Arc<Served<M>>,
+    handle: Handle<M>,
+}
+
+fn fixed_members() -> Failure {
+    Failure::invalid("this protocol has no members to add or remove")
+}
+
+impl<M: Machine> Running for Started<M> {
+    fn call(&self, words: Words<'_>) -> Result<Json, Failure> {
+        (self.served.call)(&self.handle, words)
+    }
+
+    fn execute(&self, command: KeyCommand) -> Result<KeyReply, Failure> {
+        match &self.served.keys {
+            Some(execute) => execute(&self.handle, command),
+            None => Err(Failure::invalid("this protocol has no keys: use CALL")),
+        }
+    }
+
+    fn status(&self) -> Result<(Fields, Statistics), CallError> {
+        let fields = self.served.status;
+        self.handle
+            .inspect(move |state, statistics| (fields(state), statistics))
+            .wait()
+    }
+
+    fn members(&self) -> Result<Membership, Failure> {
+        let membership = self.served.membership.as_ref().ok_or_else(fixed_members)?;
+        (membership.read)(&self.handle)
+    }
+
+    fn change_members(&self, change: MemberChange) -> Result<(), Failure> {
+        let membership = self.served.membership.as_ref().ok_or_else(fixed_members)?;
+        (membership.change)(&self.handle, change)
+    }
+
+    fn join(&self) -> Result<(), Stop> {
+        self.handle.join()
+    }
+
+    fn shutdown(&self) -> Result<(), Stop> {
+        self.handle.shutdown()
+    }
+}

@@ -1,0 +1,175 @@
+//! Deploys a [`StateMachine`] of your own on Raft, in the server or inside your program.
+//!
+//! [`service`] gives it all commands of `raft`. To embed it, start a [`deployment`] as the adapter
+//! describes, and pass the handle to [`call`].
+//!
+//! # Upgrades
+//!
+//! Restart the nodes one by one with the program that has the next
+//! [`VERSION`](StateMachine::VERSION). The state keeps its version meanwhile. Once `status` shows
+//! the new `program_version` at every node, run `call @upgrade VERSION`, or use [`upgrade`]. A node
+//! that still runs the old program then stops, and loses nothing.
+
+use std::panic::{AssertUnwindSafe, catch_unwind};
+
+use quorate_machine::State;
+use quorate_protocols::consensus::raft::server::{Request, Server};
+use quorate_protocols::consensus::raft::{
+    Applied, Encoded, Guard, Instruction, Panicked, StateMachine, Whole,
+};
+use quorate_udp::{Deployment, Handle, Pending};
+use serde_json::json;
+
+use crate::failure::Failure;
+use crate::raft::{self, Settings};
+use crate::service::{BadSettings, Fields, Json, Served, Service};
+
+/// One node of a cluster that replicates `S`.
+pub type Replicated<S> = Server<Whole<S, Catching>>;
+
+/// The guard that turns a panic of the state machine into an error.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct Catching;
+
+impl Guard for Catching {
+    fn run<T>(code: impl FnOnce() -> T) -> Result<T, Panicked> {
+        catch_unwind(AssertUnwindSafe(code)).map_err(|panic| {
+            let formatted = panic.downcast_ref::<String>().map(String::as_str);
+            let literal = panic.downcast_ref::<&str>().copied();
+            let message = formatted.or(literal).unwrap_or("no message").into();
+            Panicked { message }
+        })
+    }
+}
+
+/// Serves `S` under `name`. `CALL` takes its commands, and the words `@upgrade VERSION`.
+pub fn service<S: StateMachine>(name: &str) -> Service {
+    Service::with_settings(name, 1..=64, |name, settings: Settings, _| {
+        let served = Served::new(deployment::<S>(name, settings)?, |node, words| {
+            if words.first() == Some("@upgrade") && words.rest().first().is_some() {
+                upgrade(node, words.rest().parse()?)?;
+                return Ok(Json::of(&"Done"));
+            }
+            Ok(Json::of(&call(node, &words.parse()?)?))
+        });
+        // An upgrade to version 0 changes nothing, and so can be a read.
+        let read = || Request::Read(Instruction::Upgrade(0));
+        Ok(raft::with_membership(served.status(status), read))
+    })
+}
+
+/// Deploys `S` under `name`. All versions of `S` can run side by side.
+///
+/// # Errors
+///
+/// If the settings are invalid.
+pub fn deployment<S: StateMachine>(
+    name: &str,
+    settings: Settings,
+) -> Result<Deployment<Replicated<S>>, BadSettings> {
+    settings.deployment(name)
+}
+
+/// Executes a command, and blocks until it has the reply. The node retries the command by itself,
+/// and it takes effect at most once, however often the leader changes meanwhile.
+///
+/// # Errors
+///
+/// After [`Failure::Unknown`] the command may have taken effect. After any other it has not.
+pub fn call<S: StateMachine>(
+    node: &Handle<Replicated<S>>,
+    command: &S::Command,
+) -> Result<S::Reply, Failure> {
+    let request = prepare(node, command)?.wait().map_err(not_begun)??;
+    reply(node.call(request).wait()?)
+}
+
+/// Like [`call`], on any async executor.
+///
+/// # Errors
+///
+/// See [`call`].
+pub async fn call_async<S: StateMachine>(
+    node: &Handle<Replicated<S>>,
+    command: &S::Command,
+) -> Result<S::Reply, Failure> {
+    let request = prepare(node, command)?.await.map_err(not_begun)??;
+    reply(node.call(request).await?)
+}
+
+/// Converts the cluster's state to `version`, unless it has that or a later one. Blocks until the
+/// upgrade is committed. Every node must run a program that has this version.
+///
+/// # Errors
+///
+/// If this program lacks the version, or as for [`call`]. An upgrade can safely be repeated.
+pub fn upgrade<S: StateMachine>(node: &Handle<Replicated<S>>, version: u32) -> Result<(), Failure> {
+    let versions = Whole::<S>::oldest_version()..=S::VERSION;
+    if !versions.contains(&version) {
+        let mistake = format!("this node's program has the versions {versions:?}, not {version}");
+        return Err(Failure::Invalid(mistake));
+    }
+    let request = Request::Command(Instruction::Upgrade(version));
+    let applied = node.call(request).wait()?;
+    if applied == Applied::Done {
+        return Ok(());
+    }
+    reply(applied).map(drop)
+}
+
+/// Encodes a command, and asks the node's state whether it is a read.
+fn prepare<S: StateMachine>(
+    node: &Handle<Replicated<S>>,
+    command: &S::Command,
+) -> Result<Pending<Result<Request<Whole<S, Catching>>, Failure>>, Failure> {
+    let mut command = Encoded::command::<S>(command).map_err(Failure::invalid)?;
+    Ok(node.inspect(move |state, _| {
+        let application = &state.volatile.raft.store.values;
+        if !application.admits(&mut command) {
+            return Err(lacks_command(application.current_version()));
+        }
+        match application.try_read(&command) {
+            // In the log it would reach `apply`, where the same panic would stop every node.
+            Some(Applied::ReadFailed(reason)) => Err(Failure::Invalid(reason)),
+            Some(_) => Ok(Request::Read(Instruction::Command(command))),
+            None => Ok(Request::Command(Instruction::Command(command))),
+        }
+    }))
+}
+
+fn not_begun(_: quorate_udp::CallError) -> Failure {
+    Failure::Refused("the node is overloaded or has stopped".into())
+}
+
+fn lacks_command(version: u32) -> Failure {
+    Failure::Refused(format!(
+        "the state has version {version}, which lacks this command: run the new program at all \
+         nodes, and upgrade the state"
+    ))
+}
+
+fn reply<S: StateMachine>(applied: Applied<S>) -> Result<S::Reply, Failure> {
+    // The command did take effect, so this must not look like a failure.
+    let lost = || Failure::Unknown("the command was executed, but its reply cannot be read".into());
+    match applied {
+        Applied::Reply(encoded) => encoded.reply::<S>().ok_or_else(lost),
+        Applied::Kept(_, kept) => reply(*kept),
+        Applied::OtherVersion(version) => Err(lacks_command(version)),
+        Applied::NotARead => Err(Failure::Refused("this node lags behind the leader".into())),
+        Applied::ReadFailed(reason) => Err(Failure::Invalid(reason)),
+        Applied::ReplyLost => Err(lost()),
+        Applied::Done | Applied::Conflict | Applied::Forgotten | Applied::NotImported => {
+            Err(quorate_udp::CallError::Unknown.into())
+        }
+    }
+}
+
+fn status<S: StateMachine>(state: &State<Replicated<S>>) -> Fields {
+    let application = &state.volatile.raft.store.values;
+    let mut fields = raft::status(state);
+    fields.push(("state_version", json!(application.current_version())));
+    fields.push(("program_version", json!(S::VERSION)));
+    let fault = application.snapshot_fault();
+    fields.extend(fault.map(|reason| ("snapshot_fault", json!(reason))));
+    fields
+}

@@ -1,0 +1,243 @@
+//! Builds a node's machine, and starts it on a socket and a journal.
+
+use std::io;
+use std::sync::Arc;
+use std::time::Instant;
+
+use quorate_journal::{Directory, Identity, Journal, JournalError, Start};
+use quorate_machine::encoding::encode_unchecked;
+use quorate_machine::protocol::{Member, Protocol};
+use quorate_machine::{Machine, NodeId, NodeSet};
+use serde::Serialize;
+
+use crate::event_loop::{EventLoop, Io, Stop, catch_panic};
+use crate::handle::Handle;
+use crate::keys::{Ed25519, random_bytes};
+use crate::network::Transport;
+use crate::options::Options;
+
+type Build<M> = dyn Fn(NodeId, NodeSet, Option<Ed25519>) -> Result<M, StartError> + Send + Sync;
+
+/// What all nodes of a cluster have in common: the protocol, and how a node's machine is built.
+///
+/// A node refuses journals and datagrams that have another name, other parameters, another cluster
+/// id or another number of founders. If the protocol signs, that also holds for the founders' keys.
+#[derive(Clone)]
+pub struct Deployment<M> {
+    name: String,
+    version: u32,
+    parameters: Vec<u8>,
+    signs: bool,
+    build: Arc<Build<M>>,
+}
+
+/// The reason why a node did not start.
+#[derive(Debug, thiserror::Error)]
+pub enum StartError {
+    /// The options have this mistake.
+    #[error("{0}")]
+    Options(String),
+    /// The transport cannot be set up.
+    #[error("cannot listen on {0}: {1}")]
+    Bind(std::net::SocketAddr, io::Error),
+    /// The journal cannot be used. It was not changed.
+    #[error(transparent)]
+    Journal(#[from] JournalError),
+    /// The operating system gives no thread, or no random numbers.
+    #[error("cannot start: {0}")]
+    System(#[from] io::Error),
+    /// The machine failed while it was built or booted.
+    #[error(transparent)]
+    Stopped(#[from] Stop),
+}
+
+impl<P: Protocol> Deployment<Member<P>> {
+    /// Deploys a [`Protocol`] with its [deployed](Protocol::deployed) settings. Those are the
+    /// [parameters](Self::parameters), apart from any that have `#[serde(skip)]`.
+    pub fn protocol(name: &str, protocol: &P) -> Self {
+        let protocol = protocol.deployed();
+        Self {
+            name: name.into(),
+            version: P::VERSION,
+            parameters: encode_unchecked(&protocol),
+            signs: P::SIGNS,
+            build: Arc::new(move |id, members, signer| {
+                if !members.contains(id) {
+                    let mistake =
+                        format!("{id} is no founder, and this protocol has fixed members");
+                    return Err(StartError::Options(mistake));
+                }
+                let member = Member::new(protocol.clone(), id, members);
+                Ok(match signer {
+                    Some(signer) => member.with_signer(signer),
+                    None => member,
+                })
+            }),
+        }
+    }
+}
+
+impl<M: Machine> Deployment<M> {
+    /// Deploys any [`Machine`]. `build` gets the id of a node and the ids of the founders.
+    pub fn machine(
+        name: &str,
+        build: impl Fn(NodeId, NodeSet) -> M + Send + Sync + 'static,
+    ) -> Self {
+        Self::new(
+            name,
+            false,
+            Arc::new(move |id, members, _| Ok(build(id, members))),
+        )
+    }
+
+    /// Like [`Deployment::machine`], for a machine that signs. Its nodes need [`Options::keys`].
+    pub fn signing(
+        name: &str,
+        build: impl Fn(NodeId, NodeSet, Ed25519) -> M + Send + Sync + 'static,
+    ) -> Self {
+        let build = move |id, members, signer: Option<_>| {
+            Ok(build(
+                id,
+                members,
+                signer.expect("a node that signs has keys"),
+            ))
+        };
+        Self::new(name, true, Arc::new(build))
+    }
+
+    fn new(name: &str, signs: bool, build: Arc<Build<M>>) -> Self {
+        Self {
+            name: name.into(),
+            version: 1,
+            parameters: Vec::new(),
+            signs,
+            build,
+        }
+    }
+
+    /// Declares the settings on which all nodes must agree for ever, such as the sizes of quorums.
+    #[must_use]
+    pub fn parameters(mut self, parameters: &impl Serialize) -> Self {
+        self.parameters = encode_unchecked(parameters);
+        self
+    }
+
+    /// Nodes of different versions ignore each other, but keep their journals. The default is 1.
+    #[must_use]
+    pub fn version(mut self, version: u32) -> Self {
+        self.version = version;
+        self
+    }
+
+    /// The protocol's name.
+    pub fn name(&self) -> &str {
+        &self.name
+    }
+
+    /// The label of a node's journal.
+    pub fn identity(&self, options: &Options) -> Identity {
+        let founder_keys: Vec<String> = (options.keys.iter())
+            .filter(|_| self.signs)
+            .flat_map(|keys| keys.public.range(..NodeId(options.founders as u64)))
+            .map(|(_, key)| key.to_string())
+            .collect();
+        let agreed = (&self.parameters, options.founders, founder_keys);
+        Identity {
+            cluster: options.cluster,
+            protocol: self.name.clone(),
+            parameters_digest: crc32fast::hash(&encode_unchecked(&agreed)),
+            node: options.node,
+        }
+    }
+
+    /// Creates the empty journal of a node that has never run.
+    ///
+    /// Never call this because a journal is missing. A node that has lost its disk has forgotten
+    /// its votes and acknowledgements, and must not take part again under its id.
+    ///
+    /// # Errors
+    ///
+    /// If the options are invalid, or if a journal exists already or cannot be written.
+    pub fn bootstrap(&self, options: &Options) -> Result<(), StartError> {
+        self.build(options)?;
+        self.open_journal(options, Start::Bootstrap).map(drop)
+    }
+
+    /// Recovers a node from its journal, and runs it on a thread of its own.
+    ///
+    /// `bind` makes the transport, as [`Udp::bind`](crate::Udp::bind) does. It gets the cluster's
+    /// fingerprint, and must keep out the nodes that have another one.
+    ///
+    /// # Errors
+    ///
+    /// If the options are invalid, the journal cannot be used, or the address cannot be bound.
+    pub fn start<T: Transport + 'static>(
+        &self,
+        options: &Options,
+        bind: impl FnOnce(&Options, u32) -> io::Result<T>,
+    ) -> Result<Handle<M>, StartError> {
+        self.build(options)?;
+        let (journal, durable) = self.open_journal(options, Start::Recover)?;
+        let address = options.listen_address()?;
+        let fingerprint =
+            crc32fast::hash(&encode_unchecked(&(self.context(options), self.version)));
+        let transport =
+            bind(options, fingerprint).map_err(|error| StartError::Bind(address, error))?;
+        let io = Io {
+            transport: Box::new(transport),
+            journal,
+            durable,
+            clock: Box::new(Instant::now()),
+            seed: u64::from_le_bytes(random_bytes()?),
+        };
+        let (mut handle, event_loop) = self.boot(options, io)?;
+        handle.spawn(event_loop)?;
+        Ok(handle)
+    }
+
+    /// Boots a node on any network, disk and clock, and leaves its turns to the caller.
+    ///
+    /// # Errors
+    ///
+    /// If the options are invalid, or the machine or the disk fails during the boot.
+    pub fn boot(
+        &self,
+        options: &Options,
+        io: Io<M>,
+    ) -> Result<(Handle<M>, EventLoop<M>), StartError> {
+        let machine = self.build(options)?;
+        let (handle, callers) = Handle::new(options, io.transport.waker(), !io.seed);
+        let booted = catch_panic(|| EventLoop::boot(machine, options.node, io, callers));
+        Ok((handle, booted.map_err(Stop::Panic)??))
+    }
+
+    /// Checks the options, and builds the node's machine.
+    fn build(&self, options: &Options) -> Result<M, StartError> {
+        if let Some(mistake) = options.mistake() {
+            return Err(StartError::Options(mistake));
+        }
+        if self.signs && options.keys.is_none() {
+            let mistake = format!("{} signs its messages: give the node its keys", self.name);
+            return Err(StartError::Options(mistake));
+        }
+        let context = self.context(options);
+        let signer = options.keys.clone().map(|keys| Ed25519 { keys, context });
+        let members = NodeSet::first(options.founders);
+        catch_panic(|| (self.build)(options.node, members, signer)).map_err(Stop::Panic)?
+    }
+
+    /// The part of the identity that all nodes share.
+    fn context(&self, options: &Options) -> Vec<u8> {
+        let digest = self.identity(options).parameters_digest;
+        encode_unchecked(&("quorate", options.cluster, &self.name, digest))
+    }
+
+    fn open_journal(
+        &self,
+        options: &Options,
+        start: Start,
+    ) -> Result<(Journal<M::Durable>, M::Durable), StartError> {
+        let directory = Box::new(Directory::lock(&options.data, start)?);
+        Ok(Journal::open(directory, &self.identity(options), start)?)
+    }
+}

@@ -1,0 +1,329 @@
+//! The event loop: take the inputs that are ready, step the machine, flush once, send.
+//!
+//! That is all that a host owes a machine. The loop reaches the network, the disk and the clock
+//! through traits, so a simulator runs the same code as a deployed node.
+
+use std::ops::Range;
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+use std::{io, mem};
+
+use quorate_journal::{Journal, JournalError};
+use quorate_machine::encoding::{Unencodable, decode, encode};
+use quorate_machine::{Coins, Input, Machine, NodeId, Output, Sealed, State, Step, handle};
+
+use crate::callers::Callers;
+use crate::deadlines::Deadlines;
+use crate::network::{Network, Statistics, Transport};
+
+/// A node drops its messages to itself beyond this number in one turn, as a network might.
+const OWN_MESSAGES_MAX: usize = 4096;
+/// A check of the invariant that takes no longer than this is made in every turn.
+const CHEAP_CHECK: Duration = Duration::from_micros(20);
+
+/// A monotonic clock. That of a deployed node is the [`Instant`] at which the node started.
+pub trait Clock: Send {
+    /// The time since some fixed moment.
+    fn now(&self) -> Duration;
+}
+
+impl Clock for Instant {
+    fn now(&self) -> Duration {
+        self.elapsed()
+    }
+}
+
+/// Everything outside the machine: the network, the disk, the time and the randomness.
+pub struct Io<M: Machine> {
+    /// Carries the messages.
+    pub transport: Box<dyn Transport>,
+    /// The open journal.
+    pub journal: Journal<M::Durable>,
+    /// The state that was recovered from `journal`.
+    pub durable: M::Durable,
+    /// Drives the timers, and the timeouts of calls.
+    pub clock: Box<dyn Clock>,
+    /// Decides the delays of timers, the machine's random choices and the ids of calls. It must
+    /// differ between nodes and between starts.
+    pub seed: u64,
+}
+
+/// The reason why a node stopped by itself. Nothing of its last turn was sent, so it can safely be
+/// started again from its journal.
+#[derive(Clone, Debug, thiserror::Error)]
+pub enum Stop {
+    /// A write or a flush of the journal failed.
+    #[error(transparent)]
+    Disk(Arc<JournalError>),
+    /// The socket failed.
+    #[error("the socket failed: {0}")]
+    Socket(Arc<io::Error>),
+    /// The machine sent a message that no node could read back.
+    #[error("a message cannot be sent: {0}")]
+    Unencodable(Unencodable),
+    /// [`Machine::holds`] is false.
+    #[error("the node's invariant is violated, which is a bug in the protocol")]
+    Invariant,
+    /// The machine cannot go on, and gives this [advice](Machine::remedy).
+    #[error("{0}")]
+    Remedy(String),
+    /// A handler panicked with this message.
+    #[error("the machine panicked: {0}")]
+    Panic(String),
+}
+
+/// A running node. [`Deployment::start`](crate::Deployment::start) runs it on a thread, and a
+/// simulator calls [`EventLoop::turn`] itself.
+pub struct EventLoop<M: Machine> {
+    machine: M,
+    /// Between two turns, the journal holds the durable part of this state.
+    state: State<M>,
+    journal: Journal<M::Durable>,
+    network: Network,
+    callers: Callers<M>,
+    clock: Box<dyn Clock>,
+    random: fastrand::Rng,
+    timers: Deadlines<M::Timer>,
+    own_messages: Vec<Input<M>>,
+    last_check: Check<M::Durable>,
+}
+
+/// A check of the invariant that has passed.
+struct Check<D> {
+    durable: D,
+    took: Duration,
+    next_at: Duration,
+}
+
+impl<M: Machine> EventLoop<M> {
+    /// Boots the machine from the recovered state. Booting is a step like any other.
+    pub(crate) fn boot(
+        machine: M,
+        id: NodeId,
+        io: Io<M>,
+        callers: Callers<M>,
+    ) -> Result<Self, Stop> {
+        let mut random = fastrand::Rng::with_seed(io.seed);
+        let Step { state, sealed } = Coins::seeded(random.u64(..)).boot(&machine, io.durable);
+        check_remedy(&machine, &state)?;
+        if !machine.holds(&state) {
+            return Err(Stop::Invariant);
+        }
+        let mut node = Self {
+            last_check: Check {
+                durable: state.durable.clone(),
+                took: Duration::ZERO,
+                next_at: Duration::ZERO,
+            },
+            machine,
+            state,
+            journal: io.journal,
+            network: Network::new(id, io.transport),
+            callers,
+            clock: io.clock,
+            random,
+            timers: Deadlines::default(),
+            own_messages: Vec::new(),
+        };
+        node.flush_and_send(sealed)?;
+        // After an edit of the state's type, the journal's first commit stores the state anew.
+        let durable = &node.state.durable;
+        node.journal.commit(&[], durable).map_err(disk_failed)?;
+        Ok(node)
+    }
+
+    /// Takes turns until the handle stops the node, or a turn fails.
+    pub(crate) fn run(&mut self) -> Result<(), Stop> {
+        while !self.callers.wants_stop() {
+            self.turn()?;
+            let now = self.clock.now();
+            let timeout = self.next_turn().map(|at| at.saturating_sub(now));
+            self.network.wait(timeout).map_err(socket_failed)?;
+        }
+        Ok(())
+    }
+
+    /// Handles all inputs that are ready, with at most one flush. Blocks only for the disk.
+    ///
+    /// # Errors
+    ///
+    /// If the node must stop. Its state in memory is then unusable, so drop the loop.
+    pub fn turn(&mut self) -> Result<(), Stop> {
+        catch_panic(|| {
+            let inputs = self.take_inputs()?;
+            if let Some(batch) = self.step_all(inputs) {
+                self.check_invariant()?;
+                self.flush_and_send(batch)?;
+            }
+            self.network.flush();
+            Ok(())
+        })
+        .map_err(Stop::Panic)?
+    }
+
+    /// The time of the clock at which a turn is due, even if no message or call arrives before.
+    pub fn next_turn(&self) -> Option<Duration> {
+        let deadlines = [
+            self.timers.earliest(),
+            self.callers.next_deadline(),
+            (!self.own_messages.is_empty()).then_some(Duration::ZERO),
+        ];
+        deadlines.into_iter().flatten().min()
+    }
+
+    /// The state after the last turn.
+    pub fn state(&self) -> &State<M> {
+        &self.state
+    }
+
+    fn take_inputs(&mut self) -> Result<Vec<Input<M>>, Stop> {
+        let mut inputs = mem::take(&mut self.own_messages);
+        let mut deliver = |from, bytes: &[u8]| {
+            // A `Deserialize` that panics must not let a stray datagram stop the node.
+            let message = catch_panic(|| decode(bytes))?.map_err(|error| error.to_string())?;
+            inputs.push(Input::Message { from, message });
+            Ok(())
+        };
+        self.network.receive(&mut deliver).map_err(socket_failed)?;
+
+        let statistics = || Statistics {
+            journal: self.journal.statistics(),
+            ..self.network.statistics()
+        };
+        let now = self.clock.now();
+        let calls = self
+            .callers
+            .take_calls(&self.machine, &self.state, &statistics, now);
+        inputs.extend(calls.into_iter().map(Input::Call));
+        Ok(inputs)
+    }
+
+    /// Steps through the timers that are due, and then through `inputs`.
+    ///
+    /// The clock is read after the inputs were taken, and the timers go first. So however long the
+    /// process was paused, a lease expires before any read that arrived after its end.
+    fn step_all(&mut self, inputs: Vec<Input<M>>) -> Option<Sealed<M>> {
+        let now = self.clock.now();
+        let mut steps = Vec::new();
+        // One timer at a time, because its handler may cancel the next one.
+        while let Some(timer) = self.timers.pop_due(now) {
+            steps.push(self.step(vec![Input::Timer(timer)]));
+        }
+        if !inputs.is_empty() {
+            steps.push(self.step(inputs));
+        }
+        steps.into_iter().reduce(|mut batch, later| {
+            batch.join(later);
+            batch
+        })
+    }
+
+    fn step(&mut self, inputs: Vec<Input<M>>) -> Sealed<M> {
+        let coins = Coins::seeded(self.random.u64(..));
+        let sealed = coins.step_with(&mut self.state, |state, out| {
+            for input in inputs {
+                handle(&self.machine, state, input, out);
+            }
+        });
+        // A timer that is set again loses its old deadline now, and gets the new one after the flush.
+        for output in sealed.timers() {
+            if let Output::SetTimer(timer) | Output::CancelTimer(timer) = output {
+                self.timers.cancel(timer);
+            }
+        }
+        sealed
+    }
+
+    /// Checks the state before it is stored. An invariant may walk the whole state, so an expensive
+    /// one is skipped for as long as it takes to keep it within about 1% of the node's time.
+    fn check_invariant(&mut self) -> Result<(), Stop> {
+        check_remedy(&self.machine, &self.state)?;
+        let began = self.clock.now();
+        if began < self.last_check.next_at {
+            return Ok(());
+        }
+        if !self
+            .machine
+            .still_holds(&self.last_check.durable, &self.state)
+        {
+            return Err(Stop::Invariant);
+        }
+        let took = self.clock.now().saturating_sub(began);
+        // A single slow check may only mean that the thread was descheduled.
+        let cost = took.min(self.last_check.took).saturating_sub(CHEAP_CHECK);
+        self.last_check = Check {
+            durable: self.state.durable.clone(),
+            took,
+            next_at: began + cost * 100,
+        };
+        Ok(())
+    }
+
+    /// Makes a batch durable, and only then carries out its outputs. [`Sealed`] yields them in no
+    /// other order.
+    fn flush_and_send(&mut self, batch: Sealed<M>) -> Result<(), Stop> {
+        let outputs = batch
+            .persist(|changes| self.journal.commit(changes, &self.state.durable))
+            .map_err(disk_failed)?;
+
+        // Timers start after the flush, so that a slow disk does not use up a timeout before the
+        // request has even left.
+        let now = self.clock.now();
+        let from = self.network.id();
+        let mut messages = Vec::new();
+        let mut events = Vec::new();
+        for output in outputs {
+            match output {
+                Output::Send { to, message } if to != from => {
+                    messages.push((to, encode(&message).map_err(Stop::Unencodable)?));
+                }
+                Output::Send { message, .. } => {
+                    self.own_messages.push(Input::Message { from, message });
+                }
+                Output::SetTimer(timer) => {
+                    let delay = draw(self.machine.delay(&timer), &mut self.random);
+                    self.timers.set(timer, now.saturating_add(delay));
+                }
+                Output::CancelTimer(timer) => self.timers.cancel(&timer),
+                Output::Event(event) => events.push(event),
+            }
+        }
+        self.own_messages.truncate(OWN_MESSAGES_MAX);
+
+        for (to, bytes) in messages {
+            self.network.send(to, &bytes, now);
+        }
+        self.network.flush();
+        self.callers.publish(events, now);
+        Ok(())
+    }
+}
+
+/// A uniformly random delay from `range`, or its start if it is empty.
+fn draw(range: Range<Duration>, random: &mut fastrand::Rng) -> Duration {
+    let width = range.end.saturating_sub(range.start).as_nanos();
+    let nanos = random.u64(..u64::try_from(width).unwrap_or(u64::MAX).max(1));
+    range.start.saturating_add(Duration::from_nanos(nanos))
+}
+
+fn check_remedy<M: Machine>(machine: &M, state: &State<M>) -> Result<(), Stop> {
+    machine.remedy(state).map(Stop::Remedy).map_or(Ok(()), Err)
+}
+
+fn disk_failed(error: JournalError) -> Stop {
+    Stop::Disk(Arc::new(error))
+}
+
+fn socket_failed(error: io::Error) -> Stop {
+    Stop::Socket(Arc::new(error))
+}
+
+/// Runs code that a user wrote. The error is the message of its panic.
+pub(crate) fn catch_panic<T>(code: impl FnOnce() -> T) -> Result<T, String> {
+    catch_unwind(AssertUnwindSafe(code)).map_err(|panic| {
+        let formatted = panic.downcast_ref::<String>().map(String::as_str);
+        let literal = panic.downcast_ref::<&str>().copied();
+        formatted.or(literal).unwrap_or("no message").into()
+    })
+}

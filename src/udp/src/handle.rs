@@ -1,0 +1,247 @@
+//! The application's end of a running node: calls, events and shutdown.
+
+use std::io;
+use std::pin::Pin;
+use std::sync::atomic::Ordering;
+use std::sync::mpsc::{SyncSender, TrySendError, sync_channel};
+use std::sync::{Arc, OnceLock};
+use std::task::Waker;
+use std::thread::{self, JoinHandle};
+use std::time::Duration;
+
+use quorate_machine::protocol::{Answer, CallIds, Calls};
+use quorate_machine::{Machine, NodeId, State};
+
+use crate::callers::{CallError, Callers, QUEUE_MAX, Request, Signals};
+use crate::event_loop::{EventLoop, Stop};
+use crate::network::Statistics;
+use crate::options::Options;
+
+/// The stack of the node's thread, in bytes: as much as a main thread has on Linux.
+const STACK_BYTES: usize = 8 << 20;
+/// How long after a call's timeout [`Pending::wait`] stops waiting for the loop to report it.
+const GRACE: Duration = Duration::from_secs(1);
+
+/// A running node. Share it between threads or tasks by reference or in an [`Arc`]. Dropping it
+/// stops the node, and waits for that.
+pub struct Handle<M: Machine> {
+    node: NodeId,
+    call_timeout: Duration,
+    requests: SyncSender<Request<M>>,
+    signals: Arc<Signals>,
+    waker: Waker,
+    failure: Arc<OnceLock<Stop>>,
+    /// Carries nothing, and is disconnected once the node has closed its socket and its journal.
+    running: flume::Receiver<()>,
+    thread: Option<JoinHandle<()>>,
+}
+
+/// The outcome of a request that is under way: [`wait`](Self::wait) for it, or `.await` it on any
+/// executor. Dropping it does not undo the request.
+#[must_use = "only the outcome shows whether the request took effect"]
+#[derive(Debug)]
+pub struct Pending<T> {
+    outcome: flume::Receiver<Result<T, CallError>>,
+    timeout: Duration,
+}
+
+impl<M: Machine> Handle<M> {
+    pub(crate) fn new(options: &Options, waker: Waker, seed: u64) -> (Self, Callers<M>) {
+        let (requests, received) = sync_channel(QUEUE_MAX);
+        let signals = Arc::<Signals>::default();
+        let callers = Callers::new(received, Arc::clone(&signals), options.call_timeout, seed);
+        let handle = Self {
+            node: options.node,
+            call_timeout: options.call_timeout,
+            requests,
+            signals,
+            waker,
+            failure: Arc::default(),
+            running: flume::bounded(0).1,
+            thread: None,
+        };
+        (handle, callers)
+    }
+
+    pub(crate) fn spawn(&mut self, mut event_loop: EventLoop<M>) -> io::Result<()> {
+        let node = self.node;
+        let failure = Arc::clone(&self.failure);
+        let (is_running, running) = flume::bounded(0);
+        let run = move || {
+            if let Err(stop) = event_loop.run() {
+                tracing::error!(%node, "the node has stopped: {stop}");
+                failure.get_or_init(|| stop);
+            }
+            drop(event_loop);
+            drop(is_running);
+        };
+        let builder = thread::Builder::new().name(format!("quorate {node}"));
+        self.thread = Some(builder.stack_size(STACK_BYTES).spawn(run)?);
+        self.running = running;
+        Ok(())
+    }
+
+    /// The id of the node.
+    pub fn id(&self) -> NodeId {
+        self.node
+    }
+
+    /// Makes a client request, which takes effect at most once.
+    ///
+    /// If the protocol [recognises retries](Calls::is_retryable), as Raft does, the node chooses a
+    /// request id and repeats the request until there is a reply or [`Options::call_timeout`] has
+    /// passed. A second `call` is a new request, so after [`CallError::Unknown`] make one only if
+    /// executing both does no harm.
+    pub fn call(&self, request: M::Request) -> Pending<M::Reply>
+    where
+        M: Calls<Request: Send, Reply: Send>,
+    {
+        self.request(|sender| Request::Call {
+            build: Box::new(|machine: &M, state, ids| machine.call(state, ids, request)),
+            is_retryable: M::is_retryable,
+            respond: Box::new(move |outcome| {
+                let reply = outcome.and_then(|event| match event.map(M::answer) {
+                    Some(Answer::Reply(reply)) => Ok(reply),
+                    Some(Answer::Refused) => Err(CallError::Refused),
+                    Some(Answer::Unknown) | None => Err(CallError::Unknown),
+                });
+                drop(sender.send(reply));
+            }),
+        })
+    }
+
+    /// Makes any of the machine's calls, once. `build` makes it from the node's state and new ids.
+    ///
+    /// The outcome is the event that [answers](Machine::answered) the call. **Look at that event**:
+    /// it may be a refusal. For a call without [an id](Machine::call_id), the outcome is `None`,
+    /// as soon as the call's changes are durable.
+    pub fn call_with(
+        &self,
+        build: impl FnOnce(&State<M>, CallIds) -> M::Call + Send + 'static,
+    ) -> Pending<Option<M::Event>> {
+        self.request(|sender| Request::Call {
+            build: Box::new(|_, state, ids| build(state, ids)),
+            is_retryable: |_| false,
+            respond: Box::new(move |outcome| drop(sender.send(outcome))),
+        })
+    }
+
+    /// Runs `look` on the node's thread, between two turns. The state is this node's own, which may
+    /// lag behind the cluster, so a linearizable read needs [`Handle::call`].
+    pub fn inspect<T: Send + 'static>(
+        &self,
+        look: impl FnOnce(&State<M>, Statistics) -> T + Send + 'static,
+    ) -> Pending<T> {
+        self.request(|sender| {
+            Request::Inspect(Box::new(move |state, statistics| {
+                drop(sender.send(Ok(look(state, statistics))));
+            }))
+        })
+    }
+
+    /// Subscribes to the machine's events from now on. Each arrives once the state that it depends
+    /// on is durable. The channel is disconnected when the node stops, or if 4,096 are unread.
+    ///
+    /// # Errors
+    ///
+    /// [`CallError::Busy`] or [`CallError::Stopped`].
+    pub fn events(&self) -> Result<flume::Receiver<M::Event>, CallError> {
+        let (sender, events) = flume::bounded(QUEUE_MAX);
+        self.send(Request::Subscribe(sender)).map(|()| events)
+    }
+
+    /// Stops the node after its current turn, and waits as [`Handle::join`] does.
+    ///
+    /// # Errors
+    ///
+    /// If the node had stopped by itself.
+    pub fn shutdown(&self) -> Result<(), Stop> {
+        self.signals.wants_stop.store(true, Ordering::SeqCst);
+        self.waker.wake_by_ref();
+        self.join()
+    }
+
+    /// Blocks until the node has stopped, and has freed its address and its journal.
+    ///
+    /// # Errors
+    ///
+    /// If the node stopped by itself.
+    pub fn join(&self) -> Result<(), Stop> {
+        let _ = self.running.recv();
+        self.failure.get().cloned().map_or(Ok(()), Err)
+    }
+
+    /// Like [`Handle::join`], on any async executor.
+    ///
+    /// # Errors
+    ///
+    /// If the node stopped by itself.
+    pub async fn join_async(&self) -> Result<(), Stop> {
+        let _ = self.running.recv_async().await;
+        self.join()
+    }
+
+    fn request<T>(
+        &self,
+        build: impl FnOnce(flume::Sender<Result<T, CallError>>) -> Request<M>,
+    ) -> Pending<T> {
+        let (sender, outcome) = flume::bounded(1);
+        if let Err(error) = self.send(build(sender.clone())) {
+            drop(sender.send(Err(error)));
+        }
+        let timeout = self.call_timeout.saturating_add(GRACE);
+        Pending { outcome, timeout }
+    }
+
+    fn send(&self, request: Request<M>) -> Result<(), CallError> {
+        self.requests
+            .try_send(request)
+            .map_err(|error| match error {
+                TrySendError::Full(_) => CallError::Busy,
+                TrySendError::Disconnected(_) => CallError::Stopped,
+            })?;
+        if !self.signals.is_woken.swap(true, Ordering::SeqCst) {
+            self.waker.wake_by_ref();
+        }
+        Ok(())
+    }
+}
+
+impl<M: Machine> Drop for Handle<M> {
+    fn drop(&mut self) {
+        // The thread has logged any failure.
+        let _ = self.shutdown();
+        let _ = self.thread.take().map(JoinHandle::join);
+    }
+}
+
+impl<T> Pending<T> {
+    /// Blocks until there is an outcome. Unlike `.await`, this times out even if the disk hangs.
+    ///
+    /// # Errors
+    ///
+    /// See [`CallError`].
+    pub fn wait(self) -> Result<T, CallError> {
+        let outcome = self.outcome.recv_timeout(self.timeout);
+        outcome.unwrap_or(Err(CallError::Unknown))
+    }
+
+    /// Takes the outcome if there is one, without blocking.
+    pub fn try_wait(&self) -> Option<Result<T, CallError>> {
+        match self.outcome.try_recv() {
+            Ok(outcome) => Some(outcome),
+            Err(flume::TryRecvError::Empty) => None,
+            Err(flume::TryRecvError::Disconnected) => Some(Err(CallError::Unknown)),
+        }
+    }
+}
+
+impl<T: Send + 'static> IntoFuture for Pending<T> {
+    type Output = Result<T, CallError>;
+    type IntoFuture = Pin<Box<dyn Future<Output = Self::Output> + Send>>;
+
+    fn into_future(self) -> Self::IntoFuture {
+        let outcome = self.outcome.into_recv_async();
+        Box::pin(async { outcome.await.unwrap_or(Err(CallError::Unknown)) })
+    }
+}

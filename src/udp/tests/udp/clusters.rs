@@ -1,0 +1,96 @@
+//! Real protocols on real sockets and disks.
+
+use std::thread;
+
+use quorate_consensus::raft::server::{Request, Server};
+use quorate_consensus::raft::{Operation, Reply};
+use quorate_machine::Machine;
+use quorate_papers::pbft;
+use quorate_udp::{Deployment, Handle, Options, Udp};
+use tempfile::TempDir;
+
+use crate::{add_keys, cluster};
+
+fn bootstrap_all<M: Machine>(deployment: &Deployment<M>, options: &[Options]) -> Vec<Handle<M>> {
+    for options in options {
+        deployment.bootstrap(options).unwrap();
+    }
+    start_all(deployment, options)
+}
+
+fn start_all<M: Machine>(deployment: &Deployment<M>, options: &[Options]) -> Vec<Handle<M>> {
+    options
+        .iter()
+        .map(|options| deployment.start(options, Udp::bind).unwrap())
+        .collect()
+}
+
+fn increment() -> Request {
+    let key = "counter".into();
+    Request::Command(Operation::Increment { key, by: 1 })
+}
+
+#[test]
+fn each_increment_takes_effect_once_while_nodes_and_the_whole_cluster_restart() {
+    let folder = TempDir::new().unwrap();
+    let options = cluster(3, folder.path());
+    let raft = Deployment::machine("raft", Server::new);
+    let mut nodes = bootstrap_all(&raft, &options);
+    let mut replies = Vec::new();
+    for round in 0..6 {
+        // Each node is restarted twice, while another has calls in progress.
+        let victim = round % 3;
+        let caller = &nodes[(victim + 1) % 3];
+        let pending: Vec<_> = (0..50).map(|_| caller.call(increment())).collect();
+        nodes[victim].shutdown().unwrap();
+        replies.extend(pending.into_iter().map(|call| call.wait().unwrap()));
+        nodes[victim] = raft.start(&options[victim], Udp::bind).unwrap();
+        if round == 2 {
+            nodes.clear();
+            nodes = start_all(&raft, &options);
+        }
+    }
+    let mut expected: Vec<_> = (1..=300)
+        .map(|count| Reply::Value(Some(count.to_string())))
+        .collect();
+    expected.sort();
+    replies.sort();
+    assert_eq!(replies, expected);
+}
+
+#[test]
+fn concurrent_blocking_and_async_calls_each_get_their_own_reply() {
+    let folder = TempDir::new().unwrap();
+    let raft = Deployment::machine("raft", Server::new);
+    let node = &bootstrap_all(&raft, &cluster(1, folder.path()))[0];
+    thread::scope(|scope| {
+        for client in 0..8 {
+            scope.spawn(move || {
+                for serial in 0..20 {
+                    let key = format!("{client}/{serial}");
+                    assert_eq!(node.call(Request::put(&key, &key)).wait(), Ok(Reply::Done));
+                    let read = pollster::block_on(node.call(Request::get(&key)));
+                    assert_eq!(read, Ok(Reply::Value(Some(key))));
+                }
+            });
+        }
+    });
+}
+
+#[test]
+fn pbft_signs_over_plain_udp_and_survives_the_loss_of_its_primary() {
+    let folder = TempDir::new().unwrap();
+    let mut options = cluster(4, folder.path());
+    add_keys(&mut options);
+    let deployment = Deployment::protocol("pbft", &pbft::Pbft);
+    let nodes = bootstrap_all(&deployment, &options);
+    assert_eq!(nodes[1].call(pbft::Operation::Add(1)).wait(), Ok(1));
+
+    // The others need a view change, and from then on each of them is needed for a quorum.
+    nodes[0].shutdown().unwrap();
+    assert_eq!(nodes[3].call(pbft::Operation::Add(10)).wait(), Ok(11));
+
+    nodes[2].shutdown().unwrap();
+    let restarted = deployment.start(&options[2], Udp::bind).unwrap();
+    assert_eq!(restarted.call(pbft::Operation::Read).wait(), Ok(11));
+}

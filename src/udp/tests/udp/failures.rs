@@ -1,0 +1,102 @@
+//! What stops a node. `Rig::failing_turn` checks that nothing of the last turn has left.
+
+use quorate_machine::NodeId;
+use quorate_udp::{CallError, Stop, Udp};
+use tempfile::TempDir;
+
+use crate::puppet::{Action, Message, puppet, reply, send};
+use crate::rig::{FLUSH, Rig};
+use crate::{cluster, ms};
+
+/// Takes a turn in which a harmless call is followed by `action`.
+fn stop_by(rig: &mut Rig, action: Action) -> Stop {
+    let harmless = rig.handle.call(vec![send(1, "early"), reply()]);
+    rig.tell([Action::Store(7), action]);
+    let stop = rig.failing_turn();
+    assert_eq!(harmless.try_wait(), None);
+    stop
+}
+
+#[test]
+fn a_failed_flush_stops_the_node() {
+    let mut rig = Rig::new();
+    FLUSH.set(None);
+    assert!(matches!(stop_by(&mut rig, send(1, "late")), Stop::Disk(_)));
+}
+
+#[test]
+fn a_message_that_cannot_be_read_back_stops_its_sender() {
+    let lossy = |value| Action::Send(NodeId(1), Message::Lossy(value));
+    let stop = stop_by(&mut Rig::new(), lossy(Some(None)));
+    assert!(matches!(stop, Stop::Unencodable(_)));
+
+    let mut twin = Rig::new();
+    twin.tell([lossy(Some(Some(0)))]);
+    twin.turn();
+}
+
+#[test]
+fn a_panic_a_broken_invariant_and_a_remedy_stop_the_node_before_it_writes() {
+    for (action, expected) in [
+        (Action::Panic, "told to panic"),
+        (Action::BreakInvariant, "invariant is violated"),
+        (Action::NeedRemedy, "upgrade"),
+    ] {
+        let mut rig = Rig::new();
+        let stop = stop_by(&mut rig, action).to_string();
+        assert!(stop.contains(expected), "{stop}");
+        assert_eq!(rig.restart().node.state().durable, 0);
+    }
+}
+
+#[test]
+fn an_expensive_invariant_is_sampled_but_a_remedy_is_not() {
+    let slowed = || {
+        let mut rig = Rig::new();
+        for _ in 0..2 {
+            rig.tell([Action::SlowInvariant]);
+            rig.turn();
+        }
+        rig
+    };
+    assert!(matches!(
+        stop_by(&mut slowed(), Action::NeedRemedy),
+        Stop::Remedy(_)
+    ));
+
+    let mut rig = slowed();
+    rig.tell([Action::BreakInvariant]);
+    rig.turn_after(ms(50));
+    rig.turn_after(ms(50));
+    assert!(matches!(
+        stop_by(&mut rig, send(1, "late")),
+        Stop::Invariant
+    ));
+}
+
+#[test]
+fn the_handle_of_a_failed_node_ends_all_calls_and_gives_the_reason() {
+    let folder = TempDir::new().unwrap();
+    let options = &cluster(1, folder.path())[0];
+    puppet().bootstrap(options).unwrap();
+    let node = puppet().start(options, Udp::bind).unwrap();
+    let events = node.events().unwrap();
+    let unanswered = node.call(Vec::new());
+    assert_eq!(
+        node.call(vec![Action::Panic]).wait(),
+        Err(CallError::Unknown)
+    );
+    assert_eq!(pollster::block_on(unanswered), Err(CallError::Unknown));
+
+    assert!(matches!(
+        pollster::block_on(node.join_async()),
+        Err(Stop::Panic(_))
+    ));
+    assert!(matches!(node.shutdown(), Err(Stop::Panic(_))));
+    assert_eq!(node.call(vec![reply()]).wait(), Err(CallError::Stopped));
+    assert!(events.is_disconnected());
+
+    // The address and the journal are free, although the old handle still exists.
+    let restarted = puppet().start(options, Udp::bind).unwrap();
+    assert_eq!(restarted.call(vec![reply()]).wait(), Ok(()));
+}
