@@ -1,41 +1,19 @@
 //! The choice of the program that a benchmark measures.
 
-use std::env;
-use std::io;
 use std::path::Path;
 use std::process::Command;
+use std::{env, io};
 
-/// Returns the path of the program to measure. That is `own`, the program that cargo has built
-/// along with the benchmark, unless the variable `BENCH_TREE` names another checkout, as it does
-/// under `compare.sh`. Then this function builds the program of the same name in that checkout.
-pub(crate) fn measured(own: &str) -> io::Result<String> {
+use super::process::run;
+
+/// Returns the path of the `quorate` that cargo has built along with the benchmark. If the variable
+/// `BENCH_TREE` names another checkout, as it does under `compare.sh`, builds that one's instead.
+pub(crate) fn measured() -> io::Result<String> {
     let Some(tree) = env::var_os("BENCH_TREE") else {
-        return Ok(own.to_owned());
+        return Ok(env!("CARGO_BIN_EXE_quorate").to_owned());
     };
-    let tree = Path::new(&tree);
-    let name = Path::new(own).file_name().unwrap_or_default();
-    let failure = |reason: String| {
-        let name = name.display();
-        io::Error::other(format!(
-            "cannot build {name} in {}: {reason}",
-            tree.display()
-        ))
-    };
-    let status = Command::new("cargo")
-        .current_dir(tree)
-        .args([
-            "build",
-            "-q",
-            "--release",
-            "--target-dir",
-            "target",
-            "--bin",
-        ])
-        .arg(name)
-        .status()
-        .map_err(|error| failure(error.to_string()))?;
-    if !status.success() {
-        return Err(failure(status.to_string()));
-    }
-    Ok(tree.join("target/release").join(name).display().to_string())
+    let build = "build --release --target-dir target --bin quorate".split(' ');
+    run(Command::new("cargo").current_dir(&tree).args(build))?;
+    let program = Path::new(&tree).join("target/release/quorate");
+    Ok(program.display().to_string())
 }

@@ -2,28 +2,24 @@
 //!
 //! ```sh
 //! cargo bench --bench growth
-//! cargo bench --bench growth -- pbft --sizes 1000,300000 --against OLD
+//! cargo bench --bench growth -- pbft --sizes 1000,300000
 //! ```
 //!
-//! The benchmark needs Linux. For each protocol it starts real processes on loopback, fills them to
-//! one size after the other, and overwrites keys at each size. `tests/benches/README.md` explains
-//! the figures.
+//! The benchmark needs Linux and `setpriv`. For each protocol it starts real processes on loopback,
+//! fills them to one size after the other, and overwrites keys at each size.
+//! `tests/benches/README.md` explains the figures.
 
-use std::env;
-use std::process::ExitCode;
-use std::time::Duration;
-
-mod load;
+mod cluster;
+#[path = "../common/mod.rs"]
+mod common;
 mod own;
-#[path = "../common/program.rs"]
-mod program;
-#[expect(dead_code, reason = "the benchmark `memory` uses the rest")]
-#[path = "../common/servers.rs"]
-mod servers;
 mod stores;
 
-use load::{Load, Running};
-use servers::Outcome;
+use std::process::ExitCode;
+use std::time::Duration;
+use std::{env, io};
+
+use cluster::Cluster;
 use stores::{STORES, Store};
 
 const USAGE: &str = "\
@@ -31,17 +27,14 @@ Usage: cargo bench --bench growth -- [PROTOCOL...] [OPTION...]
 
 Options:
   --sizes N,N...     ascending counts of keys or past calls [default: mostly 1000,100000]
-  --fill-seconds N   the longest time for reaching one size [default: 60]
-  --writes N         the writes to measure at each size [default: mostly 1000]
-  --seconds N        the longest time for those writes [default: 20]
-  --clients N        the connections that send them [default: 8]
-  --pipeline N       the writes that each connection sends at once [default: 1]
+  --fill-seconds N   the longest time for reaching one size [default: 120]
+  --writes N         the writes to measure at each size [default: five times the first size]
+  --seconds N        the longest time for those writes [default: 15]
   --quorate PATH     the program to measure [default: the one that cargo has built]
-  --against PATH     another program, to measure side by side
 Protocols, all by default:";
 
-/// The programs take turns after so many writes, so that other work on the machine affects both.
-const TURN_WRITES_MAX: u32 = 2_000;
+const FILLING_CLIENTS: usize = 64;
+const MEASURED_CLIENTS: usize = 8;
 
 /// The command line.
 struct Options {
@@ -49,9 +42,8 @@ struct Options {
     sizes: Option<Vec<u32>>,
     filling_max: Duration,
     write_count: Option<u32>,
-    load: Load,
+    writing_max: Duration,
     quorate: Option<String>,
-    against: Option<String>,
 }
 
 impl Options {
@@ -62,18 +54,13 @@ impl Options {
         let mut options = Self {
             stores: Vec::new(),
             sizes: None,
-            filling_max: Duration::from_secs(60),
+            filling_max: Duration::from_secs(120),
             write_count: None,
-            load: Load {
-                client_count: 8,
-                pipeline: 1,
-                time_max: Duration::from_secs(20),
-            },
+            writing_max: Duration::from_secs(15),
             quorate: None,
-            against: None,
         };
         while let Some(argument) = arguments.next() {
-            if let Some(store) = STORES.iter().find(|it| it.name == argument) {
+            if let Some(store) = STORES.iter().find(|store| store.name == argument) {
                 options.stores.push(*store);
                 continue;
             }
@@ -81,15 +68,12 @@ impl Options {
             match argument.as_str() {
                 "--sizes" => {
                     let sizes: Option<Vec<u32>> = value.split(',').map(count).collect();
-                    options.sizes = Some(sizes.filter(|it| it.is_sorted())?);
+                    options.sizes = Some(sizes.filter(|sizes| sizes.is_sorted())?);
                 }
                 "--fill-seconds" => options.filling_max = seconds(&value)?,
                 "--writes" => options.write_count = Some(count(&value)?),
-                "--seconds" => options.load.time_max = seconds(&value)?,
-                "--clients" => options.load.client_count = count(&value)?,
-                "--pipeline" => options.load.pipeline = count(&value)?,
+                "--seconds" => options.writing_max = seconds(&value)?,
                 "--quorate" => options.quorate = Some(value),
-                "--against" => options.against = Some(value),
                 _ => return None,
             }
         }
@@ -99,95 +83,59 @@ impl Options {
         Some(options)
     }
 
-    /// The program to measure, followed by the one to compare it with, if there is any.
-    fn programs(&self, store: Store) -> Outcome<Vec<String>> {
-        // No `quorate` serves a user's protocol. If only those are named, the options name builds
-        // of this benchmark instead.
-        if store.is_own() && !self.stores.iter().all(Store::is_own) {
-            return Ok(vec![env::current_exe()?.display().to_string()]);
+    fn program(&self, store: Store) -> io::Result<String> {
+        if store.is_own() {
+            return Ok(env::current_exe()?.display().to_string());
         }
-        let measured = match &self.quorate {
-            Some(path) => path.clone(),
-            None if store.is_own() => env::current_exe()?.display().to_string(),
-            None => program::measured(env!("CARGO_BIN_EXE_quorate"))?,
-        };
-        Ok([measured].into_iter().chain(self.against.clone()).collect())
+        self.quorate
+            .clone()
+            .map_or_else(common::program::measured, Ok)
     }
-}
-
-struct Figure {
-    name: &'static str,
-    value: f64,
-    unit: &'static str,
-}
-
-/// The figures of a cluster at its present size.
-fn figures(cluster: &Running<'_>) -> Outcome<[Figure; 6]> {
-    let cost = &cluster.cost;
-    let replies = &cost.replies;
-    if replies.done == 0 {
-        return Err(format!("every write has failed: {}", replies.last_error).into());
-    }
-    let done = f64::from(replies.done);
-    let failed = f64::from(replies.failed);
-    let figure = |name, value, unit| Figure { name, value, unit };
-    Ok([
-        figure("size reached", cluster.size.into(), "keys or calls"),
-        figure("CPU time", 1e6 * cost.processor_seconds / done, "µs"),
-        figure("journal", cost.written_bytes / done, "bytes"),
-        figure(
-            "longest wait",
-            1e3 * replies.longest_wait.as_secs_f64(),
-            "ms",
-        ),
-        figure("memory", cluster.resident()? / 1e6, "MB"),
-        figure("failed", failed, "writes"),
-    ])
 }
 
 /// Measures a store at each size, and prints the figures.
-fn run(options: &Options, store: Store) -> Outcome<()> {
-    let programs = options.programs(store)?;
-    let mut clusters: Vec<_> = programs
-        .iter()
-        .map(|program| Running::start(program, store))
-        .collect::<Outcome<_>>()?;
-    let write_count = options.write_count.unwrap_or(store.sizes[0]);
-    let turn_count = write_count.div_ceil(TURN_WRITES_MAX);
-    let turn = Load {
-        time_max: options.load.time_max / turn_count,
-        ..options.load
-    };
-    let mut at_first_size = None;
-    for &size in options.sizes.as_deref().unwrap_or(&store.sizes) {
-        for cluster in &mut clusters {
-            cluster.fill(size, options.filling_max)?;
+fn run(options: &Options, store: Store) -> io::Result<()> {
+    let mut cluster = Cluster::start(&options.program(store)?, store)?;
+    let sizes = options.sizes.as_deref().unwrap_or(&store.sizes);
+    let write_count = options.write_count.unwrap_or(sizes[0].saturating_mul(5));
+    let mut reached = 0;
+    let mut first_microseconds = None;
+    for &size in sizes {
+        reached += cluster
+            .write(FILLING_CLIENTS, reached..size, options.filling_max)?
+            .done;
+        let keys = (0..write_count).map(|write| scattered(write, reached));
+        let cost = cluster.write(MEASURED_CLIENTS, keys, options.writing_max)?;
+        if cost.done == 0 {
+            let failure = format!("every write has failed: {}", cost.last_error);
+            return Err(io::Error::other(failure));
         }
-        for _ in 0..turn_count {
-            for cluster in &mut clusters {
-                cluster.measure(turn, write_count / turn_count)?;
-            }
+        let microseconds = 1e6 * cost.cpu_seconds / f64::from(cost.done);
+        let bytes = cost.written_bytes / f64::from(cost.done);
+        let megabytes = cluster.peak_bytes()? / 1e6;
+        let row = format!("{}, {size}", store.name);
+        println!("{row}, size reached: {reached} keys or calls");
+        println!("{row}, CPU time: {microseconds:.0} µs a write");
+        println!("{row}, journal: {bytes:.0} bytes a write");
+        println!("{row}, peak memory of a node: {megabytes:.0} MB");
+        println!("{row}, failed: {} writes", cost.failed);
+        if let Some(first) = first_microseconds {
+            println!(
+                "{row}, growth of the CPU time: {:.2} times",
+                microseconds / first
+            );
         }
-        let measured = figures(&clusters[0])?;
-        let other = clusters.get(1).map(figures).transpose()?;
-        for (index, Figure { name, value, unit }) in measured.iter().enumerate() {
-            print!("{}, {size}, {name}: {value:.0} {unit}", store.name);
-            for (label, references) in [("first size", &at_first_size), ("other program", &other)] {
-                if let Some(references) = references
-                    && references[index].value > 0.0
-                {
-                    let reference = references[index].value;
-                    print!(
-                        " ({:.3} times the {label}'s {reference:.0})",
-                        value / reference
-                    );
-                }
-            }
-            println!();
-        }
-        at_first_size.get_or_insert(measured);
+        first_microseconds.get_or_insert(microseconds);
     }
     Ok(())
+}
+
+/// Maps consecutive writes to keys all over a store of this size. Unlike random keys, these repeat
+/// only after all have been used, so that concurrent transactions do not conflict.
+fn scattered(write: u32, size: u32) -> u32 {
+    const PRIME: u64 = 2_654_435_761;
+    let key = u64::from(write) * PRIME % u64::from(size.max(1));
+    u32::try_from(key).expect("it is below the size")
 }
 
 fn main() -> ExitCode {
@@ -195,16 +143,18 @@ fn main() -> ExitCode {
         return own::main();
     }
     // Cargo adds `--bench`.
-    let arguments = env::args().skip(1).filter(|it| it != "--bench");
+    let arguments = env::args().skip(1).filter(|word| word != "--bench");
     let Some(options) = Options::parse(arguments) else {
         eprintln!("{USAGE}");
-        STORES.iter().for_each(|it| eprintln!("  {}", it.name));
+        STORES
+            .iter()
+            .for_each(|store| eprintln!("  {}", store.name));
         return ExitCode::from(2);
     };
     let mut status = ExitCode::SUCCESS;
     for &store in &options.stores {
         if let Err(error) = run(&options, store) {
-            eprintln!("the benchmark of {} failed: {error}", store.name);
+            eprintln!("{} failed: {error}", store.name);
             status = ExitCode::FAILURE;
         }
     }

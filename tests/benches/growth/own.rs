@@ -2,14 +2,12 @@
 //! `Map` in a `state!` struct, and does nothing for its journal. The benchmark's own executable
 //! serves them.
 
-use std::convert::identity;
 use std::process::ExitCode;
 
 use quorate_machine::protocol::{Node, Protocol};
 use quorate_machine::{CallId, Map, NodeId, NodeSet, state};
-use quorate_server::command::{self, Registry};
-use quorate_server::served::own;
-use quorate_server::served::state::{self, StateMachine};
+use quorate_protocols::consensus::raft::StateMachine;
+use quorate_server::{Service, command, state_machine};
 
 use crate::stores::{OWN, OWN_STATE};
 
@@ -75,7 +73,9 @@ impl StateMachine for Durable {
 
 /// Runs this process as the server's command line for both.
 pub(crate) fn main() -> ExitCode {
-    let registry = Registry::of(own::protocol(OWN, 2..=64, Mirror, identity))
-        .with(state::factory::<Durable>(OWN_STATE));
-    command::main("growth", &registry)
+    let services = [
+        Service::protocol(OWN, 2..=64, Mirror),
+        state_machine::service::<Durable>(OWN_STATE),
+    ];
+    command::main("growth", &services)
 }

@@ -1,5 +1,10 @@
 //! The protocols that store data, and how a client writes to each.
 
+use std::io;
+
+use crate::common::redis::Redis;
+use crate::common::{key, value};
+
 /// The name of a user's protocol.
 pub(crate) const OWN: &str = "own";
 /// The name of a user's state machine on Raft.
@@ -11,13 +16,13 @@ pub(crate) struct Store {
     pub(crate) name: &'static str,
     /// The words after `quorate init --protocol`.
     pub(crate) protocol: &'static str,
-    pub(crate) member_count: usize,
+    pub(crate) node_count: u16,
     /// The command that writes, with the placeholders `KEY` and `VALUE`.
     write: &'static str,
     /// The default sizes, in keys or past calls.
     pub(crate) sizes: [u32; 2],
     /// The most clients that the protocol can serve at once.
-    pub(crate) clients_max: u32,
+    pub(crate) clients_max: usize,
 }
 
 const SET: &str = "SET KEY VALUE";
@@ -27,21 +32,21 @@ const BEGIN: &str = r#"CALL Begin {"1":{"KEY":"VALUE"},"2":{"KEY":"VALUE"}}"#;
 pub(crate) const STORES: &[Store] = &[
     Store::new("raft", SET),
     Store {
-        member_count: 4,
+        node_count: 4,
         ..Store::new("pbft", SET)
     },
     Store::new("register", SET),
     Store::new("gossip", SET),
-    Store::new("causal", SET),
+    Store::new("causal", PUT),
     Store::new("database", SET),
     Store {
-        protocol: "database --writes agreed",
+        protocol: "database --set writes=agreed",
         ..Store::new("agreed", SET)
     },
-    Store::new("cache", SET),
-    Store::new("log", "RPUSH log VALUE"),
+    Store::new("cache", PUT),
+    Store::new("log", "CALL Append VALUE"),
     Store::new("store", PUT),
-    Store::new("vsr", r#"CALL {"Put":{"key":"KEY","value":"VALUE"}}"#),
+    Store::new("vsr", PUT),
     Store::new("sync", PUT),
     Store::new("commit", BEGIN),
     Store::new("paxos_commit", BEGIN),
@@ -59,7 +64,7 @@ pub(crate) const STORES: &[Store] = &[
         ..Store::new("epidemics_paper", "CALL Update KEY VALUE")
     },
     Store {
-        member_count: 4,
+        node_count: 4,
         sizes: [30, 300],
         clients_max: 1,
         ..Store::new("pbft_paper", "CALL Add 1")
@@ -71,10 +76,10 @@ impl Store {
         Self {
             name,
             protocol: name,
-            member_count: 3,
+            node_count: 3,
             write,
             sizes: [1_000, 100_000],
-            clients_max: u32::MAX,
+            clients_max: usize::MAX,
         }
     }
 
@@ -83,18 +88,10 @@ impl Store {
         [OWN, OWN_STATE].contains(&self.name)
     }
 
-    /// The words of a write. Its value has 100 bytes, and is random, because a write that changes
-    /// nothing need not reach the journal.
-    pub(crate) fn write(&self, key_id: u32) -> Vec<String> {
-        let key = format!("key:{key_id:012}");
-        let value = format!("{:v>100}", fastrand::u64(..));
-        let command = self.write.replace("KEY", &key).replace("VALUE", &value);
-        command.split(' ').map(String::from).collect()
-    }
-
-    /// The length of the pipelines that fill the store. A `CALL` may be so slow that a pipeline of
-    /// them would run into a timeout.
-    pub(crate) fn filling_pipeline(&self) -> u32 {
-        if self.write == SET { 16 } else { 1 }
+    /// Writes a value of 100 bytes to the key with this number.
+    pub(crate) fn write(&self, redis: &mut Redis, number: u32) -> io::Result<()> {
+        let with_key = self.write.replace("KEY", &key(number));
+        let command = with_key.replace("VALUE", &value(100));
+        redis.ask(&command.split(' ').collect::<Vec<_>>()).map(drop)
     }
 }

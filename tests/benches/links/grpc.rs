@@ -1,7 +1,6 @@
 //! A client of etcd: as much of HTTP/2 (RFC 9113), HPACK (RFC 7541) and protocol buffers as calls
 //! of gRPC with small responses need. It takes less of the shared processors than a library would.
 
-use std::collections::BTreeMap;
 use std::io::{self, BufReader, Read, Write};
 use std::net::TcpStream;
 
@@ -20,15 +19,12 @@ const WINDOW: usize = 65_535;
 /// The longest frame that every server accepts, in bytes.
 const FRAME_MAX: usize = 16_384;
 
-/// A connection that calls one method.
+/// A connection that calls one method, one call at a time.
 pub(crate) struct Grpc {
     socket: BufReader<TcpStream>,
-    /// The stream whose request is being sent, or else the next stream.
+    /// The stream of the present call, or else of the next one.
     stream: u32,
-    /// The streams of the calls that have not ended, each with its response if that has arrived.
-    open: BTreeMap<usize, Option<Vec<u8>>>,
-    /// The responses of the calls that have ended, until the caller takes them.
-    responses: Vec<Vec<u8>>,
+    response: Option<Vec<u8>>,
     headers: Vec<u8>,
     output: Vec<u8>,
     connection_window: usize,
@@ -53,8 +49,7 @@ impl Grpc {
         let mut grpc = Self {
             socket: BufReader::new(socket),
             stream: 1,
-            open: BTreeMap::new(),
-            responses: Vec::new(),
+            response: None,
             headers,
             output: b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n".into(),
             connection_window: WINDOW,
@@ -68,35 +63,20 @@ impl Grpc {
 
     /// Sends a request and returns the response, which must fit into one frame.
     pub(crate) fn call(&mut self, request: &[u8]) -> io::Result<Vec<u8>> {
-        self.begin(request)?;
-        Ok(self.finish()?.remove(0))
-    }
-
-    /// Begins a call on a stream of its own. The end of the request stays in the buffer until
-    /// [`Self::finish`], so that several small requests leave together.
-    pub(crate) fn begin(&mut self, request: &[u8]) -> io::Result<()> {
         let headers = std::mem::replace(&mut self.headers, vec![0x83, 0x86, 0xc0, 0xbf, 0xbe]);
         self.queue([HEADERS, END_HEADERS], self.stream, &headers);
-        self.open.insert(self.stream as usize, None);
         self.stream_window = self.first_stream_window;
         let body = [&(request.len() as u64).to_be_bytes()[3..], request].concat();
         let mut unsent = &body[..];
         self.queue_within_windows(&mut unsent);
-        while !unsent.is_empty() {
-            // Only a frame from the server can open the window again.
-            self.exchange()?;
+        while !self.exchange()? {
+            // A frame from the server may have opened the window again.
             self.queue_within_windows(&mut unsent);
         }
         self.stream += 2;
-        Ok(())
-    }
-
-    /// Waits for all calls that have begun. Returns their responses in the order in which they end.
-    pub(crate) fn finish(&mut self) -> io::Result<Vec<Vec<u8>>> {
-        while !self.open.is_empty() {
-            self.exchange()?;
-        }
-        Ok(std::mem::take(&mut self.responses))
+        // A call that fails ends without a response.
+        let response = self.response.take();
+        response.ok_or_else(|| io::Error::other("the call failed"))
     }
 
     fn queue_within_windows(&mut self, unsent: &mut &[u8]) {
@@ -134,8 +114,9 @@ impl Grpc {
         self.queue([SETTINGS, END], 0, &[]);
     }
 
-    /// Sends the queued frames, and then reads one frame and acts on it.
-    fn exchange(&mut self) -> io::Result<()> {
+    /// Sends the queued frames, and then reads one frame and acts on it. Returns true if that
+    /// frame ends the call.
+    fn exchange(&mut self) -> io::Result<bool> {
         self.socket.get_mut().write_all(&self.output)?;
         self.output.clear();
         let mut head = [0; 9];
@@ -146,26 +127,17 @@ impl Grpc {
         let is_end = head[4] & END != 0;
         let stream = big_endian(&head[5..]);
         let is_current = stream == self.stream as usize;
-        let is_open = self.open.contains_key(&stream);
         match kind {
             SETTINGS if !is_end => self.accept_settings(&content),
             PING if !is_end => self.queue([PING, END], 0, &content),
             WINDOW_UPDATE if stream == 0 => self.connection_window += big_endian(&content),
             WINDOW_UPDATE if is_current => self.stream_window += big_endian(&content),
-            RESET if is_open => return Err(io::ErrorKind::ConnectionReset.into()),
-            DATA if is_open => {
-                // Five bytes of gRPC's own come before the message.
-                self.open.insert(stream, Some(content.split_off(5)));
-            }
-            HEADERS if is_open && is_end => {
-                // A call that fails ends without a response.
-                let response = self.open.remove(&stream).flatten();
-                let response = response.ok_or_else(|| io::Error::other("the call failed"))?;
-                self.responses.push(response);
-            }
+            RESET if is_current => return Err(io::ErrorKind::ConnectionReset.into()),
+            // Five bytes of gRPC's own come before the message.
+            DATA if is_current => self.response = Some(content.split_off(5)),
             _ => {}
         }
-        Ok(())
+        Ok(kind == HEADERS && is_current && is_end)
     }
 }
 

@@ -1,135 +1,133 @@
-//! Three members of `raft` beside three of etcd, on links like those between real sites.
+//! Three nodes of `raft` beside three of etcd, on loopback and on links like those between sites.
 //!
 //! ```sh
-//! cargo bench --bench links                          # all rows; about twelve minutes
-//! cargo bench --bench links -- deploying             # restarts, host names and TLS
-//! cargo bench --bench links -- writes                # the CPU time of a write
-//! cargo bench --bench links -- writes --quorate OLD --quorate NEW
-//! cargo bench --bench links -- catch-up quorate      # one row of one system
-//! cargo bench --bench links -- --help
+//! cargo bench --bench links
+//! cargo bench --bench links -- catch-up quorate
+//! cargo bench --bench links -- compaction --quorate OLD --quorate NEW
 //! ```
 //!
-//! The benchmark needs Linux, root, `ip`, `setpriv`, `unshare`, `mount`, `strace`, `openssl` and
-//! `etcd` (Debian's etcd-server). It prints a Markdown table and then the figures that have a
-//! target, and fails if quorate misses a wanted value or a run breaks.
+//! The benchmark needs Linux, root, `ip`, `setpriv`, `strace` and `etcd` (Debian's etcd-server).
 //!
-//! Each member has a network namespace, and a relay in this process carries the packets between
-//! the namespaces. "20 ms away" means a round trip of 20 ms. Each client runs in the namespace of
-//! the member that it asks, and speaks gRPC with etcd and the Redis protocol with quorate. Both
-//! systems have their default settings, so our members encrypt their messages and etcd's do not.
-//! Values are random bytes, which no compression shortens.
+//! Clients ask the leader, and speak gRPC with etcd and Redis's protocol with quorate. Both systems
+//! have their default settings, so our nodes encrypt their messages and etcd's do not.
 //!
-//! Members, clients and the relay share the processors, so run this on an idle machine. Keep
-//! temporary files on a disk: a file system in memory has nothing to flush. No namespace or member
-//! outlives the benchmark, even if it is killed; only its temporary directory then remains.
+//! Nodes, clients and the relay of packets share the processors, so run this on an idle machine.
+//! Keep temporary files on a disk: a file system in memory has nothing to flush. No namespace or
+//! node outlives the benchmark, even if it is killed; only its temporary directory then remains.
 
 mod client;
 mod cluster;
+#[path = "../common/mod.rs"]
+mod common;
 mod grpc;
-mod loopback;
-mod names;
-#[path = "../common/namespace.rs"]
 mod namespace;
 mod network;
-mod options;
-mod ports;
-#[path = "../common/program.rs"]
-mod program;
-mod restarts;
 mod scenarios;
-mod steady;
-mod table;
-mod tls;
 
-use std::io;
-use std::process::{Command, ExitCode, Stdio};
+use std::process::ExitCode;
+use std::time::Duration;
+use std::{env, io};
 
-use cluster::System;
-use options::Options;
-use ports::Kind;
+use cluster::{Kind, System};
+
+const USAGE: &str = "\
+Usage: cargo bench --bench links -- [SCENARIO...] [SYSTEM...]
+
+Scenarios, all by default:
+  writes-64    the CPU time and the rate of small writes, with 64 clients
+  writes-1     the same with one client
+  compaction   the longest wait for a write while 100 MB are compacted
+  catch-up     the time in which a node that lacks 100 MB catches up
+  slow-flush   the time in which a killed leader is replaced, with flushes of 200 ms
+  long-trip    the same with round trips of 320 ms
+Systems, by default the first two:
+  etcd             the one on the PATH
+  quorate          the one that cargo has built
+  --quorate PATH   another build of quorate; repeat this to measure several";
+
+const SCENARIOS: [&str; 6] = [
+    "writes-64",
+    "writes-1",
+    "compaction",
+    "catch-up",
+    "slow-flush",
+    "long-trip",
+];
+
+fn measure(name: &str, systems: &[System]) -> io::Result<()> {
+    let each = |scenario: &dyn Fn(&System) -> io::Result<()>| systems.iter().try_for_each(scenario);
+    let failover = |flush_ms, round_trip_ms| {
+        let flush_delay = Duration::from_millis(flush_ms);
+        let round_trip = Duration::from_millis(round_trip_ms);
+        each(&|system| scenarios::failover(name, system, flush_delay, round_trip))
+    };
+    match name {
+        "writes-64" => scenarios::writes(name, systems, 64),
+        "writes-1" => scenarios::writes(name, systems, 1),
+        "compaction" => each(&|system| scenarios::compaction(name, system)),
+        "catch-up" => each(&|system| scenarios::catch_up(name, system)),
+        "slow-flush" => failover(200, 0),
+        "long-trip" => failover(0, 320),
+        _ => unreachable!("{name} is no scenario"),
+    }
+}
+
+/// The system with this name. Any name but `etcd` and `quorate` is the path of a `quorate`.
+fn system(name: String) -> io::Result<System> {
+    let (kind, program) = match name.as_str() {
+        "etcd" => (Kind::Etcd, name.clone()),
+        "quorate" => (Kind::Quorate, common::program::measured()?),
+        _ => (Kind::Quorate, name.clone()),
+    };
+    Ok(System {
+        name,
+        kind,
+        program,
+    })
+}
+
+/// Returns true if all scenarios ran to their end.
+fn run() -> io::Result<bool> {
+    let mut scenarios = Vec::new();
+    let mut names = Vec::new();
+    // Cargo adds `--bench`.
+    let mut arguments = env::args().skip(1).filter(|word| word != "--bench");
+    let usage = || io::Error::other(USAGE);
+    while let Some(argument) = arguments.next() {
+        match argument.as_str() {
+            "etcd" | "quorate" => names.push(argument),
+            "--quorate" => names.push(arguments.next().ok_or_else(usage)?),
+            name if SCENARIOS.contains(&name) => scenarios.push(argument),
+            _ => return Err(usage()),
+        }
+    }
+    if scenarios.is_empty() {
+        scenarios = SCENARIOS.map(String::from).into();
+    }
+    if names.is_empty() {
+        names = vec!["etcd".into(), "quorate".into()];
+    }
+    if !rustix::process::geteuid().is_root() {
+        return Err(io::Error::other("only root can create network namespaces"));
+    }
+    let systems: Vec<System> = names.into_iter().map(system).collect::<Result<_, _>>()?;
+    let mut is_complete = true;
+    for scenario in &scenarios {
+        if let Err(error) = measure(scenario, &systems) {
+            eprintln!("{scenario} failed: {error}");
+            is_complete = false;
+        }
+    }
+    Ok(is_complete)
+}
 
 fn main() -> ExitCode {
-    let options = match Options::parse(std::env::args().skip(1)) {
-        Ok(options) => options,
-        Err(mistake) => {
-            eprintln!("{mistake}");
-            return ExitCode::from(2);
-        }
-    };
-    let missing = missing(&options);
-    if !missing.is_empty() {
-        eprintln!("This benchmark needs {}.", missing.join(", and "));
-        return ExitCode::from(2);
-    }
-    let systems = match systems(&options) {
-        Ok(systems) => systems,
+    match run() {
+        Ok(true) => ExitCode::SUCCESS,
+        Ok(false) => ExitCode::FAILURE,
         Err(error) => {
             eprintln!("{error}");
-            return ExitCode::FAILURE;
-        }
-    };
-    if table::print(&options.rows, &systems, &options.settings) {
-        ExitCode::SUCCESS
-    } else {
-        ExitCode::FAILURE
-    }
-}
-
-/// Returns the columns of the table. Several programs of quorate are named by their paths.
-fn systems(options: &Options) -> io::Result<Vec<System>> {
-    let mut systems = Vec::new();
-    for &kind in &options.kinds {
-        let programs = match kind {
-            Kind::Etcd => vec![options.etcd.clone()],
-            Kind::Quorate if options.quorate.is_empty() => {
-                vec![program::measured(env!("CARGO_BIN_EXE_quorate"))?]
-            }
-            Kind::Quorate => options.quorate.clone(),
-        };
-        let is_alone = programs.len() == 1;
-        for program in programs {
-            let name = if is_alone { kind.name() } else { &program };
-            systems.push(System {
-                name: name.to_owned(),
-                kind,
-                program,
-            });
+            ExitCode::from(2)
         }
     }
-    Ok(systems)
-}
-
-/// Lists what the chosen rows and systems need and this machine lacks.
-fn missing(options: &Options) -> Vec<String> {
-    let mut missing = Vec::new();
-    if !rustix::process::geteuid().is_root() {
-        missing.push("root, to create network namespaces".to_owned());
-    }
-    let mut need = |program: &str, source: &str| {
-        let mut command = Command::new(program);
-        command
-            .arg("--version")
-            .stdout(Stdio::null())
-            .stderr(Stdio::null());
-        if command.status().is_err() {
-            missing.push(format!("the program `{program}` ({source})"));
-        }
-    };
-    need("ip", "Debian's iproute2");
-    need("setpriv", "Debian's util-linux");
-    need("unshare", "Debian's util-linux");
-    need("mount", "Debian's mount");
-    for path in &options.quorate {
-        need(path, "named by --quorate");
-    }
-    if options.rows.iter().any(|row| row.name == table::SLOW_FLUSH) {
-        need("strace", "Debian's strace");
-    }
-    if options.rows.iter().any(|row| row.name == table::TLS) {
-        need("openssl", "version 3 or later");
-    }
-    if options.kinds.contains(&Kind::Etcd) {
-        need(&options.etcd, "Debian's etcd-server");
-    }
-    missing
 }

@@ -14,7 +14,7 @@ unset CARGO_TARGET_DIR
 build() {
     cd "$root"
     cargo package -q --no-verify --allow-dirty --exclude-lockfile --target-dir "$folder" \
-        -pquorate{,-machine,-derive,-papers,-protocols,-runtime,-server,-checker{,-core,-stateright},-distributed-search,-drawing,-linearizability,-check-history,-inference,-prover,-simulation,-server-simulation,-tour} \
+        -pquorate{,-machine,-derive,-papers,-protocols,-journal,-udp,-quic,-server,-checker{,-core,-stateright},-distributed-search,-drawing,-linearizability,-inference,-prover,-simulation,-server-simulation,-tour} \
         -pquorate-{clients,commit,consensus,membership,storage,values}{,-models} -pquorate-{,common-,papers-}models
     mkdir "$folder/ours"
     cd "$folder/ours"

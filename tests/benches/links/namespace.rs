@@ -7,6 +7,8 @@ use std::process::Command;
 
 use rustix::thread::{LinkNameSpaceType, move_into_link_name_space};
 
+use crate::common::process::run;
+
 /// A network namespace without a name. The kernel removes it, with its devices, once this value
 /// and the processes inside are gone.
 pub(crate) struct Namespace(File);
@@ -38,14 +40,4 @@ impl Namespace {
     pub(crate) fn ip(&self, arguments: &str) -> io::Result<()> {
         self.enter(|| run(Command::new("ip").args(arguments.split(' '))))
     }
-}
-
-/// Runs a command to its end. If the command fails, the error holds its message.
-pub(crate) fn run(command: &mut Command) -> io::Result<()> {
-    let output = command.output()?;
-    if output.status.success() {
-        return Ok(());
-    }
-    let said = String::from_utf8_lossy(&output.stderr);
-    Err(io::Error::other(format!("{command:?}: {}", said.trim())))
 }
