@@ -67,6 +67,19 @@ class Command:
         return re.findall(r"n\d+", self._said(r"\band (n\d+(?:, n\d+)*)") or "")
 
     @property
+    def keeps_running(self):
+        return bool(self._said(r"\bkeeps running\b"))
+
+    @property
+    def nodes_to_stop(self):
+        """The name of one node, or `all nodes`."""
+        return self._said(r"\bstop (n\d+|all nodes) first\b")
+
+    @property
+    def may_be_repeated(self):
+        return bool(self._said(r"\bafter a moment\b"))
+
+    @property
     def is_only_named(self):
         return bool(self._said(r"\bonly named\b"))
 

@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Runs the commands that the README and the tutorial show. See README.md in this folder."""
+"""Runs the commands that the README, the tutorial and the manual show. See README.md here."""
 
 import argparse
 import fcntl
@@ -73,7 +73,7 @@ def all_pages():
         programs |= {command.program for command in blocks.commands}
     for path in paths:
         name = str(path.relative_to(ROOT))
-        is_whole = path == ROOT / "README.md" or path.is_relative_to(BOOK / "tutorial")
+        is_whole = path == ROOT / "README.md" or path.parent.name in ["tutorial", "operations"]
         try:
             page = Page(name, steps_of(read(path), programs, is_strict=is_whole))
         except BadPage as error:

@@ -101,11 +101,51 @@ class Terminals(ExitStack):
         self.variables = variables
         # The time in which a command must end, or begin to serve. It may have to compile first.
         self.seconds = seconds
+        # The processes that run in terminals of their own.
+        self.running = []
 
     def run(self, command, folder):
         """Runs a command and checks it. Returns its output, or raises a `Failure`."""
+        if command.nodes_to_stop:
+            self._stop(command.nodes_to_stop)
         if command.other_members:
             return self._start_members(command, folder)
+        if command.keeps_running:
+            return self._wait_for_output(command, self._start(command.text, folder))
+        deadline = time.monotonic() + PATIENCE_SECONDS
+        while command.may_be_repeated and time.monotonic() < deadline:
+            with suppress(Failure):
+                return self._run_to_its_end(command, folder)
+            time.sleep(0.2)
+        return self._run_to_its_end(command, folder)
+
+    def _start(self, text, folder):
+        process = self.enter_context(Process(text, folder, self.variables, has_keyboard=True))
+        self.running.append(process)
+        return process
+
+    def _stop(self, nodes):
+        """Sends SIGTERM to one node or to all, and requires a clean stop."""
+        name = r"n\d+" if nodes == "all nodes" else nodes
+        pattern = re.compile(rf" (serve|run) .*\b{name}\.toml")
+        chosen = [process for process in self.running if pattern.search(process.text)]
+        if not chosen:
+            raise Failure(f"the page says to stop {nodes}, but has started no such node")
+        for process in chosen:
+            self.running.remove(process)
+            process.signal(signal.SIGTERM)
+            if status := process.wait(PATIENCE_SECONDS):
+                raise process.failure(f"exits with {status} when it is stopped")
+
+    def _wait_for_output(self, command, process):
+        process.wait_for(
+            "printed what its page says",
+            lambda: not difference_from_page(command, process.output),
+            PATIENCE_SECONDS,
+        )
+        return process.output
+
+    def _run_to_its_end(self, command, folder):
         text = f"{command.text} --help" if command.is_only_named else command.text
         with Process(text, folder, self.variables) as process:
             if command.serves_a_page:
@@ -132,15 +172,14 @@ class Terminals(ExitStack):
         server.wait(PATIENCE_SECONDS)
 
     def _start_members(self, command, folder):
-        """Starts n0 and the others, and waits until the program's `status` reaches them all."""
+        """Starts n0 and the others. Except after `run`, waits until `status` reaches them all."""
         config = re.search(r"\S*\bn0\.toml", command.text)
         if not config:
             raise Failure(f"`{command.text}` has no n0.toml, from which to name the others' files")
         members = []
         for name in ["n0", *command.other_members]:
             text = command.text.replace("n0.toml", f"{name}.toml")
-            member = Process(text, folder, self.variables, has_keyboard=True)
-            members.append(self.enter_context(member))
+            members.append(self._start(text, folder))
 
         def all_answer():
             status = f"{command.program} status --config {config[0]}"
@@ -151,15 +190,12 @@ class Terminals(ExitStack):
             return has_succeeded
 
         first = members[0]
-        first.wait_for("answered `status` with all its members", all_answer, PATIENCE_SECONDS)
+        # `run` starts a node that is embedded in a program, and has no client port.
+        if "run" not in command.text.split():
+            first.wait_for("answered `status` with all its members", all_answer, PATIENCE_SECONDS)
         if command.typed_line:
             print(command.typed_line, file=first.child.stdin, flush=True)
-        first.wait_for(
-            "printed what its page says",
-            lambda: not difference_from_page(command, first.output),
-            PATIENCE_SECONDS,
-        )
-        return first.output
+        return self._wait_for_output(command, first)
 
 
 def difference_from_page(command, output):

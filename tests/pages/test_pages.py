@@ -22,6 +22,7 @@ MEMBER = """#!/bin/sh
 case $1 in
 status) test -f n0.toml.up && test -f n1.toml.up ;;
 serve) touch "$2.up" && cat ;;
+run) trap 'rm "$2.up"; exit "$3"' TERM && touch "$2.up" && echo up && cat ;;
 *) exit 2 ;;
 esac
 """
@@ -101,6 +102,21 @@ class Running(unittest.TestCase):
     def test_members_run_until_the_page_ends_and_it_ends_without_them(self):
         right = block("member serve n0.toml # and n1; type `a`, and it prints `a`", "ls n1.toml.up")
         self.check(right, block("member fail n0.toml # and n1", "false"), "should still run")
+
+    def test_a_command_that_keeps_running_must_print_and_must_stop_cleanly(self):
+        def page(status):
+            start = f"member run n0.toml {status} # keeps running; prints `up`"
+            return block(start, "ls n0.toml.up", "test ! -f n0.toml.up # stop n0 first")
+
+        self.check(page(0), page(1), "exits with 1 when it is stopped")
+        [failure] = failures(block("true # keeps running; prints `up`"))
+        self.assertIn("should still run", failure)
+        [failure] = failures(block("true # stop all nodes first"))
+        self.assertIn("no such node", failure)
+
+    def test_a_command_is_repeated_only_if_its_page_says_so(self):
+        second_time = "test -f tried || { touch tried; false; }"
+        self.check(block(f"{second_time} # after a moment"), block(second_time), "exits with 1")
 
     def test_only_slow_and_exempt_commands_are_left_out(self):
         slow = "<!-- slow -->\n\n    false\n\nAnd:\n\n    true\n"
