@@ -102,7 +102,6 @@
 //! | `repair.rs` | status messages and retransmission (thesis §5.2) |
 //! | `tree.rs` | the tree of digests, with which a checkpoint hashes only changes (thesis §5.3.1) |
 //! | `transfer.rs`, `fetching.rs` | state transfer to a replica that lags (thesis §5.3.2) |
-//! | `time.rs` | requests that carry the time of a clock, so that keys can expire |
 
 use core::ops::Range;
 use core::time::Duration;
@@ -125,7 +124,6 @@ mod repair;
 mod service;
 mod settings;
 mod statements;
-mod time;
 mod timers;
 mod transfer;
 mod tree;

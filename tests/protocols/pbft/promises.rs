@@ -7,8 +7,6 @@ use quorate_protocols::consensus::pbft::{
     ViewChange, ViewStatus,
 };
 use quorate_protocols::values::kv::{Operation, Reply, RequestId};
-use quorate_protocols::values::transaction;
-use quorate_protocols::values::wall_clock::Comparison;
 use quorate_simulation::Manual;
 
 use super::{
@@ -213,45 +211,6 @@ fn a_status_is_answered_with_a_bounded_amount_of_the_long_batches_that_its_sende
         assert!(sent.iter().all(|sequence| !has.contains(sequence)));
     }
     assert!(sent(status(1, &[])).is_empty(), "it is in another view");
-}
-
-#[test]
-fn a_clock_is_trusted_as_soon_as_one_of_the_agreeing_clocks_must_be_right() {
-    for count in 1..=10 {
-        let machine = Pbft {
-            sizes: Sizes::of(count),
-            ..replica(0)
-        };
-        let witnesses = machine.clock_witnesses();
-        for agreeing in 0..count {
-            let mut clocks = Comparison::new(100);
-            let probe = clocks.probe(5_000, 0);
-            for other in machine.sizes.replicas.iter().skip(1).take(agreeing) {
-                let answer = Comparison::new(100).on_message(NodeId(0), probe, 5_000, 0);
-                clocks.on_message(other, answer.unwrap(), 5_000, 0);
-            }
-            let is_trusted = clocks.check(5_000, 0, witnesses).is_ok();
-            let faults = (count - 1) / 3;
-            assert_eq!(is_trusted, agreeing >= faults, "{agreeing} of {count}");
-        }
-    }
-}
-
-/// Otherwise a faulty client could choose a time for which backups wait, and which the primary
-/// drops. The primary's clock is behind, by no more than the tolerance.
-#[test]
-fn the_primary_admits_each_time_that_a_backup_admits() {
-    let admits = |me, clock, time| {
-        let node = Node::new(replica(me));
-        let mut batch = transaction::Batch::new(time, [].into());
-        batch.is_time_trusted = true;
-        let message = Message::Request(request(9, Operation::Batch(batch)));
-        let proposal = node.machine.proposal(&node.state, &message).unwrap();
-        Comparison::new(100).admits(proposal, clock, 0, node.machine.clock_witnesses())
-    };
-    for time in (5_000..5_500).step_by(50) {
-        assert!(!admits(1, 5_100, time) || admits(0, 5_000, time), "{time}");
-    }
 }
 
 #[test]

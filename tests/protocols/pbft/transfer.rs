@@ -59,9 +59,8 @@ impl Transfer {
             let mut durable = Durable::default();
             // This stands for the writes that the laggard has missed.
             for key in (0..KEYS).filter(|_| me != LAGGARD) {
-                let value = Some("0".repeat(VALUE_BYTES).into());
-                let key = format!("key {key}").into();
-                durable.service.values.restore_row(&key, value);
+                let value = "0".repeat(VALUE_BYTES);
+                durable.service.values.insert(format!("key {key}"), value);
             }
             simulation.start(me, machine, durable);
             simulation.faults.cuts.insert((me, LAGGARD));
@@ -159,7 +158,7 @@ fn a_lost_page_does_not_restart_the_transfer() {
     cluster.write_for(5);
     let begun = |cluster: &Transfer| {
         let fetching = cluster.state(LAGGARD).volatile.fetching.as_ref().unwrap();
-        (fetching.stable.checkpoint, fetching.service.values.count())
+        (fetching.stable.checkpoint, fetching.service.values.len())
     };
     let (checkpoint, key_count) = begun(&cluster);
     cluster.write_for(2);

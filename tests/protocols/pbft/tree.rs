@@ -11,7 +11,6 @@ use quorate_protocols::consensus::pbft::{
     Call, Digest, Durable, Entry, Keys, Message, Node, PAGE_BYTES_MAX, Path, Pbft, Service,
     Signature, Sizes, StateTree, Statement, TRANSFER_BYTES, Watermarks,
 };
-use quorate_protocols::values::bytes::Bytes;
 use quorate_protocols::values::kv::{Operation, Record, Reply, RequestId};
 use quorate_simulation::{Simulation, Speed, encoded_bytes, ms};
 use serde::Serialize;
@@ -56,7 +55,7 @@ impl Store {
     fn new(key_count: u64, page_bytes_max: usize, transfer_bytes: usize) -> Self {
         let mut durable = Durable::default();
         for key in 0..key_count {
-            durable.service.values.execute(&put(key, 100));
+            put(key, 100).execute(&mut durable.service.values);
         }
         Self::with_disk(&durable, page_bytes_max, transfer_bytes)
     }
@@ -190,7 +189,7 @@ fn a_long_value_is_not_hashed_or_sent_again_when_its_neighbours_change() {
     const LONG_BYTES: usize = 100_000;
     let mut durable = Durable::default();
     for key in 1..=12 {
-        durable.service.values.execute(&put(key, LONG_BYTES));
+        put(key, LONG_BYTES).execute(&mut durable.service.values);
     }
     let mut store = Store::with_disk(&durable, PAGE_BYTES_MAX, TRANSFER_BYTES);
     store.write(put(0, 1));
@@ -279,12 +278,11 @@ fn a_compacted_journal_has_each_entry_once_and_recovers_it_once() {
 
     store.restart_laggard_from(replayed(Durable::default(), durable));
     let state = &store.0.members[&LAGGARD].state;
-    let current = state.durable.service.values.rows();
+    let current = &state.durable.service.values;
     let snapshots = state.durable.snapshots.values().map(|it| &it.service);
     for service in snapshots.chain(state.volatile.trees.values().map(StateTree::service)) {
         let copied: usize = service
             .values
-            .rows()
             .iter()
             .filter(|(name, value)| {
                 current
@@ -300,16 +298,14 @@ fn a_compacted_journal_has_each_entry_once_and_recovers_it_once() {
 /// The client tries many keys, and keeps those that fall into the same 64th of the tree.
 #[test]
 fn keys_that_are_chosen_for_their_positions_make_no_large_page() {
-    let tree_of = |keys: &[Bytes]| {
+    let tree_of = |keys: &[String]| {
         let mut service = Service::default();
         for key in keys {
-            service
-                .values
-                .restore_row(key, Some("v".repeat(300).into()));
+            service.values.insert(key.clone(), "v".repeat(300));
         }
         StateTree::of(&Symbolic::Checked, service, None, PAGE_BYTES_MAX)
     };
-    let tried: Vec<Bytes> = (0..5_000).map(|key| key.to_string().into()).collect();
+    let tried: Vec<String> = (0..5_000).map(|key| key.to_string()).collect();
     let mut chosen = Vec::new();
     for part in tree_of(&tried).parts(None) {
         if let Node::Page(entries) = part.node

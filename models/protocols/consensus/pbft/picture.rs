@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use quorate_checker::picture::{Drawn, Picture, Tile, nodes};
 use quorate_checker::value::fingerprint;
 use quorate_checker::variant::Variant;
-use quorate_common_models::picture::{keyspace, list, operation, unless_zero, watches, with_facts};
+use quorate_common_models::picture::{list, operation, unless_zero, values, with_facts};
 use quorate_consensus::pbft::{
     Batch, Digest, Durable, Keys, Request, Sequence, Signed, Stage, ViewStatus, Volatile, Votes,
 };
@@ -86,9 +86,7 @@ fn of_replica(node: &Drawn<'_, Variant<Replica>>, name: Naming) -> Picture {
         let pending = memory.pending.values().map(|it| Tile::new(name(it)));
         picture = picture.row_if_any("pending", pending);
     }
-    picture
-        .row_if_any("values", keyspace(&durable.service.values))
-        .row_if_any("watched", watches(&durable.service.values))
+    picture.row_if_any("values", values(&durable.service.values))
 }
 
 fn facts(node: &Drawn<'_, Variant<Replica>>) -> [Option<String>; 7] {

@@ -11,7 +11,7 @@ use quorate_prover::{
     Abstraction, Argument as _, Quorum, Refinement, Specification, Trusted, Value, View, hashed,
     specification,
 };
-use quorate_values::kv::{Digest, Operation, Reply};
+use quorate_values::kv::{Digest, Reply};
 
 use crate::kv::OneStore;
 use crate::prelude::*;
@@ -102,13 +102,7 @@ fn concerned<K: Keys>(step: &Step<'_, Pbft<K>>) -> BTreeSet<Client> {
 /// Executes the requests that take effect in the step on [`OneStore`], from the values that the
 /// replica had before.
 fn results<K: Keys>(step: &Step<'_, Pbft<K>>) -> Vec<[Value; 2]> {
-    let before = |key: &String| {
-        let get = Operation::Get { key: key.clone() };
-        let Reply::Value(value) = step.before.durable.service.values.read(&get) else {
-            return None;
-        };
-        value
-    };
+    let before = |key: &String| step.before.durable.service.values.get(key).cloned();
     let mut values = BTreeMap::new();
     let mut results = Vec::new();
     for event in &step.events {

@@ -14,7 +14,6 @@ use super::statements::{Batch, Request, Sequence};
 use super::{OPERATION_BYTES_MAX, Pbft};
 use quorate_machine::State;
 use quorate_values::kv::Operation;
-use quorate_values::transaction;
 
 impl<K: Keys> Pbft<K> {
     /// Returns the batch that the primary assigns to `sequence`. Returns `None` if no request waits
@@ -85,13 +84,7 @@ impl<K: Keys> Pbft<K> {
     }
 }
 
-/// True if the operation exceeds the size that replicas accept. Transactions have a separate limit.
+/// True if the operation exceeds the size that replicas accept.
 pub(super) fn is_too_large(operation: &Operation) -> bool {
-    let is_batch = matches!(operation, Operation::Batch(_));
-    let limit = if is_batch {
-        transaction::BYTES_MAX
-    } else {
-        OPERATION_BYTES_MAX
-    };
-    operation.bytes() > limit
+    operation.bytes() > OPERATION_BYTES_MAX
 }

@@ -1,5 +1,6 @@
 //! The persistent state of a replica, and the changes that its journal records.
 
+use alloc::string::String;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 
@@ -10,8 +11,7 @@ use super::service::Service;
 use super::statements::{
     Batch, Certificate, Checkpoint, Client, NewView, Sequence, Stable, View, ViewStatus,
 };
-use quorate_machine::{Element, Map, MapOf, Tree};
-use quorate_values::bytes::Bytes;
+use quorate_machine::{Element, Map};
 use quorate_values::kv::{Record, Records};
 
 /// The progress of a sequence number in the current view.
@@ -132,7 +132,7 @@ pub enum Change {
     /// The last executed sequence number.
     Executed(Sequence),
     /// A value of the store.
-    Value(Bytes, Option<Bytes>),
+    Value(String, Option<String>),
     /// The last request of a client.
     Session(Client, Record),
     /// The sequence number up to which sessions were forgotten.
@@ -143,9 +143,9 @@ pub enum Change {
 }
 
 /// Returns the changes between two versions of a map.
-fn differences<K: Element + Ord, V: Element + PartialEq, T: Tree<K, V>>(
-    new: &MapOf<K, V, T>,
-    old: &MapOf<K, V, T>,
+fn differences<K: Element + Ord, V: Element + PartialEq>(
+    new: &Map<K, V>,
+    old: &Map<K, V>,
     change: impl Fn(K, Option<V>) -> Change,
 ) -> Vec<Change> {
     new.differences(old)
@@ -166,8 +166,7 @@ impl Service {
         if self.executed != old.executed {
             changes.push(Change::Executed(self.executed));
         }
-        let rows = differences(self.values.rows(), old.values.rows(), Change::Value);
-        changes.extend(rows);
+        changes.extend(differences(&self.values, &old.values, Change::Value));
         let cleared = Records::default();
         let old_sessions = if self.sessions_can_follow(old) {
             &old.sessions
@@ -258,7 +257,7 @@ impl quorate_machine::Durable for Durable {
                 self.snapshots.insert(self.service.executed, snapshot);
             }
             Change::Executed(sequence) => self.service.executed = sequence,
-            Change::Value(key, value) => self.service.values.restore_row(&key, value),
+            Change::Value(key, value) => set(&mut self.service.values, key, value),
             Change::Session(client, last) => self.service.sessions.insert(client, last),
             Change::Forgotten(sequence) => self.service.sessions.forget(sequence),
             Change::SessionsCleared => self.service.sessions = Records::default(),

@@ -104,7 +104,7 @@ impl Fetching {
                 remove_values(service, old);
                 for entry in entries {
                     match entry {
-                        Entry::Value(key, value) => service.values.restore_row(&key, Some(value)),
+                        Entry::Value(key, value) => _ = service.values.insert(key, value),
                         Entry::Session(client, last) => service.sessions.insert(client, last),
                     }
                 }
@@ -138,7 +138,7 @@ impl Fetching {
 fn remove_values(service: &mut Service, subtree: Option<&Subtree>) {
     for key in subtree.into_iter().flat_map(Subtree::keys) {
         if let Key::Value(name) = key {
-            service.values.restore_row(&name, None);
+            service.values.remove(&name);
         }
     }
 }

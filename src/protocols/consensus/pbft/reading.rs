@@ -112,7 +112,7 @@ impl<K: Keys> Pbft<K> {
     /// Answers a read from the current state.
     fn read(&self, state: &mut State<Self>, request: Signed<Request>, out: &mut Outbox<Self>) {
         let operation = &request.value.operation;
-        let reply = state.durable.service.values.read(operation);
+        let (_, reply) = operation.apply(state.durable.service.values.get(operation.key()));
         let reading = Reading(Answer {
             view: state.durable.view,
             client: request.by,

@@ -1,10 +1,12 @@
 //! The service that the replicas replicate, which executes each request at most once (§4.1).
 
+use alloc::string::String;
+
 use serde::{Deserialize, Serialize};
 
 use super::keys::Signed;
 use super::statements::{Client, Request, Sequence};
-use quorate_values::keyspace::Keyspace;
+use quorate_machine::Map;
 use quorate_values::kv::{Record, Records, Reply, Seen};
 
 /// The replicated state machine: a key-value store with client sessions.
@@ -13,7 +15,7 @@ pub struct Service {
     /// The last executed sequence number.
     pub executed: Sequence,
     /// The values by key.
-    pub values: Keyspace,
+    pub values: Map<String, String>,
     /// The last request of each client, with its sequence number.
     pub sessions: Records<Client>,
 }
@@ -75,7 +77,7 @@ impl Service {
         // recorded like any reply.
         let takes_effect = request_id.since < self.executed.0;
         let reply = if takes_effect {
-            self.values.execute(operation)
+            operation.execute(&mut self.values)
         } else {
             Reply::Forgotten
         };
@@ -85,9 +87,8 @@ impl Service {
             reply,
             moment: self.executed.0,
         };
-        let clients_max = clients_max as usize;
-        self.values
-            .remember(&mut self.sessions, client(request), record, clients_max);
+        self.sessions
+            .record(client(request), record, clients_max as usize);
         takes_effect
     }
 }

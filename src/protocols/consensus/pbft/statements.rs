@@ -1,5 +1,6 @@
 //! Signed statements, certificates, and the messages that carry them.
 
+use alloc::string::String;
 use alloc::vec::Vec;
 use core::fmt;
 
@@ -7,7 +8,6 @@ use serde::{Deserialize, Serialize};
 
 use super::keys::{Digest, Kind, Proof, Signature, Signed, Statement};
 use quorate_machine::{Map, NodeId, NodeSet};
-use quorate_values::bytes::Bytes;
 use quorate_values::kv::{self, Operation, Record, Reply, RequestId};
 
 /// The number of a view. Each view has one primary (§4.1).
@@ -304,7 +304,7 @@ pub type Client = (NodeId, u64);
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum Entry {
     /// A key and its value.
-    Value(Bytes, Bytes),
+    Value(String, String),
     /// A client and its last request.
     Session(Client, Record),
 }

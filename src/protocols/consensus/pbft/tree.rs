@@ -19,9 +19,9 @@
 //! c and d share a page again. So the tree depends only on the entries, and replicas agree on it
 //! whether they have executed, fetched or recovered their state.
 //!
-//! **Long pages.** An entry that is larger than a page gets a *long page* of its own, which may
-//! have megabytes. That page moves down when a neighbour is added, as d did above, and up when the
-//! neighbour is deleted. Its digest stays the same, so it is neither hashed nor fetched again.
+//! **Long pages.** An entry that is larger than a page gets a *long page* of its own. That page
+//! moves down when a neighbour is added, as d did above, and up when the neighbour is deleted. Its
+//! digest stays the same, so it is neither hashed nor fetched again.
 //!
 //! **Chosen keys.** The thesis adds up the digests of the children. Here they are hashed together,
 //! because a client that chooses many values can make two sums collide. Nor can a client overfill a
@@ -29,6 +29,7 @@
 //! similar positions, and each further level at least doubles the cost of that search. The keyed
 //! tree of `quorate_values::merkle` does not fit here, because it assumes that nobody does so.
 
+use alloc::string::String;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::{array, fmt};
@@ -39,7 +40,6 @@ use super::keys::{Digest, Keys};
 use super::service::Service;
 use super::statements::{Checkpoint, Client, Entry, FAN_OUT, Node, Part, Path, Root};
 use quorate_machine::Map;
-use quorate_values::bytes::Bytes;
 
 /// The number of digits in a position. Only keys whose digests collide share all of them.
 const DEPTH_MAX: usize = 128;
@@ -77,7 +77,7 @@ enum Content {
 /// The key of an [`Entry`].
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub(super) enum Key {
-    Value(Bytes),
+    Value(String),
     Session(Client),
 }
 
@@ -352,8 +352,7 @@ impl Service {
     fn keys_changed_since<'a>(&'a self, old: &'a Self) -> impl Iterator<Item = Key> {
         let values = self
             .values
-            .rows()
-            .differences(old.values.rows())
+            .differences(&old.values)
             .map(|(name, _)| Key::Value(name.clone()));
         let sessions = self
             .sessions
@@ -364,7 +363,7 @@ impl Service {
 
     fn entry(&self, key: &Key) -> Option<Entry> {
         Some(match key {
-            Key::Value(name) => Entry::Value(name.clone(), self.values.rows().get(name)?.clone()),
+            Key::Value(name) => Entry::Value(name.clone(), self.values.get(name)?.clone()),
             Key::Session(client) => Entry::Session(*client, self.sessions.get(client)?.clone()),
         })
     }
@@ -390,11 +389,12 @@ impl Service {
     }
 }
 
-/// An upper bound on the size of the numbers and length prefixes of an entry or a node, in bytes.
+/// The allowance for the numbers and length prefixes of an entry or a node, in bytes. It leaves out
+/// the names of fields: see [`TRANSFER_BYTES`](super::TRANSFER_BYTES).
 const NUMBERS: usize = 64;
 
 impl Entry {
-    /// Returns an upper bound on the encoded size of the entry, in bytes.
+    /// The size with which the entry counts towards a full page, in bytes.
     fn bytes(&self) -> usize {
         let chosen = match self {
             Self::Value(key, value) => key.len() + value.len(),
@@ -457,7 +457,7 @@ impl Node {
         }
     }
 
-    /// Returns an upper bound on the encoded size of the entries or digests, in bytes.
+    /// The size of the entries or digests, in bytes.
     pub(super) fn bytes(&self) -> usize {
         match self {
             Self::Page(entries) => entries.iter().map(Entry::bytes).sum(),
