@@ -20,6 +20,7 @@ use serde::Serialize;
 use crate::harness::in_name_of;
 
 mod catching_up;
+mod deployment;
 mod forgeries;
 mod load;
 mod mishaps;
@@ -553,7 +554,7 @@ fn inputs() -> impl Strategy<Value = Move<Pbft<Symbolic>>> {
         }))),
         1 => (0_u32..3)
             .prop_map(|failed_views| Move::Input(Input::Timer(Timer::Suspect { failed_views }))),
-        1 => prop::sample::select(vec![Timer::Resend, Timer::Retry])
+        1 => prop::sample::select(vec![Timer::Resend, Timer::Retry, Timer::Idle])
             .prop_map(|timer| Move::Input(Input::Timer(timer))),
         1 => Just(Move::Restart),
     ]

@@ -20,7 +20,7 @@
 //! 1. `models/protocols/consensus/pbft/pbft.spec` is the specification. It is proved, for any size,
 //!    that correct replicas agree. Linearizability and progress are only checked.
 //! 2. `src/papers/pbft.rs` is the paper's algorithm in one file, without checkpoints or extensions.
-//! 3. This module is the PBFT that is served: the paper's algorithm with checkpoints, batches,
+//! 3. This module is the full PBFT: the paper's algorithm with checkpoints, batches,
 //!    retransmission and state transfer. Its steps are checked against the specification.
 //!
 //! # An example
@@ -102,6 +102,7 @@
 //! | `repair.rs` | status messages and retransmission (thesis §5.2) |
 //! | `tree.rs` | the tree of digests, with which a checkpoint hashes only changes (thesis §5.3.1) |
 //! | `transfer.rs`, `fetching.rs` | state transfer to a replica that lags (thesis §5.3.2) |
+//! | `deployment.rs` | real signatures, watermarks that suit a datagram, and calls at any replica |
 
 use core::ops::Range;
 use core::time::Duration;
@@ -112,6 +113,7 @@ use quorate_values::timeouts::spread;
 mod batching;
 mod checkpoints;
 mod client;
+mod deployment;
 mod durable;
 mod execution;
 mod fetching;
@@ -130,6 +132,7 @@ mod tree;
 mod view_change;
 mod volatile;
 
+pub use deployment::{DeployedKeys, MESSAGE_BYTES_MAX, REPLICAS_MAX};
 pub use durable::{Change, Durable, Slot, Snapshot, Stage};
 pub use fetching::Fetching;
 pub use interface::{Call, Event, Refusal, Timer};
@@ -139,7 +142,7 @@ pub use service::{Service, client};
 pub use settings::{
     BATCH_BYTES_MAX, BATCH_REQUESTS_MAX, FLIGHT_BYTES_MAX, OPERATION_BYTES_MAX, PAGE_BYTES_MAX,
     PENDING_MAX, Pbft, Reads, SHORT_BYTES_MAX, Sizes, TRANSFER_BYTES, TimeoutReset, Timeouts,
-    WAITING_MAX, Watermarks,
+    WAITING_MAX, Watermarks, WhenIdle,
 };
 pub use statements::{
     Answer, Assignment, Batch, Certificate, Checkpoint, Client, Commit, Entry, FAN_OUT, Message,
@@ -171,6 +174,7 @@ impl<K: Keys> Machine for Pbft<K> {
         self.restore_trees(&mut state);
         self.restore_checkpoint_votes(&mut state);
         self.update_timers(&Progress::default(), &mut state, out);
+        self.restart_idle_timer(out);
         state.volatile
     }
 
@@ -212,6 +216,7 @@ impl<K: Keys> Machine for Pbft<K> {
             Timer::Suspect { .. } => self.on_suspect_timeout(state, out),
             Timer::Resend => self.on_resend_timeout(state, out),
             Timer::Retry => self.on_retry_timeout(state, out),
+            Timer::Idle => self.on_idle_timeout(state, out),
         }
     }
 
@@ -224,6 +229,7 @@ impl<K: Keys> Machine for Pbft<K> {
             }
             Timer::Resend => spread(self.timeouts.resend_ms, 20),
             Timer::Retry => spread(self.timeouts.retry_ms, 25),
+            Timer::Idle => spread(self.timeouts.idle_ms, 20),
         }
     }
 

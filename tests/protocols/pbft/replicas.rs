@@ -42,6 +42,7 @@ pub(super) fn small() -> Replica {
             resend_long_ms: 60,
             fetch_ms: 100,
             retry_ms: 50,
+            idle_ms: 100,
         },
         ..Pbft::new(NodeId(0), Sizes::of(4), watermarks, Symbolic::Checked)
     }

@@ -117,7 +117,7 @@ impl Bounds {
     fn keeps(&self, output: &Output<Replica>) -> bool {
         match output {
             Output::SetTimer(timer) | Output::CancelTimer(timer) => match timer {
-                Timer::Suspect { .. } | Timer::Resend => self.scope == Scope::Whole,
+                Timer::Suspect { .. } | Timer::Resend | Timer::Idle => self.scope == Scope::Whole,
                 Timer::Retry => true,
             },
             Output::Send { .. } | Output::Event(_) => true,

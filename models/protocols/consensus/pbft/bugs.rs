@@ -107,6 +107,8 @@ pub(super) enum Bug {
     FlightUnlimited,
     /// Large messages are retransmitted as often as small ones.
     LongMessagesRepeated,
+    /// A replica that waits for nothing sends no status.
+    SilentWhenIdle,
 }
 
 impl Modification<Replica> for Bug {
@@ -138,7 +140,8 @@ impl Modification<Replica> for Bug {
         }
         match (self, input) {
             (Self::NoViewChange, Input::Timer(timer @ Timer::Suspect { .. }))
-            | (Self::NoRetransmission, Input::Timer(timer @ Timer::Resend)) => {
+            | (Self::NoRetransmission, Input::Timer(timer @ Timer::Resend))
+            | (Self::SilentWhenIdle, Input::Timer(timer @ Timer::Idle)) => {
                 out.set_timer(timer);
                 None
             }

@@ -148,6 +148,11 @@ pub const TIMEOUTS_SHRINK: Promise = Promise {
     meaning: "Under a working primary, each replica returns to the shortest timeout, even if no \
         client calls.",
 };
+pub const CATCHES_UP: Promise = Promise {
+    name: "a replica catches up in an idle cluster",
+    meaning: "Once faults end, a replica that has missed batches or views gets them, even if no \
+        client calls.",
+};
 
 const REPLACED: &str = "another batch is prepared in a later view";
 

@@ -10,6 +10,7 @@
 //!
 //! - [`grid`] generates most of the worlds from a table of features and faults.
 //! - [`requests`] has a client that chooses every field of its requests.
+//! - [`idle`] has a replica that lags in a cluster without clients.
 //! - [`promises`] and [`cuts`] have the properties.
 //!
 //! The served worlds that begin with empty disks are built by [`super::clients`].
@@ -29,6 +30,7 @@ use crate::kv::RETRY;
 
 mod cuts;
 mod grid;
+mod idle;
 mod past;
 mod promises;
 mod requests;
@@ -126,11 +128,13 @@ fn request(by: NodeId, call: &Call) -> Signed<Request> {
 pub(super) fn worlds() -> Vec<Check> {
     let mut worlds = grid::worlds();
     worlds.extend(requests::worlds());
+    worlds.push(idle::check());
     worlds
 }
 
 pub(super) fn bugs() -> Vec<Check> {
     let mut bugs = grid::bugs();
     bugs.extend(requests::bugs());
+    bugs.push(idle::bug());
     bugs
 }

@@ -6,7 +6,7 @@ use quorate_checker::refinement::Oracle;
 use quorate_consensus::pbft::{
     self, Assignment, Batch, Call, Checkpoint, Commit, Digest, Event, Keys as _, Message, Node,
     Part, Pbft, PrePrepare, Prepare, Reading, Reads, Request, Sequence, Signed, Sizes, Timeouts,
-    View, Watermarks,
+    View, Watermarks, WhenIdle,
 };
 use quorate_simulation::{
     Adversary, Attempt, Bug, Collection, Member, Promises, Retries, Rng, Simulation,
@@ -57,6 +57,8 @@ impl SystemUnderTest for SimulatedPbft {
             short_bytes_max: rng.any_of(&[90, 1_000]),
             transfer_bytes: rng.any_of(&[150, 400, 1_000]),
             reads: rng.any_of(&[Reads::Optimistic, Reads::Optimistic, Reads::Ordered]),
+            // The status of an idle replica could hide a failure of the faster retransmission.
+            when_idle: rng.any_of(&[WhenIdle::SendsStatus, WhenIdle::Silent]),
             clients_max: rng.any_of(&[3, CLIENTS_MAX]),
             pending_max: rng.any_of(&[3, 100]),
             waiting_max: rng.any_of(&[2, 100]),
@@ -66,6 +68,7 @@ impl SystemUnderTest for SimulatedPbft {
                 resend_long_ms: 100,
                 fetch_ms: 100,
                 retry_ms: 100,
+                idle_ms: 200,
             },
             ..Pbft::new(
                 NodeId(0),
@@ -94,7 +97,9 @@ impl SystemUnderTest for SimulatedPbft {
             recovery: 64 * 2 * ms(timeouts.suspect_ms.into()),
             latency: ms(timeouts.resend_ms.into()),
             deadline: None,
-            idle_interval: None,
+            // Each status is answered with a vote for the last checkpoint.
+            idle_interval: (replica.when_idle == WhenIdle::SendsStatus)
+                .then_some(ms(timeouts.idle_ms.into()) / 3),
             retries: Retries::AtSameNode,
             repair: None,
             // With the deployed number, the records of clients would still be filling up.

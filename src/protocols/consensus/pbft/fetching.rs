@@ -19,8 +19,8 @@ use super::tree::{Key, StateTree, Subtree};
 use quorate_machine::Map;
 
 /// The maximum number of nodes that one request names. With the settings of a deployment, this many
-/// pages fill a message.
-pub(super) const WANTED_MAX: usize = 2048;
+/// pages fill a message, and this many paths fit a datagram however deep they are.
+pub(super) const WANTED_MAX: usize = 400;
 
 /// A state that is received node by node.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]

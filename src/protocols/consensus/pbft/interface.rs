@@ -32,6 +32,9 @@ pub enum Timer {
     Resend,
     /// Sends this node's unanswered requests to all replicas (§4.1).
     Retry,
+    /// Sends the status of a replica that has executed nothing for a while: see
+    /// [`WhenIdle`](super::WhenIdle).
+    Idle,
 }
 
 /// The answers to calls, each with the `call_id` of its call, and events for observers.

@@ -20,7 +20,31 @@ pub use quorate_machine::{Signature, Signed};
 
 /// A collision-resistant digest of a value.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-pub struct Digest(pub [u8; 32]);
+pub struct Digest(#[serde(with = "byte_string")] pub [u8; 32]);
+
+/// In a format with names, a digest is one string of bytes. A list of numbers is up to twice as
+/// long, and a new-view message has hundreds of digests.
+mod byte_string {
+    use quorate_values::bytes::Bytes;
+    use serde::de::Error as _;
+    use serde::{Deserialize as _, Deserializer, Serialize as _, Serializer};
+
+    pub(super) fn serialize<S: Serializer>(bytes: &[u8; 32], to: S) -> Result<S::Ok, S::Error> {
+        if to.is_human_readable() {
+            to.serialize_bytes(bytes)
+        } else {
+            bytes.serialize(to)
+        }
+    }
+
+    pub(super) fn deserialize<'de, D: Deserializer<'de>>(from: D) -> Result<[u8; 32], D::Error> {
+        if !from.is_human_readable() {
+            return <[u8; 32]>::deserialize(from);
+        }
+        let bytes = Bytes::deserialize(from)?;
+        <[u8; 32]>::try_from(&*bytes).map_err(|_| D::Error::invalid_length(bytes.len(), &"32"))
+    }
+}
 
 /// Prints a 32-bit hash of the digest, to keep traces readable.
 impl Debug for Digest {

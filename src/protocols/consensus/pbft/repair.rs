@@ -1,6 +1,10 @@
 //! Retransmission (thesis §5.2). A replica that cannot make progress broadcasts a status message,
 //! and the other replicas reply with the messages that it lacks.
 //!
+//! A replica that has missed *all* messages of a batch waits for nothing, and in an idle cluster no
+//! later batch shows it the gap. So a replica also sends its status while it executes nothing, at
+//! longer intervals (`pbft/silent-when-idle`).
+//!
 //! Each reply is limited in size, so that retransmission does not overload a network that is
 //! already losing messages. A replica that lacks more asks again.
 //!
@@ -65,6 +69,15 @@ impl<K: Keys> Pbft<K> {
         if self.progress(state).lacks {
             out.set_timer(Timer::Resend);
         }
+    }
+
+    /// Broadcasts the status of a replica that knows of nothing that it lacks.
+    pub(super) fn on_idle_timeout(&self, state: &State<Self>, out: &mut Outbox<Self>) {
+        // Otherwise the resend timer runs, which knows when a status would delay a transfer.
+        if !self.progress(state).lacks {
+            out.broadcast(self.others(), &self.status(state));
+        }
+        self.restart_idle_timer(out);
     }
 
     /// Returns the status message, which reports the view and the progress of this replica.

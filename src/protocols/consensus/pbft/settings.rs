@@ -37,6 +37,8 @@ pub struct Pbft<K> {
     pub reads: Reads,
     /// The conditions under which the view-change timeout returns to its shortest value.
     pub timeout_reset: TimeoutReset,
+    /// Whether a replica finds out about the batches that it has missed if no later ones follow.
+    pub when_idle: WhenIdle,
     /// The state keeps the sessions of at least this many clients. The value must be the same at
     /// all replicas. It must also be at least [`Pbft::batch_requests_max`], or a batch could evict
     /// the sessions that record its own requests as done.
@@ -52,6 +54,9 @@ pub struct Pbft<K> {
     /// The size at which a message of a state transfer is full, in bytes. The node that reaches
     /// this size is the last of its message. The value must not be 0. It must be the same at all
     /// replicas, because they refuse an incomplete answer that is not full.
+    ///
+    /// A transfer takes a round trip for each message. So raise the value for distant replicas, if
+    /// the transport carries long messages.
     pub transfer_bytes: usize,
     /// The maximum number of calls in progress at this node. Further calls are refused with
     /// [`Refusal::Busy`](super::Refusal::Busy).
@@ -63,10 +68,8 @@ pub struct Pbft<K> {
 }
 
 impl<K> Pbft<K> {
-    /// A node with the settings of a deployment.
-    ///
-    /// The caller chooses the watermarks, because a new-view message grows with the window and
-    /// must fit the caller's transport.
+    /// A node with the limits and timeouts of a deployment, which is [silent](WhenIdle::Silent)
+    /// when idle. [`Pbft::deployed`] changes that, and chooses the watermarks and the keys.
     pub fn new(me: NodeId, sizes: Sizes, watermarks: Watermarks, keys: K) -> Self {
         Self {
             me,
@@ -81,6 +84,7 @@ impl<K> Pbft<K> {
             timeouts: Timeouts::DEFAULT,
             reads: Reads::Optimistic,
             timeout_reset: TimeoutReset::AfterExecutionOrWhenIdle,
+            when_idle: WhenIdle::Silent,
             clients_max: CLIENTS_MAX,
             batch_bytes_max: BATCH_BYTES_MAX,
             page_bytes_max: PAGE_BYTES_MAX,
@@ -110,6 +114,16 @@ pub enum TimeoutReset {
     /// A batch is executed, or the view has started and nothing waits for its primary. A faulty
     /// primary gains nothing from this: while a request is pending, timeouts still double.
     AfterExecutionOrWhenIdle,
+}
+
+/// The behaviour of a replica that waits for nothing.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub enum WhenIdle {
+    /// It sends nothing. If it has missed some batches, it stays behind until clients write again.
+    Silent,
+    /// It sends its status every [`Timeouts::idle_ms`], and the others reply with what it lacks
+    /// (thesis §5.2).
+    SendsStatus,
 }
 
 /// The replicas, and the number of equal messages that each decision needs.
@@ -187,17 +201,18 @@ pub const PENDING_MAX: usize = 1024;
 pub const OPERATION_BYTES_MAX: usize = 4096;
 /// The [`Pbft::batch_requests_max`] of a deployment.
 pub const BATCH_REQUESTS_MAX: u32 = 32;
-/// The [`Pbft::batch_bytes_max`] of a deployment.
-pub const BATCH_BYTES_MAX: usize = 128 << 10;
-/// The [`Pbft::flight_bytes_max`] of a deployment. Sending this much to three backups takes 0.63 s
+/// The [`Pbft::batch_bytes_max`] of a deployment. With the ids and signatures of its requests, a
+/// batch fits [`MESSAGE_BYTES_MAX`](super::MESSAGE_BYTES_MAX).
+pub const BATCH_BYTES_MAX: usize = 48 << 10;
+/// The [`Pbft::flight_bytes_max`] of a deployment. Sending this much to three backups takes 0.24 s
 /// at 10 Mbit/s, which is less than the time after which the backups suspect the primary.
 pub const FLIGHT_BYTES_MAX: usize = 2 * BATCH_BYTES_MAX;
-/// The [`Pbft::page_bytes_max`] of a deployment. The keyspace packs short keys and values into
-/// entries of up to 1 KiB, so a page has a few of those.
+/// The [`Pbft::page_bytes_max`] of a deployment. A page has room for up to 32 entries.
 pub const PAGE_BYTES_MAX: usize = 2 << 10;
-/// The [`Pbft::transfer_bytes`] of a deployment. The last node of a message may be a session with
-/// a reply of over 4 MiB, and the whole message must fit the 5 MiB that the transport takes.
-pub const TRANSFER_BYTES: usize = 512 << 10;
+/// The [`Pbft::transfer_bytes`] of a deployment. The names of fields can make the encoding of
+/// small nodes 1.8 times as long as they count, and a message also has a root and a last node of
+/// up to 4.4 kB each. All that fits [`MESSAGE_BYTES_MAX`](super::MESSAGE_BYTES_MAX).
+pub const TRANSFER_BYTES: usize = 28 << 10;
 /// The [`Pbft::short_bytes_max`] of a deployment: about one datagram.
 pub const SHORT_BYTES_MAX: usize = 1024;
 
@@ -221,6 +236,10 @@ quorate_values::timeouts! {
         /// The time after which a node sends the unanswered requests of its clients to all
         /// replicas, which then watch the primary.
         retry_ms = 400,
+        /// The interval at which a replica that executes nothing asks whether it has missed
+        /// something. Each answer brings a state or a few batches, so a large value slows the
+        /// catching up in an idle cluster.
+        idle_ms = 500,
     }
 }
 

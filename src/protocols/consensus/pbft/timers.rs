@@ -7,7 +7,7 @@
 use super::durable::Stage;
 use super::keys::Keys;
 use super::statements::{Sequence, View, ViewStatus};
-use super::{Pbft, TimeoutReset, Timer};
+use super::{Pbft, TimeoutReset, Timer, WhenIdle};
 use quorate_machine::{NodeId, Outbox, State};
 use quorate_values::kv::RequestId;
 
@@ -64,6 +64,16 @@ impl<K: Keys> Pbft<K> {
             out.set_timer(Timer::Suspect { failed_views });
         }
         Self::update_resend_timer(before, &after, state, out);
+        if after.executed > before.executed {
+            self.restart_idle_timer(out);
+        }
+    }
+
+    /// Starts the time after which a replica that executes nothing sends its status.
+    pub(super) fn restart_idle_timer(&self, out: &mut Outbox<Self>) {
+        if self.when_idle == WhenIdle::SendsStatus && self.is_replica(self.me) {
+            out.set_timer(Timer::Idle);
+        }
     }
 
     /// True if this replica waits for the primary of its view.

@@ -361,7 +361,7 @@ impl Row {
             _ if me != self.subject => false,
             Timer::Suspect { .. } => self.has(ViewChange) && state.durable.view == View(0),
             Timer::Resend => !self.is_patient() || state.volatile.source.is_none(),
-            Timer::Retry => true,
+            Timer::Retry | Timer::Idle => true,
         }
     }
 
