@@ -22,12 +22,12 @@ use quorate_checker::check::Suite;
 use quorate_checker::tooling::export::{self, ExportError};
 pub use quorate_clients_models::{backoff, batch, cache, service};
 pub use quorate_commit_models::{paxos_commit, two_phase_commit};
-pub use quorate_consensus_models::{keyspace, pbft, raft, vsr};
+pub use quorate_consensus_models::{pbft, raft, vsr};
 pub use quorate_membership_models::{detector, lease, membership, singleton, split_brain, swim};
 pub use quorate_papers_models::{cap, epidemics_paper, matrix, paxos_paper, pbft_paper, store};
 use quorate_prover::cli::BuiltIn;
 use quorate_simulation::Simulated;
-pub use quorate_storage_models::{causal, database, gossip, rebalance, register, replace, sync};
+pub use quorate_storage_models::{causal, database, gossip, rebalance, register, sync};
 pub use quorate_tour::raft_paper;
 pub use quorate_values_models::{clock, merkle};
 
@@ -76,7 +76,6 @@ pub fn unpinned_registry() -> Vec<Suite> {
         vsr::protocol(),
         pbft_paper::protocol(),
         pbft::protocol(),
-        keyspace::protocol(),
         two_phase_commit::protocol(),
         database::protocol(),
         rebalance::protocol(),
@@ -87,7 +86,6 @@ pub fn unpinned_registry() -> Vec<Suite> {
         causal::protocol(),
         epidemics_paper::protocol(),
         gossip::protocol(),
-        replace::protocol(),
         merkle::protocol(),
         sync::protocol(),
         detector::protocol(),

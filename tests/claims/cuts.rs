@@ -50,10 +50,6 @@ const EXCEPTIONS: &[(&str, &str)] = &[
         "The one server has no substitute, so it is not deaf, mute or cut off.",
     ),
     (
-        "replace",
-        "A replacement needs an answer of every other node.",
-    ),
-    (
         "matrix",
         "These worlds only compare stores. Each store is checked under cuts in its own worlds.",
     ),

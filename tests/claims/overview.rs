@@ -45,13 +45,7 @@ const PARTS: [(&str, &str); 2] = [
 const UNPROVED: [&str; 2] = ["detector", "backoff"];
 
 /// The protocols that are parts of others, or are put together from others. They have no row.
-const SERVING: [&str; 5] = [
-    "keyspace",
-    "rebalance",
-    "replace",
-    "singleton",
-    "membership",
-];
+const SERVING: [&str; 3] = ["rebalance", "singleton", "membership"];
 
 fn look_up(table: &[(&str, &'static str)], name: &str) -> Option<&'static str> {
     table.iter().find(|it| it.0 == name).map(|it| it.1)

@@ -145,8 +145,12 @@ fn raft() {
     let mut store = Store::new(
         3,
         server::Server::new,
-        |id| server::Call::new(id, put(id), Some(request_id(id))),
-        |state| state.volatile.raft.store.values.count(),
+        |id| server::Call::Command {
+            call_id: id,
+            request_id: request_id(id),
+            operation: put(id),
+        },
+        |state| state.volatile.raft.store.values.len() as u64,
     );
     store.takes_writes = |state| matches!(state.volatile.raft.role, Role::Leader(_));
     store.assert_catches_up();
@@ -166,7 +170,7 @@ fn pbft() {
             request_id: request_id(id),
             operation: put(id),
         },
-        |state| state.durable.service.values.count(),
+        |state| state.durable.service.values.len() as u64,
     );
     store.assert_catches_up();
 }

@@ -10,7 +10,6 @@
 //! A limit that is a constant, such as the length of a key, cannot be made tiny. The protocol's own
 //! file tests it at its boundary.
 
-mod keyspace;
 mod kinds;
 mod limit;
 mod watched;
@@ -108,18 +107,10 @@ fn raft() {
         },
     });
     let exceptions = &[
-        // Raft passes the steps on unseen. The module `keyspace` makes all kinds of them.
-        "Command operation Batch transactions",
-        "Read key Batch transactions",
-        // The clients send every read as a read, and every write as a command.
-        "Command operation Batch is_logged false",
+        // The clients send every read as a read.
         "Command operation Get",
-        "Read key Batch is_logged true",
-        "Read key CompareAndSwap",
-        "Read key Delete",
-        "Read key Exchange",
-        "Read key Increment",
-        "Read key Put",
+        // The simulation wants a reply to each call. `raft/sizes.rs` tests this refusal.
+        "limit command_bytes_max",
     ];
     assert_system(models::raft::SimulatedRaft, limits, exceptions);
 }
@@ -138,9 +129,7 @@ fn pbft() {
         pending_max,
         watermarks.window,
     ];
-    // The specification of replies knows only plain operations. The worlds of `keyspace` send
-    // batches to PBFT.
-    assert_system(models::pbft::SimulatedPbft, limits, &["operation Batch"]);
+    assert_system(models::pbft::SimulatedPbft, limits, &[]);
 }
 
 /// The two systems have one machine, and each makes the calls of one way to write a key.
@@ -179,8 +168,6 @@ fn database() {
         raise: |it| it.missed_polls_max = it.missed_polls_max.map(|polls| polls + 100),
     });
     let exceptions = &[
-        // The database refuses these before it looks inside.
-        "Database Transact operation Batch",
         // The server never makes this call, and the simulation wants an answer to each.
         "Database Suspect",
     ];
@@ -301,17 +288,14 @@ fn the_runs_of_each_other_protocol_make_every_kind_of_call() {
             "cap" => assert_calls::<cap::Call>(protocol, &[]),
             "store" => assert_calls::<store::Call>(protocol, &[]),
             "epidemics_paper" => assert_calls::<epidemics::Call>(protocol, &[]),
-            // Its store is a plain map, which executes no batch.
-            "vsr" => assert_calls::<kv::Operation>(protocol, &["Batch"]),
+            "vsr" => assert_calls::<kv::Operation>(protocol, &[]),
             "commit" | "paxos_commit" => assert_calls::<two_phase_commit::Call>(protocol, &[]),
             "sync" => assert_calls::<sync::Call>(protocol, &[]),
             "singleton" => assert_calls::<singleton::Call>(protocol, &[]),
             "service" => assert_calls::<service::Call>(protocol, &[]),
             "backoff" => assert_calls::<backoff::Call>(protocol, &[]),
-            // The first four have no clients. The others have calls that only their models define.
-            // The module `keyspace` makes all operations of that protocol.
-            "clock" | "merkle" | "detector" | "split_brain" | "keyspace" | "replace"
-            | "replicated" => {}
+            // The first four have no clients. The last has calls that only its model defines.
+            "clock" | "merkle" | "detector" | "split_brain" | "replicated" => {}
             new => panic!("name the type of the calls of {new} in this test"),
         }
     }

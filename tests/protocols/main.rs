@@ -18,7 +18,6 @@ mod expired;
 mod gossip;
 mod harness;
 mod inputs;
-mod keyspace;
 mod kv;
 mod large_groups;
 mod leaders;
@@ -49,7 +48,6 @@ mod timeout_conflicts;
 mod transaction_commit;
 mod two_phase_commit;
 mod vsr;
-mod wall_clock;
 
 // This links the crate, and with it the allocator.
 use quorate_tests as _;

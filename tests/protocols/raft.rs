@@ -7,6 +7,7 @@ mod limits;
 mod members;
 mod operating;
 mod serving;
+mod sizes;
 mod timing;
 mod user_state;
 
@@ -16,15 +17,15 @@ use std::time::Duration;
 use proptest::collection::vec;
 use proptest::prelude::*;
 use quorate_checker::contract::{self, Move};
+use quorate_machine::encoding::{decode, encode};
 use quorate_machine::{CallId, Input, Machine, NodeId, NodeSet, Output, State, Step};
 use quorate_protocols::consensus::raft::{
-    Application, Call, Chunk, Command, CurrentMembership, Durable, ELECTION_MIN_MS, Elections,
-    Entry, Event, FirstEntry, Flow, Index, KeyValues, Leadership, MemberChange, MemberChanges,
-    Membership, Message, NO_WINDOW, Operation, Piece, Position, Raft, Reads, Refusal, Reply,
-    RequestId, Rest, Role, Snapshots, Store, Term, Timeouts, Timer,
+    Call, Chunk, Command, CurrentMembership, Durable, ELECTION_MIN_MS, Elections, Entry, Event,
+    FirstEntry, Flow, Index, Leadership, MemberChange, MemberChanges, Membership, Message,
+    NO_WINDOW, Operation, Piece, Position, Raft, Reads, Refusal, Reply, RequestId, Rest, Role,
+    Snapshots, Store, Term, Timeouts, Timer,
 };
-use quorate_protocols::values::keyspace::Keyspace;
-use quorate_protocols::values::kv::{Digest, Record};
+use quorate_protocols::values::kv::Record;
 
 fn number() -> impl Strategy<Value = u64> {
     prop_oneof![12 => 0..4_u64, 1 => Just(u64::MAX)]
@@ -120,7 +121,6 @@ fn install() -> impl Strategy<Value = Message> {
                         position,
                         members,
                         forgotten,
-                        digest: Digest(0),
                         offset,
                         pieces,
                         rest,
@@ -235,6 +235,12 @@ fn any_move() -> impl Strategy<Value = Move<Raft>> {
 }
 
 proptest! {
+    /// A deployed node stops if it cannot read back a message that it sends.
+    #[test]
+    fn every_message_survives_its_encoding(message in message()) {
+        prop_assert_eq!(decode(&encode(&message).unwrap()), Ok(message));
+    }
+
     #[test]
     fn the_contract_of_every_machine_holds(
         members in 1..4_usize,
@@ -344,26 +350,6 @@ fn operations_that_fail_change_nothing() {
         assert_eq!(operation.execute(&mut store.values), reply, "{operation:?}");
     }
     assert_eq!(store, Store::default());
-}
-
-/// Chunks are cut by these sizes, so one that is too small lets a message outgrow its limit.
-#[test]
-fn no_piece_of_a_snapshot_is_longer_than_its_reported_size() {
-    fn assert_bounded<A: Application>(piece: &Piece<A>) {
-        assert!(quorate_simulation::encoded_bytes(piece) <= A::piece_bytes(piece));
-    }
-    let long = "x".repeat(1000);
-    let record = Record {
-        serial: u64::MAX,
-        digest: Digest(u64::MAX),
-        reply: Reply::Value(Some(long.clone())),
-        moment: u64::MAX,
-    };
-    let bytes = || long.as_bytes().into();
-    assert_bounded::<Keyspace>(&Piece::Value(bytes(), bytes()));
-    assert_bounded::<Keyspace>(&Piece::Session(u64::MAX, record.clone()));
-    assert_bounded::<KeyValues>(&Piece::Value(long.clone(), long));
-    assert_bounded::<KeyValues>(&Piece::Session(u64::MAX, record));
 }
 
 const NONE: [u64; 0] = [];
@@ -547,7 +533,6 @@ fn a_part_of_a_snapshot_is_freed_once_its_last_entry_is_committed() {
         position: Position { term, index },
         members: None,
         forgotten: 0,
-        digest: Digest(0),
         offset: 0,
         pieces: vec![Piece::Value("x".into(), "1".into())],
         rest: Rest::More,
@@ -731,7 +716,6 @@ fn a_snapshot_at_the_last_index_is_ignored() {
         },
         members: None,
         forgotten: 0,
-        digest: Digest(0),
         offset: 0,
         pieces: Vec::new(),
         rest: Rest::Nothing,

@@ -11,7 +11,6 @@ use quorate_protocols::storage::rebalance::{
     self, CHUNK_BYTES_MAX, Call, Durable, Event, Item, Log, Message, Proposal, Rebalance, Refusal,
     Stage, Step, Timer, VIRTUAL_NODES_MAX, Vote, WriteQuorum, Writers,
 };
-use quorate_protocols::storage::replace::{self, Rebuild as _};
 use quorate_protocols::values::clock::HybridTime;
 use quorate_protocols::values::merkle::keyed::Shape;
 use quorate_protocols::values::ring::{Epoch, Member, Rack, Ring, Token};
@@ -238,31 +237,6 @@ fn replicated(me: u64) -> Rebalance {
         log: Log::Members,
         ..node(me)
     }
-}
-
-#[test]
-fn a_disk_is_rebuilt_from_all_members_of_one_settled_ring_with_their_votes() {
-    let voted = |id, promised, accepted| {
-        let vote = Vote {
-            promised: Some((promised, LOG)),
-            accepted,
-        };
-        (
-            NodeId(id),
-            Durable {
-                vote,
-                ..Durable::default()
-            },
-        )
-    };
-    let machine = replicated(0);
-    let accepted = Some(((1, LOG), Some(join(3))));
-    let mut copies = [voted(3, 1, None), voted(1, 1, accepted), voted(2, 2, None)];
-    assert_eq!(machine.rebuild(&copies), Ok(voted(0, 2, accepted).1));
-    let missing = replace::Refusal::Missing(NodeSet::from_iter([NodeId(2)]));
-    assert_eq!(machine.rebuild(&copies[..2]), Err(missing));
-    copies[2].1.view = machine.view(&copies[2].1).advanced(Some(join(3)));
-    assert_eq!(machine.rebuild(&copies), Err(replace::Refusal::RingChanges));
 }
 
 #[test]

@@ -129,7 +129,7 @@ fn the_real_quorums_satisfy_the_axioms_at_every_size() {
             drop(Cluster::new(system, machines, 0));
         }
     }
-    // PBFT is served with up to 25 members, and the others with up to 64, of which two systems
+    // PBFT is served with up to 24 members, and the others with up to 64, of which two systems
     // keep one as a spare.
     boot_each_size(&SimulatedPbft, 25);
     boot_each_size(&SimulatedRegister, 64);

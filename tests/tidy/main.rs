@@ -272,7 +272,7 @@ fn no_folder_of_the_checker_has_many_modules() {
     );
 }
 
-/// Values such as keyspaces belong to no protocol, and the caller runs the retry machine of
+/// Values such as clocks belong to no protocol, and the caller runs the retry machine of
 /// `clients::service` as a library. Messages to users may list protocols in their sentences.
 #[test]
 fn in_the_server_only_served_names_a_protocol() {

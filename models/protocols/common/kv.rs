@@ -104,7 +104,7 @@ impl Specification for OneStore {
             Operation::CompareAndSwap { expected, new, .. } if expected == part => {
                 (Some(new.clone()), Reply::Done)
             }
-            Operation::Delete { .. } | Operation::CompareAndSwap { .. } | Operation::Batch(_) => {
+            Operation::Delete { .. } | Operation::CompareAndSwap { .. } => {
                 unchanged(Reply::Mismatched)
             }
             Operation::Increment { by, .. } => {
@@ -146,8 +146,7 @@ impl Specification for OneStore {
             | Operation::Delete { .. }
             | Operation::CompareAndSwap { .. }
             | Operation::Increment { .. }
-            | Operation::Exchange { .. }
-            | Operation::Batch(_) => false,
+            | Operation::Exchange { .. } => false,
         }
     }
 

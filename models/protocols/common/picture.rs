@@ -6,10 +6,7 @@ use std::hash::Hash;
 use quorate_checker::picture::{Picture, Tile, nodes};
 use quorate_checker::value::fingerprint;
 use quorate_machine::{Element, NodeSet};
-use quorate_values::bytes::Bytes;
-use quorate_values::keyspace::Keyspace;
 use quorate_values::kv::{Operation, Records};
-use quorate_values::transaction::{Action, Expiry, Step};
 
 /// The number of characters beyond which [`short`] abbreviates a text.
 const CHARACTERS_MAX: usize = 12;
@@ -54,52 +51,6 @@ pub fn sessions<R: Element + Ord>(records: &Records<u64, R>) -> Vec<Tile> {
     texts.map(|text| Tile::new(text).settled(true)).collect()
 }
 
-/// A tile for each watched key, with its stamp. A keyspace cannot list these keys, so only those of
-/// one letter are looked up: the worlds watch no others.
-pub fn watches(keyspace: &Keyspace) -> Vec<Tile> {
-    let tile = |letter: char| {
-        let stamp = keyspace.stamp(&Bytes::from(letter.to_string().as_str()))?;
-        Some(
-            Tile::new(letter)
-                .note(format!("stamp{stamp}"))
-                .colour(stamp),
-        )
-    };
-    ('a'..='z').filter_map(tile).collect()
-}
-
-/// A step of a transaction, in the notation of [`operation`] where that has one.
-fn step((key, action): &Step) -> String {
-    let key = key.escape_ascii().to_string();
-    let verb = match action {
-        Action::Get | Action::Length | Action::TimeToLive | Action::Deadline => {
-            return format!("{key}?");
-        }
-        Action::Set { value, expiry, .. } => {
-            let text = assignment(&key, Some(&value.escape_ascii().to_string()));
-            return match expiry {
-                Expiry::Never | Expiry::Keep => text,
-                Expiry::At(time) => format!("{text}/until{time}"),
-                Expiry::In(ms) | Expiry::Extend(ms) | Expiry::Renew(ms) => {
-                    format!("{text}/ttl{ms}")
-                }
-            };
-        }
-        Action::Delete(_) => return assignment(&key, None),
-        Action::Increment(by) => return short(&format!("{key}{by:+}")),
-        Action::Expire(..) => "expire",
-        Action::Append(_) => "append",
-        Action::Watch => "watch",
-        Action::Unchanged(_) => "check",
-        Action::Scan(..) => "scan",
-        Action::Count => "count",
-        Action::Flush => "flush",
-        Action::Sweep => "sweep",
-        Action::SetQuota(_) => "quota",
-    };
-    short(&format!("{verb}:{key}"))
-}
-
 /// Abbreviates a long text to its beginning and a hash, so that long texts with the same beginning
 /// still look different.
 pub fn short(text: &str) -> String {
@@ -122,21 +73,9 @@ pub fn assignment(key: &str, value: Option<&str>) -> String {
 }
 
 /// An operation in a few characters: `x?` reads, `x=A` writes, `x=∅` deletes, `x=A→B` compares and
-/// swaps, and `x+1` increments. A batch ends with its time, as in `x+1@20`, unless that is 0. A
-/// question mark follows a time that no other clock has confirmed.
+/// swaps, and `x+1` increments.
 pub fn operation(operation: &Operation) -> String {
-    let time = match operation {
-        Operation::Batch(batch) if !batch.is_time_trusted => format!("@{}?", batch.now),
-        Operation::Batch(batch) if batch.now > 0 => format!("@{}", batch.now),
-        Operation::Batch(_)
-        | Operation::Get { .. }
-        | Operation::Put { .. }
-        | Operation::Exchange { .. }
-        | Operation::Delete { .. }
-        | Operation::CompareAndSwap { .. }
-        | Operation::Increment { .. } => String::new(),
-    };
-    let text = match operation.single().as_ref().unwrap_or(operation) {
+    let text = match operation {
         Operation::Get { key } => format!("{key}?"),
         Operation::Put { key, value }
         | Operation::Exchange {
@@ -147,12 +86,8 @@ pub fn operation(operation: &Operation) -> String {
             format!("{}→{new}", assignment(key, expected.as_deref()))
         }
         Operation::Increment { key, by } => format!("{key}{by:+}"),
-        Operation::Batch(batch) => {
-            let steps = batch.transactions.iter().flat_map(|steps| steps.iter());
-            return list(steps.map(step)) + time.as_str();
-        }
     };
-    short(&text) + time.as_str()
+    short(&text)
 }
 
 /// A settled tile for each key and its value.
@@ -160,15 +95,4 @@ pub fn values<K: AsRef<[u8]>>(entries: impl IntoIterator<Item = (K, K)>) -> Vec<
     let text = |bytes: K| bytes.as_ref().escape_ascii().to_string();
     let tile = |(key, value)| Tile::new(assignment(&text(key), Some(&text(value)))).settled(true);
     entries.into_iter().map(tile).collect()
-}
-
-/// The [`values`] of a keyspace, each with its deadline if it has one.
-pub fn keyspace(keyspace: &Keyspace) -> Vec<Tile> {
-    let entries: Vec<(Bytes, Bytes)> = keyspace.entries(&Bytes::from("")).collect();
-    let tiles = values(entries.iter().cloned()).into_iter().zip(&entries);
-    let tiles = tiles.map(|(tile, (key, _))| match keyspace.deadline(key) {
-        Some(deadline) => tile.note(format!("until{deadline}")),
-        None => tile,
-    });
-    tiles.collect()
 }

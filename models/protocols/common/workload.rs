@@ -35,7 +35,7 @@ const VALUE_STEP: i64 = 1_000_000;
 /// chance. Only increments and deletes are the same in every call, as the commands of real clients
 /// often are.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Verb {
+enum Verb {
     Get,
     Set,
     Delete,
@@ -50,69 +50,21 @@ pub enum Verb {
     Add,
     /// An addition of one.
     Increment,
-    Append,
-    /// A read of a log, from this position on.
-    Page(u64),
-    /// The client's next call, in a protocol of your own.
-    Own,
 }
 
 impl Verb {
-    /// The verbs of stores and logs, except for the reads of logs.
-    pub const OF_STORES: [Self; 10] = [
-        Self::Get,
-        Self::Set,
-        Self::Delete,
-        Self::Swap,
-        Self::Create,
-        Self::Add,
-        Self::Append,
-        Self::Replace,
-        Self::Exchange,
-        Self::Increment,
-    ];
-
-    pub fn is_read(self) -> bool {
-        matches!(self, Self::Get | Self::Page(_))
-    }
-
-    pub fn adds(self) -> bool {
-        matches!(self, Self::Add | Self::Increment)
-    }
-
-    /// The value that the call with this number writes if it succeeds, unless that depends on the
-    /// previous value.
-    pub fn written(self, number: u32) -> Option<i64> {
-        match self {
-            Self::Set
-            | Self::Swap
-            | Self::Create
-            | Self::Replace
-            | Self::Exchange
-            | Self::Append => Some(i64::from(number) * VALUE_STEP),
-            Self::Get | Self::Delete | Self::Add | Self::Increment | Self::Page(_) | Self::Own => {
-                None
-            }
-        }
-    }
-
-    /// The amount that the call with this number adds, if the verb [adds](Verb::adds).
-    pub fn amount(self, number: u32) -> i64 {
-        if self == Self::Add { number.into() } else { 1 }
-    }
-
-    /// The call with this number as an operation of a key-value store, if it is one. The value is
-    /// padded with dots to `width` bytes. Only a swap uses `expected`.
-    pub fn operation(
+    /// The operation of the call with this number. The value is padded with dots to `width` bytes.
+    /// Only a swap uses `expected`.
+    fn operation(
         self,
         key: String,
         number: u32,
         width: usize,
         expected: Option<String>,
-    ) -> Option<Operation> {
-        let new = format!("{:.<width$}", self.written(number).unwrap_or(0));
+    ) -> Operation {
+        let new = format!("{:.<width$}", i64::from(number) * VALUE_STEP);
         let exchange = |key, new, presence| Operation::Exchange { key, new, presence };
-        Some(match self {
+        match self {
             Self::Get => Operation::Get { key },
             Self::Set => Operation::Put { key, value: new },
             Self::Delete => Operation::Delete { key },
@@ -120,12 +72,12 @@ impl Verb {
             Self::Create => exchange(key, new, Presence::Absent),
             Self::Replace => exchange(key, new, Presence::Present),
             Self::Exchange => exchange(key, new, Presence::Any),
-            Self::Add | Self::Increment => {
-                let by = self.amount(number);
-                Operation::Increment { key, by }
-            }
-            Self::Append | Self::Page(_) | Self::Own => return None,
-        })
+            Self::Add => Operation::Increment {
+                key,
+                by: number.into(),
+            },
+            Self::Increment => Operation::Increment { key, by: 1 },
+        }
     }
 }
 
@@ -164,10 +116,8 @@ impl Mix {
         // The value that was sent last is the most likely one to match.
         let written = earlier.rev().find(|it| *it.key() == key && !it.is_read());
         let expected = written.and_then(|it| it.values().last()).cloned();
-        let operation = rng
-            .any_of(&self.verbs)
-            .operation(key, number, width, expected);
-        operation.expect("a mix has only the verbs of stores")
+        rng.any_of(&self.verbs)
+            .operation(key, number, width, expected)
     }
 }
 

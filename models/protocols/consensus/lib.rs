@@ -1,11 +1,10 @@
-//! The worlds, properties and seeded bugs of Raft, Viewstamped Replication, PBFT, and the keyspace
-//! that they replicate. The crate `quorate-models` lists them with those of the other families.
+//! The worlds, properties and seeded bugs of Raft, Viewstamped Replication and PBFT. The crate
+//! `quorate-models` lists them with those of the other families.
 #![allow(
     missing_docs,
     reason = "published because the simulator depends on it; the items of a model are no API"
 )]
 
-pub mod keyspace;
 pub mod pbft;
 pub mod raft;
 pub mod vsr;

@@ -11,7 +11,6 @@ pub mod gossip;
 mod picture;
 pub mod rebalance;
 pub mod register;
-pub mod replace;
 pub mod sync;
 
 use quorate_common_models::{kv, prelude, probes, workload};

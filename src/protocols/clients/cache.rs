@@ -273,8 +273,7 @@ impl FromOperation for Call {
             Operation::Delete { .. }
             | Operation::CompareAndSwap { .. }
             | Operation::Increment { .. }
-            | Operation::Exchange { .. }
-            | Operation::Batch(_) => None,
+            | Operation::Exchange { .. } => None,
         }
     }
 }

@@ -157,17 +157,15 @@ pub use message::{Message, Rest};
 pub use quorate_values::kv::{Operation, Reply, RequestId};
 pub use reading::Read;
 pub use settings::{
-    ELECTION_MIN_MS, Elections, FirstEntry, Flow, Leadership, MemberChanges, PENDING_MAX, Raft,
-    Reads, Snapshots, Timeouts,
+    BATCH_BYTES_MAX, ELECTION_MIN_MS, Elections, FirstEntry, Flow, Leadership, MemberChanges,
+    PENDING_MAX, Raft, Reads, Snapshots, Timeouts,
 };
 pub use snapshot::{Ahead, Chunk, Cursor, Piece, Receiving, Sending, Snapshot};
 pub use state_machine::{Encoded, Previous, StateMachine};
-pub use store::{Application, KeyValues, Parts, Store};
+pub use store::{AddPart, Application, KeyValues, Parts, Store};
 pub use transfer::{Outcome, Transfer};
 pub use volatile::{Leader, Progress, Role, Volatile};
-pub use whole::{
-    Applied, Checksum, EncodingError, Guard, Image, Instruction, Panicked, Unguarded, Whole,
-};
+pub use whole::{Applied, Guard, Instruction, Panicked, Unguarded, Whole};
 
 use election::Campaign;
 use replication::AppendBody;

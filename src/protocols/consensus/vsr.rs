@@ -17,7 +17,7 @@
 //!   stop permanently.**
 //! - **Leaves out.** Reconfiguration (§7), the optimizations of §6, and checkpoints (§5.1): the log
 //!   only grows, and view change and recovery send it in one message, so they fail once it outgrows
-//!   the 5 MiB that the runtime sends.
+//!   what the transport carries. On plain UDP, that is the case after about 1,000 short requests.
 //!
 //! The book's page `models/book/protocols/vsr.md` has the promises, assumptions and limits, and
 //! says what frees each thing that a node stores.

@@ -341,8 +341,7 @@ impl FromOperation for Call {
             Operation::Delete { key } => (key, String::new()),
             Operation::CompareAndSwap { .. }
             | Operation::Increment { .. }
-            | Operation::Exchange { .. }
-            | Operation::Batch(_) => return None,
+            | Operation::Exchange { .. } => return None,
         };
         Some(Self::Put {
             call_id,

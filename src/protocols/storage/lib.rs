@@ -9,5 +9,4 @@ pub mod expired;
 pub mod gossip;
 pub mod rebalance;
 pub mod register;
-pub mod replace;
 pub mod sync;

@@ -178,8 +178,7 @@ impl FromOperation for Call {
             kv::Operation::Delete { .. }
             | kv::Operation::CompareAndSwap { .. }
             | kv::Operation::Increment { .. }
-            | kv::Operation::Exchange { .. }
-            | kv::Operation::Batch(_) => None,
+            | kv::Operation::Exchange { .. } => None,
         }
     }
 }

@@ -2,14 +2,12 @@
 //! request ids by which a retried command takes effect once.
 
 use alloc::string::{String, ToString};
-use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::fmt;
 
 use serde::{Deserialize, Serialize};
 
 use crate::ring::murmur3;
-use crate::transaction::{self, Action, Batch, Condition, Expiry, Outcome, Verdict};
 use quorate_machine::Map;
 
 mod calls;
@@ -42,8 +40,8 @@ pub struct RequestId {
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Digest(pub u64);
 
-/// A command on one key, or a batch of transactions. Execution is deterministic: the same operation
-/// turns equal stores into equal stores.
+/// A command on one key. Execution is deterministic: the same operation turns equal stores into
+/// equal stores.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[expect(missing_docs, reason = "the types of the fields explain them")]
 pub enum Operation {
@@ -67,9 +65,6 @@ pub enum Operation {
         /// The amount to add, which may be negative.
         by: i64,
     },
-    /// A batch of transactions, which only a [keyspace](super::keyspace) executes. Applied to a
-    /// single value, it changes nothing and gives [`Reply::Mismatched`].
-    Batch(Batch),
     /// Returns the value, and replaces it by `new` if the key's presence is as required.
     Exchange {
         key: String,
@@ -117,10 +112,6 @@ pub enum Reply {
     /// Unknown outcome: the client has sent a later command since, or its record has expired. The
     /// command may have been executed. This attempt is not executed.
     Forgotten,
-    /// The verdicts of a batch.
-    Batch(Arc<[Verdict]>),
-    /// The write would take a [keyspace](super::keyspace) beyond its quota. Nothing changed.
-    OverQuota,
 }
 
 impl quorate_machine::Data for Operation {}
@@ -147,67 +138,12 @@ impl RequestId {
 impl Operation {
     /// True if the operation changes nothing.
     pub fn is_read(&self) -> bool {
-        matches!(
-            self,
-            Self::Get { .. }
-                | Self::Batch(Batch {
-                    is_logged: false,
-                    ..
-                })
-        )
+        matches!(self, Self::Get { .. })
     }
 
-    /// Returns the single-key write that is equivalent to this batch, if there is one. The two
-    /// forms have the same [digest](Self::digest), so either counts as a retry of the other.
-    /// Request ids thus remain valid when the data moves to another protocol.
-    pub fn single(&self) -> Option<Self> {
-        let Self::Batch(batch) = self else {
-            return None;
-        };
-        let [steps] = &*batch.transactions else {
-            return None;
-        };
-        let [(key, action)] = &**steps else {
-            return None;
-        };
-        let key = key.text()?.into();
-        #[expect(
-            clippy::wildcard_enum_match_arm,
-            reason = "no other action has an operation"
-        )]
-        let (expected, new) = match action {
-            Action::Increment(by) => return Some(Self::Increment { key, by: *by }),
-            Action::Delete(Condition::Always) => return Some(Self::Delete { key }),
-            Action::Set {
-                value: new,
-                condition: Condition::Always,
-                expiry: Expiry::Never,
-            } => {
-                return new
-                    .text()
-                    .map(String::from)
-                    .map(|value| Self::Put { key, value });
-            }
-            Action::Set {
-                value: new,
-                condition: Condition::Absent,
-                expiry: Expiry::Never,
-            } => (None, new),
-            Action::Set {
-                value: new,
-                condition: Condition::Equals(old),
-                expiry: Expiry::Never,
-            } => (Some(old.text()?.into()), new),
-            _ => return None,
-        };
-        let new = new.text()?.into();
-        Some(Self::CompareAndSwap { key, expected, new })
-    }
-
-    /// Key that the operation reads or writes; empty for a batch.
+    /// Key that the operation reads or writes.
     pub fn key(&self) -> &String {
         match self {
-            Self::Batch(_) => const { &String::new() },
             Self::Get { key }
             | Self::Put { key, .. }
             | Self::Delete { key }
@@ -217,12 +153,10 @@ impl Operation {
         }
     }
 
-    /// The values that the operation writes, or compares with the key's value. A batch has none.
+    /// The values that the operation writes, or compares with the key's value.
     pub fn values(&self) -> impl Iterator<Item = &String> {
         let values = match self {
-            Self::Get { .. } | Self::Delete { .. } | Self::Increment { .. } | Self::Batch(_) => {
-                [None, None]
-            }
+            Self::Get { .. } | Self::Delete { .. } | Self::Increment { .. } => [None, None],
             Self::Put { value, .. } | Self::Exchange { new: value, .. } => [Some(value), None],
             Self::CompareAndSwap { expected, new, .. } => [Some(new), expected.as_ref()],
         };
@@ -234,7 +168,6 @@ impl Operation {
         match self {
             Self::Get { .. } => (value.cloned(), Reply::Value(value.cloned())),
             Self::Put { value, .. } => (Some(value.clone()), Reply::Done),
-            Self::Batch(_) => (value.cloned(), Reply::Mismatched),
             Self::Delete { .. } if value.is_none() => (None, Reply::Mismatched),
             Self::Delete { .. } => (None, Reply::Done),
             Self::CompareAndSwap { expected, new, .. } => {
@@ -258,14 +191,9 @@ impl Operation {
         }
     }
 
-    /// Hashes the kind of operation, its key and its values. The time of a batch is left out,
-    /// because a retry carries a later time.
+    /// Hashes the kind of operation, its key and its values.
     pub fn digest(&self) -> Digest {
         let (kind, parts) = match self {
-            Self::Batch(batch) => {
-                let of_batch = || Digest::of(&(5_u8, &batch.transactions));
-                return self.single().map_or_else(of_batch, |it| it.digest());
-            }
             Self::Get { key } => (0, [Some(key.as_str()), None, None]),
             Self::Put { key, value } => (1, [Some(key.as_str()), Some(value), None]),
             Self::Delete { key } => (2, [Some(key.as_str()), None, None]),
@@ -281,7 +209,6 @@ impl Operation {
             Self::Get { .. }
             | Self::Put { .. }
             | Self::Delete { .. }
-            | Self::Batch(_)
             | Self::CompareAndSwap { .. } => 0,
         };
         let mut bytes = Vec::with_capacity(self.bytes() + 40);
@@ -298,10 +225,6 @@ impl Operation {
 
     /// Length of key and values, in bytes.
     pub fn bytes(&self) -> usize {
-        if let Self::Batch(batch) = self {
-            let transactions = batch.transactions.iter();
-            return transactions.map(|it| transaction::size(it)).sum();
-        }
         self.key().len() + self.values().map(String::len).sum::<usize>()
     }
 
@@ -325,17 +248,10 @@ impl Reply {
     /// Length of the returned value, in bytes.
     pub fn bytes(&self) -> usize {
         match self {
-            Self::Batch(verdicts) => {
-                let outcomes = verdicts.iter().flatten().flatten();
-                4 * verdicts.len() + outcomes.map(Outcome::bytes).sum::<usize>()
-            }
             Self::Value(value) => value.as_ref().map_or(0, String::len),
-            Self::Done
-            | Self::Mismatched
-            | Self::NotANumber
-            | Self::Conflict
-            | Self::Forgotten
-            | Self::OverQuota => 0,
+            Self::Done | Self::Mismatched | Self::NotANumber | Self::Conflict | Self::Forgotten => {
+                0
+            }
         }
     }
 }

@@ -298,7 +298,7 @@ fn longest_stable(sizes: &Sizes) -> Stable {
     }
 }
 
-/// It contains a quorum of the longest view changes.
+/// A new-view message with a quorum of the longest view changes.
 fn longest_new_view(replicas: usize) -> Message {
     let sizes = Sizes::of(replicas);
     let window = usize::try_from(Watermarks::deployed(&sizes).window).unwrap();

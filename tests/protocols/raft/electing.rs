@@ -7,7 +7,7 @@ use quorate_protocols::consensus::raft::{Elections, Leadership, Reads, Term};
 use quorate_simulation::ms;
 
 use super::LEASE;
-use super::members::{Cluster, Members as _, SPARE, start};
+use super::members::{Cluster, Members as _, SPARE, is_heartbeat, start};
 
 /// Restarts a member as if it had taken part in elections of which the others know nothing.
 fn raise_term(cluster: &mut Cluster, node: NodeId) {
@@ -39,7 +39,7 @@ fn a_follower_that_misses_all_heartbeats_does_not_depose_the_leader() {
         let [leader, _, deprived] = cluster.roles();
         cluster
             .simulation
-            .lose(move |_, to, message| to == deprived && message.is_heartbeat());
+            .lose(move |_, to, message| to == deprived && is_heartbeat(message));
         cluster.run(ms(2000));
         assert!(cluster.leads(leader) && cluster.elections() == 1);
     }

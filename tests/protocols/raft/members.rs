@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use quorate_machine::{CallId, NodeId, NodeSet};
 use quorate_models::raft::SimulatedRaft;
-use quorate_protocols::consensus::raft::server::{Call, Event, Server};
-use quorate_protocols::consensus::raft::{MemberChange, Operation, Refusal, Role};
+use quorate_protocols::consensus::raft::server::{Call, Event, Message, Server};
+use quorate_protocols::consensus::raft::{Command, MemberChange, Operation, Refusal, Role};
 use quorate_simulation::{encoded_bytes, ms};
 
 pub(super) type Cluster = quorate_simulation::Cluster<'static, SimulatedRaft>;
@@ -27,6 +27,15 @@ pub(super) fn start(voters: usize, seed: u64, configure: impl Fn(&mut Server)) -
     cluster.await_leader(ms(2000));
     cluster.run(ms(10));
     cluster
+}
+
+/// True for a message that carries neither a client's command nor a piece of a snapshot, and that
+/// belongs to replication.
+pub(super) fn is_heartbeat(message: &Message) -> bool {
+    matches!(message, Message::AppendEntries { entries, .. }
+        if entries.iter().all(|entry| entry.command == Command::NoOp))
+        || matches!(message, Message::InstallSnapshot { chunk, .. } if chunk.is_heartbeat())
+        || matches!(message, Message::Appended { .. } | Message::Received { .. })
 }
 
 /// The methods of a cluster that only make sense for Raft.

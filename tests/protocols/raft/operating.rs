@@ -9,7 +9,7 @@ use quorate_protocols::consensus::raft::{
 };
 use quorate_simulation::ms;
 
-use super::members::{Cluster, Members as _, SPARE, start};
+use super::members::{Cluster, Members as _, SPARE, is_heartbeat, start};
 
 const STRANGER: NodeId = NodeId(9);
 
@@ -171,7 +171,7 @@ fn a_learner_that_gets_no_entries_is_not_promoted() {
         for has_once_caught_up in [false, true] {
             let mut cluster = start(3, 0, |server| server.raft.leadership = leadership);
             let [leader, ..] = cluster.roles::<3>();
-            let withhold = |_, to, message: &Message| to == SPARE && !message.is_heartbeat();
+            let withhold = |_, to, message: &Message| to == SPARE && !is_heartbeat(message);
             if has_once_caught_up {
                 cluster.make(AddLearner(SPARE));
                 cluster.run(ms(700));

@@ -1,12 +1,14 @@
 //! Clients of a served cluster are answered promptly, also under a lasting fault.
 
-use quorate_machine::NodeId;
-use quorate_protocols::consensus::raft::server::Message;
-use quorate_protocols::consensus::raft::{Flow, Operation, Reads, Refusal};
-use quorate_simulation::ms;
+use quorate_machine::{Machine as _, NodeId};
+use quorate_protocols::consensus::raft::server::{Message, Request, Server};
+use quorate_protocols::consensus::raft::{
+    Command, Entry, Flow, Index, Operation, Position, Reads, Refusal, Term,
+};
+use quorate_simulation::{Simulation, ms};
 
 use super::LEASE;
-use super::members::{Members as _, start};
+use super::members::{Members as _, is_heartbeat, start};
 
 const READS: [Reads; 2] = [Reads::ReadIndex, LEASE];
 
@@ -74,7 +76,7 @@ fn a_follower_that_only_rejects_entries_still_confirms_reads() {
     cluster.simulation.crash(dead);
     cluster
         .simulation
-        .lose(|_, _, it| matches!(it, Message::AppendEntries { .. }) && !it.is_heartbeat());
+        .lose(|_, _, it| matches!(it, Message::AppendEntries { .. }) && !is_heartbeat(it));
     cluster.increment(leader);
     cluster.run(ms(1000));
     let read = cluster.read(leader);
@@ -128,4 +130,36 @@ fn the_leader_writes_an_entry_without_waiting_for_its_followers() {
     cluster.increment(leader);
     cluster.run(ms(1));
     assert!(cluster.state(leader).durable.log.last() > before);
+}
+
+/// Only a disk that has lost acknowledged writes can bring such a leader about.
+#[test]
+fn a_member_gives_up_if_its_leader_lacks_a_committed_entry() {
+    let mut cluster = Simulation::of(3, Server::new);
+    let [member, leader] = [0, 1].map(NodeId);
+    cluster.call(member, Request::put("x", "A"));
+    // The commit index reaches the journal once writes pause, and so outlasts a restart.
+    cluster.run_for(ms(1000));
+    cluster.isolate(member);
+    cluster.run_for(ms(10));
+    cluster.restart(member);
+    let remedy = |cluster: &Simulation<Server>| {
+        let member = &cluster.members[&member];
+        member.machine.remedy(&member.state)
+    };
+    assert_eq!(remedy(&cluster), None);
+
+    let term = Term(9);
+    let command = Command::NoOp;
+    let message = Message::AppendEntries {
+        term,
+        previous: Position::default(),
+        entries: vec![Entry { term, command }],
+        commit: Index(0),
+        round: 0,
+    };
+    cluster.inject(leader, member, message);
+    cluster.run_for(ms(1));
+    let advice = remedy(&cluster).expect("advice");
+    assert!(advice.contains("index 1 that the leader n1 lacks"));
 }

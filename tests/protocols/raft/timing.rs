@@ -8,9 +8,11 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use quorate_machine::{NodeId, NodeSet, State};
-use quorate_protocols::consensus::raft::server::{Call, Event, Message, Server};
+use quorate_protocols::consensus::raft::server::{Call, Event, Server};
 use quorate_protocols::consensus::raft::{NO_WINDOW, Operation, RequestId, Role};
-use quorate_simulation::{Heartbeats, Simulation, Speed, Traffic, Wait, encoded_bytes, ms};
+use quorate_simulation::{Simulation, Speed, Traffic, Wait, encoded_bytes, ms};
+
+use super::members::is_heartbeat;
 
 const SEEDS: u64 = 300;
 const SECOND: Duration = Duration::from_secs(1);
@@ -56,10 +58,6 @@ impl Trio {
             elections: 0,
         };
         trio.simulation.faults.bytes_per_second = Some(1_000_000_000);
-        trio.simulation.heartbeats = Some(Heartbeats {
-            interval: ms(50),
-            is_heartbeat: Message::is_heartbeat,
-        });
         let elected = trio.time_until(10 * SECOND, Self::has_committing_leader);
         elected.expect("a leader on loopback");
         trio.run(ms(100));
@@ -153,7 +151,7 @@ impl Trio {
         let traffic = Rc::new(Cell::new(Traffic::default()));
         let shared = Rc::clone(&traffic);
         self.simulation.lose(move |_, to, message| {
-            let is_lost = to == node && losses > 0 && !message.is_heartbeat();
+            let is_lost = to == node && losses > 0 && !is_heartbeat(message);
             losses -= usize::from(is_lost);
             if to == node && !is_lost {
                 shared.update(|before| Traffic {
@@ -294,21 +292,18 @@ fn a_steady_load_commits_in_little_more_than_a_round_trip() {
     }
 }
 
+/// A node is silent while it waits for its disk, so the others go on without it.
 #[test]
-fn a_stalled_disk_does_not_depose_the_leader() {
-    // The leader's disk, and then those of both followers.
-    for offsets in [0..1, 1..3] {
-        let mut cluster = Trio::new(0, LOOPBACK, |_| {});
-        let leader = cluster.leader().expect("a leader");
-        let term = cluster.state(leader).durable.term;
-        for offset in offsets {
-            let node = NodeId((leader.0 + offset) % 3);
-            cluster.simulation.occupy_disk(node, 5 * SECOND);
-        }
-        cluster.run(6 * SECOND);
-        assert_eq!(cluster.leader(), Some(leader));
-        assert_eq!(cluster.state(leader).durable.term, term);
-    }
+fn a_leader_with_a_stalled_disk_is_replaced() {
+    let mut cluster = Trio::new(0, LOOPBACK, |_| {});
+    let stalled = cluster.leader().expect("a leader");
+    cluster.simulation.occupy_disk(stalled, 5 * SECOND);
+    let is_replaced = |trio: &Trio| trio.leader() != Some(stalled) && trio.has_committing_leader();
+    // One timeout of at most 300 ms, or two after a split vote.
+    assert!(cluster.time_until(ms(620), is_replaced).is_some());
+    let successor = cluster.leader();
+    cluster.run(6 * SECOND);
+    assert_eq!(cluster.leader(), successor);
 }
 
 #[test]

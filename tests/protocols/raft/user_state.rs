@@ -92,8 +92,6 @@ fn members_with_a_hash_map_agree_and_can_restart() {
         let one = after::<Counts>(0..count);
         let other = after::<Counts>(0..count);
         assert_eq!(one, other);
-        assert_eq!(one.checksum(), other.checksum());
-        assert_ne!(one.checksum(), after::<Counts>(1..=count).checksum());
         assert_eq!(restarted(&one), other);
     }
 }

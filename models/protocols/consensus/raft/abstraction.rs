@@ -11,15 +11,14 @@ use std::marker::PhantomData;
 use quorate_checker::refinement::{StateRef, Step};
 use quorate_consensus::raft::server::{self, Server};
 use quorate_consensus::raft::{
-    Application, Command, CurrentMembership, Durable, Entry, Event, Index, KeyValues, Leader, Log,
-    Membership, Message, Position, Raft, Role, Term, Volatile,
+    Command, CurrentMembership, Durable, Entry, Event, Index, Leader, Log, Membership, Message,
+    Position, Raft, Role, Term, Volatile,
 };
 use quorate_machine::{Machine, NodeId, NodeSet};
 use quorate_prover::{
     Abstraction, Quorum, Refinement, Specification, Suggestions, Value, View, hashed, pair,
     specification,
 };
-use quorate_values::keyspace::Keyspace;
 
 /// Raft with a fixed set of voters.
 pub static FIXED_VOTERS: Specification = specification!("raft");
@@ -50,27 +49,16 @@ pub fn refinement<M: HasRaft>(voters: Voters) -> Refinement<RaftAbstraction<M>> 
 }
 
 /// [`Raft`], or the [`Server`] that contains it.
-pub trait HasRaft:
-    Machine<
-        Durable = Durable<Self::Application>,
-        Message = Message<Self::Application>,
-        Event = Event<Self::Application>,
-    >
-{
-    /// The replicated state machine.
-    type Application: Application;
-
+pub trait HasRaft: Machine<Durable = Durable, Message = Message, Event = Event> {
     /// Raft's settings.
-    fn raft(&self) -> &Raft<Self::Application>;
+    fn raft(&self) -> &Raft;
     /// Raft's part of the volatile state.
-    fn volatile(volatile: &Self::Volatile) -> &Volatile<Self::Application>;
+    fn volatile(volatile: &Self::Volatile) -> &Volatile;
     /// The log with the entries that a leader has sent but not yet written, if there are any.
-    fn unwritten(volatile: &Self::Volatile) -> Option<&Log<Self::Application>>;
+    fn unwritten(volatile: &Self::Volatile) -> Option<&Log>;
 }
 
 impl HasRaft for Raft {
-    type Application = KeyValues;
-
     fn raft(&self) -> &Raft {
         self
     }
@@ -85,17 +73,15 @@ impl HasRaft for Raft {
 }
 
 impl HasRaft for Server {
-    type Application = Keyspace;
-
-    fn raft(&self) -> &Raft<Keyspace> {
+    fn raft(&self) -> &Raft {
         &self.raft
     }
 
-    fn volatile(volatile: &server::Volatile) -> &Volatile<Keyspace> {
+    fn volatile(volatile: &server::Volatile) -> &Volatile {
         &volatile.raft
     }
 
-    fn unwritten(volatile: &server::Volatile) -> Option<&Log<Keyspace>> {
+    fn unwritten(volatile: &server::Volatile) -> Option<&Log> {
         volatile.unwritten.as_ref()
     }
 }
@@ -180,12 +166,7 @@ impl<M: HasRaft> RaftAbstraction<M> {
     }
 
     /// Adds what an entry contains. Returns the change of the members, if it is one.
-    fn add_content(
-        &self,
-        index: u64,
-        entry: &Entry<M::Application>,
-        view: &mut View<'_>,
-    ) -> Option<Governing> {
+    fn add_content(&self, index: u64, entry: &Entry, view: &mut View<'_>) -> Option<Governing> {
         view.fact("holds", (index, entry.term.0, hashed(&entry.command)));
         if self.voters == Voters::Fixed {
             return None;
@@ -204,12 +185,7 @@ impl<M: HasRaft> RaftAbstraction<M> {
     }
 
     /// Adds the content of each entry of a log, and the members that govern it.
-    fn add_contents(
-        &self,
-        durable: &Durable<M::Application>,
-        log: &Log<M::Application>,
-        view: &mut View<'_>,
-    ) {
+    fn add_contents(&self, durable: &Durable, log: &Log, view: &mut View<'_>) {
         let snapshot = &durable.snapshot;
         let mut governing = self.governing(snapshot.members);
         self.add_governing(snapshot.position, governing, view);
@@ -241,13 +217,7 @@ impl<M: HasRaft> RaftAbstraction<M> {
         self.add_governing(position, self.governing(members), view);
     }
 
-    fn add_leader(
-        &self,
-        durable: &Durable<M::Application>,
-        leader: &Leader<M::Application>,
-        proposed: &Log<M::Application>,
-        view: &mut View<'_>,
-    ) {
+    fn add_leader(&self, durable: &Durable, leader: &Leader, proposed: &Log, view: &mut View<'_>) {
         let term = durable.term;
         view.local("leader", ());
         view.local("end", proposed.last().index.0);
@@ -421,7 +391,7 @@ impl<M: HasRaft> Abstraction for RaftAbstraction<M> {
             && self.voters == Voters::Changing
             && matches!(role, Some(Role::Leader(_)))
         {
-            let command = hashed(&Command::<M::Application>::Members(new.membership));
+            let command = hashed(&<Command>::Members(new.membership));
             let [from, to] = [old, new].map(|it| members_value(it.membership));
             let commit = step.after.volatile.map(|it| M::volatile(it).commit.0);
             let commit = commit.unwrap_or(0).min(new.index.0 - 1);

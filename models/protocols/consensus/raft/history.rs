@@ -10,11 +10,9 @@ use quorate_checker::property::Promise;
 use quorate_checker::property::Violations;
 use quorate_checker::symmetry::Permutation;
 use quorate_consensus::raft::{
-    Application, Call, Command, Entry, Event, Index, KeyValues, Membership, Operation, Outcome,
-    Position, Reply, Store, Term,
+    Call, Command, Entry, Event, Index, Membership, Operation, Outcome, Position, Store, Term,
 };
 use quorate_machine::{CallId, Machine, NodeId};
-use quorate_values::keyspace::Keyspace;
 
 use crate::kv;
 
@@ -45,12 +43,12 @@ pub(super) struct TermLeader {
 
 /// The history of a cluster.
 #[derive(Clone, Default, PartialEq, Eq, Hash)]
-pub(super) struct History<A: Application = KeyValues> {
+pub(super) struct History {
     /// The leaders so far, ordered by term.
     pub(super) leaders: Vec<TermLeader>,
     /// The committed entries, starting at index 1. Each entry is paired with the lowest term in
     /// which a node knew it to be committed.
-    pub(super) committed: Vec<(Entry<A>, Term)>,
+    pub(super) committed: Vec<(Entry, Term)>,
     pub(super) violated: Violations,
     /// True once a node has installed a snapshot.
     pub(super) has_installed: bool,
@@ -58,11 +56,11 @@ pub(super) struct History<A: Application = KeyValues> {
     pub(super) has_transferred: bool,
 }
 
-impl<A: Application> History<A> {
+impl History {
     /// The store that results from applying the entries up to `commit`. The store keeps the
     /// sessions of at least `clients_max` clients. Returns `None` if any entry up to `commit` is
     /// not committed.
-    pub(super) fn store(&self, commit: Index, clients_max: u32) -> Option<Store<A>> {
+    pub(super) fn store(&self, commit: Index, clients_max: u32) -> Option<Store> {
         let entries = usize::try_from(commit.0).ok()?;
         let mut store = Store::default();
         for (index, (entry, _)) in (1..).map(Index).zip(self.committed.get(..entries)?) {
@@ -80,7 +78,7 @@ impl<A: Application> History<A> {
         })
     }
 
-    fn commit(&mut self, term: Term, index: Index, entry: &Entry<A>) {
+    fn commit(&mut self, term: Term, index: Index, entry: &Entry) {
         let place = usize::try_from(index.0).unwrap_or(usize::MAX) - 1;
         match self.committed.get_mut(place) {
             Some((known, since)) => {
@@ -108,7 +106,7 @@ impl<A: Application> History<A> {
     }
 }
 
-impl<A: Application> fmt::Debug for History<A> {
+impl fmt::Debug for History {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         for leader in &self.leaders {
             write!(f, "{} led {:?}; ", leader.node, leader.term)?;
@@ -127,24 +125,24 @@ impl<A: Application> fmt::Debug for History<A> {
     }
 }
 
-impl<A: Application> AsRef<Self> for History<A> {
+impl AsRef<Self> for History {
     fn as_ref(&self) -> &Self {
         self
     }
 }
 
-impl<A: Application, M: Machine<Call = Call<A>, Event = Event<A>>> Ghost<M> for History<A> {
+impl<M: Machine<Call = Call, Event = Event>> Ghost<M> for History {
     /// Returns `None`, so that clients make their next call without waiting for a reply. The world
     /// then has fewer states.
-    fn call_id(_: &Call<A>) -> Option<CallId> {
+    fn call_id(_: &Call) -> Option<CallId> {
         None
     }
 
-    fn finished(_: &Event<A>) -> Option<CallId> {
+    fn finished(_: &Event) -> Option<CallId> {
         None
     }
 
-    fn on_event(&mut self, node: NodeId, event: &Event<A>) {
+    fn on_event(&mut self, node: NodeId, event: &Event) {
         match event {
             Event::Elected { term, last } => {
                 let is_second = self.leaders.iter().any(|leader| leader.term == *term);
@@ -192,19 +190,19 @@ impl<A: Application, M: Machine<Call = Call<A>, Event = Event<A>>> Ghost<M> for 
 
 /// The history of a cluster and of its clients, which wait for replies.
 #[derive(Clone, Default, PartialEq, Eq, Hash)]
-pub(super) struct ClientHistory<A: Application = KeyValues> {
-    pub(super) cluster: History<A>,
+pub(super) struct ClientHistory {
+    pub(super) cluster: History,
     pub(super) calls: kv::ClientHistory,
 }
 
-impl<A: Application> fmt::Debug for ClientHistory<A> {
+impl fmt::Debug for ClientHistory {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{:?}; {:?}", self.cluster, self.calls)
     }
 }
 
-impl<A: Application> AsRef<History<A>> for ClientHistory<A> {
-    fn as_ref(&self) -> &History<A> {
+impl AsRef<History> for ClientHistory {
+    fn as_ref(&self) -> &History {
         &self.cluster
     }
 }
@@ -225,38 +223,20 @@ pub(super) fn operation_id(call_id: CallId) -> OperationId {
     OperationId(u32::try_from(call_id / ATTEMPTS_MAX).unwrap_or(u32::MAX))
 }
 
-/// An application whose calls [`kv::ClientHistory`] can check for linearizability.
-pub(super) trait KeyValueStore: Application<Operation = Operation, Reply = Reply> {
-    /// Converts a query to the equivalent read operation.
-    fn operation(query: &Self::Query) -> Operation;
-}
-
-impl KeyValueStore for KeyValues {
-    fn operation(key: &String) -> Operation {
-        Operation::Get { key: key.clone() }
-    }
-}
-
-impl KeyValueStore for Keyspace {
-    fn operation(query: &Operation) -> Operation {
-        query.clone()
-    }
-}
-
-impl<A: KeyValueStore, M: Machine<Call = Call<A>, Event = Event<A>>> Ghost<M> for ClientHistory<A> {
-    fn on_call(&mut self, _: usize, _: NodeId, call: &Call<A>) {
+impl<M: Machine<Call = Call, Event = Event>> Ghost<M> for ClientHistory {
+    fn on_call(&mut self, _: usize, _: NodeId, call: &Call) {
         let (call_id, operation) = match call {
             Call::Command {
                 call_id, operation, ..
             } => (call_id, operation.clone()),
-            Call::Read { call_id, key } => (call_id, A::operation(key)),
+            Call::Read { call_id, key } => (call_id, Operation::Get { key: key.clone() }),
             // These calls do not concern the store.
             Call::Members { .. } | Call::Transfer { .. } => return,
         };
         self.calls.asked(operation_id(*call_id), operation);
     }
 
-    fn on_event(&mut self, node: NodeId, event: &Event<A>) {
+    fn on_event(&mut self, node: NodeId, event: &Event) {
         Ghost::<M>::on_event(&mut self.cluster, node, event);
         if let Event::Replied { call_id, reply } = event
             && call_id / ATTEMPTS_MAX / CALLS_MAX != OPERATOR

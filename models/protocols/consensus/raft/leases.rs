@@ -22,7 +22,7 @@ use quorate_checker::scope::observed;
 use quorate_checker::variant::{Make, Variant};
 use quorate_checker::world::{World, kind};
 use quorate_consensus::raft::{
-    Application, Call, ELECTION_MIN_MS, Elections, Message, Raft, Reads, Role, Timer,
+    Call, ELECTION_MIN_MS, Elections, Message, Raft, Reads, Role, Timer,
 };
 use quorate_machine::{Machine, NodeId, NodeSet, State};
 
@@ -246,11 +246,9 @@ const FIRST_LEASE: [PrefixStep<Message, TimedTimer<Timer>>; 3] = [
 
 /// Adds the assumption about clock drift, and [`LEASE_EXCLUSIVE`], which depends on that
 /// assumption.
-pub(super) fn with_leases<M: Machine, A: Application>(
-    world: World<M, LeaseHistory<A>>,
-) -> World<M, LeaseHistory<A>>
+pub(super) fn with_leases<M: Machine>(world: World<M, LeaseHistory>) -> World<M, LeaseHistory>
 where
-    LeaseHistory<A>: Ghost<M>,
+    LeaseHistory: Ghost<M>,
 {
     world
         .assuming(

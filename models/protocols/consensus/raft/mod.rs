@@ -27,7 +27,6 @@ use quorate_consensus::raft::{
 use quorate_machine::{Machine, NodeId, NodeSet, State};
 
 pub mod abstraction;
-mod batches;
 mod bugs;
 mod byzantine;
 mod healthy_leader;

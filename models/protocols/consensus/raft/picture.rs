@@ -5,14 +5,13 @@
 use quorate_checker::clocks::TimedVolatile;
 use quorate_checker::picture::{Picture, Tile, nodes};
 use quorate_common_models::picture::{
-    keyspace, operation, sessions, unless_empty, unless_zero, values, watches, with_facts,
+    operation, sessions, unless_empty, unless_zero, values, with_facts,
 };
 use quorate_consensus::raft::{
-    Application, Command, Durable, Entry, Index, Leader, Log, Membership, Operation, Progress,
-    RequestId, Role, Timer, Volatile, server,
+    Command, Durable, Entry, Index, Leader, Log, Membership, Progress, RequestId, Role, Timer,
+    Volatile, server,
 };
 use quorate_machine::NodeId;
-use quorate_values::keyspace::Keyspace;
 
 /// The number of compacted entries that get a tile. No correct run of a world compacts as many.
 const COMPACTED_MAX: u64 = 16;
@@ -69,13 +68,13 @@ pub(super) fn of_member_with_disk(
 }
 
 /// The picture of a served member. A served leader sends entries before it writes them.
-pub(crate) fn of_server(disk: &Durable<Keyspace>, volatile: Option<&server::Volatile>) -> Picture {
+pub(crate) fn of_server(disk: &Durable, volatile: Option<&server::Volatile>) -> Picture {
     let mut memory = disk.clone();
     if let Some(log) = volatile.and_then(|it| it.unwritten.clone()) {
         memory.log = log;
     }
     let is_repeated = |id: RequestId| {
-        let has_id = |entry: &&Entry<Keyspace>| match entry.command {
+        let has_id = |entry: &&Entry| match entry.command {
             Command::Apply { request_id, .. } => request_id == id,
             Command::NoOp | Command::Members(_) => false,
         };
@@ -86,15 +85,13 @@ pub(crate) fn of_server(disk: &Durable<Keyspace>, volatile: Option<&server::Vola
     let Some(store) = raft.map(|it| &it.store) else {
         return picture;
     };
-    picture
-        .row_if_any("values", keyspace(&store.values))
-        .row_if_any("watched", watches(&store.values))
+    picture.row_if_any("values", values(&store.values))
 }
 
-fn draw<A: Application<Operation = Operation>>(
-    memory: &Durable<A>,
-    disk: &Durable<A>,
-    volatile: Option<&Volatile<A>>,
+fn draw(
+    memory: &Durable,
+    disk: &Durable,
+    volatile: Option<&Volatile>,
     shows_id: &dyn Fn(RequestId) -> bool,
     served: Option<&server::Volatile>,
 ) -> Picture {
@@ -119,7 +116,7 @@ fn draw<A: Application<Operation = Operation>>(
     }
 }
 
-fn role<A: Application>(role: &Role<A>) -> Vec<Option<String>> {
+fn role(role: &Role) -> Vec<Option<String>> {
     match role {
         Role::Follower { .. } => vec![Some("follower".to_owned())],
         Role::PreCandidate { votes } => vec![
@@ -142,7 +139,7 @@ fn role<A: Application>(role: &Role<A>) -> Vec<Option<String>> {
     }
 }
 
-fn facts_in_memory<A: Application>(volatile: &Volatile<A>) -> [Option<String>; 5] {
+fn facts_in_memory(volatile: &Volatile) -> [Option<String>; 5] {
     let current = &volatile.members;
     let receiving = volatile.receiving.as_ref();
     [
@@ -162,7 +159,7 @@ fn facts_of_server(volatile: &server::Volatile) -> [Option<String>; 2] {
     ]
 }
 
-fn with_leader<A: Application>(picture: Picture, leader: &Leader<A>) -> Picture {
+fn with_leader(picture: Picture, leader: &Leader) -> Picture {
     let followers = leader.progress.iter();
     let followers = followers.filter_map(|(id, progress)| follower(*id, progress));
     let reads = leader.reads.iter().map(|read| {
@@ -176,7 +173,7 @@ fn with_leader<A: Application>(picture: Picture, leader: &Leader<A>) -> Picture 
 }
 
 /// A follower's match index, with what is under way to it. `None` if there is nothing to show.
-fn follower<A: Application>(id: NodeId, progress: &Progress<A>) -> Option<Tile> {
+fn follower(id: NodeId, progress: &Progress) -> Option<Tile> {
     let note = if let Some(sending) = &progress.sending {
         format!("snapshot{}", sending.snapshot.position.index.0)
     } else if let Some(latest) = progress.in_flight.last() {
@@ -195,12 +192,7 @@ fn follower<A: Application>(id: NodeId, progress: &Progress<A>) -> Option<Tile> 
 }
 
 /// A tile for each index from 1 on, compacted or not, so that the logs of all members line up.
-fn log<A: Application<Operation = Operation>>(
-    log: &Log<A>,
-    disk: &Log<A>,
-    commit: Index,
-    shows_id: &dyn Fn(RequestId) -> bool,
-) -> Vec<Tile> {
+fn log(log: &Log, disk: &Log, commit: Index, shows_id: &dyn Fn(RequestId) -> bool) -> Vec<Tile> {
     let mut index = log.base().index;
     let compacted = |_| Tile::new("compacted").settled(true);
     let mut tiles: Vec<Tile> = (0..index.0.min(COMPACTED_MAX)).map(compacted).collect();

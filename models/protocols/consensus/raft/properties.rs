@@ -6,9 +6,7 @@ use quorate_checker::property::Promise;
 use quorate_checker::scope::{observed, of_nodes};
 use quorate_checker::state::{NodeState, Observed, Snapshot};
 use quorate_checker::world::World;
-use quorate_consensus::raft::{
-    Application, Durable, Index, KeyValues, Log, Membership, Position, Role, Volatile,
-};
+use quorate_consensus::raft::{Durable, Index, Log, Membership, Position, Role, Volatile};
 use quorate_machine::{Machine, NodeId, NodeSet};
 
 use super::Member;
@@ -74,22 +72,16 @@ pub(super) const LEASE_EXCLUSIVE: Promise = Promise {
 };
 
 /// A machine that contains a Raft member, so that the properties of this module apply to it.
-pub(super) trait HasRaft:
-    Machine<Durable = Durable<<Self as HasRaft>::Application>>
-{
-    type Application: Application;
-
+pub(super) trait HasRaft: Machine<Durable = Durable> {
     /// The volatile state of the Raft member.
-    fn raft(volatile: &Self::Volatile) -> &Volatile<Self::Application>;
+    fn raft(volatile: &Self::Volatile) -> &Volatile;
 
     /// The in-memory log, if the node is a leader that has sent entries which are not on its disk
     /// yet. Otherwise `None`.
-    fn unwritten(volatile: &Self::Volatile) -> Option<&Log<Self::Application>>;
+    fn unwritten(volatile: &Self::Volatile) -> Option<&Log>;
 }
 
 impl HasRaft for Member {
-    type Application = KeyValues;
-
     fn raft(volatile: &Volatile) -> &Volatile {
         volatile
     }
@@ -100,21 +92,19 @@ impl HasRaft for Member {
 }
 
 impl<M: HasRaft, C: Timing<M>> HasRaft for Timed<M, C> {
-    type Application = M::Application;
-
-    fn raft(timed: &Self::Volatile) -> &Volatile<M::Application> {
+    fn raft(timed: &Self::Volatile) -> &Volatile {
         M::raft(&timed.volatile)
     }
 
-    fn unwritten(timed: &Self::Volatile) -> Option<&Log<M::Application>> {
+    fn unwritten(timed: &Self::Volatile) -> Option<&Log> {
         M::unwritten(&timed.volatile)
     }
 }
 
 /// A ghost (the checker's record of a run) that includes the [`History`] of the cluster.
-pub(super) trait HasHistory<M: HasRaft>: Ghost<M> + AsRef<History<M::Application>> {}
+pub(super) trait HasHistory<M: HasRaft>: Ghost<M> + AsRef<History> {}
 
-impl<M: HasRaft, G: Ghost<M> + AsRef<History<M::Application>>> HasHistory<M> for G {}
+impl<M: HasRaft, G: Ghost<M> + AsRef<History>> HasHistory<M> for G {}
 
 /// Adds the properties of Figure 3 and of replication. `first` is the set of initial members.
 pub(super) fn with_safety<M: HasRaft, G: HasHistory<M>>(
@@ -136,27 +126,27 @@ pub(super) fn with_safety<M: HasRaft, G: HasHistory<M>>(
 }
 
 /// Returns a condition that holds while the history has recorded no violation of `property`.
-pub(super) fn is_unviolated<A: Application, G: AsRef<History<A>>>(
+pub(super) fn is_unviolated<G: AsRef<History>>(
     property: Promise,
-) -> impl Fn(&Observed<'_, G>) -> bool + use<A, G> {
+) -> impl Fn(&Observed<'_, G>) -> bool + use<G> {
     move |seen| !seen.ghost.as_ref().violated.of(property)
 }
 
-pub(super) fn is_leader<A: Application>(volatile: &Volatile<A>) -> bool {
+pub(super) fn is_leader(volatile: &Volatile) -> bool {
     matches!(volatile.role, Role::Leader(_))
 }
 
 /// The state of Raft at a running node.
-pub(super) struct Running<'a, A: Application> {
+pub(super) struct Running<'a> {
     pub(super) id: NodeId,
-    pub(super) durable: &'a Durable<A>,
-    pub(super) volatile: &'a Volatile<A>,
+    pub(super) durable: &'a Durable,
+    pub(super) volatile: &'a Volatile,
 }
 
 /// The running nodes, each with its durable state and the volatile state of its Raft member.
 pub(super) fn running<'a, M: HasRaft, G: Ghost<M>>(
     snapshot: &Snapshot<'a, M, G>,
-) -> impl Iterator<Item = Running<'a, M::Application>> + use<'a, M, G> {
+) -> impl Iterator<Item = Running<'a>> + use<'a, M, G> {
     let running = snapshot.running();
     running.map(|(id, state)| Running {
         id,
@@ -184,7 +174,7 @@ fn log_matching<M: HasRaft>(nodes: &[&NodeState<M>]) -> bool {
     })
 }
 
-fn are_matching<A: Application>(one: &Log<A>, other: &Log<A>) -> bool {
+fn are_matching(one: &Log, other: &Log) -> bool {
     let last = one.last().index.min(other.last().index);
     let base = one.base().index.max(other.base().index);
     let mut are_equal = one.position(base) == other.position(base);
@@ -219,7 +209,7 @@ fn match_index_is_sound<M: HasRaft>(nodes: &[&NodeState<M>]) -> bool {
 
 /// True if the disk has the entry, or a snapshot that includes it. Compacted entries are committed,
 /// and [`STATE_MACHINE_SAFETY`] checks that they are equal everywhere.
-fn has<A: Application>(durable: &Durable<A>, position: Position) -> bool {
+fn has(durable: &Durable, position: Position) -> bool {
     position.index < durable.log.base().index || durable.log.contains(position)
 }
 
@@ -238,10 +228,10 @@ fn survives<M: HasRaft>(nodes: &[&NodeState<M>], first: NodeSet) -> bool {
 
 /// True if the entry at index `commit` of the log in `own` is on the `disks` of a quorum of the
 /// membership in force at that index. `first` is the initial membership.
-pub(super) fn is_on_quorum<A: Application>(
-    disks: &[Option<&Durable<A>>],
+pub(super) fn is_on_quorum(
+    disks: &[Option<&Durable>],
     first: NodeSet,
-    own: &Durable<A>,
+    own: &Durable,
     commit: Index,
 ) -> bool {
     let Some(position) = own.log.position(commit) else {
@@ -285,9 +275,7 @@ fn leader_completeness<M: HasRaft, G: HasHistory<M>>(snapshot: &Snapshot<'_, M, 
 /// The log must also be fully committed, and all reads answered. That is not required if the log
 /// ends in an earlier term, because the leader cannot commit such entries until it has one of its
 /// own term.
-pub(super) fn has_converged<'a, A: Application>(
-    running: impl Iterator<Item = Running<'a, A>>,
-) -> bool {
+pub(super) fn has_converged<'a>(running: impl Iterator<Item = Running<'a>>) -> bool {
     let running: Vec<_> = running.collect();
     running.iter().any(|node| {
         let Running {
@@ -309,7 +297,7 @@ pub(super) fn has_converged<'a, A: Application>(
             last.term < durable.term || last.index == volatile.commit && leader.reads.is_empty();
         // A follower may have a longer log: entries of a deposed leader stay until new ones replace
         // them.
-        let has_log = |follower: &Running<'_, A>| {
+        let has_log = |follower: &Running<'_>| {
             follower.durable.term == durable.term
                 && has(follower.durable, last)
                 && volatile.commit <= follower.volatile.commit
@@ -328,7 +316,7 @@ pub(super) fn a_leader_committed<M: HasRaft, G: Ghost<M>>(snapshot: &Snapshot<'_
 /// up-to-date log of all. The second case is that of a removed node, which does not campaign.
 pub(super) fn lacks_quorum<M: HasRaft, G: Ghost<M>>(snapshot: &Snapshot<'_, M, G>) -> bool {
     let up = snapshot.running().map(|(id, _)| id).collect();
-    let is_short = |node: &Running<'_, _>| !node.volatile.members.membership.is_quorum(up);
+    let is_short = |node: &Running<'_>| !node.volatile.members.membership.is_quorum(up);
     let candidates = running(snapshot).filter(|node| may_campaign(node.id, node.volatile));
     let best_candidate = candidates.max_by_key(|node| node.durable.log.last());
     let best = running(snapshot).max_by_key(|node| node.durable.log.last());
@@ -337,13 +325,13 @@ pub(super) fn lacks_quorum<M: HasRaft, G: Ghost<M>>(snapshot: &Snapshot<'_, M, G
 }
 
 /// True for a voter, and for a removed node that does not yet know that its removal is committed.
-fn may_campaign<A: Application>(id: NodeId, volatile: &Volatile<A>) -> bool {
+fn may_campaign(id: NodeId, volatile: &Volatile) -> bool {
     let members = volatile.members.membership;
     members.has_voter(id)
         || volatile.commit < volatile.members.index && !members.learners.contains(id)
 }
 
-pub(super) fn is_transferring<A: Application>(volatile: &Volatile<A>) -> bool {
+pub(super) fn is_transferring(volatile: &Volatile) -> bool {
     matches!(&volatile.role, Role::Leader(leader) if leader.transfer.is_some())
 }
 

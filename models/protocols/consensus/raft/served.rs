@@ -4,7 +4,7 @@
 //! to the leader, and sending entries before they are on the leader's disk are on in every world
 //! here. No search can exhaust all that these features do at once, so a [`Setup`] withholds some
 //! inputs, and each verdict names them. `grid.rs` builds worlds for every pair of [`Feature`]s, and
-//! `worlds.rs` has those for what the grid cannot reach.
+//! `worlds.rs` and `forwarding.rs` have those for what the grid cannot reach.
 //!
 //! Progress is checked by a *quiet suffix*: one fair run without further faults, which the checker
 //! starts from every reachable state. The bounds of a world do not apply in a quiet suffix.
@@ -13,6 +13,7 @@ mod beginnings;
 mod bugs;
 mod cuts;
 mod features;
+mod forwarding;
 mod grid;
 mod history;
 mod impossible;
@@ -36,10 +37,9 @@ use quorate_checker::variant::{Make, Modification, Variant};
 use quorate_checker::world::{TransitionKind, World};
 use quorate_consensus::raft::server::{Call, Event, Message, Server, Timer};
 use quorate_consensus::raft::{
-    self, Flow, Log, MemberChange, NO_WINDOW, Operation, Raft, Reads, Role, Snapshots, Volatile,
+    self, Flow, Log, MemberChange, NO_WINDOW, Raft, Reads, Role, Snapshots, Volatile,
 };
 use quorate_machine::{Input, Machine, NodeId, NodeSet, Outbox, State};
-use quorate_values::keyspace::Keyspace;
 
 use super::abstraction::{Voters, reads, refinement};
 use super::history::{OPERATOR, call_id};
@@ -50,13 +50,12 @@ use super::properties::{
     no_second_majority, stores, with_safety,
 };
 use super::script::Op::Put;
-use super::script::Script;
-use super::{COMMITTED, NEW_CLIENT};
-pub(super) use bugs::bugs;
+use super::{COMMITTED, NEW_CLIENT, calls};
 pub use features::Feature;
 pub use grid::{DURING_CHANGE, REELECTED};
 use history::ServerHistory;
 use properties::HasServer;
+pub(super) use properties::message_fits;
 
 const READ: &str = "a read returns";
 
@@ -69,22 +68,27 @@ const SOON: Duration = Duration::from_secs(2);
 
 type Member = Variant<Server>;
 type Model = World<Member, ServerHistory>;
-type TimedModel = World<Timed<Member, Timeouts>, LeaseHistory<Keyspace>>;
+type TimedModel = World<Timed<Member, Timeouts>, LeaseHistory>;
 
 pub(super) fn worlds() -> Vec<Check> {
     let mut all = grid::worlds();
     all.extend(worlds::worlds());
+    all.extend(forwarding::worlds());
+    all
+}
+
+pub(super) fn bugs() -> Vec<Check> {
+    let mut all = bugs::bugs();
+    all.extend(forwarding::bugs());
     all
 }
 
 impl HasRaft for Member {
-    type Application = Keyspace;
-
-    fn raft(volatile: &Self::Volatile) -> &Volatile<Keyspace> {
+    fn raft(volatile: &Self::Volatile) -> &Volatile {
         &volatile.raft
     }
 
-    fn unwritten(volatile: &Self::Volatile) -> Option<&Log<Keyspace>> {
+    fn unwritten(volatile: &Self::Volatile) -> Option<&Log> {
         volatile.unwritten.as_ref()
     }
 }
@@ -135,7 +139,7 @@ struct Setup {
     lease_drift_ms: Option<u32>,
     /// Changes a setting, in the few worlds that check modes which only users of the library can
     /// choose. The names of those worlds do not begin with `served-`.
-    unserved: fn(&mut Raft<Keyspace>),
+    unserved: fn(&mut Raft),
 }
 
 /// Three members, of which n0 leads the only term. All timers that a setup can hold back fire only
@@ -151,10 +155,10 @@ const QUIET: Setup = Setup {
     repeats: false,
     lossy_links: &[],
     snapshots: snapshots(2, 4),
-    snapshot_bytes: 1_000,
+    snapshot_bytes: 10_000,
     kept_bytes_max: 100_000,
     commit_interval: 0,
-    batch_bytes_max: 1_000,
+    batch_bytes_max: 10_000,
     messages_max: 2,
     window_bytes_max: NO_WINDOW,
     election_doublings_max: 0,
@@ -187,6 +191,7 @@ impl Setup {
         let members = NodeSet::first(self.members);
         let Server {
             raft: mut served,
+            command_bytes_max,
             timeouts,
             ..
         } = <Server>::deployed(me, members, 1, self.lease_drift_ms);
@@ -213,6 +218,7 @@ impl Setup {
                 pending_max: self.pending_max,
                 ..served
             },
+            command_bytes_max,
             snapshot_bytes: self.snapshot_bytes,
             kept_bytes_max: self.kept_bytes_max,
             commit_interval: self.commit_interval,
@@ -412,29 +418,6 @@ fn reading(world: Model) -> Model {
 
 fn is_new_reply(event: &Event) -> bool {
     matches!(event, Event::Replied { call_id: id, .. } if *id == call_id(NEW_CLIENT, 1, 0))
-}
-
-/// The calls of a client, written as for [`super::calls`].
-fn calls(client: u64, script: Script) -> Vec<Call> {
-    let on_keyspace = |call| match call {
-        raft::Call::Command {
-            call_id,
-            request_id,
-            operation,
-        } => Call::Command {
-            call_id,
-            request_id,
-            operation,
-        },
-        raft::Call::Read { call_id, key } => Call::Read {
-            call_id,
-            key: Operation::Get { key },
-        },
-        raft::Call::Members { call_id, change } => Call::Members { call_id, change },
-        raft::Call::Transfer { call_id, to } => Call::Transfer { call_id, to },
-    };
-    let calls = super::calls(client, script).into_iter();
-    calls.map(on_keyspace).collect()
 }
 
 /// The operator's calls for these changes.

@@ -10,16 +10,14 @@ use quorate_consensus::raft::{
 };
 use quorate_simulation::{
     Attempt, Bug, Collection, Member, Promises, Retries, Rng, Simulation, SystemUnderTest,
-    Tolerance, encoded_bytes, ms,
+    Tolerance, ms,
 };
 
+use super::CountsStaleAcknowledgements;
 use super::abstraction::{Voters, reads, refinement};
-use super::{CountsStaleAcknowledgements, batches};
+use super::served::message_fits;
 use crate::prelude::*;
 use crate::workload::{self, KeyValues};
-
-/// The most that a message takes besides its entries or pieces, in bytes.
-const HEADER_BYTES: usize = 24;
 
 /// The served Raft, as a system under test.
 #[derive(Clone, Copy, Debug)]
@@ -59,14 +57,14 @@ impl SystemUnderTest for SimulatedRaft {
         let voters = NodeSet::first(members.unwrap_or_else(|| rng.any_of(&[2, 3, 3, 3, 4])));
         let nodes = NodeSet::first(voters.len() + 1);
         let mut server = Server::new(NodeId(0), voters);
-        server.snapshot_bytes = rng.any_of(&[150, 10_000]);
-        server.kept_bytes_max = rng.any_of(&[150, 10_000]);
+        server.snapshot_bytes = rng.any_of(&[700, 50_000]);
+        server.kept_bytes_max = rng.any_of(&[700, 50_000]);
         server.timeouts.give_up_ms = 600;
         let raft = &mut server.raft;
         let pipelined = |messages_max| Flow::Pipelined { messages_max };
         raft.spares = nodes.difference(voters);
         raft.flow = rng.any_of(&[Flow::StopAndWait, pipelined(2), pipelined(16)]);
-        raft.window_bytes_max = rng.any_of(&[NO_WINDOW, 100, 1000]);
+        raft.window_bytes_max = rng.any_of(&[NO_WINDOW, 450, 4500]);
         raft.reads = rng.any_of(&[Reads::ReadIndex, Reads::Lease { drift_ms: 30 }]);
         raft.changes = rng.any_of(&[MemberChanges::OneByOne, MemberChanges::Joint]);
         raft.leadership = rng.any_of(&[Leadership::CheckQuorum, Leadership::UntilDeposed]);
@@ -78,7 +76,7 @@ impl SystemUnderTest for SimulatedRaft {
         };
         raft.clients_max = rng.any_of(&[4, 12]);
         raft.batch_entries_max = rng.any_of(&[1, 2, 4]);
-        raft.batch_bytes_max = 200;
+        raft.batch_bytes_max = 700;
         raft.pending_max = 6;
         raft.timeouts.snapshot_resend_ms = 100;
         raft.election_doublings_max = rng.any_of(&[0, 1, 4]);
@@ -119,13 +117,19 @@ impl SystemUnderTest for SimulatedRaft {
     }
 
     fn call(&self, attempt: Attempt<'_, Self>) -> Call {
-        let is_read = attempt.operation.is_read();
-        let request_id = (!is_read).then(|| workload::request_id(&attempt));
-        Call::new(attempt.call_id, batches::operation(&attempt), request_id)
+        let call_id = attempt.call_id;
+        if let Operation::Get { key } = attempt.operation {
+            return Call::Read { call_id, key };
+        }
+        Call::Command {
+            call_id,
+            request_id: workload::request_id(&attempt),
+            operation: attempt.operation,
+        }
     }
 
     fn reply(&self, event: Event) -> Option<Reply> {
-        workload::reply(event).map(batches::reply)
+        workload::reply(event)
     }
 
     fn operate(&self, rng: &mut Rng, member: &Member<Server>, call_id: CallId) -> Option<Call> {
@@ -222,18 +226,7 @@ impl SystemUnderTest for SimulatedRaft {
     }
 
     fn fits(server: &Server, message: &Message) -> bool {
-        let (items, items_max) = if let Message::AppendEntries { entries, .. } = message {
-            (entries.len(), server.raft.batch_entries_max)
-        } else if let Message::InstallSnapshot { chunk, .. } = message {
-            let Snapshots::Every { pieces_max, .. } = server.raft.snapshots else {
-                return true;
-            };
-            (chunk.pieces.len(), pieces_max)
-        } else {
-            return true;
-        };
-        let bytes_max = server.raft.batch_bytes_max as usize + HEADER_BYTES;
-        items <= items_max as usize && (items <= 1 || encoded_bytes(message) <= bytes_max)
+        message_fits(server, message)
     }
 
     fn bugs(&self) -> Vec<Bug<Server>> {

@@ -119,9 +119,9 @@ pub enum TimeoutReset {
 /// The behaviour of a replica that waits for nothing.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum WhenIdle {
-    /// It sends nothing. If it has missed some batches, it stays behind until clients write again.
+    /// Sends nothing. A replica that has missed batches stays behind until clients write again.
     Silent,
-    /// It sends its status every [`Timeouts::idle_ms`], and the others reply with what it lacks
+    /// Sends its status every [`Timeouts::idle_ms`], and the others reply with what it lacks
     /// (thesis §5.2).
     SendsStatus,
 }

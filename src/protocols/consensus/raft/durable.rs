@@ -4,8 +4,14 @@ use alloc::vec::Vec;
 
 use serde::{Deserialize, Serialize};
 
-use super::{Application, Entry, Index, KeyValues, Log, Position, Snapshot, Term};
+use super::{
+    Application, Cursor, Entry, Index, KeyValues, Log, Piece, Position, Snapshot, Store, Term,
+};
 use quorate_machine::NodeId;
+
+/// The size at which a [`Change::Pieces`] is full, in bytes. The journal holds each change in
+/// memory several times while it encodes or decodes it.
+const PIECES_BYTES: usize = 64 << 10;
 
 /// The state that survives a crash (Figure 2, persistent state).
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
@@ -32,8 +38,11 @@ pub struct Durable<A: Application = KeyValues> {
 pub enum Change<A: Application = KeyValues> {
     /// Term and vote. They change together, because a vote belongs to a term.
     Ballot(Term, Option<NodeId>),
-    /// A snapshot was installed.
+    /// A snapshot was installed. If the application has [`Application::ADD_PART`], the store is
+    /// empty here, and its content follows as [`Change::Pieces`].
     Snapshot(Snapshot<A>),
+    /// These values and sessions belong to the snapshot.
+    Pieces(Vec<Piece<A>>),
     /// The snapshot advanced to this position. Its content follows from the log, so it is not
     /// written again.
     SnapshotTaken {
@@ -73,12 +82,16 @@ impl<A: Application> quorate_machine::Durable for Durable<A> {
             && self.log.base().index <= old.position.index
             && self.log.contains(new.position);
         if is_another && !is_taken {
-            if old.position != Position::default() {
-                // Recovery applies each change before it decodes the next one. This empty snapshot
-                // makes it free the old store first, so that it never holds both stores.
-                changes.push(Change::Snapshot(Snapshot::default()));
+            if A::ADD_PART.is_some() {
+                changes.extend(in_pieces(new));
+            } else {
+                if old.position != Position::default() {
+                    // Recovery applies each change before it decodes the next one. This empty
+                    // snapshot makes it free the old store first, so that it never holds both.
+                    changes.push(Change::Snapshot(Snapshot::default()));
+                }
+                changes.push(Change::Snapshot(new.clone()));
             }
-            changes.push(Change::Snapshot(new.clone()));
         }
         let mut before = older.log.clone();
         if self.log.base() != before.base() {
@@ -115,6 +128,7 @@ impl<A: Application> quorate_machine::Durable for Durable<A> {
                 self.vote = vote;
             }
             Change::Snapshot(snapshot) => self.snapshot = snapshot,
+            Change::Pieces(pieces) => pieces.into_iter().for_each(|piece| self.add(piece)),
             Change::SnapshotTaken {
                 position,
                 clients_max,
@@ -127,7 +141,41 @@ impl<A: Application> quorate_machine::Durable for Durable<A> {
     }
 }
 
+/// The changes that install `snapshot`, none of which is much longer than its largest value.
+fn in_pieces<A: Application>(snapshot: &Snapshot<A>) -> Vec<Change<A>> {
+    let mut store = Store::default();
+    store.sessions.forget(snapshot.store.sessions.forgotten());
+    let mut changes = Vec::from([Change::Snapshot(Snapshot { store, ..*snapshot })]);
+    let mut bytes = 0;
+    for piece in A::split(&snapshot.store).pieces(&Cursor::Start) {
+        let piece_bytes = A::piece_bytes(&piece);
+        if let Some(Change::Pieces(pieces)) = changes.last_mut()
+            && bytes < PIECES_BYTES
+        {
+            pieces.push(piece);
+            bytes += piece_bytes;
+        } else {
+            changes.push(Change::Pieces([piece].into()));
+            bytes = piece_bytes;
+        }
+    }
+    changes
+}
+
 impl<A: Application> Durable<A> {
+    /// Adds a piece to the store of the snapshot.
+    fn add(&mut self, piece: Piece<A>) {
+        let store = &mut self.snapshot.store;
+        match piece {
+            Piece::Value(key, part) => {
+                if let Some(add_part) = A::ADD_PART {
+                    add_part(&mut store.values, key, part);
+                }
+            }
+            Piece::Session(client, record) => store.sessions.insert(client, record),
+        }
+    }
+
     /// Advances the snapshot to `position` by applying entries of the log.
     fn take(&mut self, position: Position, clients_max: u32) {
         let snapshot = &mut self.snapshot;

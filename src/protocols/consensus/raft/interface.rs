@@ -10,7 +10,6 @@ use super::{
 };
 use quorate_machine::protocol::{Answer, CallIds, Calls};
 use quorate_machine::{CallId, Machine, NodeId, NodeSet, State};
-use quorate_values::keyspace::Keyspace;
 use quorate_values::kv::IntoReply;
 
 /// A call of the application. The event that answers it repeats the `call_id`.
@@ -44,38 +43,17 @@ pub enum Call<A: Application = KeyValues> {
     },
 }
 
-impl<A: Application<Query = <A as Application>::Operation>> Call<A> {
-    /// The call that executes an operation of the application. With a request id, the operation
-    /// goes through the log, and its reply is recorded. Without one it must only read.
-    ///
-    /// This is Raft's form of [`FromOperation`](quorate_values::kv::FromOperation), which knows
-    /// only the operations of a key-value store.
-    pub fn new(call_id: CallId, operation: A::Operation, request_id: Option<RequestId>) -> Self {
-        match request_id {
-            Some(request_id) => Self::Command {
-                call_id,
-                request_id,
-                operation,
-            },
-            None => Self::Read {
-                call_id,
-                key: operation,
-            },
-        }
-    }
-}
-
 /// A command or a read, without its ids. The method `call` of a deployed node, and that of a
 /// simulation, make a [`Call`] of it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Request<A: Application = KeyValues> {
     /// Executes an operation through the log, at most once.
     Command(A::Operation),
-    /// Reads without a log entry. If the query is an operation that writes, its effect is dropped.
+    /// Reads without a log entry.
     Read(A::Query),
 }
 
-impl Request<Keyspace> {
+impl Request {
     /// Writes a key. The reply is [`Reply::Done`](super::Reply::Done).
     pub fn put(key: impl Into<String>, value: impl Into<String>) -> Self {
         let (key, value) = (key.into(), value.into());
@@ -84,7 +62,7 @@ impl Request<Keyspace> {
 
     /// Reads a key. The reply is [`Reply::Value`](super::Reply::Value).
     pub fn get(key: impl Into<String>) -> Self {
-        Self::Read(Operation::Get { key: key.into() })
+        Self::Read(key.into())
     }
 }
 
@@ -248,4 +226,7 @@ pub enum Refusal {
         /// The leader's commit index.
         commit: Index,
     },
+    /// The command exceeds
+    /// [`Server::command_bytes_max`](super::server::Server::command_bytes_max).
+    TooLong { bytes_max: u32 },
 }

@@ -58,27 +58,16 @@ pub enum Command<A: Application = KeyValues> {
 }
 
 impl<A: Application> Entry<A> {
-    /// Returns an upper bound on the encoded size of the entry, in bytes.
-    pub(super) fn bytes(&self) -> usize {
-        let command = match &self.command {
-            Command::NoOp => 0,
-            Command::Apply {
-                request_id,
-                operation,
-            } => {
-                let numbers = [request_id.client, request_id.serial, request_id.since].map(varint);
-                numbers.iter().sum::<usize>() + A::operation_bytes(operation)
-            }
-            Command::Members(_) => 30,
-        };
-        varint(self.term.0) + 1 + command
+    /// Returns an upper bound on the [encoded](quorate_machine::encoding) size of the entry, in
+    /// bytes. The numbers allow for the names of fields and variants, and for the largest integers.
+    pub fn bytes(&self) -> usize {
+        match &self.command {
+            Command::NoOp => 30,
+            Command::Apply { operation, .. } => 100 + A::operation_bytes(operation),
+            // Each of the three sets is a list of up to 64 ids.
+            Command::Members(_) => 270,
+        }
     }
-}
-
-/// The encoded size of a number, at seven bits per byte.
-fn varint(number: u64) -> usize {
-    let bits = 64 - number.leading_zeros() as usize;
-    bits.div_ceil(7).max(1)
 }
 
 impl Term {
@@ -266,16 +255,11 @@ impl<A: Application> Log<A> {
 
     /// Returns the lowest index to which the log can be compacted so that the remaining entries up
     /// to `end` take at most `bytes_max` bytes.
-    pub(super) fn base_within(
-        &self,
-        end: Index,
-        bytes_max: usize,
-        bytes_of: impl Fn(&Entry<A>) -> usize,
-    ) -> Index {
+    pub(super) fn base_within(&self, end: Index, bytes_max: usize) -> Index {
         let mut base = end;
         let mut bytes = 0;
         while let Some(entry) = self.get(base) {
-            bytes += bytes_of(entry);
+            bytes += entry.bytes();
             if bytes > bytes_max {
                 break;
             }

@@ -4,7 +4,7 @@ use alloc::vec::Vec;
 
 use serde::{Deserialize, Serialize};
 
-use super::{Application, Call, Chunk, Command, Entry, Index, KeyValues, Position, Term};
+use super::{Application, Call, Chunk, Entry, Index, KeyValues, Position, Term};
 
 /// A message between members. The paper's `candidateId` and `leaderId` are the message's sender.
 ///
@@ -107,15 +107,4 @@ pub enum Rest {
     More,
     /// This is the last chunk.
     Nothing,
-}
-
-impl<A: Application> Message<A> {
-    /// True if this is a heartbeat: a short message that shows that its sender is alive. A runtime
-    /// may repeat the last heartbeat while a slow disk or link delays new messages.
-    pub fn is_heartbeat(&self) -> bool {
-        let is_short = |entry: &Entry<A>| entry.command == Command::NoOp;
-        matches!(self, Self::AppendEntries { entries, .. } if entries.iter().all(is_short))
-            || matches!(self, Self::InstallSnapshot { chunk, .. } if chunk.is_heartbeat())
-            || matches!(self, Self::Appended { .. } | Self::Received { .. })
-    }
 }

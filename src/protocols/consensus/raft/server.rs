@@ -1,4 +1,4 @@
-//! Raft as it is deployed, with a [`Keyspace`] or with [a state of your own](super::StateMachine).
+//! Raft as it is deployed, with [`KeyValues`] or with [a state of your own](super::StateMachine).
 //! Any member accepts commands and reads, and forwards them to the leader (thesis §6.2).
 //!
 //! A member keeps each call until it has the reply, and forwards it to every leader that it learns
@@ -16,6 +16,7 @@
 
 mod poll;
 
+use alloc::format;
 use alloc::string::String;
 use core::mem::{replace, take};
 use core::ops::Range;
@@ -26,21 +27,20 @@ use quorate_machine::{CallId, Machine, Map, NodeId, NodeSet, Outbox, Output, Sta
 use serde::{Deserialize, Serialize};
 
 use super::{
-    Application, Chunk, Command, Entry, Index, Log, Piece, Position, Raft, Reads, Refusal, Role,
-    Snapshots,
+    Application, BATCH_BYTES_MAX, Command, Entry, Index, KeyValues, Log, Position, Raft, Reads,
+    Refusal, Role, Snapshots,
 };
 pub use poll::Poll;
-use quorate_values::keyspace::Keyspace;
 use quorate_values::timeouts::spread;
 
 /// A call of a [`Server`]. Membership changes and transfers are not forwarded.
-pub type Call<A = Keyspace> = super::Call<A>;
+pub type Call<A = KeyValues> = super::Call<A>;
 /// A command or a read for a [`Server`], without a call id.
-pub type Request<A = Keyspace> = super::Request<A>;
+pub type Request<A = KeyValues> = super::Request<A>;
 /// A message of a [`Server`].
-pub type Message<A = Keyspace> = super::Message<A>;
+pub type Message<A = KeyValues> = super::Message<A>;
 /// An event of a [`Server`].
-pub type Event<A = Keyspace> = super::Event<A>;
+pub type Event<A = KeyValues> = super::Event<A>;
 
 /// One member of a deployed cluster. A follower knows its leader, and so can forward calls, only if
 /// [pre-votes](super::Elections::PreVote) are enabled.
@@ -66,9 +66,14 @@ pub type Event<A = Keyspace> = super::Event<A>;
 /// ```
 #[doc(alias("RaftCluster", "RaftNode"))]
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub struct Server<A: Application = Keyspace> {
+pub struct Server<A: Application = KeyValues> {
     /// The settings of Raft.
     pub raft: Raft<A>,
+    /// The maximum [size](Application::operation_bytes) of a command, in bytes. A longer one is
+    /// [refused](Refusal::TooLong). The transport must carry a message of this size and 1,000 bytes
+    /// more: an entry that cannot reach the followers keeps all later ones from being committed.
+    /// The default fits plain UDP.
+    pub command_bytes_max: u32,
     /// A snapshot is taken once the entries applied since the last one reach this size in bytes,
     /// however few entries they are.
     pub snapshot_bytes: usize,
@@ -135,7 +140,7 @@ const PAUSE_MS: u32 = 500;
 /// The state that a crash destroys.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(bound = "")]
-pub struct Volatile<A: Application = Keyspace> {
+pub struct Volatile<A: Application = KeyValues> {
     /// The state of Raft.
     pub raft: super::Volatile<A>,
     /// The unanswered calls that this member accepted. The flag is true once the call has been
@@ -151,7 +156,8 @@ pub struct Volatile<A: Application = Keyspace> {
     /// The change of the voters that this member, as the leader, has accepted but not yet appended.
     pub poll: Option<Poll>,
     /// A leader that has sent another entry for an index that this member knows as committed, with
-    /// that index. Raft rules this out, so some disk has lost what it had acknowledged.
+    /// that index. Raft rules this out, so some disk has lost what it had acknowledged. A deployed
+    /// member then [stops](Machine::remedy).
     pub contradiction: Option<(NodeId, Index)>,
 }
 
@@ -180,6 +186,15 @@ impl<A: Application> Machine for Server<A> {
 
     fn on_call(&self, state: &mut State<Self>, call: Call<A>, out: &mut Outbox<Self>) {
         let call_id = match call {
+            Call::Command {
+                call_id,
+                ref operation,
+                ..
+            } if A::operation_bytes(operation) > self.command_bytes_max as usize => {
+                let bytes_max = self.command_bytes_max;
+                let refusal = Refusal::TooLong { bytes_max };
+                return out.emit(Event::Refused { call_id, refusal });
+            }
             Call::Command { call_id, .. } | Call::Read { call_id, .. } => call_id,
             Call::Members { call_id, .. } | Call::Transfer { call_id, .. }
                 if state.volatile.poll.is_some() =>
@@ -207,14 +222,11 @@ impl<A: Application> Machine for Server<A> {
         &self,
         state: &mut State<Self>,
         from: NodeId,
-        mut message: Message<A>,
+        message: Message<A>,
         out: &mut Outbox<Self>,
     ) {
         if !self.raft.members.union(self.raft.spares).contains(from) {
             return;
-        }
-        if let Message::InstallSnapshot { chunk, .. } = &mut message {
-            share_unchanged_values(chunk, &state.volatile.raft.store.values);
         }
         if let Some(index) = Self::contradicted(state, &message) {
             state.volatile.contradiction = Some((from, index));
@@ -275,7 +287,16 @@ impl<A: Application> Machine for Server<A> {
     }
 
     fn remedy(&self, state: &State<Self>) -> Option<String> {
-        state.volatile.raft.store.values.failure()
+        let Some((leader, index)) = state.volatile.contradiction else {
+            return state.volatile.raft.store.values.failure();
+        };
+        Some(format!(
+            "{} has committed an entry at index {index:?} that the leader {leader} lacks, so the \
+             disk of some member has lost acknowledged writes. Keep this member's journal, which \
+             may be their only copy. To go on without them, remove this member from the cluster, \
+             and add one with a new id",
+            self.raft.me
+        ))
     }
 
     fn call_id(call: &Call<A>) -> Option<CallId> {
@@ -284,26 +305,6 @@ impl<A: Application> Machine for Server<A> {
 
     fn answered(event: &Event<A>) -> Option<(CallId, Answer<()>)> {
         Raft::answered(event)
-    }
-}
-
-/// An estimate of the memory of an entry, in bytes.
-fn memory_of<A: Application>(entry: &Entry<A>) -> usize {
-    match &entry.command {
-        Command::Apply { operation, .. } => entry.bytes() + A::overhead_bytes(operation),
-        Command::NoOp | Command::Members(_) => entry.bytes(),
-    }
-}
-
-/// Replaces each value in a chunk by the store's own copy, if that is equal. A follower keeps its
-/// store until the snapshot is complete, and so needs more memory only for the values that differ.
-fn share_unchanged_values<A: Application>(chunk: &mut Chunk<A>, own: &A) {
-    for piece in &mut chunk.pieces {
-        if let Piece::Value(key, value) = piece
-            && let Some(equal) = own.part(key).filter(|own| *own == value)
-        {
-            *value = equal.clone();
-        }
     }
 }
 
@@ -325,8 +326,8 @@ impl<A: Application> Calls for Server<A> {
 }
 
 impl Server {
-    /// Returns a member with a keyspace, which takes a snapshot every 10,000 entries and has no
-    /// leases. [`Server::deployed`] has these choices, and takes any application.
+    /// Returns a member with a key-value store, which takes a snapshot every 10,000 entries and has
+    /// no leases. [`Server::deployed`] has these choices, and takes any application.
     pub fn new(me: NodeId, members: NodeSet) -> Self {
         Self::deployed(me, members, 10_000, None)
     }
@@ -351,6 +352,7 @@ impl<A: Application> Server<A> {
                 reads: lease.unwrap_or(Reads::ReadIndex),
                 ..Raft::new(me, members, snapshot_entries).for_slow_links()
             },
+            command_bytes_max: BATCH_BYTES_MAX,
             snapshot_bytes: 16 << 20,
             kept_bytes_max: 64 << 20,
             commit_interval: 1,
@@ -609,7 +611,7 @@ impl<A: Application> Server<A> {
     fn bound_log(&self, state: &mut State<Self>, previous: Index) {
         let snapshot = &state.durable.snapshot;
         let log = &mut state.durable.log;
-        let mut base = log.base_within(snapshot.position.index, self.kept_bytes_max, memory_of);
+        let mut base = log.base_within(snapshot.position.index, self.kept_bytes_max);
         // If the entries after a follower's snapshot are compacted during the transfer, the
         // follower needs another snapshot. A larger store takes longer to send, so more entries
         // must be kept.
@@ -618,7 +620,7 @@ impl<A: Application> Server<A> {
             && leader.progress.values().any(|it| it.is_catching_up)
         {
             let half = A::split(&snapshot.store).piece_bytes() / 2;
-            base = base.min(log.base_within(snapshot.position.index, half, memory_of));
+            base = base.min(log.base_within(snapshot.position.index, half));
         }
         if let Some(base) = log.position(base.min(previous)) {
             log.compact(base);
@@ -651,7 +653,7 @@ impl<A: Application> Server<A> {
                 Output::Event(event) => {
                     if let Event::Committed { entry, .. } = &event {
                         volatile.applied_bytes =
-                            volatile.applied_bytes.saturating_add(memory_of(entry));
+                            volatile.applied_bytes.saturating_add(entry.bytes());
                         is_upgraded |= matches!(&entry.command,
                             Command::Apply { operation, .. } if A::is_upgrade(operation));
                     }

@@ -12,6 +12,10 @@ use quorate_values::kv::CLIENTS_MAX;
 /// The value of [`Raft::pending_max`] in a deployment.
 pub const PENDING_MAX: usize = 1024;
 
+/// The value of [`Raft::batch_bytes_max`] in a deployment. Plain UDP carries messages of up to
+/// 65,000 bytes, and the other fields of a message take less than 1,000.
+pub const BATCH_BYTES_MAX: u32 = 64_000;
+
 /// One member of the cluster, with its settings.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(bound = "")]
@@ -44,8 +48,7 @@ pub struct Raft<A: Application = KeyValues> {
     /// round trip.
     ///
     /// With a window, the leader also avoids retransmitting messages, since they may be long and
-    /// still in flight. [`NO_WINDOW`] turns off both behaviours, which suits messages that fit into
-    /// a datagram.
+    /// still in flight. [`NO_WINDOW`] turns off both behaviours, which suits a local network.
     pub window_bytes_max: u32,
     /// The policy for taking snapshots and compacting the log.
     pub snapshots: Snapshots,
@@ -83,9 +86,7 @@ impl<A: Application> Raft<A> {
             leadership: Leadership::CheckQuorum,
             reads: Reads::ReadIndex,
             batch_entries_max: 256,
-            // A datagram has 1,200 bytes, of which the frame and the other fields take less
-            // than 120.
-            batch_bytes_max: 1080,
+            batch_bytes_max: BATCH_BYTES_MAX,
             flow: Flow::Pipelined { messages_max: 8 },
             window_bytes_max: NO_WINDOW,
             // Entries since the previous snapshot stay in the log. So the journal need not store
@@ -106,11 +107,10 @@ impl<A: Application> Raft<A> {
         }
     }
 
-    /// Gives the member long batches, a window of bytes and growing election timeouts, which suit
-    /// links between sites and slow disks.
+    /// Gives the member a window of bytes and growing election timeouts, which suit links between
+    /// sites and slow disks.
     #[must_use]
     pub fn for_slow_links(mut self) -> Self {
-        self.batch_bytes_max = 64 << 10;
         self.flow = Flow::Pipelined { messages_max: 1024 };
         // At most 100 MB/s to a follower whose answers take 20 ms.
         self.window_bytes_max = 2 << 20;

@@ -23,7 +23,7 @@ use super::{
     Parts, Position, Progress, Raft, Rest, Role, Snapshots, Store, Term, Volatile,
 };
 use quorate_machine::{NodeId, Outbox, State, Value};
-use quorate_values::kv::{Digest, Record};
+use quorate_values::kv::Record;
 
 /// The state that results from applying all entries up to a position.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
@@ -122,8 +122,6 @@ pub struct Chunk<A: Application = KeyValues> {
     /// The index up to which sessions may have been dropped: see
     /// [`quorate_values::kv::Records::forgotten`].
     pub forgotten: u64,
-    /// The [digest](Store::digest) of the store.
-    pub digest: Digest,
     /// The number of pieces before this chunk.
     pub offset: u64,
     /// The values and sessions in this chunk. A heartbeat has none.
@@ -153,7 +151,7 @@ impl<A: Application> Store<A, Parts<A>> {
     }
 
     /// The pieces from `cursor` on.
-    fn pieces(&self, cursor: &Cursor<A>) -> impl Iterator<Item = Piece<A>> {
+    pub(super) fn pieces(&self, cursor: &Cursor<A>) -> impl Iterator<Item = Piece<A>> {
         let values = match cursor {
             Cursor::Start => Some((Bound::Unbounded, Bound::Unbounded)),
             Cursor::AfterValue(key) => Some((Bound::Excluded(key.clone()), Bound::Unbounded)),
@@ -191,7 +189,6 @@ impl<A: Application> Sending<A> {
             position: self.snapshot.position,
             members: self.snapshot.members,
             forgotten: self.snapshot.store.sessions.forgotten(),
-            digest: self.snapshot.store.digest,
             offset: 0,
             pieces: Vec::new(),
             rest: Rest::More,
@@ -368,7 +365,6 @@ impl<A: Application> Raft<A> {
             position: snapshot.position,
             members: snapshot.members,
             forgotten: snapshot.store.sessions.forgotten(),
-            digest: snapshot.store.digest,
             offset,
             pieces,
             rest,
@@ -473,7 +469,6 @@ impl<A: Application> Raft<A> {
         if volatile.receiving.as_deref().is_none_or(other) {
             let mut store = Store::default();
             store.sessions.forget(chunk.forgotten);
-            store.digest = chunk.digest;
             volatile.receiving = Some(Box::new(Receiving {
                 offset: 0,
                 early: Vec::new(),

@@ -13,8 +13,8 @@
 //!
 //! So an upgrade is an entry of the log instead. Every member applies the entries before it with
 //! the [previous](StateMachine::PREVIOUS) version's `apply`, and converts the same state. The
-//! leader appends that entry once all members run a program that has the new version. Until then,
-//! old and new programs serve side by side.
+//! operator requests that entry once all members run a program that has the new version. Until
+//! then, old and new programs serve side by side.
 
 use alloc::boxed::Box;
 use alloc::sync::Arc;
@@ -26,7 +26,7 @@ use core::hash::{Hash, Hasher};
 use core::marker::PhantomData;
 
 use quorate_machine::Data;
-use quorate_machine::encoding::{self, Undecodable, Unencodable, decode, encode};
+use quorate_machine::encoding::{Undecodable, Unencodable, decode, encode};
 use quorate_values::bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
@@ -34,8 +34,10 @@ use serde::{Deserialize, Serialize};
 ///
 /// Commands change the state in place, so it may be made of ordinary collections. It is cloned once
 /// for each snapshot, and encoded as a whole for the journal and for a member that lags. The three
-/// types may use any of serde's attributes, but must be [decoded](encoding) as they were.
+/// types may use any of serde's attributes, but must be [decoded][encoding] as they were.
 /// They may hold hash tables, but `apply` must not depend on the order of their iteration.
+///
+/// [encoding]: quorate_machine::encoding
 pub trait StateMachine: Data + Default {
     /// A command of a client.
     type Command: Data;
@@ -44,11 +46,11 @@ pub trait StateMachine: Data + Default {
 
     /// The version of the state machine, from 1 on. Raise it when a command gets another effect,
     /// or when stored data no longer fits the types. Keep the old state machine as
-    /// [`StateMachine::PREVIOUS`] then. Values are stored [by name](encoding), so a new variant or
-    /// a new order of fields needs no new version.
+    /// [`StateMachine::PREVIOUS`] then. Values are stored [by name](quorate_machine::encoding),
+    /// so a new variant or a new order of fields needs no new version.
     const VERSION: u32 = 1;
     /// The version from which a running cluster can be upgraded to this one. It can be removed once
-    /// every member reports this `state_version`, and no backup of the older one is needed.
+    /// every member reports this version, and no backup of the older one is needed.
     const PREVIOUS: Option<Previous<Self>> = None;
 
     /// Executes a command. The result must depend only on the state and the command. A panic here
@@ -314,7 +316,6 @@ pub(super) trait AnyState: Any + Debug + Send + Sync {
     /// Compares two commands. Returns `None` if one cannot be decoded.
     fn are_equal(&self, one: &[u8], other: &[u8]) -> Option<bool>;
     fn encode(&self) -> Result<Vec<u8>, Unencodable>;
-    fn encode_unchecked(&self) -> Vec<u8>;
     fn copy(&self) -> Arc<dyn AnyState>;
     fn compare(&self, other: &dyn AnyState) -> Ordering;
     fn hash_into(&self, hasher: &mut dyn Hasher);
@@ -339,10 +340,6 @@ impl<S: StateMachine> AnyState for S {
 
     fn encode(&self) -> Result<Vec<u8>, Unencodable> {
         encode(self)
-    }
-
-    fn encode_unchecked(&self) -> Vec<u8> {
-        encoding::encode_unchecked(self)
     }
 
     fn copy(&self) -> Arc<dyn AnyState> {

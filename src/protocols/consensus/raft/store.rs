@@ -1,14 +1,12 @@
 //! The replicated state: an application with client sessions.
 
 use alloc::string::String;
-use core::fmt;
 
 use serde::{Deserialize, Serialize};
 
 use super::{Command, Index, Piece};
-use quorate_machine::{Erased, Map, MapOf, Tree, Typed, Value};
+use quorate_machine::{Map, Value};
 use quorate_values::kv::{Digest, Operation, Record, Records, Reply, RequestId, Seen};
-use quorate_values::{bytes::Bytes, keyspace::Keyspace};
 
 /// A deterministic state machine, with everything that Raft needs to replicate it. Its initial
 /// state is its `Default`. Each step of a node clones and compares the state, so clones should
@@ -27,8 +25,6 @@ pub trait Application: Value + Default {
     type Key: Value;
     /// A part of a snapshot, which fits in a message.
     type Part: Value;
-    /// The kind of map that holds the parts, so that an application can hand over its own.
-    type Tree: Tree<Self::Key, Self::Part>;
 
     /// The reply to a membership change.
     const DONE: Self::Reply;
@@ -38,6 +34,9 @@ pub trait Application: Value + Default {
     /// The reply to a command that may have been executed, but whose record has been dropped: see
     /// [`Seen::Forgotten`].
     const FORGOTTEN: Self::Reply;
+    /// Adds one part of a snapshot to the state. With this function, the journal stores a snapshot
+    /// in many short changes. It is `None` if only all parts together form a state.
+    const ADD_PART: Option<AddPart<Self>> = None;
 
     /// Executes a committed operation. Raft filters out retries, so they never reach this method.
     fn execute(&mut self, operation: &Self::Operation) -> Self::Reply;
@@ -50,32 +49,11 @@ pub trait Application: Value + Default {
     /// Returns a hash that distinguishes a retry from a different operation with the same request
     /// id. The hash must be the same on all platforms.
     fn digest(operation: &Self::Operation) -> Digest;
-    /// Returns an upper bound on the encoded size of an operation, in bytes.
+    /// Returns an upper bound on the [encoded](quorate_machine::encoding) size of an operation, in
+    /// bytes. If it is too low, a batch of entries may be too long for the transport.
     fn operation_bytes(operation: &Self::Operation) -> usize;
     /// Returns an upper bound on the encoded size of a snapshot piece, in bytes.
     fn piece_bytes(piece: &Piece<Self>) -> usize;
-
-    /// Records an executed command in its client's session. Override it to bound the memory that
-    /// remembered replies take.
-    fn remember(
-        store: &mut Store<Self>,
-        client: u64,
-        record: Record<Self::Reply>,
-        clients_max: usize,
-    ) {
-        store.sessions.record(client, record, clients_max);
-    }
-
-    /// An estimate of the memory that an operation takes beyond its encoded size, in bytes.
-    fn overhead_bytes(_: &Self::Operation) -> usize {
-        0
-    }
-
-    /// Returns the part that [`Application::split`] would give this key, if that is quick to find.
-    /// A follower that receives an equal part then keeps one copy of it.
-    fn part(&self, _: &Self::Key) -> Option<&Self::Part> {
-        None
-    }
 
     /// The form in which a session keeps the reply to `operation`, for [`Application::repeat`].
     fn kept(_operation: &Self::Operation, reply: &Self::Reply) -> Self::Reply {
@@ -90,12 +68,6 @@ pub trait Application: Value + Default {
         } else {
             Self::CONFLICT
         }
-    }
-
-    /// The [`Store::digest`] after one more command of `client`.
-    fn next_digest(before: Digest, client: u64, record: &Record<Self::Reply>) -> Digest {
-        // Snapshots hold digests, so the formula must not change, not even by its last byte.
-        Digest::of(&(before, client, record, 0_u8))
     }
 
     /// Returns false if a snapshot of the present state could not be read back. The member then
@@ -118,8 +90,10 @@ pub trait Application: Value + Default {
 }
 
 /// The state of an application, split into parts for a snapshot transfer.
-pub type Parts<A> =
-    MapOf<<A as Application>::Key, <A as Application>::Part, <A as Application>::Tree>;
+pub type Parts<A> = Map<<A as Application>::Key, <A as Application>::Part>;
+
+/// The type of [`Application::ADD_PART`].
+pub type AddPart<A> = fn(&mut A, <A as Application>::Key, <A as Application>::Part);
 
 /// The default application: a map of strings. Each entry is one part of a snapshot.
 pub type KeyValues = Map<String, String>;
@@ -130,11 +104,11 @@ impl Application for KeyValues {
     type Reply = Reply;
     type Key = String;
     type Part = String;
-    type Tree = Erased;
 
     const DONE: Reply = Reply::Done;
     const CONFLICT: Reply = Reply::Conflict;
     const FORGOTTEN: Reply = Reply::Forgotten;
+    const ADD_PART: Option<AddPart<Self>> = Some(|map, key, value| _ = map.insert(key, value));
 
     fn execute(&mut self, operation: &Operation) -> Reply {
         operation.execute(self)
@@ -156,118 +130,28 @@ impl Application for KeyValues {
         operation.digest()
     }
 
+    // The numbers allow for the names of fields and variants, for lengths, and for integers.
+
     fn operation_bytes(operation: &Operation) -> usize {
-        operation.bytes() + 17 // Variants, lengths and one number.
+        operation.bytes() + 50
     }
 
     fn piece_bytes(piece: &Piece) -> usize {
         match piece {
-            Piece::Value(key, value) => key.len() + value.len() + 6,
-            Piece::Session(_, Record { reply, .. }) => 46 + reply.bytes(),
+            Piece::Value(key, value) => key.len() + value.len() + 20,
+            Piece::Session(_, Record { reply, .. }) => reply.bytes() + 100,
         }
-    }
-}
-
-/// The deployed application. Its encoding extends that of [`KeyValues`].
-impl Application for Keyspace {
-    type Operation = Operation;
-    type Query = Operation;
-    type Reply = Reply;
-    type Key = Bytes;
-    type Part = Bytes;
-    type Tree = Typed<Bytes, Bytes>;
-
-    const DONE: Reply = Reply::Done;
-    const CONFLICT: Reply = Reply::Conflict;
-    const FORGOTTEN: Reply = Reply::Forgotten;
-
-    fn execute(&mut self, operation: &Operation) -> Reply {
-        self.execute(operation)
-    }
-
-    fn read(&self, operation: &Operation) -> Reply {
-        self.read(operation)
-    }
-
-    fn split(store: &Store<Self>) -> Store<Self, Parts<Self>> {
-        store.with(store.values.rows().clone())
-    }
-
-    fn join(parts: &Store<Self, Parts<Self>>) -> Option<Store<Self>> {
-        Some(parts.with(parts.values.clone().into()))
-    }
-
-    fn digest(operation: &Operation) -> Digest {
-        operation.digest()
-    }
-
-    fn operation_bytes(operation: &Operation) -> usize {
-        KeyValues::operation_bytes(operation)
-    }
-
-    fn piece_bytes(piece: &Piece<Self>) -> usize {
-        match piece {
-            Piece::Value(key, value) => key.len() + value.len() + 9,
-            Piece::Session(_, Record { reply, .. }) => 48 + reply.bytes(),
-        }
-    }
-
-    fn remember(store: &mut Store<Self>, client: u64, record: Record, clients_max: usize) {
-        let sessions = &mut store.sessions;
-        store.values.remember(sessions, client, record, clients_max);
-    }
-
-    /// A short step of a transaction takes several times its encoded size, and a batch can have
-    /// thousands of such steps.
-    fn overhead_bytes(operation: &Operation) -> usize {
-        const STEP_BYTES: usize = 128;
-        let Operation::Batch(batch) = operation else {
-            return 0;
-        };
-        let steps: usize = batch.transactions.iter().map(|steps| steps.len()).sum();
-        steps * STEP_BYTES
-    }
-
-    fn part(&self, key: &Bytes) -> Option<&Bytes> {
-        self.rows().get(key)
     }
 }
 
 /// The replicated state, which results from applying the committed entries.
-#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(bound = "")]
 pub struct Store<A: Application = KeyValues, V: Value = A> {
     /// The application, or its [`Parts`].
     pub values: V,
     /// The last command of each client (§8; thesis §6.3), with its index.
     pub sessions: Records<u64, A::Reply>,
-    /// A [running hash](Application::next_digest) of all executed commands. Raft does not use it.
-    /// Deployed members compare it, to notice that a broken assumption has made them differ.
-    pub digest: Digest,
-}
-
-impl<A: Application, V: Value> Store<A, V> {
-    /// The same store with its values in another form.
-    fn with<W: Value>(&self, values: W) -> Store<A, W> {
-        Store {
-            values,
-            sessions: self.sessions.clone(),
-            digest: self.digest,
-        }
-    }
-}
-
-#[expect(
-    clippy::missing_fields_in_debug,
-    reason = "the digest would clutter every trace, and explains none"
-)]
-impl<A: Application, V: Value> fmt::Debug for Store<A, V> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Store")
-            .field("values", &self.values)
-            .field("sessions", &self.sessions)
-            .finish()
-    }
 }
 
 impl<A: Application, V: Value + Default> Default for Store<A, V> {
@@ -275,7 +159,6 @@ impl<A: Application, V: Value + Default> Default for Store<A, V> {
         Self {
             values: V::default(),
             sessions: Records::default(),
-            digest: Digest(0),
         }
     }
 }
@@ -317,8 +200,8 @@ impl<A: Application> Store<A> {
             reply: A::kept(operation, &reply),
             moment: index.0,
         };
-        self.digest = A::next_digest(self.digest, request_id.client, &record);
-        A::remember(self, request_id.client, record, clients_max as usize);
+        self.sessions
+            .record(request_id.client, record, clients_max as usize);
         reply
     }
 

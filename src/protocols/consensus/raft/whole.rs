@@ -34,16 +34,15 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use super::state_machine::{AnyReply, AnyState, Loaded, load, oldest, upgrade};
 use super::{Application, Encoded, Parts, Piece, StateMachine, Store};
 use quorate_machine::encoding::Unencodable;
-use quorate_machine::{Erased, Map};
 use quorate_values::bytes::Bytes;
 use quorate_values::kv::{Digest, Record};
 use quorate_values::ring::murmur3;
 
-/// The size of one part of an encoded state, in bytes. A part fits in a datagram.
+/// The size of one part of an encoded state, in bytes.
 const PART_BYTES: usize = 1024;
-/// The number of bytes of the state that are hashed for each command, on average. A state of a
-/// megabyte is hashed after about every thousandth command.
-const HASHED_BYTES: usize = 1024;
+/// The number of commands after which a snapshot that has failed is tried again. Each attempt takes
+/// a pass over the state.
+const RETRY_COMMANDS: u32 = 10_000;
 /// The longest command that a session keeps beside its reply, in bytes.
 const KEPT_COMMAND_BYTES_MAX: usize = 1024;
 
@@ -68,7 +67,7 @@ pub struct Panicked {
 
 /// The reason why a state or a reply has no encoding that could be read.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum EncodingError {
+enum EncodingError {
     /// The encoding does not give the value back.
     #[error(transparent)]
     Unencodable(#[from] Unencodable),
@@ -91,9 +90,6 @@ impl Guard for Unguarded {
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Whole<S, G = Unguarded> {
     content: Content,
-    /// The count of commands that the state has been given.
-    command_count: u64,
-    hashing: Local<Hashing>,
     /// The version and the bytes from which the content was decoded, until the next instruction.
     /// A snapshot is written again with these. Otherwise `decode` would see other bytes after an
     /// edit of the state's type, or with a hash table, and would take that for a loss of data.
@@ -103,35 +99,16 @@ pub struct Whole<S, G = Unguarded> {
     types: PhantomData<(S, G)>,
 }
 
-/// A hash of a state. Members compare it, because an `apply` that is not deterministic need not
-/// show in any other way. Only the hashes of one program are comparable.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Checksum {
-    /// The count of commands after which the state was hashed.
-    pub command_count: u64,
-    /// A hash of the encoded state that ignores the order of its bytes.
-    pub hash: u64,
-}
-
 /// Data of this process that is no part of the state. All values of this type count as equal.
 #[derive(Clone, Default)]
 struct Local<T>(T);
-
-/// The progress of this process in hashing the state.
-#[derive(Clone, Copy, Default)]
-struct Hashing {
-    latest: Option<Checksum>,
-    /// The count of commands at which the next hash is due.
-    due: u64,
-}
 
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 struct SnapshotFault {
     /// The text of the [`EncodingError`], which itself has no order, and so cannot be in a state.
     reason: String,
-    /// True once the state has been hashed again. An attempt takes a pass over the state too, so it
-    /// is repeated no more often than that.
-    may_retry: bool,
+    /// The number of commands until the next attempt.
+    commands_left: u32,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -140,8 +117,6 @@ enum Content {
     /// the version is not their own: it is 0 until an upgrade or the first command decides it.
     Empty {
         version: u32,
-        /// The parts of an unfinished import, which the first command discards.
-        imported: Map<Image, Bytes>,
     },
     Live(Shared),
     /// The log or a snapshot holds data of this version, which this program cannot decode.
@@ -161,21 +136,6 @@ enum Content {
 #[derive(Clone)]
 struct Shared(Arc<dyn AnyState>);
 
-/// Names one part of an exported state.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-pub struct Image {
-    /// The version of the state. Exports from before states were stored by name call this field
-    /// `version`, and so are refused.
-    #[serde(rename = "state_version")]
-    pub version: u32,
-    /// A hash of the whole state, so that the parts of two exports are never joined.
-    pub hash: u64,
-    /// The number of parts.
-    pub parts: u64,
-    /// The number of this part, from 0.
-    pub part: u64,
-}
-
 /// The content of a log entry, or a read.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(bound = "")]
@@ -184,8 +144,6 @@ pub enum Instruction<S: StateMachine> {
     Command(Encoded<S::Command>),
     /// Converts the state to this version, unless it has that or a later one.
     Upgrade(u32),
-    /// Adds a part of an [exported](Whole::export) state. The last one makes that the state.
-    Import(Image, Bytes),
 }
 
 /// The reply to an [`Instruction`].
@@ -194,7 +152,7 @@ pub enum Instruction<S: StateMachine> {
 pub enum Applied<S: StateMachine> {
     /// The reply of the state machine.
     Reply(Encoded<S::Reply>),
-    /// An upgrade, a part of an import or a membership change is complete.
+    /// An upgrade or a membership change is complete.
     Done,
     /// The request id was already used for another command. See [`Application::CONFLICT`].
     Conflict,
@@ -202,15 +160,13 @@ pub enum Applied<S: StateMachine> {
     Forgotten,
     /// The command has no form for this version, which the state has. Nothing changed.
     OtherVersion(u32),
-    /// The import came after a command, or its parts form no state. Nothing changed.
-    NotImported,
     /// The command was sent as a read, because it is one in the state of the member that took it.
     /// In the leader's state it is not. Nothing changed, and the client may try again.
     NotARead,
     /// The command was a read, and has failed for this reason. Nothing changed.
     ReadFailed(String),
     /// The command was executed, but its reply cannot be encoded. The reason is left out, because
-    /// members compare their replies, and its text differs between builds.
+    /// sessions keep replies, and its text differs between builds.
     ReplyLost,
     /// A reply as a session keeps it, with the command that got it. No client gets this.
     Kept(Encoded<S::Command>, Box<Self>),
@@ -230,8 +186,8 @@ impl<S: StateMachine, G: Guard> Whole<S, G> {
     /// The version in which this member would execute the next command.
     pub fn current_version(&self) -> u32 {
         match &self.content {
-            Content::Empty { version: 0, .. } => oldest::<S>(),
-            Content::Empty { version, .. }
+            Content::Empty { version: 0 } => oldest::<S>(),
+            Content::Empty { version }
             | Content::Unknown { version, .. }
             | Content::Panicked { version, .. } => *version,
             Content::Live(state) => state.0.version(),
@@ -255,11 +211,6 @@ impl<S: StateMachine, G: Guard> Whole<S, G> {
         command.form(self.current_version()).is_some()
     }
 
-    /// The latest hash of the state that this process has taken.
-    pub fn checksum(&self) -> Option<Checksum> {
-        self.hashing.0.latest
-    }
-
     /// The reply of [`StateMachine::read`] in this state, if it has one.
     pub fn try_read(&self, command: &Encoded<S::Command>) -> Option<Applied<S>> {
         let version = self.version_for(command);
@@ -275,32 +226,9 @@ impl<S: StateMachine, G: Guard> Whole<S, G> {
         })
     }
 
-    /// True if the state machine has panicked while it could change the state.
-    pub fn has_panicked(&self) -> bool {
-        matches!(self.content, Content::Panicked { .. })
-    }
-
     /// The reason why this member takes no snapshots, if its last attempt has failed.
     pub fn snapshot_fault(&self) -> Option<&str> {
         Some(&self.snapshot_fault.as_ref()?.reason)
-    }
-
-    /// The encoded state in parts, which [`Instruction::Import`] gives to a new cluster.
-    ///
-    /// # Errors
-    ///
-    /// If no cluster could read the state.
-    pub fn export(&self) -> Result<Vec<(Image, Bytes)>, EncodingError> {
-        let bytes = self.encoded_state()?;
-        let chunks = bytes.chunks(PART_BYTES);
-        let first = Image {
-            version: self.current_version(),
-            hash: murmur3(&bytes).0,
-            parts: chunks.len() as u64,
-            part: 0,
-        };
-        let named = |(part, chunk)| (Image { part, ..first }, Bytes::from(chunk));
-        Ok((0..).zip(chunks).map(named).collect())
     }
 
     /// The bytes of the state, which are known to be readable. Without a state they are empty.
@@ -345,36 +273,11 @@ impl<S: StateMachine, G: Guard> Whole<S, G> {
         }
     }
 
-    /// Counts a command, and hashes the state if that is due.
-    fn hash_if_due(&mut self) {
-        self.command_count += 1;
-        let command_count = self.command_count;
-        if command_count < self.hashing.0.due {
-            return;
-        }
-        let state = self.state();
-        let bytes = state.and_then(|it| G::run(|| it.encode_unchecked()).ok());
-        let bytes = bytes.unwrap_or_default();
-        // With multiples of a power of two, members hash after the same commands, wherever each of
-        // them has begun.
-        let interval = (bytes.len() / HASHED_BYTES + 1).next_power_of_two() as u64;
-        self.hashing.0 = Hashing {
-            latest: Some(Checksum {
-                command_count,
-                hash: unordered_hash(&bytes),
-            }),
-            due: (command_count + 1).next_multiple_of(interval),
-        };
-        if let Some(fault) = &mut self.snapshot_fault {
-            fault.may_retry = true;
-        }
-    }
-
     /// The version in which a command is executed. The first command decides it, by the oldest
     /// version that it has a form for, so that members with an older program can follow.
     fn version_for(&self, command: &Encoded<S::Command>) -> u32 {
         match (&self.content, command.forms.last()) {
-            (Content::Empty { version: 0, .. }, Some((oldest, _))) => *oldest,
+            (Content::Empty { version: 0 }, Some((oldest, _))) => *oldest,
             _ => self.current_version(),
         }
     }
@@ -385,7 +288,7 @@ impl<S: StateMachine, G: Guard> Whole<S, G> {
             return Applied::OtherVersion(version);
         };
         if let Content::Empty { .. } = self.content {
-            // A read under a request id is logged. It must not keep a new cluster from importing.
+            // A read under a request id is logged, and must not decide the version.
             if let Some(reply @ Applied::Reply(_)) = self.try_read(command) {
                 return reply;
             }
@@ -403,7 +306,9 @@ impl<S: StateMachine, G: Guard> Whole<S, G> {
             });
             self.content = match reply {
                 Ok(Ok(reply)) => {
-                    self.hash_if_due();
+                    if let Some(fault) = &mut self.snapshot_fault {
+                        fault.commands_left = fault.commands_left.saturating_sub(1);
+                    }
                     return Self::replied(version, &*reply).unwrap_or(Applied::ReplyLost);
                 }
                 Ok(Err(error)) => Content::Unknown {
@@ -419,7 +324,7 @@ impl<S: StateMachine, G: Guard> Whole<S, G> {
 
     fn upgrade(&mut self, to: u32) {
         match &mut self.content {
-            Content::Empty { version, .. } => *version = to.max(*version),
+            Content::Empty { version } => *version = to.max(*version),
             Content::Live(Shared(state)) if state.version() < to => {
                 self.content = Self::content_of(to, || upgrade::<S>(&**state, to).map(Ok));
                 self.snapshot_fault = None;
@@ -427,42 +332,6 @@ impl<S: StateMachine, G: Guard> Whole<S, G> {
             Content::Live(_) | Content::Unknown { .. } | Content::Panicked { .. } => {}
         }
     }
-
-    fn import(&mut self, image: Image, bytes: &Bytes) -> Applied<S> {
-        let Content::Empty { imported, .. } = &mut self.content else {
-            return Applied::NotImported;
-        };
-        let whole = |image: &Image| Image { part: 0, ..*image };
-        if imported
-            .first()
-            .is_some_and(|(other, _)| whole(other) != whole(&image))
-        {
-            *imported = Map::new();
-        }
-        imported.insert(image, bytes.clone());
-        if (imported.len() as u64) < image.parts {
-            return Applied::Done;
-        }
-        let bytes = concatenate(core::mem::take(imported).values());
-        let content = Self::content_of(image.version, || load::<S>(image.version, Some(&bytes)));
-        // All members must refuse alike, so one that lacks the version cannot judge, and stops.
-        let has_version = load::<S>(image.version, None).is_some();
-        if murmur3(&bytes).0 != image.hash || has_version && !matches!(content, Content::Live(_)) {
-            return Applied::NotImported;
-        }
-        self.content = content;
-        Applied::Done
-    }
-}
-
-/// A hash that is the same for any order of the bytes, and so for any order of a hash table.
-fn unordered_hash(bytes: &[u8]) -> u64 {
-    let mut counts = [0_u32; 256];
-    for byte in bytes {
-        let count = &mut counts[usize::from(*byte)];
-        *count = count.wrapping_add(1);
-    }
-    murmur3(counts.map(u32::to_le_bytes).as_flattened()).0
 }
 
 fn concatenate<'a>(parts: impl Iterator<Item = &'a Bytes>) -> Vec<u8> {
@@ -475,7 +344,6 @@ impl<S: StateMachine, G: Guard> Application for Whole<S, G> {
     type Reply = Applied<S>;
     type Key = u64;
     type Part = Bytes;
-    type Tree = Erased;
 
     const DONE: Applied<S> = Applied::Done;
     const CONFLICT: Applied<S> = Applied::Conflict;
@@ -489,7 +357,6 @@ impl<S: StateMachine, G: Guard> Application for Whole<S, G> {
                 self.upgrade(*version);
                 Applied::Done
             }
-            Instruction::Import(image, bytes) => self.import(*image, bytes),
         }
     }
 
@@ -497,7 +364,7 @@ impl<S: StateMachine, G: Guard> Application for Whole<S, G> {
         match instruction {
             Instruction::Command(command) => self.try_read(command).unwrap_or(Applied::NotARead),
             Instruction::Upgrade(version) if *version <= self.current_version() => Applied::Done,
-            Instruction::Upgrade(_) | Instruction::Import(..) => Applied::NotARead,
+            Instruction::Upgrade(_) => Applied::NotARead,
         }
     }
 
@@ -532,13 +399,13 @@ impl<S: StateMachine, G: Guard> Application for Whole<S, G> {
     fn digest(instruction: &Instruction<S>) -> Digest {
         match instruction {
             Instruction::Command(command) => form_digests(command).next().unwrap_or(Digest(0)),
-            Instruction::Upgrade(_) | Instruction::Import(..) => Digest::of(&(2_u8, instruction)),
+            Instruction::Upgrade(_) => Digest::of(&(2_u8, instruction)),
         }
     }
 
     fn kept(instruction: &Instruction<S>, reply: &Applied<S>) -> Applied<S> {
         if let Instruction::Command(command) = instruction
-            && encoded_bytes(&command.forms) <= KEPT_COMMAND_BYTES_MAX
+            && forms_bytes(&command.forms) <= KEPT_COMMAND_BYTES_MAX
         {
             Applied::Kept(Encoded::new(command.forms.clone()), Box::new(reply.clone()))
         } else {
@@ -564,9 +431,7 @@ impl<S: StateMachine, G: Guard> Application for Whole<S, G> {
             Instruction::Command(command) => {
                 first.and_then(|first| G::run(|| command.equals::<S>(first)).ok()?)
             }
-            Instruction::Upgrade(_) | Instruction::Import(..) => {
-                Some(Self::digest(instruction) == record.digest)
-            }
+            Instruction::Upgrade(_) => Some(Self::digest(instruction) == record.digest),
         };
         match is_retry {
             Some(true) => reply.clone(),
@@ -575,24 +440,34 @@ impl<S: StateMachine, G: Guard> Application for Whole<S, G> {
         }
     }
 
-    /// Leaves out the reply, whose bytes depend on the release. The state has its own [`Checksum`].
-    fn next_digest(before: Digest, client: u64, record: &Record<Applied<S>>) -> Digest {
-        Digest::of(&(before, client, record.serial, record.digest, record.moment))
-    }
+    // The numbers allow for the names of fields and variants, for lengths, and for integers.
 
     fn operation_bytes(instruction: &Instruction<S>) -> usize {
-        encoded_bytes(instruction)
+        match instruction {
+            Instruction::Command(command) => {
+                forms_bytes(&command.forms) + forms_bytes(&command.initial_states) + 40
+            }
+            Instruction::Upgrade(_) => 20,
+        }
     }
 
     fn piece_bytes(piece: &Piece<Self>) -> usize {
-        encoded_bytes(piece)
+        match piece {
+            Piece::Value(_, part) => part.len() + 30,
+            // `split` puts the sessions into the parts.
+            Piece::Session(..) => 0,
+        }
     }
 
     fn prepare_snapshot(&mut self) -> bool {
-        if self.snapshot_fault.as_ref().is_none_or(|it| it.may_retry) {
+        if self
+            .snapshot_fault
+            .as_ref()
+            .is_none_or(|fault| fault.commands_left == 0)
+        {
             self.snapshot_fault = self.encoded_state().err().map(|error| SnapshotFault {
                 reason: error.to_string(),
-                may_retry: false,
+                commands_left: RETRY_COMMANDS,
             });
         }
         self.snapshot_fault.is_none()
@@ -640,20 +515,15 @@ fn form_digests<T>(command: &Encoded<T>) -> impl Iterator<Item = Digest> {
     command.forms.iter().map(|(_, bytes)| Digest::of(bytes))
 }
 
-fn encoded_bytes(value: &impl Serialize) -> usize {
-    let counted = postcard::serialize_with_flavor(value, postcard::ser_flavors::Size::default());
-    counted.expect("plain data has an encoding")
+/// An upper bound on the encoded size of these versions with their bytes.
+fn forms_bytes(forms: &[(u32, Bytes)]) -> usize {
+    forms.iter().map(|(_, bytes)| bytes.len() + 11).sum()
 }
 
 impl<S, G> Default for Whole<S, G> {
     fn default() -> Self {
         Self {
-            content: Content::Empty {
-                version: 0,
-                imported: Map::new(),
-            },
-            command_count: 0,
-            hashing: Local::default(),
+            content: Content::Empty { version: 0 },
             source: Local::default(),
             snapshot_fault: None,
             types: PhantomData,
@@ -664,7 +534,7 @@ impl<S, G> Default for Whole<S, G> {
 /// The encoding of a [`Content`].
 #[derive(Serialize, Deserialize)]
 enum Stored {
-    Empty(u32, Map<Image, Bytes>),
+    Empty(u32),
     Live(u32, Bytes),
     Unknown(u32),
 }
@@ -672,11 +542,10 @@ enum Stored {
 impl<S: StateMachine, G: Guard> Serialize for Whole<S, G> {
     fn serialize<T: Serializer>(&self, serializer: T) -> Result<T::Ok, T::Error> {
         if let Some((version, bytes)) = &self.source.0 {
-            let stored = Stored::Live(*version, bytes.clone());
-            return (stored, self.command_count).serialize(serializer);
+            return Stored::Live(*version, bytes.clone()).serialize(serializer);
         }
         let stored = match &self.content {
-            Content::Empty { version, imported } => Stored::Empty(*version, imported.clone()),
+            Content::Empty { version } => Stored::Empty(*version),
             Content::Live(Shared(state)) => {
                 let bytes = self.encoded_state().map_err(T::Error::custom)?;
                 Stored::Live(state.version(), Bytes::from(&bytes))
@@ -685,7 +554,7 @@ impl<S: StateMachine, G: Guard> Serialize for Whole<S, G> {
                 Stored::Unknown(*version)
             }
         };
-        (stored, self.command_count).serialize(serializer)
+        stored.serialize(serializer)
     }
 }
 
@@ -696,9 +565,8 @@ impl<'de, S: StateMachine, G: Guard> Deserialize<'de> for Whole<S, G> {
         // Only `decode` needs the source, which takes as much memory as the state.
         let is_by_name = deserializer.is_human_readable();
         let mut source = None;
-        let (stored, command_count) = Deserialize::deserialize(deserializer)?;
-        let content = match stored {
-            Stored::Empty(version, imported) => Content::Empty { version, imported },
+        let content = match Stored::deserialize(deserializer)? {
+            Stored::Empty(version) => Content::Empty { version },
             Stored::Live(version, bytes) => {
                 source = is_by_name.then(|| (version, bytes.clone()));
                 Self::content_of(version, || load::<S>(version, Some(&bytes)))
@@ -710,7 +578,6 @@ impl<'de, S: StateMachine, G: Guard> Deserialize<'de> for Whole<S, G> {
         };
         Ok(Self {
             content,
-            command_count,
             source: Local(source),
             ..Self::default()
         })
@@ -721,10 +588,8 @@ impl<S, G> Debug for Whole<S, G> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match &self.content {
             Content::Live(state) => state.fmt(f),
-            Content::Empty { imported, .. } if imported.is_empty() => f.write_str("Empty"),
-            Content::Empty { .. } | Content::Unknown { .. } | Content::Panicked { .. } => {
-                self.content.fmt(f)
-            }
+            Content::Empty { .. } => f.write_str("Empty"),
+            Content::Unknown { .. } | Content::Panicked { .. } => self.content.fmt(f),
         }
     }
 }
@@ -734,7 +599,6 @@ impl<S: StateMachine> Debug for Instruction<S> {
         match self {
             Self::Command(command) => command.fmt(f),
             Self::Upgrade(version) => write!(f, "upgrade to version {version}"),
-            Self::Import(image, _) => write!(f, "import {image:?}"),
         }
     }
 }

@@ -117,8 +117,7 @@ impl FromOperation for Call {
                     Operation::Delete { key } => (key, None),
                     Operation::CompareAndSwap { .. }
                     | Operation::Increment { .. }
-                    | Operation::Exchange { .. }
-                    | Operation::Batch(_) => return None,
+                    | Operation::Exchange { .. } => return None,
                 };
                 Some(Self::Write {
                     call_id,

@@ -109,11 +109,9 @@ impl Database {
     }
 }
 
-/// True for a batch, and for a key or a value that is too long.
+/// True for a key or a value that is too long.
 fn is_malformed(operation: &kv::Operation) -> bool {
-    matches!(operation, kv::Operation::Batch(_))
-        || operation.key().len() > KEY_BYTES_MAX
-        || operation.values().any(|it| it.len() > VALUE_BYTES_MAX)
+    operation.key().len() > KEY_BYTES_MAX || operation.values().any(|it| it.len() > VALUE_BYTES_MAX)
 }
 
 /// The transactions on this key that wait behind another, in their order.

@@ -56,8 +56,7 @@ impl FromOperation for Call {
             }),
             Operation::CompareAndSwap { .. }
             | Operation::Increment { .. }
-            | Operation::Exchange { .. }
-            | Operation::Batch(_) => None,
+            | Operation::Exchange { .. } => None,
         }
     }
 }

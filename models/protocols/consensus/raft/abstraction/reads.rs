@@ -9,7 +9,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use quorate_checker::refinement::{StateRef, Step};
 use quorate_consensus::raft::server::{self, Server};
 use quorate_consensus::raft::{
-    Application, Call, Event, Index, Leader, Membership, Message, Raft, Reads, Role, Term, Volatile,
+    Application as _, Call, Event, Index, Leader, Membership, Message, Raft, Reads, Reply, Role,
+    Term, Volatile,
 };
 use quorate_machine::{CallId, Machine, NodeId};
 use quorate_prover::{Abstraction, Quorum, Refinement, Suggestions, Trusted, Value, View, hashed};
@@ -36,7 +37,7 @@ fn is_described<M: HasCalls>(step: &Step<'_, M>) -> bool {
 }
 
 /// A member that takes Raft's calls.
-pub trait HasCalls: HasRaft + Machine<Call = Call<<Self as HasRaft>::Application>> {
+pub trait HasCalls: HasRaft + Machine<Call = Call> {
     /// The call with this id, if the member keeps it in order to forward it to the leader.
     fn kept_call(volatile: &Self::Volatile, call_id: CallId) -> Option<&Self::Call>;
 }
@@ -52,9 +53,6 @@ impl HasCalls for Server {
         volatile.pending.get(&call_id).map(|(call, _)| call)
     }
 }
-
-type Query<M> = <<M as HasRaft>::Application as Application>::Query;
-type Reply<M> = <<M as HasRaft>::Application as Application>::Reply;
 
 /// The abstraction of one step of one member.
 #[derive(Debug, Hash)]
@@ -77,20 +75,20 @@ struct Answer {
 }
 
 /// A member's knowledge of a call that it answers.
-enum Known<'a, M: HasRaft> {
-    Read(&'a Query<M>),
+enum Known<'a> {
+    Read(&'a String),
     Command,
     Nothing,
 }
 
-fn leader_of<'a, M: HasRaft>(state: &StateRef<'a, M>) -> Option<&'a Leader<M::Application>> {
+fn leader_of<'a, M: HasRaft>(state: &StateRef<'a, M>) -> Option<&'a Leader> {
     match &M::volatile(state.volatile?).role {
         Role::Leader(leader) => Some(leader),
         Role::Follower { .. } | Role::PreCandidate { .. } | Role::Candidate { .. } => None,
     }
 }
 
-fn id_of<A: Application>(call: &Call<A>) -> CallId {
+fn id_of(call: &Call) -> CallId {
     match call {
         Call::Command { call_id, .. }
         | Call::Read { call_id, .. }
@@ -100,7 +98,7 @@ fn id_of<A: Application>(call: &Call<A>) -> CallId {
 }
 
 /// Looks for a call in the input of a step, and in the state before it.
-fn look_up<'a, M: HasCalls>(step: &Step<'a, M>, call_id: CallId) -> Known<'a, M> {
+fn look_up<'a, M: HasCalls>(step: &Step<'a, M>, call_id: CallId) -> Known<'a> {
     let input = match step.received {
         Some((_, Message::Forward(call))) => Some(call),
         Some(_) | None => step.call,
@@ -126,7 +124,7 @@ fn look_up<'a, M: HasCalls>(step: &Step<'a, M>, call_id: CallId) -> Known<'a, M>
 }
 
 /// The replies of a step, to its own clients and to the members that forwarded calls.
-fn replies<'a, M: HasRaft>(step: &Step<'a, M>) -> Vec<(CallId, &'a Reply<M>)> {
+fn replies<'a, M: HasRaft>(step: &Step<'a, M>) -> Vec<(CallId, &'a Reply)> {
     let mut replies = Vec::new();
     for &(_, message) in &step.sent {
         if let Message::Answer(call_id, reply) = message {
@@ -142,7 +140,7 @@ fn replies<'a, M: HasRaft>(step: &Step<'a, M>) -> Vec<(CallId, &'a Reply<M>)> {
 }
 
 /// The last index of a step at which the member's store gives this reply to a query.
-fn source_of<M: HasRaft>(step: &Step<'_, M>, query: &Query<M>, reply: &Reply<M>) -> Option<Index> {
+fn source_of<M: HasRaft>(step: &Step<'_, M>, query: &String, reply: &Reply) -> Option<Index> {
     let after = M::volatile(step.after.volatile?);
     if after.store.values.read(query) == *reply {
         return Some(after.commit);
@@ -222,7 +220,7 @@ impl<M: HasCalls> ReadsAbstraction<M> {
         }
     }
 
-    fn add_reply(&self, call_id: CallId, reply: &Reply<M>, view: &mut View<'_>) {
+    fn add_reply(&self, call_id: CallId, reply: &Reply, view: &mut View<'_>) {
         if self.reads.contains(&call_id) {
             view.fact("replied", (call_id, hashed(reply)));
         }

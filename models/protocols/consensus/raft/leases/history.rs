@@ -6,10 +6,10 @@ use std::fmt;
 use quorate_checker::clocks::{Timed, TimedEvent};
 use quorate_checker::ghost::Ghost;
 use quorate_checker::property::Promise;
-use quorate_consensus::raft::{Application, Call, Event, KeyValues, Reply, Timer};
+use quorate_consensus::raft::{Call, Event, Reply, Timer};
 use quorate_machine::{Machine, NodeId};
 
-use super::super::history::{ClientHistory, History, KeyValueStore};
+use super::super::history::{ClientHistory, History};
 use super::{HasTimers, LEADER, LEASE_EXCLUSIVE, TIMEOUT, Timeouts};
 
 /// The ticks of a follower's clock and of the leader's clock since the follower's election timer
@@ -25,8 +25,8 @@ struct Ticks {
     clippy::struct_excessive_bools,
     reason = "each says that one thing has happened"
 )]
-pub(in crate::raft) struct LeaseHistory<A: Application = KeyValues> {
-    pub(in crate::raft) clients: ClientHistory<A>,
+pub(in crate::raft) struct LeaseHistory {
+    pub(in crate::raft) clients: ClientHistory,
     /// The number of ticks by which the clock of the first leader, node 0, may fall behind during
     /// one election timeout.
     drift: u64,
@@ -46,13 +46,13 @@ pub(in crate::raft) struct LeaseHistory<A: Application = KeyValues> {
     pub(super) has_successor: bool,
 }
 
-impl<A: Application> AsRef<History<A>> for LeaseHistory<A> {
-    fn as_ref(&self) -> &History<A> {
+impl AsRef<History> for LeaseHistory {
+    fn as_ref(&self) -> &History {
         &self.clients.cluster
     }
 }
 
-impl<A: Application> fmt::Debug for LeaseHistory<A> {
+impl fmt::Debug for LeaseHistory {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{:?}", self.clients)?;
         for holder in &self.holders {
@@ -78,7 +78,7 @@ impl<A: Application> fmt::Debug for LeaseHistory<A> {
     }
 }
 
-impl<A: Application> LeaseHistory<A> {
+impl LeaseHistory {
     pub(in crate::raft) fn new(drift: u64) -> Self {
         Self {
             drift,
@@ -136,10 +136,7 @@ impl<A: Application> LeaseHistory<A> {
         }
     }
 
-    fn on_raft_event(&mut self, node: NodeId, event: &Event<A>)
-    where
-        A: KeyValueStore,
-    {
+    fn on_raft_event(&mut self, node: NodeId, event: &Event) {
         match event {
             Event::Leased { .. } => {
                 self.was_leased |= node == LEADER;
@@ -168,16 +165,15 @@ impl<A: Application> LeaseHistory<A> {
     }
 }
 
-impl<A, M> Ghost<Timed<M, Timeouts>> for LeaseHistory<A>
+impl<M> Ghost<Timed<M, Timeouts>> for LeaseHistory
 where
-    A: KeyValueStore,
-    M: HasTimers + Machine<Call = Call<A>, Event = Event<A>>,
+    M: HasTimers + Machine<Call = Call, Event = Event>,
 {
-    fn on_call(&mut self, client: usize, node: NodeId, call: &Call<A>) {
+    fn on_call(&mut self, client: usize, node: NodeId, call: &Call) {
         Ghost::<M>::on_call(&mut self.clients, client, node, call);
     }
 
-    fn on_event(&mut self, node: NodeId, event: &TimedEvent<Event<A>, M::Timer>) {
+    fn on_event(&mut self, node: NodeId, event: &TimedEvent<Event, M::Timer>) {
         match event {
             TimedEvent::Ticked => self.on_tick(node),
             TimedEvent::Started(timer) => {

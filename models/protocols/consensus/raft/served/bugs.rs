@@ -65,7 +65,7 @@ fn seeded(bug: Bug, world: Builder, property: Promise, description: &'static str
 }
 
 #[expect(clippy::too_many_lines, reason = "a list of checks")]
-pub(in crate::raft) fn bugs() -> Vec<Check> {
+pub(super) fn bugs() -> Vec<Check> {
     vec![
         seeded(
             Bug::AnswersChangeAtOnce,

@@ -6,7 +6,6 @@ use quorate_checker::state::Snapshot;
 use quorate_checker::world::World;
 use quorate_consensus::raft::server::Server;
 use quorate_consensus::raft::{Flow, Index, Pace, Progress, Role};
-use quorate_values::keyspace::Keyspace;
 
 use super::super::leases::LeaseHistory;
 use super::super::members::CHANGED;
@@ -109,7 +108,7 @@ impl HasReads for ServerHistory {
     }
 }
 
-impl HasReads for LeaseHistory<Keyspace> {
+impl HasReads for LeaseHistory {
     fn has_read(&self) -> bool {
         self.clients.calls.has_read()
     }
@@ -121,7 +120,7 @@ impl HasReads for LeaseHistory<Keyspace> {
 
 /// True if a leader whose log ends at `last` has more to send to a follower, and the limit on the
 /// number of messages would allow another. Only the window can be in the way then.
-fn waits_for_window(server: &Server, progress: &Progress<Keyspace>, last: Index) -> bool {
+fn waits_for_window(server: &Server, progress: &Progress, last: Index) -> bool {
     let (messages, has_more) = match &progress.sending {
         None => (progress.in_flight.len(), progress.next <= last),
         Some(sending) => {

@@ -10,7 +10,6 @@ use quorate_checker::symmetry::Permutation;
 use quorate_consensus::raft::server::{Call, Event};
 use quorate_consensus::raft::{Index, MemberChange};
 use quorate_machine::{CallId, NodeId};
-use quorate_values::keyspace::Keyspace;
 
 use super::super::history::{ClientHistory, History, operation_id};
 use super::Member;
@@ -25,7 +24,7 @@ pub(super) const ANSWERS: Promise = Promise {
 
 #[derive(Clone, Default, PartialEq, Eq, Hash)]
 pub(super) struct ServerHistory {
-    pub(super) clients: ClientHistory<Keyspace>,
+    pub(super) clients: ClientHistory,
     /// The calls in progress. Each has the member that received it and, for a membership call, the
     /// requested change.
     waiting: BTreeMap<CallId, (NodeId, Option<MemberChange>)>,
@@ -44,8 +43,8 @@ impl fmt::Debug for ServerHistory {
     }
 }
 
-impl AsRef<History<Keyspace>> for ServerHistory {
-    fn as_ref(&self) -> &History<Keyspace> {
+impl AsRef<History> for ServerHistory {
+    fn as_ref(&self) -> &History {
         &self.clients.cluster
     }
 }

@@ -91,7 +91,6 @@ fn snapshot(term: Term, last_term: Term, last_index: u64) -> Message {
         },
         members: None,
         forgotten: 0,
-        digest: quorate_values::kv::Digest(0),
         offset: 0,
         pieces: Vec::new(),
         rest: Rest::Nothing,

@@ -10,8 +10,8 @@ use quorate_consensus::raft::server::{self, Message, Server, Timer};
 use quorate_consensus::raft::{
     self, Command, CurrentMembership, Entry, Flow, Index, Membership, Role, Snapshots,
 };
+use quorate_machine::encoding::encode_unchecked;
 use quorate_machine::{NodeSet, State};
-use quorate_values::keyspace::Keyspace;
 use serde::Serialize;
 
 use super::super::leases::Timeouts;
@@ -39,7 +39,7 @@ pub(super) const ONE_ENTRY: Promise = Promise {
 };
 
 /// A machine that contains a [`Server`].
-pub(super) trait HasServer: HasRaft<Application = Keyspace> {
+pub(super) trait HasServer: HasRaft {
     /// The volatile state of the server.
     fn server(volatile: &Self::Volatile) -> &server::Volatile;
 
@@ -71,9 +71,7 @@ impl HasServer for Timed<Member, Timeouts> {
 }
 
 /// The latest change of the members among these entries, which begin at index 1.
-fn latest_change<'a>(
-    entries: impl Iterator<Item = &'a Entry<Keyspace>>,
-) -> Option<CurrentMembership> {
+fn latest_change<'a>(entries: impl Iterator<Item = &'a Entry>) -> Option<CurrentMembership> {
     let changes = (1..).map(Index).zip(entries);
     let changes = changes.filter_map(|(index, entry)| match entry.command {
         Command::Members(membership) => Some(CurrentMembership { index, membership }),
@@ -108,7 +106,7 @@ pub(super) fn snapshots_match_the_log<M: HasServer, G: HasHistory<M>>(
 
 /// The size of these values in a datagram or a journal, in bytes.
 pub(super) fn encoded<T: Serialize>(values: impl IntoIterator<Item = T>) -> usize {
-    let bytes = |value| postcard::to_allocvec(&value).map_or(usize::MAX, |bytes| bytes.len());
+    let bytes = |value| encode_unchecked(&value).len();
     values.into_iter().map(bytes).sum()
 }
 
@@ -145,7 +143,7 @@ pub(super) fn is_bounded<M: HasServer>(server: &Server, state: &State<M>) -> boo
             volatile.origins.is_empty() && volatile.poll.is_none()
         }
     };
-    let is_needed = |receiving: &raft::Receiving<Keyspace>| {
+    let is_needed = |receiving: &raft::Receiving| {
         commit < receiving.snapshot.position.index.0 && receiving.early.len() < messages_max
     };
     is_compacted
@@ -166,7 +164,7 @@ pub(super) fn has_no_repeated_command<M: HasServer>(nodes: &[&NodeState<M>]) -> 
 
 /// True if a message is within the limits. A single entry, or a single piece of a snapshot, is
 /// always allowed, whatever its size.
-pub(super) fn message_fits(server: &Server, message: &Message) -> bool {
+pub(in crate::raft) fn message_fits(server: &Server, message: &Message) -> bool {
     let raft = &server.raft;
     let fits = |count: usize, count_max: u32, bytes: usize| {
         count <= 1 || count <= count_max as usize && bytes <= raft.batch_bytes_max as usize
@@ -185,7 +183,7 @@ pub(super) fn message_fits(server: &Server, message: &Message) -> bool {
 /// True if a leader has committed its log, and no call, message or snapshot transfer is still in
 /// progress. A node that is not a member may still wait for a leader.
 pub(super) fn is_at_rest<M: HasServer, G: Ghost<M>>(snapshot: &Snapshot<'_, M, G>) -> bool {
-    let is_quiet = |node: Running<'_, Keyspace>| {
+    let is_quiet = |node: Running<'_>| {
         let Role::Leader(leader) = &node.volatile.role else {
             return false;
         };
@@ -196,7 +194,7 @@ pub(super) fn is_at_rest<M: HasServer, G: Ghost<M>>(snapshot: &Snapshot<'_, M, G
         leader.waiting.is_empty()
             && nodes.all(|(id, state)| {
                 let volatile = M::server(&state.volatile);
-                let is_known = |progress: &raft::Progress<Keyspace>| {
+                let is_known = |progress: &raft::Progress| {
                     progress.matching == node.durable.log.last().index
                         && progress.in_flight.is_empty()
                         && progress.sending.is_none()

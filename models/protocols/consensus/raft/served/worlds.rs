@@ -214,7 +214,7 @@ fn sized(setup: Setup, name: &str, make: Make<'_, Server>) -> Model {
             kept_max: 400,
             pieces_max: 2,
         },
-        batch_bytes_max: 130,
+        batch_bytes_max: 1_300,
         clients_max: 2,
         ..setup
     };
@@ -234,7 +234,7 @@ fn sized(setup: Setup, name: &str, make: Make<'_, Server>) -> Model {
         }
         call
     };
-    let puts = (0..).zip([1, 1, 1, 120, 120, 120, 70]).map(put);
+    let puts = (0..).zip([1, 1, 1, 1_300, 1_300, 1_300, 800]).map(put);
     let script: Vec<Call> = puts.chain(changes(&[AddLearner(N1)])).collect();
     let server = setup.server(N0);
     let world = setup
@@ -249,8 +249,8 @@ fn sized(setup: Setup, name: &str, make: Make<'_, Server>) -> Model {
 /// The log has room for one long entry from before its snapshot, but not for two.
 pub(super) fn by_size(name: &str, make: Make<'_, Server>) -> Model {
     let setup = Setup {
-        snapshot_bytes: 120,
-        kept_bytes_max: 250,
+        snapshot_bytes: 1_200,
+        kept_bytes_max: 2_500,
         ..GROWING
     };
     showing(sized(setup, name, make), &[Feature::Snapshots]).describe(
@@ -262,9 +262,9 @@ pub(super) fn by_size(name: &str, make: Make<'_, Server>) -> Model {
 /// One put fits the window, and two of the shortest fill it.
 pub(super) fn by_window(name: &str, make: Make<'_, Server>) -> Model {
     let setup = Setup {
-        snapshot_bytes: 10_000,
+        snapshot_bytes: 100_000,
         messages_max: 4,
-        window_bytes_max: 20,
+        window_bytes_max: 150,
         ..GROWING
     };
     with_window(sized(setup, name, make)).describe(
