@@ -61,9 +61,7 @@ pub use plan::{Failure, Path, Plan};
 pub use quorate_checker_core::{action::Cut, world::Rng};
 #[doc(no_inline)]
 pub use quorate_machine::{NodeId, NodeSet, protocol::Answer};
-pub use simulation::{
-    CALL_TIMEOUT, Heartbeats, Interceptor, Member, Rules, Sent, Simulation, encoded_bytes,
-};
+pub use simulation::{CALL_TIMEOUT, Interceptor, Member, Rules, Sent, Simulation, encoded_bytes};
 pub use swarm::{Options, Simulated};
 pub use system_under_test::{
     Adversary, Attempt, Bug, Collection, Observer, Promises, Retries, SystemUnderTest, Tolerance,

@@ -1,9 +1,10 @@
 //! Nodes, links, timers and disks, in a deterministic discrete-event simulation.
 //!
-//! As in a deployment, a timer starts at the step that sets it, and messages leave only when all
-//! earlier changes are flushed. Unlike a deployment, events do not wait for the flush, and
-//! heartbeats are repeated meanwhile only on request. Computation takes no time, and a crash comes
-//! between two steps.
+//! As in a deployment, messages leave only when all earlier changes are flushed. But a deployed
+//! node blocks during a flush, and starts its timers and reports its events after it. Here a node
+//! goes on taking inputs meanwhile, a timer starts at the step that sets it, and events do not
+//! wait. So a slow disk uses up timeouts here that it would not use up in a deployment. Computation
+//! takes no time, and a crash comes between two steps.
 
 use std::any::Any;
 use std::collections::{BTreeMap, BTreeSet};
@@ -105,8 +106,6 @@ struct Process {
     timers: BTreeMap<AnyValue, Moment>,
     /// The time at which all changes so far are on disk.
     flushed: Duration,
-    /// The last heartbeat to each peer, if heartbeats are repeated.
-    heartbeats: BTreeMap<NodeId, AnyValue>,
 }
 
 /// A time, and a serial number that orders the inputs of one time.
@@ -324,10 +323,6 @@ pub(crate) trait AnySimulation: DerefMut<Target = Network> {
     fn delay(&self, node: NodeId, timer: &AnyValue) -> Range<Duration>;
     /// Shows a message to the test. Returns the messages that travel in its place.
     fn intercept(&mut self, from: NodeId, to: NodeId, message: AnyValue) -> Vec<AnyValue>;
-    /// The time between two repetitions of heartbeats, if they are repeated.
-    fn heartbeat_interval(&self) -> Option<Duration>;
-    /// True if heartbeats are repeated, and this message is one.
-    fn is_heartbeat(&self, message: &AnyValue) -> bool;
     /// Checks that a restart would find the node's disk, if there is a monitor. That takes time in
     /// proportion to the disk, so it is not done at every step.
     fn check_journal(&self, node: NodeId);
@@ -360,7 +355,6 @@ impl dyn AnySimulation {
             boot: self.serial,
             timers: BTreeMap::new(),
             flushed: Duration::ZERO,
-            heartbeats: BTreeMap::new(),
         };
         self.processes.insert(node, process);
         self.perform(node, outputs)
@@ -451,18 +445,6 @@ impl dyn AnySimulation {
         assert!(self.is_live(node), "{node} is down");
         let start = self.processes[&node].flushed.max(self.now);
         self.process(node).flushed = start + time;
-        let Some(interval) = self.heartbeat_interval() else {
-            return;
-        };
-        // All messages so far leave by `start`, and no later one leaves before the end.
-        let heartbeats = self.processes[&node].heartbeats.clone();
-        let tick = |count| interval * count;
-        let first = u32::try_from(start.as_nanos() / interval.as_nanos()).unwrap_or(u32::MAX);
-        for departure in (first + 1..).map(tick).take_while(|it| *it < start + time) {
-            for (to, message) in &heartbeats {
-                self.send(node, *to, message.clone(), departure);
-            }
-        }
     }
 
     /// Sends the messages and sets the timers among a node's outputs. Returns the events.
@@ -486,9 +468,6 @@ impl dyn AnySimulation {
     /// Puts a message on its link, where it meets the interceptors and the faults.
     fn send(&mut self, from: NodeId, to: NodeId, message: AnyValue, departure: Duration) {
         let bytes = message.encode().len();
-        if self.is_heartbeat(&message) {
-            self.process(from).heartbeats.insert(to, message.clone());
-        }
         let messages = self.intercept(from, to, message);
         self.transmit(from, to, messages, bytes, departure);
     }

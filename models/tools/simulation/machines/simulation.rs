@@ -32,16 +32,6 @@ use crate::wait::Wait;
 /// The simulated time for which [`Simulation::call`] waits for an answer: 30 seconds.
 pub const CALL_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// The repetition of heartbeats, by which the runtime hides a slow disk: a node whose messages wait
-/// for a flush sends its last heartbeat to each peer again.
-#[derive(Clone, Copy, Debug)]
-pub struct Heartbeats<M: Machine> {
-    /// The time between two repetitions.
-    pub interval: Duration,
-    /// True if a message is a heartbeat.
-    pub is_heartbeat: fn(&M::Message) -> bool,
-}
-
 /// A message with its sender and its receiver.
 pub type Sent<M> = (NodeId, NodeId, <M as Machine>::Message);
 
@@ -132,8 +122,6 @@ pub struct Simulation<M: Machine> {
     pub rules: Rules<M>,
     /// A seeded bug of all members.
     pub bug: Option<Arc<dyn Modification<M>>>,
-    /// The repetition of heartbeats during flushes, if there is any.
-    pub heartbeats: Option<Heartbeats<M>>,
     /// All messages as their senders made them, if they are to be kept.
     pub sent: Option<Vec<Sent<M>>>,
     network: Network,
@@ -194,7 +182,6 @@ impl<M: Machine> Simulation<M> {
                 broken_promise: |_, _, _| None,
             },
             bug: None,
-            heartbeats: None,
             sent: None,
             network: Network::new(speed, seed),
             unreported: Vec::new(),
@@ -553,15 +540,6 @@ impl<M: Machine> AnySimulation for Simulation<M> {
             messages.push(AnyValue::new(message));
         }
         messages
-    }
-
-    fn heartbeat_interval(&self) -> Option<Duration> {
-        self.heartbeats.as_ref().map(|it| it.interval)
-    }
-
-    fn is_heartbeat(&self, message: &AnyValue) -> bool {
-        let heartbeats = self.heartbeats.as_ref();
-        heartbeats.is_some_and(|it| (it.is_heartbeat)(message.typed()))
     }
 
     fn check_journal(&self, node: NodeId) {
