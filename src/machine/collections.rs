@@ -19,8 +19,7 @@
 //!   not use it.
 //! - **Iterating an ordered map backwards skips entries**, whole nodes of them, from about two
 //!   thousand entries on. `get_next` and `get_prev` find nothing at the border of a node, and
-//!   ranges report a wrong length. [`MapIter`] uses none of these, and [`MapOf::first_from`] asks
-//!   again if `get_next` finds nothing.
+//!   ranges report a wrong length. [`MapIter`] uses none of these.
 //! - `sort` has undefined behaviour even under the more permissive of Miri's aliasing models. Hash
 //!   maps and hash sets iterate in random order, so equal ones differ in hash, order and encoding.
 //!   We use neither `sort` nor the hashed collections.
@@ -56,9 +55,9 @@ mod seq;
 mod tree;
 
 pub use erased::Element;
-pub use map::{FastMap, Map, MapChange, MapIter, MapOf};
+pub use map::{Map, MapChange, MapIter};
 pub use seq::{Seq, SeqChange, SeqIter};
-pub use tree::{Erased, Tree, Typed};
+
 /// A set of cluster members, such as the voters for a candidate or a quorum. It has one bit for
 /// each of the node ids 0 to 63.
 ///

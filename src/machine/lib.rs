@@ -45,7 +45,6 @@ mod data;
 #[doc(hidden)]
 pub mod derived;
 pub mod encoding;
-mod mark;
 pub mod protocol;
 mod quorum;
 pub mod signatures;
@@ -63,11 +62,9 @@ use serde::{Deserialize, Serialize};
 
 pub use coins::{Choice, Coins};
 pub use collections::{
-    Element, Erased, FastMap, Map, MapChange, MapIter, MapOf, NodeSet, NodeSetIter, Seq, SeqChange,
-    SeqIter, Tree, Typed,
+    Element, Map, MapChange, MapIter, NodeSet, NodeSetIter, Seq, SeqChange, SeqIter,
 };
 pub use data::Data;
-pub use mark::{Mark, MarkError};
 pub use quorate_derive::Durable;
 pub use quorum::{QuorumError, Quorums};
 pub use signatures::{Signature, Signed};
@@ -137,7 +134,7 @@ impl<T> Value for T where
 ///
 /// A field with `#[serde(with = ..)]` is also written whole, and so is a struct that serde converts
 /// to another type, of which it skips a field, or that has a `#[repr]`. A field whose type has a
-/// generic parameter is written whole unless that type is spelled `Map`, `FastMap` or `Seq`, or the
+/// generic parameter is written whole unless that type is spelled `Map` or `Seq`, or the
 /// field is marked `#[durable(nested)]`.
 ///
 /// A deployed node stores the changes [by name](encoding), after the default from which they began.

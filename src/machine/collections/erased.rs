@@ -18,7 +18,7 @@ impl<T: Clone + Send + Sync + 'static> Element for T {}
 
 /// A value of any type.
 #[derive(Clone)]
-pub struct AnyElement(Arc<dyn Any + Send + Sync>);
+pub(super) struct AnyElement(Arc<dyn Any + Send + Sync>);
 
 impl AnyElement {
     pub(super) fn new<T: Element>(value: T) -> Self {
@@ -55,11 +55,11 @@ impl PartialEq for AnyElement {
 
 /// A key of any type.
 #[derive(Clone)]
-pub struct AnyKey(Arc<dyn Probe + Send + Sync>);
+pub(super) struct AnyKey(Arc<dyn Probe + Send + Sync>);
 
 /// A value that can be compared with the keys of a map: either a stored key, or the borrowed form
 /// of a key that is being looked up.
-pub trait Probe {
+pub(super) trait Probe {
     /// Returns the key if it is a stored one, and `None` if it is being looked up.
     fn key(&self) -> Option<&dyn Any>;
     /// Compares this value with a stored key.

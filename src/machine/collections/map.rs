@@ -11,7 +11,7 @@ use core::ops::{Bound, Deref, RangeBounds};
 use core::slice;
 
 use super::erased::Element;
-use super::tree::{Erased, Tree, TreeCursor, Typed};
+use super::tree::{Tree, TreeCursor, typed};
 use crate::derived::OldValue;
 use crate::{Durable, Value};
 use im::ordmap::DiffItem;
@@ -29,16 +29,8 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 /// assert_eq!(acked.range(2..).next(), Some((&2, &"c")));
 /// assert_eq!(format!("{acked:?}"), r#"{1: "a", 2: "c"}"#);
 /// ```
-pub type Map<K, V> = MapOf<K, V, Erased>;
-
-/// A [`Map`] whose tree is compiled for its types. A large one is several times as fast, and each
-/// pair of types costs seconds of compiling. Use it for the one map that a store spends its time
-/// in.
-pub type FastMap<K, V> = MapOf<K, V, Typed<K, V>>;
-
-/// The type behind [`Map`] and [`FastMap`], with their methods.
 #[derive(Clone)]
-pub struct MapOf<K, V, T>(Entries<K, V, T>);
+pub struct Map<K, V>(Entries<K, V>);
 
 /// The representation of a map. The length alone determines the variant, so equal maps have equal
 /// representations, and a large map that is emptied becomes cheap again.
@@ -46,11 +38,11 @@ pub struct MapOf<K, V, T>(Entries<K, V, T>);
 /// A map whose length oscillates around [`FEW`] copies 17 entries at each change of variant. That
 /// is less than the tree node of 64 entries that an `im::OrdMap` copies at every change.
 #[derive(Clone)]
-enum Entries<K, V, T> {
+enum Entries<K, V> {
     /// At most [`FEW`] entries, by increasing key.
     Few(Few<K, V>),
     /// More than [`FEW`] entries, with their number.
-    Many(T, usize),
+    Many(Tree<K, V>, usize),
 }
 
 const FEW: usize = 16;
@@ -85,7 +77,7 @@ impl<K, V> Few<K, V> {
     }
 }
 
-impl<K, V, T> MapOf<K, V, T> {
+impl<K, V> Map<K, V> {
     /// The empty map. It allocates nothing.
     pub const fn new() -> Self {
         Self(Entries::Few(Few(None)))
@@ -105,7 +97,7 @@ impl<K, V, T> MapOf<K, V, T> {
     }
 }
 
-impl<K: Element + Ord, V: Element, T: Tree<K, V>> MapOf<K, V, T> {
+impl<K: Element + Ord, V: Element> Map<K, V> {
     /// The value at `key`.
     pub fn get<Q: Ord + ?Sized>(&self, key: &Q) -> Option<&V>
     where
@@ -133,19 +125,10 @@ impl<K: Element + Ord, V: Element, T: Tree<K, V>> MapOf<K, V, T> {
                 return entries
                     .entries()
                     .get_min()
-                    .map(|(key, value)| T::entry((key, value)));
+                    .map(|(key, value)| typed((key, value)));
             }
         };
         entry.map(|(key, value)| (key, value))
-    }
-
-    /// The entry with the least key that is not below `start`. Cheaper than a [range](Self::range).
-    pub fn first_from(&self, start: &K) -> Option<(&K, &V)> {
-        let found = match &self.0 {
-            Entries::Few(_) => None,
-            Entries::Many(entries, _) => entries.try_first_from(start),
-        };
-        found.or_else(|| self.range(start..).next())
     }
 
     /// The entry with the greatest key.
@@ -156,14 +139,14 @@ impl<K: Element + Ord, V: Element, T: Tree<K, V>> MapOf<K, V, T> {
                 return entries
                     .entries()
                     .get_max()
-                    .map(|(key, value)| T::entry((key, value)));
+                    .map(|(key, value)| typed((key, value)));
             }
         };
         entry.map(|(key, value)| (key, value))
     }
 
     /// The entries by increasing key.
-    pub fn iter(&self) -> MapIter<'_, K, V, T> {
+    pub fn iter(&self) -> MapIter<'_, K, V> {
         MapIter(match &self.0 {
             Entries::Few(entries) => Cursor::Few(entries.iter()),
             Entries::Many(entries, _) => {
@@ -219,10 +202,12 @@ impl<K: Element + Ord, V: Element, T: Tree<K, V>> MapOf<K, V, T> {
                         DiffItem::Remove(key, value) => ((key, value), false),
                         // `im` compares the erased values by address, so it also reports a value
                         // that was replaced by an equal one.
-                        DiffItem::Update { old, new } if T::entry(old) == T::entry(new) => continue,
+                        DiffItem::Update { old, new } if typed::<K, V>(old) == typed(new) => {
+                            continue;
+                        }
                         DiffItem::Update { new, .. } => (new, true),
                     };
-                    let (key, value) = T::entry(entry);
+                    let (key, value) = typed(entry);
                     found.push((key, is_present.then_some(value)));
                 }
             }
@@ -244,7 +229,7 @@ impl<K: Element + Ord, V: Element, T: Tree<K, V>> MapOf<K, V, T> {
 
     /// The entries whose keys are in `range`, by increasing key. Empty if the range ends before it
     /// starts.
-    pub fn range(&self, range: impl RangeBounds<K>) -> MapIter<'_, K, V, T> {
+    pub fn range(&self, range: impl RangeBounds<K>) -> MapIter<'_, K, V> {
         let start = range.start_bound();
         let end = range.end_bound();
         let entries = match &self.0 {
@@ -270,7 +255,7 @@ impl<K: Element + Ord, V: Element, T: Tree<K, V>> MapOf<K, V, T> {
     }
 }
 
-impl<K: Element + Ord, V: Element, T: Tree<K, V>> MapOf<K, V, T> {
+impl<K: Element + Ord, V: Element> Map<K, V> {
     /// A mutable reference to the value at `key`.
     pub fn get_mut(&mut self, key: &K) -> Option<&mut V> {
         match &mut self.0 {
@@ -326,7 +311,7 @@ impl<K: Element + Ord, V: Element, T: Tree<K, V>> MapOf<K, V, T> {
                 let entries = entries.edit();
                 entries.insert(vacant, (key, value));
                 if entries.len() > FEW {
-                    let mut many = T::default();
+                    let mut many = Tree::new();
                     while let Some((key, value)) = entries.pop() {
                         many.insert(key, value);
                     }
@@ -419,7 +404,7 @@ pub enum MapChange<K: Value, V: Value> {
     Whole(OldValue<Map<K, V>>),
 }
 
-impl<K: Value, V: Value, T: Tree<K, V>> Durable for MapOf<K, V, T> {
+impl<K: Value, V: Value> Durable for Map<K, V> {
     type Change = MapChange<K, V>;
 
     fn changes_since(&self, older: &Self) -> Vec<Self::Change> {
@@ -448,19 +433,19 @@ impl<K: Value, V: Value, T: Tree<K, V>> Durable for MapOf<K, V, T> {
     }
 }
 
-impl<K, V, T> Default for MapOf<K, V, T> {
+impl<K, V> Default for Map<K, V> {
     fn default() -> Self {
         Self::new()
     }
 }
 
-impl<K: Element + Ord + Debug, V: Element + Debug, T: Tree<K, V>> Debug for MapOf<K, V, T> {
+impl<K: Element + Ord + Debug, V: Element + Debug> Debug for Map<K, V> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_map().entries(self).finish()
     }
 }
 
-impl<K: Element + Ord, V: Element + Eq, T: Tree<K, V>> PartialEq for MapOf<K, V, T> {
+impl<K: Element + Ord, V: Element + Eq> PartialEq for Map<K, V> {
     fn eq(&self, other: &Self) -> bool {
         let shared = match (&self.0, &other.0) {
             (Entries::Many(ours, _), Entries::Many(theirs, _)) => {
@@ -473,21 +458,21 @@ impl<K: Element + Ord, V: Element + Eq, T: Tree<K, V>> PartialEq for MapOf<K, V,
     }
 }
 
-impl<K: Element + Ord, V: Element + Eq, T: Tree<K, V>> Eq for MapOf<K, V, T> {}
+impl<K: Element + Ord, V: Element + Eq> Eq for Map<K, V> {}
 
-impl<K: Element + Ord, V: Element + Ord, T: Tree<K, V>> PartialOrd for MapOf<K, V, T> {
+impl<K: Element + Ord, V: Element + Ord> PartialOrd for Map<K, V> {
     fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
         Some(self.cmp(other))
     }
 }
 
-impl<K: Element + Ord, V: Element + Ord, T: Tree<K, V>> Ord for MapOf<K, V, T> {
+impl<K: Element + Ord, V: Element + Ord> Ord for Map<K, V> {
     fn cmp(&self, other: &Self) -> Ordering {
         self.iter().cmp(other)
     }
 }
 
-impl<K: Element + Ord + Hash, V: Element + Hash, T: Tree<K, V>> Hash for MapOf<K, V, T> {
+impl<K: Element + Ord + Hash, V: Element + Hash> Hash for Map<K, V> {
     fn hash<H: Hasher>(&self, state: &mut H) {
         state.write_u64(self.len() as u64);
         for entry in self {
@@ -497,7 +482,7 @@ impl<K: Element + Ord + Hash, V: Element + Hash, T: Tree<K, V>> Hash for MapOf<K
 }
 
 /// If a key occurs more than once, its last value is kept.
-impl<K: Element + Ord, V: Element, T: Tree<K, V>> Extend<(K, V)> for MapOf<K, V, T> {
+impl<K: Element + Ord, V: Element> Extend<(K, V)> for Map<K, V> {
     fn extend<I: IntoIterator<Item = (K, V)>>(&mut self, entries: I) {
         for (key, value) in entries {
             self.insert(key, value);
@@ -506,7 +491,7 @@ impl<K: Element + Ord, V: Element, T: Tree<K, V>> Extend<(K, V)> for MapOf<K, V,
 }
 
 /// If a key occurs more than once, its last value is kept.
-impl<K: Element + Ord, V: Element, T: Tree<K, V>> FromIterator<(K, V)> for MapOf<K, V, T> {
+impl<K: Element + Ord, V: Element> FromIterator<(K, V)> for Map<K, V> {
     fn from_iter<I: IntoIterator<Item = (K, V)>>(entries: I) -> Self {
         let mut map = Self::new();
         map.extend(entries);
@@ -514,9 +499,7 @@ impl<K: Element + Ord, V: Element, T: Tree<K, V>> FromIterator<(K, V)> for MapOf
     }
 }
 
-impl<K: Element + Ord + Serialize, V: Element + Serialize, T: Tree<K, V>> Serialize
-    for MapOf<K, V, T>
-{
+impl<K: Element + Ord + Serialize, V: Element + Serialize> Serialize for Map<K, V> {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         let mut entries = serializer.serialize_map(Some(self.len()))?;
         for (key, value) in self {
@@ -528,7 +511,7 @@ impl<K: Element + Ord + Serialize, V: Element + Serialize, T: Tree<K, V>> Serial
 
 /// Refuses keys that do not strictly increase, so that every map has one encoding. A format with
 /// names may have them in any order, because an edit of the keys' type can change that order.
-impl<'de, K, V, T: Tree<K, V>> Deserialize<'de> for MapOf<K, V, T>
+impl<'de, K, V> Deserialize<'de> for Map<K, V>
 where
     K: Element + Ord + Deserialize<'de>,
     V: Element + Deserialize<'de>,
@@ -542,17 +525,17 @@ where
     }
 }
 
-struct MapVisitor<K, V, T> {
+struct MapVisitor<K, V> {
     is_sorted: bool,
-    types: PhantomData<(K, V, T)>,
+    types: PhantomData<(K, V)>,
 }
 
-impl<'de, K, V, T: Tree<K, V>> Visitor<'de> for MapVisitor<K, V, T>
+impl<'de, K, V> Visitor<'de> for MapVisitor<K, V>
 where
     K: Element + Ord + Deserialize<'de>,
     V: Element + Deserialize<'de>,
 {
-    type Value = MapOf<K, V, T>;
+    type Value = Map<K, V>;
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("a map")
@@ -574,40 +557,40 @@ where
     }
 }
 
-impl<'a, K: Element + Ord, V: Element, T: Tree<K, V>> IntoIterator for &'a MapOf<K, V, T> {
+impl<'a, K: Element + Ord, V: Element> IntoIterator for &'a Map<K, V> {
     type Item = (&'a K, &'a V);
-    type IntoIter = MapIter<'a, K, V, T>;
+    type IntoIter = MapIter<'a, K, V>;
 
-    fn into_iter(self) -> MapIter<'a, K, V, T> {
+    fn into_iter(self) -> MapIter<'a, K, V> {
         self.iter()
     }
 }
 
 /// Iterates over a [`Map`] by increasing key. The iterator has no exact length, because `im` does
 /// not report the length of a range correctly.
-pub struct MapIter<'a, K, V, T: Tree<K, V> = Erased>(Cursor<'a, K, V, T>);
+pub struct MapIter<'a, K, V>(Cursor<'a, K, V>);
 
-enum Cursor<'a, K, V, T: Tree<K, V>> {
+enum Cursor<'a, K, V> {
     Few(slice::Iter<'a, (K, V)>),
-    Many(Box<TreeCursor<'a, T::Key, T::Value>>),
+    Many(Box<TreeCursor<'a>>),
 }
 
-impl<'a, K: Element + Ord, V: Element, T: Tree<K, V>> Iterator for MapIter<'a, K, V, T> {
+impl<'a, K: Element + Ord, V: Element> Iterator for MapIter<'a, K, V> {
     type Item = (&'a K, &'a V);
 
     fn next(&mut self) -> Option<Self::Item> {
         match &mut self.0 {
             Cursor::Few(entries) => entries.next().map(|(key, value)| (key, value)),
-            Cursor::Many(cursor) => cursor.next().map(T::entry),
+            Cursor::Many(cursor) => cursor.next().map(typed),
         }
     }
 }
 
-impl<K: Element + Ord, V: Element, T: Tree<K, V>> DoubleEndedIterator for MapIter<'_, K, V, T> {
+impl<K: Element + Ord, V: Element> DoubleEndedIterator for MapIter<'_, K, V> {
     fn next_back(&mut self) -> Option<Self::Item> {
         match &mut self.0 {
             Cursor::Few(entries) => entries.next_back().map(|(key, value)| (key, value)),
-            Cursor::Many(cursor) => cursor.next_back().map(T::entry),
+            Cursor::Many(cursor) => cursor.next_back().map(typed),
         }
     }
 }

@@ -255,5 +255,5 @@ fn is_collection(ty: &Type) -> bool {
         return false;
     };
     let last = ty.path.segments.last();
-    last.is_some_and(|it| it.ident == "Map" || it.ident == "FastMap" || it.ident == "Seq")
+    last.is_some_and(|it| it.ident == "Map" || it.ident == "Seq")
 }

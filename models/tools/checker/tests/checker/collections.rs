@@ -8,7 +8,7 @@ use std::ops::{Bound, RangeBounds};
 
 use proptest::collection::vec;
 use proptest::prelude::*;
-use quorate_machine::{Erased, Map, MapOf, NodeId, NodeSet, Seq, Tree, Typed, Value};
+use quorate_machine::{Map, NodeId, NodeSet, Seq, Value};
 use serde::de::DeserializeOwned;
 use serde::de::value::{Error as ValueError, MapDeserializer, SeqDeserializer};
 use serde::{Deserialize, Serialize};
@@ -326,8 +326,8 @@ fn map_ops(keys: u16) -> impl Strategy<Value = Vec<Move<MapOp>>> {
 
 type Model = BTreeMap<u16, u8>;
 
-fn apply_to_map<T: Tree<u16, u8>>(op: &MapOp, map: &mut MapOf<u16, u8, T>, model: &mut Model) {
-    let collect = |entries: &[(u16, u8)]| -> (MapOf<u16, u8, T>, Model) {
+fn apply_to_map(op: &MapOp, map: &mut Map<u16, u8>, model: &mut Model) {
+    let collect = |entries: &[(u16, u8)]| -> (Map<u16, u8>, Model) {
         (
             entries.iter().copied().collect(),
             entries.iter().copied().collect(),
@@ -380,7 +380,7 @@ fn apply_to_map<T: Tree<u16, u8>>(op: &MapOp, map: &mut MapOf<u16, u8, T>, model
     }
 }
 
-fn assert_map_is<T: Tree<u16, u8>>(map: &MapOf<u16, u8, T>, model: &Model, keys: u16) {
+fn assert_map_is(map: &Map<u16, u8>, model: &Model, keys: u16) {
     assert_eq!(map.len(), model.len());
     assert_eq!(map.is_empty(), model.is_empty());
     assert!(map.iter().eq(model));
@@ -392,7 +392,6 @@ fn assert_map_is<T: Tree<u16, u8>>(map: &MapOf<u16, u8, T>, model: &Model, keys:
     for key in 0..=keys {
         assert_eq!(map.get(&key), model.get(&key));
         assert_eq!(map.contains_key(&key), model.contains_key(&key));
-        assert_eq!(map.first_from(&key), model.range(key..).next());
     }
     let mut ours = map.iter();
     let mut theirs = model.iter();
@@ -409,15 +408,11 @@ fn assert_map_is<T: Tree<u16, u8>>(map: &MapOf<u16, u8, T>, model: &Model, keys:
 
 /// Builds the same content in other orders and with removals, and checks that there is no
 /// difference.
-fn assert_independent_of_history<T: Tree<u16, u8>>(
-    map: &MapOf<u16, u8, T>,
-    model: &Model,
-    keys: u16,
-) {
+fn assert_independent_of_history(map: &Map<u16, u8>, model: &Model, keys: u16) {
     let entries = || model.iter().map(|(key, value)| (*key, *value));
-    let forwards: MapOf<u16, u8, T> = entries().collect();
-    let backwards: MapOf<u16, u8, T> = entries().rev().collect();
-    let mut detour: MapOf<u16, u8, T> = (0..keys + 20).map(|key| (key, 0)).collect();
+    let forwards: Map<u16, u8> = entries().collect();
+    let backwards: Map<u16, u8> = entries().rev().collect();
+    let mut detour: Map<u16, u8> = (0..keys + 20).map(|key| (key, 0)).collect();
     detour.extend(entries());
     for key in (0..keys + 20).filter(|key| !model.contains_key(key)) {
         detour.remove(&key);
@@ -429,10 +424,7 @@ fn assert_independent_of_history<T: Tree<u16, u8>>(
 }
 
 /// Checks the entries that differ between two versions of a map.
-fn assert_changes_are_those_of<T: Tree<u16, u8>>(
-    newer: &(MapOf<u16, u8, T>, Model),
-    older: &(MapOf<u16, u8, T>, Model),
-) {
+fn assert_changes_are_those_of(newer: &(Map<u16, u8>, Model), older: &(Map<u16, u8>, Model)) {
     let changed = newer
         .1
         .iter()
@@ -442,8 +434,8 @@ fn assert_changes_are_those_of<T: Tree<u16, u8>>(
     assert!(newer.0.removed_since(&older.0).eq(removed));
 }
 
-fn run_map_with<T: Tree<u16, u8>>(moves: &[Move<MapOp>], keys: u16) {
-    let versions = versions(moves, apply_to_map::<T>);
+fn run_map(moves: &[Move<MapOp>], keys: u16) {
+    let versions = versions(moves, apply_to_map);
     for (map, model) in &versions {
         assert_map_is(map, model, keys);
     }
@@ -453,11 +445,6 @@ fn run_map_with<T: Tree<u16, u8>>(moves: &[Move<MapOp>], keys: u16) {
         assert_changes_are_those_of(&pair[0], &pair[1]);
         assert_changes_are_those_of(&pair[1], &pair[0]);
     }
-}
-
-fn run_map(moves: &[Move<MapOp>], keys: u16) {
-    run_map_with::<Erased>(moves, keys);
-    run_map_with::<Typed<u16, u8>>(moves, keys);
 }
 
 fn bound(keys: u16) -> impl Strategy<Value = Bound<u16>> {
