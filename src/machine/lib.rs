@@ -249,8 +249,8 @@ pub trait Machine: Clone + Debug + Eq + Hash + Send + Sync + 'static {
         self.holds(after)
     }
 
-    /// If the node cannot go on from `state` for a known reason, such as a command that this release
-    /// cannot read, tells an operator what to do. The default is `None`.
+    /// If the node cannot go on from `state` for a known reason, such as a command that this
+    /// release cannot read, tells an operator what to do. The default is `None`.
     ///
     /// A deployed node asks this before it persists each batch, and stops if there is advice. So
     /// this must be cheap, and must return `None` for a healthy state.

@@ -421,7 +421,7 @@ pub trait Calls: Machine {
     /// Returns true if a deployed node should repeat `call` until it has a reply. The call must
     /// then take effect at most once however often it is repeated, because it only reads or because
     /// it has a request id. By default, no call is repeated.
-    fn is_retryable(call: &Self::Call) -> bool {
+    fn is_retryable(&self, call: &Self::Call) -> bool {
         let _ = call;
         false
     }

@@ -35,6 +35,7 @@ mod rebalance;
 mod register;
 mod request_ids;
 mod ring;
+mod served_settings;
 mod service;
 mod simulated;
 mod simulated_worlds;

@@ -26,6 +26,7 @@ const BEGIN: &str = r#"CALL Begin {"0":{"k":"red"},"1":{"k":"blue"}}"#;
 #[rustfmt::skip]
 const CASES: &[Case] = &[
     ("raft", 3, &[(0, "SET k blue")], 1, (1, "GET k"), "blue"),
+    ("pbft", 4, &[(0, "SET k blue")], 1, (1, "GET k"), "blue"),
     ("vsr", 3, &[(0, "CALL Put k blue")], 1, (1, "CALL Get k"), "blue"),
     ("register", 3, &[(0, "SET k blue")], 1, (1, "GET k"), "blue"),
     ("database", 3, &[(0, "SET k blue")], 1, (1, "CALL Read k One"), "blue"),

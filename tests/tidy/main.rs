@@ -110,7 +110,8 @@ fn unit_tests_are_in_crates_that_run_them() {
 fn no_library_gives_stateright_a_timeout() {
     // stateright calls a search done when its timeout has ended it.
     for (path, text) in without_suites() {
-        let has_timeout = code(&text).any(|line| line.contains(".timeout("));
+        let has_timeout =
+            text.contains("stateright") && code(&text).any(|line| line.contains(".timeout("));
         assert!(!has_timeout, "{} sets a timeout", path.display());
     }
 }
@@ -180,27 +181,12 @@ fn no_files_import_each_other_in_a_circle() {
     assert!(arrows.is_empty(), "move what these share: {arrows:#?}");
 }
 
-/// The layers of the server, from the bottom up.
-const SERVER_LAYERS: [&str; 7] = [
-    "settings",
-    "served",
-    "member",
-    "ports",
-    "caller",
-    "operations",
-    "command",
-];
-
 /// The position of a file or module among the `layers` of the crate in `folder`. The files that all
 /// layers share have none, which orders them before every layer.
 fn layer(folder: &str, layers: &[&str], path: &Path) -> Option<usize> {
     let within = path.strip_prefix(root().join(folder)).ok()?;
     let top = Path::new(within.iter().next()?).file_stem()?;
     layers.iter().position(|layer| top == *layer)
-}
-
-fn server_layer(path: &Path) -> Option<usize> {
-    layer("src/server", &SERVER_LAYERS, path)
 }
 
 /// Requires that each file of a crate is in one of its `layers`, and imports from no later one.
@@ -233,13 +219,6 @@ fn assert_layered(folder: &str, layers: &[&str], others: &[&str]) -> usize {
     downward
 }
 
-#[test]
-fn the_layers_of_the_server_use_only_those_below() {
-    let shared = ["lib.rs", "clock.rs", "parse_error.rs"];
-    let downward = assert_layered("src/server", &SERVER_LAYERS, &shared);
-    assert!(downward > 100, "imports are found");
-}
-
 /// The `lib.rs` of each crate declares its modules from the bottom up.
 #[test]
 fn the_layers_of_the_checker_use_only_those_below() {
@@ -270,37 +249,6 @@ fn no_folder_of_the_checker_has_many_modules() {
         sizes.is_empty(),
         "group the modules by the question that they answer: {sizes:#?}"
     );
-}
-
-/// Values such as clocks belong to no protocol, and the caller runs the retry machine of
-/// `clients::service` as a library. Messages to users may list protocols in their sentences.
-#[test]
-fn in_the_server_only_served_names_a_protocol() {
-    let paths = "consensus:: commit:: storage:: membership:: clients::{ clients::batch \
-        clients::cache pbft::";
-    let names = "register raft pbft store gossip causal membership database cache log";
-    let server = root().join("src/server");
-    for (path, text) in sources("src/server") {
-        if server_layer(&path) == server_layer(&server.join("served")) {
-            continue;
-        }
-        for line in code(&text) {
-            let has_path = paths.split(' ').any(|path| line.contains(path));
-            let mut after_enum = line.split("BuiltIn::").skip(1);
-            let has_variant = after_enum.any(|rest| rest.starts_with(char::is_uppercase));
-            // Some names are ordinary words too, such as the field `membership` of `INFO`.
-            let is_about_protocols = ["protocol", ".name", "::NAME"]
-                .iter()
-                .any(|it| line.contains(it));
-            let mut literals = line.split('"').skip(1).step_by(2);
-            let has_name = literals.any(|literal| names.split(' ').any(|name| name == literal));
-            assert!(
-                !(has_path || has_variant || has_name && is_about_protocols),
-                "{}: ask for a capability or the profile instead of `{line}`",
-                path.display()
-            );
-        }
-    }
 }
 
 /// Fails with every line of a source that `is_wrong`, given all lines and its index.

@@ -30,6 +30,7 @@ use timeouts::Tunable;
 
 mod database;
 mod gossip;
+mod pbft;
 mod register;
 mod timeouts;
 
@@ -41,6 +42,7 @@ pub fn services() -> Vec<Service> {
 fn stores() -> Vec<Service> {
     vec![
         crate::raft::key_value(),
+        pbft::service(),
         Service::new("vsr", 3..=64, |name| {
             Served::new(
                 Deployment::protocol(name, &Vsr::default()),
@@ -111,13 +113,13 @@ fn papers() -> Vec<Service> {
         Service::protocol("cap_available", 1..=64, Cap::AVAILABLE),
         Service::protocol("epidemics_paper", 2..=64, Epidemics),
         Service::new("store", 1..=64, |name| {
-            judged(
-                name,
-                &store::Store,
-                |call, found| matches!(call, store::Call::CompareAndSwap { expected, .. } if expected != found),
-            )
+            judged(name, &store::Store, is_failed_swap)
         }),
     ]
+}
+
+fn is_failed_swap(call: &store::Call, found: &<store::Store as Protocol>::Reply) -> bool {
+    matches!(call, store::Call::CompareAndSwap { expected, .. } if expected != found)
 }
 
 /// The service of a machine without settings.

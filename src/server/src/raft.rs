@@ -14,6 +14,9 @@ use crate::failure::Failure;
 
 use crate::service::{BadSettings, Fields, MembershipOf, Served};
 
+/// The longest command. It fits a message of QUIC, and exceeds a request on the client port.
+const COMMAND_BYTES_MAX: u32 = 4 << 20;
+
 /// The table `[settings]` of Raft, and of a state machine on it.
 #[derive(Clone, Debug, Deserialize)]
 #[serde(default, deny_unknown_fields)]
@@ -69,6 +72,7 @@ impl Settings {
             return Err(BadSettings("`snapshot_entries` must be at least 1".into()));
         }
         let mut server = Server::deployed(me, members, self.snapshot_entries, self.lease_drift_ms);
+        server.command_bytes_max = COMMAND_BYTES_MAX;
         let mut timeouts = server.raft.timeouts.by_name();
         timeouts.extend(server.timeouts.by_name());
         set_timeouts(timeouts, &self.timeouts)?;
@@ -140,22 +144,14 @@ pub(crate) fn status<A: Application>(state: &State<Server<A>>) -> Fields {
         Role::PreCandidate { .. } | Role::Candidate { .. } => "candidate",
     };
     let ids = |nodes: NodeSet| nodes.iter().map(|node| node.0).collect();
-    let mut fields = vec![
+    vec![
         ("role", json!(role)),
         ("term", json!(state.durable.term.0)),
         ("commit", json!(raft.commit.0)),
         ("snapshot", json!(state.durable.snapshot.position.index.0)),
         ("voters", ids(raft.members.membership.voters)),
         ("learners", ids(raft.members.membership.learners)),
-    ];
-    if let Some((leader, index)) = state.volatile.contradiction {
-        let text = format!(
-            "{leader} lacks the committed entry {}: a disk lost data",
-            index.0
-        );
-        fields.push(("contradiction", json!(text)));
-    }
-    fields
+    ]
 }
 
 /// Adds `member add` and `member remove`. `read` makes any request that only reads.
@@ -221,6 +217,7 @@ fn explain(refusal: Refusal) -> Failure {
         Refusal::LearnerBehind { learner, .. } => {
             format!("{learner} has not caught up: see that it runs and can reach the leader")
         }
+        Refusal::TooLong { bytes_max } => format!("a command has at most {bytes_max} bytes"),
         Refusal::Invalid | Refusal::FixedMembers | Refusal::NoReads => {
             "the change does not fit the present members".into()
         }

@@ -158,7 +158,7 @@ fn reply<S: StateMachine>(applied: Applied<S>) -> Result<S::Reply, Failure> {
         Applied::NotARead => Err(Failure::Refused("this node lags behind the leader".into())),
         Applied::ReadFailed(reason) => Err(Failure::Invalid(reason)),
         Applied::ReplyLost => Err(lost()),
-        Applied::Done | Applied::Conflict | Applied::Forgotten | Applied::NotImported => {
+        Applied::Done | Applied::Conflict | Applied::Forgotten => {
             Err(quorate_udp::CallError::Unknown.into())
         }
     }

@@ -43,7 +43,7 @@ pub(crate) type Respond<E> = Box<dyn FnOnce(Result<Option<E>, CallError>) + Send
 pub(crate) enum Request<M: Machine> {
     Call {
         build: Box<dyn FnOnce(&M, &State<M>, CallIds) -> M::Call + Send>,
-        is_retryable: fn(&M::Call) -> bool,
+        is_retryable: fn(&M, &M::Call) -> bool,
         respond: Respond<M::Event>,
     },
     Inspect(Box<dyn FnOnce(&State<M>, Statistics) + Send>),
@@ -160,7 +160,7 @@ impl<M: Machine> Callers<M> {
                         ids,
                         respond,
                         expires_at: now.saturating_add(self.timeout),
-                        retry: is_retryable(&call).then(|| call.clone()),
+                        retry: is_retryable(machine, &call).then(|| call.clone()),
                         is_uncertain: false,
                     };
                     self.begin(M::call_id(&call), in_progress);

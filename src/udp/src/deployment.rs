@@ -18,7 +18,7 @@ use crate::options::Options;
 
 type Build<M> = dyn Fn(NodeId, NodeSet, Option<Ed25519>) -> Result<M, StartError> + Send + Sync;
 
-/// What all nodes of a cluster have in common: the protocol, and how a node's machine is built.
+/// A protocol under its name, with the function that builds each node's machine.
 ///
 /// A node refuses journals and datagrams that have another name, other parameters, another cluster
 /// id or another number of founders. If the protocol signs, that also holds for the founders' keys.
@@ -136,7 +136,9 @@ impl<M: Machine> Deployment<M> {
 
     /// The label of a node's journal.
     pub fn identity(&self, options: &Options) -> Identity {
-        let founder_keys: Vec<String> = (options.keys.iter())
+        let founder_keys: Vec<String> = options
+            .keys
+            .iter()
             .filter(|_| self.signs)
             .flat_map(|keys| keys.public.range(..NodeId(options.founders as u64)))
             .map(|(_, key)| key.to_string())

@@ -226,7 +226,7 @@ impl<M: Machine> EventLoop<M> {
                 handle(&self.machine, state, input, out);
             }
         });
-        // A timer that is set again loses its old deadline now, and gets the new one after the flush.
+        // A timer that is set again loses its deadline now, and gets the new one after the flush.
         for output in sealed.timers() {
             if let Output::SetTimer(timer) | Output::CancelTimer(timer) = output {
                 self.timers.cancel(timer);

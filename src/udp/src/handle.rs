@@ -19,7 +19,7 @@ use crate::options::Options;
 
 /// The stack of the node's thread, in bytes: as much as a main thread has on Linux.
 const STACK_BYTES: usize = 8 << 20;
-/// How long after a call's timeout [`Pending::wait`] stops waiting for the loop to report it.
+/// The time after a call's timeout for which [`Pending::wait`] lets the loop report the outcome.
 const GRACE: Duration = Duration::from_secs(1);
 
 /// A running node. Share it between threads or tasks by reference or in an [`Arc`]. Dropping it
@@ -121,7 +121,7 @@ impl<M: Machine> Handle<M> {
     ) -> Pending<Option<M::Event>> {
         self.request(|sender| Request::Call {
             build: Box::new(|_, state, ids| build(state, ids)),
-            is_retryable: |_| false,
+            is_retryable: |_, _| false,
             respond: Box::new(move |outcome| drop(sender.send(outcome))),
         })
     }

@@ -67,7 +67,7 @@ pub enum Unsendable {
     UnknownPeer,
 }
 
-/// What a node has done since it started.
+/// The counters of a node since it started.
 #[derive(Clone, Debug, Default)]
 pub struct Statistics {
     /// Messages that the transport has accepted, whether or not they arrived.

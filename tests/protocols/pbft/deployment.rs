@@ -178,7 +178,7 @@ fn only_a_call_that_is_too_large_is_not_retried() {
         client: 1,
         serial: 1,
     };
-    let is_retried = |bytes| Replica::is_retryable(&machine.call(&state, ids, put(0, bytes)));
+    let is_retried = |bytes| machine.is_retryable(&machine.call(&state, ids, put(0, bytes)));
     assert!(is_retried(OPERATION_BYTES_MAX - 1));
     assert!(!is_retried(OPERATION_BYTES_MAX));
 }

@@ -149,7 +149,7 @@ impl<K: Keys> Calls for Pbft<K> {
     }
 
     /// Every call has a request id. One that is too large would only be refused again.
-    fn is_retryable(call: &Call) -> bool {
+    fn is_retryable(&self, call: &Call) -> bool {
         !is_too_large(&call.operation)
     }
 }

@@ -190,7 +190,7 @@ impl<A: Application> Machine for Server<A> {
                 call_id,
                 ref operation,
                 ..
-            } if A::operation_bytes(operation) > self.command_bytes_max as usize => {
+            } if self.is_too_long(operation) => {
                 let bytes_max = self.command_bytes_max;
                 let refusal = Refusal::TooLong { bytes_max };
                 return out.emit(Event::Refused { call_id, refusal });
@@ -316,8 +316,13 @@ impl<A: Application> Calls for Server<A> {
         request.into_call(ids, state.volatile.raft.commit)
     }
 
-    fn is_retryable(call: &Call<A>) -> bool {
-        matches!(call, Call::Command { .. } | Call::Read { .. })
+    /// A command that is too long would only be refused again.
+    fn is_retryable(&self, call: &Call<A>) -> bool {
+        match call {
+            Call::Command { operation, .. } => !self.is_too_long(operation),
+            Call::Read { .. } => true,
+            Call::Members { .. } | Call::Transfer { .. } => false,
+        }
     }
 
     fn answer(event: Event<A>) -> Answer<A::Reply> {
@@ -358,6 +363,10 @@ impl<A: Application> Server<A> {
             commit_interval: 1,
             timeouts: Timeouts::DEFAULT,
         }
+    }
+
+    fn is_too_long(&self, operation: &A::Operation) -> bool {
+        A::operation_bytes(operation) > self.command_bytes_max as usize
     }
 
     fn leader(&self, state: &State<Self>) -> Option<NodeId> {

@@ -12,7 +12,7 @@ use quorate_machine::protocol::{Answer, CallIds, Calls};
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[expect(missing_docs, reason = "the fields are those of the calls")]
 pub enum Request {
-    /// Acquires the lease. The reply is its fencing token, and that of the other requests is `None`.
+    /// Acquires the lease. The reply is its fencing token. The other requests get `None`.
     Acquire,
     /// Renews the lease for another term.
     Renew,

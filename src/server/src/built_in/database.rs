@@ -33,7 +33,7 @@ struct Settings {
     timeouts: Timeouts,
 }
 
-/// How the replicas order the writes of a key.
+/// The way in which the replicas order the writes of a key.
 #[derive(Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 enum Writes {

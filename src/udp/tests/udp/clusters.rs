@@ -1,7 +1,9 @@
 //! Real protocols on real sockets and disks.
 
 use std::thread;
+use std::time::Instant;
 
+use quorate_consensus::pbft::Pbft;
 use quorate_consensus::raft::server::{Request, Server};
 use quorate_consensus::raft::{Operation, Reply};
 use quorate_machine::Machine;
@@ -9,7 +11,7 @@ use quorate_papers::pbft;
 use quorate_udp::{Deployment, Handle, Options, Udp};
 use tempfile::TempDir;
 
-use crate::{add_keys, cluster};
+use crate::{PATIENCE, add_keys, cluster, ms};
 
 fn bootstrap_all<M: Machine>(deployment: &Deployment<M>, options: &[Options]) -> Vec<Handle<M>> {
     for options in options {
@@ -93,4 +95,39 @@ fn pbft_signs_over_plain_udp_and_survives_the_loss_of_its_primary() {
     nodes[2].shutdown().unwrap();
     let restarted = deployment.start(&options[2], Udp::bind).unwrap();
     assert_eq!(restarted.call(pbft::Operation::Read).wait(), Ok(11));
+}
+
+#[test]
+fn a_replica_of_the_full_pbft_catches_up_although_no_client_calls() {
+    let folder = TempDir::new().unwrap();
+    let mut options = cluster(4, folder.path());
+    add_keys(&mut options);
+    let deployment = Deployment::signing("pbft", Pbft::deployed);
+    let mut nodes = bootstrap_all(&deployment, &options);
+    nodes[3].shutdown().unwrap();
+
+    // The others pass a checkpoint, whose state takes several datagrams, and execute a few more.
+    let value = "v".repeat(4_000);
+    for key in 0..32 {
+        let put = Operation::Put {
+            key: key.to_string(),
+            value: value.clone(),
+        };
+        assert_eq!(nodes[key % 3].call(put).wait(), Ok(Reply::Done));
+    }
+
+    // On a busy machine the replica may suspect the primary alone, and then gets no further than
+    // the checkpoint. So this waits only for that.
+    nodes[3] = deployment.start(&options[3], Udp::bind).unwrap();
+    let deadline = Instant::now() + PATIENCE;
+    let count_keys = || nodes[3].inspect(|state, _| state.durable.service.values.len());
+    while count_keys().wait().unwrap() < 16 {
+        assert!(Instant::now() < deadline, "the replica stays behind");
+        thread::sleep(ms(20));
+    }
+
+    // From now on the replica is needed for a quorum.
+    nodes[0].shutdown().unwrap();
+    let get = Operation::Get { key: "31".into() };
+    assert_eq!(nodes[3].call(get).wait(), Ok(Reply::Value(Some(value))));
 }

@@ -1,4 +1,4 @@
-//! What stops a node. `Rig::failing_turn` checks that nothing of the last turn has left.
+//! Failures that stop a node. `Rig::failing_turn` checks that nothing of the last turn has left.
 
 use quorate_machine::NodeId;
 use quorate_udp::{CallError, Stop, Udp};

@@ -175,7 +175,7 @@ impl Calls for Puppet {
     }
 
     /// A call is repeated if it has several answers.
-    fn is_retryable(call: &Call) -> bool {
+    fn is_retryable(&self, call: &Call) -> bool {
         matches!(&call.actions[..], [Action::Answer(answers)] if answers.len() > 1)
     }
 }

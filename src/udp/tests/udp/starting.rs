@@ -1,4 +1,4 @@
-//! What a node starts from, and what it refuses.
+//! The journals, options and keys with which a node starts, and those that it refuses.
 
 use std::net::UdpSocket;
 use std::sync::{Arc, Mutex};

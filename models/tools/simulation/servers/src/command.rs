@@ -41,7 +41,7 @@ enum Command {
     /// Runs the nodes as processes on this host, and kills, pauses and partitions them
     Nemesis {
         /// The time for which faults are injected. Each kind is injected at least once
-        #[arg(long = "minutes", value_name = "MINUTES", default_value = "1", value_parser = minutes)]
+        #[arg(long = "minutes", value_name = "N", default_value = "1", value_parser = minutes)]
         time: Duration,
     },
 }

@@ -37,8 +37,8 @@ const IDLE_PARTITIONS_MAX: u64 = 10;
 /// A run passes if the replies fit the workload's model, no node ends by itself, and every client
 /// completes five requests after each fault. However short it is, it has each kind of fault.
 ///
-/// A killed process loses nothing that it has written, so only the [`Simulation`](crate::Simulation)
-/// can find a missing flush.
+/// A killed process loses nothing that it has written, so only the
+/// [`Simulation`](crate::Simulation) can find a missing flush.
 pub struct Nemesis {
     program: PathBuf,
     init_arguments: Vec<String>,
@@ -52,7 +52,7 @@ pub struct Nemesis {
 #[derive(Debug, thiserror::Error)]
 pub enum NemesisError {
     /// The cluster has failed.
-    #[error("{excerpt}{violation}\nThe history, the logs and the journals are in {}", kept.display())]
+    #[error("{excerpt}{violation}\nThe history, logs and journals are in {}", kept.display())]
     Failed {
         /// The check that failed.
         violation: Violation,

@@ -126,7 +126,7 @@ impl Simulation {
         self
     }
 
-    /// Makes one run for each seed, until one fails. In one build, a seed always gives the same run.
+    /// Makes one run for each seed, until one fails. In one build, a seed gives the same run.
     ///
     /// # Errors
     ///

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::fmt::{self, Display};
 use std::ops::{AddAssign, Index};
 
-/// An event that is counted in [`Totals`]. A fault counts when it hits, not when it is planned.
+/// An event that is counted in [`Totals`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Count {
     /// A simulated run met a fault, and had a reply before the faults ended.
