@@ -277,7 +277,8 @@ fn the_keys_of_the_database_move_with_its_ring() {
             await_reply(&cluster, 0, change, "Done");
             eventually(&format!("the ring is {ring}"), || {
                 let row = &cluster.status()[1];
-                (row["ring"].to_string() == ring && row["ring_step"] == "Settled").then_some(())
+                let shown = row["ring"].to_string();
+                (shown == ring && row["ring_step"] == "Settled").then_some(())
             });
         }
         cluster.kill(0);
@@ -316,7 +317,7 @@ fn a_journal_is_refused_under_other_parameters() {
     for (protocol, setting) in [("register", "read_quorum"), ("database", "spares")] {
         let cluster = Cluster::init(2, &format!("--protocol {protocol}"));
         cluster.edit(0, |config| {
-            drop(config.settings.insert(setting.into(), 1.into()))
+            config.settings.insert(setting.into(), 1.into());
         });
         cluster.expect("serve --config c/n0.toml", 1, "other members or parameters");
     }

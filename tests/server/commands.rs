@@ -179,7 +179,7 @@ fn a_command_never_goes_to_a_node_of_another_cluster() {
     let other = Cluster::start(1, "");
     let cluster = Cluster::init(1, "");
     cluster.edit(0, |config| {
-        config.peers[0].clients = other.config(0).peers.remove(0).clients
+        config.peers[0].clients = other.config(0).peers.remove(0).clients;
     });
     cluster.call("Put a b", 1, "that is n0 of cluster");
     assert_eq!(other.request(0, "GET a"), Ok(None));

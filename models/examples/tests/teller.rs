@@ -1,6 +1,5 @@
 //! The embedded bank on its second day: restarts, a new release and an upgrade.
 
-use std::fs;
 use std::io::{BufRead as _, BufReader, Write as _};
 use std::process::{Child, Command, Stdio};
 use std::sync::Arc;

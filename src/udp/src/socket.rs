@@ -15,7 +15,7 @@ const BUFFER_BYTES: usize = 4 << 20;
 /// A non-blocking UDP socket.
 #[derive(Debug)]
 pub struct Socket {
-    socket: mio::net::UdpSocket,
+    inner: mio::net::UdpSocket,
     poll: Poll,
     events: Events,
     waker: Waker,
@@ -50,7 +50,7 @@ impl Socket {
         registry.register(&mut socket, Token(0), Interest::READABLE)?;
         let waker = Arc::new(PollWaker(mio::Waker::new(registry, Token(1))?));
         Ok(Self {
-            socket,
+            inner: socket,
             poll,
             events: Events::with_capacity(2),
             waker: waker.into(),
@@ -60,7 +60,7 @@ impl Socket {
 
     /// Sends a datagram. An error, such as a full buffer or a missing route, is a lost datagram.
     pub fn send(&self, datagram: &[u8], to: SocketAddr) {
-        if let Err(error) = self.socket.send_to(datagram, to) {
+        if let Err(error) = self.inner.send_to(datagram, to) {
             tracing::debug!(%to, %error, "a datagram was not sent");
         }
     }
@@ -78,7 +78,7 @@ impl Socket {
             ErrorKind::ConnectionRefused,
             ErrorKind::ConnectionReset,
         ];
-        let received = self.socket.recv_from(buffer);
+        let received = self.inner.recv_from(buffer);
         self.is_drained = matches!(&received, Err(error) if error.kind() == ErrorKind::WouldBlock);
         match received {
             Err(error) if passing.contains(&error.kind()) => Ok(None),

@@ -27,11 +27,11 @@ fn a_failed_flush_stops_the_node() {
 #[test]
 fn a_message_that_cannot_be_read_back_stops_its_sender() {
     let lossy = |value| Action::Send(NodeId(1), Message::Lossy(value));
-    let stop = stop_by(&mut Rig::new(), lossy(Some(None)));
+    let stop = stop_by(&mut Rig::new(), lossy(Some(())));
     assert!(matches!(stop, Stop::Unencodable(_)));
 
     let mut twin = Rig::new();
-    twin.tell([lossy(Some(Some(0)))]);
+    twin.tell([lossy(None)]);
     twin.turn();
 }
 

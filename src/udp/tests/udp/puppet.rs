@@ -37,8 +37,8 @@ pub(crate) enum Action {
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub(crate) enum Message {
     Text(String),
-    /// `Some(None)` does not survive its encoding.
-    Lossy(Option<Option<u8>>),
+    /// `Some(())` does not survive its encoding.
+    Lossy(Option<()>),
 }
 
 pub(crate) fn send(to: u64, text: &str) -> Action {

@@ -2,8 +2,8 @@
 //!
 //! - A [`Simulation`] runs the adapter's event loop and journal in one thread, on a simulated
 //!   network, disk and clock. A seed determines its faults, so a failure can be repeated.
-//! - The [`Nemesis`] runs the server's processes, with real sockets and files, and kills, pauses and
-//!   partitions them.
+//! - The [`Nemesis`] runs the server's processes, with real sockets and files, and kills, pauses
+//!   and partitions them.
 //!
 //! Both check that the replies are linearizable, and count what has happened, so that a run without
 //! faults or replies is no pass. Neither knows any protocol. A user's program has them as the
