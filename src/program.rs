@@ -195,7 +195,7 @@ fn deploy<M: Answers>(
     let parser = fault_command::add_commands(command::add_commands(parser(&suites), &services));
     let matches = parser.clone().get_matches();
     if matches!(matches.subcommand_name(), Some("serve" | "nemesis"))
-        && let Err(refusal) = suites[0].require_runtime_network()
+        && let Err(refusal) = suites[0].require_deployed_network()
     {
         return command::fail(&Failure::invalid(refusal));
     }

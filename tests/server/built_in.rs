@@ -322,3 +322,20 @@ fn a_journal_is_refused_under_other_parameters() {
         cluster.expect("serve --config c/n0.toml", 1, "other members or parameters");
     }
 }
+
+#[test]
+fn pbft_counts_with_one_replica_down() {
+    let mut cluster = Cluster::init(4, "--protocol pbft");
+    (0..3).for_each(|id| cluster.serve(id));
+    let long = format!("SET n {}", "v".repeat(5_000));
+    dialogue(
+        &cluster,
+        &[
+            ("INCR n", "1"),
+            (&long, "ERR a key and its values have at most"),
+            ("INCR n", "2"),
+            ("DEL n", "1"),
+            ("DEL n", "0"),
+        ],
+    );
+}

@@ -77,7 +77,7 @@ impl Suite {
     /// # Errors
     ///
     /// If the protocol has worlds, and all of them assume a network with stronger guarantees.
-    pub fn require_runtime_network(&self) -> Result<(), KinderNetwork> {
+    pub fn require_deployed_network(&self) -> Result<(), KinderNetwork> {
         let mut networks = self.worlds.iter().map(|it| it.world().chosen_network());
         match networks.next() {
             Some(checked) if checked.has_queues() && networks.all(Network::has_queues) => {

@@ -7,7 +7,6 @@ use quorate_consensus::pbft::Pbft;
 use quorate_consensus::raft::server::{Request, Server};
 use quorate_consensus::raft::{Operation, Reply};
 use quorate_machine::Machine;
-use quorate_papers::pbft;
 use quorate_udp::{Deployment, Handle, Options, Udp};
 use tempfile::TempDir;
 
@@ -80,25 +79,7 @@ fn concurrent_blocking_and_async_calls_each_get_their_own_reply() {
 }
 
 #[test]
-fn pbft_signs_over_plain_udp_and_survives_the_loss_of_its_primary() {
-    let folder = TempDir::new().unwrap();
-    let mut options = cluster(4, folder.path());
-    add_keys(&mut options);
-    let deployment = Deployment::protocol("pbft", &pbft::Pbft);
-    let nodes = bootstrap_all(&deployment, &options);
-    assert_eq!(nodes[1].call(pbft::Operation::Add(1)).wait(), Ok(1));
-
-    // The others need a view change, and from then on each of them is needed for a quorum.
-    nodes[0].shutdown().unwrap();
-    assert_eq!(nodes[3].call(pbft::Operation::Add(10)).wait(), Ok(11));
-
-    nodes[2].shutdown().unwrap();
-    let restarted = deployment.start(&options[2], Udp::bind).unwrap();
-    assert_eq!(restarted.call(pbft::Operation::Read).wait(), Ok(11));
-}
-
-#[test]
-fn a_replica_of_the_full_pbft_catches_up_although_no_client_calls() {
+fn pbft_signs_over_plain_udp_and_a_replica_catches_up_although_no_client_calls() {
     let folder = TempDir::new().unwrap();
     let mut options = cluster(4, folder.path());
     add_keys(&mut options);

@@ -302,7 +302,7 @@ fn sending_in_the_order_of_ids_breaks_symmetry_only_on_ordered_links() {
 fn only_a_world_on_the_default_network_allows_serving() {
     let serves = |network, other: Option<Check>| {
         let protocol = check::Suite::new(with_guarantees(2, network).into(), other);
-        protocol.require_runtime_network().is_ok()
+        protocol.require_deployed_network().is_ok()
     };
     let harsh = || with_guarantees(2, Network::Repeating);
     assert!(serves(Network::Repeating, None));
