@@ -50,6 +50,8 @@ fn init_explains_a_bad_flag_and_leaves_nothing_behind() {
             "--host 127.0.0.1:7 --host 127.0.0.1:7",
             "a host and port of its own",
         ),
+        ("--host 127.0.0.1 --host ::1", "IPv4 or IPv6"),
+        ("--clients 127.0.0.1:7 --clients 127.0.0.1:7", "client port"),
         ("--host 127.0.0.1:x", "cannot resolve"),
         ("--set snapshots=1", "there is no field `snapshots`"),
         ("--set snapshot_entries=many", "expected u32"),
@@ -211,7 +213,7 @@ fn a_signal_stops_a_node_cleanly_while_clients_are_connected() {
 fn a_node_whose_disk_fails_ends_the_process_with_the_reason() {
     let mut cluster = Cluster::init(1, "");
     let mut limited = Command::new("sh");
-    let script = r#"trap '' XFSZ; ulimit -f 8192; exec "$0" serve --config "$1""#;
+    let script = r#"ulimit -f 8192; exec "$0" serve --config "$1""#;
     limited
         .args(["-c", script, QUORATE])
         .arg(cluster.path("n0.toml"));

@@ -40,6 +40,9 @@ fn a_lost_disk_is_replaced_by_a_new_node_at_the_same_address() {
     fs::remove_dir_all(cluster.path("n1")).unwrap();
     let address = cluster.config(1).peers.remove(1).address;
     cluster.expect(&add_line(&address, 200), 2, "remove n1 first");
+    let taken = cluster.config(0).peers.remove(0).clients;
+    let line = format!("member add --host {} --clients {taken}", free_address());
+    cluster.expect(&format!("{line} --config c/n0.toml"), 2, "client port");
     cluster.expect(
         "member remove 7 --config c/n0.toml",
         2,

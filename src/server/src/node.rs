@@ -3,10 +3,11 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use quorate_journal::Problem;
 use quorate_machine::NodeId;
 use quorate_protocols::consensus::raft::{MemberChange, Membership};
 use quorate_quic::Quic;
-use quorate_udp::{Options, PublicKey, Statistics};
+use quorate_udp::{Options, PublicKey, StartError, Statistics};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
@@ -76,7 +77,7 @@ impl Node {
         };
         let running = service
             .start(&present.options()?, &mut bind)
-            .map_err(|error| Failure::Failed(error.to_string()))?;
+            .map_err(explain_start)?;
         Ok(Self {
             config,
             running,
@@ -210,6 +211,17 @@ impl Node {
         }
         Ok(())
     }
+}
+
+/// The journal's advice names no command, since it is also meant for users of the library.
+fn explain_start(error: StartError) -> Failure {
+    let is_lost = matches!(&error, StartError::Journal(journal) if matches!(
+        journal.problem,
+        Problem::Missing | Problem::MissingFile | Problem::Damaged { .. } | Problem::OlderFormat(_)
+    ));
+    let commands = "\n`init` bootstraps a new cluster. In a cluster of Raft, `member remove` and \
+        then `member add` replace a node that has lost its journal.";
+    Failure::Failed(format!("{error}{}", if is_lost { commands } else { "" }))
 }
 
 pub(crate) fn unknown_command(name: &str) -> Failure {

@@ -1,7 +1,7 @@
 //! Parses the words of `CALL` into a value. The type decides how each word is read.
 
-use std::collections::VecDeque;
-use std::fmt::Display;
+use std::collections::{BTreeSet, VecDeque};
+use std::fmt::{self, Display};
 use std::str::FromStr;
 
 use quorate_machine::CallId;
@@ -105,7 +105,64 @@ pub(crate) fn parse_table<T: DeserializeOwned>(table: &toml::Table) -> Result<T,
 
 fn json(text: &str) -> Result<Value, Error> {
     serde_json::from_str(text)
+        .and_then(|UniqueKeys| serde_json::from_str(text))
         .map_err(|error| Error::custom(format!("expected JSON, found `{text}`: {error}")))
+}
+
+/// Any JSON in which no object has a key twice. A [`Value`] would keep only the last entry.
+struct UniqueKeys;
+
+impl<'de> serde::Deserialize<'de> for UniqueKeys {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        deserializer.deserialize_any(Self)
+    }
+}
+
+impl<'de> Visitor<'de> for UniqueKeys {
+    type Value = Self;
+
+    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("JSON")
+    }
+
+    fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<Self, A::Error> {
+        let mut keys = BTreeSet::new();
+        while let Some((key, Self)) = map.next_entry::<String, Self>()? {
+            if let Some(key) = keys.replace(key) {
+                return Err(A::Error::custom(format!("the key `{key}` occurs twice")));
+            }
+        }
+        Ok(self)
+    }
+
+    fn visit_seq<A: SeqAccess<'de>>(self, mut list: A) -> Result<Self, A::Error> {
+        while let Some(Self) = list.next_element()? {}
+        Ok(self)
+    }
+
+    fn visit_unit<E>(self) -> Result<Self, E> {
+        Ok(self)
+    }
+
+    fn visit_bool<E>(self, _: bool) -> Result<Self, E> {
+        Ok(self)
+    }
+
+    fn visit_i64<E>(self, _: i64) -> Result<Self, E> {
+        Ok(self)
+    }
+
+    fn visit_u64<E>(self, _: u64) -> Result<Self, E> {
+        Ok(self)
+    }
+
+    fn visit_f64<E>(self, _: f64) -> Result<Self, E> {
+        Ok(self)
+    }
+
+    fn visit_str<E>(self, _: &str) -> Result<Self, E> {
+        Ok(self)
+    }
 }
 
 fn listed(names: &[&str]) -> String {
@@ -654,5 +711,17 @@ mod tests {
             let failure = parse(line).unwrap_err();
             assert!(failure.reason().contains(expected), "{line}: {failure}");
         }
+    }
+
+    #[test]
+    fn json_with_a_repeated_key_is_refused_at_any_depth() {
+        for text in [
+            r#"{"1":1,"1":2}"#,
+            r#"{"1":1,"\u0031":2}"#,
+            r#"[0,{"a":{"x":1,"y":2,"x":1}}]"#,
+        ] {
+            assert!(json(text).unwrap_err().to_string().contains("twice"));
+        }
+        assert!(json(r#"[{"a":{"a":null}},{"a":[true,-1,1,0.5,"a"]}]"#).is_ok());
     }
 }

@@ -61,6 +61,8 @@ pub(crate) struct Signals {
 struct InProgress<M: Machine> {
     ids: CallIds,
     respond: Respond<M::Event>,
+    /// The start of the latest attempt.
+    tried_at: Duration,
     expires_at: Duration,
     /// The call, if it may be repeated.
     retry: Option<M::Call>,
@@ -159,6 +161,7 @@ impl<M: Machine> Callers<M> {
                     let in_progress = InProgress {
                         ids,
                         respond,
+                        tried_at: now,
                         expires_at: now.saturating_add(self.timeout),
                         retry: is_retryable(machine, &call).then(|| call.clone()),
                         is_uncertain: false,
@@ -213,8 +216,17 @@ impl<M: Machine> Callers<M> {
             return;
         };
         let retry_at = now + RETRY_PAUSE;
-        if *answer != Answer::Reply(()) && call.retry.is_some() && retry_at < call.expires_at {
-            call.is_uncertain |= *answer == Answer::Unknown;
+        call.is_uncertain |= *answer == Answer::Unknown;
+        // An attempt that the timeout cuts short would turn a refusal into an unknown outcome. So
+        // after only refusals, there must be time for another attempt that takes as long.
+        let time_needed = if call.is_uncertain {
+            Duration::ZERO
+        } else {
+            now.saturating_sub(call.tried_at)
+        };
+        let has_time = retry_at + time_needed < call.expires_at;
+        if *answer != Answer::Reply(()) && call.retry.is_some() && has_time {
+            call.tried_at = retry_at;
             self.deadlines.set(id, retry_at);
         } else if *answer == Answer::Refused && call.is_uncertain {
             self.finish(id, Err(CallError::Unknown));

@@ -89,9 +89,9 @@ impl<M: Machine> Handle<M> {
     /// Makes a client request, which takes effect at most once.
     ///
     /// If the protocol [recognises retries](Calls::is_retryable), as Raft does, the node chooses a
-    /// request id and repeats the request until there is a reply or [`Options::call_timeout`] has
-    /// passed. A second `call` is a new request, so after [`CallError::Unknown`] make one only if
-    /// executing both does no harm.
+    /// request id and repeats the request until there is a reply, or no time is left of
+    /// [`Options::call_timeout`]. A second `call` is a new request, so after [`CallError::Unknown`]
+    /// make one only if executing both does no harm.
     pub fn call(&self, request: M::Request) -> Pending<M::Reply>
     where
         M: Calls<Request: Send, Reply: Send>,

@@ -13,7 +13,7 @@ The words are the name of a call and then its fields, such as `Put colour blue`.
 the type of its field. `null` is an absent option, and lists and maps are JSON. `@json TEXT` gives \
 the whole call as JSON. Without words, the error lists the protocol's calls.
 
-`@upgrade VERSION` converts a replicated state machine, once all nodes run the new program.
+`@upgrade VERSION` converts a state machine of your own, once all nodes run the new program.
 
 Exit status:
   0  the call succeeded

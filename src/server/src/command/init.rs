@@ -50,7 +50,8 @@ impl Init {
             .map(|(id, (at, secret))| peer(id, self.hosts.get(at), self.clients.get(at), secret))
             .collect();
         let mut is_exposed = false;
-        for peer in &peers {
+        for (place, peer) in peers.iter().enumerate() {
+            check_addresses(peer, &peers[..place])?;
             is_exposed |= !resolve(&peer.clients)?.ip().is_loopback();
         }
         let first = Config {
@@ -153,7 +154,7 @@ impl Init {
 }
 
 pub(super) const MOVE_ADVICE: &str = "\
-For a node N on another host, copy nN.toml there, and move nN.key and the directory nN. Keep no
+For a node N on another host, move nN.toml, nN.key and the directory nN there. Keep no
 copy of that directory: a node that starts from it again has forgotten what it acknowledged.";
 
 /// Removes the files of an `init` that has failed.
@@ -190,9 +191,39 @@ pub(super) fn peer(
     Peer {
         id,
         address: with_port(host, FIRST_PORT + id),
-        clients: with_port(clients, FIRST_CLIENT_PORT + id),
+        clients: client_address(id, clients),
         key: secret.public().to_string(),
     }
+}
+
+pub(super) fn client_address(id: u64, given: Option<&String>) -> String {
+    with_port(given, FIRST_CLIENT_PORT + id)
+}
+
+/// Refuses a node that could not reach one of the `others`, or could not listen beside it.
+pub(super) fn check_addresses(new: &Peer, others: &[Peer]) -> Result<(), Failure> {
+    let host = resolve(&new.address)?.ip();
+    let clients = resolve(&new.clients)?;
+    for other in others {
+        let id = other.id;
+        // A node that is gone for good may no longer have a name.
+        let Ok(other_host) = resolve(&other.address).map(|address| address.ip()) else {
+            continue;
+        };
+        if host.is_ipv4() != other_host.is_ipv4() {
+            return Err(Failure::Invalid(format!(
+                "{host} cannot reach n{id} at {other_host}: use IPv4 or IPv6 for all nodes"
+            )));
+        }
+        // Each host has a loopback interface of its own.
+        let is_beside = host == other_host || host.is_loopback() || !clients.ip().is_loopback();
+        if is_beside && resolve(&other.clients).ok() == Some(clients) {
+            return Err(Failure::Invalid(format!(
+                "n{id} has the client port {clients} already: choose another with --clients"
+            )));
+        }
+    }
+    Ok(())
 }
 
 fn with_port(host: Option<&String>, port: u64) -> String {

@@ -120,6 +120,16 @@ impl Change {
             draft.peer(id).filter(|peer| has_address(peer)).cloned()
         });
         let listed = self.cluster.peers().into_iter().find(has_address);
+        if let Some(peer) = drafted.as_ref().or(listed.as_ref())
+            && clients.is_some()
+            && init::client_address(peer.id, clients) != peer.clients
+        {
+            let Peer { id, clients, .. } = peer;
+            return Err(Failure::Invalid(format!(
+                "n{id} has the address {address}, with the client port {clients}: give that port, \
+                 or remove n{id} first"
+            )));
+        }
         let id = match (drafted, listed) {
             (Some(peer), _) => self.admit(peer, service)?,
             (None, Some(Peer { id, .. })) if id < self.cluster.config.founders as u64 => {
@@ -162,6 +172,7 @@ impl Change {
         let id = id.ok_or(Failure::invalid("all 64 ids are used up"))?;
         let secret = init::secret()?;
         let peer = init::peer(id, Some(host), clients, &secret);
+        init::check_addresses(&peer, &peers.into_values().collect::<Vec<_>>())?;
         if config.password_file.is_none() && !resolve(&peer.clients)?.ip().is_loopback() {
             let advice = "give all nodes a `password_file` first";
             return Err(Failure::invalid(format!(

@@ -7,7 +7,7 @@ use std::thread;
 use std::time::Duration;
 
 use clap::Args;
-use signal_hook::consts::{SIGINT, SIGTERM};
+use signal_hook::consts::{SIGINT, SIGTERM, SIGXFSZ};
 use signal_hook::iterator::Signals;
 use tracing::level_filters::LevelFilter;
 use tracing_appender::non_blocking::{NonBlockingBuilder, WorkerGuard};
@@ -56,6 +56,9 @@ impl Serve {
         );
 
         let _log = start_log(self.log);
+        // With a handler, a write beyond `ulimit -f` fails with an error that the node can report.
+        // Without one, the signal kills the process.
+        let _ = signal_hook::flag::register(SIGXFSZ, Arc::default());
         let bind = |address| {
             TcpListener::bind(address)
                 .map_err(|error| Failure::Failed(format!("cannot listen on {address}: {error}")))

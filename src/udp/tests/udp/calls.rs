@@ -51,6 +51,19 @@ fn a_refusal_after_an_unknown_outcome_is_no_failure() {
     );
 }
 
+/// A node of Raft without a leader refuses a call only after more than half of the timeout.
+#[test]
+fn a_slow_refusal_is_not_retried_into_an_unknown_outcome() {
+    for (attempt_ms, expected) in [(2700, Err(CallError::Refused)), (2000, Ok(()))] {
+        let mut rig = Rig::new();
+        let answers = Action::Answer(vec![Refused, Reply(())]);
+        let pending = rig.handle.call(vec![answers, Action::Take(attempt_ms)]);
+        rig.turn();
+        rig.turn_after(ms(20));
+        assert_eq!(pending.try_wait(), Some(expected));
+    }
+}
+
 #[test]
 fn an_unanswered_call_times_out_as_unknown() {
     let mut rig = Rig::new();

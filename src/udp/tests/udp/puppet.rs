@@ -26,6 +26,8 @@ pub(crate) enum Action {
     CancelTimer(u64),
     /// Gives the first of these answers to the call's first attempt, and so on.
     Answer(Vec<Answer<()>>),
+    /// Lets this many milliseconds pass.
+    Take(u64),
     Choose,
     Panic,
     BreakInvariant,
@@ -102,6 +104,7 @@ impl Machine for Puppet {
                     let answer = answers[attempt.min(answers.len() - 1)].clone();
                     out.emit(Event::Answered(call.id.unwrap(), answer));
                 }
+                Action::Take(time) => rig::pass(ms(time)),
                 Action::Choose => {
                     let outcome = out.choose(1_000_000);
                     out.emit(Event::Chose(outcome));
@@ -176,7 +179,7 @@ impl Calls for Puppet {
 
     /// A call is repeated if it has several answers.
     fn is_retryable(&self, call: &Call) -> bool {
-        matches!(&call.actions[..], [Action::Answer(answers)] if answers.len() > 1)
+        matches!(&call.actions[..], [Action::Answer(answers), ..] if answers.len() > 1)
     }
 }
 
