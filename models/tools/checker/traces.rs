@@ -7,6 +7,5 @@ pub(crate) mod good_run;
 pub(crate) mod members;
 pub(crate) mod order;
 pub(crate) mod origin;
-pub mod replay;
 pub mod saved_trace;
 pub mod trace;

@@ -267,9 +267,8 @@ pub(super) fn refuse_naming_options(
     ))
 }
 
-/// The [`parser`](crate::cli::parser) for a program that has its own command `replay`, and passes
-/// traces on to [`replay_traces`](crate::tooling::replay_traces).
-pub fn parser_without_replay(registry: &[Suite]) -> clap::Command {
+/// The [`parser`](crate::cli::parser) without `replay`, whose arguments name files and no protocol.
+pub(crate) fn parser_without_replay(registry: &[Suite]) -> clap::Command {
     let parser = Arguments::command().name(program()).bin_name(program());
     let parser = with_naming_options(with_examples(parser, program(), registry));
     let [only] = registry else {

@@ -18,7 +18,7 @@ const DIFFERS: u8 = 3;
 
 /// The reason why a saved counterexample cannot be opened.
 #[derive(Debug, thiserror::Error)]
-pub enum OpenError {
+pub(crate) enum OpenError {
     /// The file cannot be read.
     #[error("cannot read {}: {error}", path.display())]
     Read {
@@ -58,7 +58,7 @@ impl From<OpenError> for String {
 }
 
 /// True if an argument names a saved counterexample.
-pub fn is_trace(argument: &Path) -> bool {
+pub(crate) fn is_trace(argument: &Path) -> bool {
     argument.extension().is_some_and(|it| it == "txt")
 }
 
@@ -137,7 +137,7 @@ pub(super) fn warn_of_changes(replayed: &Replayed) {
 /// # Errors
 ///
 /// If a file cannot be read, or is no trace of a world in the registry.
-pub fn replay_traces(registry: &[Suite], files: &[PathBuf]) -> Result<ExitCode, OpenError> {
+pub(crate) fn replay_traces(registry: &[Suite], files: &[PathBuf]) -> Result<ExitCode, OpenError> {
     let mut endings = Vec::new();
     for file in files {
         let (_, replayed) = open(registry, file)?;

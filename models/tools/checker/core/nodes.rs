@@ -5,7 +5,6 @@
 
 pub(crate) mod bound_reports;
 pub mod bounds;
-pub(crate) mod byte_machine;
 pub mod clocks;
 pub(crate) mod input;
 pub(crate) mod node;

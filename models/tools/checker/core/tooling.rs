@@ -40,9 +40,6 @@ pub use crate::nodes::panics::{Panic, guarded, quietly};
 pub use crate::nodes::watchdog::resident_megabytes;
 pub use crate::steps::inspector::SAMPLES;
 
-// A machine for the real processes that replay a counterexample.
-pub use crate::nodes::byte_machine::{Bytes, EncodedMachine, EncodedOutput, LocalInput, Stepped};
-
 // The engine's containers, for their tests.
 pub use crate::engine::storage::level::Level;
 pub use crate::engine::storage::table::Table;

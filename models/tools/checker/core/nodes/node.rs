@@ -109,7 +109,6 @@ trait ErasedNode: Any + Send + Sync {
     fn timers(&self) -> Vec<AnyValue>;
     fn crashed(&self) -> Option<AnyNode>;
     fn print(&self) -> Printed;
-    fn encode(&self) -> Option<[Vec<u8>; 2]>;
     fn parts(&self) -> [&dyn Debug; 2];
     fn durable_fingerprint(&self) -> u64;
     fn equal_parts(&self, other: &AnyNode) -> [bool; 2];
@@ -170,16 +169,6 @@ impl<M: Machine> ErasedNode for Hashed<NodeState<M>> {
             NodeState::Down { durable, unflushed } => printed(Down, &[durable, unflushed]),
             NodeState::Byzantine => printed(Byzantine, &[]),
         }
-    }
-
-    fn encode(&self) -> Option<[Vec<u8>; 2]> {
-        let durable = self.value.durable()?;
-        let state = self.value.up().map(|up| (&up.durable, &up.volatile));
-        let state = state.map(|state| crate::values::value::encode(&state));
-        Some([
-            crate::values::value::encode(durable),
-            state.unwrap_or_default(),
-        ])
     }
 
     fn parts(&self) -> [&dyn Debug; 2] {
@@ -321,12 +310,6 @@ impl AnyNode {
 
     pub(crate) fn print(&self) -> Printed {
         self.0.print()
-    }
-
-    /// The encodings of the durable state and of the whole state. The second is empty if the node
-    /// is down. Returns `None` for a Byzantine node.
-    pub fn encode(&self) -> Option<[Vec<u8>; 2]> {
-        self.0.encode()
     }
 
     /// The encodings of the durable and of the volatile state. A part that the node lacks, or that
@@ -507,8 +490,6 @@ pub(crate) trait AnyMachine: Any + Send + Sync {
     fn still_holds(&self, before: &AnyNode, after: &AnyNode) -> bool;
     /// The range of delays of a timer: see [`Machine::delay`].
     fn delay(&self, timer: &AnyValue) -> Range<Duration>;
-    /// The machine for a process that replays a trace.
-    fn encoded_machine(&self) -> Arc<dyn crate::nodes::byte_machine::EncodedMachine>;
 }
 
 impl<M: Machine> AnyMachine for M {
@@ -562,10 +543,6 @@ impl<M: Machine> AnyMachine for M {
     fn delay(&self, timer: &AnyValue) -> Range<Duration> {
         let _running = Running::new(Code::Delay);
         Machine::delay(self, timer.typed())
-    }
-
-    fn encoded_machine(&self) -> Arc<dyn crate::nodes::byte_machine::EncodedMachine> {
-        Arc::new(self.clone())
     }
 }
 

@@ -11,7 +11,6 @@ use std::time::Duration;
 
 use quorate_machine::NodeId;
 
-use crate::nodes::byte_machine::EncodedMachine;
 use crate::nodes::input::{NodeInput, Outcomes};
 use crate::nodes::node::{AnyMachine, AnyNode, Detail, DiskModel, Effect};
 use crate::values::value::AnyValue;
@@ -108,9 +107,5 @@ impl AnyMachine for Without {
 
     fn delay(&self, timer: &AnyValue) -> Range<Duration> {
         self.run(|| self.machine.delay(timer))
-    }
-
-    fn encoded_machine(&self) -> Arc<dyn EncodedMachine> {
-        self.machine.encoded_machine()
     }
 }

@@ -148,11 +148,6 @@ impl<T: quorate_machine::Value> Erased for T {
     }
 }
 
-/// The encoding of a value on the wire and in journals.
-pub(crate) fn encode(value: &impl serde::Serialize) -> Vec<u8> {
-    encoding(value).expect(ENCODABLE)
-}
-
 /// A search tests this before it encodes a value. In a simulation, this panic is the test.
 const ENCODABLE: &str = "plain data can be encoded";
 

@@ -11,7 +11,6 @@ use quorate_machine::encoding::Unencodable;
 use quorate_machine::{Machine, NodeId, NodeSet};
 
 use crate::faults::budget::Faults;
-use crate::nodes::byte_machine::EncodedMachine;
 use crate::nodes::node::{AnyMachine, AnyNode};
 use crate::nodes::suspension::{Part, without};
 use crate::properties::promise::Promise;
@@ -460,13 +459,6 @@ impl AnyWorld {
     /// The machine of the first node, if it is of this type.
     pub fn first_machine<M: Machine>(&self) -> Option<&M> {
         (&**self.machines.first()? as &dyn Any).downcast_ref()
-    }
-
-    /// The machine of a node, for a process of `quorate-server-simulation` that replays a trace.
-    pub fn encoded_machine(&self, node: usize) -> Option<Arc<dyn EncodedMachine>> {
-        self.machines
-            .get(node)
-            .map(|machine| machine.encoded_machine())
     }
 }
 

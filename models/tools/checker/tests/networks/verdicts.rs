@@ -6,7 +6,7 @@ use quorate_checker::engine::{Workers, ignore_progress, search_with};
 use quorate_checker::error::{CheckError, Rule};
 use quorate_checker::prelude::*;
 use quorate_checker::saved_trace;
-use quorate_checker::tooling::{AnyWorld, replay};
+use quorate_checker::tooling::AnyWorld;
 use serde_json::json;
 
 use crate::{RELIABLE, RESETTING, exhaust};
@@ -203,7 +203,7 @@ It runs on ordered links with a budget of 1 reset.
     let without_states: String = lines.filter(|line| !line.contains("'s state: ")).collect();
     assert!(without_states.contains(steps), "{text}");
     let path = saved_trace::parse("stream", &world(), "no gap", text).unwrap();
-    assert_eq!(replay::script(&world(), &path).lines.len(), 2 + 4);
+    assert_eq!(path.len(), 4);
     assert!(saved_trace::parse("stream", &world().network(RELIABLE), "no gap", text).is_none());
     let data = json!(report);
     assert_eq!(data["network"], json!({ "kind": "ordered", "resets": 1 }));
