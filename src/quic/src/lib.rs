@@ -35,7 +35,11 @@
 //!
 //! # let sockets = [(); 3].map(|()| std::net::UdpSocket::bind("127.0.0.1:0").unwrap());
 //! # let addresses = sockets.map(|socket| socket.local_addr().unwrap());
-//! let raft = Deployment::machine("raft", Server::new);
+//! // By default, Raft refuses a command that would not fit a plain datagram.
+//! let raft = Deployment::machine("raft", |id, members| Server {
+//!     command_bytes_max: 4 << 20,
+//!     ..Server::new(id, members)
+//! });
 //! let mut nodes = Vec::new();
 //! for node in NodeSet::first(3) {
 //!     let mut options = Options::new(node, addresses, folder.join(node.to_string()));

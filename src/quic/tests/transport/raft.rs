@@ -10,7 +10,10 @@ use crate::network::{DEADLINE, cluster};
 #[test]
 fn raft_replicates_a_megabyte_value_to_a_node_that_was_down() {
     let data = tempfile::tempdir().unwrap();
-    let raft = Deployment::machine("raft", Server::new);
+    let raft = Deployment::machine("raft", |id, members| Server {
+        command_bytes_max: 4 << 20,
+        ..Server::new(id, members)
+    });
     let mut options = cluster::<3>();
     for options in &mut options {
         options.data = data.path().join(options.node.to_string());
