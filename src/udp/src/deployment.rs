@@ -116,6 +116,7 @@ impl<M: Machine> Deployment<M> {
     }
 
     /// Declares the settings on which all nodes must agree for ever, such as the sizes of quorums.
+    /// Their encodings are compared, so they must hold no hash table, whose order varies.
     #[must_use]
     pub fn parameters(mut self, parameters: &impl Serialize) -> Self {
         self.parameters = encode_unchecked(parameters);

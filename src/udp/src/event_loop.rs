@@ -275,9 +275,7 @@ impl<M: Machine> EventLoop<M> {
         let mut events = Vec::new();
         for output in outputs {
             match output {
-                Output::Send { to, message } if to != from => {
-                    messages.push((to, encode(&message).map_err(Stop::Unencodable)?));
-                }
+                Output::Send { to, message } if to != from => messages.push((to, message)),
                 Output::Send { message, .. } => {
                     self.own_messages.push(Input::Message { from, message });
                 }
@@ -291,8 +289,16 @@ impl<M: Machine> EventLoop<M> {
         }
         self.own_messages.truncate(OWN_MESSAGES_MAX);
 
-        for (to, bytes) in messages {
-            self.network.send(to, &bytes, now);
+        // A broadcast is encoded once. Nothing is sent until every message has its encoding.
+        let mut encoded = Vec::new();
+        for copies in messages.chunk_by(|(_, one), (_, next)| one == next) {
+            let (_, message) = &copies[0];
+            encoded.push((copies, encode(message).map_err(Stop::Unencodable)?));
+        }
+        for (copies, bytes) in encoded {
+            for (to, _) in copies {
+                self.network.send(*to, &bytes, now);
+            }
         }
         self.network.flush();
         self.callers.publish(events, now);
