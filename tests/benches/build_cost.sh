@@ -73,7 +73,7 @@ figure() { printf '%s: %.1f %s\n' "$@"; }
 result=0
 measure --shared cargo fetch
 if has_row own-protocol; then
-    measure --shared env -C models/examples cargo fetch
+    measure --shared env -C src/examples cargo fetch
 fi
 
 if has_row list; then
@@ -84,7 +84,7 @@ fi
 
 # The examples are outside the workspace, so they reuse nothing of that build.
 if has_row own-protocol; then
-    if measure --shared env -C models/examples cargo run --bin lock -- check; then
+    if measure --shared env -C src/examples cargo run --bin lock -- check; then
         figure "a protocol of your own, to the first verdict" "$cpu" "CPU s"
     else
         result=1
@@ -117,7 +117,7 @@ fi
 # This row comes last, since it changes the sources.
 if has_row rebuild; then
     measure --shared cargo build --bin model
-    file=src/protocols/consensus/raft/election.rs
+    file=src/protocols/src/consensus/raft/election.rs
     # Every world of Raft calls this function, and `black_box` keeps the optimiser from removing
     # the new lines.
     sed -i '/fn on_election_timeout(.*{$/a\

@@ -21,8 +21,8 @@ from page import BadPage, Command, Dependency, steps_of
 from terminal import Failure, Terminals, difference_from_page
 
 ROOT = Path(__file__).resolve().parents[2]
-BOOK = ROOT / "models/book"
-EXAMPLES = ROOT / "models/examples"
+BOOK = ROOT / "src/book"
+EXAMPLES = ROOT / "src/examples"
 DEPENDENCY = re.compile(r"^quorate = \{ workspace.*", re.M)
 COMPILES = re.compile(r"\bcargo (build|install|test)\b")
 # Several pages show these, and nothing on any page changes what they print. So they run once.

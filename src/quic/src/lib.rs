@@ -5,8 +5,8 @@
 //! ```
 //! use std::{error::Error, fs, path::Path};
 //!
-//! use quorate_consensus::raft::server::{Request, Server};
-//! use quorate_consensus::raft::Reply;
+//! use quorate_protocols::consensus::raft::server::{Request, Server};
+//! use quorate_protocols::consensus::raft::Reply;
 //! use quorate_machine::{NodeId, NodeSet};
 //! use quorate_quic::Quic;
 //! use quorate_udp::{Deployment, Keys, Options, SecretKey};

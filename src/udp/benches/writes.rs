@@ -15,9 +15,9 @@ use std::net::UdpSocket;
 use std::time::Instant;
 use std::{env, fs};
 
-use quorate_consensus::raft::server::{Request, Server};
-use quorate_consensus::raft::{Reply, Role};
 use quorate_machine::NodeId;
+use quorate_protocols::consensus::raft::server::{Request, Server};
+use quorate_protocols::consensus::raft::{Reply, Role};
 use quorate_udp::{Deployment, Handle, Options, Udp};
 
 type Outcome<T = ()> = Result<T, Box<dyn Error>>;

@@ -17,9 +17,9 @@ use std::path::Path;
 use std::process::{Child, ChildStdout, Command, ExitCode, Stdio};
 use std::time::Duration;
 
-use quorate_consensus::raft::Role;
-use quorate_consensus::raft::server::{Request, Server};
 use quorate_machine::NodeId;
+use quorate_protocols::consensus::raft::Role;
+use quorate_protocols::consensus::raft::server::{Request, Server};
 use quorate_udp::{Deployment, Options, Udp};
 
 type Outcome<T = ()> = Result<T, Box<dyn Error>>;

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Builds and tests models/examples as an outsider would: in an empty folder, against the packaged
+# Builds and tests src/examples as an outsider would: in an empty folder, against the packaged
 # crates. Prints the costs.
 #
 #   run.sh            builds and tests in a temporary folder
@@ -21,7 +21,7 @@ build() {
     export CARGO_BUILD_TARGET_DIR=$folder/target
     # The tutorial expects the build in the copy's own folder `target`.
     ln -s ../target target
-    cp -r "$root"/models/examples/{Cargo.*,*.rs,*.spec,*.proof,tests} .
+    cp -r "$root"/src/examples/{Cargo.*,*.rs,*.spec,*.proof,tests} .
     sed -i.old 's|path = "../.."|version = "*"|' Cargo.toml
     echo '[patch.crates-io]' >>Cargo.toml
     for crate in ../package/*.crate; do
@@ -35,7 +35,7 @@ build() {
     sed -i.old 's/world("lock", true)/&.except(RETURNS)/' lock.rs
     cargo build -q --bin lock
     measure "quorate: search, safety alone" states ../target/debug/lock check --no-subsumption
-    cp "$root/models/examples/lock.rs" .
+    cp "$root/src/examples/src/bin/lock.rs" .
 
     # The tests get both variants of two programs. Only these two are compiled twice.
     cargo build -q --bin chain --bin lock
@@ -57,9 +57,9 @@ compare() {
     cargo new -q "$folder/theirs"
     cd "$folder/theirs"
     cargo add -q stateright@=0.31.0
-    cp "$root/tests/benches/own_protocol/stateright_lock.rs" src/main.rs
+    cp "$root/tests/benches/own_protocol/stateright_lock.rs" src/server/src/main.rs
     measure "stateright: first build" cargo build -q --release
-    sed -i.old 's/2 \* client/client * 2/' src/main.rs
+    sed -i.old 's/2 \* client/client * 2/' src/server/src/main.rs
     measure "stateright: rebuild after a change" cargo build -q --release
     theirs=$(measure "stateright: search" states ../target/release/theirs)
     echo "$ours here, $theirs there"

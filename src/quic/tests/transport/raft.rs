@@ -1,7 +1,7 @@
 //! A Raft cluster on the adapter and QUIC.
 
-use quorate_consensus::raft::Reply;
-use quorate_consensus::raft::server::{Request, Server};
+use quorate_protocols::consensus::raft::Reply;
+use quorate_protocols::consensus::raft::server::{Request, Server};
 use quorate_quic::Quic;
 use quorate_udp::Deployment;
 

@@ -7,8 +7,8 @@ use quorate_machine::State;
 use quorate_protocols::consensus::pbft::{
     self, DeployedKeys, OPERATION_BYTES_MAX, Pbft, REPLICAS_MAX, ViewStatus,
 };
-use quorate_protocols::timeouts::Timeout;
 use quorate_protocols::values::kv::{Operation, Reply};
+use quorate_protocols::values::timeouts::Timeout;
 use quorate_udp::{Deployment, Handle};
 
 use super::timeouts::{Settings, Tunable};

@@ -7,7 +7,7 @@ use quorate_protocols::clients::{batch::Batch, cache::Cache};
 use quorate_protocols::membership::Membership;
 use quorate_protocols::storage::{causal::Causal, gossip::Gossip};
 use quorate_protocols::storage::{rebalance::Rebalance, register::Register};
-use quorate_protocols::timeouts::Timeout;
+use quorate_protocols::values::timeouts::Timeout;
 use quorate_udp::Deployment;
 use serde::Deserialize;
 

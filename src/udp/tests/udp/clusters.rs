@@ -3,10 +3,10 @@
 use std::thread;
 use std::time::Instant;
 
-use quorate_consensus::pbft::Pbft;
-use quorate_consensus::raft::server::{Request, Server};
-use quorate_consensus::raft::{Operation, Reply};
 use quorate_machine::Machine;
+use quorate_protocols::consensus::pbft::Pbft;
+use quorate_protocols::consensus::raft::server::{Request, Server};
+use quorate_protocols::consensus::raft::{Operation, Reply};
 use quorate_udp::{Deployment, Handle, Options, Udp};
 use tempfile::TempDir;
 

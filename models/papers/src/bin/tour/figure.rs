@@ -1,0 +1,107 @@
+//! Draws a run as the Raft paper does: the log of each server, after each step that matters.
+//!
+//! The checker's sequence diagram shows every step of any protocol. This table knows Raft, and so
+//! fits on one screen, and can be compared with Figure 8 of the paper.
+
+use quorate_checker::action::Action;
+use quorate_checker::calls::MachineOf;
+use quorate_checker::state::WorldState;
+use quorate_checker::tooling::AnyWorld;
+use quorate_checker::trace::replay;
+use quorate_papers::raft::{Command, Entry, Raft};
+use quorate_papers_models::raft_paper::Bounds;
+use quorate_papers_models::raft_paper::properties::{Server, applied, leads};
+
+use crate::Outcome;
+
+/// Prints the fixed beginning of `bounds`, and then `path`, which continues it in `world`. Ends
+/// with the first command that each server has applied.
+pub(crate) fn print(bounds: Bounds, world: &AnyWorld, path: &[Action]) -> Outcome {
+    let beginning = (0..bounds.beginning.len()).map(|steps| {
+        let beginning = &bounds.beginning[..steps];
+        let shorter = Bounds {
+            beginning,
+            ..bounds
+        };
+        shorter.world("beginning").initial()
+    });
+    let found = replay(world, path).into_iter().map(|(state, _)| state);
+    let states: Vec<WorldState> = beginning.chain(found).collect();
+    let states = states.iter().map(servers).collect::<Option<Vec<_>>>();
+    let states = states.ok_or("the figure cannot show a server that is down")?;
+
+    print_row("step", "", (0..bounds.servers).map(|id| format!(" n{id}")));
+    for (step, pair) in (1..).zip(states.windows(2)) {
+        let mut changes = pair[0].iter().zip(&pair[1]).enumerate();
+        let sentence = changes
+            .find_map(|(id, (before, after))| Some(format!("n{id} {}", describe(before, after)?)));
+        if let Some(sentence) = sentence {
+            let cells = pair[1].iter().map(|server| cell(server));
+            print_row(&step.to_string(), &sentence, cells);
+        }
+    }
+    println!(
+        "{:9}(* believes that it leads; t is the term of an entry; votes left out)\n",
+        ""
+    );
+    let last = states.last().into_iter().flatten().enumerate();
+    let firsts = last.filter_map(|(id, server)| {
+        Some(format!(
+            "n{id} applied {}",
+            command(applied(server).first()?)
+        ))
+    });
+    let firsts: Vec<String> = firsts.collect();
+    println!("   VIOLATED: at log position 1, {}.", firsts.join(", but "));
+    Ok(())
+}
+
+/// The state of each server, if all of them run.
+fn servers(state: &WorldState) -> Option<Vec<&Server>> {
+    let nodes = state.nodes.iter();
+    nodes
+        .map(|node| node.get::<MachineOf<Raft>>()?.up())
+        .collect()
+}
+
+/// Describes a step in which a server is elected, changes its log, or applies an entry.
+fn describe(before: &Server, after: &Server) -> Option<String> {
+    if leads(after) && !leads(before) {
+        return Some(format!(
+            "is elected for term {}",
+            after.durable.current_term
+        ));
+    }
+    if let Some(entry) = applied(after).get(applied(before).len()) {
+        return Some(format!("counts a majority, applies {}", command(entry)));
+    }
+    let old = &before.durable.log;
+    let new = &after.durable.log;
+    let at = (0..new.len()).find(|at| old.get(*at) != new.get(*at))?;
+    let entry = command(new.get(at)?);
+    Some(match old.get(at) {
+        Some(lost) => format!("replaces {} by {entry}", command(lost)),
+        None if leads(after) => format!("gets {entry} from a client"),
+        None => format!("gets {entry} from its leader"),
+    })
+}
+
+fn command(entry: &Entry) -> String {
+    match entry.command {
+        Command::Set(name, value) => format!("{name}={value}"),
+        Command::Get(name) => format!("{name}?"),
+    }
+}
+
+/// A server's log, with a star if the server leads.
+fn cell(server: &Server) -> String {
+    let entries = server.durable.log.iter();
+    let entries = entries.map(|entry| format!("{} t{}", command(entry), entry.term));
+    let star = if leads(server) { '*' } else { ' ' };
+    format!("{star}[{}]", entries.collect::<Vec<_>>().join(", "))
+}
+
+fn print_row(step: &str, sentence: &str, cells: impl Iterator<Item = String>) {
+    let cells: String = cells.map(|cell| format!("{cell:<12}")).collect();
+    println!("{step:>7}  {sentence:<36}{}", cells.trim_end());
+}

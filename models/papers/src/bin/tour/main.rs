@@ -1,0 +1,67 @@
+//! `cargo tour`, the first command of the README. Without arguments, it is a [`walkthrough`] of
+//! Raft. With arguments, it has the commands of `cargo model`, for the one-file protocols alone.
+//! It is not optimised, so it compiles sooner than `cargo model`, and searches more slowly.
+
+mod figure;
+mod walkthrough;
+
+use std::error::Error;
+use std::path::Path;
+use std::process::ExitCode;
+
+use clap::{Args as _, FromArgMatches as _};
+use quorate_checker::cli::{self, Extras};
+use quorate_checker::tooling::advise_if_slow;
+use quorate_papers_models::counts::Table;
+use quorate_papers_models::{
+    ROOT, cap, epidemics_paper, paxos_paper, pbft_paper, raft_paper, store,
+};
+use quorate_prover::cli::{BuiltIn, Prove};
+
+type Outcome<T = ()> = Result<T, Box<dyn Error>>;
+
+fn main() -> ExitCode {
+    quorate_checker::trace::set_program("cargo tour");
+    if std::env::args_os().len() == 1 {
+        return walkthrough::run();
+    }
+    advise_if_slow(
+        "`cargo tour` is not optimised. `cargo model` takes the same arguments and searches \
+         faster, but first compiles for some minutes.",
+    );
+    let registry = [
+        paxos_paper::protocol(),
+        raft_paper::protocol(),
+        pbft_paper::protocol(),
+        cap::protocol(),
+        store::protocol(),
+        epidemics_paper::protocol(),
+    ];
+    let registry = registry.map(|suite| Table::stored().pin(suite));
+    let prove = Prove::augment_args(clap::Command::new("prove")).display_order(1);
+    let matches = cli::parser(&registry).subcommand(prove).get_matches();
+    if let Some(("prove", matches)) = matches.subcommand() {
+        let prove = Prove::from_arg_matches(matches).unwrap_or_else(|error| error.exit());
+        return prove.run(&specifications(), None);
+    }
+    let extras = Extras {
+        traces: Some(&Path::new(ROOT).join("tests/traces")),
+        ..Extras::default()
+    };
+    cli::execute(&registry, &matches, extras)
+}
+
+fn specifications() -> [BuiltIn; 6] {
+    let of = |specification, protocols| BuiltIn {
+        specification,
+        protocols,
+    };
+    [
+        of(&quorate_specs::PAXOS, &["paxos_paper"]),
+        of(&quorate_specs::RAFT, &["raft_paper"]),
+        of(&quorate_specs::PBFT, &["pbft_paper"]),
+        of(&quorate_specs::REGISTER, &["cap"]),
+        of(&quorate_specs::STORE, &["store"]),
+        of(&quorate_specs::EPIDEMICS, &["epidemics_paper"]),
+    ]
+}

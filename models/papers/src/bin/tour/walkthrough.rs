@@ -1,0 +1,147 @@
+//! A proof, a check and a counterexample, all about Raft and on one screen. Each verdict, number and
+//! step that is printed is computed in that run.
+
+use std::process::ExitCode;
+
+use quorate_checker::action::Action;
+use quorate_checker::check::{Check, Settings, Suite};
+use quorate_checker::engine::{self, Options, example, ignore_progress, search};
+use quorate_checker::refinement::REFINES;
+use quorate_checker::state::FailureKind;
+use quorate_checker::tooling::thousands;
+use quorate_checker::trace::{replay, with_mistakes_early};
+use quorate_papers_models::raft_paper::properties::STATE_MACHINE_SAFETY;
+use quorate_papers_models::raft_paper::{self, FIGURE_8, SPECIFICATION};
+use quorate_prover::Verdict;
+
+use crate::{Outcome, figure};
+
+/// The worlds that both stateright and quorate's engine search. stateright needs them small.
+const SMALL_WORLDS: [&str; 2] = ["two-terms", "crash"];
+/// The world in which a rule is then removed, and the seeded bug that removes it.
+const LARGE_WORLD: &str = "figure-8";
+const BUG: &str = "figure-8-counted";
+
+pub(crate) fn run() -> ExitCode {
+    match tour() {
+        Ok(()) => ExitCode::SUCCESS,
+        Err(error) => {
+            eprintln!("\nerror: {error}");
+            ExitCode::FAILURE
+        }
+    }
+}
+
+fn tour() -> Outcome {
+    let suite = raft_paper::protocol();
+    println!("In Raft, servers elect a leader for each *term*, and copy its log of commands.");
+    prove()?;
+    check(&suite)?;
+    remove_a_rule(&suite)?;
+    println!();
+    println!("Try next:");
+    let stored = format!("tests/traces/{}/{BUG}.txt", suite.name);
+    println!("   cargo tour explore {stored}");
+    for (command, purpose) in [
+        ("cargo tour explore raft_paper", "play with Raft"),
+        ("cargo tour trace paxos_paper own-value", "break Paxos"),
+        ("cargo exercise", "find a missing rule"),
+    ] {
+        println!("   {command:<44}# {purpose}");
+    }
+    Ok(())
+}
+
+fn heading(title: &str, source: &str) {
+    println!("\n{title:<39}{source:>41}");
+}
+
+fn prove() -> Outcome {
+    heading("1. Prove the specification", "models/specs/raft.spec");
+    println!("   Safety: no two servers ever apply different commands at the same log position.");
+    let report = SPECIFICATION.prove_once()?;
+    if report.verdict() != Verdict::Proved {
+        return Err(report.to_string().into());
+    }
+    println!(
+        "   {} for any number of servers, elections and commands, in {} parts.",
+        report.verdict(),
+        report.obligations
+    );
+    Ok(())
+}
+
+fn check(suite: &Suite) -> Outcome {
+    heading("2. Check the code", "src/papers/src/raft.rs");
+    println!("   Try every order of events in small clusters, with lost and repeated messages.");
+    println!("   Safety must hold, and the specification must allow each step of the code.\n");
+    print_row("", "states", "stateright", "our checker");
+    for name in SMALL_WORLDS {
+        let world = find(suite, name)?.world().without_progress();
+        let check = Check::holds(move || world.clone());
+        // This runs both searches, and has a mismatch unless they find the same number of states.
+        let settings = Settings::one_of(usize::MAX);
+        let report = check.run_by_stateright(suite.name, &settings, &mut ignore_progress)?;
+        if let Some(mismatch) = report.mismatch {
+            return Err(format!("{mismatch}\n{}", report.trace.unwrap_or_default()).into());
+        }
+        print_row(
+            &check.summary(),
+            &thousands(report.unique),
+            "HOLDS",
+            "HOLDS",
+        );
+    }
+    let world = find(suite, LARGE_WORLD)?.world().without_progress();
+    let outcome = search(&world, Options::default(), &mut ignore_progress);
+    if outcome.verdict != engine::Verdict::Exhausted {
+        let advice = format!("`cargo tour check raft_paper {LARGE_WORLD}` shows why");
+        return Err(format!("the world {LARGE_WORLD} is {}: {advice}", outcome.verdict).into());
+    }
+    let states = thousands(outcome.unique);
+    print_row(world.summary(), &states, "not run", "HOLDS");
+    Ok(())
+}
+
+fn print_row(cluster: &str, states: &str, stateright: &str, engine: &str) {
+    println!("   {cluster:<44}{states:>7}   {stateright:<12}{engine}");
+}
+
+fn remove_a_rule(suite: &Suite) -> Outcome {
+    heading("3. Remove one rule", "Figure 8 of the Raft paper");
+    println!("   The rule: a leader counts the copies only of entries from its own term.");
+    let bug = find(suite, BUG)?;
+    let world = bug.world();
+    let path = example(&world, STATE_MACHINE_SAFETY.name).ok_or("the bug does no harm")?;
+    let path = with_mistakes_early(&world, path);
+    let given = FIGURE_8.beginning.len();
+    println!(
+        "   Without it, the last cluster fails after the {given} given steps and {} found ones:\n",
+        path.len()
+    );
+    figure::print(FIGURE_8, &world, &path)?;
+    let (step, reason) = first_refused(bug, &path).ok_or("the specification allows the bug")?;
+    println!(
+        "   The specification forbids step {}: {reason}",
+        given + step
+    );
+    Ok(())
+}
+
+/// The number of the first step of `path` that does not refine the specification, and the reason.
+fn first_refused(bug: &Check, path: &[Action]) -> Option<(usize, String)> {
+    let states = replay(&bug.world_with_only(REFINES.name)?, path);
+    states.iter().enumerate().find_map(|(step, (state, _))| {
+        let FailureKind::Refinement(words) = &state.environment.failure.as_ref()?.kind else {
+            return None;
+        };
+        // The explanation ends with the condition that keeps the nearest action from being taken.
+        let (_, reason) = words.rsplit_once("its guard ")?;
+        Some((step, reason.trim().to_owned()))
+    })
+}
+
+fn find<'a>(suite: &'a Suite, name: &str) -> Outcome<&'a Check> {
+    let missing = || format!("{} has no check {name}", suite.name);
+    Ok(suite.check(name).ok_or_else(missing)?)
+}

@@ -1,0 +1,246 @@
+//! The model of "Paxos Made Simple", `src/papers/src/paxos.rs`.
+//!
+//! Every world checks that one value is chosen, that clients are told just that value, that each
+//! step refines `paxos.spec`, and that calls return once faults end, even if a minority stays down.
+
+mod abstraction;
+mod bugs;
+mod obsolete;
+mod picture;
+
+use quorate_checker::check::{SoundnessCheck, Suite};
+use quorate_checker::prelude::*;
+use quorate_checker::tooling::AnyWorld;
+use quorate_papers::paxos::{Call, Paxos, Phase, Timer, Value};
+
+pub use abstraction::SPECIFICATION;
+use bugs::Bug;
+
+const ONE_VALUE: Promise = Promise {
+    name: "only a single value is chosen",
+    meaning: "No two processes have learned different values.",
+};
+
+/// The size of a world. Its network may always lose, repeat and reorder messages.
+#[derive(Clone, Copy, Debug)]
+struct Bounds {
+    processes: usize,
+    /// The value that each client proposes, at any process.
+    values: &'static [Value],
+    /// A process that has promised this round does not time out. It may go further for a new call,
+    /// and in the runs that check progress.
+    rounds: u64,
+    crashes: u32,
+}
+
+const TWO_PROPOSERS: Bounds = Bounds {
+    processes: 3,
+    values: &['A', 'B'],
+    rounds: 1,
+    crashes: 0,
+};
+const CRASH: Bounds = Bounds {
+    crashes: 1,
+    ..TWO_PROPOSERS
+};
+const RETRY: Bounds = Bounds {
+    rounds: 2,
+    ..TWO_PROPOSERS
+};
+const THREE_PROPOSERS: Bounds = Bounds {
+    values: &['A', 'B', 'C'],
+    ..TWO_PROPOSERS
+};
+const ONE_PROPOSER: Bounds = Bounds {
+    values: &['A'],
+    rounds: 2,
+    crashes: 1,
+    ..TWO_PROPOSERS
+};
+
+impl Bounds {
+    fn world(self, name: &str) -> WorldOf<Paxos> {
+        let all = NodeSet::first(self.processes);
+        let mut world = World::of(name, self.processes, Paxos)
+            .picture(picture::draw)
+            .crashes(all, self.crashes)
+            .random_calls(|draw| Call::Propose(draw.rng.any_of(&['A', 'B', 'C', 'D', 'E'])))
+            .drop_obsolete(obsolete::for_sender, obsolete::for_receiver)
+            .always(of_nodes(ONE_VALUE), |nodes| {
+                let phases = nodes
+                    .iter()
+                    .filter_map(|node| Some(&node.up()?.volatile.phase));
+                let learned = phases.filter(|it| matches!(it, Phase::Learned(_)));
+                learned.collect::<BTreeSet<_>>().len() <= 1
+            })
+            // The first call to take effect chooses its value, and all calls return that value.
+            .linearizable(|chosen: &mut Option<Value>, Call::Propose(value)| {
+                *chosen.get_or_insert(value)
+            })
+            .refines(abstraction::refinement());
+        for value in self.values {
+            world = world.client([Call::Propose(*value)]);
+        }
+        // The only process of a cluster chooses a value in the step of the call.
+        if self.processes > 1 {
+            let bound = format!("no timeout after round {}", self.rounds);
+            world = world.timers_fire_if(&bound, move |state, _| {
+                state.durable.promised.round < self.rounds
+            });
+        }
+        if self.rounds == 1 {
+            world = world.never(kind!(fire Timer::Retry));
+        }
+        if self.processes > 2 {
+            world = world.tolerates(all, self.processes - all.majority());
+        }
+        world
+    }
+
+    fn with_bug(self, name: &str, bug: Bug, summary: &str) -> AnyWorld {
+        self.world(name).describe(summary).with_bug(bug).into()
+    }
+}
+
+/// A new call must be served while any one cut lasts that leaves some process a majority.
+fn lasting_cuts() -> WorldOf<Paxos> {
+    let world = Bounds {
+        crashes: 0,
+        ..ONE_PROPOSER
+    }
+    .world("lasting-cuts");
+    let cuts = Cut::partial(NodeSet::first(3));
+    let world = world.describe("3 processes, 1 value, 2 rounds; then a cut that lasts");
+    world.serves_despite(cuts, Duration::ZERO, Call::Propose('B'))
+}
+
+/// Paxos as in the paper, with its worlds and seeded bugs.
+pub fn protocol() -> Suite {
+    Suite {
+        name: "paxos_paper",
+        summary: "Paxos as in \"Paxos Made Simple\": the choice of one value, in one file",
+        worlds: worlds(),
+        bugs: bugs(),
+        soundness_checks: vec![SoundnessCheck::obsolete("obsolete after a crash", || {
+            ONE_PROPOSER.world("one-proposer")
+        })],
+    }
+    .narrated(include_str!("narrations.md"))
+}
+
+fn worlds() -> Vec<Check> {
+    let holds =
+        |name, summary, bounds: Bounds| Check::holds(move || bounds.world(name).describe(summary));
+    let subsumed = |name, summary, bounds: Bounds| {
+        Check::holds_by_subsumption(move || bounds.world(name).describe(summary))
+    };
+    vec![
+        holds(
+            "one-proposer",
+            "3 processes, 1 value, 2 rounds, 1 crash",
+            ONE_PROPOSER,
+        ),
+        holds("two-proposers", "3 processes, 2 values", TWO_PROPOSERS).cross_checked(),
+        holds(
+            "alone",
+            "1 process, 2 values, 2 crashes",
+            Bounds {
+                processes: 1,
+                crashes: 2,
+                ..TWO_PROPOSERS
+            },
+        ),
+        Check::holds(lasting_cuts),
+        subsumed("crash", "3 processes, 2 values, 1 crash", CRASH),
+        subsumed("retry", "3 processes, 2 values, 2 rounds", RETRY),
+        subsumed("three-proposers", "3 processes, 3 values", THREE_PROPOSERS),
+        subsumed(
+            "five-processes",
+            "5 processes, 1 value, 2 rounds",
+            Bounds {
+                processes: 5,
+                crashes: 0,
+                ..ONE_PROPOSER
+            },
+        ),
+    ]
+}
+
+#[track_caller]
+fn violates(
+    property: Promise,
+    bounds: Bounds,
+    name: &'static str,
+    bug: Bug,
+    summary: &'static str,
+) -> Check {
+    Check::violates(property, move || bounds.with_bug(name, bug, summary))
+}
+
+fn bugs() -> Vec<Check> {
+    vec![
+        violates(
+            ONE_VALUE,
+            TWO_PROPOSERS,
+            "own-value",
+            Bug::OwnValue,
+            "a proposer proposes its own value, whatever the promises report",
+        ),
+        violates(
+            ONE_VALUE,
+            THREE_PROPOSERS,
+            "last-report-wins",
+            Bug::LastReportWins,
+            "a proposer takes the value of the last report, and not of the highest",
+        ),
+        violates(
+            ONE_VALUE,
+            RETRY,
+            "counts-old-promises",
+            Bug::CountsOldPromises,
+            "a proposer counts a promise that it got for an earlier number",
+        ),
+        violates(
+            ONE_VALUE,
+            RETRY,
+            "counts-old-votes",
+            Bug::CountsOldVotes,
+            "a learner counts an acceptor that accepted an earlier proposal",
+        ),
+        violates(
+            ONE_VALUE,
+            TWO_PROPOSERS,
+            "breaks-promise",
+            Bug::BreaksPromise,
+            "an acceptor accepts a proposal below the number that it has promised",
+        ),
+        violates(
+            ONE_VALUE,
+            THREE_PROPOSERS,
+            "accepts-without-promising",
+            Bug::AcceptsWithoutPromising,
+            "an acceptor does not raise its promise when it accepts",
+        ),
+        violates(
+            ONE_VALUE,
+            CRASH,
+            "promise-forgotten",
+            Bug::PromiseForgotten,
+            "the promise is not on disk",
+        ),
+        violates(
+            ONE_VALUE,
+            CRASH,
+            "accepted-forgotten",
+            Bug::AcceptedForgotten,
+            "the accepted proposal is not on disk",
+        ),
+        violates(
+            RETURNS,
+            ONE_PROPOSER,
+            "never-retries",
+            Bug::NeverRetries,
+            "a proposer does not try again after a timeout",
+        ),
+    ]
+}

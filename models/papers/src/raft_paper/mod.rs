@@ -1,0 +1,378 @@
+//! The model of Figure 2 of the Raft paper, `src/papers/src/raft.rs`.
+//!
+//! Every world checks the properties of Figure 3, linearizability, that each step refines
+//! `raft.spec`, and that calls return once faults end, even if a minority stays down. The worlds
+//! differ only in their [`Bounds`].
+
+mod abstraction;
+mod bugs;
+mod obsolete;
+mod picture;
+pub mod properties;
+
+use quorate_checker::calls::{REPLIES, SERVES_WHILE_CUT, TOLERATES};
+use quorate_checker::check::{SoundnessCheck, Suite};
+use quorate_checker::prefix::{N0, N1, N2, PrefixStep, client_calls, deliver, fire, pattern};
+use quorate_checker::prelude::*;
+use quorate_checker::tooling::AnyWorld;
+use quorate_papers::raft::Command::{self, Get, Set};
+use quorate_papers::raft::{Message, Raft, Term, Timer, Variables};
+
+pub use abstraction::SPECIFICATION;
+use bugs::Bug;
+use properties::{
+    ELECTION_SAFETY, FIGURE_3, LEADER_COMPLETENESS, LOG_MATCHING, STATE_MACHINE_SAFETY, applied,
+    leads,
+};
+
+/// The size of a world. Its network may always lose, repeat and reorder messages.
+#[derive(Clone, Copy, Debug)]
+pub struct Bounds {
+    pub servers: usize,
+    /// The last term of the search. The runs that check progress may go beyond it.
+    pub terms: Term,
+    /// For each client, the calls that it makes one after the other, at any server.
+    pub clients: &'static [&'static [Command]],
+    pub crashes: u32,
+    /// The number of times that some server is cut off from the others.
+    pub partitions: u32,
+    /// Whether a leader's timer fires in the search, and not only in the runs that check progress.
+    /// Without it, a follower learns of a commit only with the next entry.
+    pub heartbeats: bool,
+    /// The fixed steps after which the search begins.
+    pub beginning: &'static [PrefixStep<Message, Timer>],
+}
+
+const ONE_CALL: Bounds = Bounds {
+    servers: 3,
+    terms: 1,
+    clients: &[&[Set('x', 1)]],
+    crashes: 0,
+    partitions: 0,
+    heartbeats: false,
+    beginning: &[],
+};
+
+const ELECTIONS: Bounds = Bounds {
+    terms: 2,
+    clients: &[],
+    crashes: 1,
+    ..ONE_CALL
+};
+
+const TWO_TERMS: Bounds = Bounds {
+    terms: 2,
+    ..ONE_CALL
+};
+
+const WRITE_AND_READ: Bounds = Bounds {
+    clients: &[&[Set('x', 1), Get('x')]],
+    ..ONE_CALL
+};
+
+const ONE_CALL_AND_CRASH: Bounds = Bounds {
+    crashes: 1,
+    ..ONE_CALL
+};
+
+const CRASH: Bounds = Bounds {
+    crashes: 1,
+    ..WRITE_AND_READ
+};
+
+const NEW_LEADER: Bounds = Bounds {
+    terms: 2,
+    ..WRITE_AND_READ
+};
+
+const CRASH_AND_NEW_LEADER: Bounds = Bounds {
+    crashes: 1,
+    ..NEW_LEADER
+};
+
+/// Parts (a) and (b) of Figure 8, for which three servers are enough. n0 leads term 1 and n1 leads
+/// term 2. Each appends an entry at index 1 that no other server receives.
+const TWO_LEADERS: &[PrefixStep<Message, Timer>] = &[
+    fire(N0, pattern!(Timer::Election)),
+    deliver(N0, N1, pattern!(Message::RequestVote { .. })),
+    deliver(N1, N0, pattern!(Message::RequestVoteResult { .. })),
+    client_calls(0, N0),
+    fire(N1, pattern!(Timer::Election)),
+    deliver(N1, N2, pattern!(Message::RequestVote { .. })),
+    deliver(N2, N1, pattern!(Message::RequestVoteResult { .. })),
+    deliver(N1, N0, pattern!(Message::RequestVote { .. })),
+    client_calls(0, N1),
+];
+
+/// Parts (c) and (d) of Figure 8: two more terms, in which either entry may replace the other.
+pub const FIGURE_8: Bounds = Bounds {
+    terms: 4,
+    clients: &[&[Set('x', 1), Set('x', 2)]],
+    beginning: TWO_LEADERS,
+    ..ONE_CALL
+};
+
+/// Part (e) of Figure 8: a third call lets a later leader commit an old entry beneath a new one.
+const OLD_ENTRIES: Bounds = Bounds {
+    clients: &[&[Set('x', 1), Set('x', 2), Get('x')]],
+    ..FIGURE_8
+};
+
+impl Bounds {
+    /// The bounds in words, such as "3 servers, 2 terms, 1 call".
+    fn summary(self) -> String {
+        let counts = [
+            (self.servers as u64, "server", "servers"),
+            (self.terms, "term", "terms"),
+            (self.clients.concat().len() as u64, "call", "calls"),
+            (self.crashes.into(), "crash", "crashes"),
+            (self.partitions.into(), "partition", "partitions"),
+            (self.beginning.len() as u64, "given step", "given steps"),
+        ];
+        let words = counts.iter().filter_map(|(count, one, many)| match count {
+            0 => None,
+            1 => Some(format!("1 {one}")),
+            _ => Some(format!("{count} {many}")),
+        });
+        let heartbeats = self.heartbeats.then(|| "heartbeats".to_owned());
+        words.chain(heartbeats).collect::<Vec<_>>().join(", ")
+    }
+
+    /// The world of this size, with all properties.
+    pub fn world(self, name: &str) -> WorldOf<Raft> {
+        let all = NodeSet::first(self.servers);
+        let mut timers = format!("terms end at {}", self.terms);
+        if !self.heartbeats {
+            timers += ", and leaders send no heartbeats";
+        }
+        let mut world = World::of(name, self.servers, Raft)
+            .picture(picture::draw)
+            .describe(&self.summary())
+            .begins_after(
+                "n0 and n1 lead terms 1 and 2, and each appends an entry that nobody else has",
+                self.beginning,
+            )
+            .crashes(all, self.crashes)
+            .random_calls(|draw| {
+                let names = &['x', 'y', 'z'][..=draw.shape.any_place(3)];
+                let name = draw.rng.any_of(names);
+                draw.rng.any_of(&[Set(name, draw.id), Get(name)])
+            })
+            .timers_fire_if(&timers, move |state, timer| match timer {
+                Timer::Election => state.durable.current_term < self.terms,
+                Timer::Heartbeat => self.heartbeats,
+            })
+            .drop_obsolete(
+                move |sent, sender| obsolete::for_sender(sent, sender, self.terms),
+                obsolete::for_receiver,
+            )
+            .refines(abstraction::refinement())
+            .linearizable(|variables: &mut Variables, command| command.apply(variables));
+        for (name, holds) in FIGURE_3 {
+            world = world.always(of_nodes(name), move |nodes| {
+                properties::of_all_pairs(nodes, holds)
+            });
+        }
+        for calls in self.clients {
+            world = world.client(calls.iter().copied());
+        }
+        if self.servers > 2 && !self.clients.is_empty() {
+            world = world.tolerates(all, self.servers - all.majority());
+        }
+        if self.clients.is_empty() {
+            world = world.except(REPLIES);
+        }
+        if self.partitions > 0 {
+            world = world.cuts(isolations(all), self.partitions);
+        }
+        if !self.heartbeats {
+            world = world.never(kind!(fire Timer::Heartbeat));
+        }
+        if self.beginning.is_empty() {
+            world = world.symmetric(all);
+        }
+        world
+    }
+
+    /// The world with a seeded bug.
+    fn with_bug(self, name: &str, bug: Bug, summary: &str) -> AnyWorld {
+        self.world(name).describe(summary).with_bug(bug).into()
+    }
+}
+
+fn isolations(servers: NodeSet) -> Vec<Cut> {
+    servers.iter().map(Cut::Isolate).collect()
+}
+
+/// A world in which a new call must be served while any one of the `cuts` lasts.
+fn under_cuts(name: &str, cuts: Vec<Cut>) -> WorldOf<Raft> {
+    let to_elect = Duration::from_secs(2);
+    let summary = format!("{}; then a cut that lasts", TWO_TERMS.summary());
+    let world = TWO_TERMS.world(name).describe(&summary);
+    world.serves_despite(cuts, to_elect, Get('x'))
+}
+
+/// A world that begins after [`TWO_LEADERS`]. Both writes have been called by then, and n0 has
+/// given up the first.
+fn after_two_leaders(bounds: Bounds, name: &str) -> WorldOf<Raft> {
+    let world = bounds.world(name).never(kind!(call Command::Set));
+    world.except("Set('x', 1) [call 1] gets a reply")
+}
+
+/// The world of [`FIGURE_8`], with evidence that it reaches the danger: a leader has copied its old
+/// entry to a majority, and another server has been elected without that entry.
+fn figure_8() -> WorldOf<Raft> {
+    let world = after_two_leaders(FIGURE_8, "figure-8");
+    let danger = "a new leader lacks an entry that a majority holds";
+    world.sometimes(danger, |world| {
+        let servers = world.running().map(|(_, server)| server);
+        let (holders, others): (Vec<_>, Vec<_>) =
+            servers.partition(|it| it.durable.term_at(1) == Some(1));
+        holders.len() == 2 && leads(others[0]) && others[0].durable.current_term == 4
+    })
+}
+
+/// The world of [`OLD_ENTRIES`], with evidence that either of those entries can win.
+fn old_entries() -> WorldOf<Raft> {
+    let mut world = after_two_leaders(OLD_ENTRIES, "old-entries");
+    for (name, term) in [
+        ("a later leader commits the entry of term 1", 1),
+        ("a later leader commits the entry of term 2", 2),
+    ] {
+        world = world.sometimes(name, move |world| {
+            let mut logs = world.running().map(|(_, server)| applied(server));
+            logs.any(|log| matches!(log[..], [old, new] if old.term == term && new.term > 2))
+        });
+    }
+    world
+}
+
+pub fn protocol() -> Suite {
+    Suite {
+        name: "raft_paper",
+        summary: "Raft as in its paper: Figure 2 in one file, without extensions",
+        worlds: worlds(),
+        bugs: [election_bugs(), log_bugs(), client_bugs()]
+            .into_iter()
+            .flatten()
+            .collect(),
+        soundness_checks: vec![
+            SoundnessCheck::obsolete("obsolete after a crash", || {
+                ONE_CALL_AND_CRASH.world("crash")
+            }),
+            SoundnessCheck::obsolete("obsolete in a later term", || {
+                Bounds {
+                    servers: 2,
+                    ..TWO_TERMS
+                }
+                .world("two-terms")
+            }),
+            SoundnessCheck::symmetric("servers are symmetric", || ONE_CALL.world("one-call")),
+        ],
+    }
+    .narrated(include_str!("narrations.md"))
+}
+
+fn worlds() -> Vec<Check> {
+    let holds = |name, bounds: Bounds| Check::holds(move || bounds.world(name));
+    let subsumed = |name, bounds: Bounds| Check::holds_by_subsumption(move || bounds.world(name));
+    let partition = Bounds {
+        partitions: 1,
+        ..WRITE_AND_READ
+    };
+    let two_clients = Bounds {
+        clients: &[&[Set('x', 1)], &[Get('x')]],
+        heartbeats: true,
+        ..ONE_CALL
+    };
+    let alone = Bounds {
+        servers: 1,
+        terms: 3,
+        crashes: 2,
+        ..WRITE_AND_READ
+    };
+    let three_terms = Bounds {
+        terms: 3,
+        ..WRITE_AND_READ
+    };
+    let with_servers = |servers, bounds| Bounds { servers, ..bounds };
+    vec![
+        holds("elections", ELECTIONS),
+        holds("two-terms", TWO_TERMS),
+        holds("crash", CRASH).cross_checked(),
+        holds("partition", partition),
+        holds("two-clients", two_clients),
+        holds("alone", alone),
+        subsumed("crash-and-new-leader", CRASH_AND_NEW_LEADER),
+        subsumed("three-terms", three_terms),
+        subsumed("four-servers", with_servers(4, TWO_TERMS)),
+        subsumed("five-servers", with_servers(5, ONE_CALL_AND_CRASH)),
+        Check::holds_by_subsumption(figure_8),
+        Check::holds_by_subsumption(old_entries),
+        Check::holds(|| under_cuts("lasting-cuts", isolations(NodeSet::first(3)))),
+    ]
+}
+
+fn election_bugs() -> Vec<Check> {
+    vec![
+        Check::violates(ELECTION_SAFETY, || {
+            let summary = "`votedFor` is not on disk, so a server votes again after a restart";
+            ELECTIONS.with_bug("vote-forgotten", Bug::VoteForgotten, summary)
+        }),
+        Check::violates(ELECTION_SAFETY, || {
+            let summary = "a candidate counts a vote that it got in an earlier term";
+            ELECTIONS.with_bug("counts-old-votes", Bug::CountsOldVotes, summary)
+        }),
+        Check::violates(LEADER_COMPLETENESS, || {
+            let summary = "a server votes without comparing the logs";
+            NEW_LEADER.with_bug("no-up-to-date-check", Bug::NoUpToDateCheck, summary)
+        }),
+        Check::violates(LEADER_COMPLETENESS, || {
+            let summary = "a voter compares the lengths of the logs, and not their last terms";
+            FIGURE_8.with_bug("longest-log-wins", Bug::LongestLogWins, summary)
+        }),
+    ]
+}
+
+fn log_bugs() -> Vec<Check> {
+    vec![
+        Check::violates(STATE_MACHINE_SAFETY, || {
+            let summary = "Figure 8: a leader counts copies to commit an entry of an earlier term";
+            FIGURE_8.with_bug("figure-8-counted", Bug::CountsOldTerms, summary)
+        }),
+        Check::violates(LOG_MATCHING, || {
+            let summary = "a follower ignores `prevLogTerm`";
+            OLD_ENTRIES.with_bug("no-consistency-check", Bug::NoConsistencyCheck, summary)
+        }),
+        Check::violates(LEADER_COMPLETENESS, || {
+            let summary = "a follower deletes all entries after `prevLogIndex`, conflict or not";
+            NEW_LEADER.with_bug("always-truncates", Bug::AlwaysTruncates, summary)
+        }),
+        Check::violates(LEADER_COMPLETENESS, || {
+            let summary = "the log is not on disk, so a restart loses acknowledged entries";
+            CRASH_AND_NEW_LEADER.with_bug("log-forgotten", Bug::LogForgotten, summary)
+        }),
+    ]
+}
+
+fn client_bugs() -> Vec<Check> {
+    vec![
+        Check::violates(LINEARIZABLE, || {
+            let summary = "a leader answers a read from its own state, without the log";
+            NEW_LEADER.with_bug("reads-locally", Bug::ReadsLocally, summary)
+        }),
+        Check::violates(RETURNS, || {
+            let summary = "a deposed leader does not tell its clients";
+            NEW_LEADER.with_bug("keeps-clients-waiting", Bug::KeepsClientsWaiting, summary)
+        }),
+        Check::violates(TOLERATES, || {
+            let summary = "a leader does not decrement `nextIndex` after a refusal";
+            NEW_LEADER.with_bug("never-steps-back", Bug::NeverStepsBack, summary)
+        }),
+        Check::violates(SERVES_WHILE_CUT, || {
+            let deaf = NodeSet::first(3).iter().map(Cut::Deaf).collect();
+            under_cuts("deaf-server", deaf)
+                .describe("no bug: a server that hears nothing begins one election after another")
+        }),
+    ]
+}

@@ -1,1 +1,0 @@
-../../storage/register/register.spec

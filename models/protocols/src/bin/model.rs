@@ -1,0 +1,37 @@
+//! `cargo model`: proves the specifications of the protocols, checks their code, and shows how
+//! seeded bugs violate their properties.
+
+use std::path::Path;
+use std::process::ExitCode;
+
+use clap::{Args as _, FromArgMatches as _};
+use quorate_checker::cli::Extras;
+use quorate_models::ROOT;
+use quorate_prover::cli::Prove;
+
+/// A fast allocator. A search spends a tenth of its time allocating and freeing small values.
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+
+fn main() -> ExitCode {
+    quorate_checker::trace::set_program("cargo model");
+    quorate_distributed_search::install();
+    let mut registry = quorate_models::registry();
+    registry.push(quorate_models::cap_matrix());
+    let prove = Prove::augment_args(clap::Command::new("prove")).display_order(1);
+    let parser = quorate_checker::cli::parser(&registry).subcommand(prove);
+    let matches = parser.get_matches();
+    if let Some(("prove", matches)) = matches.subcommand() {
+        let prove = Prove::from_arg_matches(matches).unwrap_or_else(|error| error.exit());
+        return prove.run(
+            &quorate_models::specifications(),
+            Some(quorate_inference::search),
+        );
+    }
+    let extras = Extras {
+        atlas: Some(quorate_models::atlas),
+        subjects: &quorate_models::simulations(),
+        traces: Some(&Path::new(ROOT).join("tests/traces")),
+    };
+    quorate_checker::cli::execute(&registry, &matches, extras)
+}

@@ -1,0 +1,200 @@
+//! The properties of Paxos Commit: those of two-phase commit, and *AC5*.
+
+use quorate_checker::refinement::Step;
+use quorate_protocols::commit::paxos_commit::{Ballot, PaxosCommit, Phase};
+use quorate_prover::Refinement;
+
+use super::abstraction::{SPECIFICATION, instances};
+use super::cluster::Cluster;
+use super::{Member, Model, Participant};
+use crate::commit::two_phase_commit::script::Op::Transact;
+use crate::commit::two_phase_commit::script::Script;
+use crate::commit::two_phase_commit::{
+    AC3, AC5, ALIVE, CALLS_RETURN, CrashStop, FINISHED, History, UNDER_CUTS, then_commits,
+    with_properties,
+};
+use crate::common::prelude::*;
+
+pub(super) const VOTES_KEPT: Promise = Promise {
+    name: "yes votes are kept",
+    meaning: "A participant remembers each transaction for which it voted yes.",
+};
+
+/// The maximum number of timers that may fire between the last fault and the goal of a progress
+/// property. For each of two transactions, a coordinator resends its requests up to twenty times
+/// before it begins a ballot. Each node in doubt also begins a ballot, and may be preempted.
+pub(super) const ROUNDS: u32 = 80;
+
+/// A world of this cluster, with the properties that hold whether or not crashed nodes restart.
+fn world(name: &str, cluster: Cluster, clients: &[Script], make: Make<'_, PaxosCommit>) -> Model {
+    let world = cluster.world(name, clients, make);
+    let world = with_properties(world, clients, |durable| &durable.branches)
+        // A crash alone causes no abort, unlike in two-phase commit.
+        .always(observed(AC3), |seen| seen.ghost.aborts_have_causes())
+        .sometimes(
+            "a later ballot finds every participant prepared",
+            |snapshot| led(snapshot).any(finds_all_prepared),
+        )
+        .sometimes("two nodes lead at once", |snapshot| {
+            led(snapshot).count() > 1
+        })
+        .sometimes("a leader is overtaken", |snapshot| {
+            led(snapshot).any(|(_, phase)| matches!(phase, Phase::Overtaken { .. }))
+        });
+    if clients.concat().len() < 2 {
+        return world;
+    }
+    world.sometimes(
+        observed("a participant whose key is locked votes no"),
+        |seen| seen.ghost.has_no_vote(),
+    )
+}
+
+/// A world in which nodes that crash restart.
+pub(super) fn restarting(
+    name: &str,
+    cluster: Cluster,
+    clients: &[Script],
+    make: Make<'_, PaxosCommit>,
+) -> Model {
+    world(name, cluster, clients, make)
+        .always(VOTES_KEPT, every_vote_is_kept)
+        .recovers_with(FINISHED, ROUNDS, everything_is_settled, |suffix| {
+            let others = cluster.all().difference(cluster.acceptors());
+            suffix
+                .without_history()
+                .despite_if_any(cluster.tolerated(), cluster.acceptors())
+                .despite_if_any(1, others)
+        })
+        .recovers(of_clients(CALLS_RETURN), ROUNDS, nobody_waits)
+}
+
+/// Adds [`UNDER_CUTS`] to a world in which every node is an acceptor.
+pub(super) fn with_lasting_cuts(world: Model) -> Model {
+    let all = NodeSet::first(world.len());
+    world.tolerates_cuts(
+        UNDER_CUTS,
+        Duration::from_secs(5),
+        Cut::partial(all),
+        move |state, cut| {
+            let mut able = cut.with_majority(all).iter();
+            able.all(|id| state.node(id).is_some_and(is_settled))
+        },
+        |suffix, cut| {
+            // The coordinator must reach every participant. The participants need not reach each
+            // other.
+            let coordinator = cut.well_connected(all).iter().take(1).collect();
+            then_commits(suffix, coordinator, cut.with_majority(all))
+        },
+    )
+}
+
+/// A world in which nodes that crash never restart. The check of *transactions finish* would
+/// restart these nodes, so *AC5* (non-blocking) replaces it: the surviving nodes decide every
+/// transaction that has begun, as long as at most `tolerated` acceptors have crashed.
+pub(super) fn stopping(
+    name: &str,
+    cluster: Cluster,
+    tolerated: usize,
+    make: Make<'_, PaxosCommit>,
+) -> Model {
+    let make: Make<'_, PaxosCommit> = &|correct| {
+        make(correct).bounded(
+            "a crash is permanent",
+            CrashStop::<PaxosCommit>(|durable| &mut durable.incarnation),
+        )
+    };
+    let has_crashed =
+        |snapshot: &Snapshot<'_, _, _>, id: NodeId| !snapshot.node(id).is_some_and(is_alive);
+    let crashed = move |snapshot: &Snapshot<'_, _, _>| {
+        let acceptors = cluster.acceptors().iter();
+        acceptors.filter(|id| has_crashed(snapshot, *id)).count()
+    };
+    // The checker boots a stopped node, but such a boot stands for no step of the real machine.
+    let until_stopped = Refinement::new(&SPECIFICATION, |step: &Step<'_, PaxosCommit>| {
+        if step.after.durable.incarnation == ALIVE {
+            instances(step)
+        } else {
+            Vec::new()
+        }
+    })
+    .among_other_worlds();
+    world(name, cluster, &[&[Transact("A")]], make)
+        .refines(until_stopped)
+        .recovers_with(AC5, ROUNDS, survivors_are_settled, |suffix| {
+            suffix
+                .without_history()
+                .without_calls()
+                .when(move |snapshot| crashed(snapshot) <= tolerated)
+        })
+        .sometimes("as many acceptors are dead as may be", move |snapshot| {
+            crashed(snapshot) == tolerated
+        })
+        .sometimes(
+            "the coordinator is dead, and a participant in doubt",
+            move |snapshot| {
+                let mut coordinators = cluster.contacts().iter();
+                coordinators.all(|id| has_crashed(snapshot, id))
+                    && snapshot.running().any(|(_, state)| {
+                        state.durable.incarnation == ALIVE
+                            && state.durable.branches.in_doubt().next().is_some()
+                    })
+            },
+        )
+}
+
+/// The participants and the phase of each ballot above 0 that a running node leads.
+fn led<'a>(
+    snapshot: &Snapshot<'a, Participant, History>,
+) -> impl Iterator<Item = (NodeSet, &'a Phase)> {
+    let leading = snapshot
+        .running()
+        .flat_map(|(_, state)| state.volatile.leading.values());
+    let higher = leading.filter(|leading| leading.ballot != Ballot::Zero);
+    higher.map(|leading| (leading.participants, &leading.phase))
+}
+
+/// True if a leader proposes in phase two that each of these participants has prepared.
+fn finds_all_prepared((participants, phase): (NodeSet, &Phase)) -> bool {
+    matches!(phase, Phase::Two { values, .. } if values.prepared == participants)
+}
+
+/// True if each participant that voted yes for a transaction still has that transaction on its
+/// disk.
+fn every_vote_is_kept(snapshot: &Snapshot<'_, Participant, History>) -> bool {
+    snapshot.ghost.yes_votes().all(|(transaction, node)| {
+        let durable = snapshot.node(node).and_then(|node| node.durable());
+        durable.is_some_and(|durable| durable.branches.known.contains_key(&transaction))
+    })
+}
+
+/// True if the node runs and has never crashed.
+pub(super) fn is_alive(node: &Member) -> bool {
+    node.up()
+        .is_some_and(|state| state.durable.incarnation == ALIVE)
+}
+
+/// True if the node runs, is not in doubt, and waits for no outcome.
+fn is_settled(node: &Member) -> bool {
+    node.up().is_some_and(|state| {
+        state.durable.branches.in_doubt().next().is_none()
+            && state.volatile.pending.is_empty()
+            && state.volatile.leading.is_empty()
+    })
+}
+
+/// The goal of the property *transactions finish*: no client waits, and every node that runs is
+/// settled.
+fn everything_is_settled(snapshot: &Snapshot<'_, Participant, History>) -> bool {
+    nobody_waits(snapshot.clients)
+        && snapshot
+            .nodes()
+            .all(|node| node.up().is_none() || is_settled(node))
+}
+
+/// Goal of *AC5*: every node that has never crashed is settled.
+fn survivors_are_settled(snapshot: &Snapshot<'_, Participant, History>) -> bool {
+    snapshot
+        .nodes()
+        .all(|node| !is_alive(node) || is_settled(node))
+}

@@ -1,0 +1,294 @@
+//! The history variable of atomic commit: votes, decisions, and the order of commits.
+
+use quorate_protocols::commit::two_phase_commit::{
+    Call, Event, Outcome, Transaction, Vote, Writes,
+};
+
+use crate::common::prelude::*;
+
+/// The votes and decisions of one transaction.
+#[derive(Clone, PartialEq, Eq, Hash)]
+struct Record {
+    branches: Map<NodeId, Writes>,
+    yes: NodeSet,
+    no: NodeSet,
+    committed: NodeSet,
+    aborted: NodeSet,
+    timed_out: bool,
+}
+
+impl Record {
+    fn new(branches: Map<NodeId, Writes>) -> Self {
+        Self {
+            branches,
+            yes: NodeSet::EMPTY,
+            no: NodeSet::EMPTY,
+            committed: NodeSet::EMPTY,
+            aborted: NodeSet::EMPTY,
+            timed_out: false,
+        }
+    }
+
+    fn participants(&self) -> NodeSet {
+        self.branches.keys().copied().collect()
+    }
+
+    /// The value that the transaction writes under this key of this node, if it writes any.
+    fn value(&self, node: NodeId, key: &String) -> Option<&String> {
+        self.branches.get(&node)?.get(key)
+    }
+
+    /// True if both transactions write a common key at this node.
+    fn conflicts(&self, other: &Self, node: NodeId) -> bool {
+        let ours = self.branches.get(&node);
+        let theirs = other.branches.get(&node);
+        let (Some(ours), Some(theirs)) = (ours, theirs) else {
+            return false;
+        };
+        ours.keys().any(|key| theirs.contains_key(key))
+    }
+}
+
+/// The history of a run of any atomic commit protocol.
+#[derive(Clone, PartialEq, Eq, Hash, Default)]
+#[expect(clippy::struct_excessive_bools, reason = "they are independent facts")]
+pub struct History {
+    /// The calls that have not become a transaction yet.
+    calls: Map<u64, Map<NodeId, Writes>>,
+    records: Map<Transaction, Record>,
+    /// For each pair `(first, second)` of conflicting transactions, the nodes at which `first`
+    /// committed before `second`.
+    order: Map<(Transaction, Transaction), NodeSet>,
+    /// True once a node has changed its decision, or has voted after deciding.
+    is_unstable: bool,
+    /// True once a node has crashed.
+    pub(super) has_crashed: bool,
+    /// The call of an application that is being answered. A node answers in the step of the call.
+    local_call: Option<Call>,
+    /// The vetoes of which an application has been told that they hold, each with its node.
+    vetoes: BTreeSet<(NodeId, String)>,
+    /// True once a node has voted yes in spite of a veto.
+    pub(super) has_ignored_veto: bool,
+    /// True once a read has missed a committed write, or has seen one that was not committed.
+    pub(super) has_wrong_read: bool,
+}
+
+impl fmt::Debug for History {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        if self.records.is_empty() {
+            write!(f, "no transaction has begun")?;
+        }
+        for (place, (transaction, record)) in self.records.iter().enumerate() {
+            let separator = if place == 0 { "" } else { "; " };
+            write!(f, "{separator}{transaction:?} of {}", record.participants())?;
+            let sets = [
+                ("yes", record.yes),
+                ("no", record.no),
+                ("committed", record.committed),
+                ("aborted", record.aborted),
+            ];
+            for (word, nodes) in sets.iter().filter(|(_, nodes)| !nodes.is_empty()) {
+                write!(f, ", {word} {nodes}")?;
+            }
+            if record.timed_out {
+                write!(f, ", timed out")?;
+            }
+        }
+        for ((first, second), nodes) in &self.order {
+            write!(f, "; {first:?} before {second:?} at {nodes}")?;
+        }
+        let vetoing: NodeSet = self.vetoes.iter().map(|(node, _)| *node).collect();
+        if !vetoing.is_empty() {
+            write!(f, "; a veto at {vetoing}")?;
+        }
+        if self.is_unstable {
+            write!(f, "; a decision changed")?;
+        }
+        Ok(())
+    }
+}
+
+impl<M: Machine<Call = Call, Event = Event>> Ghost<M> for History {
+    fn on_call(&mut self, _: usize, _: NodeId, call: &Call) {
+        match call {
+            Call::Begin { call_id, branches } => {
+                self.calls.insert(*call_id, branches.clone());
+            }
+            Call::Veto { .. } | Call::Allow { .. } | Call::Get { .. } => {
+                self.local_call = Some(call.clone());
+            }
+        }
+    }
+
+    fn on_event(&mut self, node: NodeId, event: &Event) {
+        match event {
+            Event::Begun {
+                call_id,
+                transaction,
+            } => {
+                let branches = self.calls.remove(call_id).unwrap_or_default();
+                self.records.insert(*transaction, Record::new(branches));
+            }
+            Event::Refused { call_id, .. } => {
+                self.calls.remove(call_id);
+                self.local_call = None;
+            }
+            Event::Value { value, .. } => match self.local_call.take() {
+                Some(Call::Veto { key, .. }) => drop(self.vetoes.insert((node, key))),
+                Some(Call::Allow { key, .. }) => drop(self.vetoes.remove(&(node, key))),
+                Some(Call::Get { key, .. }) => {
+                    self.has_wrong_read |= value.as_ref() != self.committed_value(node, &key);
+                }
+                Some(Call::Begin { .. }) | None => self.has_wrong_read = true,
+            },
+            Event::Voted { transaction, vote } => {
+                let Some(record) = self.records.get_mut(transaction) else {
+                    return;
+                };
+                let mut vetoes = self.vetoes.iter();
+                self.has_ignored_veto |= *vote == Vote::Yes
+                    && vetoes.any(|(at, key)| *at == node && record.value(node, key).is_some());
+                let decided = record.committed.union(record.aborted);
+                self.is_unstable |= decided.contains(node);
+                match vote {
+                    Vote::Yes => record.yes.insert(node),
+                    Vote::No => record.no.insert(node),
+                };
+            }
+            Event::TimedOut { transaction } => {
+                if let Some(record) = self.records.get_mut(transaction) {
+                    record.timed_out = true;
+                }
+            }
+            Event::Decided {
+                transaction,
+                outcome,
+            } => {
+                if *outcome == Outcome::Commit {
+                    self.on_commit(node, *transaction);
+                }
+                self.on_decision(node, *transaction, *outcome);
+            }
+            Event::Done {
+                transaction,
+                outcome,
+                ..
+            } => self.on_decision(node, *transaction, *outcome),
+        }
+    }
+
+    fn on_crash(&mut self, _: NodeId) {
+        self.has_crashed = true;
+    }
+}
+
+impl History {
+    /// The value of a node's key after all transactions that any node has committed. One that has
+    /// yet to commit at this node comes last, since it still holds the lock.
+    fn committed_value(&self, node: NodeId, key: &String) -> Option<&String> {
+        let records = self.records.iter();
+        let writers =
+            records.filter(|(_, it)| !it.committed.is_empty() && it.value(node, key).is_some());
+        let rank = |(id, record): &(&Transaction, &Record)| {
+            let pairs = self.order.iter();
+            let earlier = pairs.filter(|((first, second), nodes)| {
+                let first = self.records.get(first);
+                second == *id
+                    && nodes.contains(node)
+                    && first.is_some_and(|it| it.value(node, key).is_some())
+            });
+            (!record.committed.contains(node), earlier.count())
+        };
+        let (_, last) = writers.max_by_key(rank)?;
+        last.value(node, key)
+    }
+
+    fn on_decision(&mut self, node: NodeId, transaction: Transaction, outcome: Outcome) {
+        let Some(record) = self.records.get_mut(&transaction) else {
+            return;
+        };
+        let (same, other) = match outcome {
+            Outcome::Commit => (&mut record.committed, record.aborted),
+            Outcome::Abort => (&mut record.aborted, record.committed),
+        };
+        same.insert(node);
+        self.is_unstable |= other.contains(node);
+    }
+
+    /// Records that, at this node, the transaction commits after all conflicting transactions that
+    /// have already committed there.
+    fn on_commit(&mut self, node: NodeId, transaction: Transaction) {
+        let Some(record) = self.records.get(&transaction) else {
+            return;
+        };
+        let earlier: Vec<Transaction> = self
+            .records
+            .iter()
+            .filter(|(id, other)| {
+                **id != transaction
+                    && other.committed.contains(node)
+                    && record.conflicts(other, node)
+            })
+            .map(|(id, _)| *id)
+            .collect();
+        for id in earlier {
+            let pair = (id, transaction);
+            self.order
+                .entry_or_insert_with(pair, NodeSet::default)
+                .insert(node);
+        }
+    }
+
+    pub(super) fn agrees(&self) -> bool {
+        self.all(|record| record.committed.is_empty() || record.aborted.is_empty())
+    }
+
+    pub(super) fn is_unanimous(&self) -> bool {
+        self.all(|record| {
+            record.committed.is_empty() || record.participants().is_subset(record.yes)
+        })
+    }
+
+    /// True if a no vote or a timeout precedes every abort.
+    pub(crate) fn aborts_have_causes(&self) -> bool {
+        self.all(|record| record.aborted.is_empty() || record.timed_out || !record.no.is_empty())
+    }
+
+    pub(super) fn has_one_order(&self) -> bool {
+        let mut pairs = self.order.keys();
+        pairs.all(|(first, second)| !self.order.contains_key(&(*second, *first)))
+    }
+
+    pub(super) fn is_stable(&self) -> bool {
+        !self.is_unstable
+    }
+
+    /// True if some transaction has committed at all of its participants.
+    pub(super) fn has_commit(&self) -> bool {
+        !self.all(|record| !record.participants().is_subset(record.committed))
+    }
+
+    /// True if some transaction aborts although all participants voted yes.
+    pub(super) fn has_needless_abort(&self) -> bool {
+        !self.all(|record| record.participants() != record.yes || record.aborted.is_empty())
+    }
+
+    pub(crate) fn has_no_vote(&self) -> bool {
+        !self.all(|record| record.no.is_empty())
+    }
+
+    /// True if two conflicting transactions have committed.
+    pub(super) fn has_conflicting_commits(&self) -> bool {
+        !self.order.is_empty()
+    }
+
+    /// All yes votes.
+    pub(crate) fn yes_votes(&self) -> impl Iterator<Item = (Transaction, NodeId)> {
+        let records = self.records.iter();
+        records.flat_map(|(id, record)| record.yes.iter().map(|node| (*id, node)))
+    }
+
+    fn all(&self, is: impl Fn(&Record) -> bool) -> bool {
+        self.records.values().all(is)
+    }
+}

@@ -1,0 +1,661 @@
+//! The model of [`quorate_protocols::commit::two_phase_commit`], and the parts that
+//! [`crate::commit::paxos_commit`] shares.
+
+use quorate_checker::property::QuietSuffix;
+use quorate_checker::world::Draw;
+use quorate_protocols::commit::two_phase_commit::{
+    Branches, Call, Commit, Event, Outcome, Timeouts, Timer, Writes,
+};
+
+mod abstraction;
+mod bugs;
+mod crash_stop;
+mod history;
+mod obsolete;
+pub(crate) mod script;
+pub mod specification;
+pub(crate) mod transactions;
+
+pub use abstraction::{OneTransaction, SPECIFICATION, refinement};
+use bugs::Bug;
+pub(crate) use crash_stop::{ALIVE, CrashStop};
+pub use history::History;
+use obsolete::{obsolete_at_receiver, obsolete_at_sender};
+use specification::{Stage, refines};
+
+use crate::common::prelude::*;
+use script::Op::Transact;
+use script::Script;
+
+pub(crate) const AC1: Promise = Promise {
+    name: "AC1 agreement",
+    meaning: "No two nodes decide differently.",
+};
+pub(crate) const AC2: Promise = Promise {
+    name: "AC2 unanimity",
+    meaning: "A commit is decided only if every participant voted yes.",
+};
+pub(crate) const AC3: Promise = Promise {
+    name: "AC3 no abort without a cause",
+    meaning: "An abort is decided only after a vote of no, a timeout or a crash.",
+};
+pub(crate) const AC4: Promise = Promise {
+    name: "AC4 decisions are stable",
+    meaning: "A node that has decided neither changes its decision nor votes again.",
+};
+pub(crate) const AC5: Promise = Promise {
+    name: "AC5 non-blocking",
+    meaning: "Every participant that stays up decides, whichever nodes stay down.",
+};
+pub(crate) const ONE_LOCK: Promise = Promise {
+    name: "one lock per key",
+    meaning: "No two transactions that are in doubt at a node write the same key there.",
+};
+pub(crate) const ONE_ORDER: Promise = Promise {
+    name: "one order",
+    meaning: "Two transactions that conflict at two nodes take effect in the same order at both.",
+};
+const VETO: Promise = Promise {
+    name: "a veto makes a participant vote no",
+    meaning: "No participant votes yes on a key while its application's veto holds.",
+};
+const READS: Promise = Promise {
+    name: "a read sees what has committed",
+    meaning: "A read at a participant finds a value exactly if some node has decided to commit \
+        one.",
+};
+pub(crate) const FINISHED: Promise = Promise {
+    name: "transactions finish",
+    meaning: "Once faults end, every participant decides, and no key stays locked.",
+};
+const TERMINATION: Promise = Promise {
+    name: "termination",
+    meaning: "On every fair run every participant decides, and no key stays locked.",
+};
+pub(crate) const CALLS_RETURN: Promise = Promise {
+    name: "calls return",
+    meaning: "Once faults end, every call at a live node returns.",
+};
+pub(crate) const UNDER_CUTS: Promise = Promise {
+    name: "decides while a cut lasts",
+    meaning: "While a cut lasts, the nodes connected to a majority decide, and commit a new \
+        transaction.",
+};
+
+/// The maximum number of timers that may fire between the last fault and the goal of a progress
+/// property. It covers the inquiries of each node in doubt, the retries of each decision, and the
+/// timeout of a vote, during which retries continue.
+const ROUNDS: u32 = 24;
+
+type Model = World<Variant<Commit>, History>;
+type Member = NodeState<Variant<Commit>>;
+
+/// The nodes of a world. The participants come first. The coordinator is one of them, or a separate
+/// last node.
+#[derive(Clone, Copy)]
+struct Cluster {
+    participants: usize,
+    coordinators_apart: usize,
+}
+
+const THREE: Cluster = Cluster {
+    participants: 3,
+    coordinators_apart: 1,
+};
+const THREE_OF_THREE: Cluster = Cluster {
+    coordinators_apart: 0,
+    ..THREE
+};
+const TWO: Cluster = Cluster {
+    participants: 2,
+    ..THREE
+};
+const TWO_OF_TWO: Cluster = Cluster {
+    coordinators_apart: 0,
+    ..TWO
+};
+
+impl Cluster {
+    fn all(self) -> NodeSet {
+        NodeSet::first(self.participants + self.coordinators_apart)
+    }
+
+    fn contacts(self) -> NodeSet {
+        let participants = NodeSet::first(self.participants);
+        match self.coordinators_apart {
+            0 => participants,
+            _ => self.all().difference(participants),
+        }
+    }
+}
+
+/// Adds a client for each script. Each transaction writes its value under the
+/// key *x* of every participant, so that any two transactions conflict everywhere. A transaction of
+/// a random run has some of the participants, and writes one or two of up to three keys at each.
+/// Such a run also has vetoes and reads.
+pub(crate) fn with_clients<M: Machine<Call = Call, Event = Event>>(
+    mut world: World<M, History>,
+    participants: usize,
+    clients: &[Script],
+) -> World<M, History> {
+    let mut call_ids = 0..;
+    for ops in clients {
+        let calls = ops
+            .iter()
+            .copied()
+            .zip(&mut call_ids)
+            .map(|(Transact(value), call_id)| {
+                let writes = Writes::from_iter([("x".to_owned(), value.to_owned())]);
+                let participants = NodeSet::first(participants).iter();
+                Call::Begin {
+                    call_id,
+                    branches: participants.map(|node| (node, writes.clone())).collect(),
+                }
+            });
+        world = world.client(calls.collect::<Vec<_>>());
+    }
+    world.random_calls(move |draw| {
+        let keys = &["x", "y", "z"][..=draw.shape.any_place(3)];
+        if draw.rng.one_in(4) {
+            // The check of progress needs a transaction on *x* to commit, so no veto is on that.
+            return local_call(draw, &["y", "z"]);
+        }
+        let all = NodeSet::first(participants);
+        let mut chosen = draw.rng.any_subset(all);
+        chosen.insert(NodeId(draw.rng.below(participants as u64)));
+        transaction(draw, chosen, keys)
+    })
+}
+
+/// A transaction that writes its id under one of the `keys` at each of the `participants`.
+fn transaction(draw: &mut Draw, participants: NodeSet, keys: &[&str]) -> Call {
+    let call_id = draw.id;
+    let branch = |node| {
+        let count = draw.rng.any_of(&[1, 1, 2]);
+        let write = |_| (draw.rng.any_of(keys).to_owned(), call_id.to_string());
+        (node, (0..count).map(write).collect::<Writes>())
+    };
+    let branches = participants.iter().map(branch).collect();
+    Call::Begin { call_id, branches }
+}
+
+/// A random call of a node's application, on one of these keys. Most vetoes are soon lifted.
+fn local_call(draw: &mut Draw, keys: &[&str]) -> Call {
+    let call_id = draw.id;
+    let key = draw.rng.any_of(keys).to_owned();
+    match draw.rng.below(5) {
+        0 => Call::Veto { call_id, key },
+        1 | 2 => Call::Get { call_id, key },
+        _ => Call::Allow { call_id, key },
+    }
+}
+
+/// Extends a progress check: once its goal is reached, a new transaction of these participants must
+/// commit. The transaction writes the same key as the scripts, so their locks must have been
+/// released.
+pub(crate) fn then_commits<M: Machine<Call = Call, Event = Event>>(
+    suffix: QuietSuffix<M, History>,
+    coordinator: NodeSet,
+    participants: NodeSet,
+) -> QuietSuffix<M, History> {
+    let writes = Writes::from_iter([("x".to_owned(), "new".to_owned())]);
+    let branches = participants.iter().map(|node| (node, writes.clone()));
+    let begin = Call::Begin {
+        call_id: CallId::MAX,
+        branches: branches.collect(),
+    };
+    suffix.without_history().then_serves(
+        coordinator,
+        begin,
+        |event| matches!(event, Event::Done { outcome, .. } if *outcome == Outcome::Commit),
+    )
+}
+
+/// Adds the properties of every protocol of atomic commit. `branches` finds the votes and locks on
+/// a node's disk.
+pub(crate) fn with_properties<M: Machine<Call = Call, Event = Event>>(
+    world: World<M, History>,
+    clients: &[Script],
+    branches: fn(&M::Durable) -> &Branches,
+) -> World<M, History> {
+    let world = world
+        .always(observed(AC1), |seen| seen.ghost.agrees())
+        .always(observed(AC2), |seen| seen.ghost.is_unanimous())
+        .always(observed(AC4), |seen| seen.ghost.is_stable())
+        .always(of_nodes(ONE_LOCK), move |nodes| {
+            let mut disks = nodes.iter().filter_map(|node| node.durable());
+            disks.all(|durable| branches(durable).locks_are_exclusive())
+        })
+        .sometimes(observed("everybody commits"), |seen| {
+            seen.ghost.has_commit()
+        })
+        .sometimes(observed("everybody votes yes, and yet it aborts"), |seen| {
+            seen.ghost.has_needless_abort()
+        });
+    if clients.concat().len() < 2 {
+        return world;
+    }
+    world
+        .always(observed(ONE_ORDER), |seen| seen.ghost.has_one_order())
+        .sometimes(observed("two transactions that meet take effect"), |seen| {
+            seen.ghost.has_conflicting_commits()
+        })
+}
+
+fn world(
+    name: &str,
+    cluster: Cluster,
+    clients: &[Script],
+    crashes: u32,
+    make: Make<'_, Commit>,
+) -> Model {
+    let members = cluster.all();
+    let machines = members.iter().map(|me| {
+        make(Commit {
+            me,
+            members,
+            timeouts: Timeouts::DEFAULT,
+        })
+    });
+    let world = World::new(name, machines.collect(), History::default())
+        .picture(crate::commit::picture::of_two_phase_commit)
+        .contacts(cluster.contacts())
+        .crashes(members, crashes)
+        .refines(refinement());
+    let world = with_clients(world, cluster.participants, clients);
+    with_properties(world, clients, |durable| &durable.branches)
+        .always(observed(AC3), |seen| {
+            seen.ghost.has_crashed || seen.ghost.aborts_have_causes()
+        })
+        .recovers(FINISHED, ROUNDS, everything_is_settled)
+        .recovers(of_clients(CALLS_RETURN), ROUNDS, nobody_waits)
+        .sometimes(
+            observed("a participant that was asked by another votes no"),
+            |seen| seen.ghost.has_no_vote(),
+        )
+}
+
+/// The goal of the property *transactions finish*: no node counts votes, is in doubt or has a
+/// commit record.
+fn everything_is_settled(snapshot: &Snapshot<'_, Variant<Commit>, History>) -> bool {
+    snapshot.nodes().all(|node| {
+        is_settled(node)
+            && node
+                .durable()
+                .is_some_and(|durable| durable.commits.is_empty())
+    })
+}
+
+/// Goal of *AC5*: no node that has never crashed counts votes or is in doubt.
+fn survivors_are_settled(snapshot: &Snapshot<'_, Variant<Commit>, History>) -> bool {
+    let mut nodes = snapshot.nodes();
+    nodes.all(|node| {
+        let is_survivor = node
+            .up()
+            .is_some_and(|state| state.durable.incarnation == ALIVE);
+        !is_survivor || is_settled(node)
+    })
+}
+
+fn is_settled(node: &Member) -> bool {
+    node.up().is_some_and(|state| {
+        state.volatile.voting.is_empty() && state.durable.branches.in_doubt().next().is_none()
+    })
+}
+
+/// Adds [`UNDER_CUTS`] to a world of [`TWO`]. No participant can learn the outcome from a
+/// coordinator that cannot receive, cannot send or is isolated, so these three cuts are left out.
+fn with_lasting_cuts(world: Model) -> Model {
+    let all = TWO.all();
+    let coordinator = NodeId(2);
+    let mut cuts = Cut::partial(all);
+    cuts.retain(|cut| cut.with_majority(all).contains(coordinator));
+    // A participant that is cut off from the coordinator needs another one that it can ask.
+    let both = NodeSet::first(TWO.participants);
+    let world = world.random_calls(move |draw| transaction(draw, both, &["x", "y"]));
+    world.tolerates_cuts(
+        UNDER_CUTS,
+        Duration::from_secs(3),
+        cuts,
+        move |state, cut| {
+            let mut able = cut.with_majority(all).iter();
+            able.all(|id| state.node(id).is_some_and(is_settled))
+        },
+        |suffix, cut| {
+            let reached = all.iter().filter(|id| cut.connects(coordinator, *id));
+            then_commits(suffix, coordinator.into(), reached.collect())
+        },
+    )
+}
+
+/// Adds an application at n0 that puts a veto on *x*, lifts it, and reads the key.
+fn with_application(world: Model) -> Model {
+    let key = || "x".to_owned();
+    let calls = [
+        Call::Veto {
+            call_id: 10,
+            key: key(),
+        },
+        Call::Allow {
+            call_id: 11,
+            key: key(),
+        },
+        Call::Get {
+            call_id: 12,
+            key: key(),
+        },
+    ];
+    world
+        .client_at(NodeId(0), calls)
+        .random_calls(|draw| {
+            let keys = &["x", "y", "z"][..=draw.shape.any_place(3)];
+            match draw.client {
+                0 => transaction(draw, NodeSet::first(TWO.participants), keys),
+                _ => local_call(draw, keys),
+            }
+        })
+        .always(observed(VETO), |seen| !seen.ghost.has_ignored_veto)
+        .always(observed(READS), |seen| !seen.ghost.has_wrong_read)
+}
+
+fn correct(name: &str, cluster: Cluster, clients: &[Script], crashes: u32) -> Model {
+    world(name, cluster, clients, crashes, &Variant::correct)
+        .drop_obsolete(obsolete_at_sender, obsolete_at_receiver)
+        // A retry only repeats messages that are already in the network, so retries matter only
+        // when progress is checked.
+        .never(kind!(fire Timer::Retry))
+}
+
+fn buggy(bug: Bug, cluster: Cluster, clients: &[Script], crashes: u32) -> Model {
+    world(&name_of(bug), cluster, clients, crashes, &with(bug))
+}
+
+/// A world with one transaction, in which a node that crashes never restarts. *AC5* is checked in
+/// its weakest form, so that a violation is as convincing as possible: all faults end, the messages
+/// in flight are lost, and a participant that has not voted is free to abort.
+fn crash_stop(name: &str) -> Model {
+    world(name, THREE, &[&[Transact("A")]], 1, &|correct| {
+        Variant::correct(correct).bounded(
+            "a crash is permanent",
+            CrashStop::<Commit>(|durable| &mut durable.incarnation),
+        )
+    })
+    .except(FINISHED)
+    // A client may call a node that has stopped.
+    .except(CALLS_RETURN)
+    .never(kind!(fire Timer::Retry))
+    .recovers_with(
+        AC5,
+        ROUNDS,
+        survivors_are_settled,
+        QuietSuffix::without_messages,
+    )
+}
+
+/// Two-phase commit, its worlds and its seeded bugs.
+pub fn protocol() -> Suite {
+    Suite {
+        name: "commit",
+        summary: "two-phase commit: all or nothing, unless the coordinator stays down",
+        worlds: worlds(),
+        bugs: [vote_bugs(), decision_bugs(), lock_bugs(), weakened()]
+            .into_iter()
+            .flatten()
+            .collect(),
+        soundness_checks: soundness_checks(),
+    }
+    .narrated(include_str!("narrations.md"))
+}
+
+fn worlds() -> Vec<Check> {
+    let mut all = single_transactions();
+    all.extend(conflicts_and_lasting_cuts());
+    all
+}
+
+fn single_transactions() -> Vec<Check> {
+    vec![
+        Check::holds(|| {
+            correct("crash", THREE, &[&[Transact("A")]], 1)
+                .describe("three participants and a coordinator; one transaction, one crash")
+                .eventually(TERMINATION, everything_is_settled)
+        })
+        .cross_checked(),
+        Check::holds_by_subsumption(|| {
+            correct("crash-and-cut", THREE, &[&[Transact("A")]], 1)
+                .describe("the same, with one crash and one partition")
+                .cuts(Cut::all(4), 1)
+        }),
+        Check::holds(|| {
+            correct(
+                "coordinator-takes-part",
+                THREE_OF_THREE,
+                &[&[Transact("A")]],
+                1,
+            )
+            .describe("three participants, any of them the coordinator; one crash, one partition")
+            .cuts(Cut::all(3), 1)
+        }),
+    ]
+}
+
+fn conflicts_and_lasting_cuts() -> Vec<Check> {
+    vec![
+        Check::holds(|| {
+            correct(
+                "two-transactions-crash",
+                TWO_OF_TWO,
+                &[&[Transact("A")], &[Transact("B")]],
+                1,
+            )
+            .describe("two participants, either the coordinator; two transactions; one crash")
+        })
+        .cross_checked(),
+        Check::holds_by_subsumption(|| {
+            correct(
+                "two-of-three-crash",
+                THREE_OF_THREE,
+                &[&[Transact("A")], &[Transact("B")]],
+                1,
+            )
+            .describe("three participants, any the coordinator; two transactions; one crash")
+        })
+        .deep(),
+        Check::holds(|| {
+            with_lasting_cuts(correct("lasting-cuts", TWO, &[&[Transact("A")]], 1)).describe(
+                "two participants and a coordinator; one transaction, one crash; then a cut lasts",
+            )
+        }),
+        Check::holds(|| {
+            with_application(correct("veto", TWO, &[&[Transact("A")]], 1)).describe(
+                "two participants and a coordinator; one transaction, a veto and a read; one crash",
+            )
+        }),
+        Check::holds(|| {
+            correct("two-in-a-row", TWO, &[&[Transact("A"), Transact("B")]], 1).describe(
+                "two participants and a coordinator; two transactions in a row; one crash",
+            )
+        }),
+    ]
+}
+
+fn vote_bugs() -> Vec<Check> {
+    vec![
+        Check::violates(AC2, || {
+            buggy(Bug::CountsOnlyReachable, TWO, &[&[Transact("A")]], 0).describe(
+                "the coordinator commits without the participants that do not vote in time",
+            )
+        }),
+        Check::violates(AC4, || {
+            buggy(Bug::VoteNotLogged, TWO, &[&[Transact("A")]], 0)
+                .describe("a participant votes yes without a durable record")
+        }),
+        Check::violates(AC1, || {
+            buggy(Bug::VoteForgotten, TWO, &[&[Transact("A")]], 1)
+                .describe("a participant forgets its yes votes in a crash")
+        }),
+        Check::violates(AC1, || {
+            buggy(Bug::AbortInDoubt, TWO, &[&[Transact("A")]], 0)
+                .describe("a participant aborts after a time-out although it voted yes")
+        }),
+        Check::violates(AC4, || {
+            buggy(Bug::PreparesAgain, TWO, &[&[Transact("A")]], 0)
+                .describe("a participant that has aborted votes again when it is asked again")
+        }),
+        Check::violates(CALLS_RETURN, || {
+            buggy(Bug::NoRetries, TWO, &[&[Transact("A")]], 0)
+                .describe("the coordinator sends the request to prepare once, and has no time-out")
+        }),
+    ]
+}
+
+fn decision_bugs() -> Vec<Check> {
+    vec![
+        Check::violates(AC1, || {
+            buggy(Bug::RefusalNotLogged, TWO, &[&[Transact("A")]], 0)
+                .describe("a participant answers an inquiry with an abort, and votes yes later")
+        }),
+        Check::violates(AC1, || {
+            buggy(Bug::RecordNotForced, TWO, &[&[Transact("A")]], 1)
+                .describe("the coordinator sends the decision before the commit record is durable")
+        }),
+        Check::violates(AC2, || {
+            buggy(
+                Bug::IncarnationForgotten,
+                TWO,
+                &[&[Transact("A"), Transact("B")]],
+                1,
+            )
+            .describe("a coordinator that restarts uses earlier transaction ids again")
+        }),
+        Check::violates(FINISHED, || {
+            buggy(Bug::DecisionSentOnce, TWO, &[&[Transact("A")]], 0)
+                .describe("the coordinator sends the decision once, and no participant asks for it")
+        }),
+        Check::violates(FINISHED, || {
+            buggy(Bug::NoInquiry, TWO, &[&[Transact("A")]], 0)
+                .describe("a participant in doubt does not ask for the outcome")
+        }),
+        Check::violates(FINISHED, || {
+            buggy(Bug::RecordNeverEnded, TWO, &[&[Transact("A")]], 0)
+                .describe("the coordinator keeps a commit record that all have acknowledged")
+        }),
+        Check::violates(UNDER_CUTS, || {
+            with_lasting_cuts(buggy(
+                Bug::AsksOnlyTheCoordinator,
+                TWO,
+                &[&[Transact("A")]],
+                0,
+            ))
+            .describe("a participant in doubt does not ask the other participants")
+        }),
+        Check::violates(TERMINATION, || {
+            buggy(Bug::NoInquiry, TWO, &[&[Transact("A")]], 1)
+                .named("in-doubt-for-ever")
+                .describe(
+                    "nobody in doubt asks, and the coordinator forgets the transaction in a crash",
+                )
+                .eventually(TERMINATION, everything_is_settled)
+        }),
+    ]
+}
+
+fn lock_bugs() -> Vec<Check> {
+    vec![
+        Check::violates(VETO, || {
+            with_application(buggy(Bug::VetoForgotten, TWO, &[&[Transact("A")]], 1))
+                .describe("a participant forgets its application's veto in a crash")
+        }),
+        Check::violates(READS, || {
+            with_application(buggy(Bug::ReadIgnoresLock, TWO, &[&[Transact("A")]], 0))
+                .describe("a participant in doubt answers a read with the old value")
+        }),
+        Check::violates(AC3, || {
+            buggy(
+                Bug::AbortByKey,
+                TWO_OF_TWO,
+                &[&[Transact("A")], &[Transact("B")]],
+                0,
+            )
+            .describe("an abort names a key, and ends whichever transaction holds it")
+        }),
+        Check::violates(ONE_LOCK, || {
+            buggy(
+                Bug::LocksNothing,
+                TWO_OF_TWO,
+                &[&[Transact("A")], &[Transact("B")]],
+                0,
+            )
+            .describe("a participant votes yes although another transaction holds the keys")
+        }),
+        Check::violates(ONE_ORDER, || {
+            buggy(
+                Bug::LocksNothing,
+                TWO_OF_TWO,
+                &[&[Transact("A")], &[Transact("B")]],
+                0,
+            )
+            .named("last-writer-wins")
+            .describe("without locks, commits overwrite each other in the order of their arrival")
+        }),
+    ]
+}
+
+/// Worlds in which the correct machine fails, because one of its assumptions does not hold.
+fn weakened() -> Vec<Check> {
+    vec![
+        Check::violates(AC5, || {
+            crash_stop("coordinator-stays-down").describe(
+                "every participant has voted yes, and the coordinator crashes permanently",
+            )
+        }),
+        Check::violates(TERMINATION, || {
+            crash_stop("blocked-for-ever")
+                .describe("the coordinator stays down, and the survivors stay in doubt forever")
+                .eventually(TERMINATION, survivors_are_settled)
+        }),
+        Check::violates(AC1, || {
+            world("lying-disk", TWO, &[&[Transact("A")]], 1, &Variant::correct)
+                .describe("a disk loses an acknowledged vote")
+                .disk(DiskModel::Lying)
+                .outside_specification("a disk loses a write that it has acknowledged")
+        }),
+    ]
+}
+
+fn soundness_checks() -> Vec<SoundnessCheck> {
+    vec![
+        SoundnessCheck::obsolete("obsolete with a crash", || {
+            correct("", TWO, &[&[Transact("A")]], 1)
+        }),
+        SoundnessCheck::obsolete("obsolete with a participating coordinator", || {
+            correct("", THREE_OF_THREE, &[&[Transact("A")]], 0)
+        }),
+        SoundnessCheck::obsolete("obsolete with two transactions", || {
+            correct("", TWO_OF_TWO, &[&[Transact("A")], &[Transact("B")]], 0)
+        }),
+        SoundnessCheck::obsolete("requests to prepare are obsolete after an abort", || {
+            buggy(Bug::PreparesAgain, TWO, &[&[Transact("A")]], 0)
+                .drop_obsolete(obsolete_at_sender, obsolete_at_receiver)
+        })
+        .refuted(),
+        SoundnessCheck::new("refines the problem of atomic commit", || {
+            let world = world(
+                "",
+                THREE_OF_THREE,
+                &[&[Transact("A")]],
+                0,
+                &Variant::correct,
+            );
+            refines(&world, |state| {
+                world.view(state, |snapshot| {
+                    let disks = snapshot.durable_states();
+                    disks
+                        .map(|(_, durable)| Stage::of(&durable.branches))
+                        .collect()
+                })
+            })
+            .map_err(Into::into)
+        }),
+    ]
+}

@@ -1,0 +1,245 @@
+//! Probes: properties that give an input to a copy of a node, and check the reaction.
+//!
+//! Correct members never send an invalid message, and no world (finite model) is large enough for a
+//! thousand pending calls. So the search alone would never run the code that refuses such inputs. A
+//! probe runs that code in every state that a node reaches in a world. The copy is then discarded,
+//! so a probe adds no states to the search.
+//!
+//! The trace of a violation ends in the state in which the probe fails, and then shows the last
+//! steps of that probe.
+//!
+//! A probe states a promise, such as a documented refusal. It never computes the step a second
+//! time.
+
+use std::cell::RefCell;
+use std::collections::HashMap;
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::sync::RwLock;
+
+use quorate_checker::explanation::{self, changed_fields, explain};
+use quorate_machine::handle;
+
+use crate::common::prelude::*;
+
+pub const PROMPT: Promise = Promise {
+    name: "a healthy cluster needs no timer",
+    meaning: "In an idle cluster that loses no messages, calls are answered before any timer \
+        fires.",
+};
+
+/// A node that is not a member in any world.
+pub const OUTSIDER: NodeId = NodeId(9);
+/// The id of a call in a probe. The scripted calls of clients all have smaller ids.
+pub const CALL_ID: CallId = 1000;
+
+/// The number of a probe's last steps that a trace shows.
+const SHOWN_STEPS: usize = 3;
+
+thread_local! {
+    /// The steps of the present probe on this thread, as sentences, if a trace wants them.
+    static STEPS: RefCell<Vec<String>> = const { RefCell::new(Vec::new()) };
+}
+
+/// A copy of a running node, to which a property can give inputs. The bounds that keep the world
+/// finite do not apply to the copy.
+#[derive(Clone)]
+pub struct Probe<M: Machine> {
+    machine: Variant<M>,
+    pub state: State<Variant<M>>,
+    /// The timers that are set.
+    pub timers: BTreeSet<M::Timer>,
+}
+
+/// The outputs of one step.
+pub struct Reaction<M: Machine> {
+    pub sent: Vec<(NodeId, M::Message)>,
+    pub events: Vec<M::Event>,
+    /// The timers that the step started or restarted.
+    pub started: Vec<M::Timer>,
+}
+
+impl<M: Machine> Probe<M> {
+    pub fn new(machine: &Variant<M>, state: State<Variant<M>>, timers: &[M::Timer]) -> Self {
+        Self {
+            machine: machine.seeded_in(machine.machine().clone()),
+            state,
+            timers: timers.iter().cloned().collect(),
+        }
+    }
+
+    /// The settings of the node.
+    pub fn machine(&self) -> &M {
+        self.machine.machine()
+    }
+
+    pub fn call(&mut self, call: M::Call) -> Reaction<M> {
+        self.give(Input::Call(call))
+    }
+
+    pub fn receive(&mut self, from: NodeId, message: M::Message) -> Reaction<M> {
+        self.give(Input::Message { from, message })
+    }
+
+    pub fn fire(&mut self, timer: M::Timer) -> Reaction<M> {
+        self.give(Input::Timer(timer))
+    }
+
+    fn give(&mut self, input: Input<Variant<M>>) -> Reaction<M> {
+        let cause = explanation::is_wanted().then(|| (self.state.clone(), input.clone()));
+        if let Input::Timer(timer) = &input {
+            self.timers.remove(timer);
+        }
+        let mut out = Outbox::default();
+        handle(&self.machine, &mut self.state, input, &mut out);
+        let reaction = self.react(out);
+        if let Some((before, input)) = cause {
+            let input = match input {
+                Input::Call(call) => format!("gets the call {call:?}"),
+                Input::Message { from, message } => format!("receives from {from}: {message:?}"),
+                Input::Timer(timer) => format!("has its timer fire: {timer:?}"),
+            };
+            let step = format!(
+                "The copy {input}. It sends {:?}, emits {:?}, and changes [{}].",
+                reaction.sent,
+                reaction.events,
+                changed_fields(&before, &self.state).join("; ")
+            );
+            STEPS.with_borrow_mut(|steps| steps.push(step));
+        }
+        reaction
+    }
+
+    fn react(&mut self, mut out: Outbox<Variant<M>>) -> Reaction<M> {
+        let mut reaction = Reaction {
+            sent: Vec::new(),
+            events: Vec::new(),
+            started: Vec::new(),
+        };
+        for output in out.drain() {
+            match output {
+                Output::Send { to, message } => reaction.sent.push((to, message)),
+                Output::Event(event) => reaction.events.push(event),
+                Output::SetTimer(timer) => {
+                    self.timers.insert(timer.clone());
+                    reaction.started.push(timer);
+                }
+                Output::CancelTimer(timer) => {
+                    self.timers.remove(&timer);
+                }
+            }
+        }
+        reaction
+    }
+
+    /// True if the message changes nothing and has no outputs.
+    pub fn ignores(&self, from: NodeId, message: M::Message) -> bool {
+        let mut after = self.clone();
+        let reaction = after.receive(from, message);
+        after.state == self.state
+            && after.timers == self.timers
+            && reaction.sent.is_empty()
+            && reaction.started.is_empty()
+            && reaction.events.is_empty()
+    }
+}
+
+/// Turns `rule`, a test of one node, into a condition that every running node passes it. `rule`
+/// gets the node's index, state and timers. `nodes` is the number of nodes in the world.
+fn of_each_node<M: Machine>(
+    nodes: usize,
+    rule: impl Fn(usize, &State<M>, &[M::Timer]) -> bool + Send + Sync + 'static,
+) -> impl Fn(&[&NodeState<M>]) -> bool + Send + Sync + 'static {
+    // One state of a node is part of many states of the world, so its verdict is cached.
+    let verdicts: Vec<RwLock<HashMap<NodeState<M>, bool>>> =
+        (0..nodes).map(|_| RwLock::default()).collect();
+    move |nodes| {
+        nodes.iter().enumerate().all(|(index, node)| {
+            let Some(state) = node.up() else {
+                return true;
+            };
+            let verdicts = &verdicts[index];
+            let known = verdicts.read().expect("no panic").get(*node).copied();
+            known
+                .filter(|_| !explanation::is_wanted())
+                .unwrap_or_else(|| {
+                    // A machine that panics fails its probe.
+                    let probe = AssertUnwindSafe(|| rule(index, state, node.timers()));
+                    let holds = catch_unwind(probe).unwrap_or(false);
+                    let steps = STEPS.take();
+                    if !holds {
+                        explain_failure(index, &steps);
+                    }
+                    let mut verdicts = verdicts.write().expect("no panic");
+                    verdicts.insert((*node).clone(), holds);
+                    holds
+                })
+        })
+    }
+}
+
+/// Ends a trace with the last `steps` of the probe that a node has failed.
+fn explain_failure(node: usize, steps: &[String]) {
+    let skipped = steps.len().saturating_sub(SHOWN_STEPS);
+    explain(|| {
+        let failure =
+            format!("The property gives inputs to a copy of n{node}, which fails that probe.");
+        match skipped {
+            0 => failure,
+            _ => format!("{failure} These are the last of its {} steps.", steps.len()),
+        }
+    });
+    steps[skipped..]
+        .iter()
+        .for_each(|step| explain(|| step.clone()));
+}
+
+/// Adds the safety property `name`: `passes` is true for a copy of every running node. The world's
+/// machines are copied now, so any bug must be seeded before this call.
+pub fn always<M: Machine, G: Ghost<Variant<M>>>(
+    world: World<Variant<M>, G>,
+    name: Promise,
+    passes: fn(&Probe<M>) -> bool,
+) -> World<Variant<M>, G> {
+    let machines: Vec<Variant<M>> = world.machines().cloned().collect();
+    let condition = of_each_node(world.len(), move |index, state, timers| {
+        passes(&Probe::new(&machines[index], state.clone(), timers))
+    });
+    world.always(of_nodes(name), condition)
+}
+
+/// A bug that can be seeded into any machine.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Bug {
+    SentOnlyByTimers,
+}
+
+impl Bug {
+    /// Gives the world of this bug its name and its description.
+    pub fn label<M: Machine, G: Ghost<M>>(self, world: World<M, G>) -> World<M, G> {
+        let summary = "the messages of a call leave only when a timer resends them";
+        world.named(&name_of(self)).describe(summary)
+    }
+}
+
+impl<M: Machine> Modification<M> for Bug {
+    fn modify_input(
+        &self,
+        correct: &M,
+        state: &mut State<M>,
+        input: Input<M>,
+        out: &mut Outbox<M>,
+    ) -> Option<Input<M>> {
+        let is_call = matches!(input, Input::Call(_));
+        let mut inner = Outbox::default();
+        handle(correct, state, input, &mut inner);
+        for output in inner.drain() {
+            let is_dropped = match self {
+                Self::SentOnlyByTimers => is_call && matches!(output, Output::Send { .. }),
+            };
+            if !is_dropped {
+                out.push(output);
+            }
+        }
+        None
+    }
+}

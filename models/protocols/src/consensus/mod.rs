@@ -1,0 +1,5 @@
+//! The worlds, properties and seeded bugs of Raft, Viewstamped Replication and PBFT.
+
+pub mod pbft;
+pub mod raft;
+pub mod vsr;

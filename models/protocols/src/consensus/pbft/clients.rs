@@ -1,0 +1,238 @@
+//! Worlds with correct clients, which wait for their replies.
+
+use quorate_checker::scope::observed;
+use quorate_checker::state::{Envelope, nobody_waits};
+use quorate_checker::variant::Variant;
+use quorate_checker::world::{Byzantine, Draw, TransitionKind, World, kind};
+use quorate_machine::{NodeId, NodeSet};
+use quorate_protocols::consensus::pbft::{
+    Batch, Call, Message, Reads, Request, Sequence, Signature, Signed, Timer, View,
+};
+use quorate_protocols::values::kv::{Operation, Reply, RequestId};
+
+use super::bounds::Scope;
+use super::byzantine::Forger;
+use super::history::Clients;
+use super::picture;
+use super::script::Op::{Get, Increment, Put};
+use super::script::{Op, Script};
+use super::{
+    Cluster, EXECUTED, LINEARIZABLE, Replica, RequestIds, SERVED_CONTACT, Symbolic, refinement,
+};
+use crate::common::kv::{RETRY, any_operation, drawn_id};
+
+type Model = World<Variant<Replica>, Clients>;
+
+/// Once faults end, every call must return before more than this many timers have fired.
+const ROUNDS: u32 = 60;
+
+/// The messages that Byzantine replicas send to correct ones, in a world with correct clients.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Behaviour {
+    /// No messages, as if the replica had crashed permanently.
+    Silent,
+    /// Replies to clients.
+    Replies,
+    /// Pre-prepares, prepares and commits, in addition to replies.
+    Votes,
+    /// Everything that Byzantine replicas can sign.
+    All,
+}
+
+struct Silent;
+
+impl Byzantine<Variant<Replica>> for Silent {
+    fn forge(
+        &self,
+        _: NodeId,
+        _: &mut dyn Iterator<Item = Envelope<'_, Message>>,
+    ) -> Vec<(NodeId, Message)> {
+        Vec::new()
+    }
+}
+
+/// A world with one client for each script. All operations are on the key `x`.
+pub(super) fn clients(name: &str, cluster: &Cluster, scripts: &[Script]) -> Model {
+    let first = if cluster.is_served {
+        SERVED_CONTACT.0
+    } else {
+        cluster.sizes.replicas.len() as u64
+    };
+    let nodes = || (first..).map(NodeId).zip(scripts);
+    let ordered = scripts.iter().flat_map(|script| script.iter().copied());
+    // Allow one sequence number for each request, even if the correct protocol needs fewer, because
+    // seeded bugs may use the others.
+    let count = ordered.filter(|op| cluster.orders(*op)).count() as u64;
+    let mut cluster = Cluster {
+        last_sequence: Sequence(count),
+        ..cluster.clone()
+    };
+    cluster.watermarks.window = count;
+    if !cluster.is_served {
+        // Only a served world lets a Byzantine primary order requests of its own.
+        cluster.requests.clear();
+    }
+    let mut forger = cluster.forger();
+    let contacts: NodeSet = nodes().map(|(node, _)| node).collect();
+    let machines = cluster.machines(Scope::Whole, contacts);
+    let mut world = World::new(name, machines, Clients::default())
+        .picture(picture::draw_with_request_ids)
+        .contacts(contacts);
+    for (node, script) in nodes() {
+        let calls = calls(&cluster, node, node.0 - first, script, &mut forger);
+        world = if cluster.changes_contact {
+            world.client(calls)
+        } else {
+            world.client_at(node, calls)
+        };
+    }
+    world = with_byzantine_replicas(world, &cluster, forger);
+    if 1 < cluster.symmetric().len() {
+        world = world.symmetric(cluster.symmetric());
+    }
+    if cluster.last_view.0 == 0 {
+        world = world.never(kind!(fire Timer::Suspect));
+    }
+    if !cluster.is_served {
+        world = world
+            .fires_only_in_quiet_suffix("retransmissions", |timer| *timer == Timer::Resend)
+            .never(kind!(deliver Message::Status));
+    }
+    let final_view = final_view(&cluster);
+    let obsolete = cluster.obsolete(Scope::Whole);
+    cluster
+        .recovering(world, Scope::Whole)
+        // The primary of the final view is correct, so a further view change must not be needed.
+        // Allowing one would hide a bug.
+        .recovers_with(
+            EXECUTED,
+            ROUNDS,
+            move |state| {
+                nobody_waits(state.clients)
+                    && state
+                        .durable_states()
+                        .all(|(_, durable)| durable.view <= final_view)
+            },
+            // A random run has no bound on the views, so it may be past that view already. The
+            // promise then does not apply.
+            |suffix| {
+                suffix
+                    .without_history()
+                    .when(move |state| state.durable_states().all(|(_, it)| it.view <= final_view))
+            },
+        )
+        .drop_obsolete(
+            |_, _| true,
+            move |envelope, to| obsolete.holds(envelope, to),
+        )
+        .always(observed(LINEARIZABLE), |seen| seen.ghost.0.linearizable)
+        .refines(
+            refinement::<Symbolic>()
+                .and(super::reads::refinement().and(super::replies::refinement())),
+        )
+}
+
+/// Lets the Byzantine replicas behave as the cluster says.
+fn with_byzantine_replicas(world: Model, cluster: &Cluster, mut forger: Forger) -> Model {
+    let world = world.bounded_by(&cluster.describe_lies());
+    if cluster.byzantine.is_empty() {
+        return world;
+    }
+    match cluster.behaviour {
+        Behaviour::Silent => {
+            return world
+                .byzantine(cluster.byzantine, Silent)
+                .never(TransitionKind::FORGE);
+        }
+        Behaviour::Replies => forger.batches = Vec::new(),
+        Behaviour::Votes => forger.changes_views = false,
+        Behaviour::All => {}
+    }
+    world.byzantine(cluster.byzantine, forger)
+}
+
+/// A world with one client that uses optimistic reads. The world has sequence numbers only for the
+/// client's writes. So a read cannot fall back to being ordered like a write, except in the
+/// fault-free runs that check progress.
+pub(super) fn optimistic_reader(name: &str, cluster: &Cluster, script: Script) -> Model {
+    let cluster = Cluster {
+        reads: Reads::Optimistic,
+        readings: vec![Reply::Value(None)],
+        orders_reads: false,
+        ..cluster.clone()
+    };
+    clients(name, &cluster, &[script])
+        .sometimes(observed("a read returns that was not ordered"), |seen| {
+            seen.ghost.0.has_read()
+        })
+}
+
+/// Translates a script into the calls of a client, and tells the `forger` of its requests.
+fn calls(
+    cluster: &Cluster,
+    node: NodeId,
+    client: u64,
+    script: Script,
+    forger: &mut Forger,
+) -> Vec<Call> {
+    let mut calls = Vec::new();
+    for (count, op) in (1..).zip(script.iter().copied()) {
+        let (serial, call_id) = match cluster.request_ids {
+            RequestIds::Distinct => (count, client * 8 + count),
+            RequestIds::Shared => (1, client * 8 + count),
+            RequestIds::Retried => (1, client * 8 + 1 + (count - 1) * RETRY),
+        };
+        let request = Request {
+            request_id: RequestId::new(client, serial),
+            operation: operation(op),
+        };
+        calls.push(Call {
+            call_id,
+            request_id: request.request_id,
+            operation: request.operation.clone(),
+        });
+        if op == Get {
+            forger.reads.push((node, request.clone()));
+        }
+        if cluster.orders(op) {
+            forger.batches.push(Batch(vec![Signed {
+                by: node,
+                value: request.clone(),
+                signature: Signature::default(),
+            }]));
+            forger.ordered.push((node, request));
+        }
+    }
+    calls
+}
+
+/// A random call, which is the first one of a session of its own. A world with lies cannot use it,
+/// since its forger knows only the scripted requests.
+pub(super) fn any_call(draw: &mut Draw) -> Call {
+    let call_id = drawn_id(draw);
+    Call {
+        call_id,
+        request_id: RequestId::new(call_id, 1),
+        operation: any_operation(draw),
+    }
+}
+
+fn operation(op: Op) -> Operation {
+    let key = "x".to_owned();
+    match op {
+        Increment => Operation::Increment { key, by: 1 },
+        Get => Operation::Get { key },
+        Put(value) => Operation::Put {
+            key,
+            value: value.to_owned(),
+        },
+    }
+}
+
+/// The view in which the cluster must settle once faults end: the first one, from the world's last
+/// view on, whose primary is correct.
+fn final_view(cluster: &Cluster) -> View {
+    let mut views = (cluster.last_view.0..).map(View);
+    let is_correct = |view: &View| !cluster.byzantine.contains(cluster.sizes.primary(*view));
+    views.find(is_correct).expect("a correct replica")
+}

@@ -1,0 +1,235 @@
+//! Safety properties and their worlds. These worlds have Byzantine replicas and clients, and record
+//! the history of the correct replicas.
+
+use quorate_checker::check::Check;
+use quorate_checker::property::Promise;
+use quorate_checker::scope::{observed, of_nodes};
+use quorate_checker::state::{NodeState, Snapshot};
+use quorate_checker::variant::Variant;
+use quorate_checker::world::{World, kind};
+use quorate_machine::NodeSet;
+use quorate_protocols::consensus::pbft::{Durable, Message, Sequence, Sizes, View, ViewStatus};
+
+use super::abstraction::refinement_with_keys;
+use super::bounds::Scope;
+use super::history::History;
+use super::picture;
+use super::{
+    AGREEMENT, BOUNDED, Cluster, IN_ORDER, ONE_STATE, REPLACED, Replica, STABLE, Symbolic, UNIQUE,
+    VALIDITY,
+};
+
+type Model = World<Variant<Replica>, History>;
+type Nodes<'a> = [&'a NodeState<Variant<Replica>>];
+
+/// A world about safety, without reductions: it keeps every message, and uses no symmetry.
+pub(super) fn safety(name: &str, cluster: &Cluster) -> Model {
+    let Cluster {
+        sizes, byzantine, ..
+    } = *cluster;
+    let clients: NodeSet = cluster.requests.iter().map(|request| request.by).collect();
+    let machines = cluster.machines(Scope::Safety, clients);
+    let mut world = World::new(name, machines, History::default())
+        .picture(picture::draw)
+        .byzantine(byzantine.union(clients), cluster.forger())
+        // Byzantine clients need no answers, and nobody requests retransmission.
+        .never(kind!(deliver Message::Answer))
+        .never(kind!(deliver Message::Status));
+    let last_view = cluster.last_view.0;
+    let has_byzantine_primaries = |mut views: std::ops::RangeInclusive<u64>| {
+        views.all(|view| byzantine.contains(sizes.primary(View(view))))
+    };
+    if has_byzantine_primaries(0..=last_view) {
+        // A Byzantine primary orders the listed batches.
+        world = world.never(kind!(deliver Message::Request));
+    }
+    if 0 < last_view && has_byzantine_primaries(1..=last_view) {
+        // Only the forger uses them, for new views.
+        world = world.never(kind!(deliver Message::ViewChange));
+    }
+    world = with_safety(world, cluster.watermarks.window)
+        .bounded_by(&cluster.describe_lies())
+        .sometimes(observed("a batch is executed"), |seen| {
+            seen.ghost.has_executed()
+        });
+    let has_conflicts = 1 < cluster.requests.len();
+    if byzantine.contains(sizes.primary(View(0))) && has_conflicts {
+        world = world.sometimes("a primary equivocates", has_equivocation);
+    }
+    if 0 < last_view {
+        world = world.sometimes(
+            observed("a batch is prepared again in a later view"),
+            |seen| seen.ghost.is_prepared_again(PartialEq::eq),
+        );
+    }
+    if 0 < last_view && has_conflicts {
+        world = world.sometimes(observed(REPLACED), |seen| {
+            seen.ghost.is_prepared_again(PartialEq::ne)
+        });
+    }
+    if cluster.has_checkpoints() {
+        world = world
+            .always(of_nodes(STABLE), move |nodes| {
+                is_supported(nodes, sizes.honest)
+            })
+            .sometimes("a checkpoint discards what led to it", |now| {
+                now.running().any(|(_, state)| {
+                    Sequence::default() < state.durable.low() && state.durable.slots.is_empty()
+                })
+            });
+    } else {
+        // The window is what bounds this world, and quiet suffixes widen it.
+        world = world.only_within_bounds(BOUNDED);
+    }
+    if 0 < cluster.crashes {
+        world = world.crashes(sizes.replicas.difference(byzantine), cluster.crashes);
+    }
+    cluster
+        .recovering(world, Scope::Safety)
+        .refines(refinement_with_keys(|keys: &Symbolic| keys.verifying()))
+}
+
+/// Adds the properties of the history, and those of the disks. `window` is the distance between the
+/// watermarks.
+pub(super) fn with_safety(mut world: Model, window: u64) -> Model {
+    for property in [AGREEMENT, UNIQUE, IN_ORDER, VALIDITY] {
+        world = world.always(observed(property), move |seen| {
+            !seen.ghost.violates(property)
+        });
+    }
+    world
+        .always(of_nodes(ONE_STATE), have_one_state)
+        .always(of_nodes(BOUNDED), move |nodes| is_bounded(nodes, window))
+}
+
+/// A [`safety`] world with reductions: obsolete messages are dropped, and correct replicas that are
+/// never primary are symmetric.
+pub(super) fn reduced(name: &str, cluster: &Cluster) -> Model {
+    let obsolete = cluster.obsolete(Scope::Safety);
+    let world = safety(name, cluster).drop_obsolete(
+        |_, _| true,
+        move |envelope, to| obsolete.holds(envelope, to),
+    );
+    match cluster.symmetric() {
+        symmetric if 1 < symmetric.len() => world.symmetric(symmetric),
+        _ => world,
+    }
+}
+
+/// A builder for a check of safety. Giving the expected result turns it into a [`Check`].
+#[derive(Clone)]
+pub(super) struct Safety {
+    world: fn(&str, &Cluster) -> Model,
+    name: &'static str,
+    summary: &'static str,
+    cluster: Cluster,
+}
+
+/// A check with the reductions of [`reduced`].
+pub(super) fn check(name: &'static str, cluster: Cluster) -> Safety {
+    Safety {
+        world: reduced,
+        name,
+        summary: "",
+        cluster,
+    }
+}
+
+/// A check without reductions, because the conditions for dropping messages assume a correct
+/// replica.
+pub(super) fn unreduced(name: &'static str, cluster: Cluster) -> Safety {
+    Safety {
+        world: safety,
+        ..check(name, cluster)
+    }
+}
+
+impl Safety {
+    pub(super) fn describe(self, summary: &'static str) -> Self {
+        Self { summary, ..self }
+    }
+
+    fn build(&self) -> Model {
+        (self.world)(self.name, &self.cluster).describe(self.summary)
+    }
+
+    pub(super) fn holds(self) -> Check {
+        Check::holds(move || self.build())
+    }
+
+    /// A check with fused steps: to save states, each step that sends and emits nothing is merged
+    /// into the visible step that it leads to. The check keeps only the properties of the history,
+    /// such as *agreement*.
+    pub(super) fn holds_fused(self) -> Check {
+        Check::holds(move || {
+            self.build()
+                .only_observed()
+                .fuse_invisible_steps()
+                .named(&format!("fused-{}", self.name))
+                .describe(&format!("{}; fused steps", self.summary))
+        })
+    }
+
+    /// As [`Self::violates`], for a cluster whose mistake is the size of a quorum.
+    #[track_caller]
+    pub(super) fn violates_by_sizes(self, property: Promise) -> Check {
+        let usual = Cluster {
+            sizes: Sizes::of(self.cluster.sizes.replicas.len()),
+            ..self.cluster.clone()
+        };
+        Check::violates(property, move || {
+            self.build().compared_with((self.world)("", &usual))
+        })
+    }
+
+    #[track_caller]
+    pub(super) fn violates(self, property: Promise) -> Check {
+        Check::violates(property, move || self.build())
+    }
+}
+
+fn disks<'a>(nodes: &'a Nodes<'_>) -> impl Iterator<Item = &'a Durable> + Clone {
+    nodes.iter().filter_map(|node| node.durable())
+}
+
+fn have_one_state(nodes: &Nodes<'_>) -> bool {
+    disks(nodes).all(|one| {
+        disks(nodes).all(|other| {
+            one.service.executed != other.service.executed || one.service == other.service
+        })
+    })
+}
+
+fn is_bounded(nodes: &Nodes<'_>, window: u64) -> bool {
+    disks(nodes).all(|one| {
+        let last = one.slots.last().map(|(sequence, _)| sequence.0);
+        last.unwrap_or_default() <= one.low().0 + window
+    })
+}
+
+/// True if at least `count` correct replicas have executed up to each stable checkpoint.
+pub(super) fn is_supported(nodes: &Nodes<'_>, count: usize) -> bool {
+    let mut stable = disks(nodes).filter_map(|one| one.stable.as_ref());
+    stable.all(|stable| {
+        let reached =
+            disks(nodes).filter(|other| stable.checkpoint.sequence <= other.service.executed);
+        count <= reached.count()
+    })
+}
+
+/// True if two replicas accepted different pre-prepares for one sequence number of one view.
+fn has_equivocation(now: &Snapshot<'_, Variant<Replica>, History>) -> bool {
+    let active = || {
+        let disks = now.running().map(|(_, state)| &state.durable);
+        disks.filter(|durable| durable.status == ViewStatus::Active)
+    };
+    active().any(|one| {
+        active().any(|other| {
+            let differs = one.slots.iter().any(|(sequence, slot)| {
+                let there = other.slots.get(sequence);
+                there.is_some_and(|other| other.digest != slot.digest)
+            });
+            one.view == other.view && differs
+        })
+    })
+}

@@ -1,0 +1,298 @@
+//! The meaning of a replica's state and messages in the terms of `vsr.spec`.
+//!
+//! The code numbers boots from 1, and counts one when it begins. The specification numbers them
+//! from 0, and counts one at the crash. So a replica that is down is already recovering.
+//!
+//! A [`View`] is called `out` here, since the protocol has views of its own.
+
+use std::collections::BTreeMap;
+
+use quorate_checker::refinement::{StateRef, Step};
+use quorate_machine::protocol::{Answer, Member, Numbered};
+use quorate_machine::{NodeId, NodeSet};
+use quorate_protocols::consensus::vsr::{
+    CrashVector, Durable, Log, Message, Request, RequestNumber, Status, Volatile, Vsr,
+};
+use quorate_protocols::values::kv::Reply;
+use quorate_prover::{Abstraction, Quorum, Refinement, Value, View, hashed};
+pub use quorate_specs::VSR as SPECIFICATION;
+
+/// The bits of a request's value that stand for its operation. The others are its ticket, so that
+/// `ticket_of` needs no table. Few bits suffice, since they only tell apart the requests of a
+/// client that has used one number twice.
+const OPERATION_BITS: Value = (1 << 20) - 1;
+
+type Replica = Member<Vsr>;
+
+/// The oracle for each replica's steps.
+pub(super) fn refinement() -> Refinement<VsrAbstraction> {
+    Refinement::new(&SPECIFICATION, |step| [VsrAbstraction::new(step)]).among_other_worlds()
+}
+
+/// The abstraction of one replica, in one step.
+#[derive(Debug, Hash)]
+pub(super) struct VsrAbstraction {
+    me: NodeId,
+    members: NodeSet,
+    /// The crash vectors of the step. A vector is too large for a [`Value`], so its hash stands for
+    /// it, and `boot_in` looks it up here.
+    vectors: BTreeMap<Value, CrashVector>,
+}
+
+fn boot_value(boots: u64) -> u64 {
+    boots.saturating_sub(1)
+}
+
+/// The specification begins with the vector 0, which knows of no restart.
+fn vector_value(crashes: &CrashVector) -> Value {
+    if crashes.is_empty() {
+        0
+    } else {
+        hashed(crashes)
+    }
+}
+
+/// The crash vector with which a replica that is down will restart.
+fn next_vector(node: NodeId, durable: &Durable) -> CrashVector {
+    let has_booted = durable.boots > 0;
+    CrashVector::from_iter(has_booted.then_some((node, durable.boots + 1)))
+}
+
+fn ticket_value(client: NodeId, number: RequestNumber) -> Value {
+    hashed(&(client, number)) & !OPERATION_BITS
+}
+
+fn request_value(request: &Request) -> Value {
+    ticket_value(request.client, request.number) | (hashed(&request.operation) & OPERATION_BITS)
+}
+
+/// Adds that the log of `view` has these requests behind its first `after`. Returns the
+/// op-number of the last one.
+fn add_entries<'a>(
+    view: u64,
+    after: usize,
+    requests: impl Iterator<Item = &'a Request>,
+    out: &mut View<'_>,
+) -> u64 {
+    let mut op = after as u64;
+    for request in requests {
+        op += 1;
+        out.fact("entry", (view, op, request_value(request)));
+    }
+    op
+}
+
+/// Adds what a log of `view` says. Returns its length.
+fn add_log(view: u64, log: &Log, out: &mut View<'_>) -> u64 {
+    out.fact("decided", (view, log.commit as u64));
+    add_entries(view, 0, log.requests.iter(), out)
+}
+
+impl VsrAbstraction {
+    fn new(step: &Step<'_, Replica>) -> Self {
+        let mut vectors = vec![CrashVector::new()];
+        for state in [&step.before, &step.after] {
+            vectors.extend(state.volatile.map(|it| it.crashes.clone()));
+            vectors.push(next_vector(step.node, state.durable));
+        }
+        for (_, message) in step.received.iter().chain(&step.sent) {
+            if let Message::StartViewChange { crashes, .. }
+            | Message::RecoveryResponse { crashes, .. } = message
+            {
+                vectors.push(crashes.clone());
+            }
+        }
+        Self {
+            me: step.node,
+            members: step.machine.members,
+            vectors: vectors
+                .into_iter()
+                .map(|it| (vector_value(&it), it))
+                .collect(),
+        }
+    }
+
+    fn primary(&self, view: Value) -> Value {
+        view % self.members.len() as Value
+    }
+
+    /// Adds the log of a running replica, and what it has executed and seen acknowledged.
+    fn add_replica(&self, volatile: &Volatile, out: &mut View<'_>) {
+        let Volatile {
+            last_normal,
+            ref log,
+            ..
+        } = *volatile;
+        let length = add_log(last_normal, log, out);
+        out.local("view", volatile.view);
+        out.local("normal", last_normal);
+        out.local("length", length);
+        out.local("done", log.commit as u64);
+        for (request, op) in log.requests.iter().zip(1..=log.commit as u64) {
+            out.fact("executed", (op, request_value(request)));
+        }
+        for (client, (number, _)) in &volatile.client_table {
+            out.fact("replied", ticket_value(*client, *number));
+        }
+        for (backup, op) in &volatile.prepared {
+            out.fact("stored", (*backup, last_normal, *op as u64));
+        }
+        // The code looks for a duplicate in its table of executed requests, and in the rest of its
+        // log. With this table, a step is refused if those two miss any request of the log.
+        let is_primary = self.primary(volatile.view.into()) == self.me.0.into();
+        if is_primary && volatile.status == Status::Normal {
+            out.local("noted", length);
+            for request in &log.requests {
+                out.local("table", ticket_value(request.client, request.number));
+            }
+        }
+    }
+
+    /// Adds the messages that a replica has collected. It claims that each of them still counts for
+    /// its own crash vector, so it must have discarded the others.
+    fn add_collected(&self, boots: u64, volatile: &Volatile, out: &mut View<'_>) {
+        match &volatile.status {
+            Status::Normal => {}
+            Status::ViewChange { started, logs } => {
+                let vector = vector_value(&volatile.crashes);
+                for voter in *started {
+                    out.fact("vote", (voter, volatile.view, vector));
+                }
+                for (sender, (last_normal, log)) in logs {
+                    let length = add_log(*last_normal, log, out);
+                    out.fact("offer", (*sender, volatile.view, *last_normal, length));
+                }
+            }
+            Status::Recovering { responses } => {
+                out.local("recovering", ());
+                for (sender, (view, log)) in responses {
+                    let response = Message::RecoveryResponse {
+                        view: *view,
+                        nonce: boots,
+                        crashes: volatile.crashes.clone(),
+                        log: log.clone(),
+                    };
+                    self.message(*sender, self.me, &response, out);
+                }
+            }
+        }
+    }
+}
+
+impl Abstraction for VsrAbstraction {
+    type Machine = Replica;
+
+    fn state(&self, state: &StateRef<'_, Replica>, out: &mut View<'_>) {
+        let boots = state.durable.boots;
+        if let Some(volatile) = state.volatile {
+            out.local("boot", boot_value(boots));
+            out.local("crashes", vector_value(&volatile.crashes));
+            self.add_replica(volatile, out);
+            self.add_collected(boots, volatile, out);
+        } else if boots > 0 {
+            out.local("boot", boot_value(boots + 1));
+            out.local(
+                "crashes",
+                vector_value(&next_vector(self.me, state.durable)),
+            );
+            out.local("recovering", ());
+        }
+    }
+
+    fn message(&self, from: NodeId, to: NodeId, message: &Message, out: &mut View<'_>) {
+        match *message {
+            Message::Reply { number, .. } => out.fact("replied", ticket_value(to, number)),
+            Message::Prepare {
+                view,
+                op,
+                commit,
+                ref request,
+            } => {
+                out.fact("entry", (view, op as u64, request_value(request)));
+                out.fact("decided", (view, commit as u64));
+            }
+            Message::PrepareOk { view, op } => {
+                out.fact("stored", (from, view, op as u64));
+            }
+            Message::Commit { view, commit } => {
+                out.fact("decided", (view, commit as u64));
+            }
+            Message::NewState {
+                view,
+                after,
+                commit,
+                ref requests,
+            } => {
+                let length = add_entries(view, after, requests.iter(), out);
+                out.fact("whole", (view, length));
+                out.fact("decided", (view, commit as u64));
+            }
+            Message::StartViewChange { view, ref crashes } => {
+                out.fact("vote", (from, view, vector_value(crashes)));
+            }
+            Message::DoViewChange {
+                view,
+                last_normal,
+                ref log,
+            } => {
+                let length = add_log(last_normal, log, out);
+                out.fact("offer", (from, view, last_normal, length));
+            }
+            Message::StartView { view, ref log } => {
+                let length = add_log(view, log, out);
+                out.fact("whole", (view, length));
+            }
+            Message::Recovery { nonce } => out.fact("asks", (from, boot_value(nonce))),
+            Message::RecoveryResponse {
+                view,
+                nonce,
+                ref crashes,
+                ref log,
+            } => {
+                let boot = boot_value(nonce);
+                out.fact("response", (from, to, boot, view, vector_value(crashes)));
+                if let Some(log) = log {
+                    let length = add_log(view, log, out);
+                    out.fact("restores", (to, boot, view, length));
+                }
+            }
+            // It is safe to order any request, to send a log, and to leave a view, at any time.
+            Message::Request(_)
+            | Message::GetState { .. }
+            | Message::Suspect { .. }
+            | Message::Following { .. } => {}
+        }
+    }
+
+    /// Calls are numbered in their order, so a call's request number follows from its place in the
+    /// queue. A call that was not waiting has arrived in this step, behind all others.
+    fn event(&self, event: &Numbered<Answer<Reply>>, step: &Step<'_, Replica>, out: &mut View<'_>) {
+        if let Numbered(call_id, Answer::Reply(_)) = event
+            && let Some(client) = step.before.volatile
+        {
+            let ahead = client.calls.iter().take_while(|(id, _)| id != call_id);
+            let number = (
+                step.before.durable.boots,
+                client.answered + ahead.count() as u64,
+            );
+            out.fact("replied", ticket_value(self.me, number));
+        }
+    }
+
+    fn quorum(&self, name: &str, _: &[Value]) -> Option<Quorum> {
+        (name == "majority").then(|| Quorum::at_least(self.members.majority(), self.members))
+    }
+
+    fn function(&self, name: &str, arguments: &[Value]) -> Option<Value> {
+        match (name, arguments) {
+            ("primary", &[view]) => Some(self.primary(view)),
+            ("ticket_of", &[request]) => Some(request & !OPERATION_BITS),
+            ("boot_in", &[vector, node]) => {
+                let node = NodeId(node.try_into().ok()?);
+                let boots = self.vectors.get(&vector)?.get(&node);
+                Some(boots.map_or(0, |it| boot_value(*it)).into())
+            }
+            _ => None,
+        }
+    }
+}

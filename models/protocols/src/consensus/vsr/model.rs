@@ -1,0 +1,291 @@
+//! The worlds of Viewstamped Replication: their bounds, their properties, and the messages that
+//! they drop.
+
+use quorate_checker::action::Cut;
+use quorate_checker::calls::Calls;
+use quorate_checker::prefix::PrefixStep;
+use quorate_checker::prelude::*;
+use quorate_checker::state::{Envelope, NodeState, Snapshot, nobody_waits};
+use quorate_checker::variant::Variant;
+use quorate_checker::world::Draw;
+use quorate_machine::protocol::Member;
+use quorate_protocols::consensus::vsr::{
+    Message, Request, Timeouts, Timer, ViewChanges, Volatile, Vsr,
+};
+use quorate_protocols::values::kv::{Operation, Presence};
+
+use super::{abstraction, picture};
+
+pub const SURVIVE: Promise = Promise {
+    name: "committed operations survive",
+    meaning: "A primary's log has every operation executed in its view or before, at the same \
+        position.",
+    // See §8.1 of the paper.
+};
+pub const PROGRESS: Promise = Promise {
+    name: "calls return and replicas catch up",
+    meaning: "Once faults end, all calls return, and all running replicas execute the same log \
+        in one view.",
+    // This is not required if more than f replicas have failed.
+};
+pub const SERVES: Promise = Promise {
+    name: "serves while a cut lasts",
+    meaning: "While one link or replica is cut off, some primary stays in office and serves.",
+    // The replicas that are connected to it execute its log and get their replies. Each replica
+    // that is connected to all possible primaries then serves a new call.
+};
+/// The time within which the cluster must make progress once faults end.
+pub const PATIENCE: Duration = Duration::from_secs(10);
+
+type Replica = Variant<Member<Vsr>>;
+
+/// A call of a random run. Most are increments, whose replies reveal the most.
+fn any_call(draw: &mut Draw) -> Operation {
+    let keys = &["x", "y", "z"][..=draw.shape.any_place(3)];
+    let key = String::from(draw.rng.any_of(keys));
+    let new = draw.id.to_string();
+    match draw.rng.below(10) {
+        0 | 1 => Operation::Get { key },
+        2 => Operation::Put { key, value: new },
+        3 => Operation::Delete { key },
+        4 => {
+            // An increment of an absent key leaves this value.
+            let expected = draw.rng.one_in(2).then(|| "1".into());
+            Operation::CompareAndSwap { key, expected, new }
+        }
+        5 => {
+            let presences = [Presence::Any, Presence::Absent, Presence::Present];
+            let presence = draw.rng.any_of(&presences);
+            Operation::Exchange { key, new, presence }
+        }
+        _ => Operation::Increment { key, by: 1 },
+    }
+}
+
+/// The size and the bounds of a world.
+#[derive(Clone, Copy, Debug)]
+pub struct Bounds {
+    pub replicas: usize,
+    /// For each client, the node that it calls and the number of its calls.
+    pub clients: &'static [(u64, usize)],
+    /// The last view of the search. In this view no replica times out, except in the fault-free
+    /// runs that check progress.
+    pub last_view: u64,
+    pub view_changes: ViewChanges,
+    pub crashes: u32,
+    pub can_crash: &'static [u64],
+    /// Whether the `Resend` timer may fire during the search. If not, it fires only in the
+    /// fault-free runs that check progress. The network duplicates messages anyway, so the search
+    /// then lacks only the primary's heartbeats.
+    pub heartbeats: bool,
+    /// The fixed steps after which the world begins.
+    pub prefix: &'static [PrefixStep<Message, Timer>],
+    /// A description of those steps, for the verdict.
+    pub beginning: &'static str,
+}
+
+impl Bounds {
+    fn summary(self, can_crash: NodeSet) -> String {
+        let calls = self
+            .clients
+            .iter()
+            .map(|(node, calls)| format!("{calls} at n{node}"));
+        let parts = [
+            Some(format!("{} replicas", self.replicas)),
+            Some(format!("calls: {}", calls.collect::<Vec<_>>().join(", "))),
+            Some(format!("view changes: {}", self.last_view)),
+            (self.crashes > 0).then(|| format!("crashes: {} of {can_crash}", self.crashes)),
+            (self.view_changes == ViewChanges::ByMajority).then(|| "as deployed".into()),
+            (!self.heartbeats).then(|| "no heartbeats".into()),
+            (!self.prefix.is_empty()).then(|| format!("after {} given steps", self.prefix.len())),
+        ];
+        parts.into_iter().flatten().collect::<Vec<_>>().join("; ")
+    }
+
+    pub fn world(self, name: &str) -> WorldOf<Vsr> {
+        let all = NodeSet::first(self.replicas);
+        let can_crash: NodeSet = self.can_crash.iter().copied().map(NodeId).collect();
+        let vsr = Vsr {
+            view_changes: self.view_changes,
+            timeouts: Timeouts::DEFAULT,
+        };
+        let mut world = World::of(name, self.replicas, vsr).picture(picture::draw);
+        for &(node, calls) in self.clients {
+            // The reply to an increment reveals whether an earlier operation was lost or repeated.
+            let key = "x".into();
+            world = world.client_at(
+                NodeId(node),
+                vec![Operation::Increment { key, by: 1 }; calls],
+            );
+        }
+        if !self.heartbeats {
+            world = world.never(kind!(fire Timer::Resend));
+        }
+        if self.last_view == 0 {
+            world = world.never(kind!(fire Timer::Timeout));
+            if self.clients.iter().all(|(node, _)| *node == 0) {
+                world = world.never(kind!(deliver Message::Request, Request));
+            }
+        }
+        let mut timers = format!("no replica times out in view {}", self.last_view);
+        if !self.heartbeats {
+            timers += ", and none sends heartbeats or resends a message";
+        }
+        world
+            .describe(&self.summary(can_crash))
+            .begins_after(self.beginning, self.prefix)
+            .crashes(can_crash, self.crashes)
+            .random_calls(any_call)
+            .timers_fire_if(&timers, move |state, timer| match timer {
+                Timer::Resend => self.heartbeats,
+                Timer::Timeout => state.volatile.view < self.last_view,
+            })
+            .drop_obsolete(
+                |_, _| true,
+                move |sent, node| is_obsolete(sent, node, can_crash),
+            )
+            .linearizable(|store, operation| operation.execute(store))
+            // Refinement implies this, but stops at the first wrong step. This property lets the
+            // trace of a seeded bug go on until an operation is lost, in a world with one call.
+            .always(of_nodes(SURVIVE), survive)
+            .refines(abstraction::refinement())
+            .except(RETURNS)
+            .recovers_with(
+                PROGRESS,
+                PATIENCE,
+                |world| is_settled(world) || !has_majority(world),
+                |suffix| {
+                    suffix
+                        .despite_if_any(all.len() - all.majority(), all)
+                        .without_history()
+                        .without_messages()
+                },
+            )
+    }
+
+    /// The world with these bounds, and with the additional property [`SERVES`].
+    pub fn world_with_cuts(self, name: &str) -> WorldOf<Vsr> {
+        let all = NodeSet::first(self.replicas);
+        // Five seconds are both the time limit, and the time for which the primary must then stay
+        // in office. They are more than three times the longest timeout.
+        let five_seconds = Duration::from_secs(5);
+        self.world(name).tolerates_cuts(
+            SERVES,
+            five_seconds,
+            Cut::partial(all),
+            |world, cut| working_view(world, cut).is_some(),
+            |suffix, cut| {
+                let contacts = cut.well_connected(all);
+                let is_served = move |nodes: &[&NodeState<Replica>]| {
+                    volatile_states(nodes)
+                        .all(|(id, it)| !contacts.contains(NodeId(id)) || it.calls.is_empty())
+                };
+                let cut = cut.clone();
+                suffix
+                    .without_history()
+                    .then_keeps(five_seconds, move |world| working_view(world, &cut))
+                    .then_reaches(
+                        contacts,
+                        Operation::Get { key: "x".into() }.into(),
+                        is_served,
+                    )
+            },
+        )
+    }
+}
+
+/// Returns the view of a working primary, if there is one. Such a primary is connected to a
+/// majority, and each replica connected to it has executed its log and has no pending call.
+fn working_view(world: &Snapshot<'_, Replica, Calls<Vsr>>, cut: &Cut) -> Option<u64> {
+    let all = NodeSet::first(world.nodes().count());
+    let replicas = || world.running().map(|(id, state)| (id, &state.volatile));
+    let mut primaries = replicas().filter(|(id, Volatile { view, log, .. })| {
+        let mut connected = replicas().filter(|(other, _)| cut.connects(*id, *other));
+        view % all.len() as u64 == id.0
+            && cut.with_majority(all).contains(*id)
+            && log.commit == log.requests.len()
+            && connected
+                .all(|(_, it)| it.is_normal_in(*view) && it.log == *log && it.calls.is_empty())
+    });
+    primaries.next().map(|(_, volatile)| volatile.view)
+}
+
+/// The volatile state of each running replica, with the replica's number.
+fn volatile_states<'a>(
+    nodes: &[&'a NodeState<Replica>],
+) -> impl Iterator<Item = (u64, &'a Volatile)> {
+    (0..)
+        .zip(nodes)
+        .filter_map(|(id, node)| Some((id, &node.up()?.volatile)))
+}
+
+/// True if the log of `holder` begins with all operations that `other` has executed.
+fn holds(holder: &Volatile, other: &Volatile) -> bool {
+    holder.log.requests.shared_prefix(&other.log.requests) >= other.log.commit
+}
+
+fn survive(nodes: &[&NodeState<Replica>]) -> bool {
+    volatile_states(nodes).all(|(id, one)| {
+        let leads = one.is_normal_in(one.view) && one.view % nodes.len() as u64 == id;
+        !leads
+            || volatile_states(nodes)
+                .all(|(_, other)| other.last_normal > one.view || holds(one, other))
+    })
+}
+
+/// True if at most f replicas have failed, as the paper assumes. A recovering replica still counts
+/// as failed (§8.2).
+pub fn has_majority(world: &Snapshot<'_, Replica, Calls<Vsr>>) -> bool {
+    let operational = world
+        .running()
+        .filter(|(_, state)| !state.volatile.is_recovering());
+    2 * operational.count() > world.nodes().count()
+}
+
+/// True if no client waits, and all running replicas have executed one log in the view of a running
+/// primary.
+fn is_settled(world: &Snapshot<'_, Replica, Calls<Vsr>>) -> bool {
+    let replicas = || world.running().map(|(id, state)| (id, &state.volatile));
+    nobody_waits(world.clients)
+        && replicas().any(|(id, Volatile { view, log, .. })| {
+            view % world.nodes().count() as u64 == id.0
+                && log.commit == log.requests.len()
+                && replicas().all(|(_, other)| other.is_normal_in(*view) && other.log == *log)
+        })
+}
+
+/// True if the receiver has no further use for a message. Few messages are obsolete for a receiver
+/// that can crash, because a crash makes it forget its view.
+fn is_obsolete(
+    sent: &Envelope<'_, Message>,
+    node: &NodeState<Replica>,
+    can_crash: NodeSet,
+) -> bool {
+    let unless = |waits: &dyn Fn(u64, &Volatile) -> bool| {
+        !node
+            .up()
+            .is_some_and(|state| waits(state.durable.boots, &state.volatile))
+    };
+    match *sent.message {
+        Message::Reply { number, .. } => unless(&|boots, it| number == (boots, it.answered)),
+        Message::RecoveryResponse { nonce, .. } => {
+            unless(&|boots, it| nonce == boots && it.is_recovering())
+        }
+        // These messages matter only to the primary of their view. Even after a crash a primary
+        // never returns to its view, so they become obsolete whether or not the receiver can crash.
+        Message::PrepareOk { view, op } => {
+            unless(&|_, it| it.is_normal_in(view) && it.log.commit < op)
+        }
+        Message::GetState { view, .. } | Message::Following { view } => {
+            unless(&|_, it| it.is_normal_in(view))
+        }
+        _ if can_crash.contains(sent.to) => false,
+        Message::Prepare { view, .. }
+        | Message::Commit { view, .. }
+        | Message::NewState { view, .. } => unless(&|_, it| it.view <= view),
+        Message::StartViewChange { view, .. }
+        | Message::DoViewChange { view, .. }
+        | Message::StartView { view, .. } => unless(&|_, it| it.is_before(view)),
+        Message::Request(_) | Message::Recovery { .. } | Message::Suspect { .. } => false,
+    }
+}

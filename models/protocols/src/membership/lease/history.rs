@@ -1,0 +1,249 @@
+//! The history variable (ghost) of the lease model. It records the holders, the fencing tokens, and
+//! the drift of the clocks. A *term* is the time for which a lease is granted.
+
+use quorate_checker::clocks::TimedEvent;
+use quorate_protocols::membership::lease::{Epoch, Event, Outcome, RequestId, Timer};
+
+use super::{AUTHORITY, TERM, TimedLease};
+use crate::common::prelude::*;
+
+/// A term that both the authority and the holder are timing, with the ticks of each clock so far.
+#[derive(Clone, PartialEq, Eq, Hash)]
+struct Term {
+    to: NodeId,
+    request: RequestId,
+    authority: u64,
+    holder: u64,
+}
+
+/// A node that writes, with its token.
+type Writer = (NodeId, Epoch);
+
+/// The emitted events, as far as the properties need them.
+#[derive(Clone, PartialEq, Eq, Hash)]
+#[expect(
+    clippy::struct_excessive_bools,
+    reason = "each is read by one property"
+)]
+pub(super) struct History {
+    /// The maximum number of ticks that a holder's clock may lose in a term.
+    drift: u64,
+    /// The id of the successor's call, if the world has a successor: an extra client that asks for
+    /// the lease last. `succeeded` is set when that call acquires the lease.
+    successor: Option<CallId>,
+    /// The requests for which the sender is timing a term, each with its sender.
+    counting: BTreeSet<(NodeId, RequestId)>,
+    /// The holders, with their requests.
+    holders: BTreeSet<(NodeId, RequestId)>,
+    term: Option<Term>,
+    /// The largest granted token.
+    leased: Epoch,
+    /// The last writer.
+    writer: Option<Writer>,
+    /// The writers before the last one.
+    earlier_writers: BTreeSet<Writer>,
+    /// The nodes with an accepted write that they have not reported as written.
+    unreported: NodeSet,
+    /// A holder's clock has lost more than `drift` ticks in a term that both the holder and the
+    /// authority timed.
+    pub(super) drifted: bool,
+    /// Two nodes held the lease at once, before any clock had drifted past the bound.
+    pub(super) overlapped: bool,
+    /// Two nodes held the lease at once, after a clock had drifted past the bound.
+    pub(super) overlapped_by_drift: bool,
+    /// A writer wrote again after a later writer had written.
+    pub(super) interleaved: bool,
+    /// A write was refused.
+    pub(super) refused: bool,
+    /// A write was reported as written although the resource had not accepted it.
+    pub(super) lost_write: bool,
+    /// The successor has acquired the lease.
+    pub(super) succeeded: bool,
+    /// A lease was extended.
+    pub(super) extended: bool,
+}
+
+impl fmt::Debug for History {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let holders: Vec<NodeId> = self.holders.iter().map(|(node, _)| *node).collect();
+        write!(f, "holders {holders:?}; last lease {}", self.leased.0)?;
+        if let Some((node, epoch)) = self.writer {
+            write!(f, "; last write by {node} with token {}", epoch.0)?;
+        }
+        if let Some(Term {
+            to,
+            authority,
+            holder,
+            ..
+        }) = &self.term
+        {
+            write!(
+                f,
+                "; ticks in this term: {authority} of the authority's clock, {holder} of {to}'s"
+            )?;
+        }
+        for (is, words) in [
+            (self.drifted, "a clock drifted past the bound"),
+            (self.extended, "a lease was extended"),
+            (self.overlapped, "two nodes held at once"),
+            (self.overlapped_by_drift, "two nodes held at once, by drift"),
+            (self.interleaved, "holders interleaved"),
+            (self.refused, "a write was refused"),
+            (self.lost_write, "an acknowledged write was not accepted"),
+            (self.succeeded, "the successor has acquired"),
+        ] {
+            if is {
+                write!(f, "; {words}")?;
+            }
+        }
+        Ok(())
+    }
+}
+
+impl History {
+    pub(super) fn new(drift: u64, successor: Option<CallId>) -> Self {
+        Self {
+            drift,
+            successor,
+            counting: BTreeSet::new(),
+            holders: BTreeSet::new(),
+            term: None,
+            leased: Epoch(0),
+            writer: None,
+            earlier_writers: BTreeSet::new(),
+            unreported: NodeSet::EMPTY,
+            drifted: false,
+            overlapped: false,
+            overlapped_by_drift: false,
+            interleaved: false,
+            refused: false,
+            lost_write: false,
+            succeeded: false,
+            extended: false,
+        }
+    }
+
+    /// True if the holders of two different leases have written.
+    pub(super) fn has_two_writers(&self) -> bool {
+        !self.earlier_writers.is_empty()
+    }
+
+    /// True if a second lease was granted.
+    pub(super) fn has_second_lease(&self) -> bool {
+        self.leased > Epoch(1)
+    }
+
+    /// Counts a tick of this node's clock. The bound on drift is checked at the end of the
+    /// authority's term: a holder that is still timing the same term must be at most `drift` ticks
+    /// behind.
+    fn on_tick(&mut self, node: NodeId) {
+        let Some(term) = &mut self.term else {
+            return;
+        };
+        if node == term.to {
+            term.holder = (term.holder + 1).min(TERM);
+        } else if node == AUTHORITY {
+            term.authority += 1;
+            if term.authority == TERM {
+                self.drifted |= term.holder + self.drift < TERM;
+                self.term = None;
+            }
+        }
+        if self.drifted {
+            // From here on no property depends on time.
+            self.counting.clear();
+        }
+    }
+
+    /// Records that the authority begins a term. The term is tracked only if the holder is timing
+    /// it too, since otherwise there are no two clocks to compare.
+    fn on_term(&mut self, to: NodeId, request: RequestId) {
+        let is_counted = self.counting.contains(&(to, request));
+        self.term = is_counted.then_some(Term {
+            to,
+            request,
+            authority: 0,
+            holder: 0,
+        });
+    }
+
+    fn on_held(&mut self, node: NodeId, request: RequestId) {
+        if self.holders.iter().any(|(other, _)| *other != node) {
+            self.overlapped |= !self.drifted;
+            self.overlapped_by_drift |= self.drifted;
+        }
+        self.holders.insert((node, request));
+    }
+
+    fn on_accepted(&mut self, writer: Writer) {
+        let (node, _) = writer;
+        self.unreported.insert(node);
+        let is_another = self.writer.is_some_and(|(last, _)| last != node);
+        self.interleaved |= is_another && self.earlier_writers.contains(&writer);
+        if let Some(before) = self.writer.replace(writer)
+            && before != writer
+        {
+            self.earlier_writers.insert(before);
+        }
+    }
+
+    fn on_lease_event(&mut self, node: NodeId, event: &Event) {
+        match event {
+            Event::Requested { request } => {
+                if !self.drifted {
+                    self.counting.insert((node, *request));
+                }
+            }
+            Event::Held { request, .. } => self.on_held(node, *request),
+            Event::Stopped { request } => {
+                self.counting.remove(&(node, *request));
+                self.holders.remove(&(node, *request));
+                self.term
+                    .take_if(|term| (term.to, term.request) == (node, *request));
+            }
+            Event::Leased { to, request, epoch } => {
+                self.leased = self.leased.max(*epoch);
+                self.on_term(*to, *request);
+            }
+            Event::Extended { to, request } => {
+                self.extended = true;
+                self.on_term(*to, *request);
+            }
+            Event::Expired { .. } => self.term = None,
+            Event::Accepted { from, epoch } => self.on_accepted((*from, *epoch)),
+            Event::Refused { .. } => self.refused = true,
+            Event::Done { call_id, outcome } => {
+                let is_successor = self.successor == Some(*call_id);
+                self.succeeded |= is_successor && matches!(outcome, Outcome::Acquired(_));
+                if *outcome == Outcome::Written {
+                    self.lost_write |= !self.unreported.contains(node);
+                    self.unreported = self.unreported.difference(node.into());
+                }
+            }
+        }
+    }
+}
+
+impl Ghost<TimedLease> for History {
+    fn on_event(&mut self, node: NodeId, event: &TimedEvent<Event, Timer>) {
+        match event {
+            TimedEvent::Ticked => self.on_tick(node),
+            TimedEvent::Started(_) | TimedEvent::Stopped(_) => {}
+            TimedEvent::Event(event) => self.on_lease_event(node, event),
+        }
+    }
+
+    /// Forgets the leases and terms of a crashed holder. If the authority crashed, the tick counts
+    /// start over, because a restarted authority waits for a whole term again.
+    fn on_crash(&mut self, node: NodeId) {
+        self.counting.retain(|(other, _)| *other != node);
+        self.holders.retain(|(other, _)| *other != node);
+        self.term.take_if(|term| term.to == node);
+        if let Some(term) = &mut self.term
+            && node == AUTHORITY
+        {
+            term.authority = 0;
+            term.holder = 0;
+        }
+    }
+}

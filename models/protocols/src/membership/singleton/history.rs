@@ -1,0 +1,95 @@
+//! The history variable (ghost) of the singleton service. It records the roles of the nodes, and
+//! the writes that the resource accepted.
+
+use quorate_protocols::membership::lease::{self, Epoch, Outcome};
+use quorate_protocols::membership::singleton::{Call, Event, Role, Singleton};
+
+use super::{ASIDE, NEVER_FALL, ONE_WRITER};
+use crate::common::prelude::*;
+
+/// The emitted events, as far as the properties need them.
+#[derive(Clone, Default, PartialEq, Eq, Hash)]
+pub struct History {
+    /// The last emitted role of each node.
+    roles: BTreeMap<NodeId, Role>,
+    /// The node that wrote with each token.
+    writers: BTreeMap<Epoch, NodeId>,
+    /// The pending calls to write that were made at a node that did not run the service.
+    aside: BTreeSet<CallId>,
+    /// The resource has refused a write.
+    pub(crate) fenced: bool,
+    /// A node that did not run the service has refused a write.
+    pub(super) refused_aside: bool,
+    /// A node has delayed its request for the lease, so that the preferred side of a partition
+    /// could ask first.
+    pub(super) waited: bool,
+    pub(crate) violations: Violations,
+}
+
+impl fmt::Debug for History {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "writers {:?}; roles {:?}", self.writers, self.roles)?;
+        write!(f, "{}", self.violations)
+    }
+}
+
+impl History {
+    fn runs(&self, node: NodeId) -> bool {
+        self.roles.get(&node) == Some(&Role::Runs)
+    }
+
+    /// True if both nodes have written.
+    pub(crate) fn both_wrote(&self) -> bool {
+        let writers: BTreeSet<&NodeId> = self.writers.values().collect();
+        writers.len() > 1
+    }
+
+    /// True if both nodes run the service.
+    pub(crate) fn both_run(&self) -> bool {
+        let roles = self.roles.values();
+        roles.filter(|role| **role == Role::Runs).count() > 1
+    }
+
+    fn on_accepted(&mut self, from: NodeId, epoch: Epoch) {
+        let largest = self.writers.keys().next_back();
+        let falls = largest.is_some_and(|largest| epoch < *largest);
+        self.violations.note(falls, NEVER_FALL);
+        let before = self.writers.insert(epoch, from);
+        let is_shared = before.is_some_and(|before| before != from);
+        self.violations.note(is_shared, ONE_WRITER);
+    }
+}
+
+impl Ghost<Variant<Singleton>> for History {
+    fn on_call(&mut self, _: usize, node: NodeId, call: &Call) {
+        if let Call::Write { call_id, .. } = call
+            && !self.runs(node)
+        {
+            self.aside.insert(*call_id);
+        }
+    }
+
+    fn on_event(&mut self, node: NodeId, event: &Event) {
+        match event {
+            Event::Decided(role) => {
+                self.roles.insert(node, *role);
+                self.waited |= *role == Role::Second;
+            }
+            Event::Lease(lease::Event::Accepted { from, epoch }) => self.on_accepted(*from, *epoch),
+            Event::Lease(lease::Event::Refused { .. }) => self.fenced = true,
+            Event::Lease(lease::Event::Done { call_id, outcome }) if self.aside.remove(call_id) => {
+                let is_sent = matches!(
+                    outcome,
+                    Outcome::Written | Outcome::Fenced | Outcome::Unknown
+                );
+                self.refused_aside |= *outcome == Outcome::NotHolding;
+                self.violations.note(is_sent, ASIDE);
+            }
+            Event::Lease(_) => {}
+        }
+    }
+
+    fn on_crash(&mut self, node: NodeId) {
+        self.roles.remove(&node);
+    }
+}

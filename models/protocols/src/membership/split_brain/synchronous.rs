@@ -1,0 +1,334 @@
+//! The system model of split-brain prevention: a common clock, and a synchronous network.
+//!
+//! In the checker's usual model, any timer may fire at any time, and any message may take forever.
+//! So no node could conclude that another one must have stopped serving by now. Here a message
+//! arrives at once, or never if its link is cut. A timer fires after as many ticks as
+//! [`Machine::delay`] gives. If that is a range, the timer may fire at any tick in the range.
+//!
+//! The search takes the whole cluster as a single node. Diagrams and the playground show its
+//! members.
+
+use quorate_checker::clocks::{ClusterStep, SystemModel, TimedCluster, TimedNodeOf};
+use quorate_protocols::membership::split_brain::{
+    Call, Event, Message, Roster, SplitBrain, Stage, Status, Timer, View,
+};
+
+use crate::common::prelude::*;
+
+/// The nodes of a cluster, and what may happen to them.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub(super) struct Synchronous {
+    /// The nodes, which must be numbered from n0 without gaps.
+    pub(super) nodes: NodeSet,
+    /// The cuts that may happen, one at a time.
+    pub(super) cuts: Vec<Cut>,
+    pub(super) cuts_max: u32,
+    pub(super) crashes_max: u32,
+    /// The requests to add or remove a member.
+    pub(super) changes: Vec<Change>,
+}
+
+/// A request to add or remove a member.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+pub(super) struct Change {
+    /// The node that gets the request.
+    pub(super) at: NodeId,
+    pub(super) member: NodeId,
+    /// [`Stage::Joining`] or [`Stage::Leaving`].
+    pub(super) stage: Stage,
+}
+
+/// A step of the cluster.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+pub(super) enum Action {
+    /// The clock ticks, and every timer fires that must fire by then.
+    Tick,
+    /// A timer fires early: its shortest delay has passed, but not its longest.
+    Fire(NodeId, Timer),
+    /// Links are cut.
+    Cut(CutLinks),
+    /// The links heal.
+    Heal,
+    /// A node crashes and restarts at once. A node that stays down needs no action of its own,
+    /// because to the others it looks like a node that is cut off.
+    Restart(NodeId),
+    /// A client asks a node whether it may serve.
+    Ask(NodeId),
+    /// A client asks a node to add or remove a member.
+    Change(Change),
+    /// The first part of a tick, before any timer fires. Only [`replay_tick`] takes it alone.
+    CountDown,
+}
+
+/// The maximum number of nodes in a cluster.
+const NODES_MAX: usize = 5;
+
+/// A cut, given by its index in the cluster's list of possible cuts. `unreachable` is only for
+/// printing traces: for each node, it lists the nodes whose messages no longer arrive there.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+pub(super) struct CutLinks {
+    index: u64,
+    unreachable: [NodeSet; NODES_MAX],
+}
+
+/// An event of a node in the cluster.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+pub(super) struct NodeEvent {
+    pub(super) node: NodeId,
+    pub(super) event: Event,
+}
+
+pub(super) type TimedState = TimedNodeOf<SplitBrain>;
+
+/// The state of the cluster.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+pub(super) struct Cluster {
+    pub(super) nodes: Vec<TimedState>,
+    /// The index of the cut that is in force.
+    pub(super) cut: Option<u64>,
+    /// The number of cuts that may still happen.
+    cuts: u32,
+    /// The number of crashes that may still happen.
+    crashes: u32,
+}
+
+impl fmt::Debug for CutLinks {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let nodes = (0..).map(NodeId).zip(self.unreachable);
+        let cut_off = nodes.filter(|(_, unreachable)| !unreachable.is_empty());
+        let links = cut_off.map(|(node, from)| format!("{from} > {node}"));
+        write!(f, "{}", links.collect::<Vec<_>>().join(", "))
+    }
+}
+
+impl fmt::Debug for Action {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let text = match self {
+            Self::Tick => "Tick".to_owned(),
+            Self::Fire(node, timer) => format!("{timer:?} of {node}"),
+            Self::Cut(links) => format!("Cut {links:?}"),
+            Self::CountDown => "CountDown".to_owned(),
+            Self::Heal => "Heal".to_owned(),
+            Self::Restart(node) => format!("Restart of {node}"),
+            Self::Ask(node) => format!("MayServe at {node}"),
+            Self::Change(Change { at, member, stage }) => match stage {
+                Stage::Joining | Stage::Up => format!("Admit({member}) at {at}"),
+                Stage::Leaving | Stage::Removed => format!("Retire({member}) at {at}"),
+            },
+        };
+        f.write_str(&text)
+    }
+}
+
+impl fmt::Debug for NodeEvent {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let node = self.node;
+        let text = match self.event {
+            Event::StatusChanged(Status::Aside) => format!("{node} has stepped aside"),
+            Event::StatusChanged(Status::TookOver(side)) => {
+                format!("{node} serves: it has taken over with {side}")
+            }
+            Event::StatusChanged(status) => format!("{node} serves: {status:?}"),
+            Event::Answered { answer, .. } => format!("{node} answers {answer:?}"),
+        };
+        f.write_str(&text)
+    }
+}
+
+impl Synchronous {
+    /// For each node, the nodes whose messages this cut keeps from it.
+    fn unreachable(&self, cut: &Cut) -> [NodeSet; NODES_MAX] {
+        let mut unreachable = [NodeSet::EMPTY; NODES_MAX];
+        for (to, unreachable) in self.nodes.iter().zip(&mut unreachable) {
+            let from = self.nodes.iter();
+            *unreachable = from.filter(|from| cut.blocks(*from, to)).collect();
+        }
+        unreachable
+    }
+
+    /// The view that a node will have once every node has noticed the current state of the links.
+    pub(super) fn settled_view(&self, cluster: &Cluster, me: NodeId) -> View {
+        let reachable = |to: NodeId| -> NodeSet {
+            let from = self.nodes.iter();
+            from.filter(|from| !self.is_cut(cluster, *from, to))
+                .collect()
+        };
+        let roster = Roster {
+            up: self.nodes,
+            ..Roster::default()
+        };
+        let reports = reachable(me).iter().map(|node| (node, reachable(node)));
+        View {
+            me,
+            roster,
+            reports: reports.collect(),
+        }
+    }
+}
+
+/// Ticks the clock, and fires all timers that must fire by now, heartbeats first.
+fn tick(step: &mut ClusterStep<'_, Synchronous>) {
+    step.tick();
+    while let Some((timer, node)) = next_due(step.state) {
+        step.handle(node, Input::Timer(timer));
+    }
+}
+
+/// The next timer that must fire, with its node.
+fn next_due(cluster: &Cluster) -> Option<(Timer, NodeId)> {
+    let nodes = (0..).map(NodeId).zip(&cluster.nodes);
+    let due = nodes.flat_map(|(node, state)| {
+        let due = state.timers.running().filter(|(_, left)| left.must_fire());
+        due.map(move |(timer, _)| (*timer, node))
+    });
+    // `Timer::Heartbeat` sorts before all other timers, so `min` picks heartbeats first.
+    due.min()
+}
+
+/// Takes a tick in parts. Returns what `observe` sees once the clock has moved and after each
+/// timer, and the cluster at the end.
+pub(super) fn replay_tick<T>(
+    machine: &TimedCluster<Synchronous>,
+    cluster: &Cluster,
+    observe: impl Fn(&Cluster) -> T,
+) -> (Vec<T>, Cluster) {
+    let mut state = State {
+        durable: (),
+        volatile: cluster.clone(),
+    };
+    let mut seen = Vec::new();
+    let mut next = Some(Action::CountDown);
+    while let Some(action) = next {
+        state = quorate_machine::step(machine, state, Input::Timer(action)).state;
+        seen.push(observe(&state.volatile));
+        next = next_due(&state.volatile).map(|(timer, node)| Action::Fire(node, timer));
+    }
+    (seen, state.volatile)
+}
+
+fn to_usize(index: u64) -> usize {
+    usize::try_from(index).unwrap_or(usize::MAX)
+}
+
+impl SystemModel for Synchronous {
+    type Machine = Variant<SplitBrain>;
+    type State = Cluster;
+    type Action = Action;
+    type Event = NodeEvent;
+
+    fn initial(&self, nodes: BTreeMap<NodeId, TimedState>) -> Cluster {
+        Cluster {
+            nodes: nodes.into_values().collect(),
+            cut: None,
+            cuts: self.cuts_max,
+            crashes: self.crashes_max,
+        }
+    }
+
+    fn member(cluster: &Cluster, node: NodeId) -> Option<&TimedState> {
+        cluster.nodes.get(to_usize(node.0))
+    }
+
+    fn member_mut(cluster: &mut Cluster, node: NodeId) -> Option<&mut TimedState> {
+        cluster.nodes.get_mut(to_usize(node.0))
+    }
+
+    fn actions(&self, cluster: &Cluster) -> BTreeSet<Action> {
+        let mut actions = BTreeSet::from([Action::Tick]);
+        for (node, state) in (0..).map(NodeId).zip(&cluster.nodes) {
+            actions.insert(Action::Ask(node));
+            if cluster.crashes > 0 {
+                actions.insert(Action::Restart(node));
+            }
+            for (timer, left) in state.timers.running() {
+                if left.may_fire() && !left.must_fire() {
+                    actions.insert(Action::Fire(node, *timer));
+                }
+            }
+        }
+        for change in &self.changes {
+            let node = Self::member(cluster, change.at);
+            let stage = node.and_then(|node| node.durable.stages.get(&change.member));
+            if stage < Some(&change.stage) {
+                actions.insert(Action::Change(*change));
+            }
+        }
+        if cluster.cut.is_some() {
+            actions.insert(Action::Heal);
+        } else if cluster.cuts > 0 {
+            for (index, cut) in (0..).zip(&self.cuts) {
+                let unreachable = self.unreachable(cut);
+                actions.insert(Action::Cut(CutLinks { index, unreachable }));
+            }
+        }
+        actions
+    }
+
+    fn act(&self, step: &mut ClusterStep<'_, Self>, action: Action) {
+        let call_id = 0;
+        match action {
+            Action::Tick => tick(step),
+            Action::CountDown => step.tick(),
+            Action::Fire(node, timer) => step.handle(node, Input::Timer(timer)),
+            Action::Cut(links) => {
+                step.state.cut = Some(links.index);
+                step.state.cuts -= 1;
+            }
+            Action::Heal => step.state.cut = None,
+            Action::Restart(node) => {
+                // Whatever its status was before the crash, a node boots as one that has stepped
+                // aside.
+                let event = Event::StatusChanged(Status::Aside);
+                step.emit(NodeEvent { node, event });
+                step.restart(node);
+                step.state.crashes -= 1;
+            }
+            Action::Ask(node) => step.handle(node, Input::Call(Call::MayServe { call_id })),
+            Action::Change(change) => {
+                let node = change.member;
+                let call = match change.stage {
+                    Stage::Joining | Stage::Up => Call::Admit { call_id, node },
+                    Stage::Leaving | Stage::Removed => Call::Retire { call_id, node },
+                };
+                step.handle(change.at, Input::Call(call));
+            }
+        }
+    }
+
+    fn send(
+        &self,
+        cluster: &mut Cluster,
+        from: NodeId,
+        to: NodeId,
+        message: Message,
+    ) -> Option<Message> {
+        (!self.is_cut(cluster, from, to)).then_some(message)
+    }
+
+    fn is_cut(&self, cluster: &Cluster, from: NodeId, to: NodeId) -> bool {
+        let cut = cluster.cut.and_then(|cut| self.cuts.get(to_usize(cut)));
+        cut.is_some_and(|cut| cut.blocks(from, to))
+    }
+
+    fn event(node: NodeId, event: Event) -> NodeEvent {
+        NodeEvent { node, event }
+    }
+
+    fn delay(action: &Action) -> Range<Duration> {
+        // These delays order the actions in the fault-free run that checks progress: the clock
+        // ticks, and a cut heals after a while. Faults and calls are an hour away, which that run
+        // never reaches.
+        let micros = match action {
+            Action::Fire(..) => 300..400,
+            Action::Tick | Action::CountDown => 1_000..1_001,
+            Action::Heal => 1_000 * HEALS_AFTER..1_000 * HEALS_AFTER + 1,
+            Action::Cut(_) | Action::Restart(_) | Action::Ask(_) | Action::Change(_) => {
+                3_600_000_000..3_600_000_001
+            }
+        };
+        Duration::from_micros(micros.start)..Duration::from_micros(micros.end)
+    }
+}
+
+/// The number of ticks after which a cut heals, in the fault-free run that checks progress.
+const HEALS_AFTER: u64 = 40;

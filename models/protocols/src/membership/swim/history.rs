@@ -1,0 +1,198 @@
+//! The history variable (ghost) of SWIM's model. It records the incarnation of each member, and the
+//! state (such as alive or suspect) that each member reports for each other member in its events.
+
+use std::fmt;
+
+use quorate_checker::ghost::Ghost;
+use quorate_checker::property::Promise;
+use quorate_checker::property::Violations;
+use quorate_checker::symmetry::Permutation;
+use quorate_machine::{Map, NodeId, NodeSet};
+use quorate_protocols::membership::swim::{Event, MemberState, MemberStates, Status};
+
+use super::Member;
+
+// The properties that the ghost checks as it observes events.
+
+pub(super) const ANSWERS: Promise = Promise {
+    name: "answers match the emitted view",
+    meaning: "A read of the view returns the states that the member's events have reported.",
+    // Every call returns at once.
+};
+pub(super) const ASKED: Promise = Promise {
+    name: "indirect probes precede suspicion",
+    meaning: "No member suspects another before it has asked a third member to ping the target.",
+    // This is required only if it knows a live third member.
+};
+pub(super) const FRESH: Promise = Promise {
+    name: "no two runs share an incarnation",
+    meaning: "Each boot and each refutation begins an incarnation that the member has never used \
+        before.",
+};
+pub(super) const INDEPENDENT: Promise = Promise {
+    name: "confirmations are independent",
+    meaning: "No member counts twice towards the confirmation of a suspicion.",
+    // A suspicion has fewer confirmations than there are members whose probes of the suspect
+    // failed.
+};
+pub(super) const NO_REVIVAL: Promise = Promise {
+    name: "no revival by a stale alive",
+    meaning: "A member believed dead is believed alive again only in a later incarnation.",
+};
+pub(super) const REFUTES: Promise = Promise {
+    name: "a refutation overrides its suspicion",
+    meaning: "A member refutes a suspicion with a state that is newer than the suspected one.",
+    // This holds even after a disk is lost, which is outside the specification.
+};
+
+/// The member states that events have reported, and the properties that were violated.
+#[derive(Clone, PartialEq, Eq, Hash, Default)]
+#[expect(
+    clippy::struct_excessive_bools,
+    reason = "each says that something happened"
+)]
+pub(super) struct History {
+    /// The latest incarnation of each member.
+    incarnations: Map<NodeId, u64>,
+    /// For each running member, the last state that its events reported for each other member.
+    views: Map<NodeId, MemberStates>,
+    /// A member has refuted a state that others hold of it.
+    pub(super) refuted: bool,
+    /// A call to read the view was answered.
+    pub(super) answered: bool,
+    /// A member believed dead was believed alive again.
+    pub(super) revived: bool,
+    /// A member learned a suspicion from another one.
+    pub(super) suspicion_spread: bool,
+    /// A member and its suspect, between the event `Suspected` and the event `Changed` that follows
+    /// it. This tells a member's own suspicion from one that it has learned.
+    suspecting: Option<(NodeId, NodeId)>,
+    /// The members that join later. At first, no member believes them alive, and they believe no
+    /// other member alive.
+    joining: NodeSet,
+    /// For each suspect, the members whose probes of it failed. `None` in worlds without
+    /// confirmations.
+    accusers: Option<Map<NodeId, NodeSet>>,
+    pub(super) violations: Violations,
+}
+
+impl fmt::Debug for History {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "incarnations {:?}", self.incarnations)?;
+        write!(f, "; views {:?}{}", self.views, self.violations)
+    }
+}
+
+impl Ghost<Member> for History {
+    fn on_event(&mut self, node: NodeId, event: &Event) {
+        match event {
+            Event::Began { incarnation } => self.on_incarnation(node, *incarnation),
+            Event::Refuted {
+                accusation,
+                incarnation,
+            } => {
+                self.refuted = true;
+                let loses = MemberState::alive(*incarnation) <= *accusation;
+                self.violations.note(loses, REFUTES);
+                self.on_incarnation(node, *incarnation);
+            }
+            Event::Suspected {
+                node: target,
+                asked,
+            } => self.on_suspicion(node, *target, asked.iter().copied().collect()),
+            Event::Changed {
+                node: other,
+                member_state,
+            } => self.on_change(node, *other, *member_state),
+            Event::Members { states, .. } => self.on_answer(node, states),
+            Event::Left { .. } => {}
+        }
+    }
+
+    fn on_crash(&mut self, node: NodeId) {
+        self.views.remove(&node);
+    }
+
+    fn permuted(&self, permutation: &Permutation) -> Self {
+        Self {
+            incarnations: permutation.value(&self.incarnations),
+            views: permutation.value(&self.views),
+            joining: permutation.set(self.joining),
+            accusers: permutation.value(&self.accusers),
+            ..self.clone()
+        }
+    }
+}
+
+impl History {
+    pub(super) fn new(joining: NodeSet, has_confirmations: bool) -> Self {
+        Self {
+            joining,
+            accusers: has_confirmations.then(Map::new),
+            ..Self::default()
+        }
+    }
+
+    fn on_incarnation(&mut self, node: NodeId, incarnation: u64) {
+        let before = self.incarnations.insert(node, incarnation);
+        let again = before.is_some_and(|before| incarnation <= before);
+        self.violations.note(again, FRESH);
+    }
+
+    fn on_suspicion(&mut self, node: NodeId, target: NodeId, asked: NodeSet) {
+        self.suspecting = Some((node, target));
+        if let Some(accusers) = &mut self.accusers {
+            accusers
+                .entry_or_insert_with(target, NodeSet::default)
+                .insert(node);
+        }
+        let is_live = |other: NodeId| {
+            let emitted = self.views.get(&node).and_then(|view| view.get(&other));
+            let at_first = !self.joining.contains(node) && !self.joining.contains(other);
+            emitted.map_or(at_first, |member_state| member_state.is_live())
+        };
+        let mut others = self
+            .incarnations
+            .keys()
+            .filter(|other| ![node, target].contains(other));
+        let could_ask = others.any(|other| is_live(*other));
+        self.violations.note(could_ask && asked.is_empty(), ASKED);
+    }
+
+    fn on_change(&mut self, node: NodeId, other: NodeId, member_state: MemberState) {
+        let accusers = self.accusers.as_ref().and_then(|it| it.get(&other));
+        let further = accusers.map_or(0, |it| it.len() - 1);
+        self.violations
+            .note(further < member_state.confirmations.into(), INDEPENDENT);
+        let is_its_own = self.suspecting.take() == Some((node, other));
+        self.suspicion_spread |= member_state.status == Status::Suspect && !is_its_own;
+        let view = self.views.entry_or_insert_with(node, MemberStates::new);
+        let Some(before) = view.insert(other, member_state) else {
+            return;
+        };
+        let revives = before.status == Status::Dead && member_state.status == Status::Alive;
+        self.revived |= revives;
+        let is_stale = revives && member_state.incarnation <= before.incarnation;
+        self.violations.note(is_stale, NO_REVIVAL);
+    }
+
+    /// Checks the answer to a call that reads the view. For each other member, the answer must have
+    /// the last state that the node's events reported, or the initial state if they reported none.
+    fn on_answer(&mut self, node: NodeId, states: &MemberStates) {
+        self.answered = true;
+        let view = self.views.get(&node).cloned().unwrap_or_default();
+        let has_all = view
+            .iter()
+            .all(|(other, state)| states.get(other) == Some(state));
+        let mut others = states.iter().filter(|(other, _)| **other != node);
+        let has_more = others
+            .any(|(other, state)| *state != MemberState::alive(0) && !view.contains_key(other));
+        self.violations.note(!has_all || has_more, ANSWERS);
+    }
+
+    /// True if some member's last emitted state of another member satisfies `is_such`.
+    pub(super) fn any(&self, is_such: impl Fn(NodeId, MemberState) -> bool) -> bool {
+        let mut states = self.views.values().flat_map(|view| view.iter());
+        states.any(|(other, member_state)| is_such(*other, *member_state))
+    }
+}

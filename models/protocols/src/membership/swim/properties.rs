@@ -1,0 +1,230 @@
+//! The properties of SWIM.
+
+use std::time::Duration;
+
+use quorate_checker::action::Cut;
+use quorate_checker::property::Promise;
+use quorate_checker::scope::observed;
+use quorate_checker::state::{Snapshot, nobody_waits};
+use quorate_checker::variant::Make;
+
+use quorate_machine::{NodeId, NodeSet};
+use quorate_protocols::membership::swim::{MemberStates, Status, Swim, Volatile};
+
+use super::bounds::{Crash, Suspicion, is_stopped};
+use super::history::History;
+pub(super) use super::history::{ANSWERS, ASKED, FRESH, INDEPENDENT, NO_REVIVAL, REFUTES};
+use super::{Member, Model, Setting};
+
+pub(super) const COMPLETENESS: Promise = Promise {
+    name: "strong completeness",
+    meaning: "Once faults end, a member that crashed permanently is eventually declared dead by \
+        every other member.",
+};
+pub(super) const CONVERGE: Promise = Promise {
+    name: "views converge",
+    meaning: "Once faults end, all members come to believe each running member alive, in its \
+        present incarnation.",
+};
+pub(super) const RELAY: Promise = Promise {
+    name: "helpers relay",
+    meaning: "Once faults end, a member whose direct link to another is broken reaches it \
+        through a third.",
+};
+pub(super) const IN_TIME: Promise = Promise {
+    name: "failures are detected in time",
+    meaning: "Once faults end, all members believe a failed member dead within the promised \
+        detection time.",
+    // The time is `Swim::detection_ms_max`.
+};
+pub(super) const RIGHT: Promise = Promise {
+    name: "views are right while a cut lasts",
+    meaning: "While a cut lasts, members believe those that they can reach alive, and the others \
+        dead.",
+    // Members that are connected through a third count as reaching each other.
+};
+pub(super) const FREED: Promise = Promise {
+    name: "updates and suspicions are freed",
+    meaning: "Once faults end, no member keeps an update or a suspicion forever, even if some \
+        member stays down.",
+};
+
+pub(super) const REFUTED: &str = "somebody refutes";
+pub(super) const BELIEVED_DEAD: &str = "a member is believed dead";
+pub(super) const REVIVED: &str = "a member believed dead is believed alive again";
+pub(super) const RUNS_AND_BELIEVED_DEAD: &str = "a running member is believed dead";
+
+/// Adds the properties of SWIM, and the `sometimes` properties that show that they are not vacuous.
+pub(super) fn with_properties(mut world: Model, setting: Setting, make: Make<'_, Swim>) -> Model {
+    for name in [FRESH, REFUTES, NO_REVIVAL, ASKED, INDEPENDENT] {
+        world = world.always(observed(name), move |seen| !seen.ghost.violations.of(name));
+    }
+    let is_dead = |status| status == Status::Dead;
+    let world = world
+        .always(observed(ANSWERS), |seen| {
+            nobody_waits(seen.clients) && !seen.ghost.violations.of(ANSWERS)
+        })
+        .sometimes(observed(REFUTED), |seen| seen.ghost.refuted)
+        .sometimes(observed(BELIEVED_DEAD), move |seen| {
+            seen.ghost
+                .any(|_, member_state| is_dead(member_state.status))
+        })
+        .sometimes(observed(REVIVED), |seen| seen.ghost.revived);
+    match setting.crash {
+        Crash::EmptyDisk => recovers(world, RELAY, setting, make, is_relayed),
+        Crash::Stop => recovers(world, COMPLETENESS, setting, make, all_know_the_stopped)
+            .sometimes(
+                "a crashed member is believed dead by all others",
+                |snapshot| {
+                    snapshot.nodes().any(|node| node.up().is_none())
+                        && all_know_the_stopped(snapshot)
+                },
+            ),
+        Crash::Restart => recovers(world, CONVERGE, setting, make, all_views_agree).sometimes(
+            RUNS_AND_BELIEVED_DEAD,
+            move |snapshot| {
+                let running: Vec<NodeId> = snapshot.running().map(|(id, _)| id).collect();
+                snapshot
+                    .ghost
+                    .any(|other, state| is_dead(state.status) && running.contains(&other))
+            },
+        ),
+    }
+}
+
+/// Adds the progress property `name`: from every reachable state, a fair run without further faults
+/// reaches `goal`. At the start of that run, all messages in flight are lost, and in most worlds
+/// one member may fail permanently. Members then probe without bound.
+///
+/// Such a run depends only on the states of the members, so it is evaluated once for each
+/// combination of those states.
+fn recovers(
+    world: Model,
+    name: Promise,
+    setting: Setting,
+    make: Make<'_, Swim>,
+    goal: fn(&Snapshot<'_, Member, History>) -> bool,
+) -> Model {
+    let unbounded = Setting {
+        probes: [u64::MAX; 3],
+        suspicion: Suspicion::TimesOut,
+        is_cut_off: false,
+        ..setting
+    };
+    // The first member must not fail if another member joins through it. No member may fail in the
+    // world with the lost disk, where a member with a broken link needs its helper.
+    let may_fail = setting
+        .all()
+        .difference(NodeSet::first(usize::from(setting.joins)));
+    let failures = usize::from(setting.crash != Crash::EmptyDisk);
+    world
+        .quiet_suffix_machines(unbounded.machines(make))
+        .recovers_with(name, setting.timers_max, goal, |suffix| {
+            suffix
+                .without_history()
+                .without_calls()
+                .without_messages()
+                .despite_if_any(failures, setting.may_fail.unwrap_or(may_fail))
+        })
+}
+
+/// Adds the property [`IN_TIME`], which is required from the states in which no member has left.
+pub(super) fn detects_in_time(world: Model) -> Model {
+    let all = NodeSet::first(world.len());
+    let swim = world.machines().next().expect("a member").machine();
+    let bound = Duration::from_millis(swim.detection_ms_max(all.len() as u64 - 1));
+    world.recovers_with(IN_TIME, bound, all_know_the_stopped, |suffix| {
+        let suffix = suffix.without_history().without_calls();
+        suffix.without_messages().despite(1, all).when(|state| {
+            let mut members = state.running();
+            members.all(|(id, member)| member.volatile.view[&id].status != Status::Left)
+        })
+    })
+}
+
+/// Adds [`RIGHT`] and [`FREED`].
+pub(super) fn with_lasting_cuts(world: Model) -> Model {
+    let all = NodeSet::first(world.len());
+    let within = Duration::from_secs(5);
+    let is_freed = |snapshot: &Snapshot<'_, Member, History>| {
+        let running: NodeSet = snapshot.running().map(|(id, _)| id).collect();
+        snapshot.running().all(|(id, member)| {
+            let volatile = &member.volatile;
+            // An update waits while there is no third member to pass it on to.
+            let waits = |subject: &NodeId| running == NodeSet::from_iter([id, *subject]);
+            let mut known = volatile.view.values();
+            volatile.updates.keys().all(waits)
+                && volatile.suspicions.is_empty()
+                && known.all(|state| state.status != Status::Suspect)
+        })
+    };
+    world
+        .tolerates_cuts(
+            RIGHT,
+            within,
+            Cut::partial(all),
+            move |snapshot, cut| views_follow_the_cut(snapshot, cut.with_majority(all)),
+            // The goal says who is alive, so no further value has to stay the same.
+            |suffix, _| {
+                let period = Duration::from_secs(4);
+                suffix.without_history().then_keeps(period, |_| ())
+            },
+        )
+        .recovers_with(FREED, 2 * within, is_freed, |suffix| {
+            let suffix = suffix.without_history().without_messages();
+            suffix.despite(1, all)
+        })
+}
+
+/// The goal of [`RIGHT`]: each connected member believes exactly the connected members alive.
+fn views_follow_the_cut(snapshot: &Snapshot<'_, Member, History>, connected: NodeSet) -> bool {
+    let mut members = snapshot.running().filter(|(id, _)| connected.contains(*id));
+    members.all(|(_, member)| {
+        let mut states = member.volatile.view.iter();
+        states.all(|(id, state)| state.is_live() == connected.contains(*id))
+    })
+}
+
+/// The goal of *helpers relay*: member 2 has passed on the answer to the last probe of member 0.
+fn is_relayed(snapshot: &Snapshot<'_, Member, History>) -> bool {
+    let volatile = |id| Some(&snapshot.node(NodeId(id))?.up()?.volatile);
+    let relay = volatile(2).and_then(|helper| helper.relays.get(&NodeId(0)));
+    volatile(0).zip(relay).is_some_and(|(origin, relay)| {
+        (relay.number, relay.target) == (origin.number, None) && origin.probe.is_none()
+    })
+}
+
+/// The goal of *strong completeness*: every running member believes every stopped member dead.
+fn all_know_the_stopped(snapshot: &Snapshot<'_, Member, History>) -> bool {
+    let running = snapshot.running().map(|(_, state)| &state.volatile);
+    let running: Vec<&Volatile> = running.filter(|volatile| !is_stopped(volatile)).collect();
+    let nodes = (0..).map(NodeId).zip(snapshot.nodes());
+    let mut stopped =
+        nodes.filter(|(_, node)| node.up().is_none_or(|state| is_stopped(&state.volatile)));
+    stopped.all(|(id, _)| {
+        let mut states = running.iter().map(|volatile| volatile.view.get(&id));
+        states.all(|state| state.is_some_and(|state| state.status == Status::Dead))
+    })
+}
+
+/// The goal of *views converge*: every member that has not left holds, of each running member, the
+/// state which that member holds of itself. So a member that has left is believed to have left. A
+/// member that is down must not be believed alive.
+fn all_views_agree(snapshot: &Snapshot<'_, Member, History>) -> bool {
+    let views: Vec<(NodeId, &MemberStates)> = snapshot
+        .running()
+        .map(|(id, state)| (id, &state.volatile.view))
+        .collect();
+    let has_left = |id: &NodeId, view: &MemberStates| {
+        view.get(id).is_some_and(|own| own.status == Status::Left)
+    };
+    let mut present = views.iter().filter(|(id, view)| !has_left(id, view));
+    let is_up = |id: &NodeId| views.iter().any(|(other, _)| other == id);
+    present.all(|(_, view)| {
+        view.iter().all(|(id, state)| is_up(id) || !state.is_live())
+            && views.iter().all(|(other, theirs)| {
+                let known = view.get(other);
+                known.is_some() && known == theirs.get(other)
+            })
+    })
+}

@@ -1,0 +1,55 @@
+//! Draws a node of the causal store: its vector clock, its values with their stamps, the updates
+//! that it holds back or keeps for others, and the calls that wait for updates.
+
+use crate::common::picture::list;
+use quorate_checker::picture::{Drawn, Picture, Tile};
+use quorate_protocols::storage::causal::{Call, Causal, Durable, Version, Volatile};
+use quorate_protocols::values::clock::Vector;
+
+use super::member::Member;
+use crate::storage::picture::{captioned, reading, written};
+
+pub(super) fn draw(node: &Drawn<'_, Member>) -> Picture {
+    let volatile = node.volatile.map(|it| &it.store);
+    of_node(node.machine.store.machine(), node.durable, volatile)
+}
+
+/// The picture of a node. `volatile` is `None` while the node is down.
+pub(crate) fn of_node(causal: &Causal, durable: &Durable, volatile: Option<&Volatile>) -> Picture {
+    let counts = |vector: &Vector| {
+        let counts = causal.members.iter().map(|member| vector.get(member));
+        format!("⟨{}⟩", list(counts))
+    };
+    let fact = |word: &str, vector: &Vector| {
+        (!vector.is_empty()).then(|| format!("{word} {}", counts(vector)))
+    };
+    let stamped = |key: &str, version: &Version| {
+        written(key, Some(&version.value)).note(counts(&version.stamp))
+    };
+    let stored = durable.store.iter();
+    let stored = stored.map(|(key, version)| stamped(key, version).settled(true));
+    let log = durable.log.values();
+    let log = log.map(|update| written(&update.key, Some(&update.version.value)));
+    let known = durable.known.iter().filter(|(_, it)| !it.is_empty());
+    let known = known.map(|(member, vector)| Tile::new(format!("{member}:{}", counts(vector))));
+    let held = volatile.into_iter().flat_map(|it| it.held.values());
+    let held = held.map(|update| stamped(&update.key, &update.version));
+    let waiting = volatile.into_iter().flat_map(|it| it.waiting.iter());
+    let waiting = waiting.map(|call| {
+        let tile = match call {
+            Call::Put { key, value, .. } => written(key, Some(value)),
+            Call::Get { key, .. } => reading(key, None),
+        };
+        tile.note(format!("needs{}", counts(call.token())))
+    });
+    let picture = captioned([
+        fact("clock", &durable.clock),
+        fact("stable", &durable.stable),
+    ]);
+    picture
+        .row_if_any("stores", stored)
+        .row_if_any("log", log)
+        .row_if_any("acked", known)
+        .row_if_any("held", held)
+        .row_if_any("waiting", waiting)
+}

@@ -1,1 +1,0 @@
-../../papers/epidemics_paper/epidemics.spec

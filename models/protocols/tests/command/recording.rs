@@ -1,0 +1,62 @@
+//! The README's moving picture, recorded from the playground:
+//!
+//! ```sh
+//! BLESS=1 cargo test --test atlas -- --ignored recording::
+//! ```
+//!
+//! Without `BLESS`, the picture is only written to `target/tmp`. The gate skips this test.
+
+use std::path::Path;
+use std::process::Command;
+use std::{env, fs};
+
+use quorate_models::ROOT;
+
+use super::browser::Browser;
+use super::explorer::visit;
+
+/// The limit of the picture's size. Every visitor of the README loads it.
+const BYTES_MAX: u64 = 600_000;
+
+/// The filters of ffmpeg. With one palette and no dithering, a frame stores only what has moved.
+const FILTERS: &str = "split[frames][sample];\
+    [sample]palettegen=max_colors=64:stats_mode=diff[palette];\
+    [frames][palette]paletteuse=dither=none";
+
+/// Plays the film, and returns its frames as a list in ffmpeg's format `concat`.
+fn record(browser: &mut Browser) -> String {
+    browser.run(concat!(
+        include_str!("playground/page.js"),
+        include_str!("playground/recording.js")
+    ));
+    let mut list = String::new();
+    let mut frame = String::new();
+    while let Some(milliseconds) = browser.run("return nextFrame();").as_u64() {
+        frame = format!("file '{}'\n", browser.screenshot());
+        list += &format!("{frame}duration {milliseconds}ms\n");
+    }
+    // ffmpeg heeds a duration only if another frame follows.
+    list + &frame
+}
+
+#[test]
+#[ignore = "needs Chromium and ffmpeg"]
+fn figure_8_is_recorded_for_the_readme() {
+    let list = tempfile::NamedTempFile::new().unwrap();
+    fs::write(&list, visit(&mut Browser::start(), "raft_paper", record)).unwrap();
+
+    let picture = Path::new(env!("CARGO_TARGET_TMPDIR")).join("playground.gif");
+    let mut ffmpeg = Command::new("ffmpeg");
+    ffmpeg.args("-y -v error -f concat -safe 0 -protocol_whitelist file,data -i".split(' '));
+    ffmpeg.arg(list.path());
+    ffmpeg.args(["-vf", FILTERS, "-final_delay", "10"]);
+    let status = ffmpeg.arg(&picture).status();
+    assert!(status.expect("ffmpeg is on the path").success());
+
+    let bytes = picture.metadata().unwrap().len();
+    assert!(bytes <= BYTES_MAX, "the picture has {bytes} bytes");
+    if env::var_os("BLESS").is_some() {
+        let kept = Path::new(ROOT).join("src/book/images/playground.gif");
+        fs::copy(picture, kept).unwrap();
+    }
+}

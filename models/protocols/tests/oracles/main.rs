@@ -1,0 +1,53 @@
+//! `cargo test --test oracles`: the engine against simpler searches, in the worlds of the registry.
+//!
+//! - Brute force counts the smallest worlds again.
+//! - The search by subsumption must agree with the search of every state: see [`subsumption`].
+//! - The reductions of the deep worlds pass an audit, so that a change which breaks one is noticed
+//!   without the hours that searching those worlds takes.
+//!
+//! These tests are part of `cargo test-tools`, because they add no verdict on a protocol.
+//! `DEEP=1` adds larger worlds.
+
+mod subsumption;
+
+use std::process::ExitCode;
+use std::sync::Arc;
+
+use libtest_mimic::{Arguments, Trial};
+use quorate_checker::check::Depth;
+use quorate_models::AUDITED_STATES;
+
+/// The allocator of `cargo model`. Searches make and drop many small values.
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+
+fn main() -> ExitCode {
+    let arguments = Arguments::from_args();
+    let mut registry = quorate_models::registry();
+    registry.push(quorate_models::cap_matrix());
+    let registry = Arc::new(registry);
+    let mut tests = subsumption::tests(&registry);
+    for (suite_index, suite) in registry.iter().enumerate() {
+        for (world_index, check) in suite.worlds.iter().enumerate() {
+            if check.depth == Depth::Deep {
+                let name = format!("deep::{}::{} audited", suite.name, check.name());
+                let registry = Arc::clone(&registry);
+                tests.push(Trial::test(name, move || {
+                    registry[suite_index].worlds[world_index].audit(AUDITED_STATES)?;
+                    Ok(())
+                }));
+            }
+        }
+        for (check_index, check) in suite.checks().enumerate() {
+            if check.is_cross_checked {
+                let name = format!("brute_force::{}::{}", suite.name, check.name());
+                let registry = Arc::clone(&registry);
+                tests.push(Trial::test(name, move || {
+                    let check = registry[suite_index].checks().nth(check_index);
+                    Ok(check.ok_or("a check")?.cross_check()?)
+                }));
+            }
+        }
+    }
+    libtest_mimic::run(&arguments, tests).exit_code()
+}

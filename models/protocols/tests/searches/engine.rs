@@ -1,0 +1,390 @@
+//! The engine against brute force on random worlds, alone and with several workers.
+
+use std::fs;
+use std::path::Path;
+
+use proptest::prelude::*;
+use quorate_checker::brute_force::{Counts, count};
+use quorate_checker::check::{Count, Engine, Settings};
+use quorate_checker::engine::{
+    Options, Outcome, Stop, Verdict, Workers, example, ignore_progress, search, search_with,
+};
+use quorate_checker::error::CheckError;
+use quorate_checker::property::Kind;
+use quorate_checker::reference::Reference;
+use quorate_checker::tooling::AnyWorld;
+use quorate_checker::tooling::network::Hosts;
+use quorate_checker::trace::replay;
+use quorate_models::published::{Stage, two_phase};
+use quorate_models::storage::register;
+use quorate_papers_models::counts::Table;
+use stateright::{Checker, Model as _};
+
+use crate::random_worlds::{Plan, RETURNS, RETURNS_BY_SNAPSHOT, as_brute_force, comparing, plan};
+
+proptest! {
+    #![proptest_config(comparing(750))]
+
+    #[test]
+    fn the_engine_counts_what_brute_force_counts(plan in plan()) {
+        prop_assume!(plan.is_small());
+        let expected = count(plan.world());
+        let world = plan.world();
+        for exact in [false, true] {
+            let options = Options { exact, ..as_brute_force() };
+            let outcome = search(&world, options, &mut ignore_progress);
+            prop_assert_eq!(&Counts::from(&outcome), &expected);
+            // The two ways to follow a quiet suffix agree.
+            let steps = |name| {
+                let mut findings = outcome.findings.iter();
+                findings.find(|finding| finding.property == name).map(|finding| finding.steps)
+            };
+            prop_assert_eq!(steps(RETURNS), steps(RETURNS_BY_SNAPSHOT));
+        }
+    }
+
+    #[test]
+    fn a_trace_is_a_shortest_one_and_only_its_end_decides_the_property(plan in plan()) {
+        prop_assume!(plan.is_small());
+        let world = plan.world();
+        let outcome = search(&world, as_brute_force(), &mut ignore_progress);
+        for finding in outcome.findings {
+            let path = example(&world, finding.property);
+            prop_assert_eq!(path.as_ref().map(Vec::len), finding.steps);
+            let Some(path) = path else {
+                continue;
+            };
+            let property = world.properties().iter().find(|p| p.name == finding.property);
+            let property = property.expect("findings are of the properties of the world");
+            let decides = property.kind == Kind::Sometimes;
+            let steps = replay(&world, &path);
+            for (at, (state, _)) in steps.iter().enumerate() {
+                let is_last = at + 1 == steps.len();
+                prop_assert_eq!(world.satisfies(property, state) == decides, is_last);
+            }
+        }
+    }
+}
+
+proptest! {
+    #![proptest_config(comparing(150))]
+
+    #[test]
+    fn several_workers_find_what_one_finds(plan in plan(), threads in 2..5_usize) {
+        prop_assume!(plan.is_small());
+        let world = AnyWorld::from(plan.world());
+        for (exact, stop) in [
+            (false, Stop::Never),
+            (true, Stop::Never),
+            (false, Stop::AtViolation),
+        ] {
+            let options = Options { exact, stop, ..Options::default() };
+            let workers = Workers { threads, ..Workers::default() };
+            let alone = search(&world, options, &mut ignore_progress);
+            let together =
+                search_with(&world, options, &workers, &mut ignore_progress).expect("workers");
+            prop_assert_eq!(facts(&together), facts(&alone));
+        }
+    }
+}
+
+/// Everything in an outcome that does not depend on the number of workers.
+pub(crate) fn facts(outcome: &Outcome) -> String {
+    let Outcome {
+        subsumed: _,
+        obstacle: _,
+        is_trace_shortest: _,
+        unique,
+        generated,
+        depth,
+        cut_off,
+        waiting,
+        unknown_receivers,
+        elapsed: _,
+        sizes: _,
+        coverage,
+        without_effect,
+        always_met,
+        bytes: _,
+        findings,
+        verdict,
+        trace,
+    } = outcome;
+    // Kinds of actions that changed nothing may or may not be known at a verdict.
+    let fired = coverage.iter().filter(|fired| 0 < fired.times);
+    let coverage: Vec<_> = fired.collect();
+    let counts = (unique, generated, depth, cut_off, waiting);
+    let results = (coverage, unknown_receivers, findings, verdict, trace);
+    // A search that stops early has seen other states with each number of workers.
+    let idle = (*verdict == Verdict::Exhausted).then_some((without_effect, always_met));
+    format!("{counts:?} {results:?} {idle:?}")
+}
+
+fn violated_world() -> AnyWorld {
+    let world = two_phase(6).always("few messages", |state| state.messages().count() < 9);
+    world.into()
+}
+
+#[test]
+fn stateright_gives_the_same_verdicts() {
+    let mut on_two_threads = Settings::default();
+    on_two_threads.workers.threads = 2;
+    let protocol = Table::stored().pin(register::protocol());
+    for name in [
+        "two-replicas",
+        "clients-apart",
+        "disjoint-quorums",
+        "no-retries",
+    ] {
+        let check = protocol.check(name).expect("a check of the register");
+        let theirs = check.run_by_stateright(protocol.name, &on_two_threads, &mut ignore_progress);
+        let theirs = theirs.expect("the world is valid");
+        assert_eq!(theirs.engine, Engine::Stateright);
+        let ours = check.run(protocol.name, &Settings::default(), &mut ignore_progress);
+        let ours = ours.expect("no other process is needed");
+        assert_eq!(theirs.mismatch, None, "{name}");
+        assert_eq!(theirs.verdict, ours.verdict, "{name}");
+        assert_eq!(theirs.refuted, ours.refuted, "{name}");
+    }
+}
+
+#[test]
+fn the_gain_of_reductions_is_counted_up_to_a_budget() {
+    let protocol = register::protocol();
+    let check = protocol.check("clients-apart");
+    let reductions = check.expect("a world of the register").reductions(130_000);
+    assert_eq!(reductions.reduced, Count::Exactly(24_870));
+    assert_eq!(reductions.without_symmetry, Some(Count::Exactly(122_202)));
+    let Some(Count::MoreThan(with_obsolete)) = reductions.with_obsolete else {
+        panic!("{reductions:?}");
+    };
+    assert!(with_obsolete >= 130_000, "{with_obsolete}");
+}
+
+#[test]
+fn a_malformed_list_of_hosts_is_refused_with_a_reason() {
+    let refusal = |list, process| Hosts::new(list, process).unwrap_err().to_string();
+    assert!(refusal("127.0.0.1:1", 0).contains("at least two"));
+    assert!(refusal("127.0.0.1:1\nhere\n", 0).contains("\"here\" is no host:port"));
+    assert!(refusal("a:1 # here\n\na:1", 0).contains("listed twice"));
+    assert!(refusal("a:1\nb:2", 2).contains("there is no process 2"));
+}
+
+#[test]
+fn a_budget_is_no_verdict() {
+    let options = Options {
+        states_max: Some(100),
+        ..Options::default()
+    };
+    let outcome = search(&two_phase(4), options, &mut ignore_progress);
+    assert_eq!(outcome.verdict.to_string(), "BOUNDED");
+    assert!(outcome.unique < 1_568 && 0 < outcome.waiting);
+    let options = Options {
+        stop: Stop::AtViolation,
+        ..Options::default()
+    };
+    let outcome = search(&two_phase(4), options, &mut ignore_progress);
+    assert_eq!(outcome.verdict.to_string(), "EXHAUSTED");
+    assert_eq!((outcome.unique, outcome.waiting), (1_568, 0));
+}
+
+#[test]
+fn a_violation_is_found_without_its_trace() {
+    let world = two_phase(4).always("nobody commits", |state| {
+        let mut stages = state.running().map(|(_, node)| &node.volatile);
+        !stages.any(|stage| *stage == Stage::Committed)
+    });
+    let found = |without_trace| {
+        let options = Options {
+            stop: Stop::AtViolation,
+            without_trace,
+            ..Options::default()
+        };
+        let outcome = search(&world, options, &mut ignore_progress);
+        assert_eq!(outcome.verdict.to_string(), "REFUTED");
+        (outcome.findings, outcome.trace.map(|trace| trace.len()))
+    };
+    let (findings, steps) = found(false);
+    assert_eq!(found(true), (findings, None));
+    assert!(steps.is_some());
+}
+
+#[test]
+fn states_that_wait_on_disk_are_expanded() {
+    let on_disk = Options {
+        memory: Some(0),
+        ..Options::default()
+    };
+    let world = AnyWorld::from(two_phase(6));
+    let outcome = search(&world, on_disk, &mut ignore_progress);
+    let in_memory = search(&world, Options::default(), &mut ignore_progress);
+    assert_eq!(facts(&outcome), facts(&in_memory));
+    let workers = Workers {
+        threads: 3,
+        ..Workers::default()
+    };
+    let together = search_with(&world, on_disk, &workers, &mut ignore_progress);
+    let together = together.expect("there is room on the disk");
+    assert_eq!(facts(&together), facts(&in_memory));
+    let few = Options {
+        states_max: Some(20_000),
+        ..on_disk
+    };
+    let outcome = search(&world, few, &mut ignore_progress);
+    assert_eq!(outcome.verdict.to_string(), "BOUNDED");
+    assert!(20_000 <= outcome.unique && 0 < outcome.waiting && outcome.waiting < outcome.unique);
+}
+
+/// Searches with checkpoints, and stops after about `states` states.
+fn resume(
+    world: &AnyWorld,
+    folder: &Path,
+    threads: usize,
+    states: usize,
+) -> Result<Outcome, String> {
+    let workers = Workers {
+        threads,
+        processes: None,
+        checkpoint: Some(folder.into()),
+    };
+    let options = Options {
+        states_max: Some(states),
+        memory: Some(10_000),
+        ..Options::default()
+    };
+    search_with(world, options, &workers, &mut ignore_progress).map_err(String::from)
+}
+
+#[test]
+fn a_search_resumes_with_any_number_of_workers() {
+    let symmetric = register::protocol()
+        .check("clients-apart")
+        .expect("a world")
+        .world();
+    for world in [&violated_world(), &symmetric] {
+        let folder = tempfile::tempdir().expect("a folder");
+        let resume =
+            |threads, states| resume(world, folder.path(), threads, states).expect("it resumes");
+        for (threads, states) in [(2, 0), (1, 300), (3, 6_000), (2, 15_000)] {
+            assert!(resume(threads, states).waiting > 0);
+        }
+        assert!(resume(1, 0).unique > 6_000, "it does not start again");
+        let whole = facts(&search(world, Options::default(), &mut ignore_progress));
+        assert_eq!(facts(&resume(3, usize::MAX)), whole);
+        assert_eq!(facts(&resume(1, 0)), whole, "the result is kept");
+        assert_eq!(
+            fs::read_dir(&folder).expect("a folder").count(),
+            2,
+            "the manifest and the lock"
+        );
+    }
+}
+
+#[test]
+fn a_damaged_or_foreign_checkpoint_is_refused() {
+    let world = two_phase(4);
+    let folder = tempfile::tempdir().expect("a folder");
+    resume(&world, folder.path(), 1, 200).expect("it starts");
+    let refusal = |world| resume(world, folder.path(), 2, 0).expect_err("no verdict");
+    let other = two_phase(5);
+    assert!(refusal(&other).contains("another world"));
+    for file in fs::read_dir(&folder).expect("a folder") {
+        let path = file.expect("a file").path();
+        let sound = fs::read(&path).expect("a file");
+        let Some((last, rest)) = sound.split_last() else {
+            continue;
+        };
+        for damaged in [&[], rest, &[rest, &[last ^ 1]].concat()] {
+            fs::write(&path, damaged).expect("a file");
+            assert!(
+                refusal(&world).contains("remove that folder"),
+                "{}",
+                path.display()
+            );
+        }
+        fs::write(&path, sound).expect("a file");
+    }
+    assert_eq!(
+        resume(&world, folder.path(), 2, usize::MAX).map(|found| found.unique),
+        Ok(1_568)
+    );
+}
+
+#[test]
+fn a_property_that_panics_ends_all_workers() {
+    let world = two_phase(6).always("panics", |state| {
+        assert!(state.messages().count() < 12);
+        true
+    });
+    let workers = Workers {
+        threads: 3,
+        ..Workers::default()
+    };
+    let outcome = search_with(&world, Options::default(), &workers, &mut ignore_progress);
+    assert!(matches!(outcome, Err(CheckError::Panicked { .. })));
+}
+
+#[test]
+fn the_engine_has_the_counts_of_stateright_and_shortest_examples() {
+    let world = || {
+        two_phase(3).sometimes("all commit", |state| {
+            let stages = state.running().map(|(_, node)| &node.volatile);
+            stages.take(3).all(|stage| *stage == Stage::Committed)
+        })
+    };
+    let theirs = Reference::new(world()).checker().spawn_bfs().join();
+    let ours = search(&world(), Options::default(), &mut ignore_progress);
+    assert_eq!(ours.verdict, Verdict::Exhausted);
+    assert_eq!(ours.unique, theirs.unique_state_count());
+    assert_eq!(ours.generated, theirs.state_count());
+    assert_eq!(ours.depth, theirs.max_depth());
+    let path = example(&world(), "all commit").expect("all may commit");
+    // Three prepare, the manager receives three messages and decides, three receive the decision.
+    assert_eq!(path.len(), 10);
+    let their_path = theirs.discovery("all commit").expect("all may commit");
+    assert!(path.len() <= their_path.into_actions().len());
+}
+
+/// The new call of a quiet suffix causes messages without end, which a call at the next contact may
+/// or may not stop.
+#[test]
+fn endless_deliveries_after_a_new_call_are_a_violation_in_both() {
+    let plan = Plan {
+        seed: 2_995_124_503_428_611_332,
+        nodes: 3,
+        messages_max: 2,
+        ..Plan::default()
+    };
+    let outcome = search(&plan.world(), as_brute_force(), &mut ignore_progress);
+    assert_eq!(Counts::from(&outcome), count(plan.world()));
+}
+
+/// Two restarts send different messages, and the arrivals after them leave the same node. Few
+/// random worlds have that.
+#[test]
+fn quiet_suffixes_differ_by_what_a_restart_sends() {
+    let plan = Plan {
+        seed: 4_378_057_694_035_759_591,
+        nodes: 1,
+        crashes: 1,
+        messages_max: 4,
+        ..Plan::default()
+    };
+    let outcome = search(&plan.world(), as_brute_force(), &mut ignore_progress);
+    assert_eq!(Counts::from(&outcome), count(plan.world()));
+}
+
+/// With one node, the key of a safe history once equalled that of a safe node with another history.
+#[test]
+fn a_quiet_suffix_of_one_node_is_checked_by_its_history() {
+    let plan = Plan {
+        seed: 4_808_130_858_430_179_153,
+        nodes: 1,
+        clients: vec![vec![1, 2]],
+        crashes: 1,
+        messages_max: 2,
+        ..Plan::default()
+    };
+    let outcome = search(&plan.world(), as_brute_force(), &mut ignore_progress);
+    assert_eq!(Counts::from(&outcome), count(plan.world()));
+}

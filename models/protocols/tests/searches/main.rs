@@ -1,0 +1,17 @@
+//! The searches against brute force, stateright and published counts.
+#![allow(missing_docs, reason = "the names say it; this crate is not published")]
+
+mod engine;
+mod liveness;
+mod order;
+mod processes;
+mod random_worlds;
+mod reductions;
+mod simulation;
+mod subsumption;
+mod symmetry;
+mod world;
+
+/// The allocator of `cargo model`. Searches make and drop many small values.
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;

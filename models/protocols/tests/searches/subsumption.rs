@@ -1,0 +1,424 @@
+//! The search by subsumption against the search of every state. `models/protocols/tests/oracles` also
+//! compares the two on the small worlds of the registry.
+
+use std::fs;
+use std::ops::ControlFlow;
+use std::path::Path;
+
+use proptest::prelude::*;
+use proptest::strategy::ValueTree as _;
+use proptest::test_runner::TestRunner;
+use quorate_checker::check::{Check, Counts, Report, Settings};
+use quorate_checker::engine::{
+    Obstacle, Options, Outcome, Progress, Stop, Subsumption, SubsumptionBug, Verdict, Workers,
+    ignore_progress, search, search_with,
+};
+use quorate_checker::subsumption::compare;
+use quorate_checker::tooling::AnyWorld;
+use quorate_checker::trace::replay;
+use quorate_machine::NodeSet;
+use quorate_models::consensus::raft;
+use quorate_models::published::paxos::{AGREEMENT, Proposers, paxos};
+use quorate_models::published::{Stage, two_phase};
+use quorate_models::storage::register;
+use quorate_papers_models::counts::Table;
+
+use crate::random_worlds::{Plan, comparing, is_within, plan};
+
+fn subsuming() -> Options {
+    Options {
+        subsumption: Subsumption::Always,
+        ..Options::default()
+    }
+}
+
+fn subsume(world: &AnyWorld) -> Outcome {
+    search(world, subsuming(), &mut ignore_progress)
+}
+
+/// The world of a plan, unless it has too many states for the oracle.
+fn small(plan: &Plan) -> Option<AnyWorld> {
+    let world = AnyWorld::from(plan.monotone());
+    is_within(&world, 1_500).then_some(world)
+}
+
+/// The same plans in every run.
+fn plans() -> impl Iterator<Item = Plan> {
+    let mut runner = TestRunner::deterministic();
+    std::iter::repeat_with(move || plan().new_tree(&mut runner).unwrap().current())
+}
+
+proptest! {
+    #![proptest_config(comparing(400))]
+
+    #[test]
+    fn subsumption_finds_the_same_cores_and_verdicts(plan in plan(), threads in 1..4_usize) {
+        prop_assume!(small(&plan).is_some());
+        prop_assert!(compare(&plan.monotone(), Subsumption::Always, threads)?.is_some());
+    }
+
+    #[test]
+    fn a_violation_has_the_trace_of_the_search_of_every_state(plan in plan()) {
+        prop_assume!(small(&plan).is_some());
+        let world = AnyWorld::from(plan.monotone()).without_progress();
+        for stop in [Stop::AtViolation, Stop::Never] {
+            let all = search(&world, Options { stop, ..Options::default() }, &mut ignore_progress);
+            let subsumed = search(&world, Options { stop, ..subsuming() }, &mut ignore_progress);
+            prop_assert_eq!(subsumed.trace, all.trace);
+        }
+    }
+}
+
+/// The comparison above would prove little if random worlds seldom had a state to skip.
+#[test]
+fn random_worlds_with_each_kind_of_fault_have_subsumed_states() {
+    let mut reduced = [0; 6];
+    for plan in plans().take(400) {
+        let Some(world) = small(&plan).map(|world| world.only(&[])) else {
+            continue;
+        };
+        let all = search(&world, Options::default(), &mut ignore_progress).unique;
+        let subsumed = subsume(&world).subsumed.expect("there is no obstacle");
+        let kinds = [
+            plan.crashes > 0,
+            plan.crashes > 0 && plan.has_lying_disks,
+            plan.cuts > 0,
+            plan.has_byzantine_node,
+            plan.drops_obsolete,
+            subsumed.cores < subsumed.maximal,
+        ];
+        for (count, has_it) in reduced.iter_mut().zip(kinds) {
+            *count += usize::from(has_it && subsumed.maximal < all);
+        }
+    }
+    assert!(reduced.iter().all(|count| *count >= 5), "{reduced:?}");
+}
+
+#[test]
+fn the_oracle_catches_each_seeded_bug() {
+    let is_caught = |world: &AnyWorld, bug| {
+        let is_wrong = compare(world, Subsumption::WithBug(bug), 1).is_err();
+        is_wrong && compare(world, Subsumption::Always, 1).is_ok()
+    };
+    for bug in [
+        SubsumptionBug::IgnoresMessages,
+        SubsumptionBug::IgnoresEnvironment,
+        SubsumptionBug::TrustsForgers,
+    ] {
+        let mut worlds = plans().take(1_000).filter_map(|plan| small(&plan));
+        assert!(worlds.any(|world| is_caught(&world, bug)), "{bug:?}");
+    }
+
+    // This property fails only in states that others subsume.
+    let not_monotone = |plan: Plan| {
+        let world = plan.monotone().only(&[]);
+        world.always("not one message", |state| state.messages().count() != 1)
+    };
+    let small_plans = plans().take(1_000).filter(|plan| small(plan).is_some());
+    let mut worlds = small_plans.map(not_monotone);
+    assert!(worlds.any(|world| is_caught(&world, SubsumptionBug::TrustsProperties)));
+
+    let acceptors = NodeSet::first(5).difference(NodeSet::first(2));
+    let symmetric = paxos(2, 3, Proposers::Correct).symmetric(acceptors);
+    let raft = raft::protocol().check("crash").expect("a world").world();
+    let worlds = [symmetric.into(), raft.only(&[])];
+    let bug = SubsumptionBug::TriesOnePermutation;
+    assert!(worlds.iter().any(|world| is_caught(world, bug)));
+}
+
+#[test]
+fn whatever_may_not_be_monotone_is_named_and_every_state_is_visited() {
+    let world = || two_phase(3).only(&[]);
+    let states = search(&world(), Options::default(), &mut ignore_progress).unique;
+    let never = world().sometimes("never", |state| state.messages().count() > 100);
+    let conditional = world().recovers_with(
+        "conditional",
+        1,
+        |_| true,
+        |suffix| suffix.when(|state| state.messages().count() == 0),
+    );
+    // The initial state is not asked for its messages.
+    let late = world().always("late", |state| {
+        let mut stages = state.running().map(|(_, node)| &node.volatile);
+        stages.all(|stage| *stage != Stage::Committed) || state.messages().count() < 100
+    });
+    for (world, obstacle) in [
+        (late, Obstacle::Property("late")),
+        (never, Obstacle::Property("never")),
+        (conditional, Obstacle::Property("conditional")),
+        (
+            world().within("few messages are in flight", |it| {
+                it.messages().count() < 100
+            }),
+            Obstacle::Boundary,
+        ),
+        (
+            world().eventually("ends", |_| true),
+            Obstacle::Eventually("ends"),
+        ),
+    ] {
+        let outcome = subsume(&world);
+        assert_eq!(outcome.obstacle, Some(obstacle));
+        assert_eq!((outcome.subsumed, outcome.unique), (None, states));
+    }
+    let fused = subsume(&world().fuse_invisible_steps());
+    assert_eq!(
+        (fused.subsumed, fused.obstacle),
+        (None, Some(Obstacle::Fused))
+    );
+
+    let reached = world().sometimes("reached", |state| state.messages().count() > 2);
+    let outcome = subsume(&reached.within("a node runs", |state| state.running().count() > 0));
+    assert!(outcome.subsumed.is_some() && outcome.verdict == Verdict::Exhausted);
+}
+
+/// Searches by subsumption, and stops the breadth-first search for a shortest trace at once.
+fn without_shortest_trace(world: &AnyWorld) -> Outcome {
+    let mut has_trace = false;
+    search(world, subsuming(), &mut |progress: &Progress| {
+        has_trace |= progress.violation.is_some_and(|it| it.has_trace);
+        if has_trace {
+            ControlFlow::Break(())
+        } else {
+            ControlFlow::Continue(())
+        }
+    })
+}
+
+#[test]
+fn a_violation_that_is_too_deep_for_a_shortest_trace_has_a_longer_one() {
+    let mut long = 0;
+    // One property at a time, because most random worlds violate some property from the start.
+    let each_alone = |world: AnyWorld| {
+        let names = world.properties().iter().map(|property| property.name);
+        names
+            .map(|name| world.clone().only(&[name]))
+            .collect::<Vec<_>>()
+    };
+    let worlds = plans().take(150).filter_map(|plan| small(&plan));
+    for world in worlds.flat_map(each_alone) {
+        let outcome = without_shortest_trace(&world);
+        let (Verdict::Refuted { property }, Some(trace)) = (outcome.verdict, outcome.trace) else {
+            continue;
+        };
+        let states = replay(&world, &trace);
+        assert_eq!(states.len(), trace.len() + 1);
+        let property = world.properties().iter().find(|it| it.name == property);
+        assert!(!world.satisfies(property.unwrap(), &states.last().unwrap().0));
+        long += usize::from(!outcome.is_trace_shortest);
+    }
+    assert!(long > 100, "{long}");
+}
+
+#[test]
+fn a_violation_is_reported_even_if_the_search_for_its_trace_is_stopped() {
+    let check = Check::holds(|| paxos(2, 3, Proposers::Bug));
+    let settings = Settings {
+        options: subsuming(),
+        ..Settings::default()
+    };
+    // The depth falls when the second search begins.
+    let mut deepest = 0;
+    let mut is_stopped = false;
+    let mut watch = |progress: &Progress| {
+        is_stopped |= progress.depth < deepest;
+        deepest = progress.depth;
+        if is_stopped {
+            ControlFlow::Break(())
+        } else {
+            ControlFlow::Continue(())
+        }
+    };
+    let report = check.run("paxos", &settings, &mut watch).unwrap();
+    assert_eq!((report.refuted, report.trace), (Some(AGREEMENT), None));
+    assert!(report.mismatch.unwrap().contains("is violated, but"));
+}
+
+#[test]
+fn a_violation_is_announced_and_keeps_a_trace_if_the_search_for_a_shortest_one_is_stopped() {
+    let check = Check::holds(|| paxos(2, 3, Proposers::Bug));
+    let settings = Settings {
+        options: subsuming(),
+        ..Settings::default()
+    };
+    let mut announced = Vec::new();
+    let mut watch = |progress: &Progress| {
+        announced.extend(progress.violation.map(|it| it.has_trace));
+        if announced.len() < 2 {
+            ControlFlow::Continue(())
+        } else {
+            ControlFlow::Break(())
+        }
+    };
+    let report = check.run("paxos", &settings, &mut watch).unwrap();
+    assert_eq!(announced, [false, true]);
+    assert_eq!(report.refuted, Some(AGREEMENT));
+    assert!(report.trace.unwrap().contains("others may be shorter"));
+}
+
+#[test]
+fn keeping_going_in_a_large_world_loses_no_violation_of_its_first_states() {
+    let world = || {
+        let world = two_phase(7).only(&[]).always("nobody commits", |state| {
+            state
+                .running()
+                .all(|(_, it)| it.volatile != Stage::Committed)
+        });
+        world.always("nobody aborts", |state| {
+            state.running().all(|(_, it)| it.volatile != Stage::Aborted)
+        })
+    };
+    let settings = Settings {
+        keeps_going: true,
+        ..Settings::default()
+    };
+    let report = Check::holds(world)
+        .run("commit", &settings, &mut ignore_progress)
+        .unwrap();
+    assert!(report.cores.is_some());
+    assert_eq!(report.violated, ["nobody aborts", "nobody commits"]);
+    assert!(report.trace.unwrap().contains("the fewest possible"));
+}
+
+fn run(check: &Check, options: Options) -> Report {
+    let settings = Settings {
+        options,
+        ..Settings::default()
+    };
+    check.run("test", &settings, &mut ignore_progress).unwrap()
+}
+
+#[test]
+fn a_longer_trace_has_no_needless_step_and_says_that_it_may_not_be_shortest() {
+    let acceptors = NodeSet::first(5).difference(NodeSet::first(2));
+    let world = move || paxos(2, 3, Proposers::Bug).symmetric(acceptors);
+    let check = Check::violates(AGREEMENT, world);
+    let stop = Stop::AtViolation;
+    let quickly = Options {
+        stop,
+        without_trace: true,
+        ..subsuming()
+    };
+    let enough = search(&check.world(), quickly, &mut ignore_progress).unique + 1;
+    let report = run(
+        &check,
+        Options {
+            states_max: Some(enough),
+            ..subsuming()
+        },
+    );
+    let trace = report.trace.expect("the bug is found");
+    assert!(trace.contains("others may be shorter"), "{trace}");
+    assert_eq!(report.counterexample.map(|it| it.steps.len()), Some(16));
+}
+
+#[test]
+fn a_check_subsumes_unless_its_world_is_small_or_it_is_told_not_to() {
+    let unpinned = |name| {
+        let world = raft::protocol().check(name).expect("a world").world();
+        Check::holds(move || world.clone())
+    };
+    let default = Options {
+        samples: 0,
+        ..Settings::default().options
+    };
+    let never = Options {
+        subsumption: Subsumption::Never,
+        ..default
+    };
+    let small = run(&unpinned("crash"), default);
+    assert_eq!((small.cores, small.unique), (None, 8_419));
+    let large = run(&unpinned("leases"), default);
+    assert_eq!((large.cores, large.unique), (Some(2_256), 2_356));
+
+    let pinned = Table::stored().pin(raft::protocol());
+    let all = run(pinned.check("leases").expect("a world"), never);
+    assert_eq!((all.unique, all.generated), (1_549_088, 12_555_909));
+    assert_eq!(
+        (all.cores, all.mismatch, all.no_subsumption),
+        (None, None, None)
+    );
+
+    let world = pinned.check("leases").expect("a world").world();
+    let wrong = Check::holds_by_subsumption(move || world.clone()).pinned(Counts::Subsumed {
+        cores: 2_256,
+        maximal: 2_355,
+    });
+    assert_eq!(
+        run(&wrong, default).mismatch.as_deref(),
+        Some(
+            "expected 2256 cores and 2355 maximal states, found 2256 cores and 2356 maximal states"
+        )
+    );
+}
+
+fn resume(
+    world: &AnyWorld,
+    folder: &Path,
+    threads: usize,
+    states: usize,
+) -> Result<Outcome, String> {
+    let workers = Workers {
+        threads,
+        processes: None,
+        checkpoint: Some(folder.into()),
+    };
+    let options = Options {
+        states_max: Some(states),
+        memory: Some(10_000),
+        ..subsuming()
+    };
+    Ok(search_with(world, options, &workers, &mut ignore_progress)?)
+}
+
+fn symmetric_world() -> AnyWorld {
+    let protocol = register::protocol();
+    protocol.check("two-writers").expect("a world").world()
+}
+
+#[test]
+fn a_search_by_subsumption_resumes_with_any_number_of_workers() {
+    let world = symmetric_world().without_progress();
+    let whole = subsume(&world);
+    let folder = tempfile::tempdir().unwrap();
+    let resume = |threads, states| resume(&world, folder.path(), threads, states).unwrap();
+    for (threads, states) in [
+        (2, 0),
+        (1, 300),
+        (3, whole.unique / 8),
+        (2, whole.unique / 2),
+    ] {
+        assert!(resume(threads, states).waiting > 0);
+    }
+    assert!(
+        resume(1, 0).unique >= whole.unique / 2,
+        "it does not start again"
+    );
+    for (threads, states) in [(3, usize::MAX), (1, 0)] {
+        let outcome = resume(threads, states);
+        assert_eq!(outcome.subsumed, whole.subsumed);
+        assert_eq!(outcome.verdict, Verdict::Exhausted);
+    }
+    let files = fs::read_dir(folder.path().join("subsumption")).unwrap();
+    assert_eq!(files.count(), 2, "the manifest and the lock");
+}
+
+#[test]
+fn a_damaged_checkpoint_of_a_search_by_subsumption_is_refused() {
+    let world = symmetric_world().only(&[]);
+    let folder = tempfile::tempdir().unwrap();
+    resume(&world, folder.path(), 1, 500).unwrap();
+    for file in fs::read_dir(folder.path().join("subsumption")).unwrap() {
+        let path = file.unwrap().path();
+        let sound = fs::read(&path).unwrap();
+        let Some((last, rest)) = sound.split_last() else {
+            continue;
+        };
+        for damaged in [&[], rest, &[rest, &[last ^ 1]].concat()] {
+            fs::write(&path, damaged).unwrap();
+            let refusal = resume(&world, folder.path(), 2, 0).unwrap_err();
+            assert!(refusal.contains("remove that folder"), "{refusal}");
+        }
+        fs::write(&path, sound).unwrap();
+    }
+}

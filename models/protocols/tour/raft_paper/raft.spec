@@ -1,1 +1,0 @@
-../../consensus/raft/raft.spec

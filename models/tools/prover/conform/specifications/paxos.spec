@@ -1,1 +1,0 @@
-../../../../protocols/papers/paxos_paper/paxos.spec

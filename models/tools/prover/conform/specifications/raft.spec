@@ -1,1 +1,0 @@
-../../../../protocols/consensus/raft/raft.spec

@@ -1,1 +1,0 @@
-../../../../protocols/commit/two_phase_commit/two-phase-commit.spec

@@ -1,0 +1,6 @@
+//! Protocols between clients and servers: retries, batches, caches, backoff.
+
+pub mod backoff;
+pub mod batch;
+pub mod cache;
+pub mod service;

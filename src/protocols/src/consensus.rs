@@ -1,0 +1,5 @@
+//! Agreement on a log of commands.
+
+pub mod pbft;
+pub mod raft;
+pub mod vsr;

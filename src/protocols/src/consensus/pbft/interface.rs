@@ -1,0 +1,84 @@
+//! The inputs and outputs of a node besides its messages: calls, timers and events.
+
+use alloc::vec::Vec;
+
+use serde::{Deserialize, Serialize};
+
+use super::statements::{Assignment, Batch, Checkpoint, Client, Sequence, View};
+use crate::values::kv::{IntoReply, Operation, Reply, RequestId};
+use quorate_machine::CallId;
+
+/// A call of the application. The event that answers it repeats the `call_id`.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[expect(missing_docs, reason = "the types of the other fields explain them")]
+pub struct Call {
+    pub call_id: CallId,
+    /// Identifies the request. A client that retries sends the same id.
+    pub request_id: RequestId,
+    pub operation: Operation,
+}
+
+/// The timers of a node.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+pub enum Timer {
+    /// Suspects the primary and starts a view change, because this replica has waited too long for
+    /// progress (§4.4). The timeout doubles with each successive view in which nothing is executed
+    /// (§4.5.2).
+    Suspect {
+        /// The number of successive views that have failed.
+        failed_views: u32,
+    },
+    /// Retransmits messages that may have been lost.
+    Resend,
+    /// Sends this node's unanswered requests to all replicas (§4.1).
+    Retry,
+    /// Sends the status of a replica that has executed nothing for a while: see
+    /// [`WhenIdle`](super::WhenIdle).
+    Idle,
+}
+
+/// The answers to calls, each with the `call_id` of its call, and events for observers.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[expect(missing_docs, reason = "the types of the other fields explain them")]
+pub enum Event {
+    /// A batch is prepared: this node has a certificate for the assignment.
+    Prepared { assignment: Assignment },
+    /// This node executed a batch.
+    Executed {
+        sequence: Sequence,
+        /// All requests that were ordered at `sequence`, including those that had no effect.
+        batch: Batch,
+        /// The client and serial number of each request that took effect. The batch's other
+        /// requests were duplicates or were refused.
+        effective: Vec<(Client, u64)>,
+    },
+    /// A checkpoint became stable: a quorum has signed its sequence number and state digest.
+    Stabilised { checkpoint: Checkpoint },
+    /// This node installed the state at a checkpoint, in place of executing batches.
+    Transferred { checkpoint: Checkpoint },
+    /// This node entered a new view, and is now active in it.
+    Entered { view: View },
+    /// A call returned.
+    Replied { call_id: CallId, reply: Reply },
+    /// A call was refused, and will have no effect.
+    Refused { call_id: CallId, refusal: Refusal },
+}
+
+impl IntoReply for Event {
+    fn into_reply(self) -> Option<Reply> {
+        let Self::Replied { reply, .. } = self else {
+            return None;
+        };
+        Some(reply)
+    }
+}
+
+/// The reason why a call was refused.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+pub enum Refusal {
+    /// [`Pbft::waiting_max`](super::Pbft::waiting_max) calls are in progress, or the same client
+    /// already has a call in progress.
+    Busy,
+    /// Key and value are larger than [`OPERATION_BYTES_MAX`](super::OPERATION_BYTES_MAX).
+    TooLarge,
+}

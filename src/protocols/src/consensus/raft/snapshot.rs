@@ -1,0 +1,658 @@
+//! Log compaction and `InstallSnapshot` (§7; thesis chapter 5).
+//!
+//! A snapshot is sent in chunks of *pieces*. A piece is one value or one session, in the order of
+//! their keys: see [`Application::split`].
+//!
+//! With pipelining, several chunks are in flight. The follower keeps chunks that arrive out of
+//! order, and reports how many pieces it has without a gap. Each heartbeat retransmits the first
+//! chunk that the follower lacks.
+//!
+//! With a [window](Raft::window_bytes_max), chunks are too long to retransmit at every heartbeat. A
+//! heartbeat is then a chunk without pieces. The leader retransmits pieces only to a follower that
+//! answers but has made no progress for
+//! [`snapshot_resend_ms`](super::Timeouts::snapshot_resend_ms).
+
+use alloc::boxed::Box;
+use alloc::vec::Vec;
+use core::ops::Bound;
+
+use serde::{Deserialize, Serialize};
+
+use super::{
+    AppendBody, Application, CurrentMembership, Event, Index, KeyValues, Leading, Message, Pace,
+    Parts, Position, Progress, Raft, Rest, Role, Snapshots, Store, Term, Volatile,
+};
+use crate::values::kv::Record;
+use quorate_machine::{NodeId, Outbox, State, Value};
+
+/// The state that results from applying all entries up to a position.
+#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[serde(bound = "")]
+pub struct Snapshot<A: Application = KeyValues, V: Value = A> {
+    /// The last entry that the snapshot includes.
+    pub position: Position,
+    /// The membership at that entry, or `None` if it is still the initial one.
+    pub members: Option<CurrentMembership>,
+    /// The store, with its sessions.
+    pub store: Store<A, V>,
+}
+
+/// The smallest unit in which a store is transferred: one value or one session.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[serde(bound = "")]
+pub enum Piece<A: Application = KeyValues> {
+    /// A key and its value.
+    Value(A::Key, A::Part),
+    /// A client and its last command.
+    Session(u64, Record<A::Reply>),
+}
+
+impl<A: Application> Piece<A> {
+    /// Returns the cursor that points just after this piece.
+    fn end(&self) -> Cursor<A> {
+        match self {
+            Self::Value(key, _) => Cursor::AfterValue(key.clone()),
+            Self::Session(client, _) => Cursor::AfterSession(*client),
+        }
+    }
+}
+
+/// The position of the next piece in a store.
+#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[serde(bound = "")]
+pub enum Cursor<A: Application = KeyValues> {
+    /// The first value.
+    #[default]
+    Start,
+    /// After the value of this key.
+    AfterValue(A::Key),
+    /// After the session of this client.
+    AfterSession(u64),
+}
+
+/// An outgoing snapshot, for one follower.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[serde(bound = "")]
+pub struct Sending<A: Application = KeyValues> {
+    /// The snapshot being sent. The transfer keeps this snapshot even if the leader takes a later
+    /// one.
+    pub snapshot: Snapshot<A, Parts<A>>,
+    /// The number of pieces that the follower has.
+    pub offset: u64,
+    /// The position of the next piece.
+    pub cursor: Cursor<A>,
+    /// The chunks in flight after the one that begins at `offset`.
+    pub ahead: Vec<Ahead<A>>,
+    /// The number of heartbeats until the chunks in flight count as lost; 0 without a window.
+    pub heartbeats_left: u32,
+}
+
+/// A chunk that was sent without waiting for the acknowledgement of an earlier chunk.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[serde(bound = "")]
+pub struct Ahead<A: Application = KeyValues> {
+    /// The number of pieces before the chunk.
+    pub offset: u64,
+    /// The position of its first piece.
+    pub cursor: Cursor<A>,
+    /// An upper bound of the encoded size of its pieces, in bytes.
+    pub bytes: usize,
+}
+
+/// An incoming snapshot.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[serde(bound = "")]
+pub struct Receiving<A: Application = KeyValues> {
+    /// The number of pieces received.
+    pub offset: u64,
+    /// The partial snapshot, built from the pieces received so far.
+    pub snapshot: Snapshot<A, Parts<A>>,
+    /// The chunks that arrived out of order, sorted by offset.
+    pub early: Vec<Chunk<A>>,
+}
+
+/// A chunk of a snapshot, as sent.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[serde(bound = "")]
+pub struct Chunk<A: Application = KeyValues> {
+    /// The last entry that the snapshot includes.
+    pub position: Position,
+    /// The membership at that entry, or `None` if it is still the initial one.
+    pub members: Option<CurrentMembership>,
+    /// The index up to which sessions may have been dropped: see
+    /// [`crate::values::kv::Records::forgotten`].
+    pub forgotten: u64,
+    /// The number of pieces before this chunk.
+    pub offset: u64,
+    /// The values and sessions in this chunk. A heartbeat has none.
+    pub pieces: Vec<Piece<A>>,
+    /// Whether more chunks follow this one.
+    pub rest: Rest,
+    /// The leader's current round, as in [`Message::AppendEntries`].
+    pub round: u64,
+}
+
+impl<A: Application, V: Value> Snapshot<A, V> {
+    /// The same snapshot with its store in another form.
+    fn with<W: Value>(&self, store: Store<A, W>) -> Snapshot<A, W> {
+        Snapshot {
+            position: self.position,
+            members: self.members,
+            store,
+        }
+    }
+}
+
+impl<A: Application> Store<A, Parts<A>> {
+    /// An upper bound of the encoded size of all pieces, in bytes. It takes linear time.
+    pub(super) fn piece_bytes(&self) -> usize {
+        let pieces = self.pieces(&Cursor::Start);
+        pieces.map(|piece| A::piece_bytes(&piece)).sum()
+    }
+
+    /// The pieces from `cursor` on.
+    pub(super) fn pieces(&self, cursor: &Cursor<A>) -> impl Iterator<Item = Piece<A>> {
+        let values = match cursor {
+            Cursor::Start => Some((Bound::Unbounded, Bound::Unbounded)),
+            Cursor::AfterValue(key) => Some((Bound::Excluded(key.clone()), Bound::Unbounded)),
+            Cursor::AfterSession(_) => None,
+        };
+        let sessions = match cursor {
+            Cursor::Start | Cursor::AfterValue(_) => Bound::Unbounded,
+            Cursor::AfterSession(client) => Bound::Excluded(*client),
+        };
+        let values = values
+            .into_iter()
+            .flat_map(|range| self.values.range(range));
+        let values = values.map(|(key, value)| Piece::Value(key.clone(), value.clone()));
+        let sessions = self.sessions.range((sessions, Bound::Unbounded));
+        let sessions = sessions.map(|(client, last)| Piece::Session(*client, last.clone()));
+        values.chain(sessions)
+    }
+
+    /// Adds a piece.
+    fn put(&mut self, piece: Piece<A>) {
+        match piece {
+            Piece::Value(key, value) => {
+                self.values.insert(key, value);
+            }
+            Piece::Session(client, last) => self.sessions.insert(client, last),
+        }
+    }
+}
+
+impl<A: Application> Sending<A> {
+    /// Returns a chunk without pieces. It serves as a heartbeat, and the follower answers it with
+    /// the number of pieces that it has.
+    fn empty_chunk(&self, round: u64) -> Chunk<A> {
+        Chunk {
+            position: self.snapshot.position,
+            members: self.snapshot.members,
+            forgotten: self.snapshot.store.sessions.forgotten(),
+            offset: 0,
+            pieces: Vec::new(),
+            rest: Rest::More,
+            round,
+        }
+    }
+
+    /// The size of the chunks that were sent ahead, in bytes.
+    fn bytes_ahead(&self) -> usize {
+        self.ahead.iter().map(|chunk| chunk.bytes).sum()
+    }
+
+    /// Moves the cursor to the piece at `offset`. Returns false if the snapshot has fewer than
+    /// `offset` pieces.
+    fn seek(&mut self, offset: u64) -> bool {
+        let (from, skipped) = match offset.checked_sub(self.offset) {
+            Some(skipped) => (&self.cursor, skipped),
+            None => (&Cursor::Start, offset),
+        };
+        let cursor = match skipped.checked_sub(1).map(usize::try_from) {
+            None => Some(from.clone()),
+            Some(Err(_)) => None,
+            Some(Ok(last)) => self
+                .snapshot
+                .store
+                .pieces(from)
+                .nth(last)
+                .map(|piece| piece.end()),
+        };
+        let Some(cursor) = cursor else {
+            return false;
+        };
+        let is_forward = offset > self.offset;
+        self.ahead
+            .retain(|chunk| is_forward && chunk.offset > offset);
+        self.offset = offset;
+        self.cursor = cursor;
+        true
+    }
+}
+
+impl<A: Application> Chunk<A> {
+    /// True if the chunk only asks how much of the snapshot the follower has.
+    pub fn is_heartbeat(&self) -> bool {
+        self.pieces.is_empty() && self.rest == Rest::More
+    }
+
+    /// The offset and the position of the next chunk, if there is one.
+    fn next(&self) -> Option<(u64, Cursor<A>)> {
+        let last = self.pieces.last().filter(|_| self.rest == Rest::More)?;
+        Some((self.offset + self.pieces.len() as u64, last.end()))
+    }
+}
+
+impl<A: Application> AppendBody<A> {
+    /// Removes the entries up to `base`, which the receiver has compacted. Those entries are
+    /// committed, so the leader's are the same.
+    pub(super) fn skip_compacted(&mut self, base: Position) {
+        let compacted = base.index.0.saturating_sub(self.previous.index.0);
+        if compacted > 0 {
+            let compacted = usize::try_from(compacted).unwrap_or(usize::MAX);
+            self.entries.drain(..compacted.min(self.entries.len()));
+            self.previous = base;
+        }
+    }
+}
+
+impl<A: Application> Progress<A> {
+    /// Ends the follower's snapshot transfer, if the follower has all entries that the snapshot
+    /// includes. The leader then returns to sending entries.
+    pub(super) fn finish_snapshot(&mut self) {
+        if let Some(sending) = &self.sending
+            && self.matching >= sending.snapshot.position.index
+        {
+            self.sending = None;
+            self.pace = Pace::Probing;
+        }
+    }
+
+    /// Returns the index up to which the log may be compacted, as far as this follower is
+    /// concerned. That is `usual`, unless the follower is catching up and needs earlier entries.
+    /// The result is never held back below `least`.
+    fn hold_log(&mut self, least: Index, usual: Index) -> Index {
+        let has = match &self.sending {
+            Some(sending) => sending.snapshot.position.index,
+            None => self.matching,
+        };
+        if has >= usual {
+            self.is_catching_up &= self.sending.is_some();
+        } else if self.is_catching_up && has >= least {
+            return has;
+        } else if !self.is_catching_up || self.pace == Pace::Probing {
+            // The follower is not answering, so drop its transfer. It gets a later snapshot when it
+            // answers again.
+            self.sending = None;
+            self.is_catching_up = false;
+        }
+        usual
+    }
+}
+
+impl<A: Application> Raft<A> {
+    /// Takes a snapshot of the applied entries and compacts the log (§7), if enough entries have
+    /// been applied since the last snapshot.
+    pub(super) fn compact(&self, state: &mut State<Self>) {
+        let Snapshots::Every {
+            entries,
+            kept,
+            kept_max,
+            ..
+        } = self.snapshots
+        else {
+            return;
+        };
+        let commit = state.volatile.commit;
+        if commit.0 - state.durable.snapshot.position.index.0 < entries.into()
+            || !state.volatile.store.values.prepare_snapshot()
+        {
+            return;
+        }
+        let log = &mut state.durable.log;
+        let Some(position) = log.position(commit) else {
+            return;
+        };
+        let changed = log.members_at(commit);
+        state.durable.snapshot = Snapshot {
+            position,
+            members: changed.or(state.durable.snapshot.members),
+            store: state.volatile.store.clone(),
+        };
+        let [least, usual] =
+            [kept_max, kept].map(|count| Index(commit.0.saturating_sub(count.into())));
+        let mut base = usual;
+        if let Role::Leader(leader) = &mut state.volatile.role
+            && kept_max > kept
+        {
+            leader.change_progress(|progress| {
+                base = base.min(progress.hold_log(least.max(log.base().index), usual));
+            });
+        }
+        if base > log.base().index
+            && let Some(base) = log.position(base)
+        {
+            log.compact(base);
+        }
+    }
+
+    /// The chunk of a snapshot that begins at this offset and position.
+    fn chunk(
+        &self,
+        snapshot: &Snapshot<A, Parts<A>>,
+        offset: u64,
+        cursor: &Cursor<A>,
+        round: u64,
+    ) -> Chunk<A> {
+        let pieces_max = match self.snapshots {
+            Snapshots::Never => 1,
+            Snapshots::Every { pieces_max, .. } => pieces_max as usize,
+        };
+        let mut bytes = 0;
+        let mut pieces = Vec::new();
+        let mut rest = Rest::Nothing;
+        for piece in snapshot.store.pieces(cursor) {
+            bytes += A::piece_bytes(&piece);
+            if !pieces.is_empty()
+                && (bytes >= self.batch_bytes_max as usize || pieces.len() >= pieces_max)
+            {
+                rest = Rest::More;
+                break;
+            }
+            pieces.push(piece);
+        }
+        Chunk {
+            position: snapshot.position,
+            members: snapshot.members,
+            forgotten: snapshot.store.sessions.forgotten(),
+            offset,
+            pieces,
+            rest,
+            round,
+        }
+    }
+
+    /// Returns the round to put into a chunk with pieces. With a window, this round never changes,
+    /// so a retransmitted chunk equals the original and a transport can tell that it is still in
+    /// flight. Heartbeats carry the current round.
+    fn round_of_chunks(&self, current: u64, progress: &Progress<A>) -> u64 {
+        if self.has_window() {
+            progress.first_round
+        } else {
+            current
+        }
+    }
+
+    /// The number of heartbeats without progress after which chunks count as lost.
+    fn heartbeats_until_resend(&self) -> u32 {
+        if !self.has_window() {
+            return 0;
+        }
+        let heartbeat_ms = self.timeouts.heartbeat_ms.max(1);
+        self.timeouts.snapshot_resend_ms.div_ceil(heartbeat_ms)
+    }
+
+    /// Figure 13, `InstallSnapshot`, receiver implementation (§7).
+    pub(super) fn on_install_snapshot(
+        &self,
+        state: &mut State<Self>,
+        from: NodeId,
+        term: Term,
+        chunk: Chunk<A>,
+        out: &mut Outbox<Self>,
+    ) {
+        // No real log reaches half of the index range, and the indices of the entries after such a
+        // snapshot could overflow.
+        let is_forged = chunk.position.term > term || chunk.position.index.0 > u64::MAX / 2;
+        // 1. Reply immediately if term < currentTerm.
+        if self.reject_if_stale(state, from, term, out) || is_forged {
+            return;
+        }
+        self.adopt_term(state, term, out);
+        if let Role::Leader(_) = state.volatile.role {
+            return; // Forged: Election Safety excludes two leaders in one term.
+        }
+        self.follow(state, from, out);
+        let position = chunk.position;
+        let round = chunk.round;
+        let appended = Message::Appended {
+            term,
+            matching: position.index,
+            round,
+        };
+
+        // 6. If the log has the snapshot's last entry, retain the log and reply. This step comes
+        //    first here, since the snapshot then only shows that those entries are committed.
+        if position.index > state.volatile.commit && state.durable.log.contains(position) {
+            self.commit(state, position.index, out);
+        }
+        if position.index <= state.volatile.commit {
+            return out.send(from, appended);
+        }
+
+        // 2, 3. Begin a new snapshot if necessary, and add the chunk to it.
+        match self.receive(&mut state.volatile, chunk) {
+            // 4. Reply, and wait for more chunks.
+            Err(offset) => {
+                let received = Message::Received {
+                    term,
+                    position,
+                    offset,
+                    round,
+                };
+                out.send(from, received);
+            }
+            // 5, 7, 8. Save the snapshot, discard the log, and reset the state machine.
+            Ok(snapshot) => {
+                self.install(state, snapshot, out);
+                out.send(from, appended);
+            }
+        }
+    }
+
+    /// Drops an incomplete snapshot once this node has committed all that the snapshot includes.
+    pub(super) fn drop_overtaken_snapshot(state: &mut State<Self>, committed: Index) {
+        let receiving = &mut state.volatile.receiving;
+        receiving.take_if(|receiving| receiving.snapshot.position.index <= committed);
+    }
+
+    /// Adds a chunk to the incoming snapshot. Returns the snapshot if it is now complete, and
+    /// otherwise the number of pieces received without a gap.
+    fn receive(&self, volatile: &mut Volatile<A>, chunk: Chunk<A>) -> Result<Snapshot<A>, u64> {
+        let other = |receiving: &Receiving<A>| receiving.snapshot.position != chunk.position;
+        if chunk.is_heartbeat() {
+            let same = volatile.receiving.as_deref().filter(|it| !other(it));
+            return Err(same.map_or(0, |receiving| receiving.offset));
+        }
+        // A repeated chunk, even the first, does not restart the transfer: snapshots at one
+        // position are equal and have their pieces in the same order, whoever sends them.
+        if volatile.receiving.as_deref().is_none_or(other) {
+            let mut store = Store::default();
+            store.sessions.forget(chunk.forgotten);
+            volatile.receiving = Some(Box::new(Receiving {
+                offset: 0,
+                early: Vec::new(),
+                snapshot: Snapshot {
+                    position: chunk.position,
+                    members: chunk.members,
+                    store,
+                },
+            }));
+        }
+        let Some(receiving) = &mut volatile.receiving else {
+            return Err(0);
+        };
+        let early = &mut receiving.early;
+        if let Err(place) = early.binary_search_by_key(&chunk.offset, |other| other.offset) {
+            early.insert(place, Chunk { round: 0, ..chunk });
+        }
+        let mut rest = Rest::More;
+        for chunk in core::mem::take(early) {
+            if chunk.offset == receiving.offset && rest == Rest::More {
+                receiving.offset = receiving.offset.saturating_add(chunk.pieces.len() as u64);
+                chunk
+                    .pieces
+                    .into_iter()
+                    .for_each(|piece| receiving.snapshot.store.put(piece));
+                rest = chunk.rest;
+            } else if chunk.offset > receiving.offset && early.len() < self.flow.ahead() {
+                early.push(chunk);
+            }
+        }
+        let offset = receiving.offset;
+        let whole = volatile.receiving.take_if(|_| rest == Rest::Nothing);
+        let whole = whole.ok_or(offset)?.snapshot;
+        // If the pieces do not form a valid store, they are dropped and the transfer starts again.
+        A::join(&whole.store)
+            .map(|store| whole.with(store))
+            .ok_or(0)
+    }
+
+    /// Figure 13, steps 7 and 8: replaces the log and the store by a snapshot. The caller ensures
+    /// that the snapshot is committed and later than this node's state.
+    fn install(&self, state: &mut State<Self>, snapshot: Snapshot<A>, out: &mut Outbox<Self>) {
+        let position = snapshot.position;
+        state.durable.log.compact(position);
+        state.volatile.commit = position.index;
+        state.volatile.store = snapshot.store.clone();
+        state.durable.snapshot = snapshot;
+        self.reload_members(state);
+        out.emit(Event::Installed { position });
+    }
+
+    /// Handles a follower's report of how many pieces of a snapshot it has, and sends the next
+    /// chunks.
+    pub(super) fn on_received(
+        &self,
+        state: &mut State<Self>,
+        from: NodeId,
+        term: Term,
+        (position, offset): (Position, u64),
+        round: u64,
+        out: &mut Outbox<Self>,
+    ) {
+        let Snapshots::Every { kept, kept_max, .. } = self.snapshots else {
+            return;
+        };
+        let Some(mut leading) = self.leading_in(state, term) else {
+            return;
+        };
+        let Some(Progress {
+            sending: Some(sending),
+            pace,
+            is_catching_up,
+            ..
+        }) = leading.leader.progress.get_mut(&from)
+        else {
+            return;
+        };
+        let this = sending.snapshot.position == position;
+        // The transfer continues from the follower's offset. That offset is lower than before if
+        // the follower restarted, and may be higher if another leader sent it a part. While chunks
+        // are streaming, a lower offset is most likely a late reply, and is ignored.
+        let is_news = offset > sending.offset || offset < sending.offset && *pace == Pace::Probing;
+        let is_sent = sending.ahead.iter().any(|chunk| chunk.offset == offset);
+        let moves = this && is_news && sending.seek(offset);
+        let is_stalled = this && !moves && self.has_window() && sending.heartbeats_left == 0;
+        if is_stalled {
+            sending.ahead.clear();
+        }
+        if moves || is_stalled {
+            sending.heartbeats_left = self.heartbeats_until_resend();
+        }
+        *is_catching_up |= kept_max > kept;
+        leading.note_contact(from, round);
+        leading.answer_reads(out);
+        if is_stalled || moves && !is_sent {
+            leading.send_snapshot(from, out);
+        }
+        if moves {
+            leading.send_ahead(from, out);
+        }
+    }
+}
+
+impl<A: Application> Leading<'_, A> {
+    /// Sends a part of the snapshot in place of an `AppendEntries`, to a follower whose next entry
+    /// is compacted (§7).
+    pub(super) fn send_snapshot_instead(&mut self, to: NodeId, out: &mut Outbox<Raft<A>>) {
+        if self.raft.has_window()
+            && let Some(progress) = self.leader.progress.get(&to)
+            && let Some(sending) = &progress.sending
+        {
+            // The chunks may still be in flight, so an empty chunk only asks how much has arrived.
+            let term = self.term;
+            let chunk = sending.empty_chunk(self.leader.round);
+            out.send(to, Message::InstallSnapshot { term, chunk });
+        } else {
+            self.send_snapshot(to, out);
+        }
+    }
+
+    /// Sends the first chunk that the follower lacks. Begins a transfer if none is under way.
+    fn send_snapshot(&mut self, to: NodeId, out: &mut Outbox<Raft<A>>) {
+        let raft = self.raft;
+        if raft.snapshots == Snapshots::Never {
+            return;
+        }
+        let Some(progress) = self.leader.progress.get_mut(&to) else {
+            return;
+        };
+        let round = raft.round_of_chunks(self.leader.round, progress);
+        let snapshot = self.snapshot;
+        let sending = progress.sending.get_or_insert_with(|| {
+            Box::new(Sending {
+                snapshot: snapshot.with(A::split(&snapshot.store)),
+                offset: 0,
+                cursor: Cursor::Start,
+                ahead: Vec::new(),
+                heartbeats_left: raft.heartbeats_until_resend(),
+            })
+        });
+        let chunk = raft.chunk(&sending.snapshot, sending.offset, &sending.cursor, round);
+        let term = self.term;
+        out.send(to, Message::InstallSnapshot { term, chunk });
+    }
+
+    /// Sends the chunks after those in flight, as far as flow control permits. The return value has
+    /// no meaning; it only permits the use of `?`.
+    fn send_ahead(&mut self, to: NodeId, out: &mut Outbox<Raft<A>>) -> Option<()> {
+        let raft = self.raft;
+        let progress = self.leader.progress.get_mut(&to)?;
+        let round = raft.round_of_chunks(self.leader.round, progress);
+        let sending = progress.sending.as_mut()?;
+        while sending.ahead.len() < raft.flow.ahead()
+            && sending.bytes_ahead() < raft.window_bytes_max as usize
+        {
+            progress.pace = Pace::Streaming;
+            let latest = match sending.ahead.last() {
+                Some(last) => raft.chunk(&sending.snapshot, last.offset, &last.cursor, round),
+                None => raft.chunk(&sending.snapshot, sending.offset, &sending.cursor, round),
+            };
+            let (offset, cursor) = latest.next()?;
+            let chunk = raft.chunk(&sending.snapshot, offset, &cursor, round);
+            let bytes = chunk.pieces.iter().map(A::piece_bytes).sum();
+            sending.ahead.push(Ahead {
+                offset,
+                cursor,
+                bytes,
+            });
+            let term = self.term;
+            out.send(to, Message::InstallSnapshot { term, chunk });
+        }
+        Some(())
+    }
+
+    /// Updates each snapshot transfer at a heartbeat. The transfer returns to probing, so that
+    /// until its next progress the leader believes a follower that reports fewer pieces than
+    /// before. The heartbeat also counts towards the timeout after which chunks are considered
+    /// lost.
+    pub(super) fn probe_snapshots(&mut self) {
+        self.leader.change_progress(|progress| {
+            if let Some(sending) = &mut progress.sending {
+                sending.heartbeats_left = sending.heartbeats_left.saturating_sub(1);
+                progress.pace = Pace::Probing;
+            }
+        });
+    }
+}

@@ -1,0 +1,227 @@
+//! The replicated state: an application with client sessions.
+
+use alloc::string::String;
+
+use serde::{Deserialize, Serialize};
+
+use super::{Command, Index, Piece};
+use crate::values::kv::{Digest, Operation, Record, Records, Reply, RequestId, Seen};
+use quorate_machine::{Map, Value};
+
+/// A deterministic state machine, with everything that Raft needs to replicate it. Its initial
+/// state is its `Default`. Each step of a node clones and compares the state, so clones should
+/// share their memory.
+///
+/// Implement this trait to send snapshots in parts, without encoding the whole state first.
+/// Otherwise the simpler [`StateMachine`](super::StateMachine) is enough.
+pub trait Application: Value + Default {
+    /// A command in the log.
+    type Operation: Value;
+    /// A read without a log entry.
+    type Query: Value;
+    /// The reply to an operation or a query.
+    type Reply: Value;
+    /// The key that identifies a part of a snapshot.
+    type Key: Value;
+    /// A part of a snapshot, which fits in a message.
+    type Part: Value;
+
+    /// The reply to a membership change.
+    const DONE: Self::Reply;
+    /// The reply to a command whose request id was used for another command: see
+    /// [`Seen::Conflict`].
+    const CONFLICT: Self::Reply;
+    /// The reply to a command that may have been executed, but whose record has been dropped: see
+    /// [`Seen::Forgotten`].
+    const FORGOTTEN: Self::Reply;
+    /// Adds one part of a snapshot to the state. With this function, the journal stores a snapshot
+    /// in many short changes. It is `None` if only all parts together form a state.
+    const ADD_PART: Option<AddPart<Self>> = None;
+
+    /// Executes a committed operation. Raft filters out retries, so they never reach this method.
+    fn execute(&mut self, operation: &Self::Operation) -> Self::Reply;
+    /// Answers a query.
+    fn read(&self, query: &Self::Query) -> Self::Reply;
+    /// Splits a store into parts for a snapshot transfer. Equal stores must give equal parts.
+    fn split(store: &Store<Self>) -> Store<Self, Parts<Self>>;
+    /// Reverses [`Application::split`]. Returns `None` if the parts do not form a valid store.
+    fn join(parts: &Store<Self, Parts<Self>>) -> Option<Store<Self>>;
+    /// Returns a hash that distinguishes a retry from a different operation with the same request
+    /// id. The hash must be the same on all platforms.
+    fn digest(operation: &Self::Operation) -> Digest;
+    /// Returns an upper bound on the [encoded](quorate_machine::encoding) size of an operation, in
+    /// bytes. If it is too low, a batch of entries may be too long for the transport.
+    fn operation_bytes(operation: &Self::Operation) -> usize;
+    /// Returns an upper bound on the encoded size of a snapshot piece, in bytes.
+    fn piece_bytes(piece: &Piece<Self>) -> usize;
+
+    /// The form in which a session keeps the reply to `operation`, for [`Application::repeat`].
+    fn kept(_operation: &Self::Operation, reply: &Self::Reply) -> Self::Reply {
+        reply.clone()
+    }
+
+    /// The reply to an operation whose request id already has this record: the first reply if the
+    /// operation is a retry, and otherwise [`Application::CONFLICT`].
+    fn repeat(operation: &Self::Operation, record: &Record<Self::Reply>) -> Self::Reply {
+        if record.digest == Self::digest(operation) {
+            record.reply.clone()
+        } else {
+            Self::CONFLICT
+        }
+    }
+
+    /// Returns false if a snapshot of the present state could not be read back. The member then
+    /// keeps its log, and asks again after later commits.
+    fn prepare_snapshot(&mut self) -> bool {
+        true
+    }
+
+    /// True if the operation changes the format of the state. A [server](super::server) then drops
+    /// its log, so that it never executes the older operations again.
+    fn is_upgrade(_: &Self::Operation) -> bool {
+        false
+    }
+
+    /// If this program has met an operation or a snapshot that it cannot interpret, says what to
+    /// do. The member then stops before it persists or sends anything that depends on this state.
+    fn failure(&self) -> Option<String> {
+        None
+    }
+}
+
+/// The state of an application, split into parts for a snapshot transfer.
+pub type Parts<A> = Map<<A as Application>::Key, <A as Application>::Part>;
+
+/// The type of [`Application::ADD_PART`].
+pub type AddPart<A> = fn(&mut A, <A as Application>::Key, <A as Application>::Part);
+
+/// The default application: a map of strings. Each entry is one part of a snapshot.
+pub type KeyValues = Map<String, String>;
+
+impl Application for KeyValues {
+    type Operation = Operation;
+    type Query = String;
+    type Reply = Reply;
+    type Key = String;
+    type Part = String;
+
+    const DONE: Reply = Reply::Done;
+    const CONFLICT: Reply = Reply::Conflict;
+    const FORGOTTEN: Reply = Reply::Forgotten;
+    const ADD_PART: Option<AddPart<Self>> = Some(|map, key, value| _ = map.insert(key, value));
+
+    fn execute(&mut self, operation: &Operation) -> Reply {
+        operation.execute(self)
+    }
+
+    fn read(&self, key: &String) -> Reply {
+        Reply::Value(self.get(key).cloned())
+    }
+
+    fn split(store: &Store) -> Store {
+        store.clone()
+    }
+
+    fn join(parts: &Store) -> Option<Store> {
+        Some(parts.clone())
+    }
+
+    fn digest(operation: &Operation) -> Digest {
+        operation.digest()
+    }
+
+    // The numbers allow for the names of fields and variants, for lengths, and for integers.
+
+    fn operation_bytes(operation: &Operation) -> usize {
+        operation.bytes() + 50
+    }
+
+    fn piece_bytes(piece: &Piece) -> usize {
+        match piece {
+            Piece::Value(key, value) => key.len() + value.len() + 20,
+            Piece::Session(_, Record { reply, .. }) => reply.bytes() + 100,
+        }
+    }
+}
+
+/// The replicated state, which results from applying the committed entries.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[serde(bound = "")]
+pub struct Store<A: Application = KeyValues, V: Value = A> {
+    /// The application, or its [`Parts`].
+    pub values: V,
+    /// The last command of each client (§8; thesis §6.3), with its index.
+    pub sessions: Records<u64, A::Reply>,
+}
+
+impl<A: Application, V: Value + Default> Default for Store<A, V> {
+    fn default() -> Self {
+        Self {
+            values: V::default(),
+            sessions: Records::default(),
+        }
+    }
+}
+
+impl<A: Application> Store<A> {
+    /// Applies a committed command. Returns the reply of an operation on the store. Keeps the
+    /// sessions of at least `clients_max` clients.
+    pub fn apply(
+        &mut self,
+        index: Index,
+        command: &Command<A>,
+        clients_max: u32,
+    ) -> Option<A::Reply> {
+        match command {
+            Command::NoOp | Command::Members(_) => None,
+            Command::Apply {
+                request_id,
+                operation,
+            } => Some(self.apply_once(index, *request_id, operation, clients_max)),
+        }
+    }
+
+    /// §8: executes an operation, or repeats its reply if it was executed before.
+    fn apply_once(
+        &mut self,
+        index: Index,
+        request_id: RequestId,
+        operation: &A::Operation,
+        clients_max: u32,
+    ) -> A::Reply {
+        let digest = A::digest(operation);
+        if let Some(reply) = self.reply_if_known(request_id, operation, || digest, index.0) {
+            return reply;
+        }
+        let reply = self.values.execute(operation);
+        let record = Record {
+            serial: request_id.serial,
+            digest,
+            reply: A::kept(operation, &reply),
+            moment: index.0,
+        };
+        self.sessions
+            .record(request_id.client, record, clients_max as usize);
+        reply
+    }
+
+    /// The reply to an operation that must not be executed at the index `now`, because its request
+    /// id was used before, or may have been.
+    pub(super) fn reply_if_known(
+        &self,
+        request_id: RequestId,
+        operation: &A::Operation,
+        digest: impl FnOnce() -> Digest,
+        now: u64,
+    ) -> Option<A::Reply> {
+        let client = &request_id.client;
+        match self.sessions.look_up(client, request_id, digest, now) {
+            Seen::Fresh => None,
+            Seen::Forgotten => Some(A::FORGOTTEN),
+            Seen::Done(_) | Seen::Conflict => {
+                let record = self.sessions.get(client);
+                Some(record.map_or(A::FORGOTTEN, |record| A::repeat(operation, record)))
+            }
+        }
+    }
+}

@@ -1,0 +1,116 @@
+//! Checks distributed protocols in every interleaving, crash, partition and Byzantine behaviour of
+//! a finite world.
+//!
+//! A [`World`](world::World) consists of nodes that run a [`quorate_machine::Machine`], clients
+//! with scripts, a budget of faults, and properties. [`engine::search()`] visits every reachable
+//! state, or only the states with the largest sets of messages in flight ([`subsumption`]), and
+//! gives one of three verdicts:
+//!
+//! - EXHAUSTED: every property holds in the whole world.
+//! - BOUNDED: no violation was found, but the search was cut short.
+//! - REFUTED: a property is violated, and a [`trace`] shows how.
+//!
+//! This counter is linearizable until its node may crash, because it keeps its count in volatile
+//! state:
+//!
+//! ```
+//! use quorate_checker::prelude::*;
+//!
+//! state! {
+//!     struct Counter;
+//!     struct Increment;
+//! }
+//!
+//! impl Protocol for Counter {
+//!     type Call = Increment;
+//!     type Reply = u8;
+//!     type Message = ();
+//!     type Timer = ();
+//!     type Durable = ();
+//!     type Volatile = u8;
+//!
+//!     fn on_call(&self, node: &mut Node<Self>, id: CallId, _: Increment) {
+//!         node.volatile += 1;
+//!         node.reply(id, node.volatile);
+//!     }
+//!
+//!     fn on_message(&self, _: &mut Node<Self>, _: NodeId, (): ()) {}
+//! }
+//!
+//! let world = |crashes| {
+//!     World::of("counter", 1, Counter)
+//!         .client([Increment, Increment])
+//!         .crashes(0..1, crashes)
+//!         .linearizable(|count: &mut u8, _| {
+//!             *count += 1;
+//!             *count
+//!         })
+//! };
+//! world(0).assert_holds();
+//! world(1).assert_violates(LINEARIZABLE);
+//! ```
+//!
+//! For a protocol of your own, begin at [`World::of`](world::World::of). The module [`tooling`] is
+//! for other tools, such as the simulations and the atlas.
+//!
+//! # From the command to the verdict
+//!
+//! This is the way of `check raft` through the source. Each folder's own file says what else is in
+//! that folder. The folders in `core/` are the crate that runs once for each state.
+//!
+//! 1. **`cli`** has a file for each command, with its output and its exit status. Their flags are
+//!    in `cli/arguments.rs`. `cli/check.rs` runs each chosen [`Check`](check::Check).
+//! 2. **`core/worlds`** builds that check's world, by the methods in `builder`, and validates it.
+//!    The world says what may go wrong (**`core/faults`**) and what must hold
+//!    (**`core/properties`**, and `core/worlds/linearizability.rs`).
+//! 3. `check/search.rs` starts **`core/engine`**. Its `workers.rs` shares each level of the search
+//!    among threads, and stops at a limit. Its `search.rs` expands one worker's states, and
+//!    `storage/level.rs` spills those that wait to disk. The states that the engine may skip, and
+//!    the tests that this is sound, are in **`core/reductions`**.
+//! 4. For each state (**`core/states`**), `core/steps/transitions.rs` defines the possible actions
+//!    and their results. **`core/steps`** also has the quiet suffix, which is the fair schedule
+//!    that tests progress, and the inspector, which tests determinism. The engine's `successors`
+//!    and `properties` implement the same rules again for speed, so a change must be made in both.
+//! 5. Most actions concern one node. `core/nodes/node.rs` calls the user's handler, and keeps the
+//!    node's disk across a crash. The rest of **`core/nodes`** puts a seeded bug, a bound or a
+//!    clock around the handler. **`core/values`** holds and hashes the results.
+//! 6. **`check`** judges the outcome: `verdict.rs` compares it with the expected one, and
+//!    `vacuity.rs` refuses a world in which nothing happened. The result is a
+//!    [`Report`](check::Report), which `cli/verdict.rs` prints.
+//! 7. **`traces`** describes the path to a violation as data, and follows a saved one.
+//!    `core/steps/narration.rs` words each step. The crate in `../drawing` lays the path out:
+//!    `text.rs` has the format that is printed and saved, and `html.rs` the diagram.
+//!    **`presentation`** has the JSON, and the Explorer and the playground with their `.js` and
+//!    `.css` files.
+//!
+//! Three other searches can replace step 3. The crate in `stateright/` hands the same steps to
+//! stateright. **`core/oracles`** searches by brute force, to test the engine. For `simulate`,
+//! `check/random_runs.rs` takes runs (**`core/runs`**) of a larger copy of the world. Their steps
+//! and faults are drawn in another crate, by `../simulation/machines/enlarged/walk.rs`.
+
+// Each of these modules imports only from those above it. A test in `tests/tests/tidy.rs` holds that.
+mod traces;
+
+pub mod check;
+
+mod presentation;
+
+pub mod cli;
+
+pub mod prelude;
+
+pub mod tooling;
+
+pub use cli::main;
+#[doc(inline)]
+pub use quorate_checker_core::{
+    Network, action, bounds, brute_force, calls, causality, clocks, contract, engine, error,
+    explanation, fusion, ghost, histories, obsolete_messages, picture, prefix, property,
+    quiet_suffix, reference, refinement, scope, state, subsumption, symmetry, value, variant,
+    world,
+};
+/// The forms in which a [counterexample] is shown: its story and its steps, as text and as HTML.
+pub use quorate_drawing as drawing;
+#[doc(no_inline)]
+pub use quorate_simulation as simulation;
+pub use traces::{counterexample, saved_trace, trace};

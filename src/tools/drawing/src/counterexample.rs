@@ -1,0 +1,567 @@
+//! A counterexample as data. The doc comments become the descriptions of the JSON Schema.
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+use crate::picture::Picture;
+
+/// A run of a world, with the effect of each step. Usually it violates a property. The run starts
+/// in the state `nodes`, and takes the steps of `prefix`, `steps` and `quiet_suffix`, in that
+/// order.
+#[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
+pub struct Counterexample {
+    /// The name of the protocol.
+    pub protocol: String,
+    /// The name of the world or of the seeded bug.
+    pub world: String,
+    /// A description of the world in one sentence.
+    pub summary: String,
+    /// The property that is violated or reached. Null for a run that decides none.
+    pub property: Option<Property>,
+    /// The result and the length of the run, as a sentence without its full stop.
+    pub headline: String,
+    /// True if `steps` is a shortest path from the end of `prefix` to a violation, or into a cycle
+    /// that violates the property.
+    pub shortest: bool,
+    /// The shell command that finds the run again. Null if no search does.
+    pub command: Option<String>,
+    /// The world's assumption in words, if it has one. Runs that break it were not searched.
+    pub assumption: Option<String>,
+    /// The network in words. Null for the default one, which loses, repeats and reorders messages.
+    pub network: Option<String>,
+    /// The name of the specification whose actions the steps name, if the world refines one.
+    pub specification: Option<String>,
+    /// The names that a foreign program has for the nodes n0, n1 and so on. Usually empty.
+    pub names: Vec<String>,
+    /// The nodes after their first boot.
+    pub nodes: Vec<Node>,
+    /// The scripted steps after which the search begins.
+    pub prefix: Vec<Step>,
+    /// The steps that the search found.
+    pub steps: Vec<Step>,
+    /// For `eventually`: the step, counted from 1, from which the steps repeat forever. Null if
+    /// the run stops instead.
+    pub cycle: Option<usize>,
+    /// The run that follows `steps` once faults end, if it misses its goal or violates safety.
+    pub quiet_suffix: Option<QuietSuffix>,
+    /// Sentences about the last state: the property's own explanation, or the goal that is missed.
+    pub findings: Vec<String>,
+    /// The values for which the property is false: those that conflict, or the calls that wait.
+    pub witnesses: Vec<Witness>,
+    /// An account of the run that somebody has written, if there is one.
+    pub narration: Option<Narration>,
+    /// Sentences that explain how the protocol prints its values. May be empty.
+    pub notation: String,
+    /// The history variable in the last state. Empty if the world has none.
+    pub history: String,
+    /// True if the world's only node simulates a whole cluster with a common clock.
+    pub is_cluster: bool,
+    /// For such a cluster, the same run as the steps of its members. Diagrams show that run. Its
+    /// step `5.2` is the second thing that happens in step 5 of the cluster.
+    pub members: Option<Box<Counterexample>>,
+    /// True in the run of the members. Each of its steps says where its message comes from, and
+    /// which of its own messages are lost.
+    pub is_timed: bool,
+    /// The file, line and column of the panic with which the run ends, if it ends with one.
+    #[serde(skip)]
+    pub panic_location: Option<String>,
+    /// The encoded messages that Byzantine nodes have made up in a random run. A replay needs them.
+    #[serde(skip)]
+    pub forgeries: Vec<Vec<u8>>,
+}
+
+/// One of the values that together make a property false.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct Witness {
+    /// The node that has, emits or sends the value, or that owes the answer.
+    pub node: u64,
+    /// The id of the step in which an event is emitted. Null for the other kinds.
+    pub step: Option<String>,
+    /// The place of the value.
+    pub kind: WitnessKind,
+    /// The path of a field, the call that an event answers, or the receiver of a message. May be
+    /// empty.
+    pub subject: String,
+    /// The content of the field, or the event, the message or the call, as `Debug` prints it.
+    pub value: String,
+}
+
+/// The place in which a property has read a value.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum WitnessKind {
+    /// A field of a node's last state.
+    Field,
+    /// An event in the history.
+    Event,
+    /// A message that has been sent.
+    Message,
+    /// A call that is still unanswered when the run ends.
+    Unanswered,
+}
+
+impl Witness {
+    /// The witness as a clause that follows the name of its node.
+    pub(crate) fn clause(&self) -> String {
+        let Self { subject, value, .. } = self;
+        match self.kind {
+            WitnessKind::Field => format!("has {subject} = {value}"),
+            WitnessKind::Event if subject.is_empty() => format!("emits {value}"),
+            WitnessKind::Event => format!("answers {subject} with {value}"),
+            WitnessKind::Message => format!("sends {subject} {value}"),
+            WitnessKind::Unanswered => format!("has not answered {value}"),
+        }
+    }
+}
+
+/// A hand-written account of a counterexample.
+#[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
+pub struct Narration {
+    /// The name by which the mistake is known.
+    pub title: String,
+    /// The papers and the reports that describe it.
+    pub source: String,
+    /// The reason why the run goes wrong. Backticks mark code, and two asterisks mark emphasis.
+    pub why: String,
+    /// Remarks on single steps. Empty if they were written for another run of the same mistake.
+    pub remarks: Vec<Remark>,
+}
+
+/// A hand-written remark on one step.
+#[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
+pub struct Remark {
+    /// The id of the step.
+    pub step: String,
+    /// The remark, as plain text.
+    pub text: String,
+}
+
+/// The name, the meaning and the kind of a property.
+#[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
+pub struct Property {
+    /// The name, which is unique within the world.
+    pub name: String,
+    /// The promise in one sentence. Empty if the world does not say it.
+    pub meaning: String,
+    /// The kind, which says in which states or runs the property must hold.
+    pub kind: PropertyKind,
+}
+
+impl Property {
+    /// The meaning with a label, so that nobody takes it for a fact about a run that violates it.
+    /// Empty if the property has no meaning.
+    pub fn promise(&self) -> String {
+        if self.meaning.is_empty() {
+            String::new()
+        } else {
+            format!("The promise: {}", self.meaning)
+        }
+    }
+}
+
+/// The kind of a property.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum PropertyKind {
+    /// True in every state.
+    Always,
+    /// True in some state.
+    Sometimes,
+    /// Reached from every state, once all faults end.
+    Recovers,
+    /// Reached on every fair run.
+    Eventually,
+}
+
+/// A fair schedule, after the last fault or under a lasting cut, that fails.
+#[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
+pub struct QuietSuffix {
+    /// Sentences that say which faults remain, and what becomes of the messages in flight.
+    pub conditions: String,
+    /// True if the messages that were sent before the schedule arrive, false if they are lost.
+    pub delivers: bool,
+    /// The nodes that stay down.
+    pub down: Vec<u64>,
+    /// The cut that lasts throughout the schedule, as a sentence without its full stop.
+    pub cut: Option<String>,
+    /// The steps, up to the last one. Those that repeat earlier ones are folded away.
+    pub steps: Vec<Step>,
+    /// The reason why the schedule is given up.
+    pub end: String,
+    /// The panic, or the violation of safety, that ends the schedule, if one does.
+    pub failure: Option<String>,
+}
+
+/// One action. It changes at most one node.
+#[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
+pub struct Step {
+    /// The number of the step, counted from 1. In the prefix it follows a `p`, and in a quiet
+    /// suffix an `r`.
+    pub id: String,
+    /// The steps of a quiet suffix that are left out right before this one.
+    pub fold: Option<Fold>,
+    /// The kind of the action.
+    pub kind: StepKind,
+    /// The action as a sentence.
+    pub text: String,
+    /// The node at which the action happens. Null for a cut, its healing, a reset and a tick.
+    pub node: Option<u64>,
+    /// The sender of a message that is delivered or forged, or the peer that a notice is about.
+    pub from: Option<u64>,
+    /// The index of the client that calls. Null for the extra call that a progress property makes
+    /// once faults have ended, since no scripted client makes that call.
+    pub client: Option<usize>,
+    /// The call, the message or the timer.
+    pub input: Option<String>,
+    /// The effect at the node.
+    pub result: Option<Outcome>,
+    /// The effect that the step would have without the seeded bug. Null if the bug makes no
+    /// difference in this step.
+    pub correct: Option<Outcome>,
+    /// The names of the specification's actions of which the step consists.
+    pub actions: Vec<String>,
+    /// The reason why the specification does not allow the step. Only the first such step has one.
+    pub refusal: Option<Refusal>,
+    /// Further sentences, such as the messages that the step makes an ordered link lose.
+    pub remarks: Vec<String>,
+    /// The history variable after the action, if the action changes it.
+    pub history: Option<String>,
+    /// In a timed cluster, the id of the step that has sent the message which arrives here.
+    pub sent_in: Option<String>,
+    /// In a timed cluster, the members that the messages of this step cannot reach.
+    pub lost_to: Vec<u64>,
+}
+
+/// The reason why a specification does not allow a step.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct Refusal {
+    /// Sentences for the author of the abstraction: what no actions achieve, and guesses at why.
+    pub diagnosis: String,
+    /// The rule that the step breaks. Null if no single one stands out.
+    pub rule: Option<BrokenRule>,
+}
+
+/// A part of a specification that a step contradicts. A value is a phrase, as `n = n0`.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum BrokenRule {
+    /// But for this guard, this action would explain the whole step, and no other is as likely to.
+    Guard {
+        /// The name of the action.
+        action: String,
+        /// The guard that is false, as the specification writes it.
+        guard: String,
+        /// The parameters that the guard mentions.
+        values: Vec<String>,
+    },
+    /// An axiom is false for the values of the step.
+    Axiom {
+        /// The axiom, as the specification writes it.
+        formula: String,
+        /// The variables for which it is false.
+        values: Vec<String>,
+    },
+    /// The node loses state that the specification keeps, and nothing else is wrong.
+    Forgotten {
+        /// The lost state, such as `term(n0) = 2`.
+        facts: Vec<String>,
+        /// True if the step only fails to make the state durable, so that a crash would lose it.
+        is_by_later_crash: bool,
+    },
+}
+
+/// A refusal that names no rule.
+impl From<String> for Refusal {
+    fn from(diagnosis: String) -> Self {
+        let rule = None;
+        Self { diagnosis, rule }
+    }
+}
+
+impl Step {
+    /// The node whose message the step receives. A notice of a broken connection has none.
+    pub(crate) fn sender(&self) -> Option<u64> {
+        self.from.filter(|_| self.kind != StepKind::Notice)
+    }
+
+    /// True if this step sends the message that `delivery` receives, on the same link.
+    pub(crate) fn sends_input_of(&self, delivery: &Self) -> bool {
+        let Some((to, message)) = delivery.node.zip(delivery.input.as_ref()) else {
+            return false;
+        };
+        let mut sent = self.result.iter().flat_map(|it| &it.sent);
+        self.node == delivery.from && sent.any(|it| it.message == *message && it.to.contains(&to))
+    }
+}
+
+/// Consecutive steps of a quiet suffix that are not listed.
+#[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
+pub struct Fold {
+    /// The number of steps.
+    pub steps: usize,
+    /// A sentence that counts them by kind, without its full stop.
+    pub text: String,
+    /// The nodes that these steps leave in another state.
+    pub updated: Vec<Updated>,
+}
+
+/// The new state of one node.
+#[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
+pub struct Updated {
+    /// The number of the node.
+    pub node: u64,
+    /// The state after the last of the steps.
+    pub state: Node,
+}
+
+/// The kind of an action.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+#[expect(missing_docs, reason = "the names are those of the actions")]
+pub enum StepKind {
+    #[default]
+    Call,
+    Deliver,
+    /// A node learns that one of its connections has broken.
+    Notice,
+    Forge,
+    Timer,
+    Crash,
+    Restart,
+    Cut,
+    Heal,
+    Reset,
+    /// The common clock of a timed cluster advances.
+    Tick,
+}
+
+impl StepKind {
+    /// True for the doing of an adversary or of bad luck.
+    pub(crate) fn is_fault(self) -> bool {
+        matches!(self, Self::Forge | Self::Crash | Self::Cut | Self::Reset)
+    }
+}
+
+/// The effect of a step.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
+pub struct Outcome {
+    /// The node after the step.
+    pub state: Node,
+    /// The messages that the node sent, including those that it had sent before.
+    pub sent: Vec<Sent>,
+    /// The events that the node emitted.
+    pub events: Vec<String>,
+    /// In a quiet suffix, where time counts: the timers that the node started, with their delays.
+    pub timers: Vec<String>,
+    /// A panic, or a violated local invariant.
+    pub failure: Option<String>,
+}
+
+/// A message that a step sent, to one receiver or as a broadcast.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
+pub struct Sent {
+    /// The receivers.
+    pub to: Vec<u64>,
+    /// The content.
+    pub message: String,
+}
+
+/// The state of a node. Its parts are strings, as `Debug` prints them.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
+pub struct Node {
+    /// Whether the node is up, down or Byzantine.
+    pub status: Status,
+    /// The durable state.
+    pub durable: Option<String>,
+    /// Earlier durable states, to which a disk that loses writes may fall back.
+    pub unflushed: Option<String>,
+    /// The volatile state.
+    pub volatile: Option<String>,
+    /// The timers that are set.
+    pub timers: Option<String>,
+    /// The protocol's own picture of this state, if it draws one.
+    pub picture: Option<Picture>,
+}
+
+/// Whether a node runs.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum Status {
+    /// The node runs.
+    #[default]
+    Up,
+    /// The node has crashed, and has only its durable state.
+    Down,
+    /// The adversary controls the node, which has no state.
+    Byzantine,
+}
+
+impl Node {
+    /// The names of the parts of a state, each with its text if this node has that part.
+    pub(crate) fn parts(&self) -> [(&'static str, Option<&str>); 4] {
+        [
+            ("durable", self.durable.as_deref()),
+            ("volatile", self.volatile.as_deref()),
+            ("timers", self.timers.as_deref()),
+            ("unflushed", self.unflushed.as_deref()),
+        ]
+    }
+}
+
+impl Sent {
+    /// The receivers, as in `n1, n2`.
+    pub fn receivers(&self) -> String {
+        let names: Vec<String> = self.to.iter().map(|to| format!("n{to}")).collect();
+        names.join(", ")
+    }
+}
+
+impl Counterexample {
+    /// The steps of the prefix, of the search and of the quiet suffix.
+    pub fn all_steps(&self) -> impl Iterator<Item = &Step> {
+        let suffix = self.quiet_suffix.iter().flat_map(|it| &it.steps);
+        self.prefix.iter().chain(&self.steps).chain(suffix)
+    }
+
+    /// The step at a place in [`Self::all_steps`], which must exist.
+    pub(crate) fn step(&self, place: usize) -> &Step {
+        let step = self.all_steps().nth(place);
+        step.expect("a place is that of a step of the run")
+    }
+
+    /// The run that a diagram shows: that of the [members](Self::members), or else this one.
+    pub fn drawn(&self) -> &Self {
+        self.members.as_deref().unwrap_or(self)
+    }
+
+    /// Such as `n0`.
+    pub(crate) fn name_of(&self, node: u64) -> String {
+        let own = usize::try_from(node).ok().and_then(|it| self.names.get(it));
+        if let Some(name) = own {
+            name.clone()
+        } else if self.is_cluster {
+            "the cluster".to_owned()
+        } else {
+            format!("n{node}")
+        }
+    }
+
+    /// True if the step emits one of the values that violate the property.
+    pub(crate) fn is_witness(&self, step: &Step) -> bool {
+        let mut witnesses = self.witnesses.iter();
+        witnesses.any(|it| it.step.as_ref() == Some(&step.id))
+    }
+
+    /// Every state of a node that the run has, or would have without the seeded bug.
+    pub(crate) fn all_states(&self) -> impl Iterator<Item = &Node> {
+        let of_steps = self.all_steps().flat_map(|step| {
+            let folded = step.fold.iter().flat_map(|it| &it.updated);
+            let outcomes = step.result.iter().chain(&step.correct);
+            folded
+                .map(|it| &it.state)
+                .chain(outcomes.map(|it| &it.state))
+        });
+        self.nodes.iter().chain(of_steps)
+    }
+
+    /// The kind of a node, such as "client" or "Byzantine replica". Empty if it is like the others.
+    pub(crate) fn kind_of(&self, node: usize) -> String {
+        let node = &self.nodes[node];
+        let kind = node.picture.as_ref().map_or("", Picture::kind);
+        match node.status {
+            Status::Byzantine => format!("Byzantine {kind}").trim_end().to_owned(),
+            Status::Up | Status::Down => kind.to_owned(),
+        }
+    }
+
+    /// The place in [`Self::all_steps`] of the step that has last sent the message which the step
+    /// at `place` receives. Returns `None` if that step may be folded away.
+    pub(crate) fn sender_of(&self, place: usize) -> Option<usize> {
+        let steps: Vec<&Step> = self.all_steps().take(place + 1).collect();
+        let step = steps.get(place).filter(|it| it.kind == StepKind::Deliver)?;
+        if self.is_timed {
+            return steps
+                .iter()
+                .rposition(|it| Some(&it.id) == step.sent_in.as_ref());
+        }
+        let sender = steps[..place]
+            .iter()
+            .rposition(|it| it.sends_input_of(step))?;
+        let is_folded = steps[sender + 1..].iter().any(|it| it.fold.is_some());
+        (!is_folded).then_some(sender)
+    }
+
+    /// True if the step at `place` receives a message that has arrived since it was last sent.
+    pub(crate) fn is_duplicate(&self, place: usize) -> bool {
+        // On the other networks, two equal messages may be in flight.
+        if self.network.is_some() || self.is_timed {
+            return false;
+        }
+        let steps: Vec<&Step> = self.all_steps().take(place + 1).collect();
+        let since = &steps[self.sender_of(place).unwrap_or(place)..place];
+        since.iter().any(|it| it.text == steps[place].text)
+    }
+
+    /// True if the run shows a property to be false.
+    pub fn is_violation(&self) -> bool {
+        let property = self.property.as_ref();
+        property.is_some_and(|it| it.kind != PropertyKind::Sometimes)
+    }
+
+    /// The headings that stand before the step at `place`, or after the last step. Each is a title
+    /// and the sentences that follow it.
+    pub(crate) fn headings(&self, place: usize) -> Vec<(&'static str, &str)> {
+        let searched = place.checked_sub(self.prefix.len());
+        let mut headings = Vec::new();
+        if place == 0 && self.is_timed {
+            headings.push((
+                "A common clock.",
+                "The numbers are those of the steps of the whole cluster. Such a step may have \
+                 several lines here, as 5.1 and 5.2, or none.",
+            ));
+        }
+        if place == 0 && !self.prefix.is_empty() {
+            headings.push(("The prefix.", "These steps are given, and set the scene."));
+        } else if self.cycle.is_some() && self.cycle == searched.map(|it| it + 1) {
+            headings.push(("A cycle.", "The steps from here on repeat forever."));
+        } else if searched == Some(0) && !self.prefix.is_empty() && !self.steps.is_empty() {
+            headings.push(("After the prefix.", "From here on, any step is possible."));
+        }
+        if let Some(suffix) = &self.quiet_suffix
+            && searched == Some(self.steps.len())
+        {
+            headings.push(("A fair schedule.", &suffix.conditions));
+        }
+        headings
+    }
+}
+
+/// The states of the nodes while a run is laid out step by step.
+pub(crate) struct Nodes<'a> {
+    pub(crate) now: Vec<&'a Node>,
+    /// The last state in which each node ran. A restart is compared with this one, which shows what
+    /// the node has forgotten.
+    last_up: Vec<&'a Node>,
+}
+
+impl<'a> Nodes<'a> {
+    pub(crate) fn new(first: &'a [Node]) -> Self {
+        let now: Vec<&Node> = first.iter().collect();
+        Self {
+            last_up: now.clone(),
+            now,
+        }
+    }
+
+    /// Gives a node its next state. Returns the state with which that one is to be compared, or
+    /// `None` if there is no such node.
+    pub(crate) fn update(&mut self, node: u64, state: &'a Node) -> Option<&'a Node> {
+        let place = usize::try_from(node).ok()?;
+        *self.now.get_mut(place)? = state;
+        let before = self.last_up[place];
+        if state.status == Status::Up {
+            self.last_up[place] = state;
+        }
+        Some(before)
+    }
+}

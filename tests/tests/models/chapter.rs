@@ -1,0 +1,88 @@
+//! stateright verifies each algorithm of the textbook chapter where its point is.
+//!
+//! The chapter's page names those worlds, each in one line with seeded bugs that go wrong in it.
+//! It has a line for each row of the README's table. `cargo test` runs every world that it names.
+
+use std::collections::BTreeSet;
+use std::fs;
+use std::sync::Arc;
+
+use libtest_mimic::{Failed, Trial};
+use quorate_checker::check::{Check, Suite};
+use quorate_papers_models::counts::name;
+
+use super::graft::Bug;
+use super::progress::trial;
+use super::root;
+use super::rows::ROWS;
+use super::transitions::Transitions;
+
+pub(super) const PAGE: &str = "src/book/protocols/chapter.md";
+
+fn read() -> String {
+    fs::read_to_string(root().join(PAGE)).unwrap_or_default()
+}
+
+/// Those of a protocol's `checks` whose full names stand in the text.
+fn cited<'a>(text: &str, protocol: &Suite, checks: &'a [Check]) -> Vec<&'a Check> {
+    let words = words(text);
+    let is_cited = |check: &&Check| words.contains(name(protocol.name, check).as_str());
+    checks.iter().filter(is_cited).collect()
+}
+
+/// The names of the protocol's worlds that the page cites.
+pub(super) fn worlds(protocol: &Suite) -> BTreeSet<String> {
+    let worlds = cited(&read(), protocol, &protocol.worlds);
+    worlds.into_iter().map(Check::name).collect()
+}
+
+pub(super) fn test(registry: &Arc<Vec<Suite>>) -> Trial {
+    let shared = Arc::clone(registry);
+    let name = "stateright::the chapter's algorithms are verified where they can go wrong";
+    trial(name, move || worlds_can_go_wrong(&shared))
+}
+
+/// Requires that stateright verifies each cited world, and that the bugs beside it fail in it.
+fn worlds_can_go_wrong(registry: &[Suite]) -> Result<(), Failed> {
+    let page = read();
+    let transitions = Transitions::read()?;
+    for protocol in registry {
+        let worlds = cited(&page, protocol, &protocol.worlds);
+        if worlds.is_empty() && ROWS.iter().any(|row| row.protocol == protocol.name) {
+            return Err(format!("{PAGE} cites no world of {}", protocol.name).into());
+        }
+        for world in worlds {
+            let name = name(protocol.name, world);
+            if !transitions.is_verified(protocol, world) {
+                return Err(
+                    format!("{PAGE} cites {name}, which stateright does not verify").into(),
+                );
+            }
+            let lines = page.lines().filter(|it| words(it).contains(name.as_str()));
+            let bugs = cited(&lines.collect::<String>(), protocol, &protocol.bugs);
+            if bugs.is_empty() {
+                return Err(format!("{PAGE} cites {name} without a bug that fails in it").into());
+            }
+            for bug in bugs {
+                require_break(protocol, bug, world)?;
+            }
+        }
+    }
+    Ok(())
+}
+
+/// Fails unless the seeded bug breaks its property in this world.
+fn require_break(protocol: &Suite, bug: &Check, world: &Check) -> Result<(), Failed> {
+    if Bug::new(protocol, bug)?.breaks(world) {
+        return Ok(());
+    }
+    let bug = name(protocol.name, bug);
+    let world = name(protocol.name, world);
+    Err(format!("{bug} no longer fails in {world}, so that world may have become too weak").into())
+}
+
+/// The words of a text, where a name such as `raft/late-vote` is one word.
+pub(super) fn words(text: &str) -> BTreeSet<&str> {
+    let is_of_name = |letter: char| letter.is_alphanumeric() || "_-/".contains(letter);
+    text.split(|letter| !is_of_name(letter)).collect()
+}

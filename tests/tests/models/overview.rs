@@ -1,0 +1,266 @@
+//! The README's table of protocols, the book's table of specifications, and the promises on a
+//! protocol's page in the book.
+
+use std::fmt::Write as _;
+use std::path::PathBuf;
+
+use quorate_checker::check::{Check, Depth, Suite};
+use quorate_checker::tooling::AnyWorld;
+use quorate_models::specifications;
+use quorate_prover::Specification;
+use quorate_prover::cli::BuiltIn;
+
+use super::root;
+use super::rows::{ROWS, Row};
+
+/// The specifications that the book shows on the page of another.
+const SHARED_PAGES: [(&str, &str); 5] = [
+    ("raft-members", "raft.md"),
+    ("raft-reads", "raft.md#reads"),
+    ("pbft-reads", "pbft.md#reads"),
+    ("pbft-replies", "pbft.md#replies"),
+    ("ring-change", "database.md#a-change-of-the-ring"),
+];
+
+/// The limits of a specification that the names of its promises do not show.
+const LIMITS: [(&str, &str); 5] = [
+    ("split-brain", "under its timing"),
+    ("raft", "with fixed voters"),
+    ("raft-reads", "with fixed voters"),
+    ("quorums", "with strict quorums and fixed replicas"),
+    (
+        "database",
+        "for a key that only transactions write, with fixed replicas",
+    ),
+];
+
+/// The protocols of which only a part is checked against a specification.
+const PARTS: [(&str, &str); 2] = [
+    ("cap", "in consistent mode"),
+    ("split_brain", "with fixed members"),
+];
+
+/// The protocols without a specification. Their promises are about time and progress, and a
+/// specification knows only safety.
+const UNPROVED: [&str; 2] = ["detector", "backoff"];
+
+/// The protocols that are parts of others, or are put together from others. They have no row.
+const SERVING: [&str; 3] = ["rebalance", "singleton", "membership"];
+
+fn look_up(table: &[(&str, &'static str)], name: &str) -> Option<&'static str> {
+    table.iter().find(|it| it.0 == name).map(|it| it.1)
+}
+
+/// The page of the book's folder `proofs` that shows a specification, if one does. Otherwise the
+/// pages of its protocols quote its promises.
+fn own_page(specification: &Specification) -> Option<String> {
+    let name = specification.name();
+    let shared = look_up(&SHARED_PAGES, name).map(str::to_owned);
+    let page = format!("{name}.md");
+    let exists = root().join("src/book/proofs").join(&page).exists();
+    shared.or(exists.then_some(page))
+}
+
+/// The ways from a document to two folders of the book.
+struct Folders {
+    proofs: &'static str,
+    protocols: &'static str,
+}
+
+const FROM_README: Folders = Folders {
+    proofs: "src/book/proofs/",
+    protocols: "src/book/protocols/",
+};
+
+const FROM_PROOFS: Folders = Folders {
+    proofs: "",
+    protocols: "../protocols/",
+};
+
+/// The address of a specification's page, or else of its promises on the page of `protocol`.
+fn address(specification: &Specification, protocol: &str, folders: &Folders) -> String {
+    match own_page(specification) {
+        Some(page) => format!("{}{page}", folders.proofs),
+        None => format!("{}{protocol}.md#what-is-proved", folders.protocols),
+    }
+}
+
+/// The specifications that a protocol refines.
+fn refined_by(protocol: &str) -> Vec<BuiltIn> {
+    let mut refined = specifications();
+    refined.retain(|built_in| built_in.protocols.contains(&protocol));
+    refined
+}
+
+/// True if the protocol's page has the [`quoted_promises`].
+pub(super) fn quotes_promises(protocol: &str) -> bool {
+    let refined = refined_by(protocol);
+    refined
+        .iter()
+        .any(|it| own_page(it.specification).is_none())
+}
+
+/// The path of a file in the folder of a protocol's model, from the root of the repository, if the
+/// file exists.
+fn file_of_model(protocol: &str, file: &str) -> Option<String> {
+    let folder = match protocol {
+        "commit" => "two_phase_commit",
+        name => name,
+    };
+    let families = root().join("models/protocols").read_dir().ok()?.flatten();
+    families
+        .map(|family| family.file_name().to_string_lossy().into_owned())
+        .map(|family| format!("models/protocols/{family}/{folder}/{file}"))
+        .find(|path| root().join(path).exists())
+}
+
+/// The promises of those specifications of a protocol that have no page of their own. Each
+/// paragraph with a `safety` line is quoted whole, so that the promises come with their comments.
+pub(super) fn quoted_promises(protocol: &str) -> Result<String, String> {
+    let mut text = String::new();
+    for built_in in refined_by(protocol) {
+        let specification = built_in.specification;
+        if own_page(specification).is_some() {
+            continue;
+        }
+        let name = format!("{}.spec", specification.name());
+        let mut protocols = built_in.protocols.iter();
+        let file = protocols
+            .find_map(|protocol| file_of_model(protocol, &name))
+            .ok_or(format!(
+                "{name} must be in the folder of one of its protocols"
+            ))?;
+        let has_promise = |paragraph: &&str| paragraph.lines().any(|it| it.starts_with("safety "));
+        let paragraphs = specification.text().trim_end().split("\n\n");
+        let quoted: Vec<&str> = paragraphs.filter(has_promise).collect();
+        if !text.is_empty() {
+            text.push('\n');
+        }
+        let _ = writeln!(
+            text,
+            "[{name}](../../../{file})\n\
+             is [proved](../proofs/README.md) to keep these promises, for any size:\n\n\
+             ```text\n{}\n```",
+            quoted.join("\n\n")
+        );
+    }
+    Ok(text)
+}
+
+/// The names of the `safety` lines of a specification, as words. No document can then claim a
+/// promise that is not proved.
+fn promises(specification: &Specification) -> Result<String, String> {
+    let names = specification.promises().map_err(|it| it.to_string())?;
+    let words = names.join(", ").replace('_', " ");
+    Ok(match look_up(&LIMITS, specification.name()) {
+        Some(limit) => format!("{words} ({limit})"),
+        None => words,
+    })
+}
+
+/// The book's table: for each specification its promises, and the protocols that refine it.
+pub(super) fn proved() -> Result<String, String> {
+    let mut text = String::from(
+        "| specification | proved for any size | the code that is checked against it |\n\
+         |---|---|---|\n",
+    );
+    for built_in in specifications() {
+        let protocols = built_in
+            .protocols
+            .iter()
+            .map(|name| match look_up(&PARTS, name) {
+                Some(part) => format!("`{name}` {part}"),
+                None => format!("`{name}`"),
+            });
+        let _ = writeln!(
+            text,
+            "| [`{}`]({}) | {} | {} |",
+            built_in.specification.name(),
+            address(built_in.specification, built_in.protocols[0], &FROM_PROOFS),
+            promises(built_in.specification)?,
+            protocols.collect::<Vec<_>>().join(", ")
+        );
+    }
+    Ok(text)
+}
+
+/// The README's cell with the theorems of a row, each as a link to its specification.
+fn theorems(row: &Row) -> Result<String, String> {
+    let protocol = row.protocol;
+    if row.proved.is_empty() {
+        return UNPROVED
+            .contains(&protocol)
+            .then(|| "(no proof)".to_owned())
+            .ok_or(format!("the README's row of {protocol} needs a theorem"));
+    }
+    let mut links = Vec::new();
+    for theorem in row.proved {
+        let address = address(theorem.specification()?, protocol, &FROM_README);
+        links.push(format!("[{}]({address})", theorem.words));
+    }
+    Ok(links.join("; "))
+}
+
+/// The file that implements a protocol, relative to the root of the repository.
+fn source(protocol: &str) -> Option<PathBuf> {
+    let file = match (protocol, protocol.strip_suffix("_paper")) {
+        (_, Some(name)) | (name @ ("cap" | "store"), None) => {
+            return Some(format!("src/papers/{name}.rs").into());
+        }
+        ("membership", None) => "lib.rs".to_owned(),
+        ("commit", None) => "two_phase_commit.rs".to_owned(),
+        (name, None) => format!("{name}.rs"),
+    };
+    let families = root().join("src/protocols").read_dir().ok()?.flatten();
+    families
+        .map(|family| family.file_name())
+        .filter(|family| protocol != "membership" || family == "membership")
+        .map(|family| PathBuf::from("src/protocols").join(family).join(&file))
+        .find(|path| root().join(path).exists())
+}
+
+fn default_worlds(protocol: &Suite) -> Vec<AnyWorld> {
+    let checks = protocol.worlds.iter();
+    let checks = checks.filter(|check| check.depth == Depth::Default);
+    checks.map(Check::world).collect()
+}
+
+/// The number of a protocol's default worlds, without the scenarios.
+fn count_of_worlds(protocol: &Suite) -> usize {
+    let is_counted = |check: &&Check| check.depth == Depth::Default && !check.is_scenario();
+    protocol.worlds.iter().filter(is_counted).count()
+}
+
+/// The README's table: for each protocol its links, what is proved, what is only checked, and its
+/// worlds.
+pub(super) fn protocols(registry: &[Suite]) -> Result<String, String> {
+    for protocol in registry.iter().filter(|it| !it.worlds.is_empty()) {
+        let mut listed = ROWS.iter().map(|row| row.protocol).chain(SERVING);
+        if !listed.any(|name| name == protocol.name) {
+            return Err(format!(
+                "add {} to tests/tests/models/rows.rs",
+                protocol.name
+            ));
+        }
+    }
+    let mut text = String::from(
+        "| protocol | proved for any size | only checked | worlds |\n|---|---|---|--:|\n",
+    );
+    for row in ROWS {
+        let name = row.protocol;
+        let protocol = registry.iter().find(|it| it.name == name);
+        let protocol = protocol.ok_or(format!("{name} is no protocol"))?;
+        row.confirm(protocol, &default_worlds(protocol))?;
+        let source = source(name).ok_or(format!("{name} has no source"))?;
+        let _ = writeln!(
+            text,
+            "| [{}](src/book/protocols/{name}.md) ([`{name}`]({})) | {} | {} | {} |",
+            row.title,
+            source.display(),
+            theorems(row)?,
+            row.checked.words,
+            count_of_worlds(protocol)
+        );
+    }
+    Ok(text)
+}

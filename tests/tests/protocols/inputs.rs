@@ -1,0 +1,331 @@
+//! The random runs of `cargo test` make every kind of call, and reach every limit.
+//!
+//! A promise judges only the code that runs. So these tests repeat the runs of `simulated.rs` and
+//! `simulated_worlds.rs`, until they have met all of this:
+//!
+//! - Each [kind](kinds) of the protocol's type of calls, such as `Write level All`.
+//! - Each limit in the settings of a system under test. A step *reaches* a limit if it would have
+//!   gone otherwise with a higher one: a call would not have been refused, or a record not evicted.
+//!
+//! A limit that is a constant, such as the length of a key, cannot be made tiny. The protocol's own
+//! file tests it at its boundary.
+
+mod kinds;
+mod limit;
+mod watched;
+
+use quorate_checker::action::Action;
+use quorate_checker::check::Suite;
+use quorate_checker::tooling::{Enlargement, Run};
+use quorate_checker::trace::replay;
+use quorate_machine::protocol::Numbered;
+use quorate_models as models;
+use quorate_protocols::clients::batch::Batch;
+use quorate_protocols::clients::cache::Cache;
+use quorate_protocols::clients::{backoff, service};
+use quorate_protocols::commit::two_phase_commit;
+use quorate_protocols::consensus::raft::server::Server;
+use quorate_protocols::consensus::raft::{Flow, Snapshots};
+use quorate_protocols::membership::lease::Lease;
+use quorate_protocols::membership::singleton;
+use quorate_protocols::membership::swim::Swim;
+use quorate_protocols::storage::causal::Causal;
+use quorate_protocols::storage::database::Hints;
+use quorate_protocols::storage::gossip::Gossip;
+use quorate_protocols::storage::rebalance::Rebalance;
+use quorate_protocols::storage::sync;
+use quorate_protocols::values::kv;
+use quorate_simulation::{Enlarged, SystemUnderTest};
+
+use crate::simulated_worlds::{SEEDS, protocols_without_system};
+use kinds::Kinds;
+use limit::{Limit, limits};
+use watched::Watch;
+
+/// Kinds that no run needs to meet. Each also excuses the kinds inside it.
+type Exceptions = &'static [&'static str];
+
+fn without(mut wanted: Kinds, exceptions: Exceptions) -> Kinds {
+    for exception in exceptions {
+        let count = wanted.len();
+        wanted.retain(|kind| !kinds::is_within(kind, exception));
+        assert!(wanted.len() < count, "there is no kind {exception:?}");
+    }
+    wanted
+}
+
+fn assert_met(protocol: &str, missing: &Kinds) {
+    assert!(
+        missing.is_empty(),
+        "no random run of {protocol} meets {missing:#?}. Draw such calls and lower limits, and \
+         list each new limit in this test"
+    );
+}
+
+fn assert_system<S: SystemUnderTest>(
+    system: S,
+    limits: Vec<Limit<S::Machine>>,
+    exceptions: Exceptions,
+) {
+    let watch = Watch::new(&system, limits, exceptions);
+    watch.assert_met_by(&[&watch.on(system)]);
+}
+
+fn raft() {
+    let mut limits = limits![Server:
+        snapshot_bytes,
+        kept_bytes_max,
+        raft.batch_entries_max,
+        raft.batch_bytes_max,
+        raft.window_bytes_max,
+        raft.clients_max,
+        raft.pending_max,
+        raft.election_doublings_max,
+    ];
+    limits.push(Limit {
+        name: "messages_max",
+        raise: |it| {
+            if let Flow::Pipelined { messages_max } = &mut it.raft.flow {
+                *messages_max += 100;
+            }
+        },
+    });
+    limits.push(Limit {
+        name: "kept_max",
+        raise: |it| {
+            if let Snapshots::Every { kept_max, .. } = &mut it.raft.snapshots {
+                *kept_max += 100;
+            }
+        },
+    });
+    limits.push(Limit {
+        name: "pieces_max",
+        raise: |it| {
+            if let Snapshots::Every { pieces_max, .. } = &mut it.raft.snapshots {
+                *pieces_max += 100;
+            }
+        },
+    });
+    let exceptions = &[
+        // The clients send every read as a read.
+        "Command operation Get",
+        // The simulation wants a reply to each call. `raft/sizes.rs` tests this refusal.
+        "limit command_bytes_max",
+    ];
+    assert_system(models::consensus::raft::SimulatedRaft, limits, exceptions);
+}
+
+fn pbft() {
+    let limits = limits![<models::consensus::pbft::SimulatedPbft as SystemUnderTest>::Machine:
+        batch_requests_max,
+        batch_bytes_max,
+        orders_max,
+        flight_bytes_max,
+        short_bytes_max,
+        page_bytes_max,
+        transfer_bytes,
+        clients_max,
+        waiting_max,
+        pending_max,
+        watermarks.window,
+    ];
+    assert_system(models::consensus::pbft::SimulatedPbft, limits, &[]);
+}
+
+/// The two systems have one machine, and each makes the calls of one way to write a key.
+fn database() {
+    let mut limits = limits![Rebalance:
+        database.clients_max,
+        database.limits.pending_max,
+        database.limits.commands_max,
+        database.limits.delivered_max,
+        database.limits.handover_keys_max,
+        database.limits.chunk_keys_max,
+        database.limits.collected_keys_max,
+    ];
+    limits.push(Limit {
+        name: "hints",
+        raise: |it| {
+            if let Hints::Kept { max } = &mut it.database.hints {
+                *max += 100;
+            }
+        },
+    });
+    limits.push(Limit {
+        name: "bucket_max",
+        raise: |it| {
+            if let Some(shape) = &mut it.database.anti_entropy {
+                shape.bucket_max += 100;
+            }
+        },
+    });
+    limits.push(Limit {
+        name: "retries_max",
+        raise: |it| it.database.retries_max = None,
+    });
+    limits.push(Limit {
+        name: "missed_polls_max",
+        raise: |it| it.missed_polls_max = it.missed_polls_max.map(|polls| polls + 100),
+    });
+    let exceptions = &[
+        // The server never makes this call, and the simulation wants an answer to each.
+        "Database Suspect",
+    ];
+    let agreed = models::storage::rebalance::SimulatedDatabase;
+    let watch = Watch::new(&agreed, limits, exceptions);
+    let last_write_wins = watch.on(models::storage::rebalance::SimulatedLastWriteWins);
+    watch.assert_met_by(&[&watch.on(agreed), &last_write_wins]);
+}
+
+fn swim() {
+    let mut limits = limits![Swim: updates_max, health_max, confirmations_max];
+    limits.push(Limit {
+        name: "neighbours_max",
+        raise: |it| it.neighbours_max = None,
+    });
+    assert_system(models::membership::swim::SimulatedSwim, limits, &[]);
+}
+
+fn membership() {
+    let exceptions = &[
+        // The system `swim` reaches these.
+        "limit neighbours_max",
+        "limit updates_max",
+        "limit health_max",
+        "limit confirmations_max",
+        // Only worlds set this bound, to keep their search finite.
+        "limit requests_max",
+    ];
+    assert_system(
+        models::membership::membership::SimulatedMembership,
+        vec![],
+        exceptions,
+    );
+}
+
+fn batch() {
+    let limits = limits![Batch:
+        items_max,
+        bytes_max,
+        item_bytes_max,
+        room,
+        queue_max,
+        page_items_max,
+        page_bytes_max,
+    ];
+    assert_system(models::clients::batch::SimulatedLog, limits, &[]);
+}
+
+#[test]
+fn the_runs_of_each_system_make_every_kind_of_call_and_reach_every_limit() {
+    for system in models::simulations() {
+        match system.name() {
+            "register" => assert_system(models::storage::register::SimulatedRegister, vec![], &[]),
+            "raft" => raft(),
+            "pbft" => pbft(),
+            "database" => database(),
+            "last-write-wins" => {}
+            "gossip" => {
+                let limits = limits![Gossip: batch_max, retries_max, bypassed_max];
+                assert_system(models::storage::gossip::SimulatedGossip, limits, &[]);
+            }
+            "causal" => {
+                let limits = limits![Causal: held_max, pushed_max, catch_up_max];
+                assert_system(models::storage::causal::SimulatedCausal, limits, &[]);
+            }
+            "swim" => swim(),
+            "lease" => assert_system(
+                models::membership::lease::SimulatedLease,
+                limits![Lease: attempts],
+                &[],
+            ),
+            "membership" => membership(),
+            "cache" => {
+                let limits = limits![Cache: waiting_max, lifetime_ticks, kept_ticks];
+                assert_system(models::clients::cache::SimulatedCache, limits, &[]);
+            }
+            "batch" => batch(),
+            new => panic!("list the limits of {new} in this test"),
+        }
+    }
+}
+
+/// Repeats the first runs of a protocol's worlds, until `met` has found all `missing` kinds.
+fn assert_worlds_meet(protocol: &Suite, mut missing: Kinds, met: fn(&Run) -> Vec<Kinds>) {
+    let worlds = protocol.worlds_to_simulate(Enlargement::default());
+    for (check, seed) in worlds
+        .iter()
+        .flat_map(|it| SEEDS.map(move |seed| (it, seed)))
+    {
+        if missing.is_empty() {
+            break;
+        }
+        // A check of progress takes long, and has no influence on the run.
+        let plan = Enlarged::new(&check.world().without_progress(), Enlargement::default());
+        for kind in plan.unwrap().with_run(seed, met).iter().flatten() {
+            missing.remove(kind);
+        }
+    }
+    assert_met(protocol.name, &missing);
+}
+
+fn assert_calls<C: quorate_machine::Value>(protocol: &Suite, exceptions: Exceptions) {
+    let wanted = without(kinds::of_type::<C>(), exceptions);
+    assert_worlds_meet(protocol, wanted, |run| {
+        let mut scripts: Vec<_> = run.world().scripts.iter().map(|it| it.iter()).collect();
+        let mut kinds = Vec::new();
+        for action in &run.path {
+            if let Action::Call { client, .. } = action.plain() {
+                let call = scripts[*client].next().unwrap();
+                let numbered = call.get::<Numbered<C>>().map(|Numbered(_, call)| call);
+                kinds.push(kinds::of_value(numbered.unwrap_or_else(|| call.typed())));
+            }
+        }
+        kinds
+    });
+}
+
+#[test]
+fn the_runs_of_each_other_protocol_make_every_kind_of_call() {
+    use quorate_papers::{cap, epidemics, paxos, pbft, raft, store};
+    for protocol in &protocols_without_system() {
+        match protocol.name {
+            "paxos_paper" => assert_calls::<paxos::Call>(protocol, &[]),
+            "raft_paper" => assert_calls::<raft::Command>(protocol, &[]),
+            "pbft_paper" => assert_calls::<pbft::Operation>(protocol, &[]),
+            "cap" => assert_calls::<cap::Call>(protocol, &[]),
+            "store" => assert_calls::<store::Call>(protocol, &[]),
+            "epidemics_paper" => assert_calls::<epidemics::Call>(protocol, &[]),
+            "vsr" => assert_calls::<kv::Operation>(protocol, &[]),
+            "commit" | "paxos_commit" => assert_calls::<two_phase_commit::Call>(protocol, &[]),
+            "sync" => assert_calls::<sync::Call>(protocol, &[]),
+            "singleton" => assert_calls::<singleton::Call>(protocol, &[]),
+            "service" => assert_calls::<service::Call>(protocol, &[]),
+            "backoff" => assert_calls::<backoff::Call>(protocol, &[]),
+            // The first four have no clients. The last has calls that only its model defines.
+            "clock" | "merkle" | "detector" | "split_brain" | "replicated" => {}
+            new => panic!("name the type of the calls of {new} in this test"),
+        }
+    }
+}
+
+/// Of the protocols without a simulation of their own, only the service has limits in its settings.
+/// Each of them has an event of its own.
+#[test]
+fn the_runs_of_the_service_reach_every_limit() {
+    let exceptions = &[
+        // The limit is the constant `RECORDS_MAX`.
+        "Returned outcome Full",
+        // No client calls the server itself.
+        "Refused refusal NoCaller",
+    ];
+    let wanted = without(kinds::of_type::<service::Event>(), exceptions);
+    assert_worlds_meet(&models::clients::service::protocol(), wanted, |run| {
+        let steps = replay(run.world(), &run.path).into_iter();
+        steps
+            .filter_map(|(state, action)| Some(run.world().events(&state, &action?)))
+            .flatten()
+            .map(|(_, event)| kinds::of_value(event.typed::<service::Event>()))
+            .collect()
+    });
+}

@@ -1,0 +1,63 @@
+//! The tests of the protocols: random runs, directed runs, and single steps.
+#![allow(missing_docs, reason = "the names say it; this crate is not published")]
+
+mod atomic_commit;
+mod backoff;
+mod batch;
+mod cache;
+mod cap;
+mod catching_up;
+mod causal;
+mod citations;
+mod clock;
+mod counters;
+mod database;
+mod datagrams;
+mod detector;
+mod expired;
+mod gossip;
+mod harness;
+mod inputs;
+mod kv;
+mod large_groups;
+mod leaders;
+mod lease;
+mod matrix;
+mod membership;
+mod merkle;
+mod paxos_commit;
+mod paxos_paper;
+mod pbft;
+mod pbft_paper;
+mod raft;
+mod raft_paper;
+mod rebalance;
+mod register;
+mod request_ids;
+mod ring;
+mod served_settings;
+mod service;
+mod simulated;
+mod simulated_worlds;
+mod simulation_calls;
+mod singleton;
+mod split_brain;
+mod store;
+mod swim;
+mod sync;
+mod timeout_conflicts;
+mod transaction_commit;
+mod two_phase_commit;
+mod vsr;
+
+/// The allocator of `cargo model`. Searches make and drop many small values.
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+
+/// The names that most tests need.
+mod prelude {
+    pub(crate) use proptest::{collection::vec, option, prelude::*};
+    pub(crate) use quorate_checker::contract::{self, Move};
+
+    pub(crate) use crate::harness::*;
+}

@@ -1,0 +1,490 @@
+//! The shape of the repository: what is absent stays absent.
+//!
+//! These tests only read text, and compile none of quorate's code, so they fail within seconds.
+//! The rules that need the registry of models are in `tests/tests/protocols/citations.rs`.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fs;
+use std::path::{Path, PathBuf};
+
+use quorate_tests::repository::{all_sources, files, root, sources};
+
+/// The lines that are code.
+fn code(text: &str) -> impl Iterator<Item = &str> {
+    let lines = text.lines().map(str::trim_start);
+    lines.filter(|line| !line.starts_with("//"))
+}
+
+/// The sources of what is pure.
+fn pure() -> Vec<(PathBuf, String)> {
+    let mut all = ["src/machine", "src/papers", "src/protocols"]
+        .map(sources)
+        .concat();
+    all.retain(|(path, _)| !is_in_a_suite(path));
+    all
+}
+
+fn is_in_a_suite(path: &Path) -> bool {
+    let within = path.strip_prefix(root()).expect("it was found there");
+    within.iter().any(|folder| folder == "tests")
+}
+
+/// The sources of the libraries and the programs, without their suites of tests.
+fn without_suites() -> Vec<(PathBuf, String)> {
+    let mut all = ["src", "models"].map(sources).concat();
+    all.retain(|(path, _)| !is_in_a_suite(path));
+    all
+}
+
+#[test]
+fn protocols_name_no_std_no_float_and_no_hash_map() {
+    let banned = [
+        "std::",
+        "f32",
+        "f64",
+        "HashMap",
+        "HashSet",
+        "Instant",
+        "SystemTime",
+    ];
+    for (path, text) in pure() {
+        // A format must have serde's methods for floats, if only to refuse them.
+        let is_for_serde = |line: &&str| {
+            ["serialize_f", "visit_f", "i128 f32 f64"]
+                .iter()
+                .any(|method| line.contains(method))
+        };
+        for line in code(&text).filter(|line| !is_for_serde(line)) {
+            let line = line.replace("no_std", "");
+            let named = banned.iter().find(|word| line.contains(**word));
+            assert_eq!(named, None, "{}: {line}", path.display());
+        }
+    }
+}
+
+#[test]
+fn im_is_imported_by_one_module() {
+    for (path, text) in sources("src").into_iter().chain(sources("models")) {
+        let names_im = |line: &str| {
+            let mut before = line
+                .match_indices("im::")
+                .map(|(at, _)| line[..at].chars().next_back());
+            before.any(|last| !last.is_some_and(char::is_alphanumeric))
+        };
+        let is_collection = path.to_string_lossy().contains("machine/collections");
+        let imports = code(&text).any(names_im);
+        assert!(is_collection || !imports, "{} imports im", path.display());
+    }
+}
+
+#[test]
+fn unit_tests_are_in_crates_that_run_them() {
+    // A crate with unit tests is compiled twice, so the larger crates set `test = false`. A test in
+    // one of those would silently never run.
+    for (path, text) in without_suites() {
+        if !code(&text).any(|line| line == "#[test]") {
+            continue;
+        }
+        let mut manifests = path.ancestors().map(|folder| folder.join("Cargo.toml"));
+        let manifest = manifests.find_map(|it| fs::read_to_string(it).ok());
+        let manifest = manifest.expect("each source belongs to a package");
+        let program = format!(
+            "path = {:?}",
+            path.file_name().unwrap_or_default().display().to_string()
+        );
+        let sections = || manifest.split("\n\n");
+        let binaries = || sections().filter(|it| it.starts_with("[[bin]]"));
+        let target = binaries()
+            .find(|it| it.contains(&program))
+            .or_else(|| sections().find(|it| it.starts_with("[lib]")))
+            .or_else(|| binaries().next());
+        assert!(
+            target.is_some_and(|it| !it.lines().any(|line| line.starts_with("test = false"))),
+            "the tests in {} never run: remove `test = false` from its target in Cargo.toml",
+            path.display()
+        );
+    }
+}
+
+#[test]
+fn no_library_gives_stateright_a_timeout() {
+    // stateright calls a search done when its timeout has ended it.
+    for (path, text) in without_suites() {
+        let has_timeout =
+            text.contains("stateright") && code(&text).any(|line| line.contains(".timeout("));
+        assert!(!has_timeout, "{} sets a timeout", path.display());
+    }
+}
+
+/// The items that only a macro's expansion names may be hidden, and begin with two underscores. So
+/// may a `Deref`, by which rustdoc would show the methods of a tools' type on a users' page.
+#[test]
+fn tools_hide_no_public_item() {
+    for (path, text) in sources("models") {
+        let mut lines = code(&text);
+        while lines.any(|line| line.contains("doc(hidden)")) {
+            let item = lines.find(|line| !line.starts_with('#'));
+            let item = item.unwrap_or_default();
+            assert!(
+                item.contains(" __") || item.contains(" Deref for "),
+                "{}: make `{item}` private, or export it from the crate's module `tooling`",
+                path.display()
+            );
+        }
+    }
+}
+
+/// The modules that a module names by `crate::` or `super::`, as paths without an extension.
+fn imports(module: &Path, text: &str) -> Vec<PathBuf> {
+    let is_root = |folder: &&Path| {
+        ["lib.rs", "main.rs"]
+            .iter()
+            .any(|it| folder.join(it).exists())
+    };
+    let is_module = |path: &&Path| path.is_dir() || path.with_extension("rs").exists();
+    let text = code(text).collect::<Vec<_>>().join(" ");
+    // Such an import serves only a link in the documentation.
+    let text = text.replace("#[cfg(doc)] use crate::", "");
+    let text = text.replace("super::", "../").replace("::", "/");
+    let words = text.split(|letter: char| !letter.is_alphanumeric() && !"_./".contains(letter));
+    let found = words.filter_map(|word| {
+        let path = match (word.strip_prefix("crate/"), word.matches("../").count()) {
+            (Some(rest), _) => module.ancestors().find(is_root)?.join(rest),
+            (None, 0) => return None,
+            (None, up) => module.ancestors().nth(up)?.join(word.replace("../", "")),
+        };
+        path.ancestors().find(is_module).map(Path::to_owned)
+    });
+    found.collect()
+}
+
+/// A module and its own submodules may use each other.
+#[test]
+fn no_files_import_each_other_in_a_circle() {
+    let mut arrows = BTreeSet::new();
+    for (path, text) in all_sources() {
+        let mut from = path.with_extension("");
+        if from.ends_with("mod") {
+            from.pop();
+        }
+        let mut used = imports(&from, &text);
+        used.retain(|to| !to.starts_with(&from) && !from.starts_with(to));
+        arrows.extend(used.into_iter().map(|to| (from.clone(), to)));
+    }
+    assert!(arrows.len() > 500, "imports are found");
+    let mut before = 0;
+    while arrows.len() != before {
+        before = arrows.len();
+        let (users, used): (BTreeSet<_>, BTreeSet<_>) = arrows.iter().cloned().unzip();
+        arrows.retain(|(from, to)| used.contains(from) && users.contains(to));
+    }
+    assert!(arrows.is_empty(), "move what these share: {arrows:#?}");
+}
+
+/// The position of a file or module among the `layers` of the crate in `folder`. The files that all
+/// layers share have none, which orders them before every layer.
+fn layer(folder: &str, layers: &[&str], path: &Path) -> Option<usize> {
+    let within = path.strip_prefix(root().join(folder)).ok()?;
+    let top = Path::new(within.iter().next()?).file_stem()?;
+    layers.iter().position(|layer| top == *layer)
+}
+
+/// Requires that each file of a crate is in one of its `layers`, and imports from no later one.
+/// `others` are the files that all layers share, and the folders that are no part of the crate.
+/// Returns the number of imports from earlier layers, which shows that imports were found at all.
+fn assert_layered(folder: &str, layers: &[&str], others: &[&str]) -> usize {
+    let mut downward = 0;
+    for (path, text) in sources(folder) {
+        let is_in = |other: &&str| path.starts_with(root().join(folder).join(other));
+        let own = layer(folder, layers, &path);
+        let file = path.display();
+        assert!(
+            own.is_some() || others.iter().any(is_in),
+            "move {file} into a layer"
+        );
+        if own.is_none() && path.parent() != Some(&root().join(folder)) {
+            continue;
+        }
+        // `imports` does not look into braces.
+        for line in code(&text).filter(|line| line.contains("crate::{")) {
+            let hides = layers.iter().any(|layer| line.contains(layer));
+            assert!(!hides && line.ends_with(';'), "{file}: split `{line}`");
+        }
+        for used in imports(&path.with_extension(""), &text) {
+            let other = layer(folder, layers, &used);
+            assert!(other <= own, "{file} uses {}", used.display());
+            downward += usize::from(other < own);
+        }
+    }
+    downward
+}
+
+/// The `lib.rs` of each crate declares its modules from the bottom up.
+#[test]
+fn the_layers_of_the_checker_use_only_those_below() {
+    let packages = "core distributed-search examples stateright tests";
+    for (folder, others) in [
+        ("src/tools/checker", packages),
+        ("src/tools/checker-core", ""),
+    ] {
+        let text = fs::read_to_string(root().join(folder).join("lib.rs")).expect("it is a crate");
+        let declared = |line| str::strip_prefix(str::trim_start_matches(line, "pub "), "mod ");
+        let layers = text.lines().filter_map(declared);
+        let layers: Vec<&str> = layers.map(|it| it.trim_end_matches(';')).collect();
+        let others: Vec<&str> = others.split_whitespace().chain(["lib.rs"]).collect();
+        let downward = assert_layered(folder, &layers, &others);
+        assert!(downward > 30, "imports are found");
+    }
+}
+
+#[test]
+fn no_folder_of_the_checker_has_many_modules() {
+    let mut sizes = BTreeMap::<PathBuf, usize>::new();
+    for (mut path, _) in sources("src/tools/checker") {
+        path.pop();
+        *sizes.entry(path).or_default() += 1;
+    }
+    sizes.retain(|folder, size| *size > 15 && folder.iter().all(|name| name != "tests"));
+    assert!(
+        sizes.is_empty(),
+        "group the modules by the question that they answer: {sizes:#?}"
+    );
+}
+
+/// Fails with every line of a source that `is_wrong`, given all lines and its index.
+#[track_caller]
+fn assert_no_line(advice: &str, is_wrong: impl Fn(&[&str], usize) -> bool) {
+    let mut found = String::new();
+    for (path, text) in all_sources() {
+        let lines: Vec<&str> = text.lines().collect();
+        for at in (0..lines.len()).filter(|at| is_wrong(&lines, *at)) {
+            found += &format!("\n{}:{}: {}", path.display(), at + 1, lines[at].trim());
+        }
+    }
+    assert!(found.is_empty(), "{advice}:{found}");
+}
+
+fn doc(line: &str) -> Option<&str> {
+    let line = line.trim_start();
+    line.strip_prefix("///").or(line.strip_prefix("//!"))
+}
+
+/// rustfmt leaves comments, strings and macros as they are, and silently skips any expression that
+/// holds a line which it cannot fit.
+#[test]
+fn lines_fit_in_100_columns() {
+    assert_no_line("wrap the line; a `\\` continues a string", |lines, at| {
+        let line = lines[at];
+        let is_table_row = doc(line).is_some_and(|text| text.trim_start().starts_with('|'));
+        let has_url = line.contains("http://") || line.contains("https://");
+        let is_link = has_url && line.trim_start().starts_with("//");
+        line.chars().count() > 100 && !is_table_row && !is_link
+    });
+}
+
+#[test]
+fn doc_comments_begin_with_a_noun_or_a_verb() {
+    let headless = ["What", "Who", "Whom", "Whose", "How", "It", "That"];
+    assert_no_line("name the thing itself", |lines, at| {
+        let first = doc(lines[at]).and_then(|text| text.split_whitespace().next());
+        first.is_some_and(|word| headless.contains(&word))
+            && (at == 0 || doc(lines[at - 1]).is_none())
+    });
+}
+
+/// If `text` begins with a path, its fields, calls and indices, and then a closing parenthesis,
+/// returns the text after that parenthesis.
+fn after_plain_expression(text: &str) -> Option<&str> {
+    let mut depth = 0;
+    for (at, letter) in text.char_indices() {
+        match letter {
+            _ if at == 0 && !letter.is_alphabetic() => return None,
+            '"' | '\'' => return None, // A literal may hold brackets.
+            ')' if depth == 0 => return Some(&text[at + 1..]),
+            '(' | '[' => depth += 1,
+            ')' | ']' => depth -= 1,
+            _ if depth > 0 => {}
+            '.' if text[at..].starts_with("..") => return None,
+            _ if letter.is_alphanumeric() || "_.:?".contains(letter) => {}
+            _ => return None,
+        }
+    }
+    None
+}
+
+/// Parentheses as in `(self.votes).get(..)` only keep rustfmt from breaking the chain. Receivers
+/// that span lines or hold a quoted literal are not found.
+#[test]
+fn no_receiver_is_in_needless_parentheses() {
+    assert_no_line("remove the parentheses, or use a `let`", |lines, at| {
+        let line = lines[at].split("//").next().unwrap_or_default();
+        let next_line = lines.get(at + 1).map_or("", |next| next.trim_start());
+        line.match_indices('(').any(|(open, _)| {
+            let before = line[..open].trim_end_matches('!');
+            let is_call = before.ends_with(|it: char| it.is_alphanumeric() || "_)]>?".contains(it));
+            let is_quoted = before.matches('"').count() % 2 == 1;
+            let after = after_plain_expression(&line[open + 1..]);
+            let after = after.map(|rest| if rest.is_empty() { next_line } else { rest });
+            let member = after.and_then(|rest| rest.strip_prefix('.'));
+            !is_call && !is_quoted && member.is_some_and(|it| it.starts_with(char::is_alphanumeric))
+        })
+    });
+}
+
+/// Words that once stood for terms of the field.
+const RETIRED: &str =
+    "flawed sabotage exhibit traitor liar treason slander heir reign theatre calm";
+
+#[test]
+fn retired_words_stay_out() {
+    let retired: BTreeSet<&str> = RETIRED.split(' ').collect();
+    assert_no_line("use the terms of the book's glossary", |lines, at| {
+        let line = lines[at].to_lowercase();
+        let mut words = line.split(|letter: char| !letter.is_alphabetic());
+        words.any(|word| retired.contains(word.trim_end_matches('s'))) && !line.contains(RETIRED)
+    });
+}
+
+#[test]
+fn the_first_pages_quote_real_code() {
+    let read = |path| fs::read_to_string(root().join(path)).expect("the file can be read");
+    let specification = "models/specs/raft.spec";
+    for (page, fence, source) in [
+        ("README.md", "```rust\n", "src/papers/src/raft.rs"),
+        ("README.md", "```text\n", specification),
+        ("src/book/proofs/README.md", "```text\n", specification),
+    ] {
+        let text = read(page);
+        assert!(text.contains(fence), "{page} no longer quotes {source}");
+        for rest in text.split(fence).skip(1) {
+            let block = rest.split("```").next().unwrap_or_default();
+            assert!(read(source).contains(block), "{source} lacks {block}");
+        }
+    }
+}
+
+#[test]
+fn each_class_of_the_chapter_is_in_the_table_of_systems_and_is_an_alias() {
+    let read = |path| fs::read_to_string(root().join(path)).expect("the file can be read");
+    let (chapter, table) = (
+        read("src/book/protocols/chapter.md"),
+        read("src/quorate/src/systems.md"),
+    );
+    let code: String = sources("src").into_iter().map(|(_, text)| text).collect();
+    let aliases: String = code
+        .lines()
+        .filter(|it| it.contains("#[doc(alias"))
+        .collect();
+    let quoted = chapter.split('`').skip(1).step_by(2);
+    for class in quoted.filter(|it| it.starts_with(char::is_uppercase)) {
+        assert!(
+            table.contains(&format!("`{class}`")),
+            "src/quorate/src/systems.md lacks {class}"
+        );
+        assert!(
+            aliases.contains(&format!("{class:?}")),
+            "no type has the alias {class}"
+        );
+    }
+}
+
+#[test]
+fn the_readme_of_each_top_folder_lists_its_folders_and_tools() {
+    for top in ["src", "models", "tests"] {
+        let folder = root().join(top);
+        let readme = fs::read_to_string(folder.join("README.md")).expect("it has a README");
+        let rows = readme.lines().filter_map(|line| line.strip_prefix("| ["));
+        let names = rows.filter_map(|row| row.split(']').next());
+        let mut listed: BTreeSet<PathBuf> = names.map(|name| folder.join(name)).collect();
+        listed.retain(|path| !path.is_file());
+
+        let entries = fs::read_dir(&folder).expect("the folder can be listed");
+        let mut present: BTreeSet<PathBuf> = entries.flatten().map(|it| it.path()).collect();
+        for (file, _) in files(top, "toml") {
+            if file.starts_with(folder.join("tools")) && file.ends_with("Cargo.toml") {
+                present.extend(file.parent().map(Path::to_owned));
+            }
+        }
+        present.retain(|it| it.is_dir() && !it.ends_with("target") && !it.ends_with("tests"));
+
+        let wrong: Vec<_> = listed.symmetric_difference(&present).collect();
+        assert!(
+            wrong.is_empty(),
+            "add or remove rows of {top}/README.md: {wrong:#?}"
+        );
+    }
+}
+
+#[test]
+fn each_manifest_says_why_it_is_a_package() {
+    let manifests = ["src", "models", "tests"].map(|top| files(top, "toml"));
+    for (path, text) in manifests.concat() {
+        let has_reason = text.starts_with("# A layer: ") || text.starts_with("# Saves time: ");
+        assert!(
+            has_reason || !path.ends_with("Cargo.toml"),
+            "begin {} with `# A layer: ` or `# Saves time: `, or merge it into another package",
+            path.display()
+        );
+    }
+}
+
+/// The gate builds the examples from a second manifest, in which a new one could be forgotten.
+#[test]
+fn the_workspace_has_every_target_of_the_examples() {
+    let targets = |package: &str| -> Vec<String> {
+        fs::read_to_string(root().join(package).join("Cargo.toml"))
+            .expect("the manifest can be read")
+            .lines()
+            .skip_while(|line| *line != "[[bin]]")
+            .filter(|line| line.starts_with("name = "))
+            .map(String::from)
+            .collect()
+    };
+    assert_eq!(targets("src/examples"), targets("src/examples"));
+}
+
+/// The gate names the suites that a plain `cargo test` leaves out, so a new one could be forgotten.
+#[test]
+fn every_suite_is_in_a_stage_of_the_gate() {
+    let stages = fs::read_dir(root().join(".ci/stages")).expect("the stages can be listed");
+    let mut scripts = String::new();
+    for stage in stages {
+        let path = stage.expect("an entry can be read").path();
+        scripts += &fs::read_to_string(path).expect("a stage can be read");
+    }
+    // These lines do not run a whole suite.
+    let is_partial = |line: &&str| {
+        ["#", "--no-run", "--ignored"]
+            .iter()
+            .any(|it| line.contains(it))
+    };
+    let commands = scripts.lines().filter(|line| !is_partial(line));
+    let words: Vec<&str> = commands.flat_map(str::split_whitespace).collect();
+    let mut manifests = ["src", "models", "tests"]
+        .map(|folder| files(folder, "toml"))
+        .concat();
+    let top = root().join("Cargo.toml");
+    let text = fs::read_to_string(&top).expect("the manifest can be read");
+    manifests.push((top, text));
+    let mut suites = 0;
+    for (path, text) in manifests {
+        for section in text.split("\n\n") {
+            if !section.contains("[[test]]") || !section.contains("\ntest = false") {
+                continue;
+            }
+            let name = section
+                .split("name = \"")
+                .nth(1)
+                .and_then(|rest| rest.split('"').next());
+            let name = name.expect("a suite has a name");
+            let is_run = words.windows(2).any(|pair| pair == ["--test", name]);
+            assert!(
+                is_run,
+                "add `--test {name}` of {} to a stage",
+                path.display()
+            );
+            suites += 1;
+        }
+    }
+    assert!(suites > 10, "suites are found");
+}
