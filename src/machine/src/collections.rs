@@ -52,6 +52,8 @@ use crate::NodeId;
 mod erased;
 mod map;
 mod seq;
+#[cfg(test)]
+mod testing;
 mod tree;
 
 pub use erased::Element;
@@ -286,3 +288,321 @@ impl Iterator for NodeSetIter {
 }
 
 impl ExactSizeIterator for NodeSetIter {}
+
+/// Tests the guarantees that the collections share, and `NodeSet`.
+#[cfg(test)]
+mod tests {
+    use alloc::collections::BTreeSet;
+    use alloc::string::{String, ToString};
+    use alloc::vec::Vec;
+    use core::cell::Cell;
+    use core::fmt::Debug;
+    use core::ops::Range;
+
+    use proptest::collection::vec;
+    use proptest::prelude::*;
+    use serde::de::DeserializeOwned;
+    use serde::de::value::{Error as ValueError, MapDeserializer, SeqDeserializer};
+    use serde::{Deserialize, Serialize};
+
+    use super::{Map, NodeSet, Seq};
+    use crate::collections::testing::{
+        assert_bytes_as, assert_coherent, assert_json_as, cases, decode, fed,
+    };
+    use crate::{NodeId, Value};
+
+    // Hashes.
+
+    #[test]
+    fn the_boundary_between_two_collections_is_hashed() {
+        let seq = |values: &[u64]| values.iter().copied().collect::<Seq<u64>>();
+        assert_ne!(fed(&(seq(&[7]), seq(&[]))), fed(&(seq(&[]), seq(&[7]))));
+        let map = |keys: &[u64]| {
+            keys.iter()
+                .map(|key| (*key, *key))
+                .collect::<Map<u64, u64>>()
+        };
+        assert_ne!(fed(&(map(&[7]), map(&[]))), fed(&(map(&[]), map(&[7]))));
+        let nested = |left: &[u64], right: &[u64]| [seq(left), seq(right)].into_iter().collect();
+        let left: Seq<_> = nested(&[7], &[]);
+        let right: Seq<_> = nested(&[], &[7]);
+        assert_ne!(fed(&left), fed(&right));
+        let nested =
+            |left: &[u64], right: &[u64]| [(1, map(left)), (2, map(right))].into_iter().collect();
+        let left: Map<_, _> = nested(&[7], &[]);
+        let right: Map<_, _> = nested(&[], &[7]);
+        assert_ne!(fed(&left), fed(&right));
+    }
+
+    #[test]
+    fn a_hash_begins_with_the_length_as_a_u64() {
+        for len in [0_u64, 1, 16, 17, 65] {
+            let seq: Seq<u64> = (0..len).collect();
+            assert_eq!(fed(&seq)[..8], len.to_ne_bytes());
+            let map: Map<u64, u8> = (0..len).map(|key| (key, 0)).collect();
+            assert_eq!(fed(&map)[..8], len.to_ne_bytes());
+        }
+    }
+
+    // Structural sharing.
+
+    thread_local! {
+        static COMPARISONS: Cell<usize> = const { Cell::new(0) };
+    }
+
+    /// A value that counts its comparisons.
+    #[derive(Clone, Debug)]
+    struct Counting(u64);
+
+    impl PartialEq for Counting {
+        fn eq(&self, other: &Self) -> bool {
+            COMPARISONS.set(COMPARISONS.get() + 1);
+            self.0 == other.0
+        }
+    }
+
+    impl Eq for Counting {}
+
+    /// True if two equal collections share their structure, so that no element is compared.
+    fn shares<T: PartialEq + Debug>(left: &T, right: &T) -> bool {
+        COMPARISONS.set(0);
+        assert_eq!(left, right);
+        COMPARISONS.get() == 0
+    }
+
+    #[test]
+    fn operations_without_effect_keep_a_large_collection_shared() {
+        let map: Map<u8, Counting> = (0..100).map(|key| (key, Counting(0))).collect();
+        let mut same = map.clone();
+        assert_eq!(same.remove(&200), None);
+        assert_eq!(same.get_mut(&200), None);
+        same.retain(|_, _| true);
+        same.merge_left(&map);
+        same.merge_with(&map, |_, theirs| theirs.clone());
+        assert!(shares(&map, &same));
+        same.insert(0, Counting(0));
+        assert!(!shares(&map, &same));
+
+        let map: Map<u16, Counting> = (0..9_000).map(|key| (key, Counting(0))).collect();
+        let mut newer = map.clone();
+        newer.insert(4_000, Counting(1));
+        COMPARISONS.set(0);
+        assert!(newer.changed_since(&map).map(|(key, _)| *key).eq([4_000]));
+        assert!(
+            COMPARISONS.get() < 300,
+            "only the nodes on the path to the key are compared"
+        );
+
+        for len in [60, 300] {
+            let seq: Seq<Counting> = (0..len).map(|_| Counting(0)).collect();
+            let mut same = seq.clone();
+            same.truncate(len);
+            same.retain(|_| true);
+            assert!(shares(&seq, &same));
+            same.pop_back();
+            same.push(Counting(0));
+            assert!(!shares(&seq, &same));
+        }
+    }
+
+    #[test]
+    fn the_difference_of_two_large_versions_is_found_without_comparing_the_shared_rest() {
+        let map: Map<u16, Counting> = (0..9_000).map(|key| (key, Counting(0))).collect();
+        let mut newer = map.clone();
+        newer.remove(&4_000);
+        COMPARISONS.set(0);
+        assert!(newer.removed_since(&map).eq([&4_000]));
+        assert!(COMPARISONS.get() < 300);
+
+        let mut log: Seq<Counting> = (0..9_000).map(|_| Counting(0)).collect();
+        for _ in 0..100 {
+            log.pop_front();
+            let mut longer = log.clone();
+            longer.push(Counting(0));
+            let mut other = log.clone();
+            other.truncate(log.len() - 150);
+            other.extend((0..300).map(|_| Counting(1)));
+            COMPARISONS.set(0);
+            assert_eq!(longer.shared_prefix(&log), log.len());
+            assert_eq!(other.shared_prefix(&longer), log.len() - 150);
+            assert!(COMPARISONS.get() < 500, "{}", COMPARISONS.get());
+            log = longer;
+        }
+    }
+
+    // Decoding.
+
+    /// The length 2,000 in the encoding of postcard: more elements than any input here has.
+    const CLAIMED_LENGTH: [u8; 2] = [0xd0, 0x0f];
+
+    #[test]
+    fn a_length_beyond_the_input_is_refused() {
+        fn refuses<T: DeserializeOwned>(before: &[u8]) {
+            for after in [&[] as &[u8], &[1, 2, 3], &[0; 999]] {
+                let bytes = [before, &CLAIMED_LENGTH, after].concat();
+                assert!(postcard::from_bytes::<T>(&bytes).is_err());
+            }
+        }
+        refuses::<Seq<u64>>(&[]);
+        refuses::<Map<u64, u64>>(&[]);
+        refuses::<Seq<Seq<u64>>>(&[1]);
+        refuses::<Seq<Map<u64, u64>>>(&[1]);
+        refuses::<Map<u64, Seq<u64>>>(&[1, 7]);
+        refuses::<Map<u64, Map<u64, u64>>>(&[1, 7]);
+    }
+
+    /// An iterator that fails the test if its length is asked for: code that never asks cannot
+    /// reserve by it.
+    struct NoHint(Range<u8>);
+
+    impl Iterator for NoHint {
+        type Item = u8;
+
+        fn next(&mut self) -> Option<u8> {
+            self.0.next()
+        }
+
+        fn size_hint(&self) -> (usize, Option<usize>) {
+            panic!("a claimed length must not be trusted")
+        }
+    }
+
+    #[test]
+    fn a_claimed_length_is_never_read() {
+        let seq: Seq<u8> = (0..3).collect();
+        assert_eq!(NoHint(0..3).collect::<Seq<_>>(), seq);
+        let source = SeqDeserializer::<_, ValueError>::new(NoHint(0..3));
+        assert_eq!(Seq::deserialize(source).unwrap(), seq);
+        let map: Map<u8, u8> = (0..3).map(|key| (key, key)).collect();
+        let entries = || NoHint(0..3).map(|key| (key, key));
+        assert_eq!(entries().collect::<Map<_, _>>(), map);
+        let source = MapDeserializer::<_, ValueError>::new(entries());
+        assert_eq!(Map::deserialize(source).unwrap(), map);
+    }
+
+    #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+    enum Message {
+        Log(Seq<u16>),
+        Logs(Map<NodeId, Seq<String>>),
+        Votes {
+            votes: NodeSet,
+            table: Map<u8, Map<u8, bool>>,
+        },
+    }
+
+    proptest! {
+        #![proptest_config(cases(4_000))]
+
+        #[test]
+        fn arbitrary_bytes_are_decoded_or_refused(
+            mut bytes in vec(0_u8..6, 0..40),
+            noise: [u8; 4],
+        ) {
+            decode::<Message>(&bytes);
+            for (index, byte) in noise.into_iter().enumerate() {
+                let at = bytes.len() * index / noise.len();
+                bytes.insert(at, byte);
+            }
+            decode::<Message>(&bytes);
+            decode::<Seq<Map<u8, u8>>>(&bytes);
+            decode::<Map<u16, NodeSet>>(&bytes);
+            let _ = serde_json::from_slice::<Message>(&bytes);
+        }
+    }
+
+    #[test]
+    fn all_three_are_allowed_in_states_and_messages() {
+        fn is_a_value<T: Value>() {}
+        is_a_value::<Message>();
+        is_a_value::<Seq<Map<NodeId, Seq<NodeSet>>>>();
+    }
+
+    // NodeSet.
+
+    /// Ids below 64, which a set can hold, and larger ones.
+    fn node() -> impl Strategy<Value = NodeId> {
+        let id =
+            prop_oneof![4 => 0_u64..64, 1 => 60_u64..70, 1 => any::<u64>(), 1 => Just(u64::MAX)];
+        id.prop_map(NodeId)
+    }
+
+    /// The nodes that a set can hold.
+    fn members(nodes: &[NodeId]) -> BTreeSet<NodeId> {
+        nodes.iter().copied().filter(|node| node.0 < 64).collect()
+    }
+
+    proptest! {
+        #![proptest_config(cases(1_000))]
+
+        #[test]
+        fn a_node_set_is_a_set_of_ids_below_64(ops in vec((any::<bool>(), node()), 0..60)) {
+            let mut set = NodeSet::EMPTY;
+            let mut model = BTreeSet::new();
+            for (insert, node) in ops {
+                if insert {
+                    prop_assert_eq!(set.insert(node), node.0 < 64 && model.insert(node));
+                } else {
+                    prop_assert_eq!(set.remove(node), model.remove(&node));
+                }
+                prop_assert_eq!(set.contains(node), model.contains(&node));
+                prop_assert_eq!(set.len(), model.len());
+                prop_assert_eq!(set.iter().len(), model.len());
+                prop_assert_eq!(set.is_empty(), model.is_empty());
+                prop_assert!(set.into_iter().eq(model.iter().copied()));
+            }
+            prop_assert_eq!(set, model.into_iter().collect());
+        }
+
+        #[test]
+        fn node_sets_combine_as_btree_sets_do(
+            left in vec(node(), 0..40),
+            right in vec(node(), 0..40),
+        ) {
+            let set = |nodes: &[NodeId]| nodes.iter().copied().collect::<NodeSet>();
+            let ours = set(&left);
+            let theirs = set(&right);
+            let left = members(&left);
+            let right = members(&right);
+            prop_assert!(ours.iter().eq(left.iter().copied()));
+            prop_assert!(ours.union(theirs).iter().eq(left.union(&right).copied()));
+            prop_assert!(ours.intersection(theirs).iter().eq(left.intersection(&right).copied()));
+            prop_assert!(ours.difference(theirs).iter().eq(left.difference(&right).copied()));
+            prop_assert_eq!(ours.is_subset(theirs), left.is_subset(&right));
+            prop_assert!(ours.intersection(theirs).is_subset(theirs));
+            prop_assert_eq!(ours.is_disjoint(theirs), left.is_disjoint(&right));
+            prop_assert_eq!(ours == theirs, left == right);
+            let word = left.iter().fold(0, |word, node| word | 1_u64 << node.0);
+            // A word on the wire, and a list where people read it.
+            assert_bytes_as(&ours, &word);
+            assert_json_as(&ours, &left);
+            assert_coherent(&ours, &theirs);
+            let text: Vec<String> = left.iter().map(NodeId::to_string).collect();
+            let expected = format!("{{{0}}} {{{0}}}", text.join(", "));
+            prop_assert_eq!(format!("{ours:?} {ours}"), expected);
+        }
+    }
+
+    #[test]
+    fn an_id_from_64_on_is_never_in_a_node_set() {
+        let mut set = NodeSet::first(64);
+        for node in [64, 65, 127, 128, 1 << 32, u64::MAX].map(NodeId) {
+            assert!(!set.contains(node) && !set.insert(node) && !set.remove(node));
+        }
+        assert_eq!(set, NodeSet::first(usize::MAX));
+        assert_eq!((set.len(), set.iter().last()), (64, Some(NodeId(63))));
+    }
+
+    #[test]
+    fn any_two_majorities_intersect() {
+        for count in 0..70 {
+            let set = NodeSet::first(count);
+            assert!(set.iter().eq((0..count.min(64) as u64).map(NodeId)));
+            assert!(2 * set.majority() > set.len() && 2 * (set.majority() - 1) <= set.len());
+        }
+        assert_eq!(NodeSet::EMPTY.majority(), 1);
+        assert_eq!(
+            format!("{:#?} {}", NodeSet::first(3), NodeSet::EMPTY),
+            "{n0, n1, n2} {}"
+        );
+    }
+}

@@ -168,3 +168,31 @@ impl<'de> Deserialize<'de> for Quorums {
             .map_err(serde::de::Error::custom)
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn quorums_that_do_not_intersect_are_refused() {
+        let members = NodeSet::first(3);
+        let refused = Quorums::new(members, 1, 2);
+        let disjoint = QuorumError::Disjoint {
+            read: 1,
+            write: 2,
+            members: 3,
+        };
+        assert_eq!(refused, Err(disjoint));
+        assert_eq!(Quorums::new(members, 0, 3), Err(QuorumError::Empty));
+        let too_large = QuorumError::TooLarge {
+            size: 4,
+            members: 3,
+        };
+        assert_eq!(Quorums::new(members, 1, 4), Err(too_large));
+        assert_eq!(
+            Quorums::majority(NodeSet::EMPTY),
+            Err(QuorumError::NoMembers)
+        );
+        assert!(Quorums::majority(members).is_ok());
+    }
+}

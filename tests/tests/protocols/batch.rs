@@ -52,13 +52,6 @@ fn lingers(outputs: &[Output<Batch>]) -> usize {
 }
 
 #[test]
-fn the_linger_time_can_be_set_by_name() {
-    let mut machine = Batch::new(NodeId(0), NodeSet::first(2));
-    let timeouts = machine.timeouts_by_name();
-    assert!(timeouts.iter().any(|it| it.name == "linger_ms"));
-}
-
-#[test]
 fn a_batch_is_sent_when_it_has_enough_items() {
     let outputs = run([call(0, "a"), call(1, "b"), call(2, "c")]);
     assert_eq!(batches(&outputs), [(1, 3)]);

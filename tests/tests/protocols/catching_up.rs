@@ -209,7 +209,7 @@ fn gossip() {
 }
 
 #[test]
-#[ignore = "long: `cargo test-long` runs it"]
+#[ignore = "slow"]
 fn sync() {
     let mut store = Store::new(
         3,
@@ -235,7 +235,7 @@ fn cell_count(state: &State<Rebalance>) -> u64 {
 }
 
 #[test]
-#[ignore = "long: `cargo test-long` runs it"]
+#[ignore = "slow"]
 fn database_with_last_write_wins() {
     let write = |id| {
         let context = CallContext::LastWriteWins {
@@ -248,7 +248,7 @@ fn database_with_last_write_wins() {
 }
 
 #[test]
-#[ignore = "long: `cargo test-long` runs it"]
+#[ignore = "slow"]
 fn database_with_agreement() {
     let write = |id| {
         let context = CallContext::Agreed {

@@ -13,7 +13,7 @@ use quorate_protocols::values::clock::{Relation, Vector};
 use crate::prelude::*;
 
 #[test]
-#[ignore = "long: `cargo test-long` runs it"]
+#[ignore = "slow"]
 fn causal_broadcast_has_the_published_counts_of_states() {
     let states = |world: &AnyWorld| {
         let outcome = search(world, Options::default(), &mut ignore_progress);

@@ -32,13 +32,14 @@ fn every_protocol_page_says_what_it_guarantees() {
         "**Assumes.**",
         "**Leaves out.**",
     ];
-    let sources = [sources("src/protocols"), sources("src/papers")].concat();
+    let sources = [sources("src/protocols/src"), sources("src/papers")].concat();
     for protocol in quorate_models::registry() {
         let file = match protocol.name {
-            name if name.ends_with("_paper") => format!("papers/{}.rs", name.replace("_paper", "")),
-            name @ ("cap" | "store") => format!("papers/{name}.rs"),
+            name if name.ends_with("_paper") => {
+                format!("papers/src/{}.rs", name.replace("_paper", ""))
+            }
+            name @ ("cap" | "store") => format!("papers/src/{name}.rs"),
             "commit" => "two_phase_commit.rs".to_owned(),
-            "membership" => "membership/lib.rs".to_owned(),
             name => format!("{name}.rs"),
         };
         let found = sources.iter().find(|(path, _)| path.ends_with(&file));

@@ -1,11 +1,10 @@
-//! The database: the contract of every machine, and its consistency levels.
+//! The database: the contract of every machine.
 
 use quorate_machine::{NodeId, NodeSet};
 use quorate_protocols::storage::database::{
-    Conflicts, Database, Hints, Level, Limits, Placement, Promises, QuorumMode, ReadRepair,
-    Timeouts, Tombstones, Turns, moment,
+    Conflicts, Database, Hints, Limits, Placement, Promises, QuorumMode, ReadRepair, Timeouts,
+    Tombstones, Turns,
 };
-use quorate_protocols::values::clock::HybridTime;
 use quorate_protocols::values::merkle::keyed::Shape;
 
 mod batches;
@@ -23,35 +22,6 @@ mod upkeep;
 use strategies::{ballot_message, call, replica_message, timer};
 
 use crate::prelude::*;
-
-#[test]
-fn an_unknown_level_is_an_error() {
-    let error = "QOURUM".parse::<Level>().expect_err("no level");
-    let text = error.to_string();
-    assert!(
-        text.contains("QOURUM") && text.contains("ONE TWO QUORUM ALL"),
-        "{text}"
-    );
-    for level in [Level::One, Level::Two, Level::Quorum, Level::All] {
-        assert_eq!(level.to_string().parse(), Ok(level));
-    }
-}
-
-#[test]
-fn levels_count_from_the_replication_factor() {
-    let needed = |factor| {
-        [Level::One, Level::Two, Level::Quorum, Level::All].map(|level: Level| level.needed(factor))
-    };
-    assert_eq!(needed(1), [1, 2, 1, 1]);
-    assert_eq!(needed(3), [1, 2, 2, 3]);
-    assert_eq!(needed(5), [1, 2, 3, 5]);
-}
-
-#[test]
-fn moments_tell_apart_the_stamps_of_one_millisecond() {
-    let at = |physical, counter| moment(HybridTime { physical, counter });
-    assert!(at(1, 0) < at(1, 1) && at(1, 1) < at(2, 0));
-}
 
 fn one_move() -> impl Strategy<Value = Move<Database>> {
     let message = prop_oneof![replica_message(), ballot_message()];

@@ -1,7 +1,6 @@
-//! Failure detectors: the contract of every machine, and φ against the published values.
+//! Failure detectors: the contract of every machine, and single steps.
 
 use quorate_machine::{Input, Machine, NodeId, NodeSet, Output, State, boot};
-use quorate_protocols::membership::detector::phi::{Arrivals, SAMPLES_MAX, phi};
 use quorate_protocols::membership::detector::{
     Call, Detector, Durable, Event, Message, Timer, Verdict,
 };
@@ -108,58 +107,6 @@ fn a_node_that_lost_its_disk_continues_above_its_known_incarnation() {
     assert_eq!(boot(&node(), state.durable).state.volatile.incarnation, 7);
 }
 
-/// Mean 1,000, deviation 100, as published; each within 0.1.
-#[test]
-fn phi_agrees_with_the_published_table() {
-    for (silence, expected) in [
-        (0, 0),
-        (500, 100),
-        (1_000, 300),
-        (1_200, 1_600),
-        (1_400, 4_700),
-        (1_600, 10_800),
-    ] {
-        let found = phi(silence, 1_000, 100);
-        assert!(found.abs_diff(expected) <= 100, "{silence}: {found}");
-    }
-}
-
-#[test]
-fn phi_of_regular_heartbeats_rises_fast_and_of_irregular_ones_slowly() {
-    let mut regular = Arrivals::guess(1_000);
-    let mut irregular = Arrivals::guess(1_000);
-    for turn in 0..SAMPLES_MAX {
-        regular.record(1_000);
-        irregular.record(if turn % 2 == 0 { 600 } else { 1_400 });
-    }
-    assert_eq!((regular.mean_ms(), regular.deviation_ms()), (1_000, 0));
-    assert_eq!(
-        (irregular.mean_ms(), irregular.deviation_ms()),
-        (1_000, 400)
-    );
-    assert!(regular.phi(1_500, 50) > 10_000);
-    assert!(irregular.phi(1_500, 50) < 1_000);
-}
-
-/// Before the first heartbeat the guessed interval counts.
-#[test]
-fn the_first_silence_is_compared_with_a_guess() {
-    let guess = Arrivals::guess(1_000);
-    assert_eq!((guess.mean_ms(), guess.deviation_ms()), (1_000, 250));
-    assert!(guess.phi(1_000, 0) < 1_000);
-    assert!(guess.phi(5_000, 0) > 8_000);
-    assert_eq!(Arrivals::default().phi(0, 0), 300);
-}
-
-/// Phi by floating-point arithmetic.
-#[expect(clippy::cast_precision_loss, reason = "a few thousand milliseconds")]
-fn phi_by_floats(silence: u64, mean: u64, deviation: u64) -> f64 {
-    let y = (silence as f64 - mean as f64) / deviation as f64;
-    let x = y * (1.597_6 + 0.070_566 * y * y);
-    // log10(1 + e^x), without an infinite e^x.
-    (x.max(0.0) + (-x.abs()).exp().ln_1p()) / core::f64::consts::LN_10
-}
-
 fn one_move() -> impl Strategy<Value = Move<Detector>> {
     let call = any_of! { Call::Suspects { call_id } };
     let incarnation = || prop_oneof![8 => 0..3_u64, 1 => any::<u64>()];
@@ -180,42 +127,5 @@ proptest! {
     ) {
         let machine = Detector { me: NodeId(me), members: NodeSet::first(members), ..node() };
         contract::check(&machine, moves);
-    }
-
-    #[test]
-    fn phi_agrees_with_floating_point_arithmetic(
-        silence in 0..20_000_u64,
-        mean in 1..10_000_u64,
-        deviation in 50..2_000_u64,
-    ) {
-        let expected = phi_by_floats(silence, mean, deviation);
-        #[expect(clippy::cast_precision_loss, reason = "it is compared within a hundredth")]
-        let found = phi(silence, mean, deviation) as f64 / 1_000.0;
-        let allowed = 0.01 + expected * 0.001;
-        prop_assert!((found - expected).abs() <= allowed, "{found} for {expected}");
-    }
-
-    #[test]
-    fn phi_never_falls_as_the_silence_grows(
-        silence in any::<u64>(),
-        more in any::<u64>(),
-        mean in any::<u64>(),
-        deviation in any::<u64>(),
-    ) {
-        let later = silence.saturating_add(more);
-        prop_assert!(phi(silence, mean, deviation) <= phi(later, mean, deviation));
-    }
-
-    #[test]
-    fn arrivals_are_bounded_and_never_panic(
-        intervals in vec(any::<u32>(), 0..200),
-        guess in any::<u32>(),
-    ) {
-        let mut arrivals = Arrivals::guess(guess);
-        for interval in intervals {
-            arrivals.record(interval);
-        }
-        let _ = arrivals.phi(u64::MAX, 0);
-        prop_assert!(u32::try_from(arrivals.deviation_ms()).is_ok());
     }
 }

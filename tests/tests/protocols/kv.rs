@@ -5,7 +5,7 @@ use proptest::prelude::*;
 use quorate_checker::histories::Specification as _;
 use quorate_machine::Map;
 use quorate_models::common::kv::OneStore;
-use quorate_protocols::values::kv::{Digest, Operation, Record, Records, Reply, RequestId, Seen};
+use quorate_protocols::values::kv::{Operation, Record, Records, Reply, RequestId, Seen};
 
 pub(crate) mod strategies;
 
@@ -149,21 +149,6 @@ proptest! {
     }
 }
 
-/// No client made an id of the future. If the store accepted one, its command could take effect
-/// twice.
-#[test]
-fn an_id_of_the_future_is_refused() {
-    let records: Records<u64> = Records::default();
-    let request_id = RequestId {
-        client: 1,
-        serial: 1,
-        since: 5,
-    };
-    let operation = Operation::Get { key: "x".into() };
-    assert_eq!(records.look(&1, request_id, &operation, 5), Seen::Forgotten);
-    assert_eq!(records.look(&1, request_id, &operation, 6), Seen::Fresh);
-}
-
 /// Values at the edges of what counts as a number.
 const NEARLY_NUMBERS: &str = "[-+ 0]?(0|1|x|9223372036854775807|9223372036854775808)?";
 
@@ -181,62 +166,5 @@ proptest! {
             prop_assert_eq!(operation.execute(&mut values), reply);
             prop_assert_eq!(&values, &expected);
         }
-    }
-
-    /// The commands of one batch of PBFT share a moment, so their records expire together.
-    #[test]
-    fn a_command_whose_record_has_expired_with_its_moment_is_not_executed_again(
-        clients_max in 1..4_usize,
-        commands_per_moment in 1..5_usize,
-        clients in vec(0..5_u64, 0..20),
-    ) {
-        let operation = Operation::Get { key: "x".into() };
-        let mut records: Records<u64> = Records::default();
-        let mut executed = Vec::new();
-        for (moment, batch) in (1..).zip(clients.chunks(commands_per_moment)) {
-            for &client in batch {
-                let serial = executed.len() as u64;
-                let request_id = RequestId { client, serial, since: moment - 1 };
-                if records.look(&client, request_id, &operation, moment) == Seen::Fresh {
-                    records.record(client, record(serial, moment), clients_max);
-                    executed.push(request_id);
-                }
-                prop_assert!(records.len() <= clients_max);
-                for earlier in &executed {
-                    let seen = records.look(&earlier.client, *earlier, &operation, moment);
-                    prop_assert_ne!(seen, Seen::Fresh);
-                }
-            }
-        }
-    }
-
-    /// A state transfer or a journal delivers records and expiries in any order.
-    #[test]
-    fn records_and_expiries_commute(
-        moments in vec(1..5_u64, 0..4),
-        forgotten in 0..5_u64,
-        place in 0..4_u64,
-    ) {
-        let mut records: Records<u64> = Records::default();
-        for (client, moment) in (0..).zip(&moments) {
-            if client == place {
-                records.forget(forgotten);
-            }
-            records.insert(client, record(1, *moment));
-        }
-        records.forget(forgotten);
-        records.forget(0);
-        let kept = records.range(..).map(|(_, record)| record.moment);
-        prop_assert!(kept.eq(moments.into_iter().filter(|moment| *moment > forgotten)));
-        prop_assert_eq!(records.forgotten(), forgotten);
-    }
-}
-
-fn record(serial: u64, moment: u64) -> Record {
-    Record {
-        serial,
-        digest: Digest(0),
-        reply: Reply::Done,
-        moment,
     }
 }

@@ -122,7 +122,7 @@ fn writes_are_everywhere_two_seconds_after_a_partition() {
 }
 
 #[test]
-#[ignore = "long: `cargo test-long` runs it"]
+#[ignore = "slow"]
 fn writes_reach_1000_members_despite_loss() {
     let mut group = gossip(1_000, 0);
     group.faults.lost_percent = 20;
@@ -131,7 +131,7 @@ fn writes_reach_1000_members_despite_loss() {
 }
 
 #[test]
-#[ignore = "long: `cargo test-long` runs it"]
+#[ignore = "slow"]
 fn the_survivors_of_1000_members_learn_every_write_from_few_peers_when_half_are_dead() {
     let mut group = gossip(1_000, 0);
     group.faults.lost_percent = 5;
@@ -166,7 +166,7 @@ fn has_false_death(events: &[(NodeId, Event)], dead: &[NodeId]) -> bool {
 }
 
 #[test]
-#[ignore = "long: `cargo test-long` runs it"]
+#[ignore = "slow"]
 fn all_of_1000_members_learn_of_a_death_from_few_peers() {
     let mut group = swim(1_000, 0);
     let dead = kill(&mut group, 1);
@@ -177,7 +177,7 @@ fn all_of_1000_members_learn_of_a_death_from_few_peers() {
 }
 
 #[test]
-#[ignore = "long: `cargo test-long` runs it"]
+#[ignore = "slow"]
 fn partial_views_recover_from_a_partition_and_the_death_of_half() {
     let mut group = swim(100, 0);
     split(&mut group, 50);
@@ -193,7 +193,7 @@ fn partial_views_recover_from_a_partition_and_the_death_of_half() {
 
 /// The two survivors have no helper, so a tenth of their probes fail.
 #[test]
-#[ignore = "long: `cargo test-long` runs it"]
+#[ignore = "slow"]
 fn of_three_members_no_survivor_is_held_dead() {
     for seed in 0..2_000 {
         let mut group = swim(3, seed);

@@ -1,9 +1,8 @@
-//! Merkle trees as values, against the definitions of RFC 9162, the tests of Certificate
-//! Transparency and `ct_merkle`.
+//! Merkle trees as values, against the definitions of RFC 9162 in the models.
 
 use std::collections::BTreeSet;
 
-use quorate_machine::{Input, NodeId, NodeSet, Seq};
+use quorate_machine::{Input, NodeId, NodeSet};
 use quorate_models::values::merkle::follower::{self, Follower, FollowerRules, Role};
 use quorate_models::values::merkle::specification::{self, included_root, list, lists, roots};
 use quorate_models::values::merkle::symbolic_hash::{SymbolicHash, Term, joined};
@@ -12,8 +11,6 @@ use quorate_protocols::values::merkle::{
 };
 
 use crate::prelude::*;
-
-mod keyed;
 
 // Every small tree.
 
@@ -128,7 +125,7 @@ fn crafted() -> String {
 }
 
 #[test]
-#[ignore = "long: `cargo test-long` runs it"]
+#[ignore = "slow"]
 fn the_only_inclusion_proofs_accepted_are_those_of_the_log() {
     let digests = subterms();
     let crafted = crafted();
@@ -160,7 +157,7 @@ fn the_only_inclusion_proofs_accepted_are_those_of_the_log() {
 }
 
 #[test]
-#[ignore = "long: `cargo test-long` runs it"]
+#[ignore = "slow"]
 fn the_only_consistency_proofs_accepted_are_those_of_the_log() {
     let digests = subterms();
     let newest: usize = 5 + usize::from(std::env::var_os("DEEP").is_some());
@@ -313,174 +310,7 @@ fn each_refusal_gives_the_reason() {
     assert_eq!(verify(&then, &now), Err(Refusal::WrongOlderRoot));
 }
 
-#[test]
-fn invalid_logs_are_not_decoded() {
-    let decode = |levels: &[&[u8]]| {
-        let levels: Vec<Seq<u8>> = levels
-            .iter()
-            .map(|it| it.iter().copied().collect())
-            .collect();
-        let bytes = postcard::to_stdvec(&levels).expect("levels can be written");
-        postcard::from_bytes::<Log<u8>>(&bytes).ok()
-    };
-    assert_eq!(decode(&[]), Some(Log::new()));
-    assert!(decode(&[&[1]]).is_some());
-    assert!(decode(&[&[1, 2, 3], &[4]]).is_some());
-    assert_eq!(decode(&[&[]]), None);
-    assert_eq!(decode(&[&[1, 2]]), None);
-    assert_eq!(decode(&[&[1, 2, 3], &[4, 5]]), None);
-    assert_eq!(decode(&[&[1, 2, 3], &[4], &[]]), None);
-}
-
 // SHA-256.
-
-fn hex(text: &str) -> Vec<u8> {
-    let digits = text.as_bytes().chunks(2);
-    let byte = |pair| u8::from_str_radix(std::str::from_utf8(pair).expect("it is ASCII"), 16);
-    digits
-        .map(|pair| byte(pair).expect("it is hexadecimal"))
-        .collect()
-}
-
-fn digest(text: &str) -> Sha256Digest {
-    Sha256Digest(hex(text).try_into().expect("a digest has 32 bytes"))
-}
-
-/// The log in the tests of Certificate Transparency.
-fn reference_log() -> (Vec<Vec<u8>>, Log<Sha256Digest>) {
-    let entries = [
-        "",
-        "00",
-        "10",
-        "2021",
-        "3031",
-        "40414243",
-        "5051525354555657",
-        "606162636465666768696a6b6c6d6e6f",
-    ];
-    let entries: Vec<Vec<u8>> = entries.into_iter().map(hex).collect();
-    let mut log = Log::new();
-    for entry in &entries {
-        log.append(&Sha256, entry);
-    }
-    (entries, log)
-}
-
-#[test]
-fn the_roots_are_those_of_certificate_transparency() {
-    let (_, log) = reference_log();
-    let roots = [
-        "e3b0c44298fc1c149afbf4c8996fb92427ae41e4649b934ca495991b7852b855",
-        "6e340b9cffb37a989ca544e6bb780a2c78901d3fb33738768511a30617afa01d",
-        "fac54203e7cc696cf0dfcb42c92a1d9dbaf70ad9e621f4bd8d98662f00e3c125",
-        "aeb6bcfe274b70a14fb067a5e5578264db0fa9b51af5e0ba159158f329e06e77",
-        "d37ee418976dd95753c1c73862b9398fa2a2cf9b4ff0fdfe8b30cd95209614b7",
-        "4e3bbb1f7b478dcfe71fb631631519a3bca12c9aefca1612bfce4c13a86264d4",
-        "76e67dadbcdf1e10e1b74ddc608abd2f98dfb16fbce75277b5232a127f2087ef",
-        "ddb89be403809e325750d3d263cd78929c2942b7942a34b77e122c9594a74c8c",
-        "5dc9da79a70659a9ad559cb701ded9a2ab9d823aad2f4960cfe370eff4604328",
-    ];
-    for (size, root) in (0..).zip(roots) {
-        let root = digest(root);
-        assert_eq!(log.head(&Sha256, size), Some(Head { size, root }));
-    }
-}
-
-#[test]
-fn the_proofs_are_those_of_certificate_transparency() {
-    let (entries, log) = reference_log();
-    let second = "96a296d224f285c67bee93c30f8a309157f0daa35dc5b87e410b78630a09cfc7";
-    let fifth = "bc1a0643b12e4d2d7c77918f44e0f4f79a838b6cf9ec5b5c283e1f4d88599e6b";
-    let first_two = "fac54203e7cc696cf0dfcb42c92a1d9dbaf70ad9e621f4bd8d98662f00e3c125";
-    let second_two = "5f083f0a1a33ca076a95279832580db3e0ef4584bdff1f54c8a360f50de3031e";
-    let third_two = "0ebc5d3437fbe2db158b9f126a1d118e308181031d0a949f8dededebc558ef6a";
-    let last_two = "ca854ea128ed050b41b35ffc1b87b8eb2bde461e9e3b5596ece6b9d5975a0ae0";
-    let first_four = "d37ee418976dd95753c1c73862b9398fa2a2cf9b4ff0fdfe8b30cd95209614b7";
-    let last_four = "6b47aaf29ee3c2af9af889bc1fb9254dabd31177f16232dd6aab035ca39bf6e4";
-    let first = "6e340b9cffb37a989ca544e6bb780a2c78901d3fb33738768511a30617afa01d";
-    let of = |path: &[&str]| -> Vec<Sha256Digest> { path.iter().map(|it| digest(it)).collect() };
-    let head = |size| log.head(&Sha256, size).expect("the log has eight");
-
-    let paths: [(u64, u64, &[&str]); 5] = [
-        (0, 1, &[]),
-        (0, 8, &[second, second_two, last_four]),
-        (5, 8, &[fifth, last_two, first_four]),
-        (2, 3, &[first_two]),
-        (1, 5, &[first, second_two, fifth]),
-    ];
-    for (at, size, path) in paths {
-        let proof = Inclusion(of(path));
-        assert_eq!(log.inclusion(&Sha256, at, size), Some(proof.clone()));
-        let verdict = proof.verify(&Sha256, &entries[index(at)], at, &head(size));
-        assert_eq!(verdict, Ok(()));
-    }
-    let proofs: [(u64, u64, &[&str]); 4] = [
-        (1, 1, &[]),
-        (1, 8, &[second, second_two, last_four]),
-        (6, 8, &[third_two, last_two, first_four]),
-        (2, 5, &[second_two, fifth]),
-    ];
-    for (older, newer, proof) in proofs {
-        let proof = Consistency(of(proof));
-        assert_eq!(log.consistency(&Sha256, older, newer), Some(proof.clone()));
-        let verdict = proof.verify(&Sha256, &head(older), &head(newer));
-        assert_eq!(verdict, Ok(()));
-    }
-}
-
-type Theirs = ct_merkle::mem_backed_tree::MemoryBackedTree<sha2::Sha256, Vec<u8>>;
-type TheirRoot = ct_merkle::RootHash<sha2::Sha256>;
-type TheirPath = ct_merkle::InclusionProof<sha2::Sha256>;
-type TheirProof = ct_merkle::ConsistencyProof<sha2::Sha256>;
-
-/// A proof in the encoding of `ct_merkle`.
-fn bytes(digests: &[Sha256Digest]) -> Vec<u8> {
-    digests.iter().flat_map(|digest| digest.0).collect()
-}
-
-fn their_root(head: &Head<Sha256Digest>) -> TheirRoot {
-    TheirRoot::new(head.root.0.into(), head.size)
-}
-
-/// One change of a proof.
-#[derive(Clone, Debug)]
-enum Damage {
-    None,
-    Dropped(usize),
-    Doubled(usize),
-    Swapped(usize),
-    Changed(usize),
-}
-
-fn damage() -> impl Strategy<Value = Damage> {
-    any_of! {
-        Damage::None,
-        Damage::Dropped(0..20_usize),
-        Damage::Doubled(0..20_usize),
-        Damage::Swapped(0..20_usize),
-        Damage::Changed(0..20_usize),
-    }
-}
-
-fn damaged(mut path: Vec<Sha256Digest>, damage: &Damage) -> Vec<Sha256Digest> {
-    let len = path.len();
-    if len == 0 {
-        if let Damage::Doubled(_) = damage {
-            path.push(Sha256Digest([0; 32]));
-        }
-        return path;
-    }
-    match damage {
-        Damage::None => {}
-        Damage::Dropped(at) => {
-            path.remove(at % len);
-        }
-        Damage::Doubled(at) => path.insert(at % len, path[at % len]),
-        Damage::Swapped(at) => path.swap(at % len, (at + 1) % len),
-        Damage::Changed(at) => path[at % len].0[31] ^= 1,
-    }
-    path
-}
 
 fn sized(size: u64) -> Sha256Digest {
     let mut bytes = [0; 32];
@@ -517,51 +347,6 @@ fn one_move() -> impl Strategy<Value = Move<Follower>> {
 
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(128))]
-
-    #[test]
-    fn roots_and_proofs_are_those_of_ct_merkle(
-        entries in vec(vec(any::<u8>(), 0..4), 1..70),
-        at in any::<prop::sample::Index>(),
-        older in any::<prop::sample::Index>(),
-        damage in damage(),
-    ) {
-        let mut ours = Log::new();
-        let mut theirs = Theirs::new();
-        for entry in &entries {
-            ours.append(&Sha256, entry);
-            theirs.push(entry.clone());
-        }
-        let size = ours.len();
-        let head = ours.head(&Sha256, size).expect("the log has that size");
-        let root = theirs.root();
-        prop_assert_eq!(&root.as_bytes()[..], &head.root.0[..]);
-
-        let at = at.index(entries.len());
-        let path = ours.inclusion(&Sha256, at as u64, size).expect("the entry exists");
-        let given = theirs.prove_inclusion(at);
-        prop_assert_eq!(given.as_bytes(), &bytes(&path.0)[..]);
-        prop_assert_eq!(path.verify(&Sha256, &entries[at], at as u64, &head), Ok(()));
-
-        let older = older.index(entries.len()) + 1;
-        let proof = ours.consistency(&Sha256, older as u64, size).expect("the log had that size");
-        let then = ours.head(&Sha256, older as u64).expect("the log had that size");
-        let added = entries.len() - older;
-        let given = theirs.prove_consistency(added);
-        prop_assert_eq!(given.as_bytes(), &bytes(&proof.0)[..]);
-        prop_assert_eq!(proof.verify(&Sha256, &then, &head), Ok(()));
-
-        // Both refuse the same damaged proofs.
-        let path = damaged(path.0, &damage);
-        let theirs = TheirPath::from_bytes(bytes(&path));
-        let verdict = their_root(&head).verify_inclusion(&entries[at], at as u64, &theirs);
-        let ours = Inclusion(path).verify(&Sha256, &entries[at], at as u64, &head);
-        prop_assert_eq!(ours.is_ok(), verdict.is_ok());
-        let proof = damaged(proof.0, &damage);
-        let theirs = TheirProof::try_from_bytes(bytes(&proof)).expect("whole digests");
-        let verdict = their_root(&head).verify_consistency(&their_root(&then), &theirs);
-        let ours = Consistency(proof).verify(&Sha256, &then, &head);
-        prop_assert_eq!(ours.is_ok(), verdict.is_ok(), "{:?}", ours);
-    }
 
     #[test]
     fn verification_agrees_with_the_steps_of_the_rfc(
@@ -623,22 +408,6 @@ proptest! {
         if at > 0 {
             prop_assert!(expected(Consistency(path).verify(&Sha256, &then, &now)) <= 33);
         }
-    }
-
-    #[test]
-    fn a_log_survives_encoding_and_does_not_change_its_clones(
-        entries in vec(any::<u8>(), 0..40),
-    ) {
-        let mut log = Log::new();
-        for entry in &entries {
-            let before = log.clone();
-            log.append(&Sha256, &[*entry]);
-            prop_assert_eq!(before.len() + 1, log.len());
-            prop_assert_eq!(before.head(&Sha256, before.len()), log.head(&Sha256, before.len()));
-        }
-        prop_assert_eq!(log.is_empty(), entries.is_empty());
-        let bytes = postcard::to_stdvec(&log).expect("a log can be written");
-        prop_assert_eq!(postcard::from_bytes::<Log<Sha256Digest>>(&bytes), Ok(log));
     }
 
     #[test]

@@ -1,4 +1,4 @@
-//! PBFT: the contract of every machine, quorum sizes, and single steps of a replica.
+//! PBFT: the contract of every machine, and single steps of a replica.
 
 use proptest::collection::vec;
 use proptest::prelude::*;
@@ -28,41 +28,6 @@ mod promises;
 mod replicas;
 mod transfer;
 mod tree;
-
-#[test]
-fn two_quorums_share_a_correct_replica_and_correct_replicas_form_one() {
-    for count in 1..=64 {
-        let sizes = Sizes::of(count);
-        let faults = sizes.honest - 1;
-        let quorum = sizes.commits;
-        assert!(3 * faults < count, "n > 3f at {count}");
-        assert!(
-            faults + count < 2 * quorum,
-            "two quorums share f + 1 of {count}"
-        );
-        assert!(
-            quorum + faults <= count,
-            "the correct replicas are a quorum of {count}"
-        );
-        assert!(
-            count < 2 * quorum + 1 - faults,
-            "no smaller quorum would do for {count}"
-        );
-        assert_eq!(
-            sizes.prepares,
-            quorum - 1,
-            "the pre-prepare is the primary's vote"
-        );
-    }
-    assert_eq!(Sizes::of(4).commits, 3);
-    assert_eq!(
-        Sizes::of(5).commits,
-        4,
-        "2f + 1 is not enough where n > 3f + 1"
-    );
-    assert_eq!(Sizes::of(6).commits, 4);
-    assert_eq!(Sizes::of(7).commits, 5);
-}
 
 /// Keys whose signatures consist of the signer and the kind of statement.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]

@@ -4,8 +4,8 @@
 use quorate_machine::{Input, Map, NodeId, NodeSet, Output, boot, step};
 use quorate_models::storage::rebalance::ablation::{Ablation, Effect, Rule, effect, effects};
 use quorate_protocols::storage::database::{
-    self, Accepted, Cell, Cleanup, Conflicts, Database, Hints, Level, OperationId, Placement,
-    Promise, Promises, QuorumMode, ReadRepair, Stamp, Tombstones, Version,
+    self, Accepted, Cell, Cleanup, Conflicts, Database, Hints, OperationId, Placement, Promise,
+    Promises, QuorumMode, ReadRepair, Stamp, Tombstones, Version,
 };
 use quorate_protocols::storage::rebalance::{
     self, CHUNK_BYTES_MAX, Call, Durable, Event, Item, Log, Message, Proposal, Rebalance, Refusal,
@@ -23,7 +23,7 @@ mod changes;
 
 /// Every set of rules that is left out violates a property, and so does each rule by itself.
 #[test]
-#[ignore = "long: `cargo test-long` runs it"]
+#[ignore = "slow"]
 fn every_rule_is_needed() {
     let effects: Vec<Effect> = effects(3).collect();
     assert_eq!(effects.len(), 64);
@@ -55,7 +55,7 @@ fn every_rule_is_needed() {
 /// With two replicas a quorum is all of them: a test of ring changes with two replicas shows
 /// nothing.
 #[test]
-#[ignore = "long: `cargo test-long` runs it"]
+#[ignore = "slow"]
 fn two_replicas_need_no_rule() {
     let violated: Vec<Effect> = effects(2)
         .filter(|effect| effect.violated.is_some())
@@ -544,32 +544,6 @@ fn a_node_hands_over_the_cells_it_no_longer_replicates_and_then_drops_them() {
     assert_eq!(handed, 3_000, "to three replicas each");
     assert_eq!(state.durable.database.table.cells.len(), 0);
     assert!(rounds > 3, "not all at once: {rounds}");
-}
-
-/// Under either rule, an acknowledged write intersects each quorum that may read it, before the
-/// change and after it.
-#[test]
-fn acknowledgements_are_a_quorum_of_both_rings_under_either_rule() {
-    let set = |bits: u64| {
-        let nodes = (0..6_u64).filter(move |node| bits & (1 << node) != 0);
-        nodes.map(NodeId).collect::<NodeSet>()
-    };
-    let threes: Vec<NodeSet> = (0..64).map(set).filter(|set| set.len() == 3).collect();
-    let pairs = threes
-        .iter()
-        .flat_map(|old| threes.iter().map(move |new| (*old, *new)));
-    for (old, new) in pairs {
-        for stored in (0..64).map(set) {
-            let is_enough = |rule| {
-                let writers = Writers { old, new };
-                writers.is_enough(rule, Level::Quorum, stored)
-            };
-            let both = is_enough(WriteQuorum::BothRings);
-            let is_quorum = |set: NodeSet| set.intersection(stored).len() >= 2;
-            assert_eq!(both, is_quorum(old) && is_quorum(new));
-            assert!(both || !is_enough(WriteQuorum::PlusPending));
-        }
-    }
 }
 
 fn any_stage() -> impl Strategy<Value = Stage> {

@@ -3,7 +3,7 @@
 use std::collections::HashSet;
 
 use quorate_checker::value::fingerprint;
-use quorate_machine::{CallId, Input, NodeId, NodeSet, QuorumError, Quorums, boot};
+use quorate_machine::{CallId, Input, NodeId, NodeSet, Quorums, boot};
 use quorate_models::storage::register::with_cuts;
 use quorate_protocols::storage::register::{
     Call, Durable, Event, KEY_BYTES_MAX, Message, Operation, PENDING_MAX, Reads, Refusal, Register,
@@ -34,32 +34,9 @@ fn node_states(cuts: u32) -> HashSet<u64> {
 
 /// A partition only delays messages, as the network does anyhow.
 #[test]
-#[ignore = "long: `cargo test-long` runs it"]
+#[ignore = "slow"]
 fn partitions_reach_no_node_state_that_loss_alone_does_not() {
     assert_eq!(node_states(0), node_states(2));
-}
-
-#[test]
-fn quorums_that_do_not_intersect_are_refused() {
-    let members = NodeSet::first(3);
-    let refused = Quorums::new(members, 1, 2);
-    let disjoint = QuorumError::Disjoint {
-        read: 1,
-        write: 2,
-        members: 3,
-    };
-    assert_eq!(refused, Err(disjoint));
-    assert_eq!(Quorums::new(members, 0, 3), Err(QuorumError::Empty));
-    let too_large = QuorumError::TooLarge {
-        size: 4,
-        members: 3,
-    };
-    assert_eq!(Quorums::new(members, 1, 4), Err(too_large));
-    assert_eq!(
-        Quorums::majority(NodeSet::EMPTY),
-        Err(QuorumError::NoMembers)
-    );
-    assert!(Quorums::majority(members).is_ok());
 }
 
 /// A node of a cluster whose replicas are n0, n1 and n2.

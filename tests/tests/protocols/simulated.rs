@@ -61,7 +61,7 @@ fn with(bug: &str) -> Options<'_> {
 }
 
 #[test]
-#[ignore = "long: `cargo test-long` runs it"]
+#[ignore = "slow"]
 fn each_seeded_bug_is_caught_by_a_seed_that_passes_without_it() {
     for protocol in quorate_models::simulations() {
         for (bug, _) in protocol.bug_names() {
@@ -104,7 +104,7 @@ fn a_search_in_which_nothing_happens_fails() {
 
 /// A system's promises of time must hold at sizes that no seed draws, too.
 #[test]
-#[ignore = "long: `cargo test-long` runs it"]
+#[ignore = "slow"]
 fn each_system_keeps_its_promises_with_few_and_with_many_members() {
     for protocol in quorate_models::simulations() {
         for (members, seeds) in [(1, 3), (2, 6), (9, 2)] {
@@ -121,7 +121,7 @@ fn each_system_keeps_its_promises_with_few_and_with_many_members() {
 
 /// The axioms of a specification are tested when a member boots.
 #[test]
-#[ignore = "long: `cargo test-long` runs it"]
+#[ignore = "slow"]
 fn the_real_quorums_satisfy_the_axioms_at_every_size() {
     fn boot_each_size<S: SystemUnderTest>(system: &S, largest: usize) {
         for members in 1..=largest {

@@ -140,7 +140,7 @@ fn every_protocol_that_can_grow_keeps_its_promises_with_another_node() {
 /// A simulation can be asked for any world, also for one of a system under test, or one that the
 /// rule for a whole protocol leaves out.
 #[test]
-#[ignore = "long: `cargo test-long` runs it"]
+#[ignore = "slow"]
 fn every_world_keeps_its_promises_in_a_random_run() {
     let mut mistakes = Vec::new();
     for protocol in quorate_models::unpinned_registry() {
@@ -157,7 +157,7 @@ fn enlarged(check: &Check) -> Enlarged {
 }
 
 #[test]
-#[ignore = "long: `cargo test-long` runs it"]
+#[ignore = "slow"]
 fn as_many_runs_catch_a_seeded_bug_of_every_protocol() {
     for protocol in protocols_without_system() {
         let is_caught = |bug: &Check| {

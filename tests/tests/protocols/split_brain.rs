@@ -64,7 +64,7 @@ fn in_all_partitions_of_five_members_one_side_stays_active_or_none_where_documen
 }
 
 #[test]
-#[ignore = "long: `cargo test-long` runs it"]
+#[ignore = "slow"]
 fn in_all_partitions_of_five_members_while_two_join_or_leave_at_most_one_side_stays_active() {
     let none = without_survivor(877_612, |rules| views::partitions(5, 2, rules));
     let expected = [
@@ -87,7 +87,7 @@ fn in_all_partitions_of_fewer_members_at_most_one_side_stays_active() {
 }
 
 #[test]
-#[ignore = "long: `cargo test-long` runs it"]
+#[ignore = "slow"]
 fn in_all_graphs_of_five_nodes_at_most_one_side_stays_active() {
     for (count, cases) in [(1, 1), (2, 4), (3, 64), (4, 4_096)] {
         without_survivor(cases, |rules| views::graphs(count, rules));

@@ -130,7 +130,7 @@ fn all_maps(keys: &[&str]) -> Vec<BTreeMap<String, u8>> {
 }
 
 #[test]
-#[ignore = "long: `cargo test-long` runs it"]
+#[ignore = "slow"]
 fn the_difference_of_every_pair_of_small_maps_is_exact() {
     let maps = all_maps(&["a", "b", "e", "i", "j"]);
     assert_eq!(maps.len(), 243);
@@ -221,7 +221,7 @@ fn synchronize(replicas: &mut Manual<Sync<Sha256>>) -> usize {
 }
 
 #[test]
-#[ignore = "long: `cargo test-long` runs it"]
+#[ignore = "slow"]
 fn one_comparison_makes_two_large_replicas_equal_by_messages_that_fit_datagrams() {
     let mut replicas = Manual::new(2, replica);
     // A check of each step would hash the whole replica each time.

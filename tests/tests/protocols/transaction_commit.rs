@@ -21,7 +21,7 @@ fn two_phase_commit_has_the_states_that_tlc_counts() {
 
 /// Two resource managers, three acceptors, and the ballots 0 and 1.
 #[test]
-#[ignore = "long: `cargo test-long` runs it"]
+#[ignore = "slow"]
 fn paxos_commit_has_the_states_that_tlc_counts() {
     assert_eq!(states(&paxos_commit(2, 3, 1)), 1_321_761);
 }

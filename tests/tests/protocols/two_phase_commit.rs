@@ -1,9 +1,9 @@
 //! Two-phase commit: the contract of every machine, and the number of states of the specification.
 
-use quorate_machine::{Durable as _, NodeId, NodeSet};
+use quorate_machine::{NodeId, NodeSet};
 use quorate_models::commit::two_phase_commit::specification::TransactionCommit;
 use quorate_protocols::commit::two_phase_commit::{
-    Commit, Durable, Message, Outcome, Timeouts, Timer, Transaction, Vote,
+    Commit, Message, Outcome, Timeouts, Timer, Vote,
 };
 use stateright::{Checker as _, Model as _};
 
@@ -20,25 +20,6 @@ fn the_specification_has_the_states_that_tlc_counts() {
         checker.assert_properties();
         assert_eq!(checker.unique_state_count(), specification.states());
     }
-}
-
-#[test]
-fn the_end_of_a_commit_record_is_a_change_of_the_disk() {
-    let transaction = Transaction {
-        coordinator: NodeId(0),
-        incarnation: 1,
-        number: 0,
-    };
-    let older = Durable {
-        commits: [(transaction, NodeSet::first(2))].into_iter().collect(),
-        ..Default::default()
-    };
-    let newer = Durable::default();
-    let mut journal = older.clone();
-    for change in newer.changes_since(&older) {
-        journal.apply(change);
-    }
-    assert_eq!(journal, newer);
 }
 
 fn outcome() -> impl Strategy<Value = Outcome> {

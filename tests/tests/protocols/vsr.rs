@@ -55,25 +55,6 @@ fn a_single_replica_answers_at_once() {
     );
 }
 
-/// A view change sends the whole log in one message. The header of `vsr.rs` states this limit.
-#[test]
-fn a_log_of_a_thousand_short_requests_fits_plain_udp() {
-    let request = |number| Request {
-        client: NodeId(0),
-        number: (1, number),
-        operation: Operation::Put {
-            key: "key".into(),
-            value: "value".into(),
-        },
-    };
-    let log = Log {
-        requests: (0..1000).map(request).collect(),
-        commit: 1000,
-    };
-    let bytes = encode(&Message::StartView { view: 1, log }).unwrap().len();
-    assert!((55_000..=65_000).contains(&bytes), "{bytes} bytes");
-}
-
 proptest! {
     /// A deployed node stops if it cannot read back a message that it sends.
     #[test]

@@ -3,7 +3,6 @@
 
 mod engine;
 mod liveness;
-mod order;
 mod processes;
 mod random_worlds;
 mod reductions;

@@ -1,5 +1,5 @@
-//! The search by subsumption against the search of every state. `models/protocols/tests/oracles` also
-//! compares the two on the small worlds of the registry.
+//! The search by subsumption against the search of every state. `models/protocols/tests/oracles`
+//! also compares the two on the small worlds of the registry.
 
 use std::fs;
 use std::ops::ControlFlow;

@@ -594,3 +594,319 @@ impl<K: Element + Ord, V: Element> DoubleEndedIterator for MapIter<'_, K, V> {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use alloc::collections::{BTreeMap, VecDeque};
+    use alloc::string::String;
+    use alloc::vec::Vec;
+    use core::ops::{Bound, RangeBounds};
+
+    use proptest::collection::vec;
+    use proptest::prelude::*;
+
+    use super::Map;
+    use crate::collections::testing::{
+        Move, assert_coherent, assert_encoded_as, cases, decode, fed, moves, versions,
+    };
+
+    #[derive(Clone, Debug)]
+    enum MapOp {
+        Insert(u16, u8),
+        Remove(u16),
+        Update(u16, u8),
+        Enter(u16, u8),
+        Retain(u16),
+        Extend(Vec<(u16, u8)>),
+        MergeLeft(Vec<(u16, u8)>),
+        MergeWith(Vec<(u16, u8)>),
+    }
+
+    /// Operations on maps of up to `keys` keys.
+    fn map_ops(keys: u16) -> impl Strategy<Value = Vec<Move<MapOp>>> {
+        let entries = || vec((0..keys, any::<u8>()), 0..=usize::from(keys / 2));
+        let entry = || (0..keys, any::<u8>());
+        let op = prop_oneof![
+            6 => entry().prop_map(|(key, value)| MapOp::Insert(key, value)),
+            6 => (0..keys).prop_map(MapOp::Remove),
+            2 => entry().prop_map(|(key, value)| MapOp::Update(key, value)),
+            2 => entry().prop_map(|(key, value)| MapOp::Enter(key, value)),
+            1 => (1_u16..9).prop_map(MapOp::Retain),
+            1 => entries().prop_map(MapOp::Extend),
+            1 => entries().prop_map(MapOp::MergeLeft),
+            1 => entries().prop_map(MapOp::MergeWith),
+        ];
+        moves(op)
+    }
+
+    type Model = BTreeMap<u16, u8>;
+
+    fn apply_to_map(op: &MapOp, map: &mut Map<u16, u8>, model: &mut Model) {
+        let collect = |entries: &[(u16, u8)]| -> (Map<u16, u8>, Model) {
+            (
+                entries.iter().copied().collect(),
+                entries.iter().copied().collect(),
+            )
+        };
+        match op {
+            MapOp::Insert(key, value) => {
+                assert_eq!(map.insert(*key, *value), model.insert(*key, *value));
+            }
+            MapOp::Remove(key) => assert_eq!(map.remove(key), model.remove(key)),
+            MapOp::Update(key, value) => {
+                assert_eq!(map.get_mut(key).copied(), model.get_mut(key).copied());
+                if let Some(slot) = map.get_mut(key) {
+                    *slot = *value;
+                }
+                if let Some(slot) = model.get_mut(key) {
+                    *slot = *value;
+                }
+            }
+            MapOp::Enter(key, value) => {
+                let ours = map.entry_or_insert_with(*key, || *value);
+                let theirs = model.entry(*key).or_insert_with(|| *value);
+                assert_eq!(ours, theirs);
+                *ours = ours.wrapping_add(1);
+                *theirs = theirs.wrapping_add(1);
+            }
+            MapOp::Retain(one_in) => {
+                map.retain(|key, value| (key + u16::from(*value)) % one_in != 0);
+                model.retain(|key, value| (*key + u16::from(*value)) % one_in != 0);
+            }
+            MapOp::Extend(entries) => {
+                map.extend(entries.iter().copied());
+                model.extend(entries.iter().copied());
+            }
+            MapOp::MergeLeft(entries) => {
+                let (theirs, others) = collect(entries);
+                map.merge_left(&theirs);
+                for (key, value) in others {
+                    model.entry(key).or_insert(value);
+                }
+            }
+            MapOp::MergeWith(entries) => {
+                let (theirs, others) = collect(entries);
+                map.merge_with(&theirs, |ours, theirs| *ours.max(theirs));
+                for (key, value) in others {
+                    let slot = model.entry(key).or_insert(value);
+                    *slot = value.max(*slot);
+                }
+            }
+        }
+    }
+
+    fn assert_map_is(map: &Map<u16, u8>, model: &Model, keys: u16) {
+        assert_eq!(map.len(), model.len());
+        assert_eq!(map.is_empty(), model.is_empty());
+        assert!(map.iter().eq(model));
+        assert!(map.iter().rev().eq(model.iter().rev()));
+        assert!(map.keys().eq(model.keys()) && map.keys().rev().eq(model.keys().rev()));
+        assert!(map.values().eq(model.values()) && map.values().rev().eq(model.values().rev()));
+        assert_eq!(map.first(), model.first_key_value());
+        assert_eq!(map.last(), model.last_key_value());
+        for key in 0..=keys {
+            assert_eq!(map.get(&key), model.get(&key));
+            assert_eq!(map.contains_key(&key), model.contains_key(&key));
+        }
+        let mut ours = map.iter();
+        let mut theirs = model.iter();
+        while let Some(front) = ours.next() {
+            assert_eq!(
+                (Some(front), ours.next_back()),
+                (theirs.next(), theirs.next_back())
+            );
+        }
+        assert_eq!(format!("{map:?}"), format!("{model:?}"));
+        assert_encoded_as(map, model);
+        assert_independent_of_history(map, model, keys);
+    }
+
+    /// Builds the same content in other orders and with removals, and checks that there is no
+    /// difference.
+    fn assert_independent_of_history(map: &Map<u16, u8>, model: &Model, keys: u16) {
+        let entries = || model.iter().map(|(key, value)| (*key, *value));
+        let forwards: Map<u16, u8> = entries().collect();
+        let backwards: Map<u16, u8> = entries().rev().collect();
+        let mut detour: Map<u16, u8> = (0..keys + 20).map(|key| (key, 0)).collect();
+        detour.extend(entries());
+        for key in (0..keys + 20).filter(|key| !model.contains_key(key)) {
+            detour.remove(&key);
+        }
+        for other in [forwards, backwards, detour] {
+            assert_eq!(&other, map);
+            assert_coherent(&other, map);
+        }
+    }
+
+    /// Checks the entries that differ between two versions of a map.
+    fn assert_changes_are_those_of(newer: &(Map<u16, u8>, Model), older: &(Map<u16, u8>, Model)) {
+        let changed = newer
+            .1
+            .iter()
+            .filter(|(key, value)| older.1.get(key) != Some(value));
+        assert!(newer.0.changed_since(&older.0).eq(changed));
+        let removed = older.1.keys().filter(|key| !newer.1.contains_key(key));
+        assert!(newer.0.removed_since(&older.0).eq(removed));
+    }
+
+    fn run_map(moves: &[Move<MapOp>], keys: u16) {
+        let versions = versions(moves, apply_to_map);
+        for (map, model) in &versions {
+            assert_map_is(map, model, keys);
+        }
+        for pair in versions.windows(2) {
+            assert_eq!(pair[0].0.cmp(&pair[1].0), pair[0].1.cmp(&pair[1].1));
+            assert_coherent(&pair[0].0, &pair[1].0);
+            assert_changes_are_those_of(&pair[0], &pair[1]);
+            assert_changes_are_those_of(&pair[1], &pair[0]);
+        }
+    }
+
+    fn bound(keys: u16) -> impl Strategy<Value = Bound<u16>> {
+        prop_oneof![
+            (0..keys).prop_map(Bound::Included),
+            (0..keys).prop_map(Bound::Excluded),
+            Just(Bound::Unbounded),
+        ]
+    }
+
+    proptest! {
+        #![proptest_config(cases(300))]
+
+        #[test]
+        fn a_map_is_a_btree_map_while_it_is_a_vector(ops in map_ops(12)) {
+            run_map(&ops, 12);
+        }
+
+        #[test]
+        fn a_map_is_a_btree_map_across_the_limit_of_its_vector(ops in map_ops(28)) {
+            run_map(&ops, 28);
+        }
+
+        #[test]
+        fn a_map_is_a_btree_map_about_the_size_of_a_node(ops in map_ops(140)) {
+            run_map(&ops, 140);
+        }
+
+        #[test]
+        fn a_range_yields_the_keys_within_its_bounds_from_both_ends(
+            (size, start, end) in prop_oneof![0_u16..40, 60_u16..400, 2_000_u16..9_000]
+                .prop_flat_map(|size| (Just(size), bound(2 * size + 2), bound(2 * size + 2))),
+            turns in vec(any::<bool>(), 1..9),
+        ) {
+            let map: Map<u16, ()> = (0..size).map(|key| (2 * key + 1, ())).collect();
+            let mut expected: VecDeque<u16> = map.keys().copied().collect();
+            expected.retain(|key| (start, end).contains(key));
+            let mut range = map.range((start, end)).map(|(key, ())| *key);
+            for turn in turns.iter().cycle() {
+                let next = if *turn { range.next() } else { range.next_back() };
+                let due = if *turn { expected.pop_front() } else { expected.pop_back() };
+                prop_assert_eq!(next, due);
+                if next.is_none() {
+                    break;
+                }
+            }
+            prop_assert_eq!((range.next(), range.next_back(), range.next()), (None, None, None));
+        }
+
+        #[test]
+        fn maps_that_differ_hash_prefix_free(
+            left in vec((0_u8..3, vec((0_u8..2, 0_u8..2), 0..3)), 0..3),
+            right in vec((0_u8..3, vec((0_u8..2, 0_u8..2), 0..3)), 0..3),
+        ) {
+            type Lists = [(u8, Vec<(u8, u8)>)];
+            let ours = |lists: &Lists| -> Map<u8, Map<u8, u8>> {
+                lists.iter().map(|(key, list)| (*key, list.iter().copied().collect())).collect()
+            };
+            let theirs = |lists: &Lists| -> BTreeMap<u8, BTreeMap<u8, u8>> {
+                lists.iter().map(|(key, list)| (*key, list.iter().copied().collect())).collect()
+            };
+            prop_assert_eq!(ours(&left).cmp(&ours(&right)), theirs(&left).cmp(&theirs(&right)));
+            assert_coherent(&ours(&left), &ours(&right));
+        }
+
+        #[test]
+        fn a_map_is_decoded_only_from_distinct_keys_which_in_postcard_must_increase(
+            entries in vec((0_u8..30, any::<u8>()), 0..25),
+            sorted in any::<bool>(),
+        ) {
+            let mut entries = entries;
+            if sorted {
+                entries.sort_unstable();
+            }
+            let increasing = entries.windows(2).all(|pair| pair[0].0 < pair[1].0);
+            // postcard encodes a map as a sequence of its entries.
+            let bytes = postcard::to_allocvec(&entries).unwrap();
+            prop_assert_eq!(decode::<Map<u8, u8>>(&bytes).is_some(), increasing);
+            let fields: Vec<String> = entries.iter().map(|(k, v)| format!("\"{k}\":{v}")).collect();
+            let text = format!("{{{}}}", fields.join(","));
+            // In a format with names, an edit of the keys' type may have changed their order.
+            let expected: BTreeMap<u8, u8> = entries.iter().copied().collect();
+            let expected = (expected.len() == entries.len()).then(|| Map::from_iter(expected));
+            prop_assert_eq!(serde_json::from_str::<Map<u8, u8>>(&text).ok(), expected);
+        }
+    }
+
+    proptest! {
+        #![proptest_config(cases(12))]
+
+        #[test]
+        fn a_map_is_a_btree_map_when_its_tree_has_several_levels(ops in map_ops(9_000)) {
+            run_map(&ops, 9_000);
+        }
+    }
+
+    #[test]
+    fn a_map_hashes_by_content_alone() {
+        let direct: Map<u64, u64> = (0..16).map(|key| (key, key)).collect();
+        let mut shrunk: Map<u64, u64> = (0..99).rev().map(|key| (key, key)).collect();
+        shrunk.retain(|key, _| *key < 16);
+        let mut hovering = direct.clone();
+        for _ in 0..3 {
+            hovering.insert(16, 0);
+            hovering.remove(&16);
+        }
+        for other in [shrunk, hovering] {
+            assert_eq!(fed(&other), fed(&direct));
+            assert_coherent(&other, &direct);
+        }
+    }
+
+    #[test]
+    fn a_map_of_thousands_is_complete_when_read_backwards() {
+        // The reverse iterator of `im::OrdMap` omits 33 of these.
+        let map: Map<u32, ()> = (0..2_177).map(|key| (key, ())).collect();
+        assert!(map.keys().rev().copied().eq((0..2_177).rev()));
+        assert!(
+            map.range(..2_000)
+                .map(|(key, ())| *key)
+                .rev()
+                .eq((0..2_000).rev())
+        );
+    }
+
+    #[test]
+    fn no_change_of_a_single_value_is_missed() {
+        // `diff` of imbl, a fork of `im`, missed one in eight of these before 7.0.2.
+        for size in [16_u16, 17, 64, 65, 500, 5_000] {
+            let older: Map<u16, u8> = (0..size).map(|key| (key, 0)).collect();
+            for key in 0..size {
+                let mut newer = older.clone();
+                newer.insert(key, 1);
+                assert!(newer.changed_since(&older).eq([(&key, &1)]));
+            }
+        }
+    }
+
+    #[test]
+    fn merge_left_keeps_its_own_values_whichever_map_is_larger() {
+        // `im::OrdMap::union` returns "theirs" here.
+        let mut small: Map<u8, &str> = [(2, "ours")].into_iter().collect();
+        let large: Map<u8, &str> = (0..40).map(|key| (key, "theirs")).collect();
+        small.merge_left(&large);
+        assert_eq!((small.len(), small.get(&2)), (40, Some(&"ours")));
+        let mut large = large;
+        large.merge_left(&small);
+        assert_eq!(large.get(&2), Some(&"theirs"));
+    }
+}

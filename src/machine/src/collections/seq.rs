@@ -311,3 +311,183 @@ impl<T: Element> DoubleEndedIterator for SeqIter<'_, T> {
 }
 
 impl<T: Element> ExactSizeIterator for SeqIter<'_, T> {}
+
+#[cfg(test)]
+mod tests {
+    use alloc::string::ToString;
+    use alloc::vec::Vec;
+
+    use proptest::collection::vec;
+    use proptest::prelude::*;
+
+    use super::Seq;
+    use crate::Value;
+    use crate::collections::testing::{
+        Move, assert_coherent, assert_encoded_as, cases, moves, versions,
+    };
+
+    #[derive(Clone, Debug)]
+    enum SeqOp {
+        Push(u16),
+        PopFront(usize),
+        PopBack(usize),
+        Truncate(usize),
+        Retain(u16),
+        Extend(Vec<u16>),
+    }
+
+    /// Operations on sequences of up to about `size` elements.
+    fn seq_ops(size: usize) -> impl Strategy<Value = Vec<Move<SeqOp>>> {
+        let op = prop_oneof![
+            6 => any::<u16>().prop_map(SeqOp::Push),
+            2 => (0..=size / 4).prop_map(SeqOp::PopFront),
+            1 => (0..=size / 4).prop_map(SeqOp::PopBack),
+            1 => (0..=size).prop_map(SeqOp::Truncate),
+            1 => (1_u16..9).prop_map(SeqOp::Retain),
+            4 => vec(any::<u16>(), 0..=size).prop_map(SeqOp::Extend),
+        ];
+        moves(op)
+    }
+
+    /// Refuses every `count`-th element.
+    fn all_but_one_in<T>(count: u16) -> impl FnMut(&T) -> bool {
+        let mut index = 0;
+        move |_| {
+            index = (index + 1) % count;
+            index != 0
+        }
+    }
+
+    fn apply_to_seq<T: Value>(
+        op: &SeqOp,
+        make: fn(u16) -> T,
+        seq: &mut Seq<T>,
+        model: &mut Vec<T>,
+    ) {
+        match op {
+            SeqOp::Push(value) => {
+                seq.push(make(*value));
+                model.push(make(*value));
+            }
+            SeqOp::PopFront(count) => {
+                for _ in 0..*count {
+                    let popped = (!model.is_empty()).then(|| model.remove(0));
+                    assert_eq!(seq.pop_front(), popped);
+                }
+            }
+            SeqOp::PopBack(count) => {
+                for _ in 0..*count {
+                    assert_eq!(seq.pop_back(), model.pop());
+                }
+            }
+            SeqOp::Truncate(len) => {
+                seq.truncate(*len);
+                model.truncate(*len);
+            }
+            SeqOp::Retain(one_in) => {
+                seq.retain(all_but_one_in(*one_in));
+                model.retain(all_but_one_in(*one_in));
+            }
+            SeqOp::Extend(values) => {
+                seq.extend(values.iter().map(|value| make(*value)));
+                model.extend(values.iter().map(|value| make(*value)));
+            }
+        }
+    }
+
+    fn assert_seq_is<T: Value>(seq: &Seq<T>, model: &Vec<T>) {
+        assert_eq!(seq.len(), model.len());
+        assert_eq!(seq.iter().len(), model.len());
+        assert_eq!(seq.is_empty(), model.is_empty());
+        assert!(seq.iter().eq(model));
+        assert!(seq.iter().rev().eq(model.iter().rev()));
+        assert_eq!((seq.first(), seq.last()), (model.first(), model.last()));
+        for index in 0..model.len() + 2 {
+            assert_eq!(seq.get(index), model.get(index));
+        }
+        for from in [0, 1, 63, 64, 65, model.len() / 2, model.len(), usize::MAX] {
+            let suffix = model.get(from..).unwrap_or_default();
+            assert_eq!(seq.suffix(from).len(), suffix.len());
+            assert!(seq.suffix(from).eq(suffix));
+            assert!(seq.suffix(from).rev().eq(suffix.iter().rev()));
+        }
+        let mut ours = seq.iter();
+        let mut theirs = model.iter();
+        while let Some(front) = ours.next() {
+            assert_eq!(
+                (Some(front), ours.next_back()),
+                (theirs.next(), theirs.next_back())
+            );
+        }
+        assert_eq!(format!("{seq:?}"), format!("{model:?}"));
+        assert_encoded_as(seq, model);
+        let rebuilt: Seq<T> = model.iter().cloned().collect();
+        assert_eq!(&rebuilt, seq);
+        assert_coherent(&rebuilt, seq);
+    }
+
+    fn run_seq<T: Value>(moves: &[Move<SeqOp>], make: fn(u16) -> T) {
+        let versions = versions(moves, |op, seq, model| apply_to_seq(op, make, seq, model));
+        for (seq, model) in &versions {
+            assert_seq_is(seq, model);
+        }
+        for pair in versions.windows(2) {
+            assert_eq!(pair[0].0.cmp(&pair[1].0), pair[0].1.cmp(&pair[1].1));
+            assert_coherent(&pair[0].0, &pair[1].0);
+            let both = pair[0].1.iter().zip(&pair[1].1);
+            let shared = both.take_while(|(one, other)| one == other).count();
+            assert_eq!(pair[0].0.shared_prefix(&pair[1].0), shared);
+            assert_eq!(pair[1].0.shared_prefix(&pair[0].0), shared);
+        }
+    }
+
+    proptest! {
+        #![proptest_config(cases(200))]
+
+        #[test]
+        fn a_seq_is_a_vec_of_small_elements(ops in seq_ops(20)) {
+            run_seq(&ops, u64::from);
+        }
+
+        #[test]
+        fn a_seq_is_a_vec_of_elements_on_the_heap(ops in seq_ops(20)) {
+            run_seq(&ops, |value| value.to_string());
+        }
+
+        #[test]
+        fn a_seq_is_a_vec_of_elements_too_large_to_be_inline(ops in seq_ops(20)) {
+            run_seq(&ops, |value| (value.to_string(), u64::from(value), value.to_string()));
+        }
+
+        #[test]
+        fn a_seq_is_a_vec_of_elements_of_wide_alignment(ops in seq_ops(20)) {
+            run_seq(&ops, u128::from);
+        }
+
+        #[test]
+        fn a_seq_is_a_vec_about_the_size_of_a_chunk(ops in seq_ops(140)) {
+            run_seq(&ops, |value| value);
+        }
+
+        #[test]
+        fn seqs_that_differ_hash_prefix_free(
+            left in vec(vec(0_u8..2, 0..3), 0..4),
+            right in vec(vec(0_u8..2, 0..3), 0..4),
+        ) {
+            let nested = |lists: &[Vec<u8>]| -> Seq<Seq<u8>> {
+                lists.iter().map(|list| list.iter().copied().collect()).collect()
+            };
+            prop_assert_eq!(nested(&left).cmp(&nested(&right)), left.cmp(&right));
+            assert_coherent(&nested(&left), &nested(&right));
+        }
+    }
+
+    proptest! {
+        #![proptest_config(cases(12))]
+
+        #[test]
+        fn a_seq_is_a_vec_when_its_tree_has_several_levels(ops in seq_ops(9_000)) {
+            run_seq(&ops, u32::from);
+        }
+    }
+}

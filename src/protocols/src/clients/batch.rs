@@ -21,7 +21,8 @@
 //!   outcome of its own item. Once faults end, every call at a live batcher returns.
 //! - **Assumes.** The server's disk keeps what it acknowledged, and a batcher's disk its
 //!   incarnation. A batcher that crashes forgets its calls, whose outcome is then unknown. An
-//!   application that repeats such a call needs request ids ([`crate::clients::service::Sessions`]).
+//!   application that repeats such a call needs request ids
+//!   ([`crate::clients::service::Sessions`]).
 //! - **Leaves out.** Several batches in flight, for which the server has to refuse those out of
 //!   order; giving up, after which a batcher needs a new incarnation; forgetting batchers that are
 //!   gone. Compression is a matter of the transport.
@@ -659,5 +660,17 @@ impl Default for Batcher {
             next: 1,
             outcomes: Map::default(),
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_linger_time_can_be_set_by_name() {
+        let mut machine = Batch::new(NodeId(0), NodeSet::first(2));
+        let timeouts = machine.timeouts_by_name();
+        assert!(timeouts.iter().any(|it| it.name == "linger_ms"));
     }
 }

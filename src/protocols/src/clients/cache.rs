@@ -550,3 +550,15 @@ impl Machine for Cache {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_length_of_a_tick_can_be_set_by_name() {
+        let mut machine = Cache::new(NodeId(0), NodeSet::first(2));
+        let timeouts = machine.timeouts_by_name();
+        assert!(timeouts.iter().any(|it| it.name == "tick_ms"));
+    }
+}

@@ -27,8 +27,8 @@
 //!   the member that answers. A replicated server needs bounded records that are part of the
 //!   replicated state: [`crate::values::kv::Records`]. Forgetting clients: the server keeps a
 //!   session for each that ever called. Randomness: the adapter draws delays from
-//!   [`Machine::delay`], and the checker tries every order of timers ([`crate::clients::backoff`] shows why
-//!   delays must be random).
+//!   [`Machine::delay`], and the checker tries every order of timers ([`crate::clients::backoff`]
+//!   shows why delays must be random).
 //!
 //! The book's page `src/book/protocols/service.md` has the promises and the limits of the
 //! check, and says what frees each thing that a node stores.

@@ -1,11 +1,11 @@
 //! # Paxos Commit
 //!
 //! An atomic commit protocol that no single crash can block. As in
-//! [two-phase commit](crate::commit::two_phase_commit), the *coordinator* asks every *participant* to
-//! prepare, and a participant that can commit makes its vote and its locks durable and is bound by
-//! them. But no single node decides. Instead, 2F + 1 *acceptors* agree on each participant's vote,
-//! in a separate *instance* of Paxos, and F of them may fail. The transaction commits if *prepared*
-//! is chosen in every instance, and aborts if *aborted* is chosen in any instance.
+//! [two-phase commit](crate::commit::two_phase_commit), the *coordinator* asks every *participant*
+//! to prepare, and a participant that can commit makes its vote and its locks durable and is bound
+//! by them. But no single node decides. Instead, 2F + 1 *acceptors* agree on each participant's
+//! vote, in a separate *instance* of Paxos, and F of them may fail. The transaction commits if
+//! *prepared* is chosen in every instance, and aborts if *aborted* is chosen in any instance.
 //!
 //! *Ballot 0* of an instance belongs to its participant, which proposes its vote without phase 1. A
 //! fault-free run needs no other ballot. A coordinator or a participant in doubt that waits too
@@ -580,5 +580,89 @@ impl PaxosCommit {
         if includes_me {
             self.send(state, self.me, message.clone(), out);
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::HashSet;
+
+    use quorate_machine::{Input, boot, step};
+
+    use super::*;
+
+    fn led(round: u64, leader: u64, incarnation: u64) -> Ballot {
+        Ballot::Led {
+            round,
+            leader: NodeId(leader),
+            incarnation,
+        }
+    }
+
+    /// Neither two leaders of one round nor two incarnations of a leader share a ballot.
+    #[test]
+    fn no_ballot_follows_the_last_round() {
+        let me = NodeId(0);
+        let members = NodeSet::first(3);
+        let acceptors = Quorums::majority(members).expect("there are members");
+        let machine = PaxosCommit {
+            me,
+            members,
+            acceptors,
+            timeouts: Timeouts::DEFAULT,
+        };
+        let transaction = Transaction {
+            coordinator: me,
+            incarnation: 1,
+            number: 0,
+        };
+        for (round, next) in [(u64::MAX - 1, u64::MAX), (u64::MAX, 1)] {
+            let mut state = boot(&machine, Durable::default()).state;
+            let leading = Leading {
+                phase: Phase::Overtaken { round },
+                ..Leading::phase_1(members, led(1, 0, 1))
+            };
+            state.volatile.leading.insert(transaction, leading);
+            let state = step(&machine, state, Input::Timer(Timer::Lead(transaction))).state;
+            assert_eq!(
+                state.volatile.leading.get(&transaction).map(|it| it.ballot),
+                Some(led(next, 0, 1))
+            );
+        }
+    }
+
+    #[test]
+    fn ballots_are_ordered_by_round_and_distinct() {
+        let ballots = [
+            Ballot::Zero,
+            led(1, 0, 2),
+            led(1, 1, 1),
+            led(1, 1, 2),
+            led(2, 0, 1),
+        ];
+        assert!(ballots.is_sorted());
+        assert!(ballots.iter().collect::<HashSet<_>>().len() == ballots.len());
+    }
+
+    #[test]
+    fn a_leader_proposes_what_was_accepted_last_and_aborts_where_nothing_was() {
+        let quorums = Quorums::majority(NodeSet::first(3)).expect("there are members");
+        let mut leading = Leading::phase_1(NodeSet::first(3), led(3, 0, 1));
+        let prepared = Values::vote(NodeId(0), Vote::Yes);
+        let aborted = Values::vote(NodeId(1), Vote::No);
+        assert_eq!(
+            leading.promised(&quorums, NodeId(2), Ballot::Zero, aborted),
+            None,
+            "one of three is no majority"
+        );
+        assert_eq!(
+            leading.promised(&quorums, NodeId(2), Ballot::Zero, aborted),
+            None,
+            "nor is one that answers twice"
+        );
+        let proposed = leading.promised(&quorums, NodeId(1), led(1, 1, 1), prepared);
+        let proposed = proposed.expect("two of three are a majority");
+        assert_eq!(proposed.prepared, NodeSet::first(1));
+        assert_eq!(proposed.instances(), NodeSet::first(3));
     }
 }

@@ -17,9 +17,9 @@
 //! - **Assumes.** A disk keeps what it acknowledged. Nodes crash and restart, and are not
 //!   Byzantine. Nothing is assumed of the network or of time.
 //! - **Leaves out.** Deciding without the coordinator: while it is down or cut off, keys may stay
-//!   locked. [Paxos Commit](crate::commit::paxos_commit) avoids that. Reads within a transaction, and
-//!   waiting for locks: a participant votes no if a key is locked, or if its application has put a
-//!   [veto](Call::Veto) on it. Forgetting outcomes: a participant keeps them all.
+//!   locked. [Paxos Commit](crate::commit::paxos_commit) avoids that. Reads within a transaction,
+//!   and waiting for locks: a participant votes no if a key is locked, or if its application has
+//!   put a [veto](Call::Veto) on it. Forgetting outcomes: a participant keeps them all.
 //!
 //! The book's page `src/book/protocols/commit.md` has the promises, assumptions and limits,
 //! and says what frees each thing that a node stores.
@@ -766,4 +766,30 @@ pub(crate) fn refusal(
         return Some(Refusal::TooLong);
     }
     (under_way >= VOTING_MAX).then_some(Refusal::Busy)
+}
+
+#[cfg(test)]
+mod tests {
+    use quorate_machine::Durable as _;
+
+    use super::*;
+
+    #[test]
+    fn the_end_of_a_commit_record_is_a_change_of_the_disk() {
+        let transaction = Transaction {
+            coordinator: NodeId(0),
+            incarnation: 1,
+            number: 0,
+        };
+        let older = Durable {
+            commits: [(transaction, NodeSet::first(2))].into_iter().collect(),
+            ..Default::default()
+        };
+        let newer = Durable::default();
+        let mut journal = older.clone();
+        for change in newer.changes_since(&older) {
+            journal.apply(change);
+        }
+        assert_eq!(journal, newer);
+    }
 }

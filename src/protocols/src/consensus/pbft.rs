@@ -19,7 +19,8 @@
 //!
 //! 1. `models/specs/pbft.spec` is the specification. It is proved, for any size,
 //!    that correct replicas agree. Linearizability and progress are only checked.
-//! 2. `src/papers/src/pbft.rs` is the paper's algorithm in one file, without checkpoints or extensions.
+//! 2. `src/papers/src/pbft.rs` is the paper's algorithm in one file, without checkpoints or
+//!    extensions.
 //! 3. This module is the full PBFT: the paper's algorithm with checkpoints, batches,
 //!    retransmission and state transfer. Its steps are checked against the specification.
 //!

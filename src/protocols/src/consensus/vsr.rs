@@ -738,3 +738,29 @@ fn on_new_state(node: &mut Replica, view: u64, after: usize, commit: usize, rest
         enter_view(node, view, Log { requests, commit });
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use quorate_machine::encoding::encode;
+
+    use super::*;
+
+    /// A view change sends the whole log in one message. This file's header states this limit.
+    #[test]
+    fn a_log_of_a_thousand_short_requests_fits_plain_udp() {
+        let request = |number| Request {
+            client: NodeId(0),
+            number: (1, number),
+            operation: Operation::Put {
+                key: "key".into(),
+                value: "value".into(),
+            },
+        };
+        let log = Log {
+            requests: (0..1000).map(request).collect(),
+            commit: 1000,
+        };
+        let bytes = encode(&Message::StartView { view: 1, log }).unwrap().len();
+        assert!((55_000..=65_000).contains(&bytes), "{bytes} bytes");
+    }
+}

@@ -21,9 +21,9 @@
 //!   at the same rate. Nodes crash, restart in another incarnation, and are not Byzantine. A
 //!   message is duplicated finitely often.
 //! - **Leaves out.** Sharing suspicions, and probing through other nodes first: see
-//!   [`swim`](crate::membership::swim). Clocks that run at different rates: only the ratio of timeout to
-//!   heartbeat interval matters. Broken links: a node is suspected for as long as the link from it
-//!   is down.
+//!   [`swim`](crate::membership::swim). Clocks that run at different rates: only the ratio of
+//!   timeout to heartbeat interval matters. Broken links: a node is suspected for as long as the
+//!   link from it is down.
 //!
 //! The book's page `src/book/protocols/detector.md` has the promises and the limits of the
 //! check, and says what frees each thing that a node stores.

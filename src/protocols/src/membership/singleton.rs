@@ -2,9 +2,10 @@
 //!
 //! A service that runs on one of several *workers* at a time and writes to one resource. A failure
 //! detector gives each worker a view of the others. Once that view is stable, a resolver decides
-//! whether the worker's side of a partition stays active ([`split_brain`](crate::membership::split_brain)). One
-//! worker of that side acquires a [`lease`] from an *authority*, and keeps renewing it. Its writes
-//! carry the lease's fencing token, so that the resource refuses writes of earlier holders.
+//! whether the worker's side of a partition stays active
+//! ([`split_brain`](crate::membership::split_brain)). One worker of that side acquires a [`lease`]
+//! from an *authority*, and keeps renewing it. Its writes carry the lease's fencing token, so that
+//! the resource refuses writes of earlier holders.
 //!
 //! There are thus three defences: the resolver, the lease and the fencing token. Each makes it
 //! rarer that the next one is needed. Safety at the resource depends only on the token, so the
@@ -21,9 +22,10 @@
 //!   Byzantine. Safety assumes nothing of time or of the detectors. Progress needs detectors that
 //!   are right eventually.
 //! - **Leaves out.** The detector. Any detector will do if it calls [`Call::ViewChanged`] whenever
-//!   its view changes: that of [`split_brain`](crate::membership::split_brain), or SWIM, as composed in
-//!   [`membership`](crate). Releasing the lease: a node that steps aside lets it run out. Links
-//!   that work only now and then: the service may move each time that one fails or returns.
+//!   its view changes: that of [`split_brain`](crate::membership::split_brain), or SWIM, as
+//!   composed in [`membership`](super). Releasing the lease: a node that steps aside lets it run
+//!   out. Links that work only now and then: the service may move each time that one fails or
+//!   returns.
 //!
 //! The book's page `src/book/protocols/singleton.md` has the promises and the limits of the
 //! check, and says what frees each thing that a node stores.

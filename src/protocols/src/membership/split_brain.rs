@@ -20,15 +20,15 @@
 //! - **Assumes.** Synchrony: a heartbeat arrives within one heartbeat interval or never, clocks
 //!   agree, and timers fire in their ranges. [`Timing::is_sound`] tests whether the settling time
 //!   and the margin are long enough under these assumptions. Where time cannot be trusted, a
-//!   takeover needs a [lease](crate::membership::lease) with a fencing token. Nodes crash and restart, and are
-//!   not Byzantine. Each node's disk keeps the list of members. All nodes have the same strategy,
-//!   timing and initial members.
+//!   takeover needs a [lease](crate::membership::lease) with a fencing token. Nodes crash and
+//!   restart, and are not Byzantine. Each node's disk keeps the list of members. All nodes have the
+//!   same strategy, timing and initial members.
 //! - **Leaves out.** Removing members that are gone permanently: a member can leave only while it
 //!   is running. Contending for a lease: under [`Strategy::LeaseMajority`] this machine steps
-//!   aside, and [`singleton`](crate::membership::singleton) contends. Choosing between nodes that reach each
-//!   other only indirectly: as in Akka, both ends of a broken link step aside, so one broken link
-//!   leaves no majority of three nodes until it heals. [`membership`](crate) has no such limit,
-//!   because SWIM probes around the link and a lease excludes a second side.
+//!   aside, and [`singleton`](crate::membership::singleton) contends. Choosing between nodes that
+//!   reach each other only indirectly: as in Akka, both ends of a broken link step aside, so one
+//!   broken link leaves no majority of three nodes until it heals. [`membership`](super) has no
+//!   such limit, because SWIM probes around the link and a lease excludes a second side.
 //!
 //! The book's page `src/book/protocols/split_brain.md` has the promises and the limits of the
 //! check, and says what frees each thing that a node stores.

@@ -27,10 +27,10 @@
 //!   Deleted keys stay deleted, and replicas converge once faults end.
 //! - **Assumes.** Nodes crash and restart, and their disks keep what they acknowledged. Nothing is
 //!   assumed about the network, the failure detector or clocks.
-//! - **Leaves out.** Ring changes, which [`crate::storage::rebalance`] adds; digest reads; speculative
-//!   retry; session guarantees, which [`crate::storage::causal`] has. So a read at [`Level::One`] may miss
-//!   even its own client's write. Clock drift is not bounded, so without agreement a later write at
-//!   another coordinator may get an older stamp, and lose.
+//! - **Leaves out.** Ring changes, which [`crate::storage::rebalance`] adds; digest reads;
+//!   speculative retry; session guarantees, which [`crate::storage::causal`] has. So a read at
+//!   [`Level::One`] may miss even its own client's write. Clock drift is not bounded, so without
+//!   agreement a later write at another coordinator may get an older stamp, and lose.
 //!
 //! The book's page `src/book/protocols/database.md` has the promises, assumptions and limits,
 //! and says what frees each thing that a node stores.

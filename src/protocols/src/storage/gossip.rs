@@ -7,8 +7,8 @@
 //! (*anti-entropy*). A delete writes a *tombstone*, which stays until every member is known to have
 //! seen all writes up to its time. That time is then called *stable*.
 //!
-//! This is the protocol that is served. To learn the idea, first read `src/papers/src/epidemics.rs`,
-//! which has the algorithm of Demers et al. in one file.
+//! This is the protocol that is served. To learn the idea, first read
+//! `src/papers/src/epidemics.rs`, which has the algorithm of Demers et al. in one file.
 //!
 //! - **Source.** Demers et al., *Epidemic Algorithms for Replicated Database Maintenance*, PODC
 //!   1987: §1.3 anti-entropy, §2 death certificates; El-Ansary et al., *Efficient Broadcast in
@@ -23,8 +23,8 @@
 //! - **Assumes.** The members are known, a [`Group`] of up to 1,000. They crash and restart, and
 //!   their disks keep what they acknowledged. Safety assumes nothing about the network or time.
 //! - **Leaves out.** Changing the members, and sessions: a client that moves between nodes may read
-//!   an older value than before, which [`crate::storage::causal`] prevents. All siblings of a key travel in
-//!   one message, and more than about 100 of the largest size do not fit a datagram.
+//!   an older value than before, which [`crate::storage::causal`] prevents. All siblings of a key
+//!   travel in one message, and more than about 100 of the largest size do not fit a datagram.
 //!
 //! The book's page `src/book/protocols/gossip.md` has the promises, assumptions and limits,
 //! and says what frees each thing that a node stores. [`Gossip::new`] states the costs.

@@ -88,3 +88,33 @@ impl fmt::Display for Exhausted {
 }
 
 impl core::error::Error for Exhausted {}
+
+#[cfg(test)]
+mod tests {
+    use quorate_machine::NodeId;
+
+    use super::*;
+
+    #[test]
+    fn an_exhausted_clock_refuses_and_does_not_change() {
+        let me = NodeId(0);
+        let end = Stamp {
+            time: u64::MAX,
+            node: NodeId(1),
+        };
+        let mut lamport = Lamport::default();
+        assert_eq!(lamport.receive(me, end), Err(Exhausted));
+        assert_eq!(lamport, Lamport::default());
+
+        let full = Vector::from_iter([(me, u64::MAX)]);
+        let mut vector = full.clone();
+        let sent = Vector::from_iter([(NodeId(1), 1)]);
+        assert_eq!(vector.tick(me), Err(Exhausted));
+        assert_eq!(vector.receive(me, &sent), Err(Exhausted));
+        assert_eq!(vector, full);
+
+        let mut siblings = Siblings::default();
+        assert_eq!(siblings.write(me, &full, 'A'), Err(Exhausted));
+        assert_eq!(siblings, Siblings::default());
+    }
+}

@@ -152,3 +152,58 @@ pub fn hash(node: NodeId, number: u64) -> u64 {
     bits = (bits ^ (bits >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
     bits ^ (bits >> 31)
 }
+
+#[cfg(test)]
+mod tests {
+    use alloc::vec;
+
+    use super::*;
+
+    #[test]
+    fn trees_span_all_with_small_views_and_tours_visit_all() {
+        for count in (1..40).chain([216, 217, 1_000]) {
+            let group = Group::first(count);
+            let me = NodeId(count as u64 / 3);
+            let depth = (0..5).find(|it| count <= 6_usize.pow(*it)).unwrap();
+            let mut level = vec![me];
+            let mut all = vec![me];
+            for _ in 0..depth {
+                for parent in core::mem::take(&mut level) {
+                    let children = group.children(6, me, parent);
+                    assert!(
+                        children
+                            .iter()
+                            .all(|it| group.parent(6, me, *it) == Some(parent))
+                    );
+                    level.extend(children);
+                }
+                all.extend(&level);
+            }
+            all.sort_unstable();
+            assert_eq!(all, group.ids());
+            let view: BTreeSet<_> = all
+                .iter()
+                .flat_map(|root| group.children(6, *root, me))
+                .collect();
+            assert!(view.len() <= 19.min(5 * depth as usize));
+            let tour = successors(group.next_peer(me, None), |it| {
+                group.next_peer(me, Some(*it))
+            });
+            assert_eq!(
+                tour.take(count - 1)
+                    .chain([me])
+                    .collect::<BTreeSet<_>>()
+                    .len(),
+                count
+            );
+        }
+    }
+
+    /// The operator's commands find the members that have not answered in this way.
+    #[test]
+    fn a_group_without_some_members_has_exactly_the_rest() {
+        let group = |ids: &[u64]| ids.iter().copied().map(NodeId).collect::<Group>();
+        let rest = group(&[0, 1, 70, 999]).without(&group(&[1, 2, 999]));
+        assert_eq!(rest, group(&[0, 70]));
+    }
+}

@@ -53,7 +53,7 @@ pub(crate) mod run_statistics;
 mod search;
 mod space;
 mod stages;
-pub(crate) mod storage;
+mod storage;
 mod successors;
 pub(crate) mod symmetry_images;
 mod workers;

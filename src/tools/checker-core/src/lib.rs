@@ -6,7 +6,7 @@
 //! time of compiling. The module [`tooling`] has what only tools need. All other modules are for
 //! the authors of protocols.
 
-// Each of these modules imports only from those above it. A test in `tests/tests/tidy.rs` holds that.
+// Each of these modules imports only from those above it. The test `tidy` checks that.
 pub mod error;
 
 mod values;

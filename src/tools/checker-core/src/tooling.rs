@@ -1,5 +1,5 @@
-//! The interface for tools: the checker's other crates, the simulations, and their tests. It may
-//! change in any release.
+//! The interface for tools: the checker's other crates and the simulations. It may change in any
+//! release.
 //!
 //! Begin with [`AnyWorld`], the form in which every tool takes a world. A [`Run`] takes the steps
 //! that a tool chooses, and [`guarded`] turns the panics of a protocol into errors.
@@ -39,7 +39,3 @@ pub use crate::steps::quiet_suffix::log::{Cause, Log, Taken};
 pub use crate::nodes::panics::{Panic, guarded, quietly};
 pub use crate::nodes::watchdog::resident_megabytes;
 pub use crate::steps::inspector::SAMPLES;
-
-// The engine's containers, for their tests.
-pub use crate::engine::storage::level::Level;
-pub use crate::engine::storage::table::Table;

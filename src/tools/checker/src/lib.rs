@@ -56,7 +56,7 @@
 //! # From the command to the verdict
 //!
 //! This is the way of `check raft` through the source. Each folder's own file says what else is in
-//! that folder. The folders in `core/` are the crate that runs once for each state.
+//! that folder. `core/` stands for `quorate-checker-core`, the crate that runs once for each state.
 //!
 //! 1. **`cli`** has a file for each command, with its output and its exit status. Their flags are
 //!    in `cli/arguments.rs`. `cli/check.rs` runs each chosen [`Check`](check::Check).
@@ -78,17 +78,17 @@
 //!    `vacuity.rs` refuses a world in which nothing happened. The result is a
 //!    [`Report`](check::Report), which `cli/verdict.rs` prints.
 //! 7. **`traces`** describes the path to a violation as data, and follows a saved one.
-//!    `core/steps/narration.rs` words each step. The crate in `../drawing` lays the path out:
+//!    `core/steps/narration.rs` words each step. The crate `quorate-drawing` lays the path out:
 //!    `text.rs` has the format that is printed and saved, and `html.rs` the diagram.
 //!    **`presentation`** has the JSON, and the Explorer and the playground with their `.js` and
 //!    `.css` files.
 //!
-//! Three other searches can replace step 3. The crate in `stateright/` hands the same steps to
+//! Three other searches can replace step 3. `core/reference.rs` hands the same steps to
 //! stateright. **`core/oracles`** searches by brute force, to test the engine. For `simulate`,
 //! `check/random_runs.rs` takes runs (**`core/runs`**) of a larger copy of the world. Their steps
-//! and faults are drawn in another crate, by `../simulation/machines/enlarged/walk.rs`.
+//! and faults are drawn by `enlarged/walk.rs` in the crate `quorate-simulation`.
 
-// Each of these modules imports only from those above it. A test in `tests/tests/tidy.rs` holds that.
+// Each of these modules imports only from those above it. The test `tidy` checks that.
 mod traces;
 
 pub mod check;

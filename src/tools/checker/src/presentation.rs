@@ -3,5 +3,5 @@
 
 pub(crate) mod explorer;
 pub mod export;
-pub mod growth;
+pub(crate) mod growth;
 pub mod record;

@@ -1,12 +1,11 @@
-//! The interface for tools that build on the checker, such as the simulations and the atlas, and
-//! for their tests. It may change in any release.
+//! The interface for tools that build on the checker, such as the simulations and the atlas. It
+//! may change in any release.
 //!
 //! Begin with [`AnyWorld`], the form in which every tool takes a world.
 
 pub use quorate_checker_core::tooling::*;
 
 pub use crate::cli::check::hosts::set_network;
-pub use crate::cli::check::order::cheapest_first;
 pub use crate::cli::printing::{size_in_words, thousands};
 pub use crate::cli::progress::advise_if_slow;
-pub use crate::presentation::{export, growth, record};
+pub use crate::presentation::{export, record};

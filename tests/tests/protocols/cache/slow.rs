@@ -63,10 +63,3 @@ fn a_cache_does_not_go_back_after_a_slow_answer() {
     assert_eq!(get(&mut cluster, Need::Current, 130), new);
     assert_eq!(get(&mut cluster, Need::Cached, 130), new);
 }
-
-#[test]
-fn the_length_of_a_tick_can_be_set_by_name() {
-    let mut machine = Cache::new(STORE, NodeSet::first(2));
-    let timeouts = machine.timeouts_by_name();
-    assert!(timeouts.iter().any(|it| it.name == "tick_ms"));
-}

@@ -126,7 +126,7 @@ fn the_clients_of_a_key_take_turns_and_no_call_fails() {
 }
 
 #[test]
-#[ignore = "long: `cargo test-long` runs it"]
+#[ignore = "slow"]
 fn the_clients_of_a_key_take_turns_on_a_fast_network() {
     assert_all_layouts_are_fair(FAST, 1);
 }

@@ -3,8 +3,8 @@
 use quorate_machine::{Input, Machine as _, NodeId, NodeSet, Output, State, boot};
 use quorate_protocols::consensus::pbft::{
     Batch, Call, Certificate, Checkpoint, Commit, Digest, Durable, Kind, Message, NewView, Pbft,
-    PrePrepare, Prepare, Proof, Request, Sequence, Signed, Sizes, Timeouts, Timer, View,
-    ViewChange, ViewStatus,
+    PrePrepare, Prepare, Proof, Request, Sequence, Signed, Sizes, Timer, View, ViewChange,
+    ViewStatus,
 };
 use quorate_protocols::values::kv::{Operation, Reply, RequestId};
 use quorate_simulation::Manual;
@@ -341,24 +341,6 @@ fn a_backup_sends_no_long_batch_unasked_or_to_a_replica_that_needs_a_state_first
     }
     let messages = pick!(outputs, Output::Send { message, .. } => message);
     assert!(pick!(messages, Message::PrePrepare { batch, .. } => batch).is_empty());
-}
-
-#[test]
-fn timeouts_that_just_follow_the_advice_are_accepted_and_shorter_ones_are_not() {
-    let is_accepted = |suspect_ms, resend_long_ms, fetch_ms| {
-        let timeouts = Timeouts {
-            suspect_ms,
-            resend_ms: 100,
-            resend_long_ms,
-            fetch_ms,
-            ..Timeouts::DEFAULT
-        };
-        timeouts.conflict().is_none()
-    };
-    assert!(is_accepted(200, 100, 100));
-    assert!(!is_accepted(199, 100, 100));
-    assert!(!is_accepted(200, 99, 100));
-    assert!(!is_accepted(200, 100, 99));
 }
 
 /// A primary that waited for each batch would order only one in every two round trips.

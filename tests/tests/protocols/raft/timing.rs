@@ -174,7 +174,7 @@ impl Trio {
 }
 
 #[test]
-#[ignore = "long: `cargo test-long` runs it"]
+#[ignore = "slow"]
 fn a_slow_cluster_replaces_its_leader_within_ten_seconds_and_keeps_the_new_one() {
     for speed in [SLOW_DISK, FAR] {
         let mut slowest = Duration::ZERO;
@@ -228,7 +228,7 @@ fn failover_is_fast_again_after_slow_elections_and_a_long_partition() {
 }
 
 #[test]
-#[ignore = "long: `cargo test-long` runs it"]
+#[ignore = "slow"]
 fn a_follower_catches_up_at_over_25_megabytes_a_second() {
     // The log keeps 10 MB, and 100 MB need a snapshot.
     for megabytes in [10, 100] {

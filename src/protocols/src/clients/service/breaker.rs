@@ -146,3 +146,113 @@ impl Breaker {
         self.stage = stage;
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use alloc::vec::Vec;
+
+    use proptest::collection::vec;
+    use proptest::prelude::*;
+
+    use super::*;
+
+    const LIMITS: BreakerLimits = BreakerLimits {
+        failures_max: 2,
+        probes_max: 1,
+        cool_ms: 500,
+    };
+
+    #[test]
+    fn a_breaker_opens_cools_probes_and_closes() {
+        let mut breaker = Breaker::default();
+        let first = breaker.admit(LIMITS).unwrap();
+        let second = breaker.admit(LIMITS).unwrap();
+        let late = breaker.admit(LIMITS).unwrap();
+        assert!(!breaker.failed(first, LIMITS));
+        assert!(breaker.failed(second, LIMITS), "two in a row");
+        assert_eq!(breaker.admit(LIMITS), None);
+        assert!(
+            !breaker.succeeded(late),
+            "it was admitted in an earlier generation"
+        );
+        assert!(breaker.cooled());
+        let probe = breaker.admit(LIMITS).unwrap();
+        assert_eq!(breaker.admit(LIMITS), None, "one probe at a time");
+        breaker.abandoned(late);
+        assert_eq!(breaker.admit(LIMITS), None, "it was no probe");
+        breaker.abandoned(probe);
+        let probe = breaker.admit(LIMITS).unwrap();
+        assert!(breaker.succeeded(probe));
+        assert_eq!(breaker.stage, Stage::Closed { failures: 0 });
+        assert!(!breaker.cooled());
+    }
+
+    /// An event of a breaker: the admission of an attempt, its end by its index, or the end of the
+    /// cool-down.
+    #[derive(Clone, Copy, Debug)]
+    enum BreakerEvent {
+        Admit,
+        Succeeds(usize),
+        Fails(usize),
+        Lost(usize),
+        Cools,
+    }
+
+    fn breaker_event() -> impl Strategy<Value = BreakerEvent> {
+        prop_oneof![
+            Just(BreakerEvent::Admit),
+            (0_usize..8).prop_map(BreakerEvent::Succeeds),
+            (0_usize..8).prop_map(BreakerEvent::Fails),
+            (0_usize..8).prop_map(BreakerEvent::Lost),
+            Just(BreakerEvent::Cools),
+        ]
+    }
+
+    proptest! {
+        /// So a half-open breaker never waits for a probe that does not exist.
+        #[test]
+        fn a_breaker_counts_its_probes_correctly(
+            events in vec(breaker_event(), 0..60), failures_max in 1_u32..4, probes_max in 1_u32..4,
+        ) {
+            let limits = BreakerLimits { failures_max, probes_max, cool_ms: 500 };
+            let mut breaker = Breaker::default();
+            let mut permits: Vec<Permit> = Vec::new();
+            let take = |permits: &mut Vec<Permit>, place: usize| {
+                (place < permits.len()).then(|| permits.swap_remove(place))
+            };
+            for event in events {
+                let before = breaker.generation;
+                let changed = match event {
+                    BreakerEvent::Admit => {
+                        permits.extend(breaker.admit(limits));
+                        false
+                    }
+                    BreakerEvent::Succeeds(place) => {
+                        take(&mut permits, place).is_some_and(|permit| breaker.succeeded(permit))
+                    }
+                    BreakerEvent::Fails(place) => take(&mut permits, place)
+                        .is_some_and(|permit| breaker.failed(permit, limits)),
+                    BreakerEvent::Lost(place) => {
+                        if let Some(permit) = take(&mut permits, place) {
+                            breaker.abandoned(permit);
+                        }
+                        false
+                    }
+                    BreakerEvent::Cools => breaker.cooled(),
+                };
+                prop_assert_eq!(breaker.generation, before + u64::from(changed));
+                let present =
+                    permits.iter().filter(|permit| permit.generation == breaker.generation);
+                let present = u32::try_from(present.count()).unwrap();
+                match breaker.stage {
+                    Stage::Closed { failures } => prop_assert!(failures < failures_max),
+                    Stage::Open => prop_assert_eq!(present, 0),
+                    Stage::HalfOpen { probes } => {
+                        prop_assert_eq!(probes, present);
+                        prop_assert!(probes <= probes_max);
+                    }
+                }
+            }
+        }
+    }
+}

@@ -49,3 +49,34 @@ impl Bulkhead {
         self.held.values().sum()
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use proptest::collection::vec;
+    use proptest::prelude::*;
+
+    use super::*;
+
+    proptest! {
+        #[test]
+        fn a_bulkhead_keeps_each_share(
+            all in vec((any::<bool>(), 0_u32..3), 0..60), share in 0_u32..4,
+        ) {
+            let mut bulkhead = Bulkhead::default();
+            let mut held = [0_u32; 3];
+            for (admits, tenant) in all {
+                let place = usize::try_from(tenant).unwrap();
+                if admits {
+                    let admitted = bulkhead.admit(Tenant(tenant), share);
+                    prop_assert_eq!(admitted, held[place] < share);
+                    held[place] += u32::from(admitted);
+                } else {
+                    bulkhead.release(Tenant(tenant));
+                    held[place] = held[place].saturating_sub(1);
+                }
+                prop_assert_eq!(bulkhead.held(Tenant(tenant)), held[place]);
+                prop_assert_eq!(bulkhead.total(), held.iter().sum::<u32>());
+            }
+        }
+    }
+}

@@ -84,3 +84,78 @@ impl Budget {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use alloc::vec;
+
+    use proptest::collection::vec;
+    use proptest::prelude::*;
+
+    use super::*;
+
+    proptest! {
+        #[test]
+        fn retries_never_exceed_what_was_paid(
+            all in vec(any::<bool>(), 0..200),
+            earned_percent in 0_u32..150,
+            saved_percent_max in 0_u32..500,
+        ) {
+            let limits = RetryLimits {
+                attempts_max: 3, earned_percent, saved_percent_max, granted_percent: 0, wait_ms: 50,
+                wait_ms_max: 200,
+            };
+            let mut budget = Budget::new(limits);
+            let mut calls = 0;
+            let mut retries = 0;
+            for call in all {
+                if call {
+                    budget.earn(limits);
+                    calls += 1;
+                } else {
+                    retries += u32::from(budget.spend());
+                }
+                prop_assert!(retries * 100 <= saved_percent_max + calls * earned_percent);
+            }
+        }
+    }
+
+    /// The number of attempts that reach a server behind so many layers of callers, if all fail.
+    fn load(layers: usize, calls: u32, limits: RetryLimits) -> u32 {
+        fn call(budgets: &mut [Budget], limits: RetryLimits) -> u32 {
+            let Some((budget, below)) = budgets.split_first_mut() else {
+                return 1;
+            };
+            budget.earn(limits);
+            let mut load = call(below, limits);
+            for _ in 1..limits.attempts_max {
+                if budget.spend() {
+                    load += call(below, limits);
+                }
+            }
+            load
+        }
+        let mut budgets = vec![Budget::new(limits); layers];
+        (0..calls).map(|_| call(&mut budgets, limits)).sum()
+    }
+
+    /// Retries multiply from layer to layer, unless a budget limits them.
+    #[test]
+    fn three_layers_of_three_attempts_are_27_and_three_budgets_of_a_tenth_are_a_third_more() {
+        let limits = |earned_percent, saved_percent_max| RetryLimits {
+            attempts_max: 3,
+            earned_percent,
+            saved_percent_max,
+            granted_percent: 0,
+            wait_ms: 50,
+            wait_ms_max: 200,
+        };
+        let calls = 1_000;
+        let without = limits(200, 200);
+        assert_eq!(load(1, calls, without), 3 * calls);
+        assert_eq!(load(2, calls, without), 9 * calls);
+        assert_eq!(load(3, calls, without), 27 * calls);
+        let tenth = load(3, calls, limits(10, 100));
+        assert!((1_300..=1_340).contains(&tenth), "{tenth}: a third more");
+    }
+}

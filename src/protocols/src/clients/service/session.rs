@@ -142,3 +142,43 @@ impl<O: Element + Ord, R: Element + Ord> Sessions<O, R> {
         })
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn request_id(client: u64, serial: u64) -> RequestId {
+        RequestId { client, serial }
+    }
+
+    #[test]
+    fn a_record_answers_for_its_own_request_alone() {
+        let mut sessions: Sessions<&str, u32> = Sessions::default();
+        assert_eq!(sessions.look(request_id(1, 1), &"add"), Seen::Fresh);
+        sessions.record(request_id(1, 1), "add", 7);
+        assert_eq!(sessions.look(request_id(1, 1), &"add"), Seen::Done(7));
+        assert_eq!(sessions.look(request_id(1, 1), &"take"), Seen::Conflict);
+        assert_eq!(sessions.look(request_id(1, 2), &"add"), Seen::Fresh);
+        assert_eq!(sessions.look(request_id(2, 1), &"add"), Seen::Fresh);
+        assert!(sessions.collect(1, 2));
+        assert!(!sessions.collect(1, 1), "it never goes back");
+        assert_eq!(sessions.look(request_id(1, 1), &"add"), Seen::Collected);
+        assert_eq!(sessions.recorded(request_id(1, 1)), None);
+        assert!(sessions.knows(request_id(1, 1)) && !sessions.knows(request_id(1, 2)));
+    }
+
+    #[test]
+    fn one_client_does_not_fill_the_disk() {
+        let mut sessions: Sessions<(), u64> = Sessions::default();
+        for serial in (0..).take(RECORDS_MAX) {
+            assert_eq!(sessions.look(request_id(1, serial), &()), Seen::Fresh);
+            sessions.record(request_id(1, serial), (), serial);
+        }
+        let next = u64::try_from(RECORDS_MAX).unwrap();
+        assert_eq!(sessions.look(request_id(1, next), &()), Seen::Full);
+        assert_eq!(sessions.look(request_id(2, next), &()), Seen::Fresh);
+        assert_eq!(sessions.look(request_id(1, 0), &()), Seen::Done(0));
+        assert!(sessions.collect(1, 1));
+        assert_eq!(sessions.look(request_id(1, next), &()), Seen::Fresh);
+    }
+}

@@ -251,3 +251,31 @@ impl PaxosCommit {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use alloc::vec::Vec;
+
+    use proptest::collection::vec;
+    use proptest::prelude::*;
+    use quorate_machine::Map;
+
+    use super::*;
+
+    proptest! {
+        #[test]
+        fn the_order_of_votes_does_not_matter(votes in vec((0..6_u64, any::<bool>()), 0..8)) {
+            let votes: Map<NodeId, bool> =
+                votes.into_iter().map(|(id, yes)| (NodeId(id), yes)).collect();
+            let vote = |(id, yes): (&NodeId, &bool)| {
+                Values::vote(*id, if *yes { Vote::Yes } else { Vote::No })
+            };
+            let votes: Vec<Values> = votes.iter().map(vote).collect();
+            let forwards = votes.iter().fold(Values::default(), |sum, one| sum.or(*one));
+            let backwards = votes.iter().rev().fold(Values::default(), |sum, one| sum.or(*one));
+            prop_assert_eq!(forwards, backwards);
+            prop_assert!(forwards.is_sound());
+            prop_assert_eq!(forwards.instances().len(), votes.len());
+        }
+    }
+}

@@ -1,4 +1,5 @@
-//! Paxos Commit has the [client requests](crate::commit::two_phase_commit::client) of two-phase commit.
+//! Paxos Commit has the [client requests](crate::commit::two_phase_commit::client) of two-phase
+//! commit.
 
 use super::PaxosCommit;
 use crate::commit::two_phase_commit::Commit;

@@ -256,3 +256,61 @@ impl Timeouts {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn two_quorums_share_a_correct_replica_and_correct_replicas_form_one() {
+        for count in 1..=64 {
+            let sizes = Sizes::of(count);
+            let faults = sizes.honest - 1;
+            let quorum = sizes.commits;
+            assert!(3 * faults < count, "n > 3f at {count}");
+            assert!(
+                faults + count < 2 * quorum,
+                "two quorums share f + 1 of {count}"
+            );
+            assert!(
+                quorum + faults <= count,
+                "the correct replicas are a quorum of {count}"
+            );
+            assert!(
+                count < 2 * quorum + 1 - faults,
+                "no smaller quorum would do for {count}"
+            );
+            assert_eq!(
+                sizes.prepares,
+                quorum - 1,
+                "the pre-prepare is the primary's vote"
+            );
+        }
+        assert_eq!(Sizes::of(4).commits, 3);
+        assert_eq!(
+            Sizes::of(5).commits,
+            4,
+            "2f + 1 is not enough where n > 3f + 1"
+        );
+        assert_eq!(Sizes::of(6).commits, 4);
+        assert_eq!(Sizes::of(7).commits, 5);
+    }
+
+    #[test]
+    fn timeouts_that_just_follow_the_advice_are_accepted_and_shorter_ones_are_not() {
+        let is_accepted = |suspect_ms, resend_long_ms, fetch_ms| {
+            let timeouts = Timeouts {
+                suspect_ms,
+                resend_ms: 100,
+                resend_long_ms,
+                fetch_ms,
+                ..Timeouts::DEFAULT
+            };
+            timeouts.conflict().is_none()
+        };
+        assert!(is_accepted(200, 100, 100));
+        assert!(!is_accepted(199, 100, 100));
+        assert!(!is_accepted(200, 99, 100));
+        assert!(!is_accepted(200, 100, 99));
+    }
+}

@@ -225,3 +225,65 @@ impl<A: Application> Store<A> {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use alloc::borrow::ToOwned;
+
+    use super::*;
+
+    #[test]
+    fn a_command_takes_effect_once_and_is_answered_as_often_as_it_is_sent() {
+        let mut store = <Store>::default();
+        let apply = |request_id, operation| Command::Apply {
+            request_id,
+            operation,
+        };
+        let key = || "x".to_owned();
+        let increment = |serial| {
+            let operation = Operation::Increment { key: key(), by: 2 };
+            apply(RequestId::new(7, serial), operation)
+        };
+        let delete = apply(RequestId::new(7, 2), Operation::Delete { key: key() });
+        let value = |number: &str| Some(Reply::Value(Some(number.into())));
+        let commands = [
+            (increment(1), value("2")),
+            (increment(1), value("2")),
+            (increment(2), value("4")),
+            (increment(1), Some(Reply::Forgotten)),
+            (Command::NoOp, None),
+            (delete, Some(Reply::Conflict)),
+            (increment(2), value("4")),
+        ];
+        for (index, (command, reply)) in (1..).map(Index).zip(commands) {
+            assert_eq!(store.apply(index, &command, 10), reply, "{index:?}");
+        }
+    }
+
+    #[test]
+    fn operations_that_fail_change_nothing() {
+        let mut store = <Store>::default();
+        let key = || "x".to_owned();
+        let swap = |expected: Option<&str>| Operation::CompareAndSwap {
+            key: key(),
+            expected: expected.map(Into::into),
+            new: "b".into(),
+        };
+        let get = || Operation::Get { key: key() };
+        let operations = [
+            (swap(Some("a")), Reply::Mismatched),
+            (swap(None), Reply::Done),
+            (
+                Operation::Increment { key: key(), by: 1 },
+                Reply::NotANumber,
+            ),
+            (get(), Reply::Value(Some("b".into()))),
+            (Operation::Delete { key: key() }, Reply::Done),
+            (get(), Reply::Value(None)),
+        ];
+        for (operation, reply) in operations {
+            assert_eq!(operation.execute(&mut store.values), reply, "{operation:?}");
+        }
+        assert_eq!(store, Store::default());
+    }
+}

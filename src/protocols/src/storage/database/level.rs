@@ -78,3 +78,34 @@ impl Level {
         answered.intersection(replicas).len() >= self.needed(replicas.len())
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use alloc::string::ToString;
+
+    use super::*;
+
+    #[test]
+    fn an_unknown_level_is_an_error() {
+        let error = "QOURUM".parse::<Level>().expect_err("no level");
+        let text = error.to_string();
+        assert!(
+            text.contains("QOURUM") && text.contains("ONE TWO QUORUM ALL"),
+            "{text}"
+        );
+        for level in [Level::One, Level::Two, Level::Quorum, Level::All] {
+            assert_eq!(level.to_string().parse(), Ok(level));
+        }
+    }
+
+    #[test]
+    fn levels_count_from_the_replication_factor() {
+        let needed = |factor| {
+            [Level::One, Level::Two, Level::Quorum, Level::All]
+                .map(|level: Level| level.needed(factor))
+        };
+        assert_eq!(needed(1), [1, 2, 1, 1]);
+        assert_eq!(needed(3), [1, 2, 2, 3]);
+        assert_eq!(needed(5), [1, 2, 3, 5]);
+    }
+}

@@ -1,8 +1,8 @@
 //! Request ids whose completion records a key has expired.
 //!
 //! A version keeps only a few records, so each replica also remembers those that it has seen
-//! [expire](crate::storage::expired). A new command is thus told from a retry, however many other commands
-//! have written the key since the request id was issued.
+//! [expire](crate::storage::expired). A new command is thus told from a retry, however many other
+//! commands have written the key since the request id was issued.
 //!
 //! The coordinator may lack those records: it is no replica of the key, has restarted, or has
 //! missed versions. Before it refuses a command as forgotten, it therefore *recalls* them, between

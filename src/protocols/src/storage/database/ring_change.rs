@@ -1,4 +1,5 @@
-//! The database's part in a change of the ring, which [`crate::storage::rebalance`] decides and drives.
+//! The database's part in a change of the ring, which [`crate::storage::rebalance`] decides and
+//! drives.
 
 use alloc::vec::Vec;
 

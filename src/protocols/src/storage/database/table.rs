@@ -291,3 +291,14 @@ impl Table {
         true
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn moments_tell_apart_the_stamps_of_one_millisecond() {
+        let at = |physical, counter| moment(HybridTime { physical, counter });
+        assert!(at(1, 0) < at(1, 1) && at(1, 1) < at(2, 0));
+    }
+}

@@ -343,3 +343,34 @@ impl Writers {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Under either rule, an acknowledged write intersects each quorum that may read it, before the
+    /// change and after it.
+    #[test]
+    fn acknowledgements_are_a_quorum_of_both_rings_under_either_rule() {
+        let set = |bits: u64| {
+            let nodes = (0..6_u64).filter(move |node| bits & (1 << node) != 0);
+            nodes.map(NodeId).collect::<NodeSet>()
+        };
+        let threes: Vec<NodeSet> = (0..64).map(set).filter(|set| set.len() == 3).collect();
+        let pairs = threes
+            .iter()
+            .flat_map(|old| threes.iter().map(move |new| (*old, *new)));
+        for (old, new) in pairs {
+            for stored in (0..64).map(set) {
+                let is_enough = |rule| {
+                    let writers = Writers { old, new };
+                    writers.is_enough(rule, Level::Quorum, stored)
+                };
+                let both = is_enough(WriteQuorum::BothRings);
+                let is_quorum = |set: NodeSet| set.intersection(stored).len() >= 2;
+                assert_eq!(both, is_quorum(old) && is_quorum(new));
+                assert!(both || !is_enough(WriteQuorum::PlusPending));
+            }
+        }
+    }
+}

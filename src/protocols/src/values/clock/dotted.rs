@@ -191,3 +191,141 @@ impl<T> TryFrom<Vec<Version<T>>> for Siblings<T> {
         Ok(Self(versions))
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use alloc::collections::BTreeSet;
+    use alloc::vec;
+
+    use proptest::collection::vec;
+    use proptest::prelude::*;
+
+    use super::*;
+
+    fn version(node: u64, counter: u64, past: &[(u64, u64)]) -> Version<u8> {
+        let node = NodeId(node);
+        Version {
+            dot: Dot { node, counter },
+            past: past
+                .iter()
+                .map(|(node, count)| (NodeId(*node), *count))
+                .collect(),
+            value: 7,
+        }
+    }
+
+    fn decodes(versions: &[Version<u8>]) -> bool {
+        let bytes = postcard::to_allocvec(versions).expect("versions can be written");
+        postcard::from_bytes::<Siblings<u8>>(&bytes).is_ok_and(|it| it.versions() == versions)
+    }
+
+    #[test]
+    fn invalid_siblings_are_not_decoded() {
+        assert!(decodes(&[]));
+        assert!(decodes(&[version(0, 1, &[]), version(1, 1, &[])]));
+        assert!(decodes(&[version(0, 2, &[(0, 1)]), version(0, 3, &[])]));
+        // Out of order, repeated, and numbered 0.
+        assert!(!decodes(&[version(1, 1, &[]), version(0, 1, &[])]));
+        assert!(!decodes(&[version(0, 1, &[]), version(0, 1, &[])]));
+        assert!(!decodes(&[version(0, 0, &[])]));
+        // One overwrites the other, or itself.
+        assert!(!decodes(&[version(0, 1, &[]), version(1, 1, &[(0, 1)])]));
+        assert!(!decodes(&[version(0, 1, &[(0, 1)])]));
+    }
+
+    /// A step of three replicas of a key and their clients.
+    #[derive(Clone, Debug)]
+    enum Step {
+        /// A client reads at a replica.
+        Read(usize),
+        /// The client of an earlier read, or one that has read nothing, writes at a replica.
+        Write(usize, usize),
+        /// The first replica merges the versions of the second.
+        Merge(usize, usize),
+    }
+
+    fn step() -> impl Strategy<Value = Step> {
+        prop_oneof![
+            (0..3_usize).prop_map(Step::Read),
+            (0..3_usize, 0..8_usize).prop_map(|(at, read)| Step::Write(at, read)),
+            (0..3_usize, 0..3_usize).prop_map(|(to, from)| Step::Merge(to, from)),
+        ]
+    }
+
+    /// A replica, and the writes that have reached it.
+    #[derive(Clone, Default)]
+    struct Known {
+        siblings: Siblings<usize>,
+        writes: BTreeSet<usize>,
+    }
+
+    impl Known {
+        /// The writes that none of the others overwrites. `pasts` has those that each overwrites.
+        fn current(&self, pasts: &[BTreeSet<usize>]) -> BTreeSet<usize> {
+            let overwritten =
+                |write: &usize| self.writes.iter().any(|by| pasts[*by].contains(write));
+            let current = self.writes.iter().filter(|write| !overwritten(write));
+            current.copied().collect()
+        }
+    }
+
+    /// Runs three replicas, and compares their siblings with the known writes at every step.
+    fn run(steps: Vec<Step>) -> [Known; 3] {
+        let mut replicas = <[Known; 3]>::default();
+        let mut pasts: Vec<BTreeSet<usize>> = Vec::new();
+        let mut reads = vec![(Vector::new(), BTreeSet::new())];
+        for step in steps {
+            let at = match step {
+                Step::Read(at) => {
+                    let Known { siblings, writes } = &replicas[at];
+                    reads.push((siblings.context(), writes.clone()));
+                    at
+                }
+                Step::Write(at, read) => {
+                    let (context, read) = &reads[read % reads.len()];
+                    let write = pasts.len();
+                    pasts.push(read.clone());
+                    let known = &mut replicas[at];
+                    let me = NodeId(at as u64);
+                    let dot = known.siblings.write(me, context, write);
+                    assert_eq!(dot.expect("the count is small").node, me);
+                    known.writes.extend(read);
+                    known.writes.insert(write);
+                    at
+                }
+                Step::Merge(to, from) => {
+                    let other = replicas[from].clone();
+                    replicas[to].siblings.merge(&other.siblings);
+                    replicas[to].writes.extend(other.writes);
+                    to
+                }
+            };
+            let known = &replicas[at];
+            let kept: BTreeSet<usize> = known.siblings.values().copied().collect();
+            assert_eq!(kept.len(), known.siblings.versions().len());
+            assert_eq!(kept, known.current(&pasts));
+        }
+        replicas
+    }
+
+    fn both(one: &Siblings<usize>, other: &Siblings<usize>) -> Siblings<usize> {
+        let mut both = one.clone();
+        both.merge(other);
+        both
+    }
+
+    proptest! {
+        #[test]
+        fn siblings_are_the_writes_that_no_other_overwrites(steps in vec(step(), 0..40)) {
+            let [one, other, third] = run(steps).map(|known| known.siblings);
+            prop_assert_eq!(both(&one, &other), both(&other, &one));
+            prop_assert_eq!(both(&one, &one), one.clone());
+            prop_assert_eq!(
+                both(&one, &both(&other, &third)),
+                both(&both(&one, &other), &third)
+            );
+            let bytes = postcard::to_allocvec(&one).expect("siblings can be written");
+            prop_assert_eq!(postcard::from_bytes(&bytes), Ok(one));
+        }
+    }
+}

@@ -146,3 +146,92 @@ impl Hybrid {
         Ok(self.latest)
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::*;
+
+    #[test]
+    fn an_exhausted_hybrid_counter_waits_for_physical_time() {
+        let end = HybridTime {
+            physical: 5,
+            counter: u32::MAX,
+        };
+        let mut own = Hybrid::from(end);
+        assert_eq!(own.tick(5), Err(Exhausted));
+        assert_eq!(own.latest(), end);
+        let mut other = Hybrid::default();
+        assert_eq!(other.receive(5, end, 0), Err(Refusal::Exhausted));
+        assert_eq!(other, Hybrid::default());
+        let next = HybridTime {
+            physical: 6,
+            counter: 0,
+        };
+        assert_eq!(own.tick(6), Ok(next));
+        assert_eq!(other.receive(6, end, 0), Ok(next));
+    }
+
+    #[test]
+    fn a_message_is_refused_if_its_sender_is_too_far_ahead() {
+        let sent = HybridTime {
+            physical: 10,
+            counter: 0,
+        };
+        let mut clock = Hybrid::default();
+        let refusal = Refusal::Drift { ahead: 4 };
+        assert_eq!(clock.receive(6, sent, 3), Err(refusal));
+        assert_eq!(clock, Hybrid::default());
+        let received = HybridTime { counter: 1, ..sent };
+        assert_eq!(clock.receive(7, sent, 3), Ok(received));
+    }
+
+    /// Fig. 5 of the paper, word for word: the receipt of `sent` after `last`, at physical time
+    /// `now`.
+    fn figure_five(last: (u64, u32), now: u64, sent: (u64, u32)) -> (u64, u32) {
+        let l = last.0.max(sent.0).max(now);
+        let c = if l == last.0 && l == sent.0 {
+            last.1.max(sent.1) + 1
+        } else if l == last.0 {
+            last.1 + 1
+        } else if l == sent.0 {
+            sent.1 + 1
+        } else {
+            0
+        };
+        (l, c)
+    }
+
+    fn hybrid_time((physical, counter): (u64, u32)) -> HybridTime {
+        HybridTime { physical, counter }
+    }
+
+    proptest! {
+        #[test]
+        fn hybrid_clocks_follow_figure_five(
+            last in (0..4_u64, 0..4_u32),
+            now in 0..5_u64,
+            sent in (0..6_u64, 0..4_u32),
+            drift_max in 0..4_u64,
+        ) {
+            let start = Hybrid::from(hybrid_time(last));
+            let mut clock = start;
+            let received = clock.receive(now, hybrid_time(sent), drift_max);
+            if now + drift_max < sent.0 {
+                let ahead = sent.0 - now;
+                prop_assert_eq!(received, Err(Refusal::Drift { ahead }));
+                prop_assert_eq!(clock, start);
+            } else {
+                let expected = hybrid_time(figure_five(last, now, sent));
+                prop_assert_eq!(received, Ok(expected));
+                prop_assert_eq!(clock.latest(), expected);
+                prop_assert!(start.latest() < expected && hybrid_time(sent) < expected);
+            }
+            // Fig. 5, send or local event.
+            let expected = if now <= last.0 { (last.0, last.1 + 1) } else { (now, 0) };
+            let mut clock = start;
+            prop_assert_eq!(clock.tick(now), Ok(hybrid_time(expected)));
+        }
+    }
+}

@@ -80,3 +80,39 @@ impl Lamport {
         Ok(stamp)
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use proptest::collection::vec;
+    use proptest::prelude::*;
+
+    use super::*;
+
+    proptest! {
+        #[test]
+        fn lamports_clock_is_one_more_than_the_larger(
+            moves in vec(prop_oneof![Just(None), (0..9_u64).prop_map(Some)], 0..20),
+        ) {
+            let mut clock = Lamport::default();
+            let mut expected = 0;
+            for sent in moves {
+                expected = 1 + expected.max(sent.unwrap_or(0));
+                let stamp = match sent {
+                    None => clock.tick(NodeId(1)),
+                    Some(time) => clock.receive(NodeId(1), Stamp { time, node: NodeId(0) }),
+                };
+                prop_assert_eq!(stamp, Ok(Stamp { time: expected, node: NodeId(1) }));
+                prop_assert_eq!(clock.time(), expected);
+            }
+        }
+
+        #[test]
+        fn stamps_are_ordered_by_time_and_then_by_node(
+            one in (0..3_u64, 0..3_u64),
+            other in (0..3_u64, 0..3_u64),
+        ) {
+            let stamp = |(time, node)| Stamp { time, node: NodeId(node) };
+            prop_assert_eq!(stamp(one).cmp(&stamp(other)), one.cmp(&other));
+        }
+    }
+}

@@ -197,3 +197,103 @@ impl TryFrom<Map<NodeId, u64>> for Vector {
         Ok(Self(counts))
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use alloc::collections::BTreeMap;
+
+    use proptest::prelude::*;
+
+    use super::*;
+
+    #[test]
+    fn a_vector_that_lists_a_zero_is_not_decoded() {
+        let decode = |counts: &[(u64, u64)]| {
+            let counts: BTreeMap<u64, u64> = counts.iter().copied().collect();
+            let bytes = postcard::to_allocvec(&counts).expect("counts can be written");
+            postcard::from_bytes::<Vector>(&bytes).ok()
+        };
+        let expected = Vector::from_iter([(NodeId(0), 1), (NodeId(3), 2)]);
+        assert_eq!(decode(&[(0, 1), (3, 2)]), Some(expected));
+        assert_eq!(decode(&[]), Some(Vector::new()));
+        assert_eq!(decode(&[(0, 1), (3, 0)]), None);
+    }
+
+    /// The plain model of a vector: a count for each of three nodes.
+    fn counts() -> impl Strategy<Value = [u64; 3]> {
+        [0..4_u64, 0..4_u64, 0..4_u64]
+    }
+
+    fn of(counts: [u64; 3]) -> Vector {
+        (0..).map(NodeId).zip(counts).collect()
+    }
+
+    fn largest(one: [u64; 3], other: [u64; 3]) -> [u64; 3] {
+        [0, 1, 2].map(|node| one[node].max(other[node]))
+    }
+
+    fn merged(one: &Vector, other: &Vector) -> Vector {
+        let mut merged = one.clone();
+        merged.merge(other);
+        merged
+    }
+
+    proptest! {
+        #[test]
+        fn vectors_sort_with_each_cause_before_its_effects(one in counts(), other in counts()) {
+            prop_assert_eq!(of(one).cmp(&of(other)), one.cmp(&other));
+            prop_assert!(!of(one).happens_before(&of(other)) || of(one) < of(other));
+        }
+
+        #[test]
+        fn vectors_are_merged_and_compared_count_by_count(
+            one in counts(),
+            other in counts(),
+            third in counts(),
+        ) {
+            let a = of(one);
+            let b = of(other);
+            let c = of(third);
+            prop_assert_eq!(merged(&a, &b), of(largest(one, other)));
+            prop_assert_eq!(merged(&a, &b), merged(&b, &a));
+            prop_assert_eq!(merged(&a, &merged(&b, &c)), merged(&merged(&a, &b), &c));
+            prop_assert_eq!(merged(&a, &a), a.clone());
+            let at_most =
+                |one: [u64; 3], other: [u64; 3]| (0..3).all(|node| one[node] <= other[node]);
+            let expected = match (at_most(one, other), at_most(other, one)) {
+                (true, true) => Relation::Equal,
+                (true, false) => Relation::Before,
+                (false, true) => Relation::After,
+                (false, false) => Relation::Concurrent,
+            };
+            prop_assert_eq!(a.compare(&b), expected);
+            prop_assert_eq!(a.compare(&b) == Relation::Equal, a == b);
+            prop_assert_eq!(a.is_empty(), one == [0; 3]);
+            for (node, count) in (0..).map(NodeId).zip(one) {
+                prop_assert_eq!(a.get(node), count);
+                for counter in 1..9 {
+                    let dot = Dot { node, counter };
+                    prop_assert_eq!(a.covers(dot), counter <= count);
+                }
+            }
+        }
+
+        #[test]
+        fn a_receipt_is_a_merge_and_one_more(own in counts(), sent in counts(), me in 0..3_usize) {
+            let mut vector = of(own);
+            let mut expected = largest(own, sent);
+            expected[me] += 1;
+            prop_assert_eq!(vector.receive(NodeId(me as u64), &of(sent)), Ok(expected[me]));
+            prop_assert_eq!(vector.clone(), of(expected));
+            expected[me] += 1;
+            prop_assert_eq!(vector.tick(NodeId(me as u64)), Ok(expected[me]));
+            prop_assert_eq!(vector, of(expected));
+        }
+
+        #[test]
+        fn a_vector_comes_back_from_its_bytes(own in counts()) {
+            let bytes = postcard::to_allocvec(&of(own)).expect("a vector can be written");
+            prop_assert_eq!(postcard::from_bytes::<Vector>(&bytes), Ok(of(own)));
+        }
+    }
+}

@@ -238,3 +238,87 @@ impl<C: Element + Ord, R: Element + Ord> Records<C, R> {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use alloc::vec::Vec;
+
+    use proptest::collection::vec;
+    use proptest::prelude::*;
+
+    use super::*;
+
+    /// No client made an id of the future. If the store accepted one, its command could take effect
+    /// twice.
+    #[test]
+    fn an_id_of_the_future_is_refused() {
+        let records: Records<u64> = Records::default();
+        let request_id = RequestId {
+            client: 1,
+            serial: 1,
+            since: 5,
+        };
+        let operation = Operation::Get { key: "x".into() };
+        assert_eq!(records.look(&1, request_id, &operation, 5), Seen::Forgotten);
+        assert_eq!(records.look(&1, request_id, &operation, 6), Seen::Fresh);
+    }
+
+    fn record(serial: u64, moment: u64) -> Record {
+        Record {
+            serial,
+            digest: Digest(0),
+            reply: Reply::Done,
+            moment,
+        }
+    }
+
+    proptest! {
+        /// The commands of one batch of PBFT share a moment, so their records expire together.
+        #[test]
+        fn a_command_whose_record_has_expired_with_its_moment_is_not_executed_again(
+            clients_max in 1..4_usize,
+            commands_per_moment in 1..5_usize,
+            clients in vec(0..5_u64, 0..20),
+        ) {
+            let operation = Operation::Get { key: "x".into() };
+            let mut records: Records<u64> = Records::default();
+            let mut executed = Vec::new();
+            for (moment, batch) in (1..).zip(clients.chunks(commands_per_moment)) {
+                for &client in batch {
+                    let serial = executed.len() as u64;
+                    let request_id = RequestId { client, serial, since: moment - 1 };
+                    if records.look(&client, request_id, &operation, moment) == Seen::Fresh {
+                        records.record(client, record(serial, moment), clients_max);
+                        executed.push(request_id);
+                    }
+                    prop_assert!(records.len() <= clients_max);
+                    for earlier in &executed {
+                        let seen = records.look(&earlier.client, *earlier, &operation, moment);
+                        prop_assert_ne!(seen, Seen::Fresh);
+                    }
+                }
+            }
+        }
+
+        /// A state transfer or a journal delivers records and expiries in any order.
+        #[test]
+        fn records_and_expiries_commute(
+            moments in vec(1..5_u64, 0..4),
+            forgotten in 0..5_u64,
+            place in 0..4_u64,
+        ) {
+            let mut records: Records<u64> = Records::default();
+            for (client, moment) in (0..).zip(&moments) {
+                if client == place {
+                    records.forget(forgotten);
+                }
+                records.insert(client, record(1, *moment));
+            }
+            records.forget(forgotten);
+            records.forget(0);
+            let kept = records.range(..).map(|(_, record)| record.moment);
+            prop_assert!(kept.eq(moments.into_iter().filter(|moment| *moment > forgotten)));
+            prop_assert_eq!(records.forgotten(), forgotten);
+        }
+    }
+}

@@ -206,3 +206,52 @@ impl<D: Value> From<Log<D>> for Vec<Seq<D>> {
         log.levels
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use proptest::collection::vec;
+    use proptest::prelude::*;
+
+    use super::*;
+    use crate::values::merkle::{Sha256, Sha256Digest};
+
+    #[test]
+    fn invalid_logs_are_not_decoded() {
+        let decode = |levels: &[&[u8]]| {
+            let levels: Vec<Seq<u8>> = levels
+                .iter()
+                .map(|it| it.iter().copied().collect())
+                .collect();
+            let bytes = postcard::to_allocvec(&levels).expect("levels can be written");
+            postcard::from_bytes::<Log<u8>>(&bytes).ok()
+        };
+        assert_eq!(decode(&[]), Some(Log::new()));
+        assert!(decode(&[&[1]]).is_some());
+        assert!(decode(&[&[1, 2, 3], &[4]]).is_some());
+        assert_eq!(decode(&[&[]]), None);
+        assert_eq!(decode(&[&[1, 2]]), None);
+        assert_eq!(decode(&[&[1, 2, 3], &[4, 5]]), None);
+        assert_eq!(decode(&[&[1, 2, 3], &[4], &[]]), None);
+    }
+
+    proptest! {
+        #![proptest_config(ProptestConfig::with_cases(128))]
+
+        #[test]
+        fn a_log_survives_encoding_and_does_not_change_its_clones(
+            entries in vec(any::<u8>(), 0..40),
+        ) {
+            let mut log = Log::new();
+            for entry in &entries {
+                let before = log.clone();
+                log.append(&Sha256, &[*entry]);
+                prop_assert_eq!(before.len() + 1, log.len());
+                let size = before.len();
+                prop_assert_eq!(before.head(&Sha256, size), log.head(&Sha256, size));
+            }
+            prop_assert_eq!(log.is_empty(), entries.is_empty());
+            let bytes = postcard::to_allocvec(&log).expect("a log can be written");
+            prop_assert_eq!(postcard::from_bytes::<Log<Sha256Digest>>(&bytes), Ok(log));
+        }
+    }
+}

@@ -67,3 +67,53 @@ fn finish(mut half: u64) -> u64 {
     half = half.wrapping_mul(0xc4ce_b9fe_1a85_ec53);
     half ^ (half >> 33)
 }
+
+#[cfg(test)]
+mod tests {
+    use alloc::vec;
+    use alloc::vec::Vec;
+
+    use crate::values::ring::Token;
+
+    /// Vectors of the tests of Scylla's Rust driver, and of Cassandra's Python and Ruby drivers.
+    /// Those with bytes above 127 in the tail differ from Appleby's Murmur3.
+    #[test]
+    fn tokens_are_those_of_cassandra() {
+        let ascending = |first: u8| (first..first + 16).collect::<Vec<u8>>();
+        let vectors: Vec<(Vec<u8>, i64)> = vec![
+            (b"test".into(), -6_017_608_668_500_074_083),
+            (b"xd".into(), 4_507_812_186_440_344_727),
+            (b"primary_key".into(), -1_632_642_444_691_073_360),
+            ("kremówki".into(), 4_354_931_215_268_080_151),
+            (b"123".into(), -7_468_325_962_851_647_638),
+            (
+                b"\x00\xff\x10\xfa\x99".repeat(10),
+                5_837_342_703_291_459_765,
+            ),
+            (b"\xfe".repeat(8), -8_927_430_733_708_461_935),
+            (b"\x10".repeat(8), 1_446_172_840_243_228_796),
+            (b"9223372036854775807".into(), 7_162_290_910_810_015_547),
+            (ascending(1), -5_563_837_382_979_743_776),
+            (ascending(2), -1_513_403_162_740_402_161),
+            (ascending(7), 8_228_893_370_679_682_632),
+            (vec![0; 16], 5_457_549_051_747_178_710),
+            (vec![0xff; 16], -2_824_192_546_314_762_522),
+            (vec![0xfe; 16], -833_317_529_301_936_754),
+            (vec![0xfe; 17], -1_672_437_813_826_982_685),
+            (vec![0xfe; 4], 4_566_408_979_886_474_012),
+            (vec![0; 4], -3_485_513_579_396_041_028),
+            (b"\x00\x01\x7f\x7f".into(), 6_573_459_401_642_635_627),
+            (b"\x00\xff\xff\xff".into(), 123_573_637_386_978_882),
+            (b"\xff\x01\x02\x03".into(), -2_839_127_690_952_877_842),
+            (b"\xe2\xe7".into(), -8_582_699_461_035_929_883),
+            (
+                b"\xe2\xe7\xe2\xe7\xe2\xe7\x01".into(),
+                2_222_373_981_930_033_306,
+            ),
+            (Vec::new(), i64::MIN),
+        ];
+        for (key, token) in vectors {
+            assert_eq!(Token::of(&key), Token(token), "{key:?}");
+        }
+    }
+}

@@ -9,8 +9,8 @@
 //! - [`state_vectors`] keeps whole states, for the searches that cannot rely on fingerprints.
 
 pub(super) mod interning;
-pub(crate) mod level;
+pub(super) mod level;
 pub(super) mod memo;
 pub(super) mod numbers;
 pub(super) mod state_vectors;
-pub(crate) mod table;
+pub(super) mod table;

@@ -184,3 +184,43 @@ impl Permutation {
         })
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeSet;
+
+    use super::*;
+
+    #[test]
+    fn no_two_of_all_cuts_block_the_same_links() {
+        for count in 2..6 {
+            let nodes = || (0..count).map(NodeId);
+            let links = || nodes().flat_map(|from| nodes().map(move |to| (from, to)));
+            let cuts = Cut::all(count);
+            let blocked = |cut: &Cut| links().map(|(from, to)| cut.blocks(from, to)).collect();
+            let distinct: BTreeSet<Vec<bool>> = cuts.iter().map(blocked).collect();
+            assert_eq!(distinct.len(), cuts.len(), "{count} nodes");
+        }
+    }
+
+    #[test]
+    fn the_partial_cuts_are_distinct_and_leave_a_well_connected_node() {
+        for (count, expected) in [(3, 18), (4, 30), (5, 45)] {
+            let all = NodeSet::first(count);
+            let blocked = |cut: &Cut| {
+                let pairs = all
+                    .iter()
+                    .flat_map(|from| all.iter().map(move |to| (from, to)));
+                pairs
+                    .filter(|(from, to)| cut.blocks(*from, *to))
+                    .collect::<Vec<_>>()
+            };
+            let cuts = Cut::partial(all);
+            assert_eq!(
+                cuts.iter().map(blocked).collect::<BTreeSet<_>>().len(),
+                expected
+            );
+            assert!(cuts.iter().all(|cut| !cut.well_connected(all).is_empty()));
+        }
+    }
+}

@@ -241,3 +241,35 @@ impl fmt::Write for Names {
         end.map_or(Ok(()), |_| Err(fmt::Error))
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::variant;
+
+    #[derive(Debug)]
+    #[expect(dead_code, reason = "it is printed")]
+    enum Outer {
+        Plain,
+        Inner(Inner),
+        Number(u8),
+        Named { inner: Inner },
+    }
+
+    #[derive(Debug)]
+    #[expect(dead_code, reason = "it is printed")]
+    enum Inner {
+        Deep { with: u8 },
+    }
+
+    #[test]
+    fn variants_have_the_names_of_their_debug_output() {
+        let inner = || Inner::Deep { with: 1 };
+        assert_eq!(variant(&Outer::Plain), "Plain");
+        assert_eq!(variant(&Outer::Inner(inner())), "Inner Deep");
+        assert_eq!(variant(&Outer::Number(3)), "Number");
+        assert_eq!(variant(&Outer::Named { inner: inner() }), "Named");
+        assert_eq!(variant(&()), "");
+        assert_eq!(variant(&7_u8), "");
+        assert_eq!(variant(&(Outer::Plain, 7)), "");
+    }
+}

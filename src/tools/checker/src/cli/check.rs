@@ -2,7 +2,7 @@
 
 pub(crate) mod hosts;
 mod lanes;
-pub(crate) mod order;
+mod order;
 
 use std::process::ExitCode;
 use std::sync::Arc;

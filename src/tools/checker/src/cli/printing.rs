@@ -15,8 +15,7 @@ pub(super) fn no_verdict(protocol: &Suite, check: &Check, error: &CheckError) ->
     format!("{}/{} has no verdict: {error}", protocol.name, check.name())
 }
 
-/// Formats a number with commas between groups of three digits. Public for the tests that generate
-/// this repository's tables.
+/// Formats a number with commas between groups of three digits.
 pub fn thousands(number: usize) -> String {
     let digits = number.to_string();
     let mut text = String::new();
@@ -29,8 +28,7 @@ pub fn thousands(number: usize) -> String {
     text
 }
 
-/// The size of a search, in words that say what is counted. Public for the tests that generate
-/// this repository's tables.
+/// The size of a search, in words that say what is counted.
 pub fn size_in_words(size: Size) -> String {
     match size {
         Size::States { unique: 1, .. } => "1 state".to_owned(),

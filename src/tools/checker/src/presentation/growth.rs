@@ -32,10 +32,10 @@ type Sizes = BTreeMap<String, u128>;
 
 /// A sign that a world has no end.
 #[derive(Debug)]
-pub struct Growth {
+pub(crate) struct Growth {
     /// The fields of nodes that seem to grow without bound, such as `durable.term`. If there are
     /// none, the kinds of messages whose number grows.
-    pub fields: Vec<String>,
+    fields: Vec<String>,
     /// The kind of input that makes them grow most often.
     input: Repeated,
 }
@@ -98,7 +98,7 @@ impl fmt::Display for Growth {
 
 /// Looks for fields that grow without bound. Returns `None` if a few random walks find none, which
 /// does not prove that the world is finite.
-pub fn growth(world: &AnyWorld) -> Option<Growth> {
+pub(crate) fn growth(world: &AnyWorld) -> Option<Growth> {
     (0..2 * DELAYS).find_map(|seed| walk(world, seed))
 }
 
@@ -240,5 +240,157 @@ fn measure(root: &str, text: &str, sizes: &mut Sizes) {
             _ => {}
         }
         previous = token;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::ops::Range;
+    use std::time::Duration;
+
+    use quorate_machine::protocol::{Node, Protocol};
+    use quorate_machine::{CallId, NodeId, state};
+
+    use super::growth;
+    use crate::Network;
+    use crate::action::Cut;
+    use crate::calls::WorldOf;
+    use crate::check::{Check, Engine, Settings};
+    use crate::engine::ignore_progress;
+    use crate::prefix::{N0, N1};
+    use crate::world::World;
+
+    state! {
+        /// n1 sends a request to n0 every 100 ms. n0 becomes ready 2 s after it starts.
+        #[derive(Copy)]
+        enum Echo { CountsRetries, KeepsRequests }
+        #[derive(Default)]
+        struct Volatile {
+            is_ready: bool,
+            waiting: Option<CallId>,
+            retries: u64,
+            requests: Vec<CallId>,
+        }
+        enum Timer { Ready, Retry }
+    }
+
+    impl Protocol for Echo {
+        type Call = ();
+        type Reply = u8;
+        type Message = CallId;
+        type Timer = Timer;
+        type Durable = ();
+        type Volatile = Volatile;
+
+        fn on_start(&self, node: &mut Node<Self>) {
+            node.set_timer(Timer::Ready);
+        }
+
+        fn on_call(&self, node: &mut Node<Self>, id: CallId, (): ()) {
+            node.volatile.waiting = Some(id);
+            self.on_timer(node, Timer::Retry);
+        }
+
+        fn on_message(&self, node: &mut Node<Self>, from: NodeId, id: CallId) {
+            if node.volatile.waiting == Some(id) {
+                node.volatile.waiting = None;
+                node.reply(id, 0);
+            }
+            if node.id == N0 && node.volatile.is_ready {
+                if *self == Self::KeepsRequests {
+                    node.volatile.requests.push(id);
+                }
+                node.send(from, id);
+            }
+        }
+
+        fn on_timer(&self, node: &mut Node<Self>, timer: Timer) {
+            node.volatile.is_ready |= timer == Timer::Ready;
+            if timer == Timer::Retry {
+                node.volatile.retries += u64::from(*self == Self::CountsRetries);
+                if let Some(id) = node.volatile.waiting {
+                    node.send(N0, id);
+                }
+                node.set_timer(timer);
+            }
+        }
+
+        fn delay(&self, timer: &Timer) -> Range<Duration> {
+            let delay = Duration::from_millis(if *timer == Timer::Ready { 2000 } else { 100 });
+            delay..delay
+        }
+    }
+
+    fn world(echo: Echo) -> WorldOf<Echo> {
+        World::of("echo", 2, echo)
+            .client_at(N1, [(), ()])
+            .crashes(0..2, 1)
+    }
+
+    #[test]
+    fn a_field_that_only_grows_is_named_and_can_be_bounded() {
+        let retries = growth(&world(Echo::CountsRetries)).unwrap();
+        assert_eq!(retries.fields, ["volatile.retries"]);
+        assert!(retries.to_string().contains("timer"), "{retries}");
+        let requests = growth(&world(Echo::KeepsRequests)).unwrap();
+        assert_eq!(requests.fields, ["volatile.requests"]);
+        assert!(!requests.to_string().contains("timer"), "{requests}");
+        let bounded = world(Echo::CountsRetries)
+            .timers_fire_if("three retries", |state, _| state.volatile.retries < 3);
+        assert!(growth(&bounded).is_none());
+        let check = Check::holds(move || bounded.clone());
+        let settings = Settings::default();
+        let ours = check.run("echo", &settings, &mut ignore_progress).unwrap();
+        assert_eq!(ours.verdict, "EXHAUSTED");
+        let theirs = check
+            .run_by_stateright("echo", &settings, &mut ignore_progress)
+            .unwrap();
+        assert_eq!(theirs.engine, Engine::Stateright);
+        assert_eq!(theirs.mismatch, ours.mismatch);
+    }
+
+    state! {
+        /// n0 sends a message at its start and after each notice, and counts these attempts.
+        struct Persistent;
+        enum Message { Number(u8), Broken }
+    }
+
+    impl Protocol for Persistent {
+        type Call = ();
+        type Reply = ();
+        type Message = Message;
+        type Timer = ();
+        type Durable = u32;
+        type Volatile = ();
+
+        fn on_start(&self, node: &mut Node<Self>) {
+            if node.id == N0 {
+                node.durable += 1;
+                node.send(N1, Message::Number(1));
+            }
+        }
+
+        fn on_call(&self, _: &mut Node<Self>, _: CallId, (): ()) {}
+
+        fn on_message(&self, node: &mut Node<Self>, _: NodeId, _: Message) {
+            self.on_start(node);
+        }
+    }
+
+    #[test]
+    fn an_endless_resend_after_each_notice_is_blamed_on_the_notice() {
+        let world = || {
+            World::of("persistent", 2, Persistent)
+                .network(Network::Ordered { resets: 0 })
+                .notices_broken_connections(Message::Broken)
+        };
+        for endless in [world().cuts(Cut::all(2), 1), world().crashes(N1, 1)] {
+            let warning = growth(&endless).unwrap().to_string();
+            assert!(
+                warning.contains("notice of a broken connection"),
+                "{warning}"
+            );
+            assert!(!warning.contains("timer"), "{warning}");
+        }
     }
 }

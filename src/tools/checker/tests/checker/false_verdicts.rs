@@ -476,18 +476,6 @@ fn a_fault_that_hits_no_node_is_refused() {
 }
 
 #[test]
-fn no_two_of_all_cuts_block_the_same_links() {
-    for count in 2..6 {
-        let nodes = || (0..count).map(NodeId);
-        let links = || nodes().flat_map(|from| nodes().map(move |to| (from, to)));
-        let cuts = Cut::all(count);
-        let blocked = |cut: &Cut| links().map(|(from, to)| cut.blocks(from, to)).collect();
-        let distinct: BTreeSet<Vec<bool>> = cuts.iter().map(blocked).collect();
-        assert_eq!(distinct.len(), cuts.len(), "{count} nodes");
-    }
-}
-
-#[test]
 fn a_violation_that_the_search_can_reach_gets_its_own_trace() {
     let world =
         write_and_read(Register::AcknowledgesRetry).timers_fire_if("no timers", |_, ()| false);

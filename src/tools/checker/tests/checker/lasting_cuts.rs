@@ -233,27 +233,6 @@ fn a_mistake_in_the_cuts_gets_one_sentence() {
     }
 }
 
-#[test]
-fn the_partial_cuts_are_distinct_and_leave_a_well_connected_node() {
-    for (count, expected) in [(3, 18), (4, 30), (5, 45)] {
-        let all = NodeSet::first(count);
-        let blocked = |cut: &Cut| {
-            let pairs = all
-                .iter()
-                .flat_map(|from| all.iter().map(move |to| (from, to)));
-            pairs
-                .filter(|(from, to)| cut.blocks(*from, *to))
-                .collect::<Vec<_>>()
-        };
-        let cuts = Cut::partial(all);
-        assert_eq!(
-            cuts.iter().map(blocked).collect::<BTreeSet<_>>().len(),
-            expected
-        );
-        assert!(cuts.iter().all(|cut| !cut.well_connected(all).is_empty()));
-    }
-}
-
 /// A quiet suffix runs from only one permutation of each state, so a question about one of two
 /// symmetric nodes would miss the states in which only the other node fails.
 #[test]

@@ -2,13 +2,9 @@
 //! models. Those that do are in `models/protocols/tests/searches`, at the top of the repository.
 #![allow(missing_docs, reason = "the names say it; this crate is not published")]
 
-mod causality;
-mod collections;
 mod damage;
-mod derived_journal;
 mod empty_values;
 mod false_verdicts;
-mod histories;
 mod lasting_cuts;
 mod marks;
 mod mistakes;
@@ -17,5 +13,4 @@ mod one_verdict;
 mod own_protocol;
 mod saved_traces;
 mod signatures;
-mod storage;
 mod traces;

@@ -6,7 +6,6 @@ use quorate_checker::engine::ignore_progress;
 use quorate_checker::prefix::crash;
 use quorate_checker::prelude::*;
 use quorate_checker::tooling::AnyWorld;
-use quorate_checker::tooling::growth::growth;
 use quorate_checker::world::DiskModel;
 
 state! {
@@ -21,10 +20,9 @@ state! {
         RefusesAtFirst,
         AsksOnce,
         CountsRetries,
-        KeepsRequests,
     }
     #[derive(Default)]
-    struct Volatile { is_ready: bool, waiting: Option<CallId>, retries: u64, requests: Vec<CallId> }
+    struct Volatile { is_ready: bool, waiting: Option<CallId>, retries: u64 }
     enum Timer { Ready, Retry }
 }
 
@@ -69,9 +67,6 @@ impl Protocol for Echo {
             node.reply(id, 0);
         }
         if node.id == NodeId(0) && node.volatile.is_ready {
-            node.volatile
-                .requests
-                .extend((*self == Self::KeepsRequests).then_some(id));
             node.send(from, id);
         }
     }
@@ -155,20 +150,6 @@ fn a_quiet_suffix_is_bounded_in_timers_or_in_time() {
     );
     assert!(within(1990).contains("Not within 1.99s: given up at 2.0s"));
     assert_eq!(within(2010), "");
-}
-
-#[test]
-fn a_field_that_only_grows_is_named_and_can_be_bounded() {
-    let retries = growth(&world(Echo::CountsRetries)).unwrap();
-    assert_eq!(retries.fields, ["volatile.retries"]);
-    assert!(retries.to_string().contains("timer"), "{retries}");
-    let requests = growth(&world(Echo::KeepsRequests)).unwrap();
-    assert_eq!(requests.fields, ["volatile.requests"]);
-    assert!(!requests.to_string().contains("timer"), "{requests}");
-    let bounded = world(Echo::CountsRetries)
-        .timers_fire_if("three retries", |state, _| state.volatile.retries < 3);
-    assert!(growth(&bounded).is_none());
-    assert_eq!(check(bounded).unwrap().verdict, "EXHAUSTED");
 }
 
 #[test]

@@ -2,7 +2,6 @@
 
 use quorate_checker::prefix::{N0, N1};
 use quorate_checker::prelude::*;
-use quorate_checker::tooling::growth::growth;
 
 use crate::{RELIABLE, RESETTING, exhaust};
 
@@ -228,48 +227,4 @@ fn notices_need_ordered_links() {
         .validate()
         .unwrap_err();
     assert!(error.to_string().contains("only ordered links"), "{error}");
-}
-
-state! {
-    /// n0 sends a message at its start and after each notice, and counts these attempts.
-    struct Persistent;
-}
-
-impl Protocol for Persistent {
-    type Call = ();
-    type Reply = ();
-    type Message = Message;
-    type Timer = ();
-    type Durable = u32;
-    type Volatile = ();
-
-    fn on_start(&self, node: &mut Node<Self>) {
-        if node.id == N0 {
-            node.durable += 1;
-            node.send(N1, Message::Number(1));
-        }
-    }
-
-    fn on_call(&self, _: &mut Node<Self>, _: CallId, (): ()) {}
-
-    fn on_message(&self, node: &mut Node<Self>, _: NodeId, _: Message) {
-        self.on_start(node);
-    }
-}
-
-#[test]
-fn an_endless_resend_after_each_notice_is_blamed_on_the_notice() {
-    let world = || {
-        World::of("persistent", 2, Persistent)
-            .network(RELIABLE)
-            .notices_broken_connections(Message::Broken)
-    };
-    for endless in [world().cuts(Cut::all(2), 1), world().crashes(N1, 1)] {
-        let warning = growth(&endless).unwrap().to_string();
-        assert!(
-            warning.contains("notice of a broken connection"),
-            "{warning}"
-        );
-        assert!(!warning.contains("timer"), "{warning}");
-    }
 }

@@ -13,11 +13,11 @@ use crate::error::SearchError;
 /// State vectors that are expanded, sent and stored together. Each vector is prefixed by its
 /// length.
 #[derive(Clone, Default, Serialize, Deserialize)]
-pub struct Chunk(Vec<u32>);
+pub(crate) struct Chunk(Vec<u32>);
 
 impl Chunk {
     /// The vectors in order.
-    pub fn vectors(&self) -> impl Iterator<Item = &StateVector> {
+    pub(crate) fn vectors(&self) -> impl Iterator<Item = &StateVector> {
         let mut rest = &self.0[..];
         std::iter::from_fn(move || {
             let (len, numbers) = rest.split_first()?;
@@ -74,7 +74,7 @@ struct Packed {
 /// A queue of states. States beyond the memory budget spill to an unnamed temporary file. If that
 /// write fails, they stay in memory.
 #[derive(Default)]
-pub struct Level {
+pub(crate) struct Level {
     chunks: VecDeque<Packed>,
     /// The chunk that is being filled, and the number of states in it.
     open: (Chunk, usize),
@@ -86,7 +86,7 @@ pub struct Level {
 
 impl Level {
     /// An empty level that keeps up to `room` bytes in memory.
-    pub fn new(room: usize) -> Self {
+    pub(crate) fn new(room: usize) -> Self {
         Self {
             room,
             ..Self::default()
@@ -94,13 +94,13 @@ impl Level {
     }
 
     /// The number of states.
-    pub fn states(&self) -> usize {
+    pub(crate) fn states(&self) -> usize {
         self.states
     }
 
     /// Appends a state. It can be read after [`Level::seal`].
     #[inline]
-    pub fn push(&mut self, vector: &StateVector) {
+    pub(crate) fn push(&mut self, vector: &StateVector) {
         let (Chunk(numbers), count) = &mut self.open;
         numbers.push(short(vector.len()));
         numbers.extend_from_slice(vector);
@@ -113,7 +113,7 @@ impl Level {
     }
 
     /// Ends the last chunk.
-    pub fn seal(&mut self) {
+    pub(crate) fn seal(&mut self) {
         let states = std::mem::take(&mut self.open.1);
         let numbers = self.open.0.0.len();
         if states == 0 {
@@ -166,7 +166,7 @@ impl Level {
     }
 
     /// The chunks in order. A chunk that cannot be read back from disk yields an error.
-    pub fn chunks(&self) -> impl ExactSizeIterator<Item = Result<Chunk, SearchError>> {
+    pub(crate) fn chunks(&self) -> impl ExactSizeIterator<Item = Result<Chunk, SearchError>> {
         self.chunks.iter().map(|packed| self.read(packed))
     }
 
@@ -181,8 +181,8 @@ impl Level {
 }
 
 /// Creates a temporary file and removes its name, so that its space is freed however the process
-/// ends. The crate `tempfile` would tie the engine's build to `libc`, `rustix` and `getrandom`,
-/// whose features change with almost any dependency that a user adds.
+/// ends. The crate `tempfile` would tie the engine's build to `rustix`, whose features change with
+/// many a dependency that a user adds.
 fn nameless_file() -> io::Result<File> {
     let name = format!("quorate-{}-{:x}", std::process::id(), fastrand::u64(..));
     let path = env::temp_dir().join(name);
@@ -193,4 +193,32 @@ fn nameless_file() -> io::Result<File> {
     let file = options.open(&path)?;
     fs::remove_file(path)?;
     Ok(file)
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::collection::vec;
+    use proptest::prelude::*;
+
+    use super::Level;
+
+    proptest! {
+        #[test]
+        fn states_come_back_from_memory_and_disk_in_order(
+            vectors in vec(vec(any::<u32>(), 0..9), 0..300),
+            shift in 0..32_u32,
+            room in 0..2_000_usize,
+        ) {
+            let vectors: Vec<Vec<u32>> =
+                vectors.iter().map(|all| all.iter().map(|n| n >> shift).collect()).collect();
+            let mut level = Level::new(room);
+            let mut back = Vec::new();
+            vectors.iter().for_each(|vector| level.push(vector));
+            level.seal();
+            for chunk in level.chunks() {
+                back.extend(chunk.expect("a temporary file").vectors().map(<[u32]>::to_vec));
+            }
+            prop_assert_eq!((level.states(), back), (vectors.len(), vectors));
+        }
+    }
 }

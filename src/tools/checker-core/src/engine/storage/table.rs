@@ -47,7 +47,7 @@ pub(crate) fn fingerprints_of(keys: &[Key]) -> Vec<Fingerprint> {
 ///
 /// The set grows in place, so it is never in memory twice, and leaves the allocator no gaps. Beyond
 /// a gigabyte it takes 9.1 to 10.1 bytes for each fingerprint.
-pub struct Table {
+pub(crate) struct Table {
     lines: RwLock<Lines>,
     len: AtomicUsize,
 }
@@ -83,7 +83,7 @@ impl Table {
     }
 
     /// Bytes of all slots.
-    pub fn bytes(&self) -> usize {
+    pub(crate) fn bytes(&self) -> usize {
         self.lines().bytes()
     }
 
@@ -93,7 +93,7 @@ impl Table {
     }
 
     /// Adds fingerprints, and returns the indices of those that are new.
-    pub fn insert(&self, fingerprints: &[Fingerprint]) -> Vec<usize> {
+    pub(crate) fn insert(&self, fingerprints: &[Fingerprint]) -> Vec<usize> {
         let mut new = Vec::with_capacity(fingerprints.len());
         let mut lines = self.lines();
         fingerprints
@@ -220,5 +220,57 @@ impl Lines {
                 used[at] += 1;
             }
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeSet;
+
+    use proptest::collection::vec;
+    use proptest::prelude::*;
+
+    use super::Table;
+    use crate::values::value::fingerprint;
+
+    proptest! {
+        #[test]
+        fn a_table_is_a_set_of_72_bits(
+            batches in vec(
+                vec((0..3_u128, prop_oneof![1_u64.., 1..40_u64, u64::MAX - 40..]), 0..400),
+                0..10,
+            ),
+        ) {
+            let table = Table::default();
+            let mut model = BTreeSet::new();
+            for batch in batches {
+                let keys: Vec<u128> =
+                    batch.iter().map(|(high, low)| high << 70 | u128::from(*low)).collect();
+                let new: Vec<usize> =
+                    (0..keys.len()).filter(|at| model.insert(keys[*at])).collect();
+                prop_assert_eq!(table.insert(&keys), new);
+            }
+        }
+    }
+
+    #[test]
+    fn each_fingerprint_is_new_to_one_thread_alone_and_takes_less_than_14_bytes() {
+        let table = Table::default();
+        let hash = |number: u64| u128::from(fingerprint(&number));
+        let keys: Vec<u128> = (0..2_000_000)
+            .map(|at| hash(at) << 64 | hash(!at))
+            .collect();
+        let add = || {
+            keys.chunks(1_000)
+                .map(|batch| table.insert(batch).len())
+                .sum::<usize>()
+        };
+        let added = std::thread::scope(|scope| {
+            [(); 3]
+                .map(|()| scope.spawn(add))
+                .map(|thread| thread.join().expect("no thread panics"))
+        });
+        assert_eq!(added.iter().sum::<usize>(), keys.len());
+        assert!(table.bytes() < 14 * keys.len());
     }
 }

@@ -25,10 +25,9 @@ pub(super) fn processes(
         return Ok(None);
     };
     let network = NETWORK.get().ok_or(
-        "--hosts needs the cargo feature `distributed-search`. In quorate's repository, run \
-         `cargo build --bin model --features quorate-model-command/distributed-search`. In a \
-         package of your own, turn on that feature of quorate, or call \
-         `quorate_distributed_search::install()` first in `main`.",
+        "--hosts needs the cargo feature `distributed-search` of quorate. Turn it on, or call \
+         `quorate_distributed_search::install()` first in `main`. In quorate's repository, use \
+         `cargo model`.",
     )?;
     let list = std::fs::read_to_string(path)
         .map_err(|error| format!("cannot read {}: {error}", path.display()))?;

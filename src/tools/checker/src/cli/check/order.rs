@@ -43,8 +43,8 @@ impl Turn {
 
 /// Puts the checks of each protocol in the order in which `check` runs them. Deep checks follow all
 /// others. Apart from that, the protocols keep their order, and so do checks of equal or unknown
-/// cost. Public for the tests of this repository.
-pub fn cheapest_first<'a>(protocols: Vec<(&'a Suite, Vec<&'a Check>)>) -> Vec<Job<'a>> {
+/// cost.
+pub(super) fn cheapest_first<'a>(protocols: Vec<(&'a Suite, Vec<&'a Check>)>) -> Vec<Job<'a>> {
     let mut jobs = Vec::new();
     for (protocol, mut checks) in protocols {
         checks.sort_by_key(|check| Turn::of(check));
@@ -52,4 +52,105 @@ pub fn cheapest_first<'a>(protocols: Vec<(&'a Suite, Vec<&'a Check>)>) -> Vec<Jo
     }
     jobs.sort_by_key(|(_, check)| check.depth == Depth::Deep);
     jobs
+}
+
+#[cfg(test)]
+mod tests {
+    use quorate_machine::protocol::{Node, Protocol};
+    use quorate_machine::{CallId, NodeId, state};
+
+    use super::*;
+    use crate::engine::Subsumed;
+    use crate::world::World;
+
+    state! {
+        /// A protocol that does nothing, since the order depends only on what the checks declare.
+        struct Idle;
+    }
+
+    impl Protocol for Idle {
+        type Call = ();
+        type Reply = ();
+        type Message = ();
+        type Timer = ();
+        type Durable = ();
+        type Volatile = ();
+
+        fn on_call(&self, _: &mut Node<Self>, _: CallId, (): ()) {}
+
+        fn on_message(&self, _: &mut Node<Self>, _: NodeId, (): ()) {}
+    }
+
+    fn check(name: &'static str, expected: Expected) -> Check {
+        let mut check = Check::holds(move || World::of(name, 1, Idle));
+        check.expected = expected;
+        check
+    }
+
+    fn states(unique: usize, generated: usize) -> Expected {
+        Expected::Holds(Size::States { unique, generated })
+    }
+
+    fn bug(steps: usize) -> Expected {
+        Expected::Violates {
+            property: "any",
+            steps: Some(steps),
+        }
+    }
+
+    /// A suite whose first world has the name of the suite, and is not pinned.
+    fn suite(name: &'static str, others: impl IntoIterator<Item = Check>) -> Suite {
+        Suite::new(World::of(name, 1, Idle).into(), others)
+    }
+
+    fn order(suites: &[Suite]) -> Vec<String> {
+        let all = suites.iter().map(|suite| (suite, suite.checks().collect()));
+        let jobs = cheapest_first(all.collect());
+        jobs.iter().map(|(_, check)| check.name()).collect()
+    }
+
+    #[test]
+    fn pinned_worlds_run_in_the_order_of_their_transitions() {
+        let subsumed = Size::Subsumed(Subsumed {
+            cores: 10,
+            maximal: 100,
+        });
+        let worlds = [
+            check("dense", states(50, 5_000)),
+            check("subsumed", Expected::Holds(subsumed)),
+            check("sparse", states(200, 300)),
+            check("as sparse", states(150, 300)),
+        ];
+        assert_eq!(
+            order(&[suite("first", worlds)]),
+            ["first", "sparse", "as sparse", "subsumed", "dense"]
+        );
+    }
+
+    #[test]
+    fn unpinned_worlds_come_first_and_seeded_bugs_last_as_they_are_declared() {
+        let checks = [
+            check("long bug", bug(9)),
+            check("pinned", states(1, 1)),
+            check("short bug", bug(1)),
+            check("draft", Expected::Unpinned),
+        ];
+        assert_eq!(
+            order(&[suite("first", checks)]),
+            ["first", "draft", "pinned", "long bug", "short bug"]
+        );
+    }
+
+    #[test]
+    fn protocols_keep_their_order_and_deep_checks_follow_all_others() {
+        let costly = [
+            check("deep", states(1, 1)).deep(),
+            check("large", states(90, 900)),
+        ];
+        let cheap = [check("small", states(2, 2)), check("bug", bug(1))];
+        assert_eq!(
+            order(&[suite("costly", costly), suite("cheap", cheap)]),
+            ["costly", "large", "cheap", "small", "bug", "deep"]
+        );
+    }
 }

@@ -12,7 +12,7 @@ use std::fmt::Debug;
 use std::hash::{DefaultHasher, Hash, Hasher};
 
 use proptest::prelude::*;
-use quorate_checker::histories::{
+use quorate_linearizability::{
     CasCall, CasRegister, CasReply, Event, History, KeyValue, KeyValueCall, Misuse, Operation,
     OperationId, Refutation, Register, RegisterCall, RegisterReply, Specification, linearizable,
     regular,
