@@ -14,10 +14,10 @@ usage="Usage: build_cost.sh [ROW...]
 Rows, all by default:
   list           \`cargo model list\` in a fresh clone; wall time, with two jobs
   own-protocol   the example \`lock\`, from nothing to its first verdict; CPU time
-  test           \`cargo tour\`, then \`cargo test\`, then \`cargo test-long\`, in one fresh clone,
+  test           \`cargo tour\`, then \`cargo test\`, then the long tests, in one fresh clone,
                  compiling included; CPU time
-  deploy         \`cargo run --example raft\` and \`cargo install --path .\`, each from nothing;
-                 CPU time
+  deploy         \`cargo run --example raft\` and \`cargo install --path src/server\`, each from
+                 nothing; CPU time
   rebuild        \`cargo model\` built again after a change to Raft's elections; CPU time"
 
 rows=("$@")
@@ -105,18 +105,18 @@ if has_row test; then
     in_turn "cargo test, compiling" cargo test --no-run
     in_turn "cargo test, running" cargo test --no-fail-fast
     figure "cargo tour and cargo test" "$total" "CPU s"
-    in_turn "cargo test-long" cargo test-long
+    in_turn "the long tests" cargo test -- --ignored
     figure "all three commands" "$total" "CPU s"
 fi
 
 if has_row deploy; then
     in_turn "cargo run --example raft" cargo run --target-dir "$folder/example" --example raft
-    in_turn "cargo install" cargo install --target-dir "$folder/install" --root "$folder" --path .
+    in_turn "cargo install" cargo install --target-dir "$folder/install" --root "$folder" --path src/server
 fi
 
 # This row comes last, since it changes the sources.
 if has_row rebuild; then
-    measure --shared cargo build --bin model
+    measure --shared cargo build -p quorate-models --bin model
     file=src/protocols/src/consensus/raft/election.rs
     # Every world of Raft calls this function, and `black_box` keeps the optimiser from removing
     # the new lines.
@@ -128,7 +128,7 @@ if has_row rebuild; then
         exit 1
     fi
     # A short step is easily distorted by another build, and costs little to run alone.
-    measure --exclusive cargo build --bin model
+    measure --exclusive cargo build -p quorate-models --bin model
     figure "rebuilding after two lines are added to Raft" "$cpu" "CPU s"
 fi
 exit "$result"

@@ -11,10 +11,10 @@ set -euo pipefail
 export LC_NUMERIC=C
 root=$(cd "$(dirname "$0")/../.." && pwd)
 
-# Prints the names of HEAD's benchmarks: NAME.sh, NAME.rs and NAME/main.rs in this folder.
+# Prints the names of HEAD's benchmarks: NAME.sh and NAME.rs in any folder `benches`.
 benchmarks() {
-    git -C "$root" ls-tree -r --name-only HEAD:tests/benches |
-        sed -nE 's,^([a-z_]+)([.]sh|[.]rs|/main[.]rs)$,\1,p' | grep -vx compare
+    git -C "$root" ls-tree -r --name-only HEAD |
+        sed -nE 's,^.*/benches/([a-z_]+)[.](sh|rs)$,\1,p' | grep -vx compare
 }
 
 usage() {
@@ -70,8 +70,8 @@ cd "$folder/new"
 if [[ -f tests/benches/$benchmark.sh ]]; then
     command=("tests/benches/$benchmark.sh")
 else
-    cargo bench -q --bench "$benchmark" --no-run
-    command=(cargo bench -q --bench "$benchmark" --)
+    cargo bench -q --workspace --bench "$benchmark" --no-run
+    command=(cargo bench -q --workspace --bench "$benchmark" --)
 fi
 
 # Runs the benchmark on one side, shows its output as it comes, and keeps its exit status.

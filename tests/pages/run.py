@@ -36,7 +36,7 @@ def read(path):
 
 
 def example_programs():
-    return re.findall(r'\[\[bin\]\]\nname = "(.*)"', read(EXAMPLES / "Cargo.toml"))
+    return [file.stem for file in (EXAMPLES / "src/bin").glob("*.rs")]
 
 
 def without_cargo(command):
@@ -86,9 +86,10 @@ def all_pages():
 
 def stage_that_runs(command):
     """The stage that has this very command as a line, with at most an option for the harness."""
-    line = re.compile(rf"^{re.escape(command.text)}( --no-fail-fast| --skip .*)?$", re.M)
+    line = re.compile(rf"^{re.escape(command.text)}( --skip .*)?$", re.M)
     stages = sorted((ROOT / ".ci/stages").iterdir())
-    return next((stage.name for stage in stages if line.search(read(stage))), None)
+    scripts = {stage.name: read(stage).replace(" --no-fail-fast", "") for stage in stages}
+    return next((name for name, script in scripts.items() if line.search(script)), None)
 
 
 def is_slow(command):
@@ -162,28 +163,6 @@ class Examples(Place):
 
     def first_steps(self):
         return [Dependency(0, DEPENDENCY.search(read(EXAMPLES / "Cargo.toml"))[0])]
-
-
-class PrebuiltExamples(Examples):
-    """A copy that is never built. Links to the workspace's programs stand in for its own."""
-
-    def __init__(self, scratch, deployed, without_deploy):
-        super().__init__(scratch / "examples")
-        shutil.copytree(EXAMPLES, self.folder, ignore=shutil.ignore_patterns("target"))
-        self.deployed = deployed
-        self.without_deploy = without_deploy
-
-    def depend(self, line, terminals):
-        for name in example_programs():
-            is_plain = '"deploy"' not in line and (self.without_deploy / name).exists()
-            link((self.without_deploy if is_plain else self.deployed) / name, self.programs)
-
-    def run(self, command, terminals):
-        return super().run(without_cargo(command), terminals)
-
-
-class CompiledExamples(Examples):
-    """A copy in which cargo works, as it does for a reader."""
 
     def depend(self, line, terminals):
         manifest = self.folder / "Cargo.toml"
@@ -266,16 +245,13 @@ def parse_arguments():
     checkout = modes.add_parser("checkout", help="runs the pages that need only a clone")
     checkout.add_argument("quorate", type=path, help="the program `quorate`, beside `conform`")
     checkout.add_argument("--slow", action="store_true", help="runs the slow commands too")
-    examples = modes.add_parser("examples", help="runs the other pages, without slow commands")
-    examples.add_argument("deployed", type=path, help="the folder of the examples' programs")
-    examples.add_argument("without_deploy", type=path, help="some of them, without `deploy`")
-    copy = modes.add_parser("copy", help="runs the other pages, with slow commands")
+    copy = modes.add_parser("copy", help="runs the pages that need a copy of the examples")
     copy.add_argument("folder", type=path, help="a copy of the examples that cargo can build")
     return parser.parse_args()
 
 
 def print_list(pages):
-    stages = {"checkout": ("tour", "slow-pages"), "examples": ("examples", "outsider")}
+    stages = {"checkout": ("pages", "slow-pages"), "examples": ("examples", "examples")}
     for page in pages:
         print(page.name)
         usual, rare = stages[page.place]
@@ -305,10 +281,8 @@ def main():
     with tempfile.TemporaryDirectory() as scratch:
         if arguments.mode == "checkout":
             place = Checkout(Path(scratch), arguments.quorate)
-        elif arguments.mode == "examples":
-            place = PrebuiltExamples(Path(scratch), arguments.deployed, arguments.without_deploy)
         else:
-            place = CompiledExamples(arguments.folder)
+            place = Examples(arguments.folder)
         reader = Reader(place, runs_slow)
         for page in pages:
             print(page.name)

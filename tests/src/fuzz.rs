@@ -1,5 +1,6 @@
 //! The interface of a fuzz target, and the target `journals`. The test `journal_fuzz` gives that
-//! target random inputs. The package in `tests/fuzz` has further targets, and runs all by libFuzzer.
+//! target random inputs. The package in `tests/fuzz` has further targets, and runs all by
+//! libFuzzer.
 
 pub mod journals;
 

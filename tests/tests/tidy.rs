@@ -1,7 +1,7 @@
 //! The shape of the repository: what is absent stays absent.
 //!
-//! These tests only read text, and compile none of quorate's code, so they fail within seconds.
-//! The rules that need the registry of models are in `tests/tests/protocols/citations.rs`.
+//! These tests only read text. The rules that need the registry of models are in
+//! `protocols/citations.rs`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -9,10 +9,13 @@ use std::path::{Path, PathBuf};
 
 use quorate_tests::repository::{all_sources, files, root, sources};
 
-/// The lines that are code.
+/// The lines that are code, without the unit tests at the foot of the file.
 fn code(text: &str) -> impl Iterator<Item = &str> {
-    let lines = text.lines().map(str::trim_start);
-    lines.filter(|line| !line.starts_with("//"))
+    let end = text.find("#[cfg(test)]\nmod tests {").unwrap_or(text.len());
+    text[..end]
+        .lines()
+        .map(str::trim_start)
+        .filter(|line| !line.starts_with("//"))
 }
 
 /// The sources of what is pure.
@@ -71,38 +74,9 @@ fn im_is_imported_by_one_module() {
                 .map(|(at, _)| line[..at].chars().next_back());
             before.any(|last| !last.is_some_and(char::is_alphanumeric))
         };
-        let is_collection = path.to_string_lossy().contains("machine/collections");
+        let is_collection = path.to_string_lossy().contains("machine/src/collections");
         let imports = code(&text).any(names_im);
         assert!(is_collection || !imports, "{} imports im", path.display());
-    }
-}
-
-#[test]
-fn unit_tests_are_in_crates_that_run_them() {
-    // A crate with unit tests is compiled twice, so the larger crates set `test = false`. A test in
-    // one of those would silently never run.
-    for (path, text) in without_suites() {
-        if !code(&text).any(|line| line == "#[test]") {
-            continue;
-        }
-        let mut manifests = path.ancestors().map(|folder| folder.join("Cargo.toml"));
-        let manifest = manifests.find_map(|it| fs::read_to_string(it).ok());
-        let manifest = manifest.expect("each source belongs to a package");
-        let program = format!(
-            "path = {:?}",
-            path.file_name().unwrap_or_default().display().to_string()
-        );
-        let sections = || manifest.split("\n\n");
-        let binaries = || sections().filter(|it| it.starts_with("[[bin]]"));
-        let target = binaries()
-            .find(|it| it.contains(&program))
-            .or_else(|| sections().find(|it| it.starts_with("[lib]")))
-            .or_else(|| binaries().next());
-        assert!(
-            target.is_some_and(|it| !it.lines().any(|line| line.starts_with("test = false"))),
-            "the tests in {} never run: remove `test = false` from its target in Cargo.toml",
-            path.display()
-        );
     }
 }
 
@@ -120,7 +94,7 @@ fn no_library_gives_stateright_a_timeout() {
 /// may a `Deref`, by which rustdoc would show the methods of a tools' type on a users' page.
 #[test]
 fn tools_hide_no_public_item() {
-    for (path, text) in sources("models") {
+    for (path, text) in ["src/tools", "models"].map(sources).concat() {
         let mut lines = code(&text);
         while lines.any(|line| line.contains("doc(hidden)")) {
             let item = lines.find(|line| !line.starts_with('#'));
@@ -190,21 +164,16 @@ fn layer(folder: &str, layers: &[&str], path: &Path) -> Option<usize> {
 }
 
 /// Requires that each file of a crate is in one of its `layers`, and imports from no later one.
-/// `others` are the files that all layers share, and the folders that are no part of the crate.
 /// Returns the number of imports from earlier layers, which shows that imports were found at all.
-fn assert_layered(folder: &str, layers: &[&str], others: &[&str]) -> usize {
+fn assert_layered(folder: &str, layers: &[&str]) -> usize {
     let mut downward = 0;
     for (path, text) in sources(folder) {
-        let is_in = |other: &&str| path.starts_with(root().join(folder).join(other));
         let own = layer(folder, layers, &path);
         let file = path.display();
         assert!(
-            own.is_some() || others.iter().any(is_in),
+            own.is_some() || path.ends_with("src/lib.rs"),
             "move {file} into a layer"
         );
-        if own.is_none() && path.parent() != Some(&root().join(folder)) {
-            continue;
-        }
         // `imports` does not look into braces.
         for line in code(&text).filter(|line| line.contains("crate::{")) {
             let hides = layers.iter().any(|layer| line.contains(layer));
@@ -222,17 +191,12 @@ fn assert_layered(folder: &str, layers: &[&str], others: &[&str]) -> usize {
 /// The `lib.rs` of each crate declares its modules from the bottom up.
 #[test]
 fn the_layers_of_the_checker_use_only_those_below() {
-    let packages = "core distributed-search examples stateright tests";
-    for (folder, others) in [
-        ("src/tools/checker", packages),
-        ("src/tools/checker-core", ""),
-    ] {
+    for folder in ["src/tools/checker/src", "src/tools/checker-core/src"] {
         let text = fs::read_to_string(root().join(folder).join("lib.rs")).expect("it is a crate");
         let declared = |line| str::strip_prefix(str::trim_start_matches(line, "pub "), "mod ");
         let layers = text.lines().filter_map(declared);
         let layers: Vec<&str> = layers.map(|it| it.trim_end_matches(';')).collect();
-        let others: Vec<&str> = others.split_whitespace().chain(["lib.rs"]).collect();
-        let downward = assert_layered(folder, &layers, &others);
+        let downward = assert_layered(folder, &layers);
         assert!(downward > 30, "imports are found");
     }
 }
@@ -240,11 +204,12 @@ fn the_layers_of_the_checker_use_only_those_below() {
 #[test]
 fn no_folder_of_the_checker_has_many_modules() {
     let mut sizes = BTreeMap::<PathBuf, usize>::new();
-    for (mut path, _) in sources("src/tools/checker") {
+    let folders = ["src/tools/checker/src", "src/tools/checker-core/src"];
+    for (mut path, _) in folders.map(sources).concat() {
         path.pop();
         *sizes.entry(path).or_default() += 1;
     }
-    sizes.retain(|folder, size| *size > 15 && folder.iter().all(|name| name != "tests"));
+    sizes.retain(|_, size| *size > 15);
     assert!(
         sizes.is_empty(),
         "group the modules by the question that they answer: {sizes:#?}"
@@ -398,14 +363,13 @@ fn the_readme_of_each_top_folder_lists_its_folders_and_tools() {
         let mut listed: BTreeSet<PathBuf> = names.map(|name| folder.join(name)).collect();
         listed.retain(|path| !path.is_file());
 
-        let entries = fs::read_dir(&folder).expect("the folder can be listed");
-        let mut present: BTreeSet<PathBuf> = entries.flatten().map(|it| it.path()).collect();
-        for (file, _) in files(top, "toml") {
-            if file.starts_with(folder.join("tools")) && file.ends_with("Cargo.toml") {
-                present.extend(file.parent().map(Path::to_owned));
-            }
-        }
-        present.retain(|it| it.is_dir() && !it.ends_with("target") && !it.ends_with("tests"));
+        let present: BTreeSet<PathBuf> = [folder.clone(), folder.join("tools")]
+            .iter()
+            .flat_map(fs::read_dir)
+            .flatten()
+            .map(|entry| entry.expect("an entry can be read").path())
+            .filter(|path| path.is_dir() && !path.ends_with("target"))
+            .collect();
 
         let wrong: Vec<_> = listed.symmetric_difference(&present).collect();
         assert!(
@@ -415,76 +379,33 @@ fn the_readme_of_each_top_folder_lists_its_folders_and_tools() {
     }
 }
 
+/// A target with `test = false` would silently never run its unit tests.
 #[test]
-fn each_manifest_says_why_it_is_a_package() {
-    let manifests = ["src", "models", "tests"].map(|top| files(top, "toml"));
-    for (path, text) in manifests.concat() {
-        let has_reason = text.starts_with("# A layer: ") || text.starts_with("# Saves time: ");
+fn packages_have_cargos_usual_layout() {
+    for (path, text) in ["src", "models", "tests"]
+        .map(|top| files(top, "toml"))
+        .concat()
+    {
+        // `cargo fuzz` has conventions of its own.
+        if !path.ends_with("Cargo.toml") || path.ends_with("fuzz/Cargo.toml") {
+            continue;
+        }
+        for setting in ["test = false", "autotests", "path = \"lib.rs\""] {
+            assert!(!text.contains(setting), "{} has {setting}", path.display());
+        }
+    }
+    assert_no_line("move the file to where Rust looks for it", |lines, at| {
+        lines[at].starts_with("#[path")
+    });
+}
+
+#[test]
+fn nothing_in_src_depends_on_a_model() {
+    for (path, text) in files("src", "toml") {
         assert!(
-            has_reason || !path.ends_with("Cargo.toml"),
-            "begin {} with `# A layer: ` or `# Saves time: `, or merge it into another package",
+            !text.contains("-models"),
+            "{} names a model",
             path.display()
         );
     }
-}
-
-/// The gate builds the examples from a second manifest, in which a new one could be forgotten.
-#[test]
-fn the_workspace_has_every_target_of_the_examples() {
-    let targets = |package: &str| -> Vec<String> {
-        fs::read_to_string(root().join(package).join("Cargo.toml"))
-            .expect("the manifest can be read")
-            .lines()
-            .skip_while(|line| *line != "[[bin]]")
-            .filter(|line| line.starts_with("name = "))
-            .map(String::from)
-            .collect()
-    };
-    assert_eq!(targets("src/examples"), targets("src/examples"));
-}
-
-/// The gate names the suites that a plain `cargo test` leaves out, so a new one could be forgotten.
-#[test]
-fn every_suite_is_in_a_stage_of_the_gate() {
-    let stages = fs::read_dir(root().join(".ci/stages")).expect("the stages can be listed");
-    let mut scripts = String::new();
-    for stage in stages {
-        let path = stage.expect("an entry can be read").path();
-        scripts += &fs::read_to_string(path).expect("a stage can be read");
-    }
-    // These lines do not run a whole suite.
-    let is_partial = |line: &&str| {
-        ["#", "--no-run", "--ignored"]
-            .iter()
-            .any(|it| line.contains(it))
-    };
-    let commands = scripts.lines().filter(|line| !is_partial(line));
-    let words: Vec<&str> = commands.flat_map(str::split_whitespace).collect();
-    let mut manifests = ["src", "models", "tests"]
-        .map(|folder| files(folder, "toml"))
-        .concat();
-    let top = root().join("Cargo.toml");
-    let text = fs::read_to_string(&top).expect("the manifest can be read");
-    manifests.push((top, text));
-    let mut suites = 0;
-    for (path, text) in manifests {
-        for section in text.split("\n\n") {
-            if !section.contains("[[test]]") || !section.contains("\ntest = false") {
-                continue;
-            }
-            let name = section
-                .split("name = \"")
-                .nth(1)
-                .and_then(|rest| rest.split('"').next());
-            let name = name.expect("a suite has a name");
-            let is_run = words.windows(2).any(|pair| pair == ["--test", name]);
-            assert!(
-                is_run,
-                "add `--test {name}` of {} to a stage",
-                path.display()
-            );
-            suites += 1;
-        }
-    }
-    assert!(suites > 10, "suites are found");
 }

@@ -11,7 +11,7 @@ mod error;
 pub mod examiner;
 mod patch;
 
-pub use attempt::Attempt;
+pub use attempt::{Attempt, TOUR_BUILD};
 pub use catalogue::{EXERCISES, Exercise, Paper};
 pub use error::Error;
 pub use patch::Patch;

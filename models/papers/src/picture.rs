@@ -1,5 +1,5 @@
 //! The parts that the pictures of the papers share. They are not taken from
-//! `quorate-common-models`, which would make the papers wait for the served protocols to compile.
+//! `quorate-models`, which would make the papers wait for the served protocols to compile.
 
 use quorate_checker::picture::Tile;
 

@@ -7,7 +7,7 @@ use std::process::Command;
 use quorate_checker::check::{Check, Suite};
 use quorate_checker::tooling::AnyWorld;
 use quorate_papers_models::exercises::examiner::{self, Finding};
-use quorate_papers_models::exercises::{Attempt, EXERCISES, Paper, Patch};
+use quorate_papers_models::exercises::{Attempt, EXERCISES, Paper, Patch, TOUR_BUILD};
 use quorate_papers_models::raft_paper;
 use quorate_papers_models::{cap, epidemics_paper, paxos_paper, pbft_paper};
 use tempfile::TempDir;
@@ -164,10 +164,11 @@ fn the_book_lists_the_exercises() {
 #[test]
 fn the_exercises_use_the_build_of_the_tour() {
     let settings = read(".cargo/config.toml");
-    let arguments = |alias: &str, command: &str| {
-        let beginning = format!("\n{alias} = [\n    {command:?},");
-        let (_, rest) = settings.split_once(&beginning).expect("the alias exists");
-        rest.split("\n]").next()
-    };
-    assert_eq!(arguments("build-tour", "build"), arguments("tour", "run"));
+    for program in ["tour", "exercise"] {
+        let alias = format!(
+            "{program} = \"run {} --bin {program} --\"",
+            TOUR_BUILD.join(" ")
+        );
+        assert!(settings.contains(&alias), "write {alias}");
+    }
 }

@@ -47,8 +47,8 @@ use values::{clock, merkle};
 /// The number of states in which a test audits the reductions of a world, unless `DEEP` is set.
 pub const AUDITED_STATES: usize = 20_000;
 
-/// The value of `SAMPLE_ONE_IN`, or 1. The slow tests that compare the checker with simpler searches
-/// then take only one in so many of their random worlds, or of the worlds of the registry.
+/// The value of `SAMPLE_ONE_IN`, or 1. The slow tests that compare the checker with simpler
+/// searches then take only one in so many of their random worlds, or of the worlds of the registry.
 pub fn sample_one_in() -> u16 {
     std::env::var("SAMPLE_ONE_IN")
         .ok()

@@ -1,8 +1,8 @@
 //! The cost of a write, as the data in a cluster grows.
 //!
 //! ```sh
-//! cargo bench --bench growth
-//! cargo bench --bench growth -- pbft --sizes 1000,300000
+//! cargo bench -p quorate-server --bench growth
+//! cargo bench -p quorate-server --bench growth -- pbft --sizes 1000,300000
 //! ```
 //!
 //! The benchmark needs Linux and `setpriv`. For each protocol it starts real processes on loopback,
@@ -25,7 +25,7 @@ use growth::own;
 use growth::stores::{STORES, Store};
 
 const USAGE: &str = "\
-Usage: cargo bench --bench growth -- [PROTOCOL...] [OPTION...]
+Usage: cargo bench -p quorate-server --bench growth -- [PROTOCOL...] [OPTION...]
 
 Options:
   --sizes N,N...     ascending counts of keys or past calls [default: mostly 1000,100000]

@@ -1,9 +1,9 @@
 //! Three nodes of `raft` beside three of etcd, on loopback and on links like those between sites.
 //!
 //! ```sh
-//! cargo bench --bench links
-//! cargo bench --bench links -- catch-up quorate
-//! cargo bench --bench links -- compaction --quorate OLD --quorate NEW
+//! cargo bench -p quorate-server --bench links
+//! cargo bench -p quorate-server --bench links -- catch-up quorate
+//! cargo bench -p quorate-server --bench links -- compaction --quorate OLD --quorate NEW
 //! ```
 //!
 //! The benchmark needs Linux, root, `ip`, `setpriv`, `strace` and `etcd` (Debian's etcd-server).
@@ -33,7 +33,7 @@ use links::cluster::{Kind, System};
 use links::scenarios;
 
 const USAGE: &str = "\
-Usage: cargo bench --bench links -- [SCENARIO...] [SYSTEM...]
+Usage: cargo bench -p quorate-server --bench links -- [SCENARIO...] [SYSTEM...]
 
 Scenarios, all by default:
   writes-64    the CPU time and the rate of small writes, with 64 clients

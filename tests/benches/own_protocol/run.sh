@@ -14,28 +14,37 @@ unset CARGO_TARGET_DIR
 build() {
     cd "$root"
     cargo package -q --no-verify --allow-dirty --exclude-lockfile --target-dir "$folder" \
-        -pquorate{,-machine,-derive,-papers,-protocols,-journal,-udp,-quic,-server,-checker{,-core,-stateright},-distributed-search,-drawing,-linearizability,-inference,-prover,-simulation,-server-simulation,-tour} \
-        -pquorate-{clients,commit,consensus,membership,storage,values}{,-models} -pquorate-{,common-,papers-}models
+        --workspace --exclude=quorate-{tests,models,papers-models}
     mkdir "$folder/ours"
     cd "$folder/ours"
     export CARGO_BUILD_TARGET_DIR=$folder/target
     # The tutorial expects the build in the copy's own folder `target`.
     ln -s ../target target
-    cp -r "$root"/src/examples/{Cargo.*,*.rs,*.spec,*.proof,tests} .
-    sed -i.old 's|path = "../.."|version = "*"|' Cargo.toml
+    cp -r "$root"/src/examples/{Cargo.*,src,tests} .
+    sed -i.old 's|path = "../quorate"|version = "*"|' Cargo.toml
     echo '[patch.crates-io]' >>Cargo.toml
     for crate in ../package/*.crate; do
         tar -xf "$crate" -C ../package
         echo "$(basename "${crate%-*}").path = '${crate%.crate}'" >>Cargo.toml
     done
     measure "quorate: first build" cargo build -q --bin lock
-    sed -i.old 's/ms + 10/10 + ms/' lock.rs
+    sed -i.old 's/ms + 10/10 + ms/' src/bin/lock.rs
     measure "quorate: rebuild after a change" cargo build -q --bin lock
     ours=$(measure "quorate: search, with quiet suffixes" states ../target/debug/lock check --no-subsumption)
-    sed -i.old 's/world("lock", true)/&.except(RETURNS)/' lock.rs
+    sed -i.old 's/world("lock", true)/&.except(RETURNS)/' src/bin/lock.rs
     cargo build -q --bin lock
     measure "quorate: search, safety alone" states ../target/debug/lock check --no-subsumption
-    cp "$root/src/examples/src/bin/lock.rs" .
+
+    # A type without its derives causes one error, which says what to do. To show that, `Message` is
+    # moved out of `state!`.
+    sed -i.old '/enum Message/{h;d;};$G' src/bin/lock.rs
+    output=$(cargo build -q --bin lock --message-format short 2>&1) || true
+    errors=$(grep 'lock[.]rs.*error' <<<"$output") || true
+    if [[ $errors != *'declare `Message` inside `state!'* || $errors == *$'\n'* ]]; then
+        echo "not one clear error: $output" >&2
+        exit 1
+    fi
+    cp "$root/src/examples/src/bin/lock.rs" src/bin
 
     # The tests get both variants of two programs. Only these two are compiled twice.
     cargo build -q --bin chain --bin lock

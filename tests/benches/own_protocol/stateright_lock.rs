@@ -1,5 +1,5 @@
-//! The world of `src/examples/src/bin/lock.rs` for stateright alone, with the same states. It checks no
-//! progress.
+//! The world of `src/examples/src/bin/lock.rs` for stateright alone, with the same states. It
+//! checks no progress.
 
 use std::collections::BTreeSet;
 

@@ -1,4 +1,5 @@
-//! Every check of the registry as a test of its own: `cargo test raft`, `cargo test-long raft`.
+//! Every check of the registry as a test of its own: `cargo test raft`,
+//! `cargo test raft -- --ignored`.
 //!
 //! - A world must be exhausted with every property kept, in exactly the number of states that
 //!   `models/counts.json` gives.
@@ -22,8 +23,9 @@
 //! comparing them. Read the difference before you commit it.
 //!
 //! A plain `cargo test` runs the checks that [`selection`] chooses. The others are ignored tests,
-//! as are the soundness checks and the audits, and `cargo test-long` runs those. `BLESS=1` searches
-//! the checks of both commands. `DEEP=1` runs everything, and the worlds that take minutes each.
+//! as are the soundness checks and the audits, and `cargo test -- --ignored` runs those. `BLESS=1`
+//! searches the checks of both commands. `DEEP=1` runs everything, and the worlds that take minutes
+//! each.
 
 mod chapter;
 mod counts;
@@ -120,7 +122,7 @@ fn without_ignored(arguments: &Arguments, tests: Vec<Trial>) -> (Vec<Trial>, Vec
     tests.into_iter().partition(|it| !arguments.is_ignored(it))
 }
 
-/// Leaves a test to `cargo test-long`, if `is_long` is true.
+/// Leaves a test to `cargo test -- --ignored`, if `is_long` is true.
 fn long_if(is_long: bool, test: Trial) -> Trial {
     test.with_ignored_flag(is_long && !is_set("DEEP"))
 }

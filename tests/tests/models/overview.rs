@@ -100,20 +100,6 @@ pub(super) fn quotes_promises(protocol: &str) -> bool {
         .any(|it| own_page(it.specification).is_none())
 }
 
-/// The path of a file in the folder of a protocol's model, from the root of the repository, if the
-/// file exists.
-fn file_of_model(protocol: &str, file: &str) -> Option<String> {
-    let folder = match protocol {
-        "commit" => "two_phase_commit",
-        name => name,
-    };
-    let families = root().join("models/protocols").read_dir().ok()?.flatten();
-    families
-        .map(|family| family.file_name().to_string_lossy().into_owned())
-        .map(|family| format!("models/protocols/{family}/{folder}/{file}"))
-        .find(|path| root().join(path).exists())
-}
-
 /// The promises of those specifications of a protocol that have no page of their own. Each
 /// paragraph with a `safety` line is quoted whole, so that the promises come with their comments.
 pub(super) fn quoted_promises(protocol: &str) -> Result<String, String> {
@@ -124,12 +110,7 @@ pub(super) fn quoted_promises(protocol: &str) -> Result<String, String> {
             continue;
         }
         let name = format!("{}.spec", specification.name());
-        let mut protocols = built_in.protocols.iter();
-        let file = protocols
-            .find_map(|protocol| file_of_model(protocol, &name))
-            .ok_or(format!(
-                "{name} must be in the folder of one of its protocols"
-            ))?;
+        let file = format!("models/specs/{name}");
         let has_promise = |paragraph: &&str| paragraph.lines().any(|it| it.starts_with("safety "));
         let paragraphs = specification.text().trim_end().split("\n\n");
         let quoted: Vec<&str> = paragraphs.filter(has_promise).collect();
@@ -205,17 +186,16 @@ fn theorems(row: &Row) -> Result<String, String> {
 fn source(protocol: &str) -> Option<PathBuf> {
     let file = match (protocol, protocol.strip_suffix("_paper")) {
         (_, Some(name)) | (name @ ("cap" | "store"), None) => {
-            return Some(format!("src/papers/{name}.rs").into());
+            return Some(format!("src/papers/src/{name}.rs").into());
         }
-        ("membership", None) => "lib.rs".to_owned(),
+        ("membership", None) => return Some("src/protocols/src/membership.rs".into()),
         ("commit", None) => "two_phase_commit.rs".to_owned(),
         (name, None) => format!("{name}.rs"),
     };
-    let families = root().join("src/protocols").read_dir().ok()?.flatten();
+    let families = root().join("src/protocols/src").read_dir().ok()?.flatten();
     families
         .map(|family| family.file_name())
-        .filter(|family| protocol != "membership" || family == "membership")
-        .map(|family| PathBuf::from("src/protocols").join(family).join(&file))
+        .map(|family| PathBuf::from("src/protocols/src").join(family).join(&file))
         .find(|path| root().join(path).exists())
 }
 

@@ -1,4 +1,4 @@
-//! The rule that divides the checks between `cargo test` and `cargo test-long`.
+//! The rule that divides the checks between `cargo test` and `cargo test -- --ignored`.
 //!
 //! `cargo test` runs
 //!

@@ -13,7 +13,7 @@ use quorate_models::specifications;
 use super::{MATRIX, SEARCHED_AGAIN};
 
 /// Summarises a run. `passed` has the names of its tests, and `left_out` those of the tests that it
-/// has left to `cargo test-long`.
+/// has left to `cargo test -- --ignored`.
 pub(super) fn of(
     registry: &[Suite],
     passed: &BTreeSet<String>,
@@ -25,7 +25,7 @@ pub(super) fn of(
                  src/book/concepts/limits.md.\n";
     }
     if !left_out.is_empty() {
-        text += "\n`cargo test-long` adds:\n";
+        text += "\n`cargo test -- --ignored` adds:\n";
         text += &lines(registry, left_out);
     }
     text

@@ -10,8 +10,8 @@ use quorate_checker::tooling::{AnyWorld, size_in_words};
 use super::second_opinion::violates_safety;
 use super::transitions::Transitions;
 
-/// The figures of the checks that `cargo test` and `cargo test-long` run. No deep check is among
-/// them.
+/// The figures of the checks that `cargo test` and `cargo test -- --ignored` run. No deep check is
+/// among them.
 #[derive(Default)]
 struct Figures {
     worlds: usize,

@@ -15,6 +15,9 @@ use serde_json::Value;
 use super::catalogue::{EXERCISES, Exercise};
 use super::error::Error;
 
+/// The options with which the alias `cargo tour` builds its program.
+pub const TOUR_BUILD: [&str; 4] = ["--profile", "tour", "--package", "quorate-papers-models"];
+
 /// The crates that the papers, their models and the examiner use.
 const LIBRARIES: [&str; 6] = [
     "quorate_checker",
@@ -174,12 +177,7 @@ fn joined(option: &str, path: &Path) -> OsString {
 /// its [`LIBRARIES`]. Cargo prints its progress, since a first build takes a minute or two.
 fn libraries() -> Result<Vec<OsString>, Error> {
     let mut cargo = Command::new(env!("CARGO"));
-    cargo.args([
-        "build",
-        "--profile=tour",
-        "--package=quorate-papers-models",
-        "--lib",
-    ]);
+    cargo.args(["build", "--lib"]).args(TOUR_BUILD);
     cargo.arg("--message-format=json-render-diagnostics");
     cargo.current_dir(root()).stderr(Stdio::inherit());
     let output = cargo.output().map_err(Error::at(env!("CARGO")))?;

@@ -24,7 +24,7 @@ pub enum Error {
         count: usize,
     },
     /// The libraries that an attempt needs could not be compiled.
-    #[error("`cargo build-tour` has not built the library {0}")]
+    #[error("the build of `cargo tour` lacks the library {0}")]
     NoLibrary(&'static str),
     /// The compiler has rejected the student's copy, and has printed why.
     #[error(

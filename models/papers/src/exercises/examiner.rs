@@ -83,6 +83,10 @@ pub fn world(suite: &Suite, name: &str, keeps_obsolete: bool) -> AnyWorld {
 
 /// Searches a world. Of several violated properties, the result names `lesson` if it can, and
 /// refinement only if there is no other.
+///
+/// # Errors
+///
+/// If the world cannot be searched, for example because the code panics.
 pub fn examine(world: &AnyWorld, lesson: &str) -> Result<Finding, CheckError> {
     let finding = search(world)?;
     if !matches!(finding, Finding::Violated(property) if property != lesson) {

@@ -1,6 +1,6 @@
 //! The meaning of a replica's states and messages in the terms of `pbft.spec`.
 //!
-//! The files `pbft.spec` and `pbft.proof` in this folder are links to those of the served PBFT.
+//! The served PBFT refines the same specification, `pbft.spec`.
 //! Without checkpoints, the specification's `low` stays 0.
 
 use quorate_checker::refinement::{StateRef, Step};

@@ -45,7 +45,7 @@ fn each_protocol_has_a_picture_of_a_good_run_and_of_a_bug() {
     }
     assert!(
         stale.is_empty(),
-        "`BLESS=1 cargo test --test atlas picture` draws {stale:#?}"
+        "`BLESS=1 cargo test -p quorate-models --test command picture` draws {stale:#?}"
     );
     assert!(unused.is_empty(), "no page shows {:#?}", unused.keys());
 }

@@ -110,7 +110,7 @@ fn the_schema_in_the_repository_is_the_generated_one() {
     let is_current = fs::read_to_string(file).unwrap() == schema();
     assert!(
         is_current,
-        "`BLESS=1 cargo test --test atlas schema` writes it"
+        "`BLESS=1 cargo test -p quorate-models --test command schema` writes it"
     );
 }
 

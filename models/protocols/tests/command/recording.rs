@@ -1,7 +1,7 @@
 //! The README's moving picture, recorded from the playground:
 //!
 //! ```sh
-//! BLESS=1 cargo test --test atlas -- --ignored recording::
+//! BLESS=1 cargo test -p quorate-models --test command -- --ignored recording::
 //! ```
 //!
 //! Without `BLESS`, the picture is only written to `target/tmp`. The gate skips this test.

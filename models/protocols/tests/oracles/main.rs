@@ -1,11 +1,12 @@
-//! `cargo test --test oracles`: the engine against simpler searches, in the worlds of the registry.
+//! `cargo test -p quorate-models --test oracles`: the engine against simpler searches, in the
+//! worlds of the registry.
 //!
 //! - Brute force counts the smallest worlds again.
 //! - The search by subsumption must agree with the search of every state: see [`subsumption`].
 //! - The reductions of the deep worlds pass an audit, so that a change which breaks one is noticed
 //!   without the hours that searching those worlds takes.
 //!
-//! These tests are part of `cargo test-tools`, because they add no verdict on a protocol.
+//! These tests are part of `cargo test --workspace`, because they add no verdict on a protocol.
 //! `DEEP=1` adds larger worlds.
 
 mod subsumption;

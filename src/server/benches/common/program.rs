@@ -12,7 +12,7 @@ pub(crate) fn measured() -> io::Result<String> {
     let Some(tree) = env::var_os("BENCH_TREE") else {
         return Ok(env!("CARGO_BIN_EXE_quorate").to_owned());
     };
-    let build = "build --release --target-dir target --bin quorate".split(' ');
+    let build = "build --release --workspace --target-dir target --bin quorate".split(' ');
     run(Command::new("cargo").current_dir(&tree).args(build))?;
     let program = Path::new(&tree).join("target/release/quorate");
     Ok(program.display().to_string())

@@ -1,7 +1,7 @@
 //! Measures the search for invariants on every specification of its suite, without any proof.
 //!
 //! ```sh
-//! cargo bench --profile dev --bench inference [NAME...]
+//! cargo bench --profile dev -p quorate-inference --bench inference [NAME...]
 //! ```
 //!
 //! Each specification is searched with three seeds and the default settings, on one thread. A

@@ -1,5 +1,5 @@
-//! A proof, a check and a counterexample, all about Raft and on one screen. Each verdict, number and
-//! step that is printed is computed in that run.
+//! A proof, a check and a counterexample, all about Raft and on one screen. Each verdict, number
+//! and step that is printed is computed in that run.
 
 use std::process::ExitCode;
 

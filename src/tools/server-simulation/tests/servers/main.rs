@@ -1,6 +1,6 @@
 //! Runs protocols in the simulation of whole nodes, and shows that the simulation catches bugs.
 //!
-//! `SEEDS=0..1000 cargo test --test servers -- --nocapture` makes more runs than CI
+//! `SEEDS=0..1000 cargo test -p quorate-server-simulation -- --nocapture` makes more runs than CI
 //! does, and prints their totals.
 
 mod oracles;
@@ -27,7 +27,8 @@ fn assert_passes(simulation: &Simulation, count: u64) -> Totals {
             totals
         }
         Err(error @ SimulationError::Failed { seed, .. }) => panic!(
-            "\n{error}\nTo repeat it: SEEDS={seed}..{} cargo test --test servers {test}",
+            "\n{error}\nTo repeat it: SEEDS={seed}..{} \
+             cargo test -p quorate-server-simulation {test}",
             seed + 1
         ),
         Err(error @ SimulationError::Uneventful(_)) => panic!("\n{error}"),

@@ -1,7 +1,7 @@
 //! The promotion of a learner while clients keep writing (thesis §4.2.1).
 //!
-//! Steady load has no end, so no script can hold it. A [probe](crate::common::probes) continues each state
-//! of a lone voter instead, whose writes commit before the learner can have them.
+//! Steady load has no end, so no script can hold it. A [probe](crate::common::probes) continues
+//! each state of a lone voter instead, whose writes commit before the learner can have them.
 
 use quorate_checker::prefix::N1;
 use quorate_checker::property::Promise;

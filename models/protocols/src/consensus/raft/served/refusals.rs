@@ -1,7 +1,7 @@
 //! The requests of an operator that a member must refuse.
 //!
-//! A script with every such call would multiply the states. So a [probe](crate::common::probes) makes each
-//! call at a copy of each running member.
+//! A script with every such call would multiply the states. So a [probe](crate::common::probes)
+//! makes each call at a copy of each running member.
 
 use quorate_checker::property::Promise;
 use quorate_machine::NodeSet;

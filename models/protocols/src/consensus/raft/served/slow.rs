@@ -33,7 +33,8 @@ const ELECTED_LATE: &str = "a leader is elected with a longer timeout";
 /// Adds [`WINDOW`] to a world that n0 leads.
 ///
 /// The network of a world keeps every message, so it cannot tell which are still in flight. A
-/// [probe](crate::common::probes) plays a slow follower instead, and measures the messages that it gets.
+/// [probe](crate::common::probes) plays a slow follower instead, and measures the messages that it
+/// gets.
 pub(super) fn with_window(world: Model) -> Model {
     probes::always(world, WINDOW, |leader| {
         let fits = |follower| entries_fit(leader, follower) && chunks_fit(leader, follower);

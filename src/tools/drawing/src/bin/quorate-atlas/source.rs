@@ -72,8 +72,8 @@ impl Sources {
             return Self::default();
         };
         let name_of = |path: &Path| match path.parent() {
-            // The model of `src/papers/src/raft.rs` is in the folder `raft_paper`. The two stores have
-            // no namesakes in `src/protocols`, so their folders need no such suffix.
+            // The model of `src/papers/src/raft.rs` is in the folder `raft_paper`. The two stores
+            // have no namesakes in `src/protocols`, so their folders need no such suffix.
             Some(family)
                 if family.ends_with("src/papers/src")
                     && !path.ends_with("cap.rs")

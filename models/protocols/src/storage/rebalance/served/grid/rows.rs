@@ -1,7 +1,7 @@
 //! The table of the grid, the check that it has every pair, and the seeded bugs that it catches.
 //!
-//! A row is as free as the time of `cargo test-long` allows. No row has a collection and a join,
-//! because a ring that can change collects nothing. Nor does any mix the two ways of writing.
+//! A row is as free as the time of `cargo test -- --ignored` allows. No row has a collection and a
+//! join, because a ring that can change collects nothing. Nor does any mix the two ways of writing.
 
 use quorate_protocols::storage::database;
 use quorate_protocols::storage::rebalance::{Call, Message};
