@@ -23,8 +23,12 @@ static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 fn cpu_time() -> Option<Duration> {
     let status = std::fs::read_to_string("/proc/self/stat").ok()?;
     let (_, fields) = status.rsplit_once(')')?;
-    let ticks = fields.split_whitespace().skip(11).take(2);
-    let ticks: Option<u64> = ticks.map(|it| it.parse::<u64>().ok()).sum();
+    let ticks: Option<u64> = fields
+        .split_whitespace()
+        .skip(11)
+        .take(2)
+        .map(|it| it.parse::<u64>().ok())
+        .sum();
     Some(Duration::from_millis(10 * ticks?))
 }
 
@@ -35,10 +39,10 @@ fn measure(check: &Check, refines: bool) -> (usize, f64) {
         .properties()
         .iter()
         .filter(|it| it.kind == Kind::Always);
-    let names = safety
+    let names: Vec<&str> = safety
         .map(|it| it.name)
-        .filter(|it| refines || *it != REFINES);
-    let names: Vec<&str> = names.collect();
+        .filter(|it| refines || *it != REFINES)
+        .collect();
     let is_subsumed = matches!(check.expected, Expected::Holds(Size::Subsumed(_)));
     let options = Options {
         samples: 0,

@@ -97,8 +97,9 @@ fn tools_hide_no_public_item() {
     for (path, text) in ["src/tools", "models"].map(sources).concat() {
         let mut lines = code(&text);
         while lines.any(|line| line.contains("doc(hidden)")) {
-            let item = lines.find(|line| !line.starts_with('#'));
-            let item = item.unwrap_or_default();
+            let item = lines
+                .find(|line| !line.starts_with('#'))
+                .unwrap_or_default();
             assert!(
                 item.contains(" __") || item.contains(" Deref for "),
                 "{}: make `{item}` private, or export it from the crate's module `tooling`",
@@ -118,9 +119,11 @@ fn imports(module: &Path, text: &str) -> Vec<PathBuf> {
     let is_module = |path: &&Path| path.is_dir() || path.with_extension("rs").exists();
     let text = code(text).collect::<Vec<_>>().join(" ");
     // Such an import serves only a link in the documentation.
-    let text = text.replace("#[cfg(doc)] use crate::", "");
-    let text = text.replace("super::", "../").replace("::", "/");
-    let words = text.split(|letter: char| !letter.is_alphanumeric() && !"_./".contains(letter));
+    let words = text
+        .replace("#[cfg(doc)] use crate::", "")
+        .replace("super::", "../")
+        .replace("::", "/")
+        .split(|letter: char| !letter.is_alphanumeric() && !"_./".contains(letter));
     let found = words.filter_map(|word| {
         let path = match (word.strip_prefix("crate/"), word.matches("../").count()) {
             (Some(rest), _) => module.ancestors().find(is_root)?.join(rest),
@@ -194,8 +197,11 @@ fn the_layers_of_the_checker_use_only_those_below() {
     for folder in ["src/tools/checker/src", "src/tools/checker-core/src"] {
         let text = fs::read_to_string(root().join(folder).join("lib.rs")).expect("it is a crate");
         let declared = |line| str::strip_prefix(str::trim_start_matches(line, "pub "), "mod ");
-        let layers = text.lines().filter_map(declared);
-        let layers: Vec<&str> = layers.map(|it| it.trim_end_matches(';')).collect();
+        let layers: Vec<&str> = text
+            .lines()
+            .filter_map(declared)
+            .map(|it| it.trim_end_matches(';'))
+            .collect();
         let downward = assert_layered(folder, &layers);
         assert!(downward > 30, "imports are found");
     }
@@ -288,9 +294,9 @@ fn no_receiver_is_in_needless_parentheses() {
             let before = line[..open].trim_end_matches('!');
             let is_call = before.ends_with(|it: char| it.is_alphanumeric() || "_)]>?".contains(it));
             let is_quoted = before.matches('"').count() % 2 == 1;
-            let after = after_plain_expression(&line[open + 1..]);
-            let after = after.map(|rest| if rest.is_empty() { next_line } else { rest });
-            let member = after.and_then(|rest| rest.strip_prefix('.'));
+            let member = after_plain_expression(&line[open + 1..])
+                .map(|rest| if rest.is_empty() { next_line } else { rest })
+                .and_then(|rest| rest.strip_prefix('.'));
             !is_call && !is_quoted && member.is_some_and(|it| it.starts_with(char::is_alphanumeric))
         })
     });

@@ -90,8 +90,8 @@ fn each_solution_passes_the_worlds_of_its_exercise() {
                 continue;
             }
             let world = examiner::world(&suite, name, exercise.keeps_obsolete);
-            let finding = examiner::examine(&world, exercise.violates);
-            let finding = finding.expect("the world can be searched");
+            let finding =
+                examiner::examine(&world, exercise.violates).expect("the world can be searched");
             assert_eq!(finding, Finding::Holds, "{}/{name}", suite.name);
             passed.push((suite.name, name, exercise.keeps_obsolete));
         }

@@ -65,10 +65,10 @@ pub fn main(name: &'static str, services: &[Service]) -> ExitCode {
 /// Adds the server's commands to a program that has others too.
 pub fn add_commands(parser: clap::Command, services: &[Service]) -> clap::Command {
     // The parser takes only static texts, and is built once.
-    let names = services
+    let names: Vec<&'static str> = services
         .iter()
-        .map(|service| &*service.name().to_owned().leak());
-    let names: Vec<&'static str> = names.collect();
+        .map(|service| &*service.name().to_owned().leak())
+        .collect();
     Command::augment_subcommands(parser).mut_subcommand("init", |init| {
         init.mut_arg("protocol", |protocol| {
             protocol

@@ -147,8 +147,8 @@ impl Config {
     ///
     /// If the file cannot be written.
     pub fn write(&self, path: &Path) -> Result<(), ConfigError> {
-        let text = toml::to_string(self);
-        let text = text.map_err(|why| ConfigError::Content(path.into(), why.to_string()))?;
+        let text = toml::to_string(self)
+            .map_err(|why| ConfigError::Content(path.into(), why.to_string()))?;
         replace(path, &text)
     }
 
@@ -163,9 +163,9 @@ impl Config {
     ///
     /// If an address or a key is invalid.
     pub fn options(&self) -> Result<Options, ConfigError> {
-        let secret = read(&self.key_file)?.parse();
-        let secret =
-            secret.map_err(|why| ConfigError::Content(self.key_file.clone(), format!("{why}")))?;
+        let secret = read(&self.key_file)?
+            .parse()
+            .map_err(|why| ConfigError::Content(self.key_file.clone(), format!("{why}")))?;
         let mut keys = Keys {
             secret,
             public: [].into(),

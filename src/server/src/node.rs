@@ -257,8 +257,12 @@ fn announce(gossip: &Gossip, news: &Roster, members: Membership) -> Result<Roste
 }
 
 fn adapter_fields(statistics: &Statistics, roster: &Roster) -> Fields {
-    let silent = statistics.silent_peers.iter().map(|peer| peer.0);
-    let silent = silent.filter(|id| !roster.retired.contains(id)).collect();
+    let silent = statistics
+        .silent_peers
+        .iter()
+        .map(|peer| peer.0)
+        .filter(|id| !roster.retired.contains(id))
+        .collect();
     vec![
         ("silent_peers", silent),
         ("messages_sent_total", json!(statistics.messages_sent)),

@@ -175,8 +175,10 @@ struct Cluster {
 pub(crate) fn run(plan: &Plan) -> Result<Counts, Violation> {
     let ran = catch_unwind(AssertUnwindSafe(|| Cluster::new(plan).run(plan)));
     ran.unwrap_or_else(|panic| {
-        let text = panic.downcast_ref::<String>().cloned();
-        let text = text.or_else(|| panic.downcast_ref::<&str>().map(ToString::to_string));
+        let text = panic
+            .downcast_ref::<String>()
+            .cloned()
+            .or_else(|| panic.downcast_ref::<&str>().map(ToString::to_string));
         Err(Violation::new(Property::NoPanic, text.unwrap_or_default()))
     })
 }

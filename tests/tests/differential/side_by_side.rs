@@ -107,8 +107,7 @@ struct Pair {
 
 impl Pair {
     fn at(settings: Settings, seen: &MemberState, bug: Option<Bug>) -> Self {
-        let members = [Kind::Ours, Kind::Theirs];
-        let members = members.map(|kind| kind.member(ME, settings, bug, seen));
+        let members = [Kind::Ours, Kind::Theirs].map(|kind| kind.member(ME, settings, bug, seen));
         Self { members }
     }
 

@@ -90,8 +90,9 @@ impl Theirs {
     pub(crate) fn at(me: NodeId, settings: Settings, seen: &MemberState) -> Self {
         let ids = NodeSet::first(settings.members).iter().map(their_id);
         let mut durable = Durable::new(ids);
-        let entries = (1..).zip(&seen.log);
-        let entries = entries.map(|(index, entry)| their_entry(index, entry));
+        let entries = (1..)
+            .zip(&seen.log)
+            .map(|(index, entry)| their_entry(index, entry));
         durable.log = entries.collect();
         durable.state.set_term(seen.term.0);
         durable.state.set_vote(seen.vote.map_or(0, their_id));

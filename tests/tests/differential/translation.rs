@@ -220,8 +220,9 @@ fn append(from: NodeId, to: NodeId, ours: &Message) -> eraftpb::Message {
     assert_eq!(*round, 0, "no reads rest on it");
     theirs.set_index(previous.index.0);
     theirs.set_log_term(previous.term.0);
-    let entries = (previous.index.0 + 1..).zip(entries);
-    let entries = entries.map(|(index, entry)| their_entry(index, entry));
+    let entries = (previous.index.0 + 1..)
+        .zip(entries)
+        .map(|(index, entry)| their_entry(index, entry));
     theirs.set_entries(entries.collect::<Vec<_>>().into());
     addressed(theirs, from, to, (MessageType::MsgAppend, *term))
 }

@@ -57,8 +57,9 @@ impl Bug {
 
     /// True if the search finds a run of `target` in which this bug breaks its property.
     pub(super) fn breaks(&self, target: &Check) -> bool {
-        let graft = target.world_with_only(self.property);
-        let graft = graft.and_then(|target| Graft::new(&self.world, target));
+        let graft = target
+            .world_with_only(self.property)
+            .and_then(|target| Graft::new(&self.world, target));
         graft.is_some_and(|graft| graft.finds_violation(&self.steps))
     }
 }

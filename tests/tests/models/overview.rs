@@ -200,9 +200,12 @@ fn source(protocol: &str) -> Option<PathBuf> {
 }
 
 fn default_worlds(protocol: &Suite) -> Vec<AnyWorld> {
-    let checks = protocol.worlds.iter();
-    let checks = checks.filter(|check| check.depth == Depth::Default);
-    checks.map(Check::world).collect()
+    protocol
+        .worlds
+        .iter()
+        .filter(|check| check.depth == Depth::Default)
+        .map(Check::world)
+        .collect()
 }
 
 /// The number of a protocol's default worlds, without the scenarios.
@@ -228,8 +231,10 @@ pub(super) fn protocols(registry: &[Suite]) -> Result<String, String> {
     );
     for row in ROWS {
         let name = row.protocol;
-        let protocol = registry.iter().find(|it| it.name == name);
-        let protocol = protocol.ok_or(format!("{name} is no protocol"))?;
+        let protocol = registry
+            .iter()
+            .find(|it| it.name == name)
+            .ok_or(format!("{name} is no protocol"))?;
         row.confirm(protocol, &default_worlds(protocol))?;
         let source = source(name).ok_or(format!("{name} has no source"))?;
         let _ = writeln!(

@@ -101,10 +101,10 @@ fn each_action_is_taken(registry: &[Suite], built_in: BuiltIn) -> Result<(), Fai
     let protocols = registry
         .iter()
         .filter(|it| built_in.protocols.contains(&it.name));
-    let checks = protocols
+    let mut checks: Vec<&Check> = protocols
         .flat_map(|it| &it.worlds)
-        .filter(|it| it.depth == Depth::Default);
-    let mut checks: Vec<&Check> = checks.collect();
+        .filter(|it| it.depth == Depth::Default)
+        .collect();
     checks.sort_by_key(|check| match check.expected {
         Expected::Holds(size) => size.states(),
         Expected::Unpinned | Expected::Violates { .. } => usize::MAX,
@@ -234,8 +234,9 @@ fn row(protocol: &str, outcomes: &[Outcome]) -> String {
     }
     let others = others
         .iter()
-        .map(|(property, bugs)| format!("*{property}* ({bugs})"));
-    let others = others.collect::<Vec<_>>().join(", ");
+        .map(|(property, bugs)| format!("*{property}* ({bugs})"))
+        .collect::<Vec<_>>()
+        .join(", ");
     format!("| [`{protocol}`](#{protocol}) | {all} | {caught} | {outside} | {others} |\n")
 }
 

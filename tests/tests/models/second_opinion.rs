@@ -92,8 +92,8 @@ fn confirm(protocol: &Suite, check: &Check) -> Result<(), Failed> {
     let world = check.world();
     let text = fs::read_to_string(trace_of(protocol, world.name()))?;
     let property = world.properties().first().ok_or("a property")?.name;
-    let path = saved_trace::parse(protocol.name, &world, property, &text);
-    let path = path.ok_or("the kept trace is no path of this world")?;
+    let path = saved_trace::parse(protocol.name, &world, property, &text)
+        .ok_or("the kept trace is no path of this world")?;
     let confirmation = check.confirm_by_stateright(TRANSITIONS_PER_BUG_MAX, &path);
     confirmation.ok_or("stateright finds no violation")?;
     Ok(())

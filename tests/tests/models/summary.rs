@@ -159,22 +159,25 @@ pub(super) fn of_subject(
         (by_stateright, "check", " again by stateright"),
         (tally.cells, "cell", " of the CAP matrix to refute"),
         (tally.audits, "audit", ""),
-    ];
-    let amounts = amounts
-        .iter()
-        .filter_map(|(count, noun, rest)| match count {
-            0 => None,
-            1 => Some(format!("1 {noun}{rest}")),
-            _ => Some(format!("{count} {noun}s{rest}")),
-        });
+    ]
+    .iter()
+    .filter_map(|(count, noun, rest)| match count {
+        0 => None,
+        1 => Some(format!("1 {noun}{rest}")),
+        _ => Some(format!("{count} {noun}s{rest}")),
+    });
     let mut lines = vec![amounts.collect::<Vec<_>>().join(", ")];
     if let Some(example) = most_violated(protocol, &tally.properties) {
         let count = tally.properties.len();
         lines.push(format!("against {count} properties, such as {example:?}"));
     }
     if !tally.specifications.is_empty() {
-        let files = tally.specifications.iter().map(|it| format!("{it}.spec"));
-        let files = files.collect::<Vec<_>>().join(", ");
+        let files = tally
+            .specifications
+            .iter()
+            .map(|it| format!("{it}.spec"))
+            .collect::<Vec<_>>()
+            .join(", ");
         lines.push(format!("against {files}, step by step"));
     }
     lines

@@ -16,8 +16,8 @@ fn writes(key: &str, value: &str) -> Writes {
 fn begin(call_id: CallId, branches: impl IntoIterator<Item = (u64, Writes)>) -> Call {
     let branches = branches
         .into_iter()
-        .map(|(node, writes)| (NodeId(node), writes));
-    let branches = branches.collect();
+        .map(|(node, writes)| (NodeId(node), writes))
+        .collect();
     Call::Begin { call_id, branches }
 }
 

@@ -93,8 +93,11 @@ fn cited_worlds_and_bugs_exist() {
 #[test]
 fn every_counter_names_tests_that_exist() {
     let list = fs::read_to_string(root().join("src/book/internals/counters.md")).expect("the list");
-    let code = [sources("tests"), sources("src")].concat();
-    let code: String = code.iter().map(|(_, text)| text.to_lowercase()).collect();
+    let code: String = [sources("tests"), sources("src")]
+        .concat()
+        .iter()
+        .map(|(_, text)| text.to_lowercase())
+        .collect();
     let registry = quorate_models::registry();
     for last_column in list.lines().filter_map(|line| line.rsplit('|').nth(1)) {
         for name in last_column.split('`').skip(1).step_by(2) {

@@ -264,17 +264,19 @@ fn a_certificate_is_carried_through_views_that_prepare_nothing() {
         let outputs = sealed
             .persist(|_| Ok::<(), ()>(()))
             .expect("the disk works");
-        let change = outputs.iter().find_map(|output| match output {
-            Output::Send {
-                message: Message::ViewChange(change),
-                ..
-            } => Some(&change.value),
-            Output::Send { .. }
-            | Output::SetTimer(_)
-            | Output::CancelTimer(_)
-            | Output::Event(_) => None,
-        });
-        let change = change.expect("it sends a view change");
+        let change = outputs
+            .iter()
+            .find_map(|output| match output {
+                Output::Send {
+                    message: Message::ViewChange(change),
+                    ..
+                } => Some(&change.value),
+                Output::Send { .. }
+                | Output::SetTimer(_)
+                | Output::CancelTimer(_)
+                | Output::Event(_) => None,
+            })
+            .expect("it sends a view change");
         assert_eq!(change.view, View(view));
         let [certificate] = change.prepared.as_slice() else {
             panic!("one certificate, not {change:?}");

@@ -457,8 +457,10 @@ fn a_stream_has_every_moving_key_once_in_chunks_that_fit_a_message() {
 
 fn assert_streams_every_moving_key(source: &Rebalance, durable: &Durable, keys: Vec<String>) {
     let announced = stage(1, Step::Announced);
-    let view = source.view(&Durable::default());
-    let view = view.advanced(Some(join(3))).expect("the next view");
+    let view = source
+        .view(&Durable::default())
+        .advanced(Some(join(3)))
+        .expect("the next view");
     let is_gained = |key: &String| {
         let token = Token::of(key.as_bytes());
         let mut moves = view.moves().into_iter();

@@ -69,10 +69,13 @@ fn only_calls_beyond_the_limits_are_refused() {
         put(1, 1, VALUE_BYTES_MAX + 1),
         get(2, KEY_BYTES_MAX + 1),
     ];
-    let longest = (10..).take(PENDING_MAX - 1);
-    let longest = longest.map(|call_id| put(call_id, KEY_BYTES_MAX, VALUE_BYTES_MAX));
-    let calls = too_long.into_iter().chain(longest);
-    let calls = calls.chain([get(3, KEY_BYTES_MAX), get(4, 1)]);
+    let longest = (10..)
+        .take(PENDING_MAX - 1)
+        .map(|call_id| put(call_id, KEY_BYTES_MAX, VALUE_BYTES_MAX));
+    let calls = too_long
+        .into_iter()
+        .chain(longest)
+        .chain([get(3, KEY_BYTES_MAX), get(4, 1)]);
     let refused = |call_id, refusal| Event::Refused { call_id, refusal };
     let expected = [
         refused(0, Refusal::TooLong),

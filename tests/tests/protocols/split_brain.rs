@@ -488,8 +488,8 @@ fn one_move() -> impl Strategy<Value = Move<SplitBrain>> {
         let reachable = reachable.into_iter().map(NodeId).collect();
         let stages = stages
             .into_iter()
-            .map(|(node, stage)| (NodeId(node), stage));
-        let stages = stages.collect();
+            .map(|(node, stage)| (NodeId(node), stage))
+            .collect();
         Move::Input(Input::Message {
             from: NodeId(from),
             message: Message::Heartbeat {

@@ -458,9 +458,10 @@ fn a_joining_member_contacts_its_seed_until_it_answers() {
     };
     member.fire(Timer::Announce { peer: NodeId(0) });
     assert_eq!(member.sent().len(), 1, "again, because it may be lost");
-    let states =
-        [(0, 3), (1, 4)].map(|(node, incarnation)| (NodeId(node), MemberState::alive(incarnation)));
-    let states: MemberStates = states.into_iter().collect();
+    let states: MemberStates = [(0, 3), (1, 4)]
+        .map(|(node, incarnation)| (NodeId(node), MemberState::alive(incarnation)))
+        .into_iter()
+        .collect();
     let held = None;
     member.receive(0, Message::View { held, states });
     assert_eq!(member.member_state(1), Some(MemberState::alive(4)));

@@ -140,8 +140,10 @@ impl Abstraction for OneKey {
             ("client_gets", &[operation, id]) => (operation, id, None),
             _ => return None,
         };
-        let called = self.called.as_ref();
-        let called = called.map(|(operation, id, call)| (*operation, (*id).into(), written(call)));
+        let called = self
+            .called
+            .as_ref()
+            .map(|(operation, id, call)| (*operation, (*id).into(), written(call)));
         Some(called == Some(asked))
     }
 

@@ -13,19 +13,22 @@ pub(super) fn draw(mode: Cap, node: &Drawn<'_, MachineOf<Cap>>) -> Picture {
         let version = format!("{}@{}", record.time, record.writer);
         tile.note(version).settled(true)
     });
-    let pending = node.volatile.into_iter().flat_map(|it| it.pending.values());
-    let pending = pending.map(|operation| {
-        let found = operation.record.value.as_deref().unwrap_or_default();
-        let tile = match &operation.call {
-            Call::Get(key) => Tile::new(format!("{key}?{found}")),
-            Call::Put(key, value) => written(key, Some(value)),
-            Call::Delete(key) => written(key, None),
-        };
-        tile.note(match operation.phase {
-            Phase::Query(answered) => format!("heard{}", nodes(answered)),
-            Phase::Store => format!("acks{}", nodes(operation.holders)),
-        })
-    });
+    let pending = node
+        .volatile
+        .into_iter()
+        .flat_map(|it| it.pending.values())
+        .map(|operation| {
+            let found = operation.record.value.as_deref().unwrap_or_default();
+            let tile = match &operation.call {
+                Call::Get(key) => Tile::new(format!("{key}?{found}")),
+                Call::Put(key, value) => written(key, Some(value)),
+                Call::Delete(key) => written(key, None),
+            };
+            tile.note(match operation.phase {
+                Phase::Query(answered) => format!("heard{}", nodes(answered)),
+                Phase::Store => format!("acks{}", nodes(operation.holders)),
+            })
+        });
     let caption = format!(
         "reads {}, writes {}",
         name_of(mode.reads),

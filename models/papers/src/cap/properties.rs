@@ -83,11 +83,13 @@ pub(crate) fn apply(values: &mut BTreeMap<Key, String>, call: &Call) -> Option<S
 /// before its return. A refused call must have no effect. The versions in the replies are ignored.
 pub(crate) fn is_linearizable(calls: &Calls<Cap>) -> bool {
     let operations = calls.operations();
-    let of_values = operations.iter().map(|one| {
-        let value = one.reply.map(|record| &record.value);
-        one.with(one.call, value)
-    });
-    let of_values: Vec<_> = of_values.collect();
+    let of_values: Vec<_> = operations
+        .iter()
+        .map(|one| {
+            let value = one.reply.map(|record| &record.value);
+            one.with(one.call, value)
+        })
+        .collect();
     let limits = Limits::default();
     let report = check_function(BTreeMap::new(), apply, |_| (), &of_values, limits);
     report.verdict() == Verdict::Valid

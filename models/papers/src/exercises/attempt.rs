@@ -71,8 +71,11 @@ impl Attempt {
         let source = root().join(format!("src/papers/src/{}.rs", paper.module));
         let text = fs::read_to_string(&source).map_err(Error::at(source))?;
         // The header explains the rules, and so would give most solutions away.
-        let code = text.lines().skip_while(|line| line.starts_with("//!"));
-        let code: String = code.map(|line| format!("{line}\n")).collect();
+        let code: String = text
+            .lines()
+            .skip_while(|line| line.starts_with("//!"))
+            .map(|line| format!("{line}\n"))
+            .collect();
         let header = format!(
             "//! {title}, without one of its rules.\n\
              //!\n\
@@ -181,8 +184,10 @@ fn libraries() -> Result<Vec<OsString>, Error> {
     cargo.arg("--message-format=json-render-diagnostics");
     cargo.current_dir(root()).stderr(Stdio::inherit());
     let output = cargo.output().map_err(Error::at(env!("CARGO")))?;
-    let messages = serde_json::Deserializer::from_slice(&output.stdout).into_iter();
-    let messages: Vec<Value> = messages.map_while(Result::ok).collect();
+    let messages: Vec<Value> = serde_json::Deserializer::from_slice(&output.stdout)
+        .into_iter()
+        .map_while(Result::ok)
+        .collect();
     let mut arguments = Vec::new();
     for name in LIBRARIES {
         let artifacts = messages.iter().filter(|it| it["target"]["name"] == name);

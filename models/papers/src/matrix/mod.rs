@@ -194,8 +194,8 @@ fn world(place: Place, scripts: &[Vec<Call>], properties: &[Property]) -> Store 
     let scripts: Vec<&[Call]> = scripts.iter().map(Vec::as_slice).collect();
     let make = || {
         // Timeouts would only add refusals, and no property concerns refusals.
-        let world = without_timeouts(cap::world("", 3, Cap { reads, writes }, &scripts));
-        let world = world.only(&[ONE_VALUE.name, RETURNS_ONCE.name]);
+        let world = without_timeouts(cap::world("", 3, Cap { reads, writes }, &scripts))
+            .only(&[ONE_VALUE.name, RETURNS_ONCE.name]);
         match fault {
             Fault::None => world,
             Fault::Crash => world.crashes(0..3, 1),
@@ -291,12 +291,13 @@ pub struct Matrix(pub Vec<Cell>);
 pub fn matrix() -> Matrix {
     let threads = thread::available_parallelism().map_or(1, NonZero::get);
     let mut cells: Vec<(usize, Cell)> = thread::scope(|scope| {
-        let threads = (0..threads).map(|first| {
-            let places = Place::all().enumerate().skip(first).step_by(threads);
-            let cells = places.map(|(at, place)| (at, Cell::new(place)));
-            scope.spawn(move || cells.collect::<Vec<_>>())
-        });
-        let threads: Vec<_> = threads.collect();
+        let threads: Vec<_> = (0..threads)
+            .map(|first| {
+                let places = Place::all().enumerate().skip(first).step_by(threads);
+                let cells = places.map(|(at, place)| (at, Cell::new(place)));
+                scope.spawn(move || cells.collect::<Vec<_>>())
+            })
+            .collect();
         let cells = threads.into_iter().map(thread::ScopedJoinHandle::join);
         cells
             .flat_map(|cells| cells.expect("every world is exhausted"))

@@ -28,11 +28,9 @@ pub(super) fn draw(process: &Drawn<'_, MachineOf<Paxos>>) -> Picture {
             number,
             promised_by,
             highest,
-        }) => {
-            let picture = acceptor(Some(format!("promises {}", nodes(*promised_by))));
-            let picture = picture.row("prepares", [Tile::new(format!("{number:?}"))]);
-            picture.row_if_any("highest", highest.map(numbered))
-        }
+        }) => acceptor(Some(format!("promises {}", nodes(*promised_by))))
+            .row("prepares", [Tile::new(format!("{number:?}"))])
+            .row_if_any("highest", highest.map(numbered)),
         Some(Phase::Proposing {
             proposal,
             accepted_by,

@@ -43,14 +43,16 @@ pub(super) fn draw(replica: &Drawn<'_, MachineOf<Pbft>>) -> Picture {
     });
     let executed = durable.executed.iter().map(|it| request(it).settled(true));
     let memory = replica.volatile;
-    let view_changes = memory.into_iter().flat_map(|it| &it.view_changes);
-    let view_changes = view_changes.filter(|(sender, _)| **sender != replica.id);
-    let view_changes =
-        view_changes.map(|(sender, it)| Tile::new(format!("{sender}:view{}", it.value.view)));
-    let results = memory.and_then(|it| it.call.as_ref());
-    let results = results.into_iter().flat_map(|call| &call.results);
-    let results =
-        results.map(|(sender, result)| Tile::new(format!("{sender}:{result}")).colour(*result));
+    let view_changes = memory
+        .into_iter()
+        .flat_map(|it| &it.view_changes)
+        .filter(|(sender, _)| **sender != replica.id)
+        .map(|(sender, it)| Tile::new(format!("{sender}:view{}", it.value.view)));
+    let results = memory
+        .and_then(|it| it.call.as_ref())
+        .into_iter()
+        .flat_map(|call| &call.results)
+        .map(|(sender, result)| Tile::new(format!("{sender}:{result}")).colour(*result));
     let picture = Picture::new(caption).row("log", aligned(log.collect()));
     picture
         .row_if_any("prepared", aligned(earlier.collect()))

@@ -45,11 +45,12 @@ pub(crate) fn of_paxos_commit(node: &Drawn<'_, Variant<PaxosCommit>>) -> Picture
     let answers = leading().flat_map(|(_, it)| answers(it));
     let promised = acceptances
         .iter()
-        .filter(|(_, it)| it.promised != it.accepted);
-    let promised = promised.map(|(id, it)| Tile::new(note(id, it.promised)).settled(true));
-    let accepted = acceptances.iter();
-    let accepted = accepted.filter(|(_, it)| !it.values.instances().is_empty());
-    let accepted = accepted.map(|(id, it)| votes(it.values).note(note(id, it.accepted)));
+        .filter(|(_, it)| it.promised != it.accepted)
+        .map(|(id, it)| Tile::new(note(id, it.promised)).settled(true));
+    let accepted = acceptances
+        .iter()
+        .filter(|(_, it)| !it.values.instances().is_empty())
+        .map(|(id, it)| votes(it.values).note(note(id, it.accepted)));
     let roles = vec![
         ("leads", leads.collect()),
         ("answers", answers.collect()),
@@ -91,9 +92,9 @@ fn answers(leading: &Leading) -> Vec<Tile> {
 
 /// The votes of the participants, such as `yes{1}no{2}`. One vote of no makes the tile red.
 fn votes(values: Values) -> Tile {
-    let sides = [("yes", values.prepared), ("no", values.aborted)];
-    let sides = sides.into_iter().filter(|(_, voters)| !voters.is_empty());
-    let text: Vec<String> = sides
+    let text: Vec<String> = [("yes", values.prepared), ("no", values.aborted)]
+        .into_iter()
+        .filter(|(_, voters)| !voters.is_empty())
         .map(|(vote, voters)| format!("{vote}{}", nodes(voters)))
         .collect();
     let colour = if values.aborted.is_empty() {

@@ -44,8 +44,9 @@ pub fn unless_empty(name: &str, set: NodeSet) -> Option<String> {
 /// A tile for each client's last request, and one for the log position up to which sessions may
 /// have expired.
 pub fn sessions<R: Element + Ord>(records: &Records<u64, R>) -> Vec<Tile> {
-    let kept = records.range(..);
-    let kept = kept.map(|(client, record)| format!("c{client}#{}", record.serial));
+    let kept = records
+        .range(..)
+        .map(|(client, record)| format!("c{client}#{}", record.serial));
     let expired = (records.forgotten() > 0).then(|| format!("expired≤{}", records.forgotten()));
     let texts = kept.chain(expired);
     texts.map(|text| Tile::new(text).settled(true)).collect()

@@ -310,18 +310,20 @@ impl Leader {
                 if has_proposed {
                     continue;
                 }
-                let promises = seen.iter().filter_map(|(_, message)| {
-                    let Message::Phase1b {
-                        instance,
-                        ballot,
-                        accepted,
-                    } = message
-                    else {
-                        return None;
-                    };
-                    ((*instance, *ballot) == here).then_some(*accepted)
-                });
-                let promises: Vec<Option<(u64, Value)>> = promises.collect();
+                let promises: Vec<Option<(u64, Value)>> = seen
+                    .iter()
+                    .filter_map(|(_, message)| {
+                        let Message::Phase1b {
+                            instance,
+                            ballot,
+                            accepted,
+                        } = message
+                        else {
+                            return None;
+                        };
+                        ((*instance, *ballot) == here).then_some(*accepted)
+                    })
+                    .collect();
                 for value in allowed_values(&promises, self.0.acceptors.majority()) {
                     messages.push(Message::Phase2a {
                         instance,
@@ -398,9 +400,11 @@ pub fn paxos_commit(
         .byzantine(NodeSet::from_iter([leader]), Leader(cluster))
         .always(of_nodes(CONSISTENT), move |nodes| {
             let is_at = |wanted: &Stage| {
-                let stages = nodes.iter().filter_map(|node| node.up());
-                let mut stages = stages.map(|state| &state.volatile);
-                stages.any(|stage| stage == wanted)
+                nodes
+                    .iter()
+                    .filter_map(|node| node.up())
+                    .map(|state| &state.volatile)
+                    .any(|stage| stage == wanted)
             };
             !(is_at(&Stage::Committed) && is_at(&Stage::Aborted))
         })

@@ -40,8 +40,9 @@ pub(crate) fn reading(key: &str, found: Option<&str>) -> Tile {
 
 /// The request ids that a key remembers, such as `c0#1`, and a tile that says if any has expired.
 pub(crate) fn request_ids(records: &Records<u64>) -> Vec<Tile> {
-    let kept = records.range(..);
-    let kept = kept.map(|(client, record)| Tile::new(format!("c{client}#{}", record.serial)));
+    let kept = records
+        .range(..)
+        .map(|(client, record)| Tile::new(format!("c{client}#{}", record.serial)));
     let expired = (records.forgotten() > 0).then(|| Tile::new("older:expired"));
     kept.chain(expired).collect()
 }

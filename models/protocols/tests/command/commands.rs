@@ -85,8 +85,8 @@ fn a_saved_counterexample_is_printed_and_replayed() {
 fn a_file_that_is_no_trace_gets_advice() {
     let folder = tempfile::tempdir().unwrap();
     let file = folder.path().join("file.txt");
-    let trace = fs::read_to_string(format!("{ROOT}/tests/traces/register/no-write-back.txt"));
-    let trace = trace.unwrap();
+    let trace =
+        fs::read_to_string(format!("{ROOT}/tests/traces/register/no-write-back.txt")).unwrap();
     for (text, advice) in [
         (None, "cannot read"),
         (Some("notes".to_owned()), "no saved counterexample"),

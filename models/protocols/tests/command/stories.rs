@@ -96,9 +96,13 @@ fn no_guard_is_quoted_of_an_action_that_would_help_only_by_a_side_effect() {
 /// The facts of a node's picture, and its tiles with the labels of their rows.
 fn content(node: &Node) -> Vec<Value> {
     let picture = json!(node.picture);
-    let facts = picture["caption"].as_str().unwrap_or_default().split(", ");
-    let facts = facts.filter(|fact| !fact.is_empty());
-    let mut content: Vec<Value> = facts.map(|fact| json!(fact)).collect();
+    let mut content: Vec<Value> = picture["caption"]
+        .as_str()
+        .unwrap_or_default()
+        .split(", ")
+        .filter(|fact| !fact.is_empty())
+        .map(|fact| json!(fact))
+        .collect();
     for row in picture["rows"].as_array().into_iter().flatten() {
         let tiles = row["tiles"].as_array().unwrap().iter();
         content.extend(tiles.map(|tile| json!([row["label"], tile])));

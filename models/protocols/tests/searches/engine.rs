@@ -54,8 +54,7 @@ proptest! {
             let Some(path) = path else {
                 continue;
             };
-            let property = world.properties().iter().find(|p| p.name == finding.property);
-            let property = property.expect("findings are of the properties of the world");
+            let property = world.properties().iter().find(|p| p.name == finding.property).expect("findings are of the properties of the world");
             let decides = property.kind == Kind::Sometimes;
             let steps = replay(&world, &path);
             for (at, (state, _)) in steps.iter().enumerate() {
@@ -137,11 +136,13 @@ fn stateright_gives_the_same_verdicts() {
         "no-retries",
     ] {
         let check = protocol.check(name).expect("a check of the register");
-        let theirs = check.run_by_stateright(protocol.name, &on_two_threads, &mut ignore_progress);
-        let theirs = theirs.expect("the world is valid");
+        let theirs = check
+            .run_by_stateright(protocol.name, &on_two_threads, &mut ignore_progress)
+            .expect("the world is valid");
         assert_eq!(theirs.engine, Engine::Stateright);
-        let ours = check.run(protocol.name, &Settings::default(), &mut ignore_progress);
-        let ours = ours.expect("no other process is needed");
+        let ours = check
+            .run(protocol.name, &Settings::default(), &mut ignore_progress)
+            .expect("no other process is needed");
         assert_eq!(theirs.mismatch, None, "{name}");
         assert_eq!(theirs.verdict, ours.verdict, "{name}");
         assert_eq!(theirs.refuted, ours.refuted, "{name}");
@@ -223,8 +224,8 @@ fn states_that_wait_on_disk_are_expanded() {
         threads: 3,
         ..Workers::default()
     };
-    let together = search_with(&world, on_disk, &workers, &mut ignore_progress);
-    let together = together.expect("there is room on the disk");
+    let together = search_with(&world, on_disk, &workers, &mut ignore_progress)
+        .expect("there is room on the disk");
     assert_eq!(facts(&together), facts(&in_memory));
     let few = Options {
         states_max: Some(20_000),

@@ -183,8 +183,12 @@ fn fair_states(edges: &[Edges], mut left: BTreeSet<usize>) -> BTreeSet<usize> {
             let mut reach: BTreeSet<usize> = left.iter().copied().filter(is_satisfied).collect();
             loop {
                 let leads = |state: &usize| edges[*state].iter().any(|(_, to)| reach.contains(to));
-                let more = left.iter().copied().filter(|state| !reach.contains(state));
-                let more: Vec<usize> = more.filter(leads).collect();
+                let more: Vec<usize> = left
+                    .iter()
+                    .copied()
+                    .filter(|state| !reach.contains(state))
+                    .filter(leads)
+                    .collect();
                 if more.is_empty() {
                     break;
                 }

@@ -46,8 +46,10 @@ impl Link for Volatile {
         let mut ports = self.ports.lock().unwrap();
         ports[self.process].shares.push_back(share);
         if ports.iter().all(|port| !port.shares.is_empty()) {
-            let shares = ports.iter_mut().filter_map(|port| port.shares.pop_front());
-            let shares: Vec<_> = shares.collect();
+            let shares: Vec<_> = ports
+                .iter_mut()
+                .filter_map(|port| port.shares.pop_front())
+                .collect();
             for port in ports.iter_mut() {
                 (port.deliver)(Event::Gathered(shares.clone()));
             }

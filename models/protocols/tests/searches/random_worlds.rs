@@ -169,13 +169,14 @@ impl Byzantine<RandomMachine> for Forger {
     ) -> Vec<(NodeId, u64)> {
         let more = seen.map(|sent| fingerprint(&(self.seed, me, content(&sent))));
         let hashes = std::iter::once(fingerprint(&(self.seed, me))).chain(more);
-        let forged = hashes.flat_map(|hash| {
-            [
-                (NodeId(hash % (self.nodes + 1)), hash / 7 % 3),
-                (NodeId(hash / 3 % self.nodes), hash / 11 % 3),
-            ]
-        });
-        let mut forged: Vec<_> = forged.collect();
+        let mut forged: Vec<_> = hashes
+            .flat_map(|hash| {
+                [
+                    (NodeId(hash % (self.nodes + 1)), hash / 7 % 3),
+                    (NodeId(hash / 3 % self.nodes), hash / 11 % 3),
+                ]
+            })
+            .collect();
         if !self.is_monotone {
             forged.drain(..forged.len() - 2);
         }

@@ -182,12 +182,12 @@ fn a_step_with_an_event_is_visible() {
 #[test]
 fn fusion_despite_cuts_is_refuted() {
     let world = || paxos(1, 3, Proposers::Correct).cuts(Cut::all(4), 1);
-    let refusal = fusion::check_soundness(|| AnyWorld::from(world()).fused_despite_cuts());
-    let refusal = refusal.expect_err("a cut may come between the fused steps");
+    let refusal = fusion::check_soundness(|| AnyWorld::from(world()).fused_despite_cuts())
+        .expect_err("a cut may come between the fused steps");
     assert!(refusal.to_string().contains("cannot wait"), "{refusal}");
     // Sound fusion defers nothing before the last cut, which is possible in every state: no gain.
-    let checked = fusion::check_soundness(|| world().fuse_invisible_steps());
-    let checked = checked.expect("fusion waits for the last cut");
+    let checked = fusion::check_soundness(|| world().fuse_invisible_steps())
+        .expect("fusion waits for the last cut");
     assert_eq!(checked.reduced, checked.states);
 }
 
@@ -213,8 +213,8 @@ fn every_reduction_of_paxos_is_sound() {
     assert_eq!((dropped.states, dropped.reduced), (14_032, 3_646));
     let permuted = symmetry::check_soundness(symmetric).expect("acceptors are symmetric");
     assert_eq!((permuted.states, permuted.reduced), (3_646, 748));
-    let fused = fusion::check_soundness(|| symmetric().fuse_invisible_steps());
-    let fused = fused.expect("votes can wait");
+    let fused =
+        fusion::check_soundness(|| symmetric().fuse_invisible_steps()).expect("votes can wait");
     assert_eq!((fused.states, fused.reduced), (3_646, 832));
     assert!(0 < dropped.inert && 0 < permuted.permuted);
     assert!(0 < fused.deferred);

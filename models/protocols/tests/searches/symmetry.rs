@@ -288,8 +288,10 @@ fn a_machine_that_prefers_a_node_is_refuted() {
         cuts: 0,
         messages_max: 4,
     };
-    let refusals = (0..40).filter_map(|seed| check_soundness(|| biased(seed).world()).err());
-    let refusals: Vec<String> = refusals.map(String::from).collect();
+    let refusals: Vec<String> = (0..40)
+        .filter_map(|seed| check_soundness(|| biased(seed).world()).err())
+        .map(String::from)
+        .collect();
     assert!(!refusals.is_empty());
     let names_image = |refusal: &String| refusal.contains("image");
     assert!(refusals.iter().all(names_image), "{refusals:?}");
@@ -347,8 +349,8 @@ fn two_phase_commit_has_as_many_states_as_classes_of_resource_managers() {
         assert_eq!(outcome.unique, reduced, "{resources} resource managers");
         assert_eq!(outcome.verdict.to_string(), "EXHAUSTED");
     }
-    let checked = check_soundness(|| two_phase(4).symmetric(NodeSet::first(4)));
-    let checked = checked.expect("resource managers are symmetric");
+    let checked = check_soundness(|| two_phase(4).symmetric(NodeSet::first(4)))
+        .expect("resource managers are symmetric");
     assert_eq!((checked.states, checked.reduced), (1_568, 166));
     let manager = check_soundness(|| two_phase(3).symmetric(NodeSet::first(4)));
     assert!(

@@ -132,14 +132,17 @@ fn no_message_crosses_a_cut_until_it_heals() {
         node: NodeId(0),
         timer: AnyValue::new(Timer::Prepare),
     };
-    let prepared = world.apply(&world.initial(), &prepare);
-    let prepared = prepared.expect("a timer that is set can fire");
-    let cut = world.apply(&prepared, &Action::Cut(0));
-    let cut = cut.expect("the network can be cut");
+    let prepared = world
+        .apply(&world.initial(), &prepare)
+        .expect("a timer that is set can fire");
+    let cut = world
+        .apply(&prepared, &Action::Cut(0))
+        .expect("the network can be cut");
     let delivers = |state| {
-        let actions = world.actions(state);
-        let mut actions = actions.iter();
-        actions.any(|action| matches!(action, Action::Deliver(_)))
+        world
+            .actions(state)
+            .iter()
+            .any(|action| matches!(action, Action::Deliver(_)))
     };
     assert!(delivers(&prepared) && !delivers(&cut));
     let healed = world.apply(&cut, &Action::Heal);
@@ -271,10 +274,12 @@ fn a_sometimes_that_is_never_true_is_violated() {
 fn recovers_holds_from_every_state_or_is_violated() {
     let property = "both count to the goal";
     let verdict = |goal: u8| {
-        let world = correct_counters().crashes(NodeSet::first(2), 1);
-        let world = world.recovers(property, 6, move |state| {
-            state.durable_states().all(|(_, count)| count.0 == goal)
-        });
+        let world =
+            correct_counters()
+                .crashes(NodeSet::first(2), 1)
+                .recovers(property, 6, move |state| {
+                    state.durable_states().all(|(_, count)| count.0 == goal)
+                });
         refute(&world).verdict
     };
     assert_eq!(verdict(3), Verdict::Exhausted);
@@ -300,10 +305,11 @@ impl Byzantine<Counter> for PlusOne {
 fn a_byzantine_node_sends_everything_that_it_can_forge_and_nothing_else() {
     let property = "counts stay small";
     let verdict = |limit: u8| {
-        let world = correct_counters().byzantine(NodeSet::from_iter([NodeId(1)]), PlusOne);
-        let world = world.always(property, move |state| {
-            state.durable_states().all(|(_, count)| count.0 < limit)
-        });
+        let world = correct_counters()
+            .byzantine(NodeSet::from_iter([NodeId(1)]), PlusOne)
+            .always(property, move |state| {
+                state.durable_states().all(|(_, count)| count.0 < limit)
+            });
         refute(&world).verdict
     };
     assert_eq!(

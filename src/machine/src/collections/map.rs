@@ -347,8 +347,11 @@ impl<K: Element + Ord, V: Element> Map<K, V> {
 
     /// Keeps the entries that satisfy `keep`. Copies nothing if all do.
     pub fn retain(&mut self, mut keep: impl FnMut(&K, &V) -> bool) {
-        let refused = self.iter().filter(|(key, value)| !keep(key, value));
-        let refused: Vec<K> = refused.map(|(key, _)| key.clone()).collect();
+        let refused: Vec<K> = self
+            .iter()
+            .filter(|(key, value)| !keep(key, value))
+            .map(|(key, _)| key.clone())
+            .collect();
         for key in &refused {
             self.remove(key);
         }

@@ -490,15 +490,17 @@ impl Batch {
         let log = &state.durable.log;
         let from = usize::try_from(first).unwrap_or(usize::MAX).min(log.len());
         let mut total = 0;
-        let page = log
+        let values = log
             .suffix(from)
-            .take(count(wanted).min(self.page_items_max));
-        let page = page.enumerate().take_while(|(place, value)| {
-            total += value.len();
-            // The first item is returned whatever its size, or no reader would ever get past it.
-            *place == 0 || total <= self.page_bytes_max
-        });
-        let values = page.map(|(_, value)| value.clone()).collect();
+            .take(count(wanted).min(self.page_items_max))
+            .enumerate()
+            .take_while(|(place, value)| {
+                total += value.len();
+                // The first item is returned whatever its size, or no reader would ever get past it.
+                *place == 0 || total <= self.page_bytes_max
+            })
+            .map(|(_, value)| value.clone())
+            .collect();
         out.emit(Event::Read {
             call_id,
             first,

@@ -543,8 +543,8 @@ impl<W: Work> Machine for Service<W> {
         });
         let probes = pending
             .values()
-            .filter(|pending| pending.permit.generation == breaker.generation);
-        let probes = probes.count();
+            .filter(|pending| pending.permit.generation == breaker.generation)
+            .count();
         let breaker_knows_its_probes = match breaker.stage {
             Stage::Closed { failures } => failures < self.breaker.failures_max,
             Stage::Open => probes == 0,

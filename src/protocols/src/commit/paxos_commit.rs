@@ -660,8 +660,9 @@ mod tests {
             None,
             "nor is one that answers twice"
         );
-        let proposed = leading.promised(&quorums, NodeId(1), led(1, 1, 1), prepared);
-        let proposed = proposed.expect("two of three are a majority");
+        let proposed = leading
+            .promised(&quorums, NodeId(1), led(1, 1, 1), prepared)
+            .expect("two of three are a majority");
         assert_eq!(proposed.prepared, NodeSet::first(1));
         assert_eq!(proposed.instances(), NodeSet::first(3));
     }

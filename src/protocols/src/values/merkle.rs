@@ -103,7 +103,7 @@ mod tests {
 
     /// The log in the tests of Certificate Transparency.
     fn reference_log() -> (Vec<Vec<u8>>, Log<Sha256Digest>) {
-        let entries = [
+        let entries: Vec<Vec<u8>> = [
             "",
             "00",
             "10",
@@ -112,8 +112,10 @@ mod tests {
             "40414243",
             "5051525354555657",
             "606162636465666768696a6b6c6d6e6f",
-        ];
-        let entries: Vec<Vec<u8>> = entries.into_iter().map(hex).collect();
+        ]
+        .into_iter()
+        .map(hex)
+        .collect();
         let mut log = Log::new();
         for entry in &entries {
             log.append(&Sha256, entry);

@@ -421,8 +421,10 @@ impl TryFrom<SerializedRing> for Ring {
     type Error = RingError;
 
     fn try_from(serialized: SerializedRing) -> Result<Self, RingError> {
-        let members = serialized.members.iter();
-        let members = members.map(|(node, member)| (*node, member.clone()));
+        let members = serialized
+            .members
+            .iter()
+            .map(|(node, member)| (*node, member.clone()));
         let ring = Self::new(serialized.factor, members)?;
         Ok(Self {
             epoch: serialized.epoch,
@@ -541,13 +543,17 @@ mod tests {
         }
 
         fn text(&self) -> String {
-            let members = self.members.iter().map(|(node, member)| {
-                let tokens: Vec<String> = member.tokens.iter().map(|token| name(token.0)).collect();
-                let rack = member.rack.0;
-                let tokens = tokens.join(" and ");
-                format!("{node} of rack {rack} at {tokens}")
-            });
-            let members: Vec<String> = members.collect();
+            let members: Vec<String> = self
+                .members
+                .iter()
+                .map(|(node, member)| {
+                    let tokens: Vec<String> =
+                        member.tokens.iter().map(|token| name(token.0)).collect();
+                    let rack = member.rack.0;
+                    let tokens = tokens.join(" and ");
+                    format!("{node} of rack {rack} at {tokens}")
+                })
+                .collect();
             format!("RF {}; {}", self.factor, members.join(", "))
         }
     }
@@ -810,8 +816,10 @@ mod tests {
                 let count = last + 1;
                 for racks in partitions(count, count) {
                     let member = |node: usize| {
-                        let owned = tokens.iter().zip(&owners);
-                        let owned = owned.filter(|(_, owner)| **owner == node);
+                        let owned = tokens
+                            .iter()
+                            .zip(&owners)
+                            .filter(|(_, owner)| **owner == node);
                         let member = Member {
                             rack: Rack(racks[node] as u64),
                             tokens: owned.map(|(token, _)| *token).collect(),
@@ -1116,11 +1124,14 @@ mod tests {
     fn largest_share(factor: u32, virtual_nodes: u32) -> u128 {
         let members = (0..10).map(|node| member(node, virtual_nodes));
         let ring = Ring::new(factor, members).expect("a ring");
-        let shares = ring.members().iter().map(|node| {
-            let ranges = ring.ranges(node).into_iter();
-            ranges.map(TokenRange::width).sum::<u128>()
-        });
-        let shares: Vec<u128> = shares.collect();
+        let shares: Vec<u128> = ring
+            .members()
+            .iter()
+            .map(|node| {
+                let ranges = ring.ranges(node).into_iter();
+                ranges.map(TokenRange::width).sum::<u128>()
+            })
+            .collect();
         let all = u128::from(factor) << 64;
         assert_eq!(
             shares.iter().sum::<u128>(),

@@ -67,8 +67,11 @@ impl Call {
             if cluster.config.peer(id).is_none() {
                 cluster.connect_all();
             }
-            let peer = cluster.peers().into_iter().find(|peer| peer.id == id);
-            let peer = peer.ok_or(Failure::invalid(format!("the cluster has no node n{id}")))?;
+            let peer = cluster
+                .peers()
+                .into_iter()
+                .find(|peer| peer.id == id)
+                .ok_or(Failure::invalid(format!("the cluster has no node n{id}")))?;
             return cluster.connect(&peer)?.request(&request, self.timeout);
         }
         let deadline = Instant::now() + self.timeout;

@@ -168,8 +168,9 @@ impl Change {
                 && !roster.retired.contains(id)
                 && !["", ".key", ".toml"].into_iter().any(has_file)
         };
-        let id = (config.founders as u64..64).find(is_free);
-        let id = id.ok_or(Failure::invalid("all 64 ids are used up"))?;
+        let id = (config.founders as u64..64)
+            .find(is_free)
+            .ok_or(Failure::invalid("all 64 ids are used up"))?;
         let secret = init::secret()?;
         let peer = init::peer(id, Some(host), clients, &secret);
         init::check_addresses(&peer, &peers.into_values().collect::<Vec<_>>())?;

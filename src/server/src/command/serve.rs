@@ -48,8 +48,12 @@ impl Serve {
                  in a file, and name that as `password_file` in the config file"
             )));
         }
-        let metrics_address = self.metrics.as_ref().or(config.metrics.as_ref());
-        let metrics_address = metrics_address.map(|text| resolve(text)).transpose()?;
+        let metrics_address = self
+            .metrics
+            .as_ref()
+            .or(config.metrics.as_ref())
+            .map(|text| resolve(text))
+            .transpose()?;
         let greeting = format!(
             "n{} of {} serves clients at {address}",
             own.id, config.protocol

@@ -111,21 +111,24 @@ impl Model for Reference {
     }
 
     fn properties(&self) -> Vec<Property<Self>> {
-        let properties = self.world.properties().iter().zip(CONDITIONS);
-        let properties = properties.filter_map(|(property, condition)| {
-            let expectation = match property.kind {
-                Kind::Always | Kind::Recovers { .. } => Expectation::Always,
-                Kind::Sometimes => Expectation::Sometimes,
-                // stateright's own `eventually` misses cycles.
-                Kind::Eventually => return None,
-            };
-            Some(Property {
-                expectation,
-                name: property.name,
-                condition,
+        self.world
+            .properties()
+            .iter()
+            .zip(CONDITIONS)
+            .filter_map(|(property, condition)| {
+                let expectation = match property.kind {
+                    Kind::Always | Kind::Recovers { .. } => Expectation::Always,
+                    Kind::Sometimes => Expectation::Sometimes,
+                    // stateright's own `eventually` misses cycles.
+                    Kind::Eventually => return None,
+                };
+                Some(Property {
+                    expectation,
+                    name: property.name,
+                    condition,
+                })
             })
-        });
-        properties.collect()
+            .collect()
     }
 
     fn within_boundary(&self, state: &WorldState) -> bool {

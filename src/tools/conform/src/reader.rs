@@ -232,11 +232,11 @@ impl<'a> Reader<'a> {
                 quoted(&cells.into())
             ));
         }
-        let values = sorts
+        let values: Result<_, String> = sorts
             .iter()
             .zip(cells)
-            .map(|(sort, cell)| self.value(*sort, cell));
-        let values: Result<_, String> = values.collect();
+            .map(|(sort, cell)| self.value(*sort, cell))
+            .collect();
         values.map_err(|mistake| format!("in `{name}`: {mistake}"))
     }
 
@@ -288,16 +288,18 @@ impl<'a> Reader<'a> {
                 std::slice::from_ref(json)
             }
         };
-        let atoms = rows.iter().map(|row| match row.as_array() {
-            _ if is_single => self.atom(symbol, std::slice::from_ref(row)),
-            Some(cells) => self.atom(symbol, cells),
-            None => Err(format!(
-                "`{}` needs a list of rows, each of which is a list, and not {}",
-                declared.name,
-                quoted(json)
-            )),
-        });
-        let atoms: Vec<Atom> = atoms.collect::<Result<_, _>>()?;
+        let atoms: Vec<Atom> = rows
+            .iter()
+            .map(|row| match row.as_array() {
+                _ if is_single => self.atom(symbol, std::slice::from_ref(row)),
+                Some(cells) => self.atom(symbol, cells),
+                None => Err(format!(
+                    "`{}` needs a list of rows, each of which is a list, and not {}",
+                    declared.name,
+                    quoted(json)
+                )),
+            })
+            .collect::<Result<_, _>>()?;
         let mut results = HashMap::new();
         for (result, arguments) in atoms.iter().filter_map(|it| it.values.split_last()) {
             if declared.is_function && *results.entry(arguments).or_insert(result) != result {

@@ -76,8 +76,9 @@ impl<'a> Session<'a> {
         self.judge.begin(node_count);
         reader.give(&line, &mut self.judge)?;
         let Arguments { steps, html, .. } = self.arguments;
-        let steps = steps.or(html.as_ref().map(|_| STEPS_ON_PAGE));
-        let steps = steps.filter(|count| *count > 0 && self.tally.causes.is_empty());
+        let steps = steps
+            .or(html.as_ref().map(|_| STEPS_ON_PAGE))
+            .filter(|count| *count > 0 && self.tally.causes.is_empty());
         self.tally.runs += 1;
         self.run = Some(Run {
             reader,

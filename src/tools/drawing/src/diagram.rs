@@ -295,8 +295,11 @@ fn row(
     let step = run.step(place);
     let node = step.node.and_then(|node| lane(run, node));
     let change = node.map(|it| change::between(before[it], after[it]));
-    let remarks = run.narration.iter().flat_map(|it| &it.remarks);
-    let remarks = remarks.filter(|remark| remark.step == step.id);
+    let remarks = run
+        .narration
+        .iter()
+        .flat_map(|it| &it.remarks)
+        .filter(|remark| remark.step == step.id);
     Row {
         id: step.id.clone(),
         kind: step.kind,

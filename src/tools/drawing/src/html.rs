@@ -75,8 +75,11 @@ fn verdict(run: &Counterexample, diagram: &Diagram) -> String {
 /// Begins a text with a capital letter, unless it begins with a name such as n0.
 fn capitalized(text: &str) -> String {
     let mut letters = text.chars();
-    let first = letters.next().into_iter().flat_map(char::to_uppercase);
-    let first: String = first.collect();
+    let first: String = letters
+        .next()
+        .into_iter()
+        .flat_map(char::to_uppercase)
+        .collect();
     if letters
         .as_str()
         .starts_with(|letter: char| letter.is_ascii_digit())
@@ -94,10 +97,11 @@ fn inline(text: &str) -> String {
 
 /// Puts each text between two `mark`s into an element.
 fn marked(html: &str, mark: &str, tag: &str) -> String {
-    let pieces = html.split(mark).enumerate();
-    let pieces = pieces.map(|(at, piece)| match at % 2 {
-        0 => piece.to_owned(),
-        _ => format!("<{tag}>{piece}</{tag}>"),
-    });
-    pieces.collect()
+    html.split(mark)
+        .enumerate()
+        .map(|(at, piece)| match at % 2 {
+            0 => piece.to_owned(),
+            _ => format!("<{tag}>{piece}</{tag}>"),
+        })
+        .collect()
 }

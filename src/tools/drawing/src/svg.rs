@@ -150,9 +150,10 @@ impl Canvas<'_> {
             ("byzantine", Status::Byzantine),
         ];
         for (class, status) in paths {
-            let lanes = (0..statuses.len()).filter(|lane| statuses[*lane] == status);
-            let lanes = lanes.map(|lane| format!("M{} {top}v{height}", self.middle(lane)));
-            let path: String = lanes.collect();
+            let path: String = (0..statuses.len())
+                .filter(|lane| statuses[*lane] == status)
+                .map(|lane| format!("M{} {top}v{height}", self.middle(lane)))
+                .collect();
             if !path.is_empty() {
                 self.grounds += &format!("<path class=\"{class}\" d=\"{path}\"/>\n");
             }

@@ -253,8 +253,11 @@ fn add_node(page: &mut Page, name: &str, node: &Node) {
         Status::Down => " is down",
         Status::Byzantine => " is Byzantine",
     };
-    let picture = node.picture.as_ref().filter(|_| node.durable.is_some());
-    let picture = picture.map(|it| format!(": {it}"));
+    let picture = node
+        .picture
+        .as_ref()
+        .filter(|_| node.durable.is_some())
+        .map(|it| format!(": {it}"));
     page.line(
         "  ",
         &format!("{name}{status}{}", picture.unwrap_or_default()),

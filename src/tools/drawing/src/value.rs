@@ -203,8 +203,10 @@ impl<'a> Tree<'a> {
             return self.text.to_owned();
         }
         let is_shown = |child: &&Self| !(self.is_struct() && child.is_empty());
-        let shown = self.children.iter().filter(is_shown);
-        let mut shown: Vec<String> = shown
+        let mut shown: Vec<String> = self
+            .children
+            .iter()
+            .filter(is_shown)
             .map(|child| child.label() + &child.without_empty_fields())
             .collect();
         if shown.len() < self.children.len() {
@@ -480,8 +482,10 @@ pub(crate) fn summary(text: &str) -> String {
         return tree.without_empty_fields();
     }
     let is_short = text.len() <= 2 * SHORT;
-    let fields = tree.children.iter().filter(|it| is_short || !it.is_empty());
-    let fields: Vec<String> = fields
+    let fields: Vec<String> = tree
+        .children
+        .iter()
+        .filter(|it| is_short || !it.is_empty())
         .map(|field| field.label() + &field.without_empty_fields())
         .collect();
     fields.join(", ")
@@ -500,8 +504,10 @@ mod tests {
             volatile: Some(text.to_owned()),
             ..Node::default()
         };
-        let found = changes(&node(old), &node(new));
-        let found: Vec<String> = found.iter().map(ToString::to_string).collect();
+        let found: Vec<String> = changes(&node(old), &node(new))
+            .iter()
+            .map(ToString::to_string)
+            .collect();
         found.join("; ")
     }
 

@@ -227,8 +227,9 @@ impl<'a> Inquiry<'a> {
         loop {
             let mut draft = self.next_draft()?;
             draft.explain(&mut self.search);
-            let finding = self.finding(&draft, self.effort);
-            let finding = finding.map_err(|_| Stop::Undecided(None))?;
+            let finding = self
+                .finding(&draft, self.effort)
+                .map_err(|_| Stop::Undecided(None))?;
             let Some(failure) = objection_in(&finding) else {
                 return Ok(finding);
             };

@@ -18,14 +18,18 @@ pub fn check_function<K: Ord, P: Clone + Eq + Hash, C: Eq + Hash, R: Eq>(
     operations: &[Operation<'_, C, R>],
     limits: Limits,
 ) -> Report {
-    let calls = operations.iter().map(|one| Bound {
-        key: key(one.call),
-        call: one.call,
-        apply: &apply,
-    });
-    let calls: Vec<_> = calls.collect();
-    let bound = operations.iter().zip(&calls);
-    let bound = bound.map(|(one, call)| one.with(call, one.reply));
+    let calls: Vec<_> = operations
+        .iter()
+        .map(|one| Bound {
+            key: key(one.call),
+            call: one.call,
+            apply: &apply,
+        })
+        .collect();
+    let bound = operations
+        .iter()
+        .zip(&calls)
+        .map(|(one, call)| one.with(call, one.reply));
     check(
         &Function(initial, PhantomData),
         &bound.collect::<Vec<_>>(),

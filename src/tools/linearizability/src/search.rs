@@ -398,8 +398,10 @@ impl Search {
         loop {
             self.charge_for_scan();
             let is_tried = |at: &usize| items[*at].operation < self.node.cursor;
-            let pending = self.pending.get(self.pending.partition_point(is_tried));
-            let pending = pending.filter(|&&at| items[at].called <= self.deadline());
+            let pending = self
+                .pending
+                .get(self.pending.partition_point(is_tried))
+                .filter(|&&at| items[at].called <= self.deadline());
             let open = self
                 .open
                 .iter()

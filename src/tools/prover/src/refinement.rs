@@ -483,8 +483,10 @@ impl Erased {
             CheckError::InvalidWorld(format!("{name}.spec or its proof has a mistake:{words}"))
         };
         let (system, program) = compiled(self.specification).map_err(unreadable)?;
-        let report = self.specification.prove_once();
-        let report = report.map_err(|error| unreadable(format!("\n{error}")))?;
+        let report = self
+            .specification
+            .prove_once()
+            .map_err(|error| unreadable(format!("\n{error}")))?;
         if report.verdict() != Verdict::Proved {
             return Err(Rule::ProvedSpecification.broken(format!("{name}.spec: {report}")));
         }
@@ -621,8 +623,9 @@ impl Instance<'_> {
         let mut evaluator = self.evaluator(&[before, after]);
         diagnosis::check_axioms(source, self.program, &mut evaluator)?;
         let mut search = Search::new(self.program, &mut evaluator, self.node, after.tables());
-        let verdict = search.explain(before.tables(), suggested);
-        let verdict = verdict.map_err(|it| diagnosis::describe(source, &mut search, &it));
+        let verdict = search
+            .explain(before.tables(), suggested)
+            .map_err(|it| diagnosis::describe(source, &mut search, &it));
         if let Ok(end) = &verdict {
             match names {
                 Some(names) => {

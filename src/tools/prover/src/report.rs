@@ -211,8 +211,10 @@ impl fmt::Display for Failure {
 impl fmt::Display for Report {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Some(first) = self.gravest() else {
-            let limits = self.limited_sorts.iter();
-            let limits = limits.map(|(sort, limit)| format!("at most {limit} of `{sort}`"));
+            let limits = self
+                .limited_sorts
+                .iter()
+                .map(|(sort, limit)| format!("at most {limit} of `{sort}`"));
             let sizes = match limits.collect::<Vec<_>>().join(" and ").as_str() {
                 "" => "any size".to_owned(),
                 limits => format!("{limits}, as the axioms allow no more"),

@@ -213,9 +213,10 @@ fn unread_immutables(system: &System) -> Vec<Remark> {
         update.mentions(&mut note);
     }
     let symbols = system.vocabulary.symbols[..system.symbols_of_specification].iter();
-    let unread = symbols.enumerate().filter(|(id, _)| !read.contains(id));
-    let unread = unread.filter(|(_, symbol)| symbol.kind == Kind::Immutable);
-    unread
+    symbols
+        .enumerate()
+        .filter(|(id, _)| !read.contains(id))
+        .filter(|(_, symbol)| symbol.kind == Kind::Immutable)
         .map(|(_, it)| Remark::Unread(it.name.clone()))
         .collect()
 }

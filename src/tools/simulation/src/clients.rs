@@ -426,18 +426,21 @@ impl dyn AnyCluster + '_ {
         for node in self.simulation().live_nodes() {
             self.simulation().check_journal(node);
         }
-        let history = self.requests.iter().filter_map(|it| {
-            let may_have_effect = it.attempts > 0 && !self.workload.only_reads(&it.operation);
-            (may_have_effect || it.reply.is_some()).then(|| Record {
-                node: it.node,
-                session: it.session,
-                operation: it.operation.clone(),
-                called: it.called,
-                reply: it.reply.clone(),
-                is_final: it.is_final,
+        let history: Vec<_> = self
+            .requests
+            .iter()
+            .filter_map(|it| {
+                let may_have_effect = it.attempts > 0 && !self.workload.only_reads(&it.operation);
+                (may_have_effect || it.reply.is_some()).then(|| Record {
+                    node: it.node,
+                    session: it.session,
+                    operation: it.operation.clone(),
+                    called: it.called,
+                    reply: it.reply.clone(),
+                    is_final: it.is_final,
+                })
             })
-        });
-        let history: Vec<_> = history.collect();
+            .collect();
         let (least, greatest) = self.clock_error_range;
         // Clocks are read in whole milliseconds.
         let skew = ms(greatest.abs_diff(least) + 2);

@@ -157,8 +157,9 @@ impl dyn AnyCluster + '_ {
     fn churn(&mut self, may_delete: bool, rng: &mut Rng) {
         let number = self.request_count();
         let delete = self.workload.delete(number);
-        let operation = delete.filter(|_| may_delete && rng.one_in(2));
-        let operation = operation.unwrap_or_else(|| self.workload.write(number));
+        let operation = delete
+            .filter(|_| may_delete && rng.one_in(2))
+            .unwrap_or_else(|| self.workload.write(number));
         if let Some(node) = rng.any_node(self.correct_serving()) {
             self.call(node, operation, false);
         }

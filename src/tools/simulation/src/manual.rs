@@ -54,8 +54,12 @@ impl<M: Machine> Manual<M> {
 
     fn collect(&mut self, events: Vec<M::Event>) {
         self.events.extend(events);
-        let sent = self.simulation.sent.iter_mut().flat_map(|it| it.drain(..));
-        let sent = sent.map(|(from, to, message)| (from.0, to.0, message));
+        let sent = self
+            .simulation
+            .sent
+            .iter_mut()
+            .flat_map(|it| it.drain(..))
+            .map(|(from, to, message)| (from.0, to.0, message));
         self.in_flight.extend(sent);
     }
 

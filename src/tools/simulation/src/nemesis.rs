@@ -103,8 +103,11 @@ impl Links {
         if lost.any(|(kind, _)| *kind == kind_of("message", &message)) {
             return Vec::new();
         }
-        let lie = self.adversary.as_ref().map(|it| &it.lie);
-        let lie = lie.filter(|_| self.byzantine.contains(from));
+        let lie = self
+            .adversary
+            .as_ref()
+            .map(|it| &it.lie)
+            .filter(|_| self.byzantine.contains(from));
         match lie.zip(self.manners.get(&to)) {
             Some((lie, Manner::Lie)) => vec![lie(from, &message)],
             Some((lie, Manner::Both)) => vec![lie(from, &message), message],
@@ -189,8 +192,8 @@ impl Nemesis {
                 let percent = rng.any_of(&[25, 40, 60]);
                 let links = all
                     .iter()
-                    .flat_map(|from| all.iter().map(move |to| (from, to)));
-                let links = links.filter(|(from, to)| from != to && rng.below(100) < percent);
+                    .flat_map(|from| all.iter().map(move |to| (from, to)))
+                    .filter(|(from, to)| from != to && rng.below(100) < percent);
                 faults.cuts = links.collect();
                 format!("the links {:?} are cut, and no others", faults.cuts)
             }
@@ -273,8 +276,9 @@ impl Nemesis {
     fn lose_kind(&self, rng: &mut Rng) -> Option<String> {
         let kind = rng.pick(&self.kinds())?;
         let mut links = self.links.borrow_mut();
-        let spared = rng.any_subset(self.nodes);
-        let spared = spared.intersection(rng.any_subset(self.nodes));
+        let spared = rng
+            .any_subset(self.nodes)
+            .intersection(rng.any_subset(self.nodes));
         let receivers = self.nodes.difference(spared);
         let done = format!("each {kind} to {receivers} is lost");
         links.lost_kinds.push((kind, receivers));

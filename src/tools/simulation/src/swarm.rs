@@ -69,8 +69,9 @@ pub trait Simulated: Sync {
 /// The body of [`Simulated::assert_holds`], which would be compiled again for each system under
 /// test.
 fn assert_holds(plan: &dyn Plan, seeds: Range<u64>) {
-    let tally = plan.search(seeds);
-    let tally = tally.unwrap_or_else(|failure| panic!("{failure}"));
+    let tally = plan
+        .search(seeds)
+        .unwrap_or_else(|failure| panic!("{failure}"));
     let missing = tally.missing();
     assert!(
         missing.is_empty() && tally.of("replies") > 0,
@@ -96,8 +97,9 @@ impl<S: SystemUnderTest> Simulated for S {
 
     fn plan(&self, options: Options<'_>) -> Box<dyn Plan + '_> {
         let mut bugs = self.bugs().into_iter();
-        let bug = bugs.find(|bug| Some(bug.name) == options.bug);
-        let bug = bug.map(|it| it.modification);
+        let bug = bugs
+            .find(|bug| Some(bug.name) == options.bug)
+            .map(|it| it.modification);
         let members = options.members;
         let swarm = Swarm {
             has_bug: bug.is_some(),
@@ -255,8 +257,9 @@ impl Run<'_> {
     }
 
     fn act(&mut self, action: Action, rng: &mut Rng) {
-        let any = rng.any_node(self.cluster.monitor().nodes);
-        let any = any.unwrap_or(NodeId(0));
+        let any = rng
+            .any_node(self.cluster.monitor().nodes)
+            .unwrap_or(NodeId(0));
         let victim = self.nemesis.victim(rng);
         let is_taken = if action == Action::Call {
             self.call(any, rng)
@@ -300,9 +303,10 @@ impl Run<'_> {
     /// Repeats one of the last few requests.
     fn retry(&mut self, node: NodeId, rng: &mut Rng) -> bool {
         let age = rng.any_of(&[1, 2, 3, 5, 8, 20]);
-        let request = self.cluster.request_count().checked_sub(age);
-        let request = request.filter(|_| self.is_usable(node));
-        request
+        self.cluster
+            .request_count()
+            .checked_sub(age)
+            .filter(|_| self.is_usable(node))
             .and_then(|it| self.cluster.retry(node, it))
             .is_some()
     }

@@ -18,8 +18,9 @@ fn start(size: usize, factor: u32, seed: u64) -> Cluster {
     let members = NodeSet::first(size);
     let nodes = NodeSet::first(size + 2);
     let machine = |me| {
-        let machine = Rebalance::new(me, members, nodes.difference(members));
-        let mut machine = machine.expect("a ring").with_agreement();
+        let mut machine = Rebalance::new(me, members, nodes.difference(members))
+            .expect("a ring")
+            .with_agreement();
         let member = |node| (node, Member::new(node, Rack(0), 4));
         machine.first = Ring::new(factor, members.iter().map(member)).expect("a ring");
         machine.database.hints = Hints::Off;

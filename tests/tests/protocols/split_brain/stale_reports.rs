@@ -36,8 +36,10 @@ fn keeps_one_side(cluster: &mut Simulation<SplitBrain>, duration: Duration) {
                 .keys()
                 .map(|node| (*node, status(cluster, node.0)))
         };
-        let serving = statuses().filter(|(_, status)| *status != Status::Aside);
-        let serving: NodeSet = serving.map(|(node, _)| node).collect();
+        let serving: NodeSet = statuses()
+            .filter(|(_, status)| *status != Status::Aside)
+            .map(|(node, _)| node)
+            .collect();
         for (node, status) in statuses() {
             if let Status::TookOver(side) = status {
                 assert!(

@@ -109,13 +109,15 @@ fn members_that_know_only_a_seed_find_each_other_although_it_starts_last() {
 /// Only n0 probes, so the suspicion and its refutation both have to travel through the helper.
 #[test]
 fn a_suspect_refutes_through_a_helper() {
-    let machines = [200, 200_000, 200_000].into_iter().zip(0..);
-    let machines = machines.map(|(period_ms, me)| Swim {
-        me: NodeId(me),
-        period_ms,
-        update_pings: 0,
-        ..deployed(3)
-    });
+    let machines = [200, 200_000, 200_000]
+        .into_iter()
+        .zip(0..)
+        .map(|(period_ms, me)| Swim {
+            me: NodeId(me),
+            period_ms,
+            update_pings: 0,
+            ..deployed(3)
+        });
     let mut group = Simulation::new(machines, FAST, 0);
     group.faults.cuts.insert((NodeId(0), NodeId(1)));
     let suspicion = message_about(1, at(Status::Suspect, 0));

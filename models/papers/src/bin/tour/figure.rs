@@ -27,8 +27,11 @@ pub(crate) fn print(bounds: Bounds, world: &AnyWorld, path: &[Action]) -> Outcom
     });
     let found = replay(world, path).into_iter().map(|(state, _)| state);
     let states: Vec<WorldState> = beginning.chain(found).collect();
-    let states = states.iter().map(servers).collect::<Option<Vec<_>>>();
-    let states = states.ok_or("the figure cannot show a server that is down")?;
+    let states = states
+        .iter()
+        .map(servers)
+        .collect::<Option<Vec<_>>>()
+        .ok_or("the figure cannot show a server that is down")?;
 
     print_row("step", "", (0..bounds.servers).map(|id| format!(" n{id}")));
     for (step, pair) in (1..).zip(states.windows(2)) {
@@ -45,13 +48,14 @@ pub(crate) fn print(bounds: Bounds, world: &AnyWorld, path: &[Action]) -> Outcom
         ""
     );
     let last = states.last().into_iter().flatten().enumerate();
-    let firsts = last.filter_map(|(id, server)| {
-        Some(format!(
-            "n{id} applied {}",
-            command(applied(server).first()?)
-        ))
-    });
-    let firsts: Vec<String> = firsts.collect();
+    let firsts: Vec<String> = last
+        .filter_map(|(id, server)| {
+            Some(format!(
+                "n{id} applied {}",
+                command(applied(server).first()?)
+            ))
+        })
+        .collect();
     println!("   VIOLATED: at log position 1, {}.", firsts.join(", but "));
     Ok(())
 }
@@ -95,8 +99,11 @@ fn command(entry: &Entry) -> String {
 
 /// A server's log, with a star if the server leads.
 fn cell(server: &Server) -> String {
-    let entries = server.durable.log.iter();
-    let entries = entries.map(|entry| format!("{} t{}", command(entry), entry.term));
+    let entries = server
+        .durable
+        .log
+        .iter()
+        .map(|entry| format!("{} t{}", command(entry), entry.term));
     let star = if leads(server) { '*' } else { ' ' };
     format!("{star}[{}]", entries.collect::<Vec<_>>().join(", "))
 }

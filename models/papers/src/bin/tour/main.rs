@@ -36,8 +36,8 @@ fn main() -> ExitCode {
         cap::protocol(),
         store::protocol(),
         epidemics_paper::protocol(),
-    ];
-    let registry = registry.map(|suite| Table::stored().pin(suite));
+    ]
+    .map(|suite| Table::stored().pin(suite));
     let prove = Prove::augment_args(clap::Command::new("prove")).display_order(1);
     let matches = cli::parser(&registry).subcommand(prove).get_matches();
     if let Some(("prove", matches)) = matches.subcommand() {

@@ -21,36 +21,43 @@ fn of_store(durable: &Durable, volatile: Option<&Volatile>) -> Picture {
         tile.colour(version.0).settled(true)
     });
     let picture = Picture::default().of_kind("store").row("values", values);
-    let invalidations = volatile.into_iter().flat_map(|it| &it.invalidations);
-    let invalidations = invalidations.map(|((key, version), invalidation)| {
-        let tile = Tile::new(format!("{key}:v{}", version.0)).colour(version.0);
-        tile.note(format!("awaits{}", nodes(invalidation.missing)))
-    });
+    let invalidations = volatile.into_iter().flat_map(|it| &it.invalidations).map(
+        |((key, version), invalidation)| {
+            let tile = Tile::new(format!("{key}:v{}", version.0)).colour(version.0);
+            tile.note(format!("awaits{}", nodes(invalidation.missing)))
+        },
+    );
     picture.row_if_any("invalidating", invalidations)
 }
 
 fn of_cache(volatile: Option<&Volatile>) -> Picture {
-    let entries = volatile.into_iter().flat_map(|it| &it.entries);
-    let entries = entries.map(|(key, entry)| {
-        let tile = Tile::new(assignment(key, entry.value.as_deref())).colour(entry.version.0);
-        tile.note(format!("v{},age{}", entry.version.0, entry.ticks))
-    });
-    let fetches = volatile.into_iter().flat_map(|it| &it.fetches);
-    let fetches = fetches.map(|(key, fetch)| {
-        let note = match fetch.floor.0 {
-            0 => format!("age{}", fetch.ticks),
-            floor => format!("≥v{floor},age{}", fetch.ticks),
-        };
-        Tile::new(format!("{key}#{}", fetch.number)).note(note)
-    });
-    let calls = volatile.into_iter().flat_map(|it| it.waiting.values());
-    let calls = calls.map(|call| match call {
-        Waiting::Get { key, need, .. } => Tile::new(format!("get:{key}")).note(match need {
-            Need::Current => "current",
-            Need::Cached => "",
-        }),
-        Waiting::Put { number } => Tile::new(format!("put#{number}")),
-    });
+    let entries = volatile
+        .into_iter()
+        .flat_map(|it| &it.entries)
+        .map(|(key, entry)| {
+            let tile = Tile::new(assignment(key, entry.value.as_deref())).colour(entry.version.0);
+            tile.note(format!("v{},age{}", entry.version.0, entry.ticks))
+        });
+    let fetches = volatile
+        .into_iter()
+        .flat_map(|it| &it.fetches)
+        .map(|(key, fetch)| {
+            let note = match fetch.floor.0 {
+                0 => format!("age{}", fetch.ticks),
+                floor => format!("≥v{floor},age{}", fetch.ticks),
+            };
+            Tile::new(format!("{key}#{}", fetch.number)).note(note)
+        });
+    let calls = volatile
+        .into_iter()
+        .flat_map(|it| it.waiting.values())
+        .map(|call| match call {
+            Waiting::Get { key, need, .. } => Tile::new(format!("get:{key}")).note(match need {
+                Need::Current => "current",
+                Need::Cached => "",
+            }),
+            Waiting::Put { number } => Tile::new(format!("put#{number}")),
+        });
     let picture = Picture::default().of_kind("cache").row("cached", entries);
     picture
         .row_if_any("fetching", fetches)

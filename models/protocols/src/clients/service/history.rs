@@ -207,8 +207,10 @@ impl History {
         caller.first_attempts += u32::from(is_first);
         caller.retries += u32::from(!is_first);
         let caller = caller.clone();
-        let probes = caller.in_progress.values();
-        let probes = probes.filter(|admitted| **admitted == caller.generation);
+        let probes = caller
+            .in_progress
+            .values()
+            .filter(|admitted| **admitted == caller.generation);
         let has_too_many_probes =
             caller.breaker == Breaker::HalfOpen && probes.count() > setup.probes_max as usize;
         let paid = setup.saved_percent_max

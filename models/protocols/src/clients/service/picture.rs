@@ -46,9 +46,11 @@ fn of_caller(memory: &Volatile) -> Picture {
         let tile = request(call.request.request_id, call.request.operation);
         tile.note(format!("try{}{permit}", call.attempt))
     });
-    let held = TENANTS.map(|tenant| (tenant.0, memory.bulkhead.held(tenant)));
-    let held = held.into_iter().filter(|(_, count)| *count > 0);
-    let bulkhead = held.map(|(tenant, count)| Tile::new(format!("tenant{tenant}×{count}")));
+    let bulkhead = TENANTS
+        .map(|tenant| (tenant.0, memory.bulkhead.held(tenant)))
+        .into_iter()
+        .filter(|(_, count)| *count > 0)
+        .map(|(tenant, count)| Tile::new(format!("tenant{tenant}×{count}")));
     picture.row("calls", calls).row_if_any("bulkhead", bulkhead)
 }
 

@@ -189,8 +189,10 @@ impl Cluster {
         clients: &[Script],
         make: Make<'_, PaxosCommit>,
     ) -> Model {
-        let machines = self.all().iter();
-        let machines = machines.map(|me| make(self.machine(me)).within(LastRound(self.rounds)));
+        let machines = self
+            .all()
+            .iter()
+            .map(|me| make(self.machine(me)).within(LastRound(self.rounds)));
         let world = World::new(name, machines.collect(), History::default())
             .picture(crate::commit::picture::of_paxos_commit)
             .contacts(self.contacts())

@@ -321,11 +321,14 @@ impl Oracle<'_> {
         returned: &[&Write],
         writes: &'w [Write],
     ) -> Option<(&'w Write, usize)> {
-        let known = writes.iter().rev().filter_map(|write| {
-            let mut sightings = write.sightings.iter().copied();
-            Some((write, sightings.find(|it| self.obliges(*it, read))?))
-        });
-        let known: Vec<(&Write, usize)> = known.collect();
+        let known: Vec<(&Write, usize)> = writes
+            .iter()
+            .rev()
+            .filter_map(|write| {
+                let mut sightings = write.sightings.iter().copied();
+                Some((write, sightings.find(|it| self.obliges(*it, read))?))
+            })
+            .collect();
         let newer = |old: &Write| {
             known
                 .iter()

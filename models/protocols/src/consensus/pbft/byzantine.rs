@@ -284,13 +284,16 @@ impl Forger {
             let by = by.union(self.byzantine).intersection(sizes.replicas);
             sizes.checkpoints <= by.len()
         };
-        let proven = received.checkpoints.iter().filter(|(_, by)| enough_of(by));
-        let proven = proven.map(|(checkpoint, _)| {
-            Some(Stable {
-                checkpoint: *checkpoint,
-                proof: enough(),
-            })
-        });
+        let proven = received
+            .checkpoints
+            .iter()
+            .filter(|(_, by)| enough_of(by))
+            .map(|(checkpoint, _)| {
+                Some(Stable {
+                    checkpoint: *checkpoint,
+                    proof: enough(),
+                })
+            });
         std::iter::once(None).chain(proven).collect()
     }
 
@@ -298,14 +301,16 @@ impl Forger {
     fn changes(&self, by: NodeId, received: &Received, view: View) -> Vec<Signed<ViewChange>> {
         let mut choices: Vec<Vec<Certificate>> = vec![Vec::new()];
         for certificates in self.certificates(received, view).into_values() {
-            let longer = choices.iter().flat_map(|choice| {
-                certificates.iter().map(move |one| {
-                    let mut choice = choice.clone();
-                    choice.push(one.clone());
-                    choice
+            let longer: Vec<_> = choices
+                .iter()
+                .flat_map(|choice| {
+                    certificates.iter().map(move |one| {
+                        let mut choice = choice.clone();
+                        choice.push(one.clone());
+                        choice
+                    })
                 })
-            });
-            let longer: Vec<_> = longer.collect();
+                .collect();
             choices.extend(longer);
         }
         let mut changes = Vec::new();

@@ -340,20 +340,22 @@ fn false_view_changes(replica: &Replica, checkpoint: Checkpoint) -> Vec<Message>
     let with_last = |last| altered(&good, |it| it.prepared[1] = last);
     let with_stable = |stable| altered(&good, |it| it.stable = Some(stable));
     let between_checkpoints = altered(&checkpoint, |it| it.sequence = Sequence(low - 1));
-    let changes = certificates
+    certificates
         .map(with_last)
         .chain(false_stables(checkpoint).into_iter().map(with_stable))
         .chain([
             with_stable(stable(between_checkpoints)),
             altered(&good, |it| it.prepared[0] = certificate(0, low)),
             altered(&good, |it| it.prepared.push(certificate(0, low + 1))),
-        ]);
-    let changes = changes.map(|change| signed(NodeId(0), change)).chain([
-        missigned(NodeId(0), good.clone()),
-        signed(OUTSIDER, good.clone()),
-        signed(replica.me, good.clone()),
-    ]);
-    changes.map(Message::ViewChange).collect()
+        ])
+        .map(|change| signed(NodeId(0), change))
+        .chain([
+            missigned(NodeId(0), good.clone()),
+            signed(OUTSIDER, good.clone()),
+            signed(replica.me, good.clone()),
+        ])
+        .map(Message::ViewChange)
+        .collect()
 }
 
 /// A new-view message with the orders that follow from these view changes.

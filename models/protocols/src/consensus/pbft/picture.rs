@@ -72,11 +72,13 @@ fn of_replica(node: &Drawn<'_, Variant<Replica>>, name: Naming) -> Picture {
         (*sequence, tile.settled(slot.stage == Stage::Committed))
     });
     let certified = durable.certificates.values().map(|it| it.assignment);
-    let earlier = certified.filter(|it| it.view != durable.view).map(|it| {
-        let tile = batch(replica, durable, it.digest, name);
-        (it.sequence, tile.note(format!("view{}", it.view.0)))
-    });
-    let earlier: BTreeMap<Sequence, Tile> = earlier.collect();
+    let earlier: BTreeMap<Sequence, Tile> = certified
+        .filter(|it| it.view != durable.view)
+        .map(|it| {
+            let tile = batch(replica, durable, it.digest, name);
+            (it.sequence, tile.note(format!("view{}", it.view.0)))
+        })
+        .collect();
     let mut picture = with_facts(facts(node)).row("slots", aligned(slots.collect(), durable.low()));
     if !earlier.is_empty() {
         picture = picture.row("certificates", aligned(earlier, durable.low()));
@@ -126,11 +128,14 @@ fn with_votes(picture: Picture, memory: &Volatile) -> Picture {
     };
     let prepares = gathered(|votes| votes.prepares.keys().copied().collect());
     let commits = gathered(|votes| votes.commits);
-    let checkpoints = memory.checkpoints.iter();
-    let checkpoints =
-        checkpoints.filter_map(|(sequence, by)| tile(sequence, by.keys().copied().collect()));
-    let changes = memory.view_changes.iter();
-    let changes = changes.map(|(by, it)| Tile::new(format!("{by}→view{}", it.value.view.0)));
+    let checkpoints = memory
+        .checkpoints
+        .iter()
+        .filter_map(|(sequence, by)| tile(sequence, by.keys().copied().collect()));
+    let changes = memory
+        .view_changes
+        .iter()
+        .map(|(by, it)| Tile::new(format!("{by}→view{}", it.value.view.0)));
     picture
         .row_if_any("prepares", prepares)
         .row_if_any("commits", commits)

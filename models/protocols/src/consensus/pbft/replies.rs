@@ -180,17 +180,19 @@ impl<K: Keys> Abstraction for OneClient<K> {
         let Event::Replied { call_id, reply } = event else {
             return;
         };
-        let waiting = step.before.volatile.and_then(|it| it.waiting.get(&id));
-        let waiting = waiting
+        let waiting = step
+            .before
+            .volatile
+            .and_then(|it| it.waiting.get(&id))
             .filter(|it| it.call_id == *call_id)
             .map(|it| it.request.value.clone());
         let called = step
             .call
-            .filter(|it| it.call_id == *call_id && it.request_id.client == id);
-        let called = called.map(|it| Request {
-            request_id: it.request_id,
-            operation: it.operation.clone(),
-        });
+            .filter(|it| it.call_id == *call_id && it.request_id.client == id)
+            .map(|it| Request {
+                request_id: it.request_id,
+                operation: it.operation.clone(),
+            });
         if let Some(request) = waiting.or(called).filter(|_| node == self.me) {
             let may_be_read =
                 step.machine.reads == Reads::Optimistic && request.operation.is_read();

@@ -386,8 +386,12 @@ impl<M: HasRaft> Abstraction for RaftAbstraction<M> {
         {
             let command = hashed(&<Command>::Members(new.membership));
             let [from, to] = [old, new].map(|it| members_value(it.membership));
-            let commit = step.after.volatile.map(|it| M::volatile(it).commit.0);
-            let commit = commit.unwrap_or(0).min(new.index.0 - 1);
+            let commit = step
+                .after
+                .volatile
+                .map(|it| M::volatile(it).commit.0)
+                .unwrap_or(0)
+                .min(new.index.0 - 1);
             if step
                 .before
                 .volatile

@@ -641,8 +641,12 @@ impl Bug {
                     correct.on_message(state, other, Message::Vote { term }, out);
                 }
                 (Role::Leader(leader), Self::HalfCommits) => {
-                    let copies = leader.progress.values();
-                    let copies = copies.filter(|progress| last <= progress.matching).count() + 1;
+                    let copies = leader
+                        .progress
+                        .values()
+                        .filter(|progress| last <= progress.matching)
+                        .count()
+                        + 1;
                     if is_half(copies) {
                         unchecked::commit(correct, state, last, out);
                     }
@@ -659,11 +663,12 @@ fn count_all_terms(correct: &Raft, state: &mut State<Raft>, out: &mut Outbox<Raf
         return;
     };
     let has_quorum = |index: &Index| {
-        let copies = leader
+        let mut copies: NodeSet = leader
             .progress
             .iter()
-            .filter(|(_, progress)| *index <= progress.matching);
-        let mut copies: NodeSet = copies.map(|(node, _)| *node).collect();
+            .filter(|(_, progress)| *index <= progress.matching)
+            .map(|(node, _)| *node)
+            .collect();
         copies.insert(correct.me);
         state.volatile.members.membership.is_quorum(copies)
     };

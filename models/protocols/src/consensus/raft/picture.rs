@@ -158,8 +158,10 @@ fn facts_of_server(volatile: &server::Volatile) -> [Option<String>; 2] {
 }
 
 fn with_leader(picture: Picture, leader: &Leader) -> Picture {
-    let followers = leader.progress.iter();
-    let followers = followers.filter_map(|(id, progress)| follower(*id, progress));
+    let followers = leader
+        .progress
+        .iter()
+        .filter_map(|(id, progress)| follower(*id, progress));
     let reads = leader.reads.iter().map(|read| {
         let tile = Tile::new(format!("round{}", read.round));
         let note = if read.confirmed { "confirmed" } else { "" };

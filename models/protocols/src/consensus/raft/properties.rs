@@ -239,9 +239,10 @@ pub(super) fn is_on_quorum(
     let Some(position) = own.log.position(commit) else {
         return false;
     };
-    let holders = (0..).map(NodeId).zip(disks);
-    let holders =
-        holders.filter(|(_, durable)| durable.is_some_and(|durable| has(durable, position)));
+    let holders = (0..)
+        .map(NodeId)
+        .zip(disks)
+        .filter(|(_, durable)| durable.is_some_and(|durable| has(durable, position)));
     let changed = own.log.members_at(commit).or(own.snapshot.members);
     let members = changed.map_or(Membership::of(first), |current| current.membership);
     members.is_quorum(holders.map(|(id, _)| id).collect())
@@ -362,8 +363,12 @@ pub(super) fn no_second_majority<M: HasRaft>(nodes: &[&NodeState<M>]) -> bool {
         let volatile = M::raft(&state.volatile);
         let members = volatile.members.membership;
         let own = state.durable.log.last();
-        let voters = (0..).map(NodeId).zip(&ends).filter(|(_, end)| **end <= own);
-        let voters: NodeSet = voters.map(|(id, _)| id).collect();
+        let voters: NodeSet = (0..)
+            .map(NodeId)
+            .zip(&ends)
+            .filter(|(_, end)| **end <= own)
+            .map(|(id, _)| id)
+            .collect();
         // With pre-votes even a learner may campaign. It does so after refusing its pre-vote to a
         // voter whose log is behind its own.
         let campaigns = may_campaign(id, volatile) || members.learners.contains(id);
@@ -381,11 +386,12 @@ fn intersect(one: (Membership, NodeSet), other: (Membership, NodeSet)) -> bool {
     // Try each way to give some voters to the first candidate, and the rest to the second. Each
     // voter is one bit of `subset`.
     (0..1_u32 << voters.len()).all(|subset| {
-        let subset = voters
+        let subset: NodeSet = voters
             .iter()
             .enumerate()
-            .filter(|(place, _)| subset & (1 << place) != 0);
-        let subset: NodeSet = subset.map(|(_, voter)| *voter).collect();
+            .filter(|(place, _)| subset & (1 << place) != 0)
+            .map(|(_, voter)| *voter)
+            .collect();
         !one.0.is_quorum(subset) || !other.0.is_quorum(other.1.difference(subset))
     })
 }

@@ -284,8 +284,11 @@ impl Setup {
             (Timer::Poll, "timeouts of calls and polls"),
             (Timer::Pause, "writes of the commit index alone"),
         ];
-        let held = timers.into_iter().filter(|(it, _)| self.holds_back(*it));
-        let held: Vec<&str> = held.map(|(_, words)| words).collect();
+        let held: Vec<&str> = timers
+            .into_iter()
+            .filter(|(it, _)| self.holds_back(*it))
+            .map(|(_, words)| words)
+            .collect();
         if !held.is_empty() {
             world = world.fires_only_in_quiet_suffix(&held.join(", "), move |timer| {
                 M::server_timer(timer).is_some_and(|it| self.holds_back(it))

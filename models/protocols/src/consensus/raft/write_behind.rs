@@ -260,15 +260,17 @@ fn world(
 ) -> World<WriteBehind, History> {
     let first = NodeSet::first(cluster.members);
     let last = first.iter().last();
-    let machines = first.iter().zip(cluster.machines(&Variant::correct));
-    let machines = machines.map(|(me, member)| WriteBehind {
-        member,
-        early: if Some(me) == last {
-            early
-        } else {
-            Early::Nothing
-        },
-    });
+    let machines = first
+        .iter()
+        .zip(cluster.machines(&Variant::correct))
+        .map(|(me, member)| WriteBehind {
+            member,
+            early: if Some(me) == last {
+                early
+            } else {
+                Early::Nothing
+            },
+        });
     let world = World::new(name, machines.collect(), History::default()).picture(|node| {
         let memory = node.volatile.map_or(node.durable, |it| &it.durable);
         of_member_with_disk(memory, node.durable, node.volatile.map(|it| &it.volatile))

@@ -13,10 +13,16 @@ pub(super) fn draw(node: &Drawn<'_, MachineOf<Vsr>>) -> Picture {
     };
     let members = node.machine.machine().members;
     let is_primary = NodeId(memory.view % members.len() as u64) == node.id;
-    let log = memory.log.requests.iter().enumerate();
-    let log = log.map(|(place, it)| request(it).settled(place < memory.log.commit));
-    let acknowledged = memory.prepared.iter();
-    let acknowledged = acknowledged.map(|(backup, op)| Tile::new(format!("{backup}:op{op}")));
+    let log = memory
+        .log
+        .requests
+        .iter()
+        .enumerate()
+        .map(|(place, it)| request(it).settled(place < memory.log.commit));
+    let acknowledged = memory
+        .prepared
+        .iter()
+        .map(|(backup, op)| Tile::new(format!("{backup}:op{op}")));
     let picture = with_facts(facts(memory, is_primary)).row("log", log);
     picture
         .row_if_any("acknowledged", acknowledged)

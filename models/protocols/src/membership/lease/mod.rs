@@ -306,8 +306,10 @@ fn lasting_cuts(name: &str, make: Make<'_, Lease>) -> Model {
             |snapshot, _| snapshot.nodes().all(|node| node.timers().is_empty()),
             |suffix, cut| {
                 let suffix = suffix.without_history();
-                let linked = holders.iter().filter(|it| cut.connects(*it, AUTHORITY));
-                let linked: NodeSet = linked.collect();
+                let linked: NodeSet = holders
+                    .iter()
+                    .filter(|it| cut.connects(*it, AUTHORITY))
+                    .collect();
                 if linked.is_empty() {
                     return suffix;
                 }

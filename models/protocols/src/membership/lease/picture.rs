@@ -34,8 +34,10 @@ pub(crate) fn of_part(
         Part::Authority => {
             let authority = &durable.authority;
             let last = unless_zero("last token", authority.epoch.0);
-            let grant = authority.grant.as_ref();
-            let grant = grant.map(|it| with_token(it.to.to_string(), authority.epoch));
+            let grant = authority
+                .grant
+                .as_ref()
+                .map(|it| with_token(it.to.to_string(), authority.epoch));
             with_facts([last].into_iter().chain(further_facts))
                 .of_kind("authority")
                 .row("granted", grant)

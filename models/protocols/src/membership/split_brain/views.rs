@@ -255,11 +255,11 @@ pub fn partitions(count: usize, changes_max: usize, rules: &[Rule<'_>]) -> Vec<T
     let mut tallies = vec![Tally::default(); rules.len()];
     for partition in sides(count) {
         for changes in changes(count, partition.len(), changes_max) {
-            let views = partition
+            let views: Vec<View> = partition
                 .iter()
                 .enumerate()
-                .filter_map(|(at, side)| view_of(*side, roster(count, &changes, at)));
-            let views: Vec<View> = views.collect();
+                .filter_map(|(at, side)| view_of(*side, roster(count, &changes, at)))
+                .collect();
             tally_all(&mut tallies, rules, &views);
         }
     }

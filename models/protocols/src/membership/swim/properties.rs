@@ -196,8 +196,11 @@ fn is_relayed(snapshot: &Snapshot<'_, Member, History>) -> bool {
 
 /// The goal of *strong completeness*: every running member believes every stopped member dead.
 fn all_know_the_stopped(snapshot: &Snapshot<'_, Member, History>) -> bool {
-    let running = snapshot.running().map(|(_, state)| &state.volatile);
-    let running: Vec<&Volatile> = running.filter(|volatile| !is_stopped(volatile)).collect();
+    let running: Vec<&Volatile> = snapshot
+        .running()
+        .map(|(_, state)| &state.volatile)
+        .filter(|volatile| !is_stopped(volatile))
+        .collect();
     let nodes = (0..).map(NodeId).zip(snapshot.nodes());
     let mut stopped =
         nodes.filter(|(_, node)| node.up().is_none_or(|state| is_stopped(&state.volatile)));

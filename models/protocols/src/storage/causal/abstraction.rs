@@ -178,8 +178,9 @@ fn deliveries(durable: &Durable) -> u64 {
 /// second delivery of one update shows, as does a get that ignores a delivery of the same step.
 fn deliveries_before<M: Called>(event: &Event, step: &Step<'_, M>) -> u64 {
     let events = step.events.iter().copied();
-    let earlier = events.take_while(|it| !std::ptr::eq(*it, event));
-    let earlier = earlier.filter(|it| matches!(it, Event::Sent(_) | Event::Delivered(_)));
+    let earlier = events
+        .take_while(|it| !std::ptr::eq(*it, event))
+        .filter(|it| matches!(it, Event::Sent(_) | Event::Delivered(_)));
     deliveries(step.before.durable) + earlier.count() as u64
 }
 

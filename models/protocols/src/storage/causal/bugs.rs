@@ -218,8 +218,11 @@ fn deliver(correct: &Causal, state: &mut State<Causal>, update: &Update, out: &m
 fn deliver_batch(correct: &Causal, state: &mut State<Causal>, out: &mut Outbox<Causal>) {
     let clock = state.durable.clock.clone();
     let held = &mut state.volatile.held;
-    let batch = held.values().filter(|held| held.version.is_next(&clock));
-    let batch: Vec<Update> = batch.cloned().collect();
+    let batch: Vec<Update> = held
+        .values()
+        .filter(|held| held.version.is_next(&clock))
+        .cloned()
+        .collect();
     held.retain(|_, held| !held.version.is_next(&clock));
     for update in batch {
         deliver(correct, state, &update, out);

@@ -224,9 +224,11 @@ impl History {
 
     fn on_answer(&mut self, node: NodeId, call_id: CallId, got: Option<&String>) {
         let delivered = self.delivered(node);
-        let updates = self.sent.iter();
-        let updates = updates.map(|(dot, sent)| (*dot, sent.update.clone()));
-        let updates: Vec<(Dot, Update)> = updates.collect();
+        let updates: Vec<(Dot, Update)> = self
+            .sent
+            .iter()
+            .map(|(dot, sent)| (*dot, sent.update.clone()))
+            .collect();
         let put_of = |key: &str, value: &str| {
             let mut updates = updates.iter();
             let found = updates.find(|(_, put)| put.key == key && put.version.value == value);
@@ -279,8 +281,12 @@ impl History {
     pub(super) fn has_delivered_answer(&self) -> bool {
         self.delivered.iter().any(|(node, dots)| {
             dots.iter().any(|dot| {
-                let past = self.sent.get(dot).map(|sent| &sent.past);
-                let mut past = past.into_iter().flatten();
+                let mut past = self
+                    .sent
+                    .get(dot)
+                    .map(|sent| &sent.past)
+                    .into_iter()
+                    .flatten();
                 dot.node != *node && past.any(|cause| cause.node != *node && cause.node != dot.node)
             })
         })
@@ -289,8 +295,11 @@ impl History {
     /// True if a node delivered two updates from the same other node.
     pub(super) fn has_delivered_series(&self) -> bool {
         self.delivered.iter().any(|(node, dots)| {
-            let others = dots.iter().filter(|dot| dot.node != *node);
-            let others: Vec<NodeId> = others.map(|dot| dot.node).collect();
+            let others: Vec<NodeId> = dots
+                .iter()
+                .filter(|dot| dot.node != *node)
+                .map(|dot| dot.node)
+                .collect();
             others.windows(2).any(|pair| pair[0] == pair[1])
         })
     }

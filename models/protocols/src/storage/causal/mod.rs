@@ -193,9 +193,11 @@ fn any_call(draw: &mut Draw) -> Call {
 /// A world with two properties: refinement, and [`SURVIVORS`].
 fn world(name: &str, cluster: Cluster, clients: &[Script], make: Make<'_, Causal>) -> Model {
     let scripts = scripts(clients);
-    let sessions = scripts.iter().filter(|_| cluster.has_tokens);
-    let sessions = sessions.map(|script| script.iter().map(Call::call_id).collect());
-    let sessions: Vec<Vec<u64>> = sessions.collect();
+    let sessions: Vec<Vec<u64>> = scripts
+        .iter()
+        .filter(|_| cluster.has_tokens)
+        .map(|script| script.iter().map(Call::call_id).collect())
+        .collect();
     let members = cluster.all();
     let member = |me| Member {
         store: make(Causal {

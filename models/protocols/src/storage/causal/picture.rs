@@ -26,22 +26,33 @@ pub(crate) fn of_node(causal: &Causal, durable: &Durable, volatile: Option<&Vola
     let stamped = |key: &str, version: &Version| {
         written(key, Some(&version.value)).note(counts(&version.stamp))
     };
-    let stored = durable.store.iter();
-    let stored = stored.map(|(key, version)| stamped(key, version).settled(true));
-    let log = durable.log.values();
-    let log = log.map(|update| written(&update.key, Some(&update.version.value)));
-    let known = durable.known.iter().filter(|(_, it)| !it.is_empty());
-    let known = known.map(|(member, vector)| Tile::new(format!("{member}:{}", counts(vector))));
-    let held = volatile.into_iter().flat_map(|it| it.held.values());
-    let held = held.map(|update| stamped(&update.key, &update.version));
-    let waiting = volatile.into_iter().flat_map(|it| it.waiting.iter());
-    let waiting = waiting.map(|call| {
-        let tile = match call {
-            Call::Put { key, value, .. } => written(key, Some(value)),
-            Call::Get { key, .. } => reading(key, None),
-        };
-        tile.note(format!("needs{}", counts(call.token())))
-    });
+    let stored = durable
+        .store
+        .iter()
+        .map(|(key, version)| stamped(key, version).settled(true));
+    let log = durable
+        .log
+        .values()
+        .map(|update| written(&update.key, Some(&update.version.value)));
+    let known = durable
+        .known
+        .iter()
+        .filter(|(_, it)| !it.is_empty())
+        .map(|(member, vector)| Tile::new(format!("{member}:{}", counts(vector))));
+    let held = volatile
+        .into_iter()
+        .flat_map(|it| it.held.values())
+        .map(|update| stamped(&update.key, &update.version));
+    let waiting = volatile
+        .into_iter()
+        .flat_map(|it| it.waiting.iter())
+        .map(|call| {
+            let tile = match call {
+                Call::Put { key, value, .. } => written(key, Some(value)),
+                Call::Get { key, .. } => reading(key, None),
+            };
+            tile.note(format!("needs{}", counts(call.token())))
+        });
     let picture = captioned([
         fact("clock", &durable.clock),
         fact("stable", &durable.stable),

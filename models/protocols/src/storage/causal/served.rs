@@ -26,13 +26,13 @@ fn served(nodes: usize, clients: &[Script], make: Make<'_, Causal>) -> Model {
     };
     let as_served = |it: Causal| make(Causal::new(it.me, it.members));
     let world = with_broadcast_properties(world("", cluster, clients, &as_served), HELD_MAX);
-    let world = with_session_properties(world);
-    let world = world.fires_only_in_quiet_suffix("inquiries about members that lag", |timer| {
-        *timer == Timer::Inquire
-    });
-    world.recovers_with(PROMPT, 0, everything_is_everywhere, |suffix| {
-        suffix.when(everything_is_everywhere).without_messages()
-    })
+    with_session_properties(world)
+        .fires_only_in_quiet_suffix("inquiries about members that lag", |timer| {
+            *timer == Timer::Inquire
+        })
+        .recovers_with(PROMPT, 0, everything_is_everywhere, |suffix| {
+            suffix.when(everything_is_everywhere).without_messages()
+        })
 }
 
 /// A world of the correct machine, in which any node may crash once.

@@ -466,8 +466,10 @@ impl OneKey {
     }
 
     fn yields(&self, old: Value, new: Value) -> bool {
-        let before = self.version(old).map(|it| it.value.as_ref());
-        let before = before.or((old == 0).then_some(None));
+        let before = self
+            .version(old)
+            .map(|it| it.value.as_ref())
+            .or((old == 0).then_some(None));
         let (Some(before), Some(after)) = (before, self.version(new)) else {
             return false;
         };
@@ -496,9 +498,12 @@ impl OneKey {
     /// True if `new` has the lineage of `old`, with itself in place of its coordinator's entry.
     fn inherits(&self, old: Value, new: Value) -> bool {
         let before = self.lineage(old);
-        let others = before.into_iter().flat_map(named_in);
-        let others = others.filter(|it| owner(*it) != owner(new));
-        let expected: BTreeSet<Value> = others.chain([new]).collect();
+        let expected: BTreeSet<Value> = before
+            .into_iter()
+            .flat_map(named_in)
+            .filter(|it| owner(*it) != owner(new))
+            .chain([new])
+            .collect();
         self.lineage(new).is_some_and(|after| {
             expected == named_in(after).collect() && before.is_none_or(|it| it.swept == after.swept)
         })

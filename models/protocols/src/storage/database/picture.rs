@@ -64,8 +64,9 @@ pub(crate) fn with_state(
         garbage.map(|tile| tile.note(tally("awaits", collection.missing)))
     });
     let tickets = volatile.queues.values().flatten();
-    let delayed = tickets.filter(|ticket| ticket.answer == Answer::Delayed);
-    let delayed = delayed.map(|ticket| Tile::new(format!("{:?}", ticket.bid.ballot)));
+    let delayed = tickets
+        .filter(|ticket| ticket.answer == Answer::Delayed)
+        .map(|ticket| Tile::new(format!("{:?}", ticket.bid.ballot)));
     picture = picture
         .row_if_any("collecting", collections)
         .row_if_any("delayed", delayed);
@@ -82,8 +83,12 @@ fn with_transactions(picture: Picture, durable: &Durable, volatile: Option<&Vola
     let accepted = promises().filter_map(|(key, promise)| {
         let accepted = promise.accepted.as_ref()?;
         // Once a proposal is stored, the acceptor keeps only its ballot.
-        let stored = durable.table.cells.get(key).and_then(Cell::version);
-        let stored = stored.filter(|version| version.stamp == accepted.ballot);
+        let stored = durable
+            .table
+            .cells
+            .get(key)
+            .and_then(Cell::version)
+            .filter(|version| version.stamp == accepted.ballot);
         let tile = match accepted.version.as_ref().or(stored) {
             Some(version) => written(key, version.value.as_deref()),
             None => Tile::new(format!("{}:closed", short(key))),

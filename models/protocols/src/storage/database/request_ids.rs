@@ -180,8 +180,9 @@ fn world(
     make: Make<'_, Database>,
 ) -> Model {
     let mut call_ids = 0;
-    let scripts = (0..).zip(clients);
-    let scripts = scripts.map(|(client, ops)| script(client, ops, &mut call_ids));
+    let scripts = (0..)
+        .zip(clients)
+        .map(|(client, ops)| script(client, ops, &mut call_ids));
     let contacts = match cluster.coordinators {
         0 => NodeSet::first(2),
         _ => cluster.contacts(),

@@ -206,8 +206,12 @@ impl<M: Machine<Call = Call, Event = Event>> Ghost<M> for History {
                         .as_ref()
                         .is_some_and(|value| values.contains(value))
                 };
-                let returned = self.writes.iter().filter(is_returned);
-                let returned: Vec<Dot> = returned.map(|write| write.dot).collect();
+                let returned: Vec<Dot> = self
+                    .writes
+                    .iter()
+                    .filter(is_returned)
+                    .map(|write| write.dot)
+                    .collect();
                 let is_older = self.is_older(&before, &returned);
                 self.violations.note(is_older, NOT_BACK);
                 let before = self.at_client.get(&client).cloned().unwrap_or_default();

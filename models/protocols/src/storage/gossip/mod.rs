@@ -238,8 +238,12 @@ fn world(setting: Setting, scripts: &[Script], make: Make<'_, Gossip>) -> Model 
     let mut world = World::new("", machines, History::new(conflicts)).picture(picture::draw);
     let mut call_ids = 0..;
     for script in scripts {
-        let calls = script.iter().copied().zip(call_ids.by_ref());
-        let calls: Vec<Call> = calls.map(|(op, id)| call(op, id)).collect();
+        let calls: Vec<Call> = script
+            .iter()
+            .copied()
+            .zip(call_ids.by_ref())
+            .map(|(op, id)| call(op, id))
+            .collect();
         world = world.client(calls);
     }
     // With siblings, a write does not name a tombstone that was collected before it. The history

@@ -23,8 +23,7 @@ pub(crate) fn of_node(durable: &Durable, volatile: Option<&Volatile>) -> Picture
             tile.note(format!("{:?}", version.dot)).settled(true)
         })
     });
-    let picture = captioned(volatile.into_iter().flat_map(facts));
-    let picture = picture
+    let picture = captioned(volatile.into_iter().flat_map(facts))
         .row_if_any("stores", stored)
         .row_if_any("seen", times(durable.seen.iter()));
     let Some(volatile) = volatile else {
@@ -52,10 +51,12 @@ fn facts(volatile: &Volatile) -> [Option<String>; 3] {
 /// learns them from the reports of its neighbours, and from polls.
 fn with_sweep(picture: Picture, sweep: &Sweep) -> Picture {
     let sides = || sweep.sides.iter();
-    let closed = sides().map(|(neighbour, side)| (*neighbour, side.closed));
-    let closed = closed.chain(sweep.tally.closed.iter());
-    let acknowledged = sides().map(|(neighbour, side)| (*neighbour, side.acknowledged));
-    let acknowledged = acknowledged.chain(sweep.tally.acknowledged.iter());
+    let closed = sides()
+        .map(|(neighbour, side)| (*neighbour, side.closed))
+        .chain(sweep.tally.closed.iter());
+    let acknowledged = sides()
+        .map(|(neighbour, side)| (*neighbour, side.acknowledged))
+        .chain(sweep.tally.acknowledged.iter());
     picture
         .row_if_any("closed", times(closed))
         .row_if_any("acked", times(acknowledged))

@@ -141,8 +141,13 @@ pub(super) fn all(world: Model, conflicts: Conflicts, scripts: &[Script]) -> Mod
     }
     if has(Delete) {
         world = world.sometimes(COLLECTED, |state| {
-            let deletes = state.ghost.writes.iter().filter(|it| it.value.is_none());
-            let deletes: Vec<Dot> = deletes.map(|write| write.dot).collect();
+            let deletes: Vec<Dot> = state
+                .ghost
+                .writes
+                .iter()
+                .filter(|it| it.value.is_none())
+                .map(|write| write.dot)
+                .collect();
             let is_clean = |durable: &Durable| {
                 durable.cells.is_empty() && deletes.iter().all(|dot| durable.seen.covers(*dot))
             };

@@ -126,8 +126,12 @@ fn world(name: &str, setup: Setup, make: Make<'_, Gossip>) -> Model {
         World::new(name, machines, History::new(first.conflicts)).picture(super::picture::draw);
     let mut call_ids = 0..;
     for (contact, script) in (0..).map(NodeId).zip(setup.scripts) {
-        let calls = script.iter().copied().zip(call_ids.by_ref());
-        let mut calls: Vec<Call> = calls.map(|(op, id)| call(op, id)).collect();
+        let mut calls: Vec<Call> = script
+            .iter()
+            .copied()
+            .zip(call_ids.by_ref())
+            .map(|(op, id)| call(op, id))
+            .collect();
         for call in &mut calls {
             if let Call::Put { value, .. } = call {
                 *value = value.repeat(setup.value_bytes);

@@ -158,11 +158,12 @@ fn world(
 /// Adds the properties of the replicated log.
 pub(super) fn logged<G: Ghost<Variant<Database>>>(world: Model<G>) -> Model<G> {
     let calls = world.clients().flat_map(|(_, calls)| calls);
-    let proposals = calls.filter_map(|call| match call {
-        Call::Change { call_id, proposal } => Some((*call_id, *proposal)),
-        Call::Database(_) => None,
-    });
-    let proposals: BTreeMap<CallId, Proposal> = proposals.collect();
+    let proposals: BTreeMap<CallId, Proposal> = calls
+        .filter_map(|call| match call {
+            Call::Change { call_id, proposal } => Some((*call_id, *proposal)),
+            Call::Database(_) => None,
+        })
+        .collect();
     world
         .always(of_nodes(AGREE), agree)
         .always(TRUE, move |state| {

@@ -199,8 +199,10 @@ impl Scenario {
     /// The initial ring. Each node has one token.
     fn first(self) -> Ring {
         let joins = self.change != Change::Leave;
-        let members = self.members().iter();
-        let members = members.filter(|node| !joins || *node != self.joiner());
+        let members = self
+            .members()
+            .iter()
+            .filter(|node| !joins || *node != self.joiner());
         let member = |node| (node, Member::new(node, Rack(0), 1));
         Ring::new(self.factor, members.map(member)).expect("a ring")
     }
@@ -358,8 +360,11 @@ fn changing<G: Ghost<Variant<Database>>>(
         // A poll only asks for messages that may arrive anyway, so polls are left out until faults
         // end.
         .fires_only_in_quiet_suffix("polls", |timer| *timer == Timer::Poll);
-    let changes = scenario.proposals().into_iter().zip(FIRST_CHANGE..);
-    let mut changes = changes.map(|(proposal, call_id)| Call::Change { call_id, proposal });
+    let mut changes = scenario
+        .proposals()
+        .into_iter()
+        .zip(FIRST_CHANGE..)
+        .map(|(proposal, call_id)| Call::Change { call_id, proposal });
     let mut scripts: Vec<Vec<Call>> = scripts
         .into_iter()
         .map(|calls| calls.into_iter().map(Call::Database).collect())

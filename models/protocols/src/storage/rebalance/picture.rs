@@ -111,15 +111,19 @@ fn replicas(view: &View, keys: &BTreeSet<Key>) -> Vec<Tile> {
 fn with_agreement(picture: Picture, durable: &Durable, volatile: Option<&Volatile>) -> Picture {
     let number = |(round, proposer): Ballot| format!("{round}@{proposer}");
     let promised = durable.vote.promised.map(|it| Tile::new(number(it)));
-    let accepted = durable.vote.accepted;
-    let accepted = accepted.map(|(ballot, proposal)| step(proposal).note(number(ballot)));
+    let accepted = durable
+        .vote
+        .accepted
+        .map(|(ballot, proposal)| step(proposal).note(number(ballot)));
     let round = volatile.and_then(|it| it.round.as_ref());
     let round = round.map(|round| match round {
         Round::Prepare(promised, _) => Tile::new(tally("promises", *promised)),
         Round::Accept(accepted, proposal) => step(*proposal).note(tally("accepts", *accepted)),
     });
-    let chosen = durable.changes.values();
-    let chosen = chosen.map(|proposal| step(Some(*proposal)).settled(true));
+    let chosen = durable
+        .changes
+        .values()
+        .map(|proposal| step(Some(*proposal)).settled(true));
     picture
         .row_if_any("ballot", promised)
         .row_if_any("vote", accepted)

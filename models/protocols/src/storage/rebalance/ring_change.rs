@@ -135,8 +135,8 @@ fn views(step: &Step<'_, Rebalance>) -> Vec<(u64, rebalance::View)> {
         }
         // Only a node of the log takes several steps at once, and it records their proposals.
         let changes = &step.after.durable.changes;
-        let next = view.advanced(changes.get(&stage).copied());
-        let next = next
+        let next = view
+            .advanced(changes.get(&stage).copied())
             .filter(|_| !changes.is_empty())
             .unwrap_or_else(|| last.clone());
         if number(next.stage(), first) > number(stage, first) + 1 {

@@ -201,8 +201,9 @@ fn world(
     make: Make<'_, Rebalance>,
 ) -> Model<History> {
     let mut call_ids = 0;
-    let scripts = clients.iter();
-    let scripts = scripts.map(|ops| transactions::script(ops, &mut call_ids));
+    let scripts = clients
+        .iter()
+        .map(|ops| transactions::script(ops, &mut call_ids));
     changing(name, scenario, scripts.collect(), History::default(), make)
         .always(observed(LINEARIZABLE), |seen| {
             seen.ghost.calls.is_linearizable

@@ -59,12 +59,14 @@ fn scripts(scenario: Scenario) -> Vec<Vec<database::Call>> {
             },
         }
     };
-    let scripts = (0..).step_by(10).zip(scenario.clients);
-    let scripts = scripts.map(|(first, ops)| {
-        let calls = (first..).zip(ops.iter().copied());
-        calls.map(|(id, op)| call(id, op)).collect()
-    });
-    scripts.collect()
+    (0..)
+        .step_by(10)
+        .zip(scenario.clients)
+        .map(|(first, ops)| {
+            let calls = (first..).zip(ops.iter().copied());
+            calls.map(|(id, op)| call(id, op)).collect()
+        })
+        .collect()
 }
 
 pub(super) fn world(name: &str, scenario: Scenario, make: Make<'_, Rebalance>) -> Model<History> {

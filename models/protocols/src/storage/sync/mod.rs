@@ -106,8 +106,9 @@ const ROUNDS: u32 = 8;
 
 /// A world with every property.
 fn world(name: &str, line: Line, clients: &[Script], make: Make<'_, Sync<SymbolicHash>>) -> Model {
-    let replicas = NodeSet::first(line.count).iter();
-    let replicas = replicas.map(|me| make(line.machine(me)));
+    let replicas = NodeSet::first(line.count)
+        .iter()
+        .map(|me| make(line.machine(me)));
     let mut world = World::new(name, replicas.collect(), History::default()).picture(picture::draw);
     let mut call_ids = 0..;
     for writes in clients {

@@ -60,8 +60,8 @@ pub(super) fn of_replica<V: Versioning>(replica: &Drawn<'_, Replica<V>>) -> Pict
     let kept = V::values(&replica.durable.versions);
     let current: Vec<Write> = replica.durable.known.current().collect();
     let context = versioning.context(&replica.durable.versions);
-    let picture = Picture::new(format!("context {}", counts(&context, *nodes)));
-    let picture = picture.row("siblings", kept.iter().map(write));
+    let picture = Picture::new(format!("context {}", counts(&context, *nodes)))
+        .row("siblings", kept.iter().map(write));
     let lost = current.iter().filter(|it| !kept.contains(it));
     let overwritten = kept.iter().filter(|it| !current.contains(it));
     picture

@@ -248,8 +248,9 @@ impl<R: Rules> Machine for Process<R> {
                 let stamp = self.rules.tick(&mut durable.clock, self.me, durable.now);
                 if let Some(stamp) = stamp {
                     let sent = self.on_event(durable, None, stamp.clone(), out);
-                    let others = NodeSet::first(self.bounds.nodes).iter();
-                    let others = others.filter(|node| *node != self.me);
+                    let others = NodeSet::first(self.bounds.nodes)
+                        .iter()
+                        .filter(|node| *node != self.me);
                     out.broadcast(others, &Message { sent, stamp });
                 }
             }

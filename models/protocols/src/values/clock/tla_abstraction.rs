@@ -83,8 +83,9 @@ impl Machine for Abstraction {
         let (received, time) = match step {
             Step::Receive(_) => {
                 let message = process.message;
-                let time = Hybrid::from(last).receive(now, message, u64::MAX);
-                let time = time.expect("the counter has room, and any drift is allowed");
+                let time = Hybrid::from(last)
+                    .receive(now, message, u64::MAX)
+                    .expect("the counter has room, and any drift is allowed");
                 (Some(message), time)
             }
             Step::Send(..) => {

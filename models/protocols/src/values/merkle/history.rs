@@ -84,8 +84,9 @@ impl Ghost<Reader> for Read {
             reader::Event::Entry(index, proven) => {
                 self.has_read_entry = true;
                 let mut lists = lists(&self.letters, self.size_max).into_iter();
-                let list = lists.find(|entries| self.tree.root(entries) == proven.head.root);
-                let list = list.unwrap_or_default();
+                let list = lists
+                    .find(|entries| self.tree.root(entries) == proven.head.root)
+                    .unwrap_or_default();
                 let index = usize::try_from(*index).unwrap_or(usize::MAX);
                 let is_there = list.get(index) == Some(&proven.entry);
                 self.violations.note(!is_there, IN_PLACE);

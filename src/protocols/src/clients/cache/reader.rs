@@ -290,14 +290,17 @@ impl Cache {
         let volatile = &mut state.volatile;
         let kept = self.kept_ticks;
         let older = |ticks: u32| ticks.saturating_add(1).min(kept.saturating_add(1));
-        let entries = volatile.entries.iter().map(|(key, entry)| {
-            let entry = Entry {
-                ticks: older(entry.ticks),
-                ..entry.clone()
-            };
-            (key.clone(), entry)
-        });
-        let entries = entries.filter(|(_, entry)| entry.ticks <= kept);
+        let entries = volatile
+            .entries
+            .iter()
+            .map(|(key, entry)| {
+                let entry = Entry {
+                    ticks: older(entry.ticks),
+                    ..entry.clone()
+                };
+                (key.clone(), entry)
+            })
+            .filter(|(_, entry)| entry.ticks <= kept);
         volatile.entries = entries.collect();
         let fetches = volatile.fetches.iter().map(|(key, fetch)| {
             let fetch = Fetch {

@@ -85,8 +85,9 @@ impl<K: Keys> Pbft<K> {
         let checkpoints = &mut state.volatile.checkpoints;
         let votes = checkpoints.entry_or_insert_with(sequence, Map::default);
         votes.insert(checkpoint.by, checkpoint);
-        let same = votes.iter().filter(|(_, vote)| vote.value.digest == digest);
-        let mut same: Vec<_> = same
+        let mut same: Vec<_> = votes
+            .iter()
+            .filter(|(_, vote)| vote.value.digest == digest)
             .map(|(by, vote)| (*by, vote.signature.clone()))
             .collect();
         let mine = state.durable.snapshots.get(&sequence);

@@ -196,8 +196,9 @@ impl<K: Keys> Pbft<K> {
             return None;
         }
         let current = state.volatile.source.clone();
-        let source = current.filter(|source| source.node == from);
-        let source = source.or_else(|| self.successor(state, from))?;
+        let source = current
+            .filter(|source| source.node == from)
+            .or_else(|| self.successor(state, from))?;
         Some((source, fetching))
     }
 

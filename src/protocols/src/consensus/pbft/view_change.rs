@@ -99,10 +99,10 @@ impl<K: Keys> Pbft<K> {
         }
         state.volatile.view_changes.insert(change.by, change);
         let changes = state.volatile.view_changes.values();
-        let later = changes
+        let later: Vec<View> = changes
             .map(|change| change.value.view)
-            .filter(|view| *view > state.durable.view);
-        let later: Vec<View> = later.collect();
+            .filter(|view| *view > state.durable.view)
+            .collect();
         match later.iter().min() {
             Some(next) if later.len() >= self.sizes.honest => {
                 self.start_view_change(state, *next, out);
@@ -119,9 +119,9 @@ impl<K: Keys> Pbft<K> {
             return;
         }
         let left = state.volatile.view_changes.iter();
-        let others = left.filter(|(node, change)| **node != self.me && change.value.view == view);
-        let others = others.take(self.sizes.view_changes.saturating_sub(1));
-        let mut changes: Map<NodeId, Signed<ViewChange>> = others
+        let mut changes: Map<NodeId, Signed<ViewChange>> = left
+            .filter(|(node, change)| **node != self.me && change.value.view == view)
+            .take(self.sizes.view_changes.saturating_sub(1))
             .map(|(node, change)| (*node, change.clone()))
             .collect();
         changes.insert(self.me, self.view_change(&state.durable));
@@ -168,10 +168,16 @@ impl<K: Keys> Pbft<K> {
         let min = stable
             .as_ref()
             .map_or(Sequence::default(), |stable| stable.checkpoint.sequence);
-        let prepared = changes.values().flat_map(|change| &change.value.prepared);
-        let prepared: Vec<Assignment> = prepared.map(|proof| proof.assignment).collect();
-        let max = prepared.iter().map(|assignment| assignment.sequence).max();
-        let max = max.unwrap_or_default();
+        let prepared: Vec<Assignment> = changes
+            .values()
+            .flat_map(|change| &change.value.prepared)
+            .map(|proof| proof.assignment)
+            .collect();
+        let max = prepared
+            .iter()
+            .map(|assignment| assignment.sequence)
+            .max()
+            .unwrap_or_default();
         let mut carried = Vec::new();
         for sequence in (min.next().0..=max.0).map(Sequence) {
             let here = prepared.iter().filter(|one| one.sequence == sequence);

@@ -304,8 +304,10 @@ impl<A: Application> Leading<'_, A> {
         if !self.has_committed_in_term() {
             return Err(Refusal::NoCommitInTerm);
         }
-        let after = self.raft.after(membership, change);
-        let after = after.ok_or(Refusal::Invalid)?;
+        let after = self
+            .raft
+            .after(membership, change)
+            .ok_or(Refusal::Invalid)?;
         // Thesis §4.2.1: commits would wait for a new voter that is far behind.
         if let MemberChange::Promote(learner) = change
             && let Some(progress) = self.leader.progress.get(&learner)

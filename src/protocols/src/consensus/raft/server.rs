@@ -694,8 +694,10 @@ mod tests {
                 let mut timeouts = server.raft.timeouts.by_name();
                 timeouts.extend(server.timeouts.by_name());
                 *timeouts.iter_mut().find(|it| it.name == name).unwrap().ms = value;
-                let advice = server.raft.timeouts_conflict();
-                let advice = advice.or(server.timeouts.conflict());
+                let advice = server
+                    .raft
+                    .timeouts_conflict()
+                    .or(server.timeouts.conflict());
                 assert_eq!(advice.is_none(), value == lowest, "{name} = {value}");
             }
         }

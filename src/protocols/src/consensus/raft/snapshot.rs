@@ -163,10 +163,12 @@ impl<A: Application> Store<A, Parts<A>> {
         };
         let values = values
             .into_iter()
-            .flat_map(|range| self.values.range(range));
-        let values = values.map(|(key, value)| Piece::Value(key.clone(), value.clone()));
-        let sessions = self.sessions.range((sessions, Bound::Unbounded));
-        let sessions = sessions.map(|(client, last)| Piece::Session(*client, last.clone()));
+            .flat_map(|range| self.values.range(range))
+            .map(|(key, value)| Piece::Value(key.clone(), value.clone()));
+        let sessions = self
+            .sessions
+            .range((sessions, Bound::Unbounded))
+            .map(|(client, last)| Piece::Session(*client, last.clone()));
         values.chain(sessions)
     }
 
@@ -500,8 +502,11 @@ impl<A: Application> Raft<A> {
             }
         }
         let offset = receiving.offset;
-        let whole = volatile.receiving.take_if(|_| rest == Rest::Nothing);
-        let whole = whole.ok_or(offset)?.snapshot;
+        let whole = volatile
+            .receiving
+            .take_if(|_| rest == Rest::Nothing)
+            .ok_or(offset)?
+            .snapshot;
         // If the pieces do not form a valid store, they are dropped and the transfer starts again.
         A::join(&whole.store)
             .map(|store| whole.with(store))

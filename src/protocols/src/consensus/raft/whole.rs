@@ -292,8 +292,11 @@ impl<S: StateMachine, G: Guard> Whole<S, G> {
             if let Some(reply @ Applied::Reply(_)) = self.try_read(command) {
                 return reply;
             }
-            let initial = command.initial_states.iter().find(|(of, _)| *of == version);
-            let initial = initial.map(|(_, bytes)| &**bytes);
+            let initial = command
+                .initial_states
+                .iter()
+                .find(|(of, _)| *of == version)
+                .map(|(_, bytes)| &**bytes);
             self.content = Self::content_of(version, || load::<S>(version, initial));
         }
         if let Content::Live(Shared(state)) = &mut self.content {

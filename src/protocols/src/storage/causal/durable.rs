@@ -64,8 +64,11 @@ impl Durable {
     /// Drops the updates that `stable` counts from the log.
     pub(super) fn forget(&mut self, stable: Vector) {
         for (node, count) in stable.iter() {
-            let ended = self.log.range(dots(node, count)).map(|(dot, _)| *dot);
-            let ended: Vec<Dot> = ended.collect();
+            let ended: Vec<Dot> = self
+                .log
+                .range(dots(node, count))
+                .map(|(dot, _)| *dot)
+                .collect();
             for dot in ended {
                 self.log.remove(&dot);
             }

@@ -244,8 +244,9 @@ fn batches<'a>(
     keys: impl Iterator<Item = &'a Key> + 'a,
 ) -> impl Iterator<Item = Vec<(Key, Cell)>> + 'a {
     let size = |(key, cell): &(Key, Cell)| key.len() + cell.size();
-    let cells = keys.map(|key| (key.clone(), state.durable.table.cell(key)));
-    let mut cells = cells.peekable();
+    let mut cells = keys
+        .map(|key| (key.clone(), state.durable.table.cell(key)))
+        .peekable();
     core::iter::from_fn(move || {
         let first = cells.next()?;
         let mut room = WRITE_BYTES_MAX.saturating_sub(size(&first));

@@ -19,8 +19,10 @@ impl Database {
         out.set_timer(Timer::Finish);
         let open = state.volatile.leftovers.open.iter();
         // Leave half of the capacity to clients. Further proposals wait for a later firing.
-        let open = open.take(self.limits.pending_max / 2);
-        let open = open.map(|(key, ballot)| (key.clone(), *ballot)).collect();
+        let open = open
+            .take(self.limits.pending_max / 2)
+            .map(|(key, ballot)| (key.clone(), *ballot))
+            .collect();
         let earlier = core::mem::replace(&mut state.volatile.undecided, open);
         for (key, ballot) in &earlier {
             let is_orphaned = state.volatile.undecided.get(key) == Some(ballot);

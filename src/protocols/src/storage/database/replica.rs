@@ -94,8 +94,10 @@ fn is_oversized(writes: &[(Key, Cell)]) -> bool {
         .sum();
     // Each coordinator keeps the siblings that it knows within the limit, but a read repair sends
     // those of all coordinators together.
-    let coordinators = writes.iter().map(|(_, cell)| cell.context().iter().count());
-    let coordinators = coordinators.fold(1, usize::max);
+    let coordinators = writes
+        .iter()
+        .map(|(_, cell)| cell.context().iter().count())
+        .fold(1, usize::max);
     writes.len() > WRITE_KEYS_MAX
         || bytes > coordinators * WRITE_BYTES_MAX + KEY_BYTES_MAX
         || writes.iter().any(|(key, _)| key.len() > KEY_BYTES_MAX)

@@ -151,8 +151,10 @@ impl Version {
         let Some(lineage) = &self.lineage else {
             return value;
         };
-        let records = lineage.completions.range(..);
-        let records = records.map(|(_, record)| COMPLETION_BYTES + record.reply.bytes());
+        let records = lineage
+            .completions
+            .range(..)
+            .map(|(_, record)| COMPLETION_BYTES + record.reply.bytes());
         value + lineage.made.len() * STAMP_BYTES + records.sum::<usize>()
     }
 }

@@ -86,8 +86,11 @@ impl Database {
         let queue = queue_of(state, key);
         let mut tickets = queue.iter().filter(|it| it.answer != Answer::Reserved);
         let own = tickets.find(|it| it.bid.coordinator == bid.coordinator);
-        let accepted = state.durable.promises.get(key);
-        let accepted = accepted.and_then(Promise::accepted_ballot);
+        let accepted = state
+            .durable
+            .promises
+            .get(key)
+            .and_then(Promise::accepted_ballot);
         match own {
             // The coordinator has gone on to a later ballot.
             Some(own) if own.bid.ballot > bid.ballot => Timing::Never,

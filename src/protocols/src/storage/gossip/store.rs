@@ -264,8 +264,10 @@ impl Index {
     /// Updates the hashes when the digest's entry for `origin` advances from `old` to `new`.
     pub(super) fn rehash(&mut self, gossip: &Gossip, origin: NodeId, old: u64, new: u64) {
         // The strays that the new entry covers are strays no longer.
-        let covered = self.written(origin, old).take_while(|it| it.0 <= new);
-        let covered = covered.fold(0, |all, it| all ^ hash(origin, it.0));
+        let covered = self
+            .written(origin, old)
+            .take_while(|it| it.0 <= new)
+            .fold(0, |all, it| all ^ hash(origin, it.0));
         self.toggle_strays(origin, covered);
         if let Some(rank) = gossip.members.rank(origin) {
             self.hashes[rank / gossip.block_size.max(1)] ^= hash(origin, old) ^ hash(origin, new);

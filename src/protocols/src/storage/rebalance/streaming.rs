@@ -242,7 +242,8 @@ impl Rebalance {
 
 /// Size of an item, in bytes.
 fn size(key: &Key, cell: Option<&Cell>, promise: Option<&Promise>) -> usize {
-    let accepted = promise.and_then(|promise| promise.accepted.as_ref()?.version.as_ref());
-    let accepted = accepted.map_or(0, crate::storage::database::Version::size);
+    let accepted = promise
+        .and_then(|promise| promise.accepted.as_ref()?.version.as_ref())
+        .map_or(0, crate::storage::database::Version::size);
     key.len() + cell.map_or(0, Cell::size) + accepted
 }

@@ -149,8 +149,12 @@ impl<T: Clone> Siblings<T> {
     pub fn merge(&mut self, other: &Self) {
         let overwritten =
             |version: &Version<T>, by: &Self| by.0.iter().any(|new| new.overwrites(version));
-        let newer = other.0.iter().filter(|new| !overwritten(new, self));
-        let newer: Vec<Version<T>> = newer.cloned().collect();
+        let newer: Vec<Version<T>> = other
+            .0
+            .iter()
+            .filter(|new| !overwritten(new, self))
+            .cloned()
+            .collect();
         self.0.retain(|old| !overwritten(old, other));
         for version in newer {
             self.insert(version);

@@ -184,8 +184,9 @@ impl<D: Value> KeyedTree<D> {
         shape: Shape,
         entries: impl IntoIterator<Item = (String, D)>,
     ) -> Self {
-        let leaves = entries.into_iter();
-        let leaves = leaves.map(|(key, digest)| ((hasher.position(&key), key), digest));
+        let leaves = entries
+            .into_iter()
+            .map(|(key, digest)| ((hasher.position(&key), key), digest));
         let mut tree = Self {
             nodes: Map::default(),
             leaves: leaves.collect(),
@@ -262,9 +263,10 @@ impl<D: Value> KeyedTree<D> {
     fn at(&self, shape: Shape, place: Place) -> impl Iterator<Item = (&String, &D)> {
         let (first, last) = place.positions(shape);
         let from = (first, String::new());
-        let leaves = self.leaves.range(from..);
-        let leaves = leaves.take_while(move |((position, _), _)| *position <= last);
-        leaves.map(|((_, key), digest)| (key, digest))
+        self.leaves
+            .range(from..)
+            .take_while(move |((position, _), _)| *position <= last)
+            .map(|((_, key), digest)| (key, digest))
     }
 
     fn of_bucket<H: KeyHasher<Digest = D>>(&self, hasher: &H, shape: Shape, place: Place) -> D {

@@ -190,8 +190,9 @@ impl<D: Value> TryFrom<Vec<Seq<D>>> for Log<D> {
     type Error = InvalidLevels;
 
     fn try_from(levels: Vec<Seq<D>>) -> Result<Self, Self::Error> {
-        let halves = levels.windows(2);
-        let mut halves = halves.map(|pair| pair[1].len() == pair[0].len() / 2);
+        let mut halves = levels
+            .windows(2)
+            .map(|pair| pair[1].len() == pair[0].len() / 2);
         let ends = levels.last().is_none_or(|top| top.len() == 1);
         if halves.all(|half| half) && ends {
             Ok(Self { levels })

@@ -30,8 +30,11 @@ impl Move {
 /// Returns exactly the token ranges whose replicas differ between two rings. Adjacent ranges with
 /// the same old and new replicas are merged.
 pub fn moves(old: &Ring, new: &Ring) -> Vec<Move> {
-    let tokens = old.tokens().chain(new.tokens());
-    let tokens: BTreeSet<Token> = tokens.map(|(token, _)| token).collect();
+    let tokens: BTreeSet<Token> = old
+        .tokens()
+        .chain(new.tokens())
+        .map(|(token, _)| token)
+        .collect();
     let tokens: Vec<Token> = tokens.into_iter().collect();
     // Between two adjacent tokens of either ring, all tokens have the same replicas.
     let kept = ranges_between(&tokens).map(|range| {

@@ -401,11 +401,14 @@ impl Tally {
     /// Joins the tallies of two processes. Unlike workers, processes have antichains of their own.
     pub(crate) fn join_process(self, other: Self) -> Self {
         let message_sets = self.sizes.message_sets + other.sizes.message_sets;
-        let subsumed = self.subsumed.into_iter().chain(other.subsumed);
-        let subsumed = subsumed.reduce(|one, other| Subsumed {
-            cores: one.cores + other.cores,
-            maximal: one.maximal + other.maximal,
-        });
+        let subsumed = self
+            .subsumed
+            .into_iter()
+            .chain(other.subsumed)
+            .reduce(|one, other| Subsumed {
+                cores: one.cores + other.cores,
+                maximal: one.maximal + other.maximal,
+            });
         let mut joined = self.join(other);
         joined.sizes.message_sets = message_sets;
         joined.subsumed = subsumed;

@@ -68,9 +68,11 @@ impl<'w> Sample<'w> {
         if !world.faults.byzantine.is_empty() {
             faults.push(TransitionKind::FORGE);
         }
-        let goals = world.properties().iter();
-        let goals = goals.filter(|it| matches!(it.kind, Kind::Recovers { .. }));
-        let goals = goals.map(|it| it.name);
+        let goals = world
+            .properties()
+            .iter()
+            .filter(|it| matches!(it.kind, Kind::Recovers { .. }))
+            .map(|it| it.name);
         Self {
             world,
             started: Instant::now(),

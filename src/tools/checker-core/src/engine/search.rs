@@ -264,8 +264,9 @@ impl<'w> Search<'w> {
     /// states.
     fn add_maximal<'v>(&mut self, mut vectors: Vec<&'v StateVector>) -> Vec<&'v StateVector> {
         if let Some(subsumer) = &mut self.subsumer {
-            let standings = subsumer.offer(&self.space, &mut self.symmetry, &vectors);
-            let mut standings = standings.into_iter();
+            let mut standings = subsumer
+                .offer(&self.space, &mut self.symmetry, &vectors)
+                .into_iter();
             vectors.retain(|_| matches!(standings.next(), Some(Standing::Added { .. })));
         }
         vectors

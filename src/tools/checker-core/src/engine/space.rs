@@ -575,8 +575,12 @@ impl<'w> Space<'w> {
 
     /// True if the boundary of the world contains this state.
     pub(crate) fn is_within_boundary(&self, vector: &StateVector) -> bool {
-        let boundary = self.interner.world.boundary.as_ref();
-        let boundary = boundary.filter(|_| !self.is_starting(vector));
+        let boundary = self
+            .interner
+            .world
+            .boundary
+            .as_ref()
+            .filter(|_| !self.is_starting(vector));
         !self.overflows(vector)
             && boundary.is_none_or(|boundary| boundary.holds(&self.view(vector)))
     }
@@ -626,8 +630,10 @@ impl<'w> Space<'w> {
         }
         self.moved.get(envelope, position).unwrap_or_else(|| {
             let content = self.interner.envelope_content(envelope);
-            let moved = self.interner.number_envelope(content.at_position(position));
-            let moved = moved.expect("a message to a node of this world");
+            let moved = self
+                .interner
+                .number_envelope(content.at_position(position))
+                .expect("a message to a node of this world");
             self.register(Origin::Moved(envelope));
             self.moved.insert(envelope, position, moved)
         })

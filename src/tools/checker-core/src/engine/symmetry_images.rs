@@ -154,15 +154,22 @@ impl<'a> Images<'a> {
         let mut nodes = state.nodes.clone();
         for (id, node) in (0..).map(NodeId).zip(&state.nodes) {
             let place = usize::try_from(permutation.node(id).0).expect("a node of this world");
-            let image = self.nodes.entry(node.clone());
-            let image = image.or_insert_with(|| world.permuted_node(permutation, node));
+            let image = self
+                .nodes
+                .entry(node.clone())
+                .or_insert_with(|| world.permuted_node(permutation, node));
             nodes[place] = image.clone();
         }
-        let envelopes = state.network.iter();
-        let mut envelopes: Vec<_> = envelopes.map(|envelope| self.envelope(envelope)).collect();
+        let mut envelopes: Vec<_> = state
+            .network
+            .iter()
+            .map(|envelope| self.envelope(envelope))
+            .collect();
         envelopes.sort_unstable();
-        let ghost = self.ghosts.entry(state.environment.ghost.clone());
-        let ghost = ghost.or_insert_with(|| state.environment.ghost.permuted(permutation));
+        let ghost = self
+            .ghosts
+            .entry(state.environment.ghost.clone())
+            .or_insert_with(|| state.environment.ghost.permuted(permutation));
         WorldState {
             nodes,
             network: Shared::new(envelopes),
@@ -173,9 +180,10 @@ impl<'a> Images<'a> {
     fn envelope(&mut self, envelope: &Shared<AnyEnvelope>) -> Shared<AnyEnvelope> {
         let world = self.world;
         let permutation = self.permutation;
-        let image = self.envelopes.entry(envelope.clone());
-        let image = image.or_insert_with(|| world.permuted_envelope(permutation, envelope));
-        image.clone()
+        self.envelopes
+            .entry(envelope.clone())
+            .or_insert_with(|| world.permuted_envelope(permutation, envelope))
+            .clone()
     }
 
     /// The image of an action, without the outcomes of its choices.

@@ -55,9 +55,9 @@ pub(crate) type Forge =
 
 pub(crate) fn erase_forger<M: Machine>(forger: impl Byzantine<M> + 'static) -> Forge {
     Arc::new(move |me, seen| {
-        let forged = forger.forge(me, &mut seen.iter().map(|envelope| envelope.typed()));
-        let forged = forged.into_iter();
-        forged
+        forger
+            .forge(me, &mut seen.iter().map(|envelope| envelope.typed()))
+            .into_iter()
             .map(|(to, message)| (to, AnyValue::new(message)))
             .collect()
     })

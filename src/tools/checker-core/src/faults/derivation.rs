@@ -78,8 +78,9 @@ impl<M: Value> Derived<M> {
         }
         // A correct node that has altered a signed value passes on a signature that is of no use.
         signed.retain(|value| is_genuine(&Symbolic(NodeId(0)), value));
-        let messages = self.messages(&signed);
-        let messages = messages.unwrap_or_else(|why| raise(CheckError::InvalidWorld(why)));
+        let messages = self
+            .messages(&signed)
+            .unwrap_or_else(|why| raise(CheckError::InvalidWorld(why)));
         let mut forged = Vec::new();
         for to in self.receivers {
             let allowed = messages.iter().filter(|it| self.domains.allows(to, it));
@@ -116,8 +117,10 @@ impl<P: Protocol> Byzantine<Variant<Member<P>>> for Derived<P::Message> {
         _: NodeId,
         seen: &mut dyn Iterator<Item = Envelope<'_, P::Message>>,
     ) -> Vec<(NodeId, P::Message)> {
-        let seen = seen.filter(|sent| self.domains.learns_from(sent.message));
-        let seen: Vec<P::Message> = seen.map(|sent| sent.message.clone()).collect();
+        let seen: Vec<P::Message> = seen
+            .filter(|sent| self.domains.learns_from(sent.message))
+            .map(|sent| sent.message.clone())
+            .collect();
         let recent = || self.recent.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some((_, forged)) = recent().iter().find(|(known, _)| *known == seen) {
             return forged.clone();

@@ -109,8 +109,11 @@ impl<'a> Builder<'a> {
         if let Some(values) = self.built.get(shape.name) {
             return Ok(Rc::clone(values));
         }
-        let parts = shape.parts.iter().map(|part| self.values(part));
-        let parts = parts.collect::<Result<Vec<Values>, String>>()?;
+        let parts = shape
+            .parts
+            .iter()
+            .map(|part| self.values(part))
+            .collect::<Result<Vec<Values>, String>>()?;
         let mut values = self.candidates(shape, &parts).ok_or_else(|| {
             let parts = shape.parts.iter().zip(&parts);
             let counts =

@@ -111,7 +111,10 @@ fn install_hook() {
 /// The message of a panic, given the payload that [`std::panic::catch_unwind`] returned.
 fn panic_message(payload: &(dyn Any + Send)) -> String {
     // `panic!` has a `String` as its payload if it formats arguments, and a `&str` otherwise.
-    let message = payload.downcast_ref::<String>().map(String::as_str);
-    let message = message.or_else(|| payload.downcast_ref::<&str>().copied());
-    message.unwrap_or("a panic without a message").to_owned()
+    payload
+        .downcast_ref::<String>()
+        .map(String::as_str)
+        .or_else(|| payload.downcast_ref::<&str>().copied())
+        .unwrap_or("a panic without a message")
+        .to_owned()
 }

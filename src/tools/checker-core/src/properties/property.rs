@@ -291,8 +291,10 @@ impl<M: Machine, G: Ghost<M>> QuietSuffix<M, G> {
         call_at: impl Fn(NodeId) -> M::Call,
         serves: impl Fn(&M::Event) -> bool + Send + Sync + 'static,
     ) -> Self {
-        let copies = contacts.iter().map(|node| self.index_of(call_at(node)));
-        let copies: Vec<usize> = copies.collect();
+        let copies: Vec<usize> = contacts
+            .iter()
+            .map(|node| self.index_of(call_at(node)))
+            .collect();
         self.plan.new_call = Some(NewCall {
             contacts,
             call: copies.first().copied().unwrap_or_default(),

@@ -93,8 +93,10 @@ fn check(reduced: &AnyWorld, world: &AnyWorld) -> Result<Checked, String> {
 
 /// The state without its obsolete messages.
 fn relevant(reduced: &AnyWorld, state: &WorldState) -> WorldState {
-    let kept = state.network.iter();
-    let kept = kept.filter(|envelope| !reduced.is_obsolete(state, envelope));
+    let kept = state
+        .network
+        .iter()
+        .filter(|envelope| !reduced.is_obsolete(state, envelope));
     WorldState {
         network: Shared::new(kept.cloned().collect()),
         ..state.clone()

@@ -139,9 +139,10 @@ impl AnyWorld {
     /// The world whose machines take the steps from `state`: see
     /// [`Action::LiftBounds`](crate::action::Action::LiftBounds).
     pub(crate) fn with_machines_of(&self, state: &WorldState) -> &Self {
-        let lifted = self.lifted.as_deref();
-        let lifted = lifted.filter(|_| state.environment.adversary.has_lifted_bounds);
-        lifted.unwrap_or(self)
+        self.lifted
+            .as_deref()
+            .filter(|_| state.environment.adversary.has_lifted_bounds)
+            .unwrap_or(self)
     }
 
     fn mend(&mut self) {

@@ -45,8 +45,10 @@ impl<M: Machine> Permute for Typed<M> {
                 unflushed,
                 turn,
             } => {
-                let timers = timers.iter().map(|timer| permutation.value(timer));
-                let mut timers: Vec<M::Timer> = timers.collect();
+                let mut timers: Vec<M::Timer> = timers
+                    .iter()
+                    .map(|timer| permutation.value(timer))
+                    .collect();
                 // A node keeps its timers sorted, and renaming the ids in them may change their
                 // order.
                 timers.sort_unstable();
@@ -124,8 +126,10 @@ impl Signature<'_> {
                 let state = Some((self.of(&state.durable), self.of(&state.volatile)));
                 // A permutation may reorder the timers, so combine them by a sum, which ignores
                 // order.
-                let timers = timers.iter().map(|timer| self.of(timer));
-                let timers = timers.fold(0, u64::wrapping_add);
+                let timers = timers
+                    .iter()
+                    .map(|timer| self.of(timer))
+                    .fold(0, u64::wrapping_add);
                 fingerprint(&(0, id, state, timers, self.of_all(unflushed)))
             }
             NodeState::Down { durable, unflushed } => {

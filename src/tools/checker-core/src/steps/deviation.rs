@@ -75,11 +75,14 @@ impl AnyWorld {
         else {
             return Vec::new();
         };
-        let timers = effect.timers.iter().map(|timer| {
-            let delay = machine.delay(timer);
-            format!("{timer:?} for {:?} to {:?}", delay.start, delay.end)
-        });
-        let mut timers: Vec<String> = timers.collect();
+        let mut timers: Vec<String> = effect
+            .timers
+            .iter()
+            .map(|timer| {
+                let delay = machine.delay(timer);
+                format!("{timer:?} for {:?} to {:?}", delay.start, delay.end)
+            })
+            .collect();
         timers.sort_unstable();
         timers.dedup();
         timers

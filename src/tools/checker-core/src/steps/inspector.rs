@@ -471,8 +471,9 @@ impl<'w> Inspector<'w> {
         if let Some(first) = found.first().filter(|_| !found.iter().any(is_image)) {
             let unordered = |effect: &Effect| {
                 let signature = &Signature::UNORDERED;
-                let sent = effect.sent.iter();
-                let sent: BTreeSet<u64> = sent
+                let sent: BTreeSet<u64> = effect
+                    .sent
+                    .iter()
                     .map(|it| world.envelope_signature(signature, it))
                     .collect();
                 (

@@ -75,8 +75,11 @@ pub fn network_changes(
             && world.input(last, action).is_none()
             && !last.network.contains(sent)
     };
-    let notices = next.network.iter().filter(is_new_notice);
-    let notices = notices.map(|it| format!("a notice about {} is pending at {}", it.from, it.to));
+    let notices = next
+        .network
+        .iter()
+        .filter(is_new_notice)
+        .map(|it| format!("a notice about {} is pending at {}", it.from, it.to));
     let losses = last.network.iter().filter(is_lost).map(loss);
     losses.chain(notices).collect()
 }

@@ -735,8 +735,13 @@ impl<'a> Schedule<'a> {
                 return true;
             }
         }
-        let failed = self.state.environment.failure.as_deref().map(failure);
-        let failed = failed.or(self.violated.map(violation));
+        let failed = self
+            .state
+            .environment
+            .failure
+            .as_deref()
+            .map(failure)
+            .or(self.violated.map(violation));
         self.give_up(|| match failed {
             Some(failed) => format!("The run ends, because {failed}."),
             None => "Messages cause each other without end.".to_owned(),

@@ -223,9 +223,12 @@ pub fn variant(value: &dyn fmt::Debug) -> String {
     let mut names = Names::default();
     // The error only says that the rest was left out.
     let _ = write!(names, "{value:?}");
-    let words = names.0.split('(');
-    let words = words.take_while(|word| word.starts_with(char::is_uppercase));
-    words.collect::<Vec<_>>().join(" ")
+    names
+        .0
+        .split('(')
+        .take_while(|word| word.starts_with(char::is_uppercase))
+        .collect::<Vec<_>>()
+        .join(" ")
 }
 
 /// The beginning of a `Debug` text, for as long as it has only names and opening parentheses. The

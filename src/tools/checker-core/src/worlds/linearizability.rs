@@ -56,11 +56,11 @@ impl<M: Answers> AnsweringWorld<M> {
                     .iter()
                     .map(|one| one.reply.cloned().map(AnyValue::new))
                     .collect();
-                let erased = operations
+                let erased: Vec<_> = operations
                     .iter()
                     .zip(&replies)
-                    .map(|(one, reply)| one.with(one.call, reply.as_ref()));
-                let erased: Vec<_> = erased.collect();
+                    .map(|(one, reply)| one.with(one.call, reply.as_ref()))
+                    .collect();
                 let verdict = check(&erased, AnyValue::new, Limits::default()).verdict();
                 if matches!(verdict, Verdict::Unknown(_)) {
                     explain(|| "The history is too hard to decide, so it may be correct.".into());

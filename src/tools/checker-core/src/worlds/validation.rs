@@ -212,8 +212,12 @@ impl AnyWorld {
             return Ok(());
         }
         let reduction = "`.fuse_invisible_steps()`";
-        let needy = self.properties.iter().filter(|it| !it.is_of_environment());
-        let needy: Vec<String> = needy.map(|it| format!("{:?}", it.name)).collect();
+        let needy: Vec<String> = self
+            .properties
+            .iter()
+            .filter(|it| !it.is_of_environment())
+            .map(|it| format!("{:?}", it.name))
+            .collect();
         if !needy.is_empty() {
             return Err(self.invalid(&format!(
                 "{reduction} skips states that are needed to check {}: remove the reduction, or \

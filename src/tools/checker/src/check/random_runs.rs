@@ -138,8 +138,7 @@ impl Check {
     ) -> Result<Report, CheckError> {
         let FailingRun { seed, property } = runs.failing[0];
         let shrink = |failure: Failure| plan.shrink(&failure).path;
-        let path = guarded(|| plan.run(seed).err().and_then(shrink))?;
-        let path = path.ok_or_else(|| {
+        let path = guarded(|| plan.run(seed).err().and_then(shrink))?.ok_or_else(|| {
             Rule::Deterministic.broken(format!(
                 "seed {seed} violates {property:?}, but not when it is run again."
             ))

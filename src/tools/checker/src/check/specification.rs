@@ -42,8 +42,12 @@ fn describe(world: &AnyWorld, conclusions: &[Conclusion], has_seen_all: bool) ->
         if !has_seen_all {
             words += ", with only the steps of this process compared with each other";
         } else if !conclusion.unreached.is_empty() {
-            let names = conclusion.unreached.iter().map(Part::name);
-            let names = names.map(|name| format!("`{name}`")).collect::<Vec<_>>();
+            let names = conclusion
+                .unreached
+                .iter()
+                .map(Part::name)
+                .map(|name| format!("`{name}`"))
+                .collect::<Vec<_>>();
             words += &format!(", without reaching {}", names.join(", "));
         }
         if !conclusion.trusted.is_empty() {

@@ -21,8 +21,11 @@ impl Check {
         let is_idle = |it: &&TransitionCount| {
             it.times == 0 && is_unknown && !(is_sampled && is_declared(world, &it.kind))
         };
-        let kinds = outcome.coverage.iter().filter(is_idle);
-        let kinds = kinds.map(|it| format!("\"{}\" never changed anything", it.kind));
+        let kinds = outcome
+            .coverage
+            .iter()
+            .filter(is_idle)
+            .map(|it| format!("\"{}\" never changed anything", it.kind));
         let unreached = unreached(outcome).map(|name| format!("{name:?} never happened"));
         // Without pinned counts, such a goal is a mismatch.
         let goals = outcome.always_met.iter().map(|name| always_met(name));
@@ -106,7 +109,7 @@ impl Check {
 /// is expected to change some state, unless [`World::never`](crate::world::World::never) declares
 /// that it never does. A deviation in either direction is reported.
 fn uncovered(world: &AnyWorld, outcome: &Outcome) -> Option<String> {
-    let wrong = outcome
+    let wrong: Vec<String> = outcome
         .coverage
         .iter()
         .filter_map(|TransitionCount { kind, times }| {
@@ -119,8 +122,8 @@ fn uncovered(world: &AnyWorld, outcome: &Outcome) -> Option<String> {
             Some(format!(
                 "\"{kind}\" {surprise} (if that is right, {remedy} `.never({expression})`)"
             ))
-        });
-    let wrong: Vec<String> = wrong.collect();
+        })
+        .collect();
     (!wrong.is_empty()).then(|| wrong.join(", "))
 }
 

@@ -51,8 +51,10 @@ impl Check {
         // Such runs can fail only for what has not happened, and that may yet come.
         let is_short = matches!(verdict, Verdict::Sampled { runs } if runs < RUNS_MIN);
         if may_hold && is_short && report.generated > 0 {
-            let excused = report.mismatch.take();
-            let excused = excused.map(|it| format!("in so few runs, {it}"));
+            let excused = report
+                .mismatch
+                .take()
+                .map(|it| format!("in so few runs, {it}"));
             report.without_effect.extend(excused);
         }
         Ok(report)
@@ -65,8 +67,7 @@ impl Check {
         outcome: Outcome,
         compared: Compared,
     ) -> Report {
-        let violation = counterexample(world, &outcome);
-        let violation = violation.as_ref();
+        let violation = counterexample(world, &outcome).as_ref();
         let source = source_of(&outcome);
         let steps = violation.map(|(_, path)| path.len());
         let refuted = match outcome.verdict {

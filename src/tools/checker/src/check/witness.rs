@@ -124,8 +124,10 @@ impl Check {
 
 fn good_run(protocol: &str, world: &AnyWorld) -> Option<Trace> {
     let properties = world.properties().iter();
-    let wishes = properties.filter(|property| property.kind == Kind::Sometimes);
-    let wishes: Vec<Condition> = wishes.map(|property| property.condition.clone()).collect();
+    let wishes: Vec<Condition> = properties
+        .filter(|property| property.kind == Kind::Sometimes)
+        .map(|property| property.condition.clone())
+        .collect();
     let has_calls = world.scripts.iter().any(|script| !script.is_empty());
     let (name, goal) = if has_calls {
         (ALL_RETURN, best_goal(world, &wishes)?)

@@ -78,8 +78,9 @@ impl Simulate {
         systems: &[&dyn Simulated],
     ) -> Result<ExitCode, String> {
         let names = self.names(registry, systems).into_iter();
-        let chosen = names.map(|name| self.choose(name, registry, systems));
-        let chosen: Vec<Chosen<'_>> = chosen.collect::<Result<_, _>>()?;
+        let chosen: Vec<Chosen<'_>> = names
+            .map(|name| self.choose(name, registry, systems))
+            .collect::<Result<_, _>>()?;
         let mut is_all_well = true;
         for one in chosen {
             is_all_well &= match one {
@@ -200,8 +201,9 @@ impl Simulate {
             announce: |run| eprintln!("    seed {} fails.", run.seed),
             ..Sampling::of(self.seeds())
         };
-        let report = check.simulate(protocol.name, &sampling);
-        let report = report.map_err(|error| no_verdict(protocol, check, &error))?;
+        let report = check
+            .simulate(protocol.name, &sampling)
+            .map_err(|error| no_verdict(protocol, check, &error))?;
         let shown = Shown {
             details: report.refuted.is_none(),
             coverage: report.refuted.is_none(),
@@ -225,8 +227,9 @@ impl Simulate {
     /// expected one.
     fn run_system(&self, system: &dyn Simulated) -> Result<bool, String> {
         let name = system.name();
-        let proved = system.prove();
-        let proved = proved.map_err(|error| format!("{name} has no verdict: {error}"))?;
+        let proved = system
+            .prove()
+            .map_err(|error| format!("{name} has no verdict: {error}"))?;
         let plan = system.plan(Options {
             members: self.nodes,
             bug: self.world.as_deref(),

@@ -50,17 +50,18 @@ pub(super) fn trace(
         }
         search.found
     };
-    let trace = trace.map_err(|error| no_verdict(protocol, check, &error))?;
-    let trace = trace.ok_or_else(|| match property {
-        Some(property) => format!(
-            "there is no trace to {property:?}: no state of {name} violates it or, for a \
+    let trace = trace
+        .map_err(|error| no_verdict(protocol, check, &error))?
+        .ok_or_else(|| match property {
+            Some(property) => format!(
+                "there is no trace to {property:?}: no state of {name} violates it or, for a \
              `sometimes`, reaches it"
-        ),
-        None => format!(
-            "there is no trace: no violation and no finished run without a crash was found in \
+            ),
+            None => format!(
+                "there is no trace: no violation and no finished run without a crash was found in \
              {name}; ask for one of its properties with --property"
-        ),
-    })?;
+            ),
+        })?;
     print(&trace.data, format);
     Ok(ExitCode::SUCCESS)
 }

@@ -287,8 +287,9 @@ fn violation(
 /// leads to. The most similar one comes last. If some have the very sentence, only those are
 /// returned.
 fn candidates(world: &AnyWorld, state: &WorldState, stored: &str) -> Vec<(Action, WorldState)> {
-    let actions = world.actions(state).into_iter();
-    let mut actions: Vec<_> = actions
+    let mut actions: Vec<_> = world
+        .actions(state)
+        .into_iter()
         .map(|it| (sentence(world, state, &it), it))
         .collect();
     if actions.iter().any(|(sentence, _)| sentence == stored) {

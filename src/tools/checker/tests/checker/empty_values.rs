@@ -93,8 +93,11 @@ impl Protocol for Rumour {
     }
 
     fn on_timer(&self, node: &mut Node<Self>, _: Clock) {
-        let peers = node.members.iter().filter(|peer| *peer != node.id);
-        let peers: Vec<NodeId> = peers.collect();
+        let peers: Vec<NodeId> = node
+            .members
+            .iter()
+            .filter(|peer| *peer != node.id)
+            .collect();
         let peer = peers[node.choose(peers.len())];
         node.send(peer, ());
         node.set_timer(Clock::Tick);

@@ -490,8 +490,8 @@ fn a_message_to_a_node_that_does_not_exist_is_reported() {
 
 #[test]
 fn forgeries_that_comparisons_take_for_one_are_noticed() {
-    let world = World::of("copier", 2, Copier::<u8, BlindAll, u8>(PhantomData));
-    let world = world.byzantine_any_of(NodeId(1), [1, 2].map(BlindAll::of));
+    let world = World::of("copier", 2, Copier::<u8, BlindAll, u8>(PhantomData))
+        .byzantine_any_of(NodeId(1), [1, 2].map(BlindAll::of));
     assert_breaks(world, Rule::Distinguishable, &["from n1", "`payload`"]);
 }
 

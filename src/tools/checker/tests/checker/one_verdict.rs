@@ -425,8 +425,9 @@ impl Protocol for NeedsTheLast {
 
 #[test]
 fn a_new_node_may_fail_if_each_old_one_may() {
-    let world = World::of("last", 3, NeedsTheLast).client([()]);
-    let world = world.tolerates(0..3, 1);
+    let world = World::of("last", 3, NeedsTheLast)
+        .client([()])
+        .tolerates(0..3, 1);
     world.assert_holds();
     let report = simulate_at(&world, with_nodes(5), 100).unwrap();
     assert_eq!(report.refuted, Some(TOLERATES.name));

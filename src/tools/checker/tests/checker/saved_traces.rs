@@ -205,12 +205,12 @@ fn other_counts_fail_a_check_and_a_recount_gives_the_right_ones() {
 
 #[test]
 fn counts_of_another_kind_of_check_fail_it() {
-    let check = Check::violates(ONE_AT_MOST, || world(false));
-    let check = check.pinned(Counts::Subsumed {
-        cores: 4,
-        maximal: 4,
-    });
-    let report = check.run("tokens", &Settings::default(), &mut ignore_progress);
+    let report = Check::violates(ONE_AT_MOST, || world(false))
+        .pinned(Counts::Subsumed {
+            cores: 4,
+            maximal: 4,
+        })
+        .run("tokens", &Settings::default(), &mut ignore_progress);
     let mismatch = report.unwrap().mismatch.unwrap();
     assert!(
         mismatch.contains("Check::holds_by_subsumption"),

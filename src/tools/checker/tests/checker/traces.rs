@@ -108,21 +108,22 @@ impl Protocol for Busy {
 
 #[test]
 fn a_story_names_the_field_that_the_property_reads_and_no_other() {
-    let world = World::of("busy", 3, Busy).client([1, 2]);
-    let world = world.always("agreement", |state| {
-        let decided = state.durable_states().filter_map(|(_, it)| it.decided);
-        decided.collect::<BTreeSet<_>>().len() <= 1
-    });
+    let world = World::of("busy", 3, Busy)
+        .client([1, 2])
+        .always("agreement", |state| {
+            let decided = state.durable_states().filter_map(|(_, it)| it.decided);
+            decided.collect::<BTreeSet<_>>().len() <= 1
+        });
     let story = story(world.means("All nodes decide the same."));
     assert!(
         story.contains("The promise: All nodes decide the same."),
         "{story}"
     );
     let (steps, evidence) = story.split_once("The evidence:").unwrap();
-    let clauses = evidence
+    let clauses: BTreeSet<&str> = evidence
         .lines()
-        .filter_map(|line| Some(line.split_once(" has ")?.1));
-    let clauses: BTreeSet<&str> = clauses.collect();
+        .filter_map(|line| Some(line.split_once(" has ")?.1))
+        .collect();
     assert_eq!(clauses, ["decided = 1", "decided = 2"].into(), "{story}");
     // Without a picture, a step shows the fields that it changes.
     assert!(

@@ -197,10 +197,11 @@ fn is_suitable(world: &AnyWorld) -> bool {
 /// The first `count` suitable cases on each network, half as many whose steps make choices, and, on
 /// ordered links, half as many whose nodes notice broken connections.
 fn cases(networks: &[Network], count: usize, make: fn(&Case) -> WorldOf<Dice>) -> Vec<Case> {
-    let ordered = networks
+    let ordered: Vec<Network> = networks
         .iter()
-        .filter(|it| matches!(it, Network::Ordered { .. }));
-    let ordered: Vec<Network> = ordered.copied().collect();
+        .filter(|it| matches!(it, Network::Ordered { .. }))
+        .copied()
+        .collect();
     [
         varied_cases(networks, count, make, |_| {}),
         varied_cases(networks, count / 2, make, |case| case.dice.tosses = true),
@@ -257,8 +258,9 @@ fn brute_force_and_stateright_agree_with_the_engine() {
     for case in cases(&NETWORKS, 25, Case::with_safety) {
         let counts = assert_equals_brute_force(&case, case.with_safety());
         let check = Check::holds(move || case.with_client());
-        let report = check.run_by_stateright("dice", &Settings::default(), &mut ignore_progress);
-        let report = report.unwrap();
+        let report = check
+            .run_by_stateright("dice", &Settings::default(), &mut ignore_progress)
+            .unwrap();
         assert_eq!(
             (report.unique, report.generated),
             (counts.unique, counts.generated)

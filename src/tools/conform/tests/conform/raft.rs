@@ -187,10 +187,10 @@ fn commitment(committed: u64) -> Vec<Case> {
     let (next, last) = (committed + 1, committed + 2);
     let stored = |node, term, index| json!([["stored", node, term, index]]);
     // The new leader appends an entry of its own, and sends `c` all the old ones before it.
-    let old = rows(0, last)
+    let old: Vec<Value> = rows(0, last)
         .into_iter()
-        .map(|row| json!(["entry", 2, row[0], row[1]]));
-    let old: Vec<Value> = old.collect();
+        .map(|row| json!(["entry", 2, row[0], row[1]]))
+        .collect();
     let mut figure_8 = second_election(last);
     figure_8.push(json!({"node": "b", "says": old}));
     figure_8.push(

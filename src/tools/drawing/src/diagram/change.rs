@@ -89,17 +89,18 @@ fn between_pictures(old: &Picture, new: &Picture) -> Vec<Piece> {
 /// The facts and the rows of `correct` that differ from `actual`. This is no change over time, so
 /// nothing is struck out.
 pub(super) fn instead(actual: &Picture, correct: &Picture) -> Vec<Piece> {
-    let pieces = between_pictures(actual, correct).into_iter();
-    let pieces = pieces.filter_map(|piece| match piece {
-        Piece::LostFact(fact) => Some(Piece::Fact(format!("not “{fact}”"))),
-        Piece::LostTile(_) => None,
-        Piece::Fact(_)
-        | Piece::Label(_)
-        | Piece::Tile(_)
-        | Piece::KeptTile(_)
-        | Piece::Fields(_) => Some(piece),
-    });
-    pieces.collect()
+    between_pictures(actual, correct)
+        .into_iter()
+        .filter_map(|piece| match piece {
+            Piece::LostFact(fact) => Some(Piece::Fact(format!("not “{fact}”"))),
+            Piece::LostTile(_) => None,
+            Piece::Fact(_)
+            | Piece::Label(_)
+            | Piece::Tile(_)
+            | Piece::KeptTile(_)
+            | Piece::Fields(_) => Some(piece),
+        })
+        .collect()
 }
 
 /// The tiles that a row has lost, and then all that it has now.

@@ -50,18 +50,22 @@ impl Fields {
         gone: &dyn Fn(&str) -> String,
         present: &dyn Fn(&str) -> String,
     ) -> String {
-        let clauses = self.clauses.iter().map(|clause| {
-            let new = if clause.verb == LOSES { gone } else { present };
-            let words = [
-                Some(path(&clause.path)).filter(|_| !clause.path.is_empty()),
-                clause.old.as_deref().map(gone),
-                Some(clause.verb.to_owned()),
-                Some(new(&clause.new)),
-                clause.end.clone(),
-            ];
-            words.into_iter().flatten().collect::<Vec<_>>().join(" ")
-        });
-        let clauses = clauses.collect::<Vec<_>>().join("; ");
+        let clauses = self
+            .clauses
+            .iter()
+            .map(|clause| {
+                let new = if clause.verb == LOSES { gone } else { present };
+                let words = [
+                    Some(path(&clause.path)).filter(|_| !clause.path.is_empty()),
+                    clause.old.as_deref().map(gone),
+                    Some(clause.verb.to_owned()),
+                    Some(new(&clause.new)),
+                    clause.end.clone(),
+                ];
+                words.into_iter().flatten().collect::<Vec<_>>().join(" ")
+            })
+            .collect::<Vec<_>>()
+            .join("; ");
         if self.within.is_empty() {
             clauses
         } else {

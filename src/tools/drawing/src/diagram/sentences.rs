@@ -115,15 +115,18 @@ pub(super) fn lateness(run: &Counterexample, place: usize) -> Option<String> {
 pub(super) fn mistakes(run: &Counterexample) -> Vec<Vec<Charge>> {
     let mut is_first = true;
     let charges = run.all_steps().map(|step| {
-        let of_bug = step.result.as_ref().zip(step.correct.as_ref());
-        let of_bug = of_bug.map(|(actual, correct)| {
-            let opening = match run.summary.as_str() {
-                _ if !std::mem::take(&mut is_first) => "The bug acts again.".to_owned(),
-                "" => "The bug acts here.".to_owned(),
-                title => format!("The bug acts here: {title}."),
-            };
-            charge_of_bug(&opening, actual, correct)
-        });
+        let of_bug = step
+            .result
+            .as_ref()
+            .zip(step.correct.as_ref())
+            .map(|(actual, correct)| {
+                let opening = match run.summary.as_str() {
+                    _ if !std::mem::take(&mut is_first) => "The bug acts again.".to_owned(),
+                    "" => "The bug acts here.".to_owned(),
+                    title => format!("The bug acts here: {title}."),
+                };
+                charge_of_bug(&opening, actual, correct)
+            });
         let of_specification = step.refusal.as_ref().map(charge_of_specification);
         of_bug.into_iter().chain(of_specification).collect()
     });
@@ -218,8 +221,10 @@ pub(super) fn evidence(run: &Counterexample) -> Vec<String> {
     sentences.extend(comparisons(&run.witnesses, &in_words));
     let has_failure = !sentences.is_empty();
     sentences.extend(run.findings.iter().cloned());
-    let suffix = run.quiet_suffix.iter();
-    let suffix = suffix.filter(|it| it.failure.is_none() || !has_failure);
+    let suffix = run
+        .quiet_suffix
+        .iter()
+        .filter(|it| it.failure.is_none() || !has_failure);
     sentences.extend(suffix.map(|it| it.end.clone()));
     sentences
 }

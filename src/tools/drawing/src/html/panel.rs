@@ -19,8 +19,11 @@ use crate::words::{KEY_VALUE_MAX, abbreviate};
 pub fn pictures<'a>(states: impl IntoIterator<Item = &'a Node>) -> Vec<String> {
     let mut drawn: Vec<(&Node, Vec<diagram::Fields>)> = Vec::new();
     for state in states {
-        let lines = state.picture.is_none().then(|| fields::whole(state));
-        let mut lines = lines.unwrap_or_default();
+        let mut lines = state
+            .picture
+            .is_none()
+            .then(|| fields::whole(state))
+            .unwrap_or_default();
         lines.retain(|line| !fields::is_absent(line));
         drawn.push((state, lines));
     }

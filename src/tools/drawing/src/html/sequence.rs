@@ -171,13 +171,15 @@ impl Grid<'_> {
 
 /// The lanes of the nodes that are down or Byzantine.
 fn statuses(row: &Row) -> String {
-    let lanes = row.statuses.iter().enumerate();
-    let lanes = lanes.map(|(node, status)| match status {
-        Status::Up => String::new(),
-        Status::Down => format!("<u style=--to:{node}></u>"),
-        Status::Byzantine => format!("<u class=byzantine style=--to:{node}></u>"),
-    });
-    lanes.collect()
+    row.statuses
+        .iter()
+        .enumerate()
+        .map(|(node, status)| match status {
+            Status::Up => String::new(),
+            Status::Down => format!("<u style=--to:{node}></u>"),
+            Status::Byzantine => format!("<u class=byzantine style=--to:{node}></u>"),
+        })
+        .collect()
 }
 
 /// All that stands to the right of the lanes.

@@ -208,8 +208,10 @@ impl Context<'_> {
     fn declare_quorum(&mut self, name: &Name<'_>, parameters: &[Name<'_>]) -> Result<(), Mistake> {
         // The prover adds the quorum itself as an argument.
         require_few(name, parameters.len() + 1)?;
-        let parameters = parameters.iter().map(|sort| self.sort(sort));
-        let parameters = parameters.collect::<Result<_, _>>()?;
+        let parameters = parameters
+            .iter()
+            .map(|sort| self.sort(sort))
+            .collect::<Result<_, _>>()?;
         self.define(name, Meaning::Quorum(self.system.quorums.len()))?;
         let name = name.it.into();
         self.system.quorums.push(QuorumKind { name, parameters });
@@ -335,8 +337,10 @@ impl Context<'_> {
 
     fn declare_run(&mut self, name: &Name<'_>, actions: &[Name<'_>]) -> Result<(), Mistake> {
         require_new(name, "a run", self.system.runs.iter().map(|it| &it.name))?;
-        let steps = actions.iter().map(|it| Ok((self.action(it)?, it.span)));
-        let steps = steps.collect::<Result<_, _>>()?;
+        let steps = actions
+            .iter()
+            .map(|it| Ok((self.action(it)?, it.span)))
+            .collect::<Result<_, _>>()?;
         let name = name.it.into();
         self.system.runs.push(WrittenRun { name, steps });
         Ok(())

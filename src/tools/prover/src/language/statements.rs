@@ -46,8 +46,10 @@ impl Block {
     ) -> Self {
         // The ghosts of `before` are updated first, so they see none of the action's own updates.
         let symbols = &context.system.vocabulary.symbols;
-        let written = updates.iter().map(|update| update.symbol);
-        let written = written.filter(|it| place == Place::Init || symbols[*it].kind == Kind::Ghost);
+        let written = updates
+            .iter()
+            .map(|update| update.symbol)
+            .filter(|it| place == Place::Init || symbols[*it].kind == Kind::Ghost);
         Self {
             place,
             guards,
@@ -467,8 +469,11 @@ impl Context<'_> {
         block: &mut Block,
     ) -> Result<(), Mistake> {
         let one_line = |text: &str| text.split_whitespace().collect::<Vec<_>>().join(" ");
-        let texts = block.guards.iter().map(|it| self.source.quote(it.span));
-        let texts: Vec<String> = texts.collect();
+        let texts: Vec<String> = block
+            .guards
+            .iter()
+            .map(|it| self.source.quote(it.span))
+            .collect();
         let Some(place) = texts.iter().position(|text| *text == one_line(guard.it)) else {
             let message = format!("the action has no such guard: quote one of {texts:?}");
             return Err(guard.span.mistake(message));

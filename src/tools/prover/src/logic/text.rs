@@ -117,8 +117,11 @@ impl Writer<'_> {
             Formula::And(parts) => join(parts, " & ", Level::Conjunction),
             Formula::Or(parts) => join(parts, " | ", Level::Disjunction),
             Formula::Quantified(binder, variables, body) => {
-                let names = variables.iter().map(|it| (self.name)(*it));
-                let names = names.collect::<Vec<_>>().join(", ");
+                let names = variables
+                    .iter()
+                    .map(|it| (self.name)(*it))
+                    .collect::<Vec<_>>()
+                    .join(", ");
                 let body = if needs_brackets(binder, variables, body) {
                     self.operand(body, Level::Comparison)
                 } else {

@@ -116,13 +116,22 @@ impl Page<'_> {
     fn legend(&self) -> String {
         // The sorts of the quorums follow the specification's own, and are left out.
         let own = self.theory.quorums.first().map(|first| first.sort);
-        let sorts = self.theory.vocabulary.sorts.iter().enumerate();
-        let sorts = sorts.take(own.unwrap_or(usize::MAX)).map(|(id, sort)| {
-            let members = (0..self.model.sizes[id]).map(|number| self.member(id, number));
-            let members = members.collect::<Vec<_>>().join(",");
-            format!("{} = {{{members}}}", sort.name)
-        });
-        let sorts = sorts.collect::<Vec<_>>().join(", ");
+        let sorts = self
+            .theory
+            .vocabulary
+            .sorts
+            .iter()
+            .enumerate()
+            .take(own.unwrap_or(usize::MAX))
+            .map(|(id, sort)| {
+                let members = (0..self.model.sizes[id])
+                    .map(|number| self.member(id, number))
+                    .collect::<Vec<_>>()
+                    .join(",");
+                format!("{} = {{{members}}}", sort.name)
+            })
+            .collect::<Vec<_>>()
+            .join(", ");
         let quorums = own.map_or(
             "",
             |_| "\nA quorum is any set of nodes that the axioms allow.",
@@ -170,9 +179,13 @@ impl Page<'_> {
     /// false everywhere is left out.
     fn lines(&self, kind: Kind, prefix: &[usize]) -> Vec<Line> {
         let own = self.theory.quorums.first().map(|first| first.member);
-        let symbols = self.theory.vocabulary.symbols.iter().enumerate();
-        let symbols = symbols.take(own.unwrap_or(usize::MAX));
-        let lines = symbols
+        let lines = self
+            .theory
+            .vocabulary
+            .symbols
+            .iter()
+            .enumerate()
+            .take(own.unwrap_or(usize::MAX))
             .filter(|(_, it)| it.kind == kind)
             .filter_map(|(id, symbol)| {
                 let [before, after] = [self.before, self.after].map(|rows| {
@@ -205,8 +218,13 @@ impl Page<'_> {
     /// A true atom, without its first `skipped` arguments.
     fn row(&self, symbol: SymbolId, row: &[usize], skipped: usize) -> String {
         let symbol = &self.theory.vocabulary.symbols[symbol];
-        let members = symbol.columns.iter().zip(row).skip(skipped);
-        let mut members: Vec<String> = members.map(|(it, n)| self.member(it.sort, *n)).collect();
+        let mut members: Vec<String> = symbol
+            .columns
+            .iter()
+            .zip(row)
+            .skip(skipped)
+            .map(|(it, n)| self.member(it.sort, *n))
+            .collect();
         let result = if symbol.is_function {
             members.pop()
         } else {
@@ -226,8 +244,7 @@ impl Page<'_> {
             let sets = self.model.rows[quorum.of].iter().map(|row| {
                 let members = self.model.rows[quorum.member]
                     .iter()
-                    .filter(|it| it[1] == row[0]);
-                let members = members
+                    .filter(|it| it[1] == row[0])
                     .map(|it| self.member(NODE, it[0]))
                     .collect::<Vec<_>>()
                     .join(",");

@@ -38,9 +38,10 @@ impl Needs {
         // A switch turns on the clauses of one basis. Those that are needed anyway have none.
         let mut switches: BTreeMap<Basis, Lit> = BTreeMap::new();
         for (clause, formula) in clauses.iter() {
-            let basis = formula.and_then(|it| *obligation.bases.get(it)?);
-            let basis = basis.filter(|it| *it != obligation.proves && !known.contains(it));
-            let switch = basis.map(|it| *switches.entry(it).or_insert_with(|| sat.fresh()));
+            let switch = formula
+                .and_then(|it| *obligation.bases.get(it)?)
+                .filter(|it| *it != obligation.proves && !known.contains(it))
+                .map(|it| *switches.entry(it).or_insert_with(|| sat.fresh()));
             let is_off = switch.map(|it| !it);
             sat.add_clause(clause.iter().copied().chain(is_off).collect::<Vec<_>>());
         }

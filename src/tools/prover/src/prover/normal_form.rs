@@ -157,8 +157,13 @@ impl<'a> Problem<'a> {
                 let quantifier = &self.quantifiers[*id];
                 // A witness is made for each choice of the free variables, so only they count, and
                 // not every enclosing "for all". A constant is not in `varying`, and adds no edge.
-                let outer = quantifier.free.iter().filter_map(|it| varying.get(it));
-                let outer: BTreeSet<SortId> = outer.flatten().copied().collect();
+                let outer: BTreeSet<SortId> = quantifier
+                    .free
+                    .iter()
+                    .filter_map(|it| varying.get(it))
+                    .flatten()
+                    .copied()
+                    .collect();
                 for variable in &quantifier.bound {
                     let sort = self.vocabulary.sort_of(*variable);
                     if quantifier.is_universal {

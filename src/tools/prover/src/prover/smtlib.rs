@@ -16,8 +16,12 @@ pub(super) fn script(theory: &Theory, title: &str, formulas: &[Rc<Flat>]) -> Str
         lines.push(format!("(declare-sort {} 0)", sort_name(theory, sort)));
     }
     for symbol in &vocabulary.symbols {
-        let sorts = symbol.columns.iter().map(|it| sort_name(theory, it.sort));
-        let sorts = sorts.collect::<Vec<_>>().join(" ");
+        let sorts = symbol
+            .columns
+            .iter()
+            .map(|it| sort_name(theory, it.sort))
+            .collect::<Vec<_>>()
+            .join(" ");
         lines.push(format!("(declare-fun is.{} ({sorts}) Bool)", symbol.name));
     }
     let mut constants = constants(formulas);

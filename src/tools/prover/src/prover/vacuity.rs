@@ -38,8 +38,8 @@ impl<'a, 'p> Vacuity<'a, 'p> {
         let sorts = self.prover.system.vocabulary.sorts.iter().enumerate();
         let open = sorts.filter(|(_, sort)| !sort.is_enumeration());
         let limits = open.filter_map(|(sort, _)| {
-            let limit = (1..MEMBERS_TRIED).rev();
-            let limit = limit
+            let limit = (1..MEMBERS_TRIED)
+                .rev()
                 .take_while(|size| self.has_at_most(sort, *size))
                 .last();
             Some((sort, limit?))

@@ -38,8 +38,11 @@ pub(super) fn check_axiom(
         return Ok(());
     }
     let axiom = &evaluator.system.axioms[index];
-    let values = axiom.variables.iter().map(|it| evaluator.values[*it]);
-    let values: Vec<Value> = values.collect();
+    let values: Vec<Value> = axiom
+        .variables
+        .iter()
+        .map(|it| evaluator.values[*it])
+        .collect();
     let phrases = phrases(evaluator, &axiom.variables, &values);
     let values = bindings(evaluator, &axiom.variables, values.into_iter());
     let joint = if values.is_empty() { "" } else { " for " };
@@ -248,9 +251,12 @@ fn broken_guard(
     let action = &system.actions[best.call.action];
     let guard = &action.guards[*guard];
     let mentioned = guard.formula.free_variables();
-    let arguments = action.parameters.iter().zip(&best.call.arguments);
-    let arguments = arguments.filter(|(parameter, _)| mentioned.contains(parameter));
-    let (parameters, values): (Vec<VariableId>, Vec<Value>) = arguments.unzip();
+    let (parameters, values): (Vec<VariableId>, Vec<Value>) = action
+        .parameters
+        .iter()
+        .zip(&best.call.arguments)
+        .filter(|(parameter, _)| mentioned.contains(parameter))
+        .unzip();
     Some(BrokenRule::Guard {
         action: action.name.clone(),
         guard: source.quote(guard.span),

@@ -132,8 +132,10 @@ impl<'a> Evaluator<'a> {
         let mut cells: Vec<String> = values
             .map(|(value, column)| self.show(column.sort, *value))
             .collect();
-        let result = cells.pop_if(|_| symbol.is_function);
-        let result = result.map(|it| format!(" = {it}")).unwrap_or_default();
+        let result = cells
+            .pop_if(|_| symbol.is_function)
+            .map(|it| format!(" = {it}"))
+            .unwrap_or_default();
         format!("{}({}){result}", symbol.name, cells.join(", "))
     }
 

@@ -296,9 +296,11 @@ impl Ledger {
             let kinds = quorums.iter().filter(|it| it.name == answer.name);
             return kinds.flat_map(|it| it.parameters.clone()).collect();
         }
-        let symbols = vocabulary.symbols.iter();
-        let symbols = symbols.filter(|it| it.kind == Kind::Immutable && it.name == answer.name);
-        let columns = symbols.flat_map(|it| &it.columns);
+        let columns = vocabulary
+            .symbols
+            .iter()
+            .filter(|it| it.kind == Kind::Immutable && it.name == answer.name)
+            .flat_map(|it| &it.columns);
         columns.map(|column| column.sort).collect()
     }
 

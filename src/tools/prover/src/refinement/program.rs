@@ -119,8 +119,11 @@ impl Marks {
 impl Program {
     /// Fails if a guard or an update speaks of infinitely many values.
     pub(crate) fn new(system: &System) -> Result<Self, Mistake> {
-        let actions = system.actions.iter().map(|it| plan_action(system, it));
-        let actions: Vec<PlannedAction> = actions.collect::<Result<_, _>>()?;
+        let actions: Vec<PlannedAction> = system
+            .actions
+            .iter()
+            .map(|it| plan_action(system, it))
+            .collect::<Result<_, _>>()?;
         let mut promised = BTreeSet::new();
         for safety in system.invariants.iter().filter(|it| it.is_safety) {
             safety.formula.body.mentions(&mut |mention| {
@@ -172,13 +175,16 @@ fn plan_axiom(system: &System, axiom: &NamedFormula) -> PlannedAxiom {
 
 fn plan_action(system: &System, action: &Action) -> Result<PlannedAction, Mistake> {
     let planner = Planner::new(&system.vocabulary, &action.parameters);
-    let guards = action.guards.iter().map(|guard| {
-        // A guard that is wrongly false rejects a correct step. One that was wrongly true would
-        // accept a wrong step.
-        let test = planner.test(&guard.formula, Accuracy::MayMiss);
-        test.map_err(|it| unbounded(system, guard.span, &it))
-    });
-    let guards = guards.collect::<Result<_, _>>()?;
+    let guards = action
+        .guards
+        .iter()
+        .map(|guard| {
+            // A guard that is wrongly false rejects a correct step. One that was wrongly true would
+            // accept a wrong step.
+            let test = planner.test(&guard.formula, Accuracy::MayMiss);
+            test.map_err(|it| unbounded(system, guard.span, &it))
+        })
+        .collect::<Result<_, _>>()?;
     let updates = plan_updates(system, &action.updates, &action.parameters)?;
     let mut reads = BTreeSet::new();
     let mut read = |mention: Mention<'_>| _ = reads.insert(mention.symbol);
@@ -273,8 +279,8 @@ fn plan_parameters(
         &system.vocabulary,
         &[&action.parameters[..1], given].concat(),
     );
-    let query = planner.query(&literals, &action.parameters, Accuracy::MayMiss);
-    let mut query = query
+    let mut query = planner
+        .query(&literals, &action.parameters, Accuracy::MayMiss)
         .ok()
         .expect("a query that may miss can try values for any parameter");
     for operation in &mut query {

@@ -292,19 +292,23 @@ impl<'a> Planner<'a> {
         if symbol.kind == Kind::Immutable {
             return None;
         }
-        let columns = terms.iter().zip(&symbol.columns);
-        let columns = columns.skip(usize::from(symbol.kind == Kind::Local));
+        let columns = terms
+            .iter()
+            .zip(&symbol.columns)
+            .skip(usize::from(symbol.kind == Kind::Local));
         let mut inner = self.clone();
-        let cells = columns.clone().map(|(term, column)| match term {
-            // A cell with `..` stands for many values, so it cannot give a variable its value.
-            Term::Variable(it) if column.extent == Extent::Exact && inner.bound.insert(*it) => {
-                Cell::Binds(*it)
-            }
-            Term::Variable(_) | Term::Zero | Term::Value(..) | Term::Apply(..) => {
-                Cell::Fits(term.clone())
-            }
-        });
-        let cells: Vec<Cell> = cells.collect();
+        let cells: Vec<Cell> = columns
+            .clone()
+            .map(|(term, column)| match term {
+                // A cell with `..` stands for many values, so it cannot give a variable its value.
+                Term::Variable(it) if column.extent == Extent::Exact && inner.bound.insert(*it) => {
+                    Cell::Binds(*it)
+                }
+                Term::Variable(_) | Term::Zero | Term::Value(..) | Term::Apply(..) => {
+                    Cell::Fits(term.clone())
+                }
+            })
+            .collect();
         let prefix = columns
             .take_while(|(term, column)| column.extent == Extent::Exact && self.is_known(term))
             .count();

@@ -171,9 +171,11 @@ impl Quorum {
     }
 
     pub(super) fn describe(&self) -> String {
-        let thresholds = self.thresholds.iter();
-        let thresholds = thresholds.map(|(count, nodes)| format!("{count} of {nodes}"));
-        thresholds.collect::<Vec<_>>().join(" and ")
+        self.thresholds
+            .iter()
+            .map(|(count, nodes)| format!("{count} of {nodes}"))
+            .collect::<Vec<_>>()
+            .join(" and ")
     }
 
     /// All nodes that count towards the quorum.

@@ -81,8 +81,9 @@ impl Axioms {
                     }
                 };
                 for set in minorities.clone() {
-                    let outside = (0..nodes).filter(|node| set >> node & 1 == 0);
-                    let outside = outside.map(|node| Bit::input(table.atom(&row(node))));
+                    let outside = (0..nodes)
+                        .filter(|node| set >> node & 1 == 0)
+                        .map(|node| Bit::input(table.atom(&row(node))));
                     bits.push(instance.circuit.any(outside));
                 }
             }
@@ -213,10 +214,11 @@ fn memberships(system: &System) -> BTreeSet<SymbolId> {
             let Formula::Quantified(Binder::Exists, variables, body) = part else {
                 return;
             };
-            let nodes = variables
+            let nodes: Vec<Term> = variables
                 .iter()
-                .filter(|it| system.vocabulary.sort_of(**it) == NODE);
-            let nodes: Vec<Term> = nodes.map(|it| Term::Variable(*it)).collect();
+                .filter(|it| system.vocabulary.sort_of(**it) == NODE)
+                .map(|it| Term::Variable(*it))
+                .collect();
             body.mentions(&mut |it| {
                 let symbol = &system.vocabulary.symbols[it.symbol];
                 let is_binary = !symbol.is_function && symbol.columns.len() == 2;

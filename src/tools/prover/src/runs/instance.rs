@@ -85,15 +85,21 @@ impl<'a> Instance<'a> {
             atoms = atoms.saturating_add(shape.iter().copied().fold(1, usize::saturating_mul));
             Table { first, shape }
         };
-        let symbols = system.vocabulary.symbols.iter();
-        let symbols = symbols.map(|it| table(it.columns.iter().map(|it| sizes[it.sort]).collect()));
-        let symbols = symbols.collect();
+        let symbols = system
+            .vocabulary
+            .symbols
+            .iter()
+            .map(|it| table(it.columns.iter().map(|it| sizes[it.sort]).collect()))
+            .collect();
         let sets = (0..sizes[NODE]).fold(1_usize, |sets, _| sets.saturating_mul(2));
-        let quorums = system.quorums.iter().map(|kind| {
-            let parameters = kind.parameters.iter().map(|sort| sizes[*sort]);
-            table(parameters.chain([sets]).collect())
-        });
-        let quorums = quorums.collect();
+        let quorums = system
+            .quorums
+            .iter()
+            .map(|kind| {
+                let parameters = kind.parameters.iter().map(|sort| sizes[*sort]);
+                table(parameters.chain([sets]).collect())
+            })
+            .collect();
         if atoms > ATOMS_MAX {
             return Err(TooLarge);
         }

@@ -207,20 +207,21 @@ impl<'a> Search<'a> {
     fn prepare(&mut self, shape: Shape) -> Option<(Model<'a>, Axioms)> {
         let least = self.least.as_ref()?;
         let sorts = self.system.vocabulary.sorts.iter().enumerate();
-        let wanted = sorts.map(|(id, sort)| {
-            let size = if sort.is_ordered {
-                shape.numbers
-            } else {
-                shape.values
-            };
-            match id {
-                NODE => shape.nodes,
-                _ if sort.is_enumeration() => sort.values.len(),
-                // If constants take up two members or more, a sort needs room beyond them.
-                _ => size + least[id].saturating_sub(2),
-            }
-        });
-        let wanted: Vec<usize> = wanted.collect();
+        let wanted: Vec<usize> = sorts
+            .map(|(id, sort)| {
+                let size = if sort.is_ordered {
+                    shape.numbers
+                } else {
+                    shape.values
+                };
+                match id {
+                    NODE => shape.nodes,
+                    _ if sort.is_enumeration() => sort.values.len(),
+                    // If constants take up two members or more, a sort needs room beyond them.
+                    _ => size + least[id].saturating_sub(2),
+                }
+            })
+            .collect();
         let fit = axioms::fit(self.system, least, &wanted, self.purpose.cluster());
         let prepared = Model::new(self.system, &fit.sizes, &self.goals).ok();
         self.has_skipped_a_shape |= fit.has_given_up || prepared.is_none();
@@ -354,8 +355,10 @@ impl<'a> Model<'a> {
         let mut instance = Instance::new(system, sizes)?;
         let axioms = Axioms::new(&mut instance)?;
         let transitions = Transitions::new(&mut instance)?;
-        let goals = goals.iter().map(|it| it.bit(&mut instance, &transitions));
-        let goals = goals.collect::<Result<_, _>>()?;
+        let goals = goals
+            .iter()
+            .map(|it| it.bit(&mut instance, &transitions))
+            .collect::<Result<_, _>>()?;
         let model = Model {
             instance,
             transitions,
@@ -428,8 +431,11 @@ impl<'a> Model<'a> {
             let Some(index) = of.moves.get(place) else {
                 break;
             };
-            let skipping = place.checked_sub(offset).map(|it| it / width);
-            let skipping = skipping.filter(|it| *it < LANES).map_or(0, |it| 1 << it);
+            let skipping = place
+                .checked_sub(offset)
+                .map(|it| it / width)
+                .filter(|it| *it < LANES)
+                .map_or(0, |it| 1 << it);
             let next = &self.transitions.moves[*index];
             let lanes = next.is_useful.read(&wires) & !skipping & !has_arrived;
             next.apply(lanes, &wires, &mut states);

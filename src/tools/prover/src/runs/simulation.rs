@@ -138,8 +138,11 @@ impl Simulation {
     }
 
     fn begin(&mut self, instance: &Instance<'_>, heading: Option<&Heading>) -> Option<Batch> {
-        let seen = self.landmarks.iter().filter(|it| it.checkpoint.is_some());
-        let seen: Vec<&Landmark> = seen.collect();
+        let seen: Vec<&Landmark> = self
+            .landmarks
+            .iter()
+            .filter(|it| it.checkpoint.is_some())
+            .collect();
         let mut batch = Batch {
             traces: Vec::new(),
             states: vec![0; instance.atoms],
@@ -155,8 +158,9 @@ impl Simulation {
             let draws = if lane < LANES / 3 { 0 } else { 1 + lane % 8 };
             let drawn = (0..draws).filter_map(|_| self.rng.choice(&seen));
             let rarest = drawn.min_by_key(|landmark| landmark.visits);
-            let checkpoint = rarest.and_then(|landmark| landmark.checkpoint.as_ref());
-            let checkpoint = checkpoint.or_else(|| self.rng.choice(&self.origins))?;
+            let checkpoint = rarest
+                .and_then(|landmark| landmark.checkpoint.as_ref())
+                .or_else(|| self.rng.choice(&self.origins))?;
             batch.traces.push(checkpoint.trace.clone());
             for (lanes, truth) in batch.states.iter_mut().zip(&checkpoint.state) {
                 *lanes |= Lanes::from(*truth) << lane;

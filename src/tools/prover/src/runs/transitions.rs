@@ -201,15 +201,18 @@ fn new_values(instance: &mut Instance<'_>, update: &Update) -> Result<Vec<Bit>, 
 fn covered_atoms(instance: &Instance<'_>, update: &Update, arguments: &[usize]) -> Vec<usize> {
     let table = &instance.symbols[update.symbol];
     let columns = &instance.system.vocabulary.symbols[update.symbol].columns;
-    let ranges = columns.iter().enumerate().map(|(place, column)| {
-        let value = arguments.get(place).copied().unwrap_or(0);
-        match column.extent {
-            Extent::Exact => value..value + 1,
-            Extent::UpTo => 0..value + 1,
-            Extent::From => value..table.shape[place],
-        }
-    });
-    let ranges: Vec<Range<usize>> = ranges.collect();
+    let ranges: Vec<Range<usize>> = columns
+        .iter()
+        .enumerate()
+        .map(|(place, column)| {
+            let value = arguments.get(place).copied().unwrap_or(0);
+            match column.extent {
+                Extent::Exact => value..value + 1,
+                Extent::UpTo => 0..value + 1,
+                Extent::From => value..table.shape[place],
+            }
+        })
+        .collect();
     let offsets = rows(ranges.iter().map(Range::len).collect());
     let atoms = offsets.map(|offsets| {
         let row = offsets

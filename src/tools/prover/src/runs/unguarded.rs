@@ -27,8 +27,10 @@ pub(crate) fn failures(source: &Source, system: &System, alarms: &[Alarm]) -> Ve
         goals.iter().all(|goal| search.has_reached(goal))
     });
     let demands = unguarded.invariants.iter().zip(&goals);
-    let unbroken = demands.filter(|(_, goal)| !search.has_reached(goal));
-    let mut unbroken: Vec<&NamedFormula> = unbroken.map(|(it, _)| &it.formula).collect();
+    let mut unbroken: Vec<&NamedFormula> = demands
+        .filter(|(_, goal)| !search.has_reached(goal))
+        .map(|(it, _)| &it.formula)
+        .collect();
     unbroken.dedup_by_key(|it| &it.name);
     let failures = unbroken
         .iter()

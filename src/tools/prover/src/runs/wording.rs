@@ -129,11 +129,11 @@ impl Model<'_> {
             .sorts
             .iter()
             .zip(&instance.sizes)
-            .enumerate();
-        let sorts = sorts.map(|(id, (sort, size))| {
-            let members: Vec<String> = (0..*size).map(|it| self.member(id, it)).collect();
-            format!("{} = {{{}}}", sort.name, members.join(","))
-        });
+            .enumerate()
+            .map(|(id, (sort, size))| {
+                let members: Vec<String> = (0..*size).map(|it| self.member(id, it)).collect();
+                format!("{} = {{{}}}", sort.name, members.join(","))
+            });
         let mut lines = vec![list("sorts", &sorts.collect::<Vec<_>>())];
         for (id, symbol) in system.vocabulary.symbols.iter().enumerate() {
             let rows = instance.symbols[id].rows().filter(|(_, atom)| state[*atom]);
@@ -158,8 +158,10 @@ impl Model<'_> {
                 return None;
             }
             let nodes: Vec<String> = members(*set).map(|it| self.member(NODE, it)).collect();
-            let arguments = parameters.iter().zip(arguments);
-            let arguments = arguments.map(|(sort, it)| self.member(*sort, *it) + ":");
+            let arguments = parameters
+                .iter()
+                .zip(arguments)
+                .map(|(sort, it)| self.member(*sort, *it) + ":");
             Some(format!(
                 "{}{{{}}}",
                 arguments.collect::<String>(),
@@ -189,8 +191,9 @@ impl Model<'_> {
                     .filter(|(_, atom)| before[*atom] != after[*atom])
             };
             // Of a fact with `..`, only the row that was emitted is shown, and not its whole range.
-            let implied = changed().flat_map(|(row, _)| implied_atoms(symbol, table, &row));
-            let implied: Vec<usize> = implied.collect();
+            let implied: Vec<usize> = changed()
+                .flat_map(|(row, _)| implied_atoms(symbol, table, &row))
+                .collect();
             for (row, atom) in changed().filter(|(_, atom)| !implied.contains(atom)) {
                 let text = self.atom(id, &row, ":=");
                 match (symbol.kind, symbol.is_function) {
@@ -206,8 +209,12 @@ impl Model<'_> {
     /// A row of a symbol. For a function, `sign` stands before the result.
     fn atom(&self, symbol: SymbolId, row: &[usize], sign: &str) -> String {
         let symbol = &self.instance.system.vocabulary.symbols[symbol];
-        let values = symbol.columns.iter().zip(row);
-        let mut values: Vec<String> = values.map(|(it, n)| self.member(it.sort, *n)).collect();
+        let mut values: Vec<String> = symbol
+            .columns
+            .iter()
+            .zip(row)
+            .map(|(it, n)| self.member(it.sort, *n))
+            .collect();
         let result = values.pop_if(|_| symbol.is_function);
         let mut text = symbol.name.clone();
         if !values.is_empty() {

@@ -40,8 +40,9 @@ impl<'a> Unrolling<'a> {
 
     /// Extends the runs by an action. Returns one of them, or `None` if the action cannot follow.
     pub(crate) fn extend(&mut self, action: usize) -> Result<Option<Trace>, TooHard> {
-        let moves = self.transitions.of_action[action].clone();
-        let moves = moves.map(|index| (index, &self.transitions.moves[index]));
+        let moves = self.transitions.of_action[action]
+            .clone()
+            .map(|index| (index, &self.transitions.moves[index]));
         self.choices.extend(take_one(
             &mut self.sat,
             self.circuit,

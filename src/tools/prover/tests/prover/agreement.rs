@@ -63,8 +63,9 @@ fn goals(tree: &Tree) -> Vec<(Goal, String, String)> {
 /// Returns the first disagreement.
 fn compare(tree: &Tree, report: &Report, tally: &mut Tally) -> Result<(), String> {
     let sizes = (1..=3).flat_map(|nodes| (1..=3).map(move |terms| Sizes { nodes, terms }));
-    let spaces = sizes.filter_map(|it| Some((it, Space::new(tree, it, STATES_MAX)?)));
-    let spaces: Vec<_> = spaces.collect();
+    let spaces: Vec<_> = sizes
+        .filter_map(|it| Some((it, Space::new(tree, it, STATES_MAX)?)))
+        .collect();
     for (goal, step, formula) in goals(tree) {
         let mut failures = report.failures.iter();
         let failure = failures.find(|it| it.step == step && it.formula == formula);
@@ -157,11 +158,11 @@ fn follows(tree: &Tree, run: &Run, broken: Option<&str>) -> Option<bool> {
     let (_, nodes) = run.sizes[0];
     let (_, terms) = run.sizes[1];
     let space = Space::new(tree, Sizes { nodes, terms }, usize::MAX)?;
-    let steps = run
+    let steps: Vec<_> = run
         .steps
         .iter()
-        .map(|(action, arguments)| (number(action), arguments.as_slice()));
-    let steps: Vec<_> = steps.collect();
+        .map(|(action, arguments)| (number(action), arguments.as_slice()))
+        .collect();
     (space.blank_states() <= CONFIRMING_MAX).then(|| space.has_run(&steps, broken.map(number)))
 }
 

@@ -306,11 +306,13 @@ impl Generator {
                 term.filter(|_| self.rng.bool())
             });
         }
-        let arguments = arguments.into_iter().zip(&symbol.columns);
-        let arguments = arguments.map(|(term, (sort, _))| {
-            term.unwrap_or_else(|| Term::Variable(self.bind(*sort, false)))
-        });
-        let arguments = arguments.collect();
+        let arguments = arguments
+            .into_iter()
+            .zip(&symbol.columns)
+            .map(|(term, (sort, _))| {
+                term.unwrap_or_else(|| Term::Variable(self.bind(*sort, false)))
+            })
+            .collect();
         let target = Application { index, arguments };
         let value = match symbol.shape {
             Shape::Function(sort) => self.term(place, sort).map(Assigned::Term),
@@ -366,8 +368,9 @@ impl Generator {
         let index = self.symbol(|it| it.shape == shape && place.may_read(it.kind))?;
         let Symbol { kind, columns, .. } = self.tree.symbols[index].clone();
         let columns = columns.into_iter().enumerate();
-        let arguments = columns.map(|(column, (sort, _))| self.argument(place, kind, column, sort));
-        let arguments = arguments.collect::<Option<_>>()?;
+        let arguments = columns
+            .map(|(column, (sort, _))| self.argument(place, kind, column, sort))
+            .collect::<Option<_>>()?;
         Some(Application { index, arguments })
     }
 
@@ -482,8 +485,9 @@ impl Generator {
                     Operator::Next,
                 ]);
                 let result = self.application(place, Shape::Function(Sort::Term));
-                let left = result.map(Term::Apply);
-                let left = left.or_else(|| self.term(place, Sort::Term))?;
+                let left = result
+                    .map(Term::Apply)
+                    .or_else(|| self.term(place, Sort::Term))?;
                 let right = self.term(place, Sort::Term)?;
                 let is_trivial = left.to_string() == right.to_string();
                 (!is_trivial).then_some(Formula::Compare(operator, left, right))
@@ -502,8 +506,8 @@ impl Generator {
         let parameters = self.tree.definitions[index].parameters.clone();
         let arguments = parameters
             .iter()
-            .map(|it| self.argument(place, Kind::Local, it.level, it.sort));
-        let arguments = arguments.collect::<Option<_>>()?;
+            .map(|it| self.argument(place, Kind::Local, it.level, it.sort))
+            .collect::<Option<_>>()?;
         Some(Formula::Defined(Application { index, arguments }))
     }
 }

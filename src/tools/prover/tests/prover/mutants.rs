@@ -5,8 +5,8 @@ use std::path::Path;
 
 #[test]
 fn each_seeded_bug_has_exactly_one_place() {
-    let lines = include_str!("mutants.txt").lines();
-    let lines = lines
+    let lines = include_str!("mutants.txt")
+        .lines()
         .filter(|line| !line.is_empty() && !line.starts_with('#'))
         .collect::<Vec<_>>();
     assert!(lines.len() >= 30, "the list is read");

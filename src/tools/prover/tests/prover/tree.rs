@@ -358,8 +358,10 @@ impl Display for Uses {
 
 impl Lemma {
     fn text(&self, index: usize) -> String {
-        let least = self.least.as_ref();
-        let least = least.map(|(it, body)| format!(" least {}. {body}", it.declaration()));
+        let least = self
+            .least
+            .as_ref()
+            .map(|(it, body)| format!(" least {}. {body}", it.declaration()));
         let formula = &self.formula;
         let least = least.unwrap_or_default();
         format!("lemma [l{index}] {formula}{least}{}", self.uses)
@@ -398,8 +400,11 @@ impl Tree {
             let parameters = parameters(&action.parameters);
             let body = block(&action.body);
             lines.push(format!("action a{index}{parameters} {body}"));
-            let lemmas = action.lemmas.iter().enumerate();
-            let lemmas = lemmas.map(|(index, lemma)| lemma.text(index));
+            let lemmas = action
+                .lemmas
+                .iter()
+                .enumerate()
+                .map(|(index, lemma)| lemma.text(index));
             let updates = action.before.iter().map(Statement::to_string);
             lines.push(format!("before a{index} {}", block(lemmas.chain(updates))));
         }

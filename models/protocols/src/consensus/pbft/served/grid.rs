@@ -373,7 +373,7 @@ impl Row {
         let last = u8::from(self.has(ViewChange));
         let mut words =
             format!("until faults end, views end at {last} and only {subject} takes inputs");
-        let exceptions = [
+        let exceptions: Vec<String> = [
             (self.has(Reads), "all answer reads".to_owned()),
             (self.has(Tokens), format!("{helper} answers old requests")),
             (
@@ -384,9 +384,11 @@ impl Row {
                 self.is_patient(),
                 format!("{subject} does not time out the source of a state"),
             ),
-        ];
-        let exceptions = exceptions.into_iter().filter(|(applies, _)| *applies);
-        let exceptions: Vec<String> = exceptions.map(|(_, clause)| clause).collect();
+        ]
+        .into_iter()
+        .filter(|(applies, _)| *applies)
+        .map(|(_, clause)| clause)
+        .collect();
         if !exceptions.is_empty() {
             words = format!("{words}, but {}", exceptions.join(", and "));
         }

@@ -143,12 +143,12 @@ pub(super) fn spares_links(machine: &Variant<Replica>, state: &State<Variant<Rep
 
 /// The sizes of the batches that are not executed, without those that a view had to start with.
 fn sizes_in_flight(durable: &Durable) -> Vec<usize> {
-    let carried = durable
+    let last = durable
         .new_view
         .iter()
-        .flat_map(|it| &it.value.pre_prepares);
-    let carried = carried.map(|(order, _)| order.sequence);
-    let last = carried.fold(durable.service.executed, Sequence::max);
+        .flat_map(|it| &it.value.pre_prepares)
+        .map(|(order, _)| order.sequence)
+        .fold(durable.service.executed, Sequence::max);
     let slots = durable.slots.range(last.next()..);
     let batches = slots.filter_map(|(_, slot)| durable.batches.get(&slot.digest));
     batches.map(|(_, batch)| batch.bytes()).collect()

@@ -147,8 +147,11 @@ fn working_leader(state: &State<'_>, cut: &Cut) -> Option<(NodeId, Term)> {
             return false;
         };
         let members = volatile.members.membership;
-        let connected = members.everyone().iter();
-        let connected: NodeSet = connected.filter(|it| cut.connects(*id, *it)).collect();
+        let connected: NodeSet = members
+            .everyone()
+            .iter()
+            .filter(|it| cut.connects(*id, *it))
+            .collect();
         let mut nodes = state.running().filter(|(it, _)| connected.contains(*it));
         let uses_leases = leader.lease.pending.or(leader.lease.held).is_some();
         members.is_quorum(connected)

@@ -72,12 +72,14 @@ impl HasServer for Timed<Member, Timeouts> {
 
 /// The latest change of the members among these entries, which begin at index 1.
 fn latest_change<'a>(entries: impl Iterator<Item = &'a Entry>) -> Option<CurrentMembership> {
-    let changes = (1..).map(Index).zip(entries);
-    let changes = changes.filter_map(|(index, entry)| match entry.command {
-        Command::Members(membership) => Some(CurrentMembership { index, membership }),
-        Command::NoOp | Command::Apply { .. } => None,
-    });
-    changes.last()
+    (1..)
+        .map(Index)
+        .zip(entries)
+        .filter_map(|(index, entry)| match entry.command {
+            Command::Members(membership) => Some(CurrentMembership { index, membership }),
+            Command::NoOp | Command::Apply { .. } => None,
+        })
+        .last()
 }
 
 pub(super) fn snapshots_match_the_log<M: HasServer, G: HasHistory<M>>(

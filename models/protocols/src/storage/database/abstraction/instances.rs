@@ -284,12 +284,13 @@ fn ended(step: &Step<'_, Database>, key: &Key) -> Vec<Ended> {
     });
     // The sole replica of a key runs a whole transaction in the step of its call.
     let called = step.call.and_then(command_of);
-    let at_once = called.filter(|it| it.operation.key() == key);
-    let at_once = at_once.and_then(|command| {
-        let cell = step.after.durable.table.cells.get(key);
-        let commands = Seq::from_iter([command]);
-        end(before.next, commands, cell.and_then(Cell::version))
-    });
+    let at_once = called
+        .filter(|it| it.operation.key() == key)
+        .and_then(|command| {
+            let cell = step.after.durable.table.cells.get(key);
+            let commands = Seq::from_iter([command]);
+            end(before.next, commands, cell.and_then(Cell::version))
+        });
     earlier.chain(at_once).collect()
 }
 

@@ -122,8 +122,9 @@ fn changing(
         move |snapshot, cut| {
             let able = cut.with_majority(all);
             let running = || snapshot.running().filter(|(node, _)| able.contains(*node));
-            let stages = running().map(|(_, state)| super::stage_on(&state.durable));
-            let stages: BTreeSet<_> = stages.collect();
+            let stages: BTreeSet<_> = running()
+                .map(|(_, state)| super::stage_on(&state.durable))
+                .collect();
             stages.len() == 1
                 && running().all(|(_, state)| {
                     let view = machine.view(&state.durable);

@@ -417,8 +417,11 @@ impl Row {
     }
 
     fn clients(self, deployment: &Deployment, key: &str) -> Vec<Client> {
-        let earlier = deployment.stored.iter().rfind(|it| it.key == key);
-        let earlier = earlier.expect("the key was written");
+        let earlier = deployment
+            .stored
+            .iter()
+            .rfind(|it| it.key == key)
+            .expect("the key was written");
         let new = (self.tombstone() != Some(Tombstone::Called)).then_some("5");
         let mut clients = Vec::new();
         let mut add = |contacts, calls: Vec<Call>| clients.push(Client { contacts, calls });

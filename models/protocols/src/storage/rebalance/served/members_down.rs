@@ -70,8 +70,10 @@ fn world(
         });
     let clients = vec![client(&[1], [write("f", Some("A"), Level::One)])];
     let is_right = move |nodes: &Nodes<'_>| {
-        let down = (0..).map(NodeId).zip(nodes);
-        let down = down.filter_map(|(id, node)| node.up().is_none().then_some(id));
+        let down = (0..)
+            .map(NodeId)
+            .zip(nodes)
+            .filter_map(|(id, node)| node.up().is_none().then_some(id));
         has_fate(nodes, fate(down.collect()))
     };
     // A majority need not have a write at ONE.

@@ -57,8 +57,11 @@ impl fmt::Debug for OneMap {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let mut separator = "";
         for (key, values) in self.values() {
-            let values = values.iter().map(|it| it.as_deref().unwrap_or("nothing"));
-            let values: Vec<String> = values.map(|it| format!("{it:.8}")).collect();
+            let values: Vec<String> = values
+                .iter()
+                .map(|it| it.as_deref().unwrap_or("nothing"))
+                .map(|it| format!("{it:.8}"))
+                .collect();
             write!(f, "{separator}{key:.8} is {}", values.join(" or "))?;
             separator = ", ";
         }
@@ -194,9 +197,10 @@ impl Ghost<Variant<Database>> for OneMap {
             } => (call_id, operation.key()),
             Call::Suspect { .. } => return,
         };
-        let register = self.keys.entry(key.clone());
-        let register = register.or_insert_with(|| Register::new(None));
-        register.begin(*call_id, call);
+        self.keys
+            .entry(key.clone())
+            .or_insert_with(|| Register::new(None))
+            .begin(*call_id, call);
     }
 
     fn on_event(&mut self, _: NodeId, event: &Event) {

@@ -147,10 +147,11 @@ impl<'w> Evaluator<'w> {
         symmetry: &mut Symmetry,
         vectors: &[&StateVector],
     ) -> u64 {
-        let hashes = vectors
+        let hashes: Vec<_> = vectors
             .iter()
-            .map(|it| hash_all(0, &it[..=space.node_count]));
-        let hashes: Vec<_> = hashes.inspect(|hash| self.cores.prefetch(*hash)).collect();
+            .map(|it| hash_all(0, &it[..=space.node_count]))
+            .inspect(|hash| self.cores.prefetch(*hash))
+            .collect();
         let open = self.open;
         for (at, hash) in hashes.into_iter().enumerate() {
             if !space.is_starting(vectors[at]) {

@@ -446,8 +446,7 @@ impl<'w> QuietSuffixes<'w> {
             let in_flight = image[count + 1..]
                 .iter()
                 .map(|it| interner.envelope_content(*it));
-            let arriving = arriving_in_order(interner.world, plan, *failed, running, in_flight);
-            let arriving = arriving
+            let arriving = arriving_in_order(interner.world, plan, *failed, running, in_flight)
                 .into_iter()
                 .filter_map(|it| interner.number_envelope(it));
             let arriving: SmallVec<[u32; 32]> = arriving.collect();

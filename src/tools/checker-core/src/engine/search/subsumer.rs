@@ -66,8 +66,10 @@ impl Subsumer {
             image: Vec::new(),
         };
         let mut core = Vec::new();
-        let keys = vectors.iter().map(|it| batch.push(it, &mut core, self.bug));
-        let keys: Vec<Key> = keys.collect();
+        let keys: Vec<Key> = vectors
+            .iter()
+            .map(|it| batch.push(it, &mut core, self.bug))
+            .collect();
         let standings = self.comparer.offer(&self.antichains, &keys, &mut batch);
         for (vector, standing) in vectors.iter().zip(&standings) {
             if *standing == (Standing::Added { replaces: true }) {

@@ -121,13 +121,17 @@ impl<'w> Interner<'w> {
     // Numbers of content.
 
     fn numbers(&mut self, state: &WorldState) -> StateNumbers {
-        let nodes = state.nodes.iter().enumerate();
-        let nodes = nodes
+        let nodes = state
+            .nodes
+            .iter()
+            .enumerate()
             .map(|(place, node)| self.number_node(place, node))
             .collect();
         let environment = self.number_environment(state.environment.clone());
-        let envelopes = state.network.iter();
-        let envelopes = envelopes.filter_map(|envelope| self.number_envelope(envelope.clone()));
+        let envelopes = state
+            .network
+            .iter()
+            .filter_map(|envelope| self.number_envelope(envelope.clone()));
         StateNumbers {
             nodes,
             environment,
@@ -435,12 +439,16 @@ impl<'w> Interner<'w> {
         let place = self.place(before);
         let me = NodeId(place as u64);
         let after = self.number_node(place, &effect.after);
-        let sent = effect.sent.into_iter();
-        let sent = sent
+        let sent = effect
+            .sent
+            .into_iter()
             .filter_map(|envelope| self.number_envelope(envelope))
             .collect();
-        let timers = effect.timers.into_iter();
-        let timers = timers.map(|timer| self.number_timer(timer)).collect();
+        let timers = effect
+            .timers
+            .into_iter()
+            .map(|timer| self.number_timer(timer))
+            .collect();
         let observation = self.number_observation(me, effect.events, effect.failure);
         Effects {
             after,

@@ -116,11 +116,12 @@ impl Symmetry {
     /// `permutations`, the size of the permutation group, is between 2 and `IMAGES`.
     pub(crate) fn orbits(&mut self, permutations: usize) -> Option<Orbits> {
         (2..=IMAGES).contains(&permutations).then(|| {
-            let classes = [0]
+            let classes: Vec<_> = [0]
                 .into_iter()
                 .chain(self.ends.clone())
-                .zip(self.ends.clone());
-            let classes: Vec<_> = classes.filter(|(start, end)| start < end).collect();
+                .zip(self.ends.clone())
+                .filter(|(start, end)| start < end)
+                .collect();
             self.order = (0..self.members.len()).collect();
             // Treating each class as one tie numbers every permutation. The group then has the same
             // indices as `permutations`, which `learn` relies on.

@@ -143,10 +143,10 @@ impl Space<'_> {
         let known = self.fusion.outcomes.get(reach, input.key());
         known.unwrap_or_else(|| {
             let nodes = self.fusion.reaches[reach as usize].nodes.clone();
-            let steps = (0..)
+            let steps: Vec<(u32, u32)> = (0..)
                 .zip(nodes)
-                .flat_map(|(at, node)| self.steps(node, input).map(move |step| (at, step)));
-            let steps: Vec<(u32, u32)> = steps.collect();
+                .flat_map(|(at, node)| self.steps(node, input).map(move |step| (at, step)))
+                .collect();
             let steps = self.needed_steps(reach, &steps);
             let steps = self.lists.put(&steps);
             self.fusion.outcomes.insert(reach, input.key(), steps)
@@ -177,9 +177,11 @@ impl Space<'_> {
         let after = self.stepped(step).after;
         let (node, input) = self.cause(step);
         let edges = &self.fusion.reaches[reach as usize].edges;
-        let edges = edges[edges.partition_point(|edge| edge.to < at)..].iter();
-        let edges = edges.take_while(|edge| edge.to == at);
-        let last: Vec<u32> = edges.map(|edge| edge.step).collect();
+        let last: Vec<u32> = edges[edges.partition_point(|edge| edge.to < at)..]
+            .iter()
+            .take_while(|edge| edge.to == at)
+            .map(|edge| edge.step)
+            .collect();
         last.into_iter().any(|last| {
             let (before, last_input) = self.cause(last);
             let Some(earlier) = self.step_like(node, input, before) else {

@@ -423,8 +423,12 @@ impl Space<'_> {
     /// The list of the steps of the node at `place` on a set of forged messages.
     fn deceptions(&mut self, node: u32, place: usize, forgeries: u32) -> u32 {
         self.deceptions.get(node, forgeries).unwrap_or_else(|| {
-            let forged = self.forgeries.get(forgeries).forged.iter();
-            let forged = forged.filter(|envelope| self.receiver(**envelope) == place);
+            let forged = self
+                .forgeries
+                .get(forgeries)
+                .forged
+                .iter()
+                .filter(|envelope| self.receiver(**envelope) == place);
             let steps = self.list_steps(node, forged.copied().map(Input::Message).collect());
             self.deceptions.insert(node, forgeries, steps)
         })
@@ -432,10 +436,10 @@ impl Space<'_> {
 
     /// The list of the steps of `node` on `inputs`, without the steps that change nothing.
     fn list_steps(&mut self, node: u32, inputs: Vec<Input>) -> u32 {
-        let steps = inputs
+        let steps: Vec<u32> = inputs
             .into_iter()
-            .flat_map(|input| self.effective_steps(node, input));
-        let steps: Vec<u32> = steps.collect();
+            .flat_map(|input| self.effective_steps(node, input))
+            .collect();
         self.lists.put(&steps)
     }
 

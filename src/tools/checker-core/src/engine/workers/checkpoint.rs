@@ -240,13 +240,15 @@ impl Checkpoint {
         let kept = self.kept()?;
         self.reading(|| {
             let is_prepared = kept.committed != Some(stamp) && kept.prepared == Some(stamp);
-            let manifest = self.manifest(if is_prepared { PREPARED } else { COMMITTED })?;
-            let manifest = manifest.filter(|it| it.stamp == stamp).ok_or_else(|| {
-                io::Error::other(format!(
-                    "it lacks its part of level {}, which another process has kept",
-                    stamp.depth
-                ))
-            })?;
+            let manifest = self
+                .manifest(if is_prepared { PREPARED } else { COMMITTED })?
+                .filter(|it| it.stamp == stamp)
+                .ok_or_else(|| {
+                    io::Error::other(format!(
+                        "it lacks its part of level {}, which another process has kept",
+                        stamp.depth
+                    ))
+                })?;
             if manifest.process != self.process() {
                 return Err(io::Error::other(format!(
                     "it holds the part of process {}",

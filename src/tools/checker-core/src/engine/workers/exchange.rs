@@ -202,8 +202,13 @@ impl Encoder {
             }
             Origin::AfterCut(environment) => {
                 self.part(space, ENVIRONMENT, environment);
-                let after = space.environments.get(environment).cuts.clone();
-                let after = after.unwrap_or_default().into_vec();
+                let after = space
+                    .environments
+                    .get(environment)
+                    .cuts
+                    .clone()
+                    .unwrap_or_default()
+                    .into_vec();
                 for next in &after {
                     self.parts[ENVIRONMENT].insert(*next);
                 }
@@ -289,10 +294,10 @@ impl Decoder {
                 received,
                 forged,
             } => {
-                let received = received
+                let received: Vec<u32> = received
                     .iter()
-                    .map(|envelope| self.ours(ENVELOPE, *envelope));
-                let received: Vec<u32> = received.collect::<Result<_, _>>()?;
+                    .map(|envelope| self.ours(ENVELOPE, *envelope))
+                    .collect::<Result<_, _>>()?;
 
                 let forgeries = space.forgeries(*byzantine as usize, &received);
                 self.put_all(ENVELOPE, forged, &space.forgeries.get(forgeries).forged)?;

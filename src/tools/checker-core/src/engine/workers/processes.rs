@@ -111,8 +111,11 @@ impl Processes {
         let decode = |(process, share): (usize, &Vec<u8>)| {
             postcard::from_bytes(share).map_err(|_| differs(process, "build"))
         };
-        let all = shares.iter().enumerate().map(decode);
-        let all: Vec<Greeting> = all.collect::<Result<_, _>>()?;
+        let all: Vec<Greeting> = shares
+            .iter()
+            .enumerate()
+            .map(decode)
+            .collect::<Result<_, _>>()?;
         let ours = &all[self.hosts.process()];
         for (process, theirs) in all.iter().enumerate() {
             let comparisons = [

@@ -226,8 +226,11 @@ impl Property {
     /// The cuts under which the goal must be reached:
     /// [`World::tolerates_cuts`](crate::world::World::tolerates_cuts).
     pub fn lasting_cuts(&self) -> Vec<Cut> {
-        let cuts = self.cases.iter().filter_map(|case| case.plan.cut.clone());
-        let mut cuts: Vec<Cut> = cuts.collect();
+        let mut cuts: Vec<Cut> = self
+            .cases
+            .iter()
+            .filter_map(|case| case.plan.cut.clone())
+            .collect();
         cuts.dedup(); // A cut has one case for each new call.
         cuts
     }
@@ -305,8 +308,9 @@ impl Plan {
             // All sets of nodes would be too many, so each added node fails with its predecessors.
             let most = self.failures.iter().map(|failed| failed.len()).max();
             let all: Vec<NodeId> = old.union(added).iter().collect();
-            let groups = all.windows(most.unwrap_or(1));
-            let groups = groups.map(|group| group.iter().copied().collect::<NodeSet>());
+            let groups = all
+                .windows(most.unwrap_or(1))
+                .map(|group| group.iter().copied().collect::<NodeSet>());
             self.failures
                 .extend(groups.filter(|group| !group.is_subset(old)));
         }

@@ -50,8 +50,10 @@ fn sources(
     sent: &[Shared<AnyEnvelope>],
 ) -> impl Iterator<Item = (Source, Shared<AnyEnvelope>)> {
     sent.iter().enumerate().map(move |(index, message)| {
-        let earlier = sent[..index].iter().filter(|it| it.to == message.to);
-        let earlier = earlier.count();
+        let earlier = sent[..index]
+            .iter()
+            .filter(|it| it.to == message.to)
+            .count();
         (Source::Sent { place, earlier }, message.clone())
     })
 }

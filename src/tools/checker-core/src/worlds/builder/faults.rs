@@ -215,8 +215,9 @@ impl AnyWorld {
             return Vec::new();
         };
         let _running = Running::new(Code::Forger);
-        let forged = forge(from, seen).into_iter();
-        let forged = forged.map(|(to, message)| AnyEnvelope::sent(from, to, message));
+        let forged = forge(from, seen)
+            .into_iter()
+            .map(|(to, message)| AnyEnvelope::sent(from, to, message));
         // A Byzantine node may also close its connections at any time.
         let notices = self.correct_nodes().iter().filter_map(|to| {
             let notice = self.faults.notice.clone()?;

@@ -157,8 +157,12 @@ impl<W: Contains<M>, M: Machine> AnyOracle for Typed<W, M> {
         explains: bool,
     ) -> Result<Vec<String>, Refusal> {
         const TAKES_STEPS: &str = "a node that takes a step has a machine and is not Byzantine";
-        let machine = world.machine(node).expect(TAKES_STEPS).as_any();
-        let machine: &W = machine.downcast_ref().expect(TAKES_STEPS);
+        let machine: &W = world
+            .machine(node)
+            .expect(TAKES_STEPS)
+            .as_any()
+            .downcast_ref()
+            .expect(TAKES_STEPS);
         let (call, received) = match input {
             NodeInput::Call(call) => (W::call(call.typed()), None),
             NodeInput::Message(envelope) => {

@@ -159,8 +159,9 @@ impl<'a> Playground<'a> {
             .ok_or(PlayError::UnknownAddress)?;
         let code = [Code::Recorded, Code::Correct][world % 2];
         // A property that panics leaves the game usable, since each request names its position.
-        let seat = table.seats[world % 2].lock();
-        let mut seat = seat.unwrap_or_else(PoisonError::into_inner);
+        let mut seat = table.seats[world % 2]
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner);
         if question == "show" {
             // A random run has more calls than its world, so it is played in a copy of its own.
             let recorded = self.recording(table).map(|it| it.run.world.as_str());
@@ -214,8 +215,9 @@ impl<'a> Playground<'a> {
         let source = world.name().to_owned();
         let has_choice = world.expects_violation && world.has_other_machines();
         let recording = has_choice.then(|| self.recording(table)).flatten();
-        let switches = recording.map(|recording| worlds::switches_for(&world, recording));
-        let switches = switches.unwrap_or_default();
+        let switches = recording
+            .map(|recording| worlds::switches_for(&world, recording))
+            .unwrap_or_default();
         let (playground, note) = match code {
             Code::Recorded => {
                 let note =

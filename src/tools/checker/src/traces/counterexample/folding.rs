@@ -86,12 +86,13 @@ fn without_numbers(text: &str) -> String {
         word.strip_prefix('n')
             .is_some_and(|it| it.parse::<u8>().is_ok())
     };
-    let words = text.split(|letter: char| !letter.is_alphanumeric());
-    let words = words.map(|word| {
-        let is_dropped = |letter: char| letter.is_ascii_digit() && !is_node(word);
-        word.replace(is_dropped, "")
-    });
-    words.collect::<Vec<_>>().join(" ")
+    text.split(|letter: char| !letter.is_alphanumeric())
+        .map(|word| {
+            let is_dropped = |letter: char| letter.is_ascii_digit() && !is_node(word);
+            word.replace(is_dropped, "")
+        })
+        .collect::<Vec<_>>()
+        .join(" ")
 }
 
 /// True if the seeded bug makes a difference in this step.
@@ -115,8 +116,9 @@ fn fold(world: &AnyWorld, steps: &[Taken], after: &WorldState, are_repeats: bool
     }
     let mut kinds: Vec<_> = kinds.into_iter().collect();
     kinds.sort_by_key(|(_, times)| Reverse(*times));
-    let named = kinds.iter().take(KINDS_MAX);
-    let mut named: Vec<String> = named
+    let mut named: Vec<String> = kinds
+        .iter()
+        .take(KINDS_MAX)
         .map(|(kind, times)| format!("{times} x {}", kind.trim_end()))
         .collect();
     if kinds.len() > KINDS_MAX {

@@ -37,8 +37,11 @@ pub(super) fn cause(world: &AnyWorld, last: &WorldState) -> Option<String> {
 }
 
 fn of_settings(world: &AnyWorld) -> Option<String> {
-    let changes = world.changed_settings();
-    let changes: Vec<String> = changes.iter().map(ToString::to_string).collect();
+    let changes: Vec<String> = world
+        .changed_settings()
+        .iter()
+        .map(ToString::to_string)
+        .collect();
     let changes = changes.join("; ");
     (!changes.is_empty())
         .then(|| format!("No step is wrong by itself. These settings are changed: {changes}."))

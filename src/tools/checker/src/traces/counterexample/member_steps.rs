@@ -85,8 +85,10 @@ fn shown_steps(cluster: &Counterexample, members: &MemberRun) -> Vec<Step> {
                 .collect();
             parts[0].fold = fold(members, std::mem::take(&mut omitted), &group[0].before);
             // The specification judges the step of the cluster as a whole.
-            let blamed = parts.iter().position(|part| part.correct.is_some());
-            let blamed = blamed.unwrap_or(parts.len() - 1);
+            let blamed = parts
+                .iter()
+                .position(|part| part.correct.is_some())
+                .unwrap_or(parts.len() - 1);
             if let Some(whole) = whole {
                 parts[blamed].refusal.clone_from(&whole.refusal);
                 parts[blamed].actions.clone_from(&whole.actions);

@@ -8,8 +8,8 @@ use quorate_drawing::{Counterexample, Narration, Remark};
 pub(super) fn notation(narrations: &str) -> String {
     let lines = narrations
         .lines()
-        .take_while(|line| !line.starts_with("## "));
-    let lines = lines.filter(|line| !line.starts_with("# "));
+        .take_while(|line| !line.starts_with("## "))
+        .filter(|line| !line.starts_with("# "));
     with_single_spaces(&lines.collect::<Vec<_>>().join(" "))
 }
 

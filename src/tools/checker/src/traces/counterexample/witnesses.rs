@@ -171,11 +171,12 @@ impl Inquiry<'_> {
             return Vec::new();
         }
         let all = self.past.observed.iter().enumerate();
-        let events = all.filter_map(|(place, it)| match &it.observation {
-            Observation::Event(event) => Some((place, it, event)),
-            Observation::Call(..) | Observation::Crash => None,
-        });
-        let events: Vec<_> = events.collect();
+        let events: Vec<_> = all
+            .filter_map(|(place, it)| match &it.observation {
+                Observation::Event(event) => Some((place, it, event)),
+                Observation::Call(..) | Observation::Crash => None,
+            })
+            .collect();
         let mut needed = Vec::new();
         for &(place, observed, event) in &events[events.len().saturating_sub(EVENTS_MAX)..] {
             left_out.insert(place);
@@ -222,21 +223,23 @@ impl Inquiry<'_> {
     /// The fields that the property reads, at the nodes that the violation needs.
     fn fields(&mut self) -> Vec<Witness> {
         let involved = self.involved_nodes();
-        let readings = involved.iter().map(|(place, earlier)| {
-            let mut read = BTreeSet::new();
-            // One change seldom mends a conflict of two long values. But one change does cause a
-            // conflict between equal ones, so the states in which the property holds are tried too.
-            let others = involved.iter().map(|(other, _)| &self.state.nodes[*other]);
-            for start in others.chain([earlier]) {
-                self.add_fields_read(*place, start, &mut read);
-            }
-            let node = *place as u64;
-            let state = self
-                .world
-                .print_node(NodeId(node), &self.state.nodes[*place]);
-            Reading { node, state, read }
-        });
-        let readings: Vec<Reading> = readings.collect();
+        let readings: Vec<Reading> = involved
+            .iter()
+            .map(|(place, earlier)| {
+                let mut read = BTreeSet::new();
+                // One change seldom mends a conflict of two long values. But one change does cause a
+                // conflict between equal ones, so the states in which the property holds are tried too.
+                let others = involved.iter().map(|(other, _)| &self.state.nodes[*other]);
+                for start in others.chain([earlier]) {
+                    self.add_fields_read(*place, start, &mut read);
+                }
+                let node = *place as u64;
+                let state = self
+                    .world
+                    .print_node(NodeId(node), &self.state.nodes[*place]);
+                Reading { node, state, read }
+            })
+            .collect();
         let differing = match readings.as_slice() {
             [one, other] => conflicting_fields(one, other),
             _ => Vec::new(),
@@ -253,8 +256,8 @@ impl Inquiry<'_> {
     fn involved_nodes(&mut self) -> Vec<(usize, AnyNode)> {
         let mut involved = Vec::new();
         for place in 0..self.state.nodes.len() {
-            let states = self.past.nodes.iter().map(|nodes| &nodes[place]);
-            let mut states: Vec<&AnyNode> = states.collect();
+            let mut states: Vec<&AnyNode> =
+                self.past.nodes.iter().map(|nodes| &nodes[place]).collect();
             states.dedup();
             let Some(&first) = states.first() else {
                 // The first state violates the property, so no node has an earlier one.

@@ -202,13 +202,13 @@ fn markdown(text: &str) -> String {
             .then(|| ("".into(), "".into()))
     };
     let text = text.replace("[`crate::", "[`");
-    let events = Parser::new_with_broken_link_callback(&text, Options::ENABLE_TABLES, Some(item));
-    let events = events.filter(|event| {
-        !matches!(
-            event,
-            Event::Start(Tag::Link { .. }) | Event::End(TagEnd::Link)
-        )
-    });
+    let events = Parser::new_with_broken_link_callback(&text, Options::ENABLE_TABLES, Some(item))
+        .filter(|event| {
+            !matches!(
+                event,
+                Event::Start(Tag::Link { .. }) | Event::End(TagEnd::Link)
+            )
+        });
     let mut html = String::new();
     pulldown_cmark::html::push_html(&mut html, events);
     html

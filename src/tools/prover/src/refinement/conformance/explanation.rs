@@ -66,8 +66,10 @@ pub struct Comments {
 pub fn comments(specification: &Specification) -> Result<Comments, SpecificationError> {
     let (source, system) = (&specification.source, specification.system()?);
     let of = |spans: &[Span]| spans.iter().map(|it| source.comment(*it).into()).collect();
-    let init = system.init.iter();
-    let init = init.filter(|it| system.vocabulary.symbols[it.symbol].kind != Kind::Ghost);
+    let init = system
+        .init
+        .iter()
+        .filter(|it| system.vocabulary.symbols[it.symbol].kind != Kind::Ghost);
     Ok(Comments {
         sorts: of(&system.places.sorts),
         symbols: of(&system.places.symbols),

@@ -125,8 +125,9 @@ impl Named<'_> {
     fn lacks<T>(&self, name: &str, sorts: &[SortId], arguments: &[Value]) -> Option<T> {
         self.given.lacking.borrow_mut().get_or_insert_with(|| {
             let evaluator = Evaluator::new(self.system, self, self.given.nodes, Vec::new());
-            let arguments = sorts.iter().zip(arguments);
-            let arguments: Vec<String> = arguments
+            let arguments: Vec<String> = sorts
+                .iter()
+                .zip(arguments)
                 .map(|(sort, it)| evaluator.show(*sort, *it))
                 .collect();
             match arguments.as_slice() {

@@ -52,8 +52,9 @@ impl Estimate {
 
     /// Returns whether any of the results is new.
     fn allow_results(&mut self, id: SymbolId, arguments: &[Value], new: &[Value]) -> bool {
-        let results = self.results[id].entry(arguments.to_vec());
-        let results = results.or_insert_with(|| Rc::new(vec![0]));
+        let results = self.results[id]
+            .entry(arguments.to_vec())
+            .or_insert_with(|| Rc::new(vec![0]));
         let count = results.len();
         for result in new {
             if let Err(place) = results.binary_search(result) {

@@ -130,8 +130,11 @@ impl Run<'_> {
             let symbol = id(name).unwrap();
             let is_function = system.vocabulary.symbols[symbol].is_function;
             for (arguments, result) in table.iter().filter(|(_, it)| is_function || **it != 0) {
-                let values = arguments.iter().chain(is_function.then_some(result));
-                let values = values.copied().collect();
+                let values = arguments
+                    .iter()
+                    .chain(is_function.then_some(result))
+                    .copied()
+                    .collect();
                 judge.give(&Atom { symbol, values })?;
             }
         }

@@ -111,9 +111,9 @@ fn stateright_and_the_simulation_give_the_same_verdicts() {
     for election in BUGS.into_iter().chain([Election::Correct]) {
         let expected = (election != Election::Correct).then_some(REFINES.name);
         let check = holds(world(election));
-        let theirs =
-            check.run_by_stateright("election", &Settings::default(), &mut ignore_progress);
-        let theirs = theirs.unwrap();
+        let theirs = check
+            .run_by_stateright("election", &Settings::default(), &mut ignore_progress)
+            .unwrap();
         assert_eq!(theirs.engine, Engine::Stateright);
         assert_eq!(theirs.refuted, expected, "{election:?}");
         assert_eq!(theirs.mismatch, search(world(election)).mismatch);

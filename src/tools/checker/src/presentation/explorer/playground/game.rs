@@ -114,8 +114,13 @@ impl Game {
     }
 
     fn beginning(&mut self, position: usize) -> Result<Value, PlayError> {
-        let sent = self.position(position)?.state.network.iter();
-        let sent: Value = sent.map(view::message).collect();
+        let sent: Value = self
+            .position(position)?
+            .state
+            .network
+            .iter()
+            .map(view::message)
+            .collect();
         Ok(json!({
             "view": self.view(position)?,
             "sent": sent,
@@ -133,9 +138,13 @@ impl Game {
     ) -> Result<Value, PlayError> {
         self.resume(from)?;
         let is_wanted = |action: &Action| key(action) == wanted;
-        let action = self.run.possible(is_wanted).into_iter().next();
-        let action = action.or_else(|| self.run.forgeries().into_iter().find(is_wanted));
-        let action = action.ok_or(PlayError::Impossible)?;
+        let action = self
+            .run
+            .possible(is_wanted)
+            .into_iter()
+            .next()
+            .or_else(|| self.run.forgeries().into_iter().find(is_wanted))
+            .ok_or(PlayError::Impossible)?;
         let assumed = broken_assumption(self.world(), self.run.state(), &action);
         let outputs = self.run.take(action.clone(), &mut |count| coin % count);
         let position = self.record(from)?;
@@ -144,9 +153,11 @@ impl Game {
         let before = &self.positions[from].state;
         let Position { state, origin } = &self.positions[position];
         let taken = origin.as_ref().filter(|_| position != from);
-        let events = taken.map(|(_, action)| world.events(before, action));
-        let events = events.iter().flatten();
-        let events = events.map(|(_, event)| view::event(world, event));
+        let events = taken
+            .map(|(_, action)| world.events(before, action))
+            .iter()
+            .flatten()
+            .map(|(_, event)| view::event(world, event));
         let (sent, lost) = if world.chosen_network().has_queues() {
             queue_changes(before, &action, state)
         } else {
@@ -157,8 +168,10 @@ impl Game {
             (sent, Vec::new())
         };
         let node = action.node();
-        let timers = outputs.timers.into_iter();
-        let timers = timers.filter_map(|timer| Some(key(&Action::Fire { node: node?, timer })));
+        let timers = outputs
+            .timers
+            .into_iter()
+            .filter_map(|timer| Some(key(&Action::Fire { node: node?, timer })));
         let mut sentence = sentence_in(world, before, &action);
         if let Some(words) = assumed.filter(|_| position == from) {
             sentence = format!("This world assumes that {words}, so it withholds: {sentence}");

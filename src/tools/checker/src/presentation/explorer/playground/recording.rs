@@ -270,11 +270,12 @@ fn schedule(world: &AnyWorld, log: &Log, conditions: &str) -> Vec<Cue> {
 /// The sender and the receiver of each link that a cut blocks.
 fn blocked(world: &AnyWorld, cut: Option<&Cut>) -> Vec<[u64; 2]> {
     let nodes = NodeSet::first(world.len());
-    let links = nodes
+    nodes
         .iter()
-        .flat_map(|from| nodes.iter().map(move |to| (from, to)));
-    let links = links.filter(|(from, to)| cut.is_some_and(|cut| cut.blocks(*from, *to)));
-    links.map(|(from, to)| [from.0, to.0]).collect()
+        .flat_map(|from| nodes.iter().map(move |to| (from, to)))
+        .filter(|(from, to)| cut.is_some_and(|cut| cut.blocks(*from, *to)))
+        .map(|(from, to)| [from.0, to.0])
+        .collect()
 }
 
 impl Cue {

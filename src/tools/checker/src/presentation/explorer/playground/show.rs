@@ -202,9 +202,12 @@ fn take(run: &mut Run, cue: &Cue) -> Result<(Step, bool), String> {
         let effect = world.effect(state, action);
         effect.map(|(node, effect)| Seen::new(world, node, &effect)) == cue.effect
     };
-    let branches = world.branches(state, action.clone());
-    let branches = branches.iter().enumerate().rev();
-    let best = branches.max_by_key(|(_, it)| (is_as_recorded(it), it.outcomes() == outcomes));
+    let best = world
+        .branches(state, action.clone())
+        .iter()
+        .enumerate()
+        .rev()
+        .max_by_key(|(_, it)| (is_as_recorded(it), it.outcomes() == outcomes));
     let (coin, branch) = best.ok_or("the node cannot take this input")?;
     if let Some(words) = broken_assumption(world, state, branch) {
         return Err(format!("this world assumes that {words}"));
