@@ -118,7 +118,7 @@ fi
 if has_row rebuild; then
     measure --shared cargo build -p quorate-models --bin model
     file=src/protocols/src/consensus/raft/election.rs
-    # Every world of Raft calls this function, and `black_box` keeps the optimiser from removing
+    # Every model of Raft calls this function, and `black_box` keeps the optimiser from removing
     # the new lines.
     sed -i '/fn on_election_timeout(.*{$/a\
         let is_changed = core::hint::black_box(true);\

@@ -1,11 +1,11 @@
-//! Measures what refinement adds to the safety search of each protocol's default worlds.
+//! Measures what refinement adds to the safety search of each protocol's default models.
 //!
 //! ```sh
 //! cargo bench --profile dev --bench refinement [PROTOCOL...]
 //! ```
 //!
-//! Each world is searched twice in turn, with all its safety properties: once with refinement, and
-//! once without. The figures are CPU seconds, summed over the worlds of a protocol. The benchmark
+//! Each model is searched twice in turn, with all its safety properties: once with refinement, and
+//! once without. The figures are CPU seconds, summed over the models of a protocol. The benchmark
 //! fails if the two searches count different states.
 
 use std::time::{Duration, Instant};
@@ -32,10 +32,10 @@ fn cpu_time() -> Option<Duration> {
     Some(Duration::from_millis(10 * ticks?))
 }
 
-/// Searches a world for violations of safety. Returns the number of states, and the seconds.
+/// Searches a model for violations of safety. Returns the number of states, and the seconds.
 fn measure(check: &Check, refines: bool) -> (usize, f64) {
-    let world = check.world();
-    let safety = world
+    let model = check.model();
+    let safety = model
         .properties()
         .iter()
         .filter(|it| it.kind == Kind::Always);
@@ -54,7 +54,7 @@ fn measure(check: &Check, refines: bool) -> (usize, f64) {
         ..Options::default()
     };
     let (began, cpu_before) = (Instant::now(), cpu_time());
-    let outcome = search(&world.only(&names), options, &mut ignore_progress);
+    let outcome = search(&model.only(&names), options, &mut ignore_progress);
     assert_eq!(outcome.verdict, Verdict::Exhausted, "{}", check.name());
     let cpu = cpu_time()
         .zip(cpu_before)
@@ -73,9 +73,9 @@ fn main() {
         if !chosen.is_empty() && !chosen.iter().any(|name| name == protocol.name) {
             continue;
         }
-        let mut checks: Vec<&Check> = protocol.worlds.iter().collect();
+        let mut checks: Vec<&Check> = protocol.models.iter().collect();
         checks.retain(|it| {
-            it.depth == Depth::Default && it.world().refined_specification().is_some()
+            it.depth == Depth::Default && it.model().refined_specification().is_some()
         });
         let mut sums = [0.0; 2];
         for check in &checks {
@@ -84,7 +84,7 @@ fn main() {
             sums = [sums[0] + without.1, sums[1] + with.1];
         }
         if !checks.is_empty() {
-            print(&format!("{}, {} worlds", protocol.name, checks.len()), sums);
+            print(&format!("{}, {} models", protocol.name, checks.len()), sums);
         }
         total = [total[0] + sums[0], total[1] + sums[1]];
     }

@@ -1,12 +1,12 @@
 #!/usr/bin/env bash
-# usage: search_cost.sh check PROTOCOL WORLD [OPTION...]
+# usage: search_cost.sh check PROTOCOL MODEL [OPTION...]
 # Prints the CPU time of one process, of two processes with one worker each, and of two threads.
 # The three run at the same time, so that a busy machine slows them alike. The bytes are those of a
 # loopback device of their own. Needs Linux, iproute2, util-linux and GNU time.
 set -euo pipefail
 export LC_NUMERIC=C
 if [[ ${1-} != check ]]; then
-    echo "usage: search_cost.sh check PROTOCOL WORLD [OPTION...]" >&2
+    echo "usage: search_cost.sh check PROTOCOL MODEL [OPTION...]" >&2
     exit 2
 fi
 tree=$(realpath "${BENCH_TREE:-$(dirname "$0")/../..}")
@@ -34,7 +34,7 @@ for pid in "${pids[@]}"; do
     wait "$pid" || { cat "$work"/*.log; exit 1; }
 done
 cd "$work"
-grep -h EXHAUSTED one.log first.log
+grep -h PASS one.log first.log
 awk '{ cpu[FILENAME] = $1 + $2; mb[FILENAME] = $3 / 1024 } END {
     both = cpu["first"] + cpu["second"]
     printf "one process, time: %.1f CPU s\n", cpu["one"]

@@ -26,7 +26,7 @@ EXAMPLES = ROOT / "src/examples"
 DEPENDENCY = re.compile(r"^quorate = \{ workspace.*", re.M)
 COMPILES = re.compile(r"\bcargo (build|install|test)\b")
 # Several pages show these, and nothing on any page changes what they print. So they run once.
-REPEATED = ["cargo tour", "cargo model atlas --out target/atlas", "bracha check bracha"]
+REPEATED = ["cargo tour", "cargo model gallery --out target/gallery", "bracha check bracha"]
 # The time in which a command must end. A slow one may compile all of quorate.
 SECONDS, SLOW_SECONDS = 1200, 3600
 

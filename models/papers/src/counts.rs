@@ -1,4 +1,4 @@
-//! The file `counts.json`: the size of each world, and the length of each seeded bug's trace.
+//! The file `counts.json`: the size of each model, and the length of each seeded bug's trace.
 //!
 //! `BLESS=1 cargo test --test models` writes the file, with one line for each check. Nobody edits
 //! it by hand, but whoever commits a changed line should be able to say why it changed.
@@ -46,7 +46,7 @@ impl Table {
     }
 
     /// The table as it was on the first call. If it cannot be read, this prints a warning and
-    /// returns an empty table, so that worlds can still be checked.
+    /// returns an empty table, so that models can still be checked.
     pub fn stored() -> &'static Self {
         static TABLE: LazyLock<Table> = LazyLock::new(|| {
             Table::read().unwrap_or_else(|error| {
@@ -64,7 +64,7 @@ impl Table {
             None => check,
         };
         Suite {
-            worlds: suite.worlds.into_iter().map(pin).collect(),
+            models: suite.models.into_iter().map(pin).collect(),
             bugs: suite.bugs.into_iter().map(pin).collect(),
             ..suite
         }

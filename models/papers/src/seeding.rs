@@ -1,23 +1,23 @@
 //! The helpers that the seeded bugs of the two stores share.
 
-use quorate_checker::calls::WorldOf;
+use quorate_checker::calls::ModelOf;
 use quorate_checker::check::Check;
-use quorate_checker::property::Promise;
-use quorate_checker::variant::Modification;
+use quorate_checker::property::Property;
+use quorate_checker::variant::Mutation;
 use quorate_machine::Output;
 use quorate_machine::protocol::{Answer, Member, Numbered, Protocol};
 
-/// Expects `bug` to violate `property` in `world`.
+/// Expects `bug` to violate `property` in `model`.
 #[track_caller]
 pub(crate) fn violates<P: Protocol>(
-    property: Promise,
+    property: Property,
     name: &'static str,
-    bug: impl Modification<Member<P>> + Copy,
-    world: fn() -> WorldOf<P>,
+    bug: impl Mutation<Member<P>> + Copy,
+    model: fn() -> ModelOf<P>,
     summary: &'static str,
 ) -> Check {
     Check::violates(property, move || {
-        world().named(name).describe(summary).with_bug(bug)
+        model().named(name).describe(summary).with_bug(bug)
     })
 }
 

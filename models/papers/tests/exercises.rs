@@ -5,11 +5,11 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use quorate_checker::check::{Check, Suite};
-use quorate_checker::tooling::AnyWorld;
+use quorate_checker::tooling::DynModel;
 use quorate_papers_models::exercises::examiner::{self, Finding};
 use quorate_papers_models::exercises::{Attempt, EXERCISES, Paper, Patch, TOUR_BUILD};
 use quorate_papers_models::raft_paper;
-use quorate_papers_models::{cap, epidemics_paper, paxos_paper, pbft_paper};
+use quorate_papers_models::{cap_store, epidemics_paper, paxos_paper, pbft_paper};
 use tempfile::TempDir;
 
 fn read(path: &str) -> String {
@@ -19,7 +19,7 @@ fn read(path: &str) -> String {
 
 fn suite(paper: &Paper) -> Suite {
     match paper.module {
-        "cap" => cap::protocol(),
+        "cap_store" => cap_store::protocol(),
         "epidemics" => epidemics_paper::protocol(),
         "paxos" => paxos_paper::protocol(),
         "pbft" => pbft_paper::protocol(),
@@ -81,17 +81,17 @@ fn finds_the_violation_that_each_solution_names(student: &Student) {
 
 /// A solution is the paper's own text, which the crates of the models have compiled already.
 #[test]
-fn each_solution_passes_the_worlds_of_its_exercise() {
+fn each_solution_passes_the_models_of_its_exercise() {
     let mut passed = Vec::new();
     for exercise in &EXERCISES {
         let suite = suite(exercise.paper);
-        for name in exercise.worlds {
+        for name in exercise.models {
             if passed.contains(&(suite.name, name, exercise.keeps_obsolete)) {
                 continue;
             }
-            let world = examiner::world(&suite, name, exercise.keeps_obsolete);
+            let model = examiner::model(&suite, name, exercise.keeps_obsolete);
             let finding =
-                examiner::examine(&world, exercise.violates).expect("the world can be searched");
+                examiner::examine(&model, exercise.violates).expect("the model can be searched");
             assert_eq!(finding, Finding::Holds, "{}/{name}", suite.name);
             passed.push((suite.name, name, exercise.keeps_obsolete));
         }
@@ -139,10 +139,10 @@ fn a_patch_must_fit_at_exactly_one_place() {
 fn each_promise_in_a_question_is_a_property_of_the_model() {
     for exercise in &EXERCISES {
         let suite = suite(exercise.paper);
-        let worlds: Vec<_> = suite.worlds.iter().map(Check::world).collect();
+        let models: Vec<_> = suite.models.iter().map(Check::model).collect();
         for promise in exercise.paper.promises {
             let name = promise.split(':').next();
-            let mut properties = worlds.iter().flat_map(AnyWorld::properties);
+            let mut properties = models.iter().flat_map(DynModel::properties);
             let exists = properties.any(|it| Some(it.name) == name);
             assert!(exists, "{} has no property {name:?}", suite.name);
         }

@@ -1,14 +1,14 @@
-//! The models of the full protocols: their worlds, properties and seeded bugs.
+//! The models of the full protocols: their models, properties and seeded bugs.
 //!
 //! The modules follow those of `quorate-protocols`, and each protocol has a folder of its own.
-//! [`storage::register`] is the simplest. [`registry`] lists these protocols together with the
+//! [`storage::quorum_register`] is the simplest. [`registry`] lists these protocols together with the
 //! one-file protocols of `quorate-papers-models`. The function `protocol()` of a folder returns its
 //! checks without their [counts](quorate_papers_models::counts), which the registry adds.
 //!
 //! List the seeded bugs of one protocol:
 //!
 //! ```
-//! for check in quorate_models::storage::register::protocol().bugs {
+//! for check in quorate_models::storage::quorum_register::protocol().bugs {
 //!     println!("{}: {}", check.name(), check.summary());
 //! }
 //! ```
@@ -31,24 +31,24 @@ use quorate_checker::tooling::export::{self, ExportError};
 pub use quorate_papers_models::ROOT;
 use quorate_papers_models::counts::Table;
 use quorate_papers_models::{
-    cap, epidemics_paper, matrix, paxos_paper, pbft_paper, raft_paper, store,
+    cap_store, epidemics_paper, matrix, paxos_paper, pbft_paper, raft_paper, strong_store,
 };
 use quorate_prover::cli::BuiltIn;
 use quorate_simulation::Simulated;
 use quorate_specs as specs;
 
-use clients::{backoff, batch, cache, service};
+use clients::{backoff, batch, cache, retries};
 use commit::{paxos_commit, two_phase_commit};
 use consensus::{pbft, raft, vsr};
-use membership::{detector, lease, singleton, split_brain, swim};
-use storage::{causal, database, gossip, rebalance, register, sync};
+use membership::{failure_detector, lease, singleton, split_brain, swim};
+use storage::{causal, database, gossip, rebalance, quorum_register, merkle_sync};
 use values::{clock, merkle};
 
-/// The number of states in which a test audits the reductions of a world, unless `DEEP` is set.
+/// The number of states in which a test audits the reductions of a model, unless `DEEP` is set.
 pub const AUDITED_STATES: usize = 20_000;
 
 /// The value of `SAMPLE_ONE_IN`, or 1. The slow tests that compare the checker with simpler
-/// searches then take only one in so many of their random worlds, or of the worlds of the registry.
+/// searches then take only one in so many of their random models, or of the models of the registry.
 pub fn sample_one_in() -> u16 {
     std::env::var("SAMPLE_ONE_IN")
         .ok()
@@ -57,14 +57,14 @@ pub fn sample_one_in() -> u16 {
         .max(1)
 }
 
-/// Writes the atlas into `out`: a site that shows the protocols in `registry`, their stored
+/// Writes the gallery into `out`: a site that shows the protocols in `registry`, their stored
 /// counterexamples, and the comparison of split-brain resolvers.
 ///
 /// # Errors
 ///
 /// Fails if the checkout in which this crate was built no longer exists, if a file cannot be
 /// written, or if the [`renderer`] fails.
-pub fn atlas(registry: &[Suite], out: &Path) -> Result<(), ExportError> {
+pub fn gallery(registry: &[Suite], out: &Path) -> Result<(), ExportError> {
     let traces = Path::new(ROOT).join("tests/traces");
     // Without this check, every counterexample would be searched again, and the renderer would then
     // fail for lack of the sources.
@@ -78,27 +78,27 @@ pub fn atlas(registry: &[Suite], out: &Path) -> Result<(), ExportError> {
     export::render(renderer().arg(out).arg(ROOT))
 }
 
-/// The command that builds and runs `quorate-atlas`. It is a separate program, so that no other
+/// The command that builds and runs `quorate-gallery`. It is a separate program, so that no other
 /// command waits for a template library to compile.
 pub fn renderer() -> Command {
     let mut cargo = Command::new(env!("CARGO"));
-    cargo.args(["run", "--features", "atlas", "--manifest-path"]);
+    cargo.args(["run", "--features", "gallery", "--manifest-path"]);
     cargo.args([&format!("{ROOT}/src/tools/drawing/Cargo.toml"), "--"]);
     cargo
 }
 
-/// Every protocol with its worlds, seeded bugs and pinned counts, in the order in which the
+/// Every protocol with its models, seeded bugs and pinned counts, in the order in which the
 /// protocols are best read.
 pub fn registry() -> Vec<Suite> {
     let suites = unpinned_registry().into_iter();
     suites.map(|suite| Table::stored().pin(suite)).collect()
 }
 
-/// The [`registry`] without its counts. To pin a check builds its world, so a program that needs
-/// only one world starts sooner with this list.
+/// The [`registry`] without its counts. To pin a check builds its model, so a program that needs
+/// only one model starts sooner with this list.
 pub fn unpinned_registry() -> Vec<Suite> {
     vec![
-        register::protocol(),
+        quorum_register::protocol(),
         paxos_paper::protocol(),
         raft_paper::protocol(),
         raft::protocol(),
@@ -109,28 +109,28 @@ pub fn unpinned_registry() -> Vec<Suite> {
         database::protocol(),
         rebalance::protocol(),
         paxos_commit::protocol(),
-        cap::protocol(),
-        store::protocol(),
+        cap_store::protocol(),
+        strong_store::protocol(),
         clock::protocol(),
         causal::protocol(),
         epidemics_paper::protocol(),
         gossip::protocol(),
         merkle::protocol(),
-        sync::protocol(),
-        detector::protocol(),
+        merkle_sync::protocol(),
+        failure_detector::protocol(),
         swim::protocol(),
         split_brain::protocol(),
         lease::protocol(),
         singleton::protocol(),
         membership::membership::protocol(),
-        service::protocol(),
+        retries::protocol(),
         batch::protocol(),
         cache::protocol(),
         backoff::protocol(),
     ]
 }
 
-/// Every specification, with the protocols whose worlds refine it, in the order in which the
+/// Every specification, with the protocols whose models refine it, in the order in which the
 /// specifications are best read.
 pub fn specifications() -> Vec<BuiltIn> {
     let of = |specification, protocols| BuiltIn {
@@ -138,8 +138,8 @@ pub fn specifications() -> Vec<BuiltIn> {
         protocols,
     };
     vec![
-        of(&specs::REGISTER, &["register", "cap"]),
-        of(&specs::TWO_PHASE_COMMIT, &["commit"]),
+        of(&specs::QUORUM_REGISTER, &["quorum_register", "cap_store"]),
+        of(&specs::TWO_PHASE_COMMIT, &["two_phase_commit"]),
         of(&specs::PAXOS, &["paxos_paper"]),
         of(&specs::PAXOS_COMMIT, &["paxos_commit"]),
         of(&specs::QUORUMS, &["database", "rebalance"]),
@@ -149,17 +149,17 @@ pub fn specifications() -> Vec<BuiltIn> {
         of(&specs::RAFT_MEMBERS, &["raft"]),
         of(&specs::RAFT_READS, &["raft"]),
         of(&specs::VSR, &["vsr"]),
-        of(&specs::STORE, &["store"]),
+        of(&specs::STRONG_STORE, &["strong_store"]),
         of(&specs::LAMPORT, &["clock"]),
         of(&specs::VECTOR_CLOCK, &["clock"]),
         of(&specs::CAUSAL, &["causal"]),
-        of(&specs::EPIDEMICS, &["epidemics_paper", "sync"]),
+        of(&specs::EPIDEMICS, &["epidemics_paper", "merkle_sync"]),
         of(&specs::GOSSIP, &["gossip"]),
         of(&specs::MERKLE, &["merkle"]),
         of(&specs::PBFT, &["pbft_paper", "pbft"]),
         of(&specs::PBFT_READS, &["pbft"]),
         of(&specs::PBFT_REPLIES, &["pbft"]),
-        of(&specs::SERVICE, &["service"]),
+        of(&specs::RETRIES, &["retries"]),
         of(&specs::BATCH, &["batch"]),
         of(&specs::CACHE, &["cache"]),
         of(&specs::SWIM, &["swim"]),
@@ -171,7 +171,7 @@ pub fn specifications() -> Vec<BuiltIn> {
 /// Every protocol that can be [simulated](quorate_simulation).
 pub fn simulations() -> [&'static dyn Simulated; 12] {
     [
-        &register::SimulatedRegister,
+        &quorum_register::SimulatedRegister,
         &raft::SimulatedRaft,
         &pbft::SimulatedPbft,
         &rebalance::SimulatedDatabase,

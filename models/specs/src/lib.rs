@@ -76,19 +76,19 @@ pub static RAFT_MEMBERS: Specification = embed!("raft-members");
 pub static RAFT_READS: Specification = embed!("raft-reads");
 
 /// A register on quorums, with the proof that it is linearizable.
-pub static REGISTER: Specification = embed!("register");
+pub static QUORUM_REGISTER: Specification = embed!("quorum-register");
 
 /// A change of the ring, and the proof that it loses nothing.
 pub static RING_CHANGE: Specification = embed!("ring-change");
 
 /// Sessions, with the proof that they execute each request at most once.
-pub static SERVICE: Specification = embed!("service");
+pub static RETRIES: Specification = embed!("retries");
 
 /// Split-brain prevention among fixed members, with the proof that at most one side is active.
 pub static SPLIT_BRAIN: Specification = embed!("split-brain");
 
 /// Paxos for one key, under a leader.
-pub static STORE: Specification = embed!("store");
+pub static STRONG_STORE: Specification = embed!("strong-store");
 
 /// The beliefs of SWIM's members, with the proof that old news never overrides newer news.
 pub static SWIM: Specification = embed!("swim");

@@ -20,7 +20,7 @@ MAJORITY = len(NAMES) // 2 + 1
 # A ballot is a pair of a round and its proposer's name. This one is lower than all others.
 NO_BALLOT = (0, "")
 
-# Only a promise uses `accepted`: it reports the ballot and the value that were accepted last.
+# Only a property uses `accepted`: it reports the ballot and the value that were accepted last.
 Message = namedtuple(
     "Message", "kind sender receiver ballot value accepted", defaults=[None, None, None]
 )

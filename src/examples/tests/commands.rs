@@ -140,7 +140,7 @@ fn a_property_that_holds_has_no_trace() {
 }
 
 #[test]
-fn a_world_without_clients_cannot_be_simulated_as_a_cluster() {
+fn a_model_without_clients_cannot_be_simulated_as_a_cluster() {
     let bracha = Shell::new(BRACHA);
     bracha.expect("simulate-cluster", 2, "add some with `.client([..])`");
 }
@@ -148,8 +148,8 @@ fn a_world_without_clients_cannot_be_simulated_as_a_cluster() {
 #[test]
 fn ben_or_agrees_whatever_the_coins_show() {
     let ben_or = Shell::new(BEN_OR);
-    ben_or.expect("check unanimous", 0, "EXHAUSTED");
-    ben_or.expect("check crash", 0, "EXHAUSTED");
+    ben_or.expect("check unanimous", 0, "PASS");
+    ben_or.expect("check crash", 0, "PASS");
 }
 
 #[test]
@@ -227,7 +227,7 @@ fn the_chain_serves_and_keeps_its_value_when_all_members_are_killed() {
 }
 
 #[test]
-fn the_other_worlds_of_zyzzyva_are_exhausted() {
+fn the_other_models_of_zyzzyva_are_exhausted() {
     let zyzzyva = Shell::new(ZYZZYVA);
     zyzzyva.expect("check first-view", 0, "3,901 states");
     zyzzyva.expect("check zyzzyva", 0, "743 states");

@@ -1,4 +1,4 @@
-//! The world of a user's own state machine finds the mistakes in that state machine.
+//! The model of a user's own state machine finds the mistakes in that state machine.
 
 use quorate::checker::{check::Settings, engine::ignore_progress, obsolete_messages};
 use quorate::prelude::*;
@@ -38,26 +38,26 @@ impl StateMachine for Text {
 
 #[test]
 fn each_property_is_violated_by_some_mistake() {
-    let world = |terms, calls: &[Command]| replicated::<Text>("text", terms).client(calls.to_vec());
+    let model = |terms, calls: &[Command]| replicated::<Text>("text", terms).client(calls.to_vec());
     let a = || Append("a".into());
     let run = |check: Check| check.run("text", &Settings::default(), &mut ignore_progress);
-    for (world, property) in [
-        (world(2, &[a(), Get]), None),
-        (world(1, &[a(), Clear, Get]), Some(LINEARIZABLE.name)),
-        (world(1, &[Get]), Some(TRANSFERS)),
+    for (model, property) in [
+        (model(2, &[a(), Get]), None),
+        (model(1, &[a(), Clear, Get]), Some(LINEARIZABLE.name)),
+        (model(1, &[Get]), Some(TRANSFERS)),
     ] {
-        let world = quorate::checker::tooling::AnyWorld::from(world);
-        let report = run(Check::holds(move || world.clone()));
+        let model = quorate::checker::tooling::DynModel::from(model);
+        let report = run(Check::holds(move || model.clone()));
         assert_eq!(report.unwrap().refuted, property);
     }
     // A field that a snapshot loses breaks one of the checker's rules for machines, which ends the
-    // check before the property is evaluated. Those rules are not tested in the world of a seeded
-    // bug, so in such a world the property finds the mistake.
-    let error = run(Check::holds(move || world(1, &[Mark]))).unwrap_err();
+    // check before the property is evaluated. Those rules are not tested in the model of a seeded
+    // bug, so in such a model the property finds the mistake.
+    let error = run(Check::holds(move || model(1, &[Mark]))).unwrap_err();
     assert!(error.to_string().contains("is_marked"), "{error}");
-    let seeded = run(Check::violates(RESTORES, move || world(1, &[Mark])));
+    let seeded = run(Check::violates(RESTORES, move || model(1, &[Mark])));
     assert_eq!(seeded.unwrap().refuted, Some(RESTORES));
-    obsolete_messages::check_soundness(|| world(1, &[a()]).crashes(0..3, 1)).unwrap();
+    obsolete_messages::check_soundness(|| model(1, &[a()]).crashes(0..3, 1)).unwrap();
 }
 
 state! {
@@ -88,10 +88,10 @@ impl StateMachine for Stack {
 /// The stack may be empty when a `Pop` is taken as a read, and full when that read is answered.
 #[test]
 fn a_command_may_be_a_read_in_some_states_only() {
-    let world = || {
-        let world = replicated::<Stack>("stack", 1).client([Move::Push]);
-        world.client([Move::Pop, Move::Pop])
+    let model = || {
+        let model = replicated::<Stack>("stack", 1).client([Move::Push]);
+        model.client([Move::Pop, Move::Pop])
     };
-    let report = Check::holds(world).run("stack", &Settings::default(), &mut ignore_progress);
+    let report = Check::holds(model).run("stack", &Settings::default(), &mut ignore_progress);
     assert_eq!(report.unwrap().refuted, None);
 }

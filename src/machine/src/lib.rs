@@ -23,7 +23,7 @@
 //! The checker's network may lose any message at any time, so each such crash is equivalent to an
 //! execution in which the node crashes between two steps. For the same reason, the adapter may
 //! group many steps into one flush. The argument assumes a disk that keeps the writes that it has
-//! acknowledged. In a world (a finite model) whose disks lose such writes, the checker refutes the
+//! acknowledged. In a model (a finite model) whose disks lose such writes, the checker refutes the
 //! properties that depend on them.
 //!
 //! # Time and randomness
@@ -228,7 +228,7 @@ pub trait Machine: Clone + Debug + Eq + Hash + Send + Sync + 'static {
     fn delay(&self, timer: &Self::Timer) -> Range<Duration>;
 
     /// Returns true if `state` satisfies the node's local invariant, as every reachable state must.
-    /// The default accepts every state. Worlds and simulations check the invariant after every
+    /// The default accepts every state. Models and simulations check the invariant after every
     /// step.
     ///
     /// A deployed node checks it when it boots, and before it persists a batch of steps. It spends
@@ -271,7 +271,7 @@ pub trait Machine: Clone + Debug + Eq + Hash + Send + Sync + 'static {
     /// The call that `event` answers, if it answers one, and whether that call has taken effect.
     /// The reply itself stays in the event.
     ///
-    /// The clients of worlds, of simulations and of a deployed node all learn the end of a call
+    /// The clients of models, of simulations and of a deployed node all learn the end of a call
     /// from this method. The reply, or the reason for a refusal, is for each of them to translate.
     fn answered(event: &Self::Event) -> Option<(CallId, protocol::Answer<()>)> {
         let _ = event;

@@ -31,12 +31,12 @@
 //!   §1.5 the one backing up the other, and §2 death certificates.
 //! - **Guarantees.** Once updates and faults end, *all sites converge* and *rumors die out*. At the
 //!   site of a client, *an update stays until another replaces it*, and *a replaced value never
-//!   returns*. Even *connected sites converge while a cut lasts*.
+//!   returns*. Even *connected sites converge while a partition lasts*.
 //! - **Assumes.** The sites are fixed and not Byzantine, and their disks keep what they have
 //!   acknowledged. The whole database fits in a message, which on plain UDP has at most 65,000
 //!   bytes. Messages may be lost, repeated or late.
 //! - **Leaves out.** Checksums and lists of recent updates (§1.3), the discarding of old death
-//!   certificates (§2), and spatial distributions (§3). The served protocol,
+//!   certificates (§2), and spatial distributions (§3). The full protocol,
 //!   `src/protocols/src/storage/gossip.rs`, exchanges digests, and frees its death certificates.
 
 use alloc::collections::BTreeSet;

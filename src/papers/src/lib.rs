@@ -3,19 +3,19 @@
 //!
 //! These are the middle one of three layers. Above them are their specifications, whose `safety`
 //! lines are proved for any size. All other guarantees are only checked, and the available mode of
-//! the CAP store has no specification. Below them are the served protocols of `quorate-protocols`,
+//! the CAP store has no specification. Below them are the full protocols of `quorate-protocols`,
 //! with every extension.
 //!
-//! A file here has no options and no extensions, but it is no sketch: it is checked like the served
+//! A file here has no options and no extensions, but it is no sketch: it is checked like the full
 //! protocol, and it runs over UDP.
 
 #![no_std]
 
 extern crate alloc;
 
-pub mod cap;
+pub mod cap_store;
 pub mod epidemics;
 pub mod paxos;
 pub mod pbft;
 pub mod raft;
-pub mod store;
+pub mod strong_store;

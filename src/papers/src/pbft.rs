@@ -42,8 +42,8 @@
 //! # Three layers
 //!
 //! The specification, `models/specs/pbft.spec`, is proved to keep *Agreement*
-//! for any size. The other guarantees are only checked. Both this file and the served protocol,
-//! `src/protocols/src/consensus/pbft.rs`, are checked to refine the specification. The served
+//! for any size. The other guarantees are only checked. Both this file and the full protocol,
+//! `src/protocols/src/consensus/pbft.rs`, are checked to refine the specification. The full
 //! protocol adds checkpoints, state transfer, batches and a key-value store.
 //!
 //! # The paper's notation

@@ -25,7 +25,7 @@
 //! 1. `models/specs/raft.spec` is the specification. It is proved, for any size,
 //!    that all servers apply the same log. Linearizability and progress are only checked.
 //! 2. This file is the paper's algorithm, checked to refine that specification.
-//! 3. `src/protocols/src/consensus/raft.rs` is the served Raft, with every extension. It is checked
+//! 3. `src/protocols/src/consensus/raft.rs` is the full Raft, with every extension. It is checked
 //!    to refine the same specification.
 //!
 //! **Source.** Ongaro and Ousterhout, *In Search of an Understandable Consensus Algorithm*,

@@ -3,4 +3,4 @@
 pub mod backoff;
 pub mod batch;
 pub mod cache;
-pub mod service;
+pub mod retries;

@@ -69,7 +69,7 @@
 //! [`detector`] is a simpler failure detector than SWIM, and is not part of this machine.
 
 pub mod client;
-pub mod detector;
+pub mod failure_detector;
 pub mod lease;
 pub mod singleton;
 pub mod split_brain;

@@ -5,5 +5,5 @@ pub mod database;
 pub mod expired;
 pub mod gossip;
 pub mod rebalance;
-pub mod register;
-pub mod sync;
+pub mod quorum_register;
+pub mod merkle_sync;

@@ -1,7 +1,7 @@
 //! Derives the commands `simulate-cluster` and `nemesis` from a user's model.
 
-use quorate_checker::calls::{AnsweringWorld, Answers};
-use quorate_checker::value::AnyValue;
+use quorate_checker::calls::{AnsweringModel, Answers};
+use quorate_checker::value::DynValue;
 use quorate_protocols::consensus::raft::StateMachine;
 use quorate_server::Failure;
 use quorate_server::raft::Settings;
@@ -11,7 +11,7 @@ use quorate_udp::CallError;
 
 /// Each client of the model repeats its script, and the replies must fit the model's
 /// `linearizable`, if it has one.
-pub(crate) fn workload<M: Answers>(model: &AnsweringWorld<M>) -> Workload<M::Request> {
+pub(crate) fn workload<M: Answers>(model: &AnsweringModel<M>) -> Workload<M::Request> {
     let mut workload = Workload::default();
     for (contacts, calls) in model.clients() {
         workload = workload.script(contacts, calls.iter().map(|call| call.1.clone()).collect());
@@ -22,7 +22,7 @@ pub(crate) fn workload<M: Answers>(model: &AnsweringWorld<M>) -> Workload<M::Req
     workload.checked_by(move |history, limits| {
         let replies: Vec<_> = history
             .iter()
-            .map(|operation| operation.reply.cloned().map(AnyValue::new))
+            .map(|operation| operation.reply.cloned().map(DynValue::new))
             .collect();
         let operations: Vec<_> = history
             .iter()
@@ -31,7 +31,7 @@ pub(crate) fn workload<M: Answers>(model: &AnsweringWorld<M>) -> Workload<M::Req
             .collect();
         check(
             &operations,
-            |reply| AnyValue::new(reply_text(&reply)),
+            |reply| DynValue::new(reply_text(&reply)),
             limits,
         )
     })

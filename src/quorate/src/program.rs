@@ -2,10 +2,10 @@
 
 use std::process::ExitCode;
 
-use quorate_checker::calls::WorldOf;
+use quorate_checker::calls::ModelOf;
 use quorate_checker::check::{Check, Suite};
 use quorate_checker::cli;
-use quorate_checker::tooling::AnyWorld;
+use quorate_checker::tooling::DynModel;
 use quorate_machine::protocol::Protocol;
 #[cfg(feature = "proofs")]
 use quorate_prover::Specification;
@@ -19,7 +19,7 @@ use {
 };
 #[cfg(feature = "protocols")]
 use {
-    crate::state_machine::Replica, quorate_checker::calls::AnsweringWorld,
+    crate::state_machine::Replica, quorate_checker::calls::AnsweringModel,
     quorate_protocols::consensus::raft::StateMachine,
 };
 
@@ -37,7 +37,7 @@ pub const DEPLOY_COMMANDS: &[&str] = &[
 
 /// Provides the whole `main` function of a protocol's program.
 pub trait Main: Sized {
-    /// Parses the command line and runs the command. The default command model-checks this world.
+    /// Parses the command line and runs the command. The default command model-checks this model.
     ///
     /// With the feature `deploy`, [further commands](DEPLOY_COMMANDS) run the model's protocol on a
     /// cluster with at least as many members as the model has nodes. Without the feature, those
@@ -55,7 +55,7 @@ pub trait Main: Sized {
         self.main_with([])
     }
 
-    /// Like [`Self::main`], but `others` adds further worlds and seeded bugs to check.
+    /// Like [`Self::main`], but `others` adds further models and seeded bugs to check.
     fn main_with(self, others: impl IntoIterator<Item = Check>) -> ExitCode;
 
     /// Like [`Self::main_with`], but `specifications` are those that the command `prove` proves if
@@ -70,9 +70,9 @@ pub trait Main: Sized {
     }
 }
 
-impl<P: Protocol> Main for WorldOf<P> {
+impl<P: Protocol> Main for ModelOf<P> {
     fn main_with(self, others: impl IntoIterator<Item = Check>) -> ExitCode {
-        let original = std::sync::Arc::new(AnyWorld::clone(&self));
+        let original = std::sync::Arc::new(DynModel::clone(&self));
         let others = others
             .into_iter()
             .map(|other| other.compared_with(&original));
@@ -100,7 +100,7 @@ impl<P: Protocol> Main for WorldOf<P> {
 
 /// The program serves the state machine as `quorate` serves `raft`, with the same commands.
 #[cfg(feature = "protocols")]
-impl<S: StateMachine> Main for AnsweringWorld<Replica<S>> {
+impl<S: StateMachine> Main for AnsweringModel<Replica<S>> {
     fn main_with(self, others: impl IntoIterator<Item = Check>) -> ExitCode {
         #[cfg(feature = "deploy")]
         return main(|| {
@@ -175,7 +175,7 @@ fn parser(suites: &[Suite]) -> clap::Command {
 /// `simulation` get the model's name, and the latter also its number of nodes.
 #[cfg(feature = "deploy")]
 fn deploy<M: Answers>(
-    model: AnsweringWorld<M>,
+    model: AnsweringModel<M>,
     others: impl IntoIterator<Item = Check>,
     service: impl FnOnce(&str) -> Service,
     simulation: impl FnOnce(&str, usize, Workload<M::Request>) -> Simulation,
@@ -206,7 +206,7 @@ fn deploy<M: Answers>(
 
 /// Runs the checker's command line, and answers each of [`DEPLOY_COMMANDS`] with advice.
 #[cfg(not(feature = "deploy"))]
-fn check(world: AnyWorld, others: impl IntoIterator<Item = Check>) -> ExitCode {
+fn check(model: DynModel, others: impl IntoIterator<Item = Check>) -> ExitCode {
     /// The exit status for bad usage.
     const INVALID: u8 = 2;
 
@@ -219,7 +219,7 @@ fn check(world: AnyWorld, others: impl IntoIterator<Item = Check>) -> ExitCode {
         );
         return ExitCode::from(INVALID);
     }
-    let suites = [Suite::new(world, others)];
+    let suites = [Suite::new(model, others)];
     let parser = parser(&suites).after_help(format!(
         "With the cargo feature `deploy` of quorate, there are also the commands {}.",
         DEPLOY_COMMANDS.join(", ")

@@ -1,14 +1,14 @@
-//! Builds a *world*, a finite model for the model checker, of a state machine that Raft replicates.
+//! Builds a *model*, a finite model for the model checker, of a state machine that Raft replicates.
 
 use std::ops::Range;
 use std::time::Duration;
 
-use quorate_checker::calls::{AnsweringWorld, Answers};
+use quorate_checker::calls::{AnsweringModel, Answers};
 use quorate_checker::prefix::{N0, N1, PrefixStep, deliver, fire, pattern};
 use quorate_checker::scope::of_nodes;
 use quorate_checker::state::NodeState;
 use quorate_checker::variant::Variant;
-use quorate_checker::world::World;
+use quorate_checker::model::ClusterModel;
 use quorate_machine::protocol::{Answer, Numbered};
 use quorate_machine::{CallId, Input, Machine, NodeId, NodeSet, Outbox, Output, State, handle};
 use quorate_protocols::consensus::raft::obsolete::{Rules, View};
@@ -20,13 +20,13 @@ use quorate_protocols::consensus::raft::{
 /// The name of the property that every state which a member reaches survives encoding and decoding
 /// unchanged. A field that the encoding skips would violate this property.
 pub const RESTORES: &str = "a snapshot restores the state";
-/// The name of the property that shows that the world exercises snapshots: in some reachable state,
+/// The name of the property that shows that the model exercises snapshots: in some reachable state,
 /// a snapshot that contains a command is on its way to a member that will install it.
 pub const TRANSFERS: &str = "a member catches up by a snapshot";
 
-/// A node of a [`replicated`] world: Raft with the state machine `S`, whose calls are the commands
+/// A node of a [`replicated`] model: Raft with the state machine `S`, whose calls are the commands
 /// of `S`. It takes a snapshot every two entries. Forwarding, pre-votes, quorum checks and
-/// pipelining are left to the worlds of Raft itself, because they multiply the number of states.
+/// pipelining are left to the models of Raft itself, because they multiply the number of states.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Replica<S: StateMachine>(Raft<Whole<S>>);
 
@@ -107,7 +107,7 @@ impl<S: StateMachine> Machine for Replica<S> {
 
     fn on_call(&self, state: &mut State<Self>, call: Self::Call, out: &mut Outbox<Self>) {
         let Numbered(call_id, command) = call;
-        // The world has only the latest version.
+        // The model has only the latest version.
         let command = Encoded::new_in(S::VERSION, &command)
             .unwrap_or_else(|error| panic!("a deployment would refuse this command: {error}"));
         let is_read = state.volatile.store.values.try_read(&command).is_some();
@@ -161,7 +161,7 @@ impl<S: StateMachine> Answers for Replica<S> {
     }
 }
 
-/// The steps after which the world begins: node 0 is elected, and commits its no-op.
+/// The steps after which the model begins: node 0 is elected, and commits its no-op.
 fn first_election<S: StateMachine>() -> [PrefixStep<Message<Whole<S>>, Timer>; 5] {
     [
         fire(N0, pattern!(Timer::Election)),
@@ -172,22 +172,22 @@ fn first_election<S: StateMachine>() -> [PrefixStep<Message<Whole<S>>, Timer>; 5
     ]
 }
 
-/// A world of three [`Replica`]s. The cluster must be linearizable with respect to
+/// A model of three [`Replica`]s. The cluster must be linearizable with respect to
 /// [`StateMachine::apply`], and must tolerate the loss of any one member. The caller adds clients
 /// and crashes.
 ///
-/// Node 0 leads term 1 when the world begins. In the exhaustive search, any member may campaign up
+/// Node 0 leads term 1 when the model begins. In the exhaustive search, any member may campaign up
 /// to term `terms`, and no heartbeats are sent. Both restrictions are lifted in the fault-free runs
-/// with which the checker tests that the cluster makes progress. The worlds that check Raft itself
+/// with which the checker tests that the cluster makes progress. The models that check Raft itself
 /// do not restrict heartbeats. Random runs have neither restriction, and begin before an election.
 ///
 /// With two terms and a crash, checking two calls takes seconds, and each further call multiplies
 /// that time.
-pub fn replicated<S: StateMachine>(name: &str, terms: u64) -> AnsweringWorld<Replica<S>> {
+pub fn replicated<S: StateMachine>(name: &str, terms: u64) -> AnsweringModel<Replica<S>> {
     let members = NodeSet::first(3);
     let first = Replica::<S>::new(NodeId(0), members);
     let rules = Rules::new(&first.0, u32::MAX);
-    World::of_peers(name, members.len(), &first)
+    ClusterModel::of_peers(name, members.len(), &first)
         .describe(&format!(
             "Raft on three members, from the first election up to term {terms}"
         ))
@@ -196,7 +196,7 @@ pub fn replicated<S: StateMachine>(name: &str, terms: u64) -> AnsweringWorld<Rep
         .timers_fire_if(&format!("terms end at {terms}"), move |state, timer| {
             *timer != Timer::Election || state.durable.term.0 < terms
         })
-        .fires_only_in_quiet_suffix("heartbeats", |timer| *timer == Timer::Heartbeat)
+        .fires_only_in_fair_suffix("heartbeats", |timer| *timer == Timer::Heartbeat)
         .drop_obsolete(
             move |sent, from| rules.obsolete_at_sender(sent.message, sent.to, view(from)),
             move |sent, to| rules.obsolete_at_receiver(sent.message, sent.from, view(to)),
@@ -207,9 +207,9 @@ pub fn replicated<S: StateMachine>(name: &str, terms: u64) -> AnsweringWorld<Rep
             let mut stores = nodes.iter().filter_map(|node| Some(&view(node).1?.store));
             stores.all(|store| Whole::join(&Whole::split(store)).as_ref() == Some(store))
         })
-        .sometimes(TRANSFERS, |world| {
-            world.messages().any(|sent| {
-                let to = world.node(sent.to).and_then(NodeState::durable);
+        .sometimes(TRANSFERS, |model| {
+            model.messages().any(|sent| {
+                let to = model.node(sent.to).and_then(NodeState::durable);
                 matches!((sent.message, to), (Message::InstallSnapshot { term, chunk }, Some(disk))
                     if term.0 == 1 && disk.term <= *term && disk.log.last() < chunk.position)
             })

@@ -8,16 +8,16 @@ use std::ops::RangeInclusive;
 
 use quorate_machine::protocol::{Calls, Member, Protocol};
 use quorate_machine::{Machine, NodeId, NodeSet, Quorums};
-use quorate_papers::{cap::Cap, epidemics::Epidemics, paxos, pbft as pbft_paper, raft, store};
-use quorate_protocols::clients::service::{self, Add, Tenant};
+use quorate_papers::{cap_store::Cap, epidemics::Epidemics, paxos, pbft as pbft_paper, raft, strong_store};
+use quorate_protocols::clients::retries::{self, Add, Tenant};
 use quorate_protocols::clients::{backoff::Backoff, batch::Batch, cache::Cache};
 use quorate_protocols::commit::paxos_commit::{self, PaxosCommit};
 use quorate_protocols::commit::two_phase_commit::Commit;
 use quorate_protocols::consensus::vsr::Vsr;
 use quorate_protocols::membership::lease::{self, Lease};
-use quorate_protocols::membership::{Membership, detector::Detector};
+use quorate_protocols::membership::{Membership, failure_detector::Detector};
 use quorate_protocols::membership::{split_brain::SplitBrain, swim::Swim};
-use quorate_protocols::storage::{causal::Causal, sync::Sync as MerkleSync};
+use quorate_protocols::storage::{causal::Causal, merkle_sync::Sync as MerkleSync};
 use quorate_protocols::values::merkle::Sha256;
 use quorate_udp::Deployment;
 use serde::de::DeserializeOwned;
@@ -31,7 +31,7 @@ use timeouts::Tunable;
 mod database;
 mod gossip;
 mod pbft;
-mod register;
+mod quorum_register;
 mod timeouts;
 
 /// All built-in protocols.
@@ -49,12 +49,12 @@ fn stores() -> Vec<Service> {
                 |node, words| key_value::json(&node.call(words.parse()?).wait()?),
             )
         }),
-        register::service(),
+        quorum_register::service(),
         database::service(),
         gossip::service(),
         tunable("causal", 1..=64, Causal::new, fallible),
         plain(
-            "sync",
+            "merkle_sync",
             2..=64,
             |me, members| MerkleSync::new(me, members, Sha256),
             fallible,
@@ -68,9 +68,9 @@ fn coordination() -> Vec<Service> {
     let membership = |me, members: NodeSet| Membership::new(me, &members.into());
     let swim = |me, members: NodeSet| Swim::new(me, members.into());
     vec![
-        plain("commit", 1..=64, Commit::new, fallible).without_failover(),
+        plain("two_phase_commit", 1..=64, Commit::new, fallible).without_failover(),
         plain("paxos_commit", 1..=64, paxos_commit, fallible).without_failover(),
-        plain("detector", 2..=64, Detector::new, Served::calls).without_failover(),
+        plain("failure_detector", 2..=64, Detector::new, Served::calls).without_failover(),
         plain("swim", 2..=64, swim, Served::calls).without_failover(),
         plain("split_brain", 2..=64, SplitBrain::new, fallible).without_failover(),
         plain("lease", 3..=64, Lease::new, |deployment| {
@@ -89,9 +89,9 @@ fn clients() -> Vec<Service> {
         tunable("cache", 2..=64, Cache::new, Served::calls),
         tunable("log", 2..=64, Batch::new, fallible),
         plain(
-            "service",
+            "retries",
             2..=64,
-            |me, _| service::Service::new(me),
+            |me, _| retries::Service::new(me),
             counter,
         ),
         plain("backoff", 2..=64, |me, _| Backoff::new(me), Served::calls),
@@ -109,17 +109,17 @@ fn papers() -> Vec<Service> {
         }),
         Service::protocol("raft_paper", 1..=64, raft::Raft),
         Service::protocol("pbft_paper", 4..=64, pbft_paper::Pbft),
-        Service::protocol("cap", 1..=64, Cap::CONSISTENT),
+        Service::protocol("cap_store", 1..=64, Cap::CONSISTENT),
         Service::protocol("cap_available", 1..=64, Cap::AVAILABLE),
         Service::protocol("epidemics_paper", 2..=64, Epidemics),
-        Service::new("store", 1..=64, |name| {
-            judged(name, &store::Store, is_failed_swap)
+        Service::new("strong_store", 1..=64, |name| {
+            judged(name, &strong_store::Store, is_failed_swap)
         }),
     ]
 }
 
-fn is_failed_swap(call: &store::Call, found: &<store::Store as Protocol>::Reply) -> bool {
-    matches!(call, store::Call::CompareAndSwap { expected, .. } if expected != found)
+fn is_failed_swap(call: &strong_store::Call, found: &<strong_store::Store as Protocol>::Reply) -> bool {
+    matches!(call, strong_store::Call::CompareAndSwap { expected, .. } if expected != found)
 }
 
 /// The service of a machine without settings.
@@ -206,7 +206,7 @@ fn resource_fields(durable: &lease::Durable) -> Fields {
 }
 
 /// A sum at the first node, which the other nodes call with retries, a breaker and a bulkhead.
-fn counter(deployment: Deployment<service::Service>) -> Served<service::Service> {
+fn counter(deployment: Deployment<retries::Service>) -> Served<retries::Service> {
     #[derive(Deserialize)]
     enum Request {
         Add {

@@ -30,8 +30,8 @@ build() {
     measure "quorate: first build" cargo build -q --bin lock
     sed -i.old 's/ms + 10/10 + ms/' src/bin/lock.rs
     measure "quorate: rebuild after a change" cargo build -q --bin lock
-    ours=$(measure "quorate: search, with quiet suffixes" states ../target/debug/lock check --no-subsumption)
-    sed -i.old 's/world("lock", true)/&.except(RETURNS)/' src/bin/lock.rs
+    ours=$(measure "quorate: search, with fair suffixes" states ../target/debug/lock check --no-subsumption)
+    sed -i.old 's/model("lock", true)/&.except(RETURNS)/' src/bin/lock.rs
     cargo build -q --bin lock
     measure "quorate: search, safety alone" states ../target/debug/lock check --no-subsumption
 

@@ -1,4 +1,4 @@
-//! The world of `src/examples/src/bin/lock.rs` for stateright alone, with the same states. It
+//! The model of `src/examples/src/bin/lock.rs` for stateright alone, with the same states. It
 //! checks no progress.
 
 use std::collections::BTreeSet;

@@ -15,7 +15,7 @@ use quorate_protocols::consensus::raft::{self, Raft};
 use quorate_protocols::storage::causal::Causal;
 use quorate_protocols::storage::database::{CallContext, Database, Level, Placement};
 use quorate_protocols::storage::gossip::{Gossip, Overwrites};
-use quorate_protocols::storage::register::Register;
+use quorate_protocols::storage::quorum_register::Register;
 use quorate_protocols::values::group::Group;
 use quorate_protocols::values::kv::{FromOperation, Operation, RequestId};
 use tempfile::TempDir;

@@ -16,8 +16,8 @@ use crate::translation::{AnyMessage, HEARTBEAT, round_trips};
 const STEPS: usize = 300;
 /// The capacity of the network; older messages are lost.
 const IN_FLIGHT_MAX: usize = 40;
-/// The limit on deliveries until the network is quiet, in the quiet suffix.
-const QUIET_SUFFIX_DELIVERIES_MAX: usize = 10_000;
+/// The limit on deliveries until the network is quiet, in the fair suffix.
+const FAIR_SUFFIX_DELIVERIES_MAX: usize = 10_000;
 
 impl Kind {
     /// A follower in this state, as it is after a restart. The seeded bug applies only to ours.
@@ -367,7 +367,7 @@ impl Cluster {
 
     /// Delivers messages in order until none is left.
     fn deliver_all(&mut self) -> Result<(), Violation> {
-        for _ in 0..QUIET_SUFFIX_DELIVERIES_MAX {
+        for _ in 0..FAIR_SUFFIX_DELIVERIES_MAX {
             if self.in_flight.is_empty() {
                 return Ok(());
             }

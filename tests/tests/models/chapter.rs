@@ -1,7 +1,7 @@
 //! stateright verifies each algorithm of the textbook chapter where its point is.
 //!
-//! The chapter's page names those worlds, each in one line with seeded bugs that go wrong in it.
-//! It has a line for each row of the README's table. `cargo test` runs every world that it names.
+//! The chapter's page names those models, each in one line with seeded bugs that go wrong in it.
+//! It has a line for each row of the README's table. `cargo test` runs every model that it names.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -30,30 +30,30 @@ fn cited<'a>(text: &str, protocol: &Suite, checks: &'a [Check]) -> Vec<&'a Check
     checks.iter().filter(is_cited).collect()
 }
 
-/// The names of the protocol's worlds that the page cites.
-pub(super) fn worlds(protocol: &Suite) -> BTreeSet<String> {
-    let worlds = cited(&read(), protocol, &protocol.worlds);
-    worlds.into_iter().map(Check::name).collect()
+/// The names of the protocol's models that the page cites.
+pub(super) fn models(protocol: &Suite) -> BTreeSet<String> {
+    let models = cited(&read(), protocol, &protocol.models);
+    models.into_iter().map(Check::name).collect()
 }
 
 pub(super) fn test(registry: &Arc<Vec<Suite>>) -> Trial {
     let shared = Arc::clone(registry);
     let name = "stateright::the chapter's algorithms are verified where they can go wrong";
-    trial(name, move || worlds_can_go_wrong(&shared))
+    trial(name, move || models_can_go_wrong(&shared))
 }
 
-/// Requires that stateright verifies each cited world, and that the bugs beside it fail in it.
-fn worlds_can_go_wrong(registry: &[Suite]) -> Result<(), Failed> {
+/// Requires that stateright verifies each cited model, and that the bugs beside it fail in it.
+fn models_can_go_wrong(registry: &[Suite]) -> Result<(), Failed> {
     let page = read();
     let transitions = Transitions::read()?;
     for protocol in registry {
-        let worlds = cited(&page, protocol, &protocol.worlds);
-        if worlds.is_empty() && ROWS.iter().any(|row| row.protocol == protocol.name) {
-            return Err(format!("{PAGE} cites no world of {}", protocol.name).into());
+        let models = cited(&page, protocol, &protocol.models);
+        if models.is_empty() && ROWS.iter().any(|row| row.protocol == protocol.name) {
+            return Err(format!("{PAGE} cites no model of {}", protocol.name).into());
         }
-        for world in worlds {
-            let name = name(protocol.name, world);
-            if !transitions.is_verified(protocol, world) {
+        for model in models {
+            let name = name(protocol.name, model);
+            if !transitions.is_verified(protocol, model) {
                 return Err(
                     format!("{PAGE} cites {name}, which stateright does not verify").into(),
                 );
@@ -64,21 +64,21 @@ fn worlds_can_go_wrong(registry: &[Suite]) -> Result<(), Failed> {
                 return Err(format!("{PAGE} cites {name} without a bug that fails in it").into());
             }
             for bug in bugs {
-                require_break(protocol, bug, world)?;
+                require_break(protocol, bug, model)?;
             }
         }
     }
     Ok(())
 }
 
-/// Fails unless the seeded bug breaks its property in this world.
-fn require_break(protocol: &Suite, bug: &Check, world: &Check) -> Result<(), Failed> {
-    if Bug::new(protocol, bug)?.breaks(world) {
+/// Fails unless the seeded bug breaks its property in this model.
+fn require_break(protocol: &Suite, bug: &Check, model: &Check) -> Result<(), Failed> {
+    if Bug::new(protocol, bug)?.breaks(model) {
         return Ok(());
     }
     let bug = name(protocol.name, bug);
-    let world = name(protocol.name, world);
-    Err(format!("{bug} no longer fails in {world}, so that world may have become too weak").into())
+    let model = name(protocol.name, model);
+    Err(format!("{bug} no longer fails in {model}, so that model may have become too weak").into())
 }
 
 /// The words of a text, where a name such as `raft/late-vote` is one word.

@@ -44,7 +44,7 @@ pub(super) fn match_the_checks(registry: &[Suite]) -> Result<(), Failed> {
             }
         }
     }
-    // This comes first, so that the counts of a renamed deep world are not thrown away.
+    // This comes first, so that the counts of a renamed deep model are not thrown away.
     if !unpinned.is_empty() {
         return Err(format!(
             "{FILE} has no counts for {unpinned:?}: run their tests with BLESS=1, and with DEEP=1 \

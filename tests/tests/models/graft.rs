@@ -1,7 +1,7 @@
-//! Decides whether a seeded bug breaks its property in a world of the correct code.
+//! Decides whether a seeded bug breaks its property in a model of the correct code.
 //!
-//! A seeded bug comes with a world of its own, whose clients and faults are often not those of any
-//! world that holds. So the bug is *grafted* onto such a world, the *target*. The target says which
+//! A seeded bug comes with a model of its own, whose clients and faults are often not those of any
+//! model that holds. So the bug is *grafted* onto such a model, the *target*. The target says which
 //! steps are possible, and takes those in which the bug does nothing. Where the bug acts, the bug's
 //! machine takes the step, provided that it would take just the target's step without the bug.
 //!
@@ -10,7 +10,7 @@
 //!
 //! The search follows the bug's stored trace as closely as the target allows, and soon gives up. So
 //! it may miss a violation, but one that it finds is a run. It never finds the violation of a
-//! progress property, which happens in a quiet suffix, nor a bug that is a fault, such as a lying
+//! progress property, which happens in a fair suffix, nor a bug that is a fault, such as a lying
 //! disk.
 
 use std::cmp::Reverse;
@@ -22,8 +22,8 @@ use libtest_mimic::Failed;
 use quorate_checker::action::Action;
 use quorate_checker::check::{Check, Suite};
 use quorate_checker::saved_trace;
-use quorate_checker::state::{FailureKind, WorldState};
-use quorate_checker::tooling::{AnyWorld, as_correct};
+use quorate_checker::state::{FailureKind, ModelState};
+use quorate_checker::tooling::{DynModel, as_correct};
 use quorate_checker::value::variant;
 
 use super::trace_of;
@@ -33,23 +33,23 @@ const STEPS_MAX: usize = 600;
 
 /// A seeded bug that violates a safety property, with its stored trace.
 pub(super) struct Bug {
-    world: AnyWorld,
+    model: DynModel,
     property: &'static str,
-    /// The steps of the world's prefix, and then those of the trace.
+    /// The steps of the model's prefix, and then those of the trace.
     steps: Vec<Action>,
 }
 
 impl Bug {
     /// Fails unless the stored trace leads to the violation.
     pub(super) fn new(protocol: &Suite, check: &Check) -> Result<Self, Failed> {
-        let world = check.world();
-        let property = world.properties().first().ok_or("a property")?.name;
-        let file = trace_of(protocol, world.name());
-        let trace = saved_trace::follow(&world, property, &fs::read_to_string(&file)?);
-        let (_, mut steps) = world.begin();
+        let model = check.model();
+        let property = model.properties().first().ok_or("a property")?.name;
+        let file = trace_of(protocol, model.name());
+        let trace = saved_trace::follow(&model, property, &fs::read_to_string(&file)?);
+        let (_, mut steps) = model.begin();
         steps.extend(trace.ok_or(format!("{} leads to no violation", file.display()))?);
         Ok(Self {
-            world,
+            model,
             property,
             steps,
         })
@@ -58,21 +58,21 @@ impl Bug {
     /// True if the search finds a run of `target` in which this bug breaks its property.
     pub(super) fn breaks(&self, target: &Check) -> bool {
         let graft = target
-            .world_with_only(self.property)
-            .and_then(|target| Graft::new(&self.world, target));
+            .model_with_only(self.property)
+            .and_then(|target| Graft::new(&self.model, target));
         graft.is_some_and(|graft| graft.finds_violation(&self.steps))
     }
 }
 
-/// A world of the correct code, with the machines of a seeded bug beside its own.
+/// A model of the correct code, with the machines of a seeded bug beside its own.
 struct Graft {
-    /// The world, with only the property that the bug must break.
-    target: AnyWorld,
+    /// The model, with only the property that the bug must break.
+    target: DynModel,
     /// The bug's machines, with the target's clients and faults.
-    buggy: AnyWorld,
-    /// A copy of `buggy` that is stepped only while the bug is switched off. One world cannot serve
+    buggy: DynModel,
+    /// A copy of `buggy` that is stepped only while the bug is switched off. One model cannot serve
     /// for both, since it caches the result of each step.
-    mended: AnyWorld,
+    mended: DynModel,
     /// True if the bug is in the settings of its machines, so that it cannot be switched off.
     is_setting: bool,
 }
@@ -96,8 +96,8 @@ struct Candidate {
 const DETOUR: usize = 2;
 
 impl Graft {
-    /// Returns `None` if the two worlds run different types of machines.
-    fn new(bug: &AnyWorld, target: AnyWorld) -> Option<Self> {
+    /// Returns `None` if the two models run different types of machines.
+    fn new(bug: &DynModel, target: DynModel) -> Option<Self> {
         let empty = target.unbooted().nodes;
         if !bug.unbooted().nodes.iter().any(|it| empty.contains(it)) {
             return None;
@@ -120,9 +120,9 @@ impl Graft {
     }
 
     /// The state after `action`, if the action changes something and its result is known.
-    fn apply(&self, state: &WorldState, action: &Action) -> Option<WorldState> {
-        let step = |world: &AnyWorld| {
-            let (_, effect) = world.effect(state, action)?;
+    fn apply(&self, state: &ModelState, action: &Action) -> Option<ModelState> {
+        let step = |model: &DynModel| {
+            let (_, effect) = model.effect(state, action)?;
             let after = effect.after.clone();
             Some((after, effect.sent.clone(), effect.events.clone()))
         };

@@ -1,18 +1,18 @@
 //! Every check of the registry as a test of its own: `cargo test raft`,
 //! `cargo test raft -- --ignored`.
 //!
-//! - A world must be exhausted with every property kept, in exactly the number of states that
+//! - A model must be exhausted with every property kept, in exactly the number of states that
 //!   `models/counts.json` gives.
 //! - A seeded bug must violate its property in exactly the number of steps given there, and its
 //!   file in `traces/` must be such a trace.
-//! - The reductions that the worlds use must pass their soundness checks, and an audit in each
-//!   world.
+//! - The reductions that the models use must pass their soundness checks, and an audit in each
+//!   model.
 //! - The correct code must pass the trace of each seeded bug: see [`twins`].
-//! - stateright must verify each world that it can exhaust, and confirm the seeded bugs: see
+//! - stateright must verify each model that it can exhaust, and confirm the seeded bugs: see
 //!   [`second_opinion`].
-//! - Each pair of features of served Raft must share a world: see [`served`].
-//! - A world must recover, also after one more failure, or the book must say why not.
-//! - Each specification must be proved, and worlds must refine it: see [`proofs`].
+//! - Each pair of features of full Raft must share a model: see [`deployed`].
+//! - A model must recover, also after one more failure, or the book must say why not.
+//! - Each specification must be proved, and models must refine it: see [`proofs`].
 //! - Each specification must be unsafe with its protocol's classic mistake: see [`mistakes`].
 //! - The tables of the documents must be those of the registry.
 //! - What the book copies from the headers of source files must be up to date: see [`headers`].
@@ -24,12 +24,12 @@
 //!
 //! A plain `cargo test` runs the checks that [`selection`] chooses. The others are ignored tests,
 //! as are the soundness checks and the audits, and `cargo test -- --ignored` runs those. `BLESS=1`
-//! searches the checks of both commands. `DEEP=1` runs everything, and the worlds that take minutes
+//! searches the checks of both commands. `DEEP=1` runs everything, and the models that take minutes
 //! each.
 
 mod chapter;
 mod counts;
-mod cuts;
+mod partitions;
 mod graft;
 mod headers;
 mod mistakes;
@@ -39,7 +39,7 @@ mod proofs;
 mod rows;
 mod second_opinion;
 mod selection;
-mod served;
+mod deployed;
 mod summary;
 mod tables;
 mod transitions;
@@ -85,7 +85,7 @@ fn main() -> ExitCode {
     };
     let registry = Arc::new(suites());
     let searched: Vec<_> = registry.iter().map(selection::searched).collect();
-    let mut tests = served::tests();
+    let mut tests = deployed::tests();
     tests.extend(proofs::tests(&registry));
     tests.extend(mistakes::tests());
     for (at, searched) in searched.iter().enumerate() {
@@ -194,7 +194,7 @@ fn tests_of(registry: &Arc<Vec<Suite>>, at: usize, searched: &BTreeSet<String>) 
         if check.depth == Depth::Deep && !is_set("DEEP") {
             continue;
         }
-        if place < protocol.worlds.len() {
+        if place < protocol.models.len() {
             let name = format!("{}::{} audited", protocol.name, check.name());
             let shared = Arc::clone(registry);
             let audit = trial(name, move || {
@@ -203,14 +203,14 @@ fn tests_of(registry: &Arc<Vec<Suite>>, at: usize, searched: &BTreeSet<String>) 
                 } else {
                     quorate_models::AUDITED_STATES
                 };
-                shared[at].worlds[place].audit(states)?;
+                shared[at].models[place].audit(states)?;
                 Ok(())
             });
             tests.push(long_if(true, audit));
         }
         let mut name = format!("{}::{}", protocol.name, check.name());
         let is_long = !searched.contains(&check.name()) && !is_set("BLESS");
-        if is_long && place >= protocol.worlds.len() {
+        if is_long && place >= protocol.models.len() {
             let shared = Arc::clone(registry);
             let replayed = format!("{name} replayed");
             tests.push(trial(replayed, move || replay(&shared[at], place)));
@@ -240,7 +240,7 @@ fn run(protocol: &Suite, place: usize) -> Result<(), Failed> {
     }
     counts::compare_line(protocol.name, check, found)?;
     if let Counts::Trace { steps } = found {
-        let file = trace_of(protocol, &report.world);
+        let file = trace_of(protocol, &report.model);
         let kept = kept_trace(protocol.name, check, &file, steps);
         compare(&file, &kept.unwrap_or(trace))?;
     }
@@ -265,10 +265,10 @@ fn replay(protocol: &Suite, place: usize) -> Result<(), Failed> {
 /// trace is shorter. It is preferred to the trace that the search has just found, so that a change
 /// rewrites only the traces that it makes wrong.
 fn kept_trace(protocol: &str, check: &Check, file: &Path, shortest: usize) -> Option<String> {
-    let world = check.world();
-    let property = world.properties().first()?.name;
-    let path = saved_trace::follow(&world, property, &fs::read_to_string(file).ok()?)?;
-    (path.len() == shortest).then(|| trace::page(protocol, &world, property, &path, Source::Search))
+    let model = check.model();
+    let property = model.properties().first()?.name;
+    let path = saved_trace::follow(&model, property, &fs::read_to_string(file).ok()?)?;
+    (path.len() == shortest).then(|| trace::page(protocol, &model, property, &path, Source::Search))
 }
 
 fn trace_of(protocol: &Suite, bug: &str) -> PathBuf {
@@ -286,13 +286,13 @@ fn documents(registry: &Arc<Vec<Suite>>) -> Vec<Trial> {
     ));
     let shared = Arc::clone(registry);
     tests.push(trial(
-        "documents::every world has been measured for stateright",
-        move || transitions::match_the_worlds(&shared),
+        "documents::every model has been measured for stateright",
+        move || transitions::match_the_models(&shared),
     ));
     let shared = Arc::clone(registry);
     tests.push(trial(
-        "documents::the list of larger worlds names only worlds",
-        move || selection::larger_worlds_exist(&shared),
+        "documents::the list of larger models names only models",
+        move || selection::larger_models_exist(&shared),
     ));
     let shared = Arc::clone(registry);
     tests.push(trial(
@@ -301,13 +301,13 @@ fn documents(registry: &Arc<Vec<Suite>>) -> Vec<Trial> {
     ));
     let shared = Arc::clone(registry);
     tests.push(trial(
-        "documents::every world recovers, or says why not",
-        move || every_world_recovers(&shared),
+        "documents::every model recovers, or says why not",
+        move || every_model_recovers(&shared),
     ));
     let shared = Arc::clone(registry);
     tests.push(trial(
-        "documents::every protocol tolerates lasting cuts, or says why not",
-        move || between(&root().join(CUTS_PAGE), &cuts::table(&shared)?),
+        "documents::every protocol tolerates permanent partitions, or says why not",
+        move || between(&root().join(PARTITIONS_PAGE), &partitions::table(&shared)?),
     ));
     let shared = Arc::clone(registry);
     tests.push(trial(
@@ -344,12 +344,12 @@ fn pages_of_protocols(registry: &Arc<Vec<Suite>>) -> Vec<Trial> {
         pages_have_current_headers,
     ));
     for protocol in registry.iter() {
-        if overview::quotes_promises(protocol.name) {
+        if overview::quotes_properties(protocol.name) {
             let name = protocol.name;
             let page = root().join(format!("src/book/protocols/{name}.md"));
             tests.push(trial(
                 format!("documents::the promises of {name}"),
-                move || after_line(&page, BEGIN_PROMISES, &overview::quoted_promises(name)?),
+                move || after_line(&page, BEGIN_PROPERTIES, &overview::quoted_properties(name)?),
             ));
         }
     }
@@ -392,21 +392,21 @@ fn every_trace_has_a_bug(registry: &[Suite]) -> Result<(), Failed> {
     Ok(())
 }
 
-/// Compares the checks of progress that worlds lack with the table of exceptions, in both
+/// Compares the checks of progress that models lack with the table of exceptions, in both
 /// directions.
-fn every_world_recovers(registry: &[Suite]) -> Result<(), Failed> {
+fn every_model_recovers(registry: &[Suite]) -> Result<(), Failed> {
     let text = fs::read_to_string(root().join(PROGRESS_PAGE))?;
     let table = text
         .lines()
-        .skip_while(|line| *line != "| worlds | ask for no | because |");
+        .skip_while(|line| *line != "| models | ask for no | because |");
     let mut listed = Vec::new();
     for row in table.skip(2).take_while(|line| line.starts_with('|')) {
-        let ["", worlds, lack, _, ""] = row.split('|').map(str::trim).collect::<Vec<_>>()[..]
+        let ["", models, lack, _, ""] = row.split('|').map(str::trim).collect::<Vec<_>>()[..]
         else {
             return Err(format!("expected three columns: {row}").into());
         };
         listed.extend(
-            worlds
+            models
                 .split(", ")
                 .map(|pattern| (pattern.trim_matches('`'), lack)),
         );
@@ -414,14 +414,14 @@ fn every_world_recovers(registry: &[Suite]) -> Result<(), Failed> {
     let mut unused: BTreeSet<_> = listed.iter().collect();
     let mut wrong = String::new();
     for protocol in registry {
-        for check in &protocol.worlds {
-            let world = check.world();
-            let name = format!("{}/{}", protocol.name, world.name());
-            let properties = || world.properties().iter();
+        for check in &protocol.models {
+            let model = check.model();
+            let name = format!("{}/{}", protocol.name, model.name());
+            let properties = || model.properties().iter();
             let lack = if properties().any(|property| !property.failures().is_empty()) {
                 None
             } else if properties().any(|property| matches!(property.kind, Kind::Recovers { .. })) {
-                (world.len() != 2).then_some("further failure")
+                (model.len() != 2).then_some("further failure")
             } else {
                 Some("progress")
             };
@@ -445,7 +445,7 @@ fn every_world_recovers(registry: &[Suite]) -> Result<(), Failed> {
         }
     }
     for (pattern, _) in unused {
-        let _ = writeln!(wrong, "{pattern} in {PROGRESS_PAGE} is no world");
+        let _ = writeln!(wrong, "{pattern} in {PROGRESS_PAGE} is no model");
     }
     if wrong.is_empty() {
         Ok(())
@@ -455,14 +455,14 @@ fn every_world_recovers(registry: &[Suite]) -> Result<(), Failed> {
 }
 
 const COUNTS_PAGE: &str = "src/book/protocols/counts.md";
-const CUTS_PAGE: &str = "src/book/concepts/cuts.md";
+const PARTITIONS_PAGE: &str = "src/book/concepts/partitions.md";
 const EVIDENCE_PAGE: &str = "src/book/proofs/evidence.md";
-const PROGRESS_PAGE: &str = "src/book/concepts/progress.md";
+const PROGRESS_PAGE: &str = "src/book/concepts/liveness.md";
 const PROOFS_PAGE: &str = "src/book/proofs/specifications.md";
 const PROTOCOLS_FOLDER: &str = "src/book/protocols";
 
 const BEGIN: &str = "<!-- the registry: BLESS=1 cargo test documents -->\n";
-const BEGIN_PROMISES: &str = "<!-- the promises: BLESS=1 cargo test documents -->\n";
+const BEGIN_PROPERTIES: &str = "<!-- the properties: BLESS=1 cargo test documents -->\n";
 const END: &str = "<!-- end -->";
 
 /// Held while a page is read and written, since two tests may write different parts of one page.

@@ -1,4 +1,4 @@
-//! Each specification is UNSAFE with the classic mistake of its protocol.
+//! Each specification is VIOLATION with the classic mistake of its protocol.
 //!
 //! A promise that survives this mistake is not the one that the protocol is for.
 
@@ -25,7 +25,7 @@ const UP_TO_DATE: &str = "require last_term(n) < u | last_term(n) = u & last(n) 
 const MISTAKES: &[Mistake] = &[
     // A get returns without writing back.
     Mistake {
-        specification: "register",
+        specification: "quorum_register",
         right: "require t = 0 | write_quorum M. stored(M, o)",
         wrong: "",
         run: "",
@@ -121,7 +121,7 @@ const MISTAKES: &[Mistake] = &[
     },
     // A node answers a read without asking a majority.
     Mistake {
-        specification: "store",
+        specification: "strong_store",
         right: "require majority M. report(M, n, r, s)",
         wrong: "",
         run: "",
@@ -205,14 +205,14 @@ const MISTAKES: &[Mistake] = &[
     },
     // The server executes every copy of a request.
     Mistake {
-        specification: "service",
+        specification: "retries",
         right: "!record(n, i, P, R) & ",
         wrong: "",
         run: "",
     },
     // The server takes a request whose record it has freed for a new one.
     Mistake {
-        specification: "service",
+        specification: "retries",
         right: " & floor(n, client(i)) <= serial(i)",
         wrong: "",
         run: "",

@@ -5,7 +5,7 @@ use std::fmt::Write as _;
 use std::path::PathBuf;
 
 use quorate_checker::check::{Check, Depth, Suite};
-use quorate_checker::tooling::AnyWorld;
+use quorate_checker::tooling::DynModel;
 use quorate_models::specifications;
 use quorate_prover::Specification;
 use quorate_prover::cli::BuiltIn;
@@ -36,13 +36,13 @@ const LIMITS: [(&str, &str); 5] = [
 
 /// The protocols of which only a part is checked against a specification.
 const PARTS: [(&str, &str); 2] = [
-    ("cap", "in consistent mode"),
+    ("cap_store", "in consistent mode"),
     ("split_brain", "with fixed members"),
 ];
 
 /// The protocols without a specification. Their promises are about time and progress, and a
 /// specification knows only safety.
-const UNPROVED: [&str; 2] = ["detector", "backoff"];
+const UNPROVED: [&str; 2] = ["failure_detector", "backoff"];
 
 /// The protocols that are parts of others, or are put together from others. They have no row.
 const SERVING: [&str; 3] = ["rebalance", "singleton", "membership"];
@@ -92,8 +92,8 @@ fn refined_by(protocol: &str) -> Vec<BuiltIn> {
     refined
 }
 
-/// True if the protocol's page has the [`quoted_promises`].
-pub(super) fn quotes_promises(protocol: &str) -> bool {
+/// True if the protocol's page has the [`quoted_properties`].
+pub(super) fn quotes_properties(protocol: &str) -> bool {
     let refined = refined_by(protocol);
     refined
         .iter()
@@ -102,7 +102,7 @@ pub(super) fn quotes_promises(protocol: &str) -> bool {
 
 /// The promises of those specifications of a protocol that have no page of their own. Each
 /// paragraph with a `safety` line is quoted whole, so that the promises come with their comments.
-pub(super) fn quoted_promises(protocol: &str) -> Result<String, String> {
+pub(super) fn quoted_properties(protocol: &str) -> Result<String, String> {
     let mut text = String::new();
     for built_in in refined_by(protocol) {
         let specification = built_in.specification;
@@ -111,9 +111,9 @@ pub(super) fn quoted_promises(protocol: &str) -> Result<String, String> {
         }
         let name = format!("{}.spec", specification.name());
         let file = format!("models/specs/{name}");
-        let has_promise = |paragraph: &&str| paragraph.lines().any(|it| it.starts_with("safety "));
+        let has_property = |paragraph: &&str| paragraph.lines().any(|it| it.starts_with("safety "));
         let paragraphs = specification.text().trim_end().split("\n\n");
-        let quoted: Vec<&str> = paragraphs.filter(has_promise).collect();
+        let quoted: Vec<&str> = paragraphs.filter(has_property).collect();
         if !text.is_empty() {
             text.push('\n');
         }
@@ -130,8 +130,8 @@ pub(super) fn quoted_promises(protocol: &str) -> Result<String, String> {
 
 /// The names of the `safety` lines of a specification, as words. No document can then claim a
 /// promise that is not proved.
-fn promises(specification: &Specification) -> Result<String, String> {
-    let names = specification.promises().map_err(|it| it.to_string())?;
+fn properties(specification: &Specification) -> Result<String, String> {
+    let names = specification.properties().map_err(|it| it.to_string())?;
     let words = names.join(", ").replace('_', " ");
     Ok(match look_up(&LIMITS, specification.name()) {
         Some(limit) => format!("{words} ({limit})"),
@@ -158,7 +158,7 @@ pub(super) fn proved() -> Result<String, String> {
             "| [`{}`]({}) | {} | {} |",
             built_in.specification.name(),
             address(built_in.specification, built_in.protocols[0], &FROM_PROOFS),
-            promises(built_in.specification)?,
+            properties(built_in.specification)?,
             protocols.collect::<Vec<_>>().join(", ")
         );
     }
@@ -185,11 +185,11 @@ fn theorems(row: &Row) -> Result<String, String> {
 /// The file that implements a protocol, relative to the root of the repository.
 fn source(protocol: &str) -> Option<PathBuf> {
     let file = match (protocol, protocol.strip_suffix("_paper")) {
-        (_, Some(name)) | (name @ ("cap" | "store"), None) => {
+        (_, Some(name)) | (name @ ("cap_store" | "strong_store"), None) => {
             return Some(format!("src/papers/src/{name}.rs").into());
         }
         ("membership", None) => return Some("src/protocols/src/membership.rs".into()),
-        ("commit", None) => "two_phase_commit.rs".to_owned(),
+        ("two_phase_commit", None) => "two_phase_commit.rs".to_owned(),
         (name, None) => format!("{name}.rs"),
     };
     let families = root().join("src/protocols/src").read_dir().ok()?.flatten();
@@ -199,25 +199,25 @@ fn source(protocol: &str) -> Option<PathBuf> {
         .find(|path| root().join(path).exists())
 }
 
-fn default_worlds(protocol: &Suite) -> Vec<AnyWorld> {
+fn default_models(protocol: &Suite) -> Vec<DynModel> {
     protocol
-        .worlds
+        .models
         .iter()
         .filter(|check| check.depth == Depth::Default)
-        .map(Check::world)
+        .map(Check::model)
         .collect()
 }
 
-/// The number of a protocol's default worlds, without the scenarios.
-fn count_of_worlds(protocol: &Suite) -> usize {
+/// The number of a protocol's default models, without the scenarios.
+fn count_of_models(protocol: &Suite) -> usize {
     let is_counted = |check: &&Check| check.depth == Depth::Default && !check.is_scenario();
-    protocol.worlds.iter().filter(is_counted).count()
+    protocol.models.iter().filter(is_counted).count()
 }
 
 /// The README's table: for each protocol its links, what is proved, what is only checked, and its
-/// worlds.
+/// models.
 pub(super) fn protocols(registry: &[Suite]) -> Result<String, String> {
-    for protocol in registry.iter().filter(|it| !it.worlds.is_empty()) {
+    for protocol in registry.iter().filter(|it| !it.models.is_empty()) {
         let mut listed = ROWS.iter().map(|row| row.protocol).chain(SERVING);
         if !listed.any(|name| name == protocol.name) {
             return Err(format!(
@@ -227,7 +227,7 @@ pub(super) fn protocols(registry: &[Suite]) -> Result<String, String> {
         }
     }
     let mut text = String::from(
-        "| protocol | proved for any size | only checked | worlds |\n|---|---|---|--:|\n",
+        "| protocol | proved for any size | only checked | models |\n|---|---|---|--:|\n",
     );
     for row in ROWS {
         let name = row.protocol;
@@ -235,7 +235,7 @@ pub(super) fn protocols(registry: &[Suite]) -> Result<String, String> {
             .iter()
             .find(|it| it.name == name)
             .ok_or(format!("{name} is no protocol"))?;
-        row.confirm(protocol, &default_worlds(protocol))?;
+        row.confirm(protocol, &default_models(protocol))?;
         let source = source(name).ok_or(format!("{name} has no source"))?;
         let _ = writeln!(
             text,
@@ -244,7 +244,7 @@ pub(super) fn protocols(registry: &[Suite]) -> Result<String, String> {
             source.display(),
             theorems(row)?,
             row.checked.words,
-            count_of_worlds(protocol)
+            count_of_models(protocol)
         );
     }
     Ok(text)

@@ -41,7 +41,7 @@ pub(super) fn trial(
         let heading = &headings[subject(&name)];
         heading.printed.call_once(|| println!("{}", heading.text));
         // The full report comes only at the end of the run. A panic announces itself.
-        body().inspect_err(|_| println!("test {name} ... FAILED"))
+        body().inspect_err(|_| println!("test {name} ... ERROR"))
     })
 }
 

@@ -1,4 +1,4 @@
-//! The checks of specifications: each is proved, the worlds of its protocols refine it, each of
+//! The checks of specifications: each is proved, the models of its protocols refine it, each of
 //! its actions is taken, and seeded bugs leave it.
 //!
 //! `.ci/run proofs` also removes each guard, and has z3 confirm each obligation.
@@ -25,7 +25,7 @@ use super::progress::trial;
 use super::second_opinion::violates_safety;
 use super::trace_of;
 
-/// The most states of one world in which an action is looked for.
+/// The most states of one model in which an action is looked for.
 const STATES_MAX: usize = 100_000;
 /// The most runs of a simulation in which an action is looked for.
 const SEEDS_MAX: u64 = 100;
@@ -53,8 +53,8 @@ pub(super) fn tests(registry: &Arc<Vec<Suite>>) -> Vec<Trial> {
     }
     let shared = Arc::clone(registry);
     tests.push(trial(
-        "proofs::every world refines, or says why not",
-        move || every_world_refines(&shared),
+        "proofs::every model refines, or says why not",
+        move || every_model_refines(&shared),
     ));
     tests.push(trial(
         "proofs::the quorums of neighbouring members of raft meet",
@@ -70,16 +70,16 @@ fn specified(registry: &[Suite]) -> impl Iterator<Item = &Suite> {
     registry.iter().filter(move |it| is_specified(it.name))
 }
 
-fn every_world_refines(registry: &[Suite]) -> Result<(), Failed> {
+fn every_model_refines(registry: &[Suite]) -> Result<(), Failed> {
     let mut silent = Vec::new();
     for protocol in specified(registry) {
-        for world in protocol.worlds.iter().map(Check::world) {
-            if world
+        for model in protocol.models.iter().map(Check::model) {
+            if model
                 .refined_specification()
-                .or(world.broken_assumption())
+                .or(model.broken_assumption())
                 .is_none()
             {
-                silent.push(format!("{}/{}", protocol.name, world.name()));
+                silent.push(format!("{}/{}", protocol.name, model.name()));
             }
         }
     }
@@ -93,27 +93,27 @@ fn every_world_refines(registry: &[Suite]) -> Result<(), Failed> {
     .into())
 }
 
-/// Searches the worlds of a specification, the smallest first, until each action has been needed.
-/// The simulation has to supply an action that takes too long to reach for any world. This is the
-/// test that `Refinement::among_other_worlds` asks for.
+/// Searches the models of a specification, the smallest first, until each action has been needed.
+/// The simulation has to supply an action that takes too long to reach for any model. This is the
+/// test that `Refinement::among_other_models` asks for.
 fn each_action_is_taken(registry: &[Suite], built_in: BuiltIn) -> Result<(), Failed> {
     let specification = built_in.specification;
     let protocols = registry
         .iter()
         .filter(|it| built_in.protocols.contains(&it.name));
     let mut checks: Vec<&Check> = protocols
-        .flat_map(|it| &it.worlds)
+        .flat_map(|it| &it.models)
         .filter(|it| it.depth == Depth::Default)
         .collect();
     checks.sort_by_key(|check| match check.expected {
         Expected::Holds(size) => size.states(),
         Expected::Unpinned | Expected::Violates { .. } => usize::MAX,
     });
-    let mut worlds = checks
+    let mut models = checks
         .iter()
-        .filter_map(|it| it.world_with_only(REFINES.name))
-        .filter(|world| {
-            let mut names = world
+        .filter_map(|it| it.model_with_only(REFINES.name))
+        .filter(|model| {
+            let mut names = model
                 .refined_specification()
                 .unwrap_or_default()
                 .split(" and ");
@@ -132,10 +132,10 @@ fn each_action_is_taken(registry: &[Suite], built_in: BuiltIn) -> Result<(), Fai
         if untaken.is_empty() {
             return Ok(());
         }
-        let Some(world) = worlds.next() else {
+        let Some(model) = models.next() else {
             let (plan, seed) = runs
                 .next()
-                .ok_or_else(|| format!("no world and no run needs {untaken:?}"))?;
+                .ok_or_else(|| format!("no model and no run needs {untaken:?}"))?;
             plan.run(seed).map_err(|failure| failure.to_string())?;
             continue;
         };
@@ -144,7 +144,7 @@ fn each_action_is_taken(registry: &[Suite], built_in: BuiltIn) -> Result<(), Fai
             samples: 0,
             ..Options::default()
         };
-        search(&world, options, &mut ignore_progress);
+        search(&model, options, &mut ignore_progress);
     }
 }
 
@@ -164,12 +164,12 @@ fn first_refused(check: &Check, trace: &str) -> Option<(usize, usize)> {
     let Expected::Violates { property, .. } = check.expected else {
         return None;
     };
-    let world = check.world_with_only(REFINES.name)?;
-    let path = saved_trace::follow(&check.world(), property, trace)?;
-    let mut state = world.initial();
+    let model = check.model_with_only(REFINES.name)?;
+    let path = saved_trace::follow(&check.model(), property, trace)?;
+    let mut state = model.initial();
     let mut steps = 0;
     while state.environment.failure.is_none() {
-        state = world.apply(&state, path.get(steps)?).unwrap_or(state);
+        state = model.apply(&state, path.get(steps)?).unwrap_or(state);
         steps += 1;
     }
     let kind = &state.environment.failure?.kind;
@@ -182,7 +182,7 @@ struct Outcome {
     /// The property that the bug violates.
     property: &'static str,
     is_of_safety: bool,
-    /// True if the bug's world breaks an assumption of the specification on purpose.
+    /// True if the bug's model breaks an assumption of the specification on purpose.
     is_outside: bool,
     /// The first step that is refused, and the number of all steps.
     refused: Option<(usize, usize)>,
@@ -191,13 +191,13 @@ struct Outcome {
 fn outcomes(protocol: &Suite) -> Result<Vec<Outcome>, Failed> {
     let mut outcomes = Vec::new();
     for bug in &protocol.bugs {
-        let world = bug.world();
-        let trace = fs::read_to_string(trace_of(protocol, world.name())).unwrap_or_default();
+        let model = bug.model();
+        let trace = fs::read_to_string(trace_of(protocol, model.name())).unwrap_or_default();
         outcomes.push(Outcome {
             bug: bug.name(),
-            property: world.properties().first().ok_or("a property")?.name,
+            property: model.properties().first().ok_or("a property")?.name,
             is_of_safety: violates_safety(bug),
-            is_outside: world.broken_assumption().is_some(),
+            is_outside: model.broken_assumption().is_some(),
             refused: first_refused(bug, &trace),
         });
     }
@@ -240,19 +240,19 @@ fn row(protocol: &str, outcomes: &[Outcome]) -> String {
     format!("| [`{protocol}`](#{protocol}) | {all} | {caught} | {outside} | {others} |\n")
 }
 
-/// The worlds of a protocol that are outside its specification, and the outcome of each seeded bug.
+/// The models of a protocol that are outside its specification, and the outcome of each seeded bug.
 fn section(protocol: &Suite, outcomes: &[Outcome]) -> Result<String, Failed> {
-    let worlds: Vec<_> = protocol.worlds.iter().map(Check::world).collect();
-    let refining = worlds
+    let models: Vec<_> = protocol.models.iter().map(Check::model).collect();
+    let refining = models
         .iter()
         .filter(|it| it.refined_specification().is_some());
     let mut text = format!(
-        "\n## `{}`\n\n{} of {} worlds have the property.\n",
+        "\n## `{}`\n\n{} of {} models have the property.\n",
         protocol.name,
         refining.count(),
-        worlds.len()
+        models.len()
     );
-    let outside = worlds
+    let outside = models
         .iter()
         .filter_map(|it| Some((it.broken_assumption()?, it.name())));
     for (reason, names) in grouped(outside) {

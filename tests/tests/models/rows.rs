@@ -1,7 +1,7 @@
 //! The words of the README's table of protocols, each with the evidence that it rests on.
 
 use quorate_checker::check::{Check, Expected, Suite};
-use quorate_checker::tooling::AnyWorld;
+use quorate_checker::tooling::DynModel;
 use quorate_models::specifications;
 use quorate_prover::Specification;
 
@@ -27,7 +27,7 @@ pub(super) struct Theorem {
     properties: &'static [&'static str],
 }
 
-/// A promise that is only checked, within the bounds of some worlds.
+/// A promise that is only checked, within the bounds of some models.
 pub(super) struct Checked {
     /// The promise in a few words.
     pub(super) words: &'static str,
@@ -46,8 +46,8 @@ impl Theorem {
             .ok_or(format!(
                 "the README cites {name}.spec, which does not exist"
             ))?;
-        let promises = specification.promises().map_err(|it| it.to_string())?;
-        match self.safety.iter().find(|line| !promises.contains(line)) {
+        let properties = specification.properties().map_err(|it| it.to_string())?;
+        match self.safety.iter().find(|line| !properties.contains(line)) {
             Some(line) => Err(format!(
                 "the README's {:?} needs `safety [{line}]` in {name}.spec",
                 self.words
@@ -56,24 +56,24 @@ impl Theorem {
         }
     }
 
-    /// True if a world refines the specification, and also checks the promise of the code. A world
+    /// True if a model refines the specification, and also checks the promise of the code. A model
     /// of another mode of the protocol would do only the first.
-    fn is_tied_to_code_by(&self, world: &AnyWorld) -> bool {
-        let refined = world.refined_specification().unwrap_or_default();
+    fn is_tied_to_code_by(&self, model: &DynModel) -> bool {
+        let refined = model.refined_specification().unwrap_or_default();
         refined.split(" and ").any(|it| it == self.specification)
-            && self.properties.iter().all(|name| checks(world, name))
+            && self.properties.iter().all(|name| checks(model, name))
     }
 }
 
 /// The words by which a verdict names the network that the README promises above its table.
 const NETWORK: &str = "any message may be lost, repeated or late";
 
-/// The protocols whose worlds have a common clock, and with it their own network and crashes.
-const TIMED: [&str; 2] = ["detector", "split_brain"];
+/// The protocols whose models have a common clock, and with it their own network and crashes.
+const TIMED: [&str; 2] = ["failure_detector", "split_brain"];
 
 impl Row {
-    /// Requires that `worlds` bear out this row, and the paragraph above the table.
-    pub(super) fn confirm(&self, protocol: &Suite, worlds: &[AnyWorld]) -> Result<(), String> {
+    /// Requires that `models` bear out this row, and the paragraph above the table.
+    pub(super) fn confirm(&self, protocol: &Suite, models: &[DynModel]) -> Result<(), String> {
         let lacks = |what: &str| {
             Err(format!(
                 "the README's row of {} needs {what}",
@@ -81,17 +81,17 @@ impl Row {
             ))
         };
         for theorem in self.proved {
-            if !worlds.iter().any(|it| theorem.is_tied_to_code_by(it)) {
+            if !models.iter().any(|it| theorem.is_tied_to_code_by(it)) {
                 return lacks(&format!(
-                    "a world that refines {}.spec and checks {:?}",
+                    "a model that refines {}.spec and checks {:?}",
                     theorem.specification, theorem.properties
                 ));
             }
         }
         let of_theorems = self.proved.iter().flat_map(|theorem| theorem.properties);
         for name in of_theorems.chain(self.checked.properties) {
-            if !worlds.iter().any(|world| checks(world, name)) {
-                return lacks(&format!("a world that checks {name:?}"));
+            if !models.iter().any(|model| checks(model, name)) {
+                return lacks(&format!("a model that checks {name:?}"));
             }
             if !protocol.bugs.iter().any(|bug| violates(bug, name)) {
                 return lacks(&format!("a seeded bug that violates {name:?}"));
@@ -100,21 +100,21 @@ impl Row {
         if TIMED.contains(&self.protocol) {
             return Ok(());
         }
-        if worlds.iter().all(|world| world.fault_budget().crashes == 0) {
-            return lacks("a world with a crash");
+        if models.iter().all(|model| model.fault_budget().crashes == 0) {
+            return lacks("a model with a crash");
         }
-        for world in worlds {
-            if !world.bounds().iter().any(|bound| bound.contains(NETWORK)) {
-                return lacks(&format!("that in {}, {NETWORK}", world.name()));
+        for model in models {
+            if !model.bounds().iter().any(|bound| bound.contains(NETWORK)) {
+                return lacks(&format!("that in {}, {NETWORK}", model.name()));
             }
         }
         Ok(())
     }
 }
 
-/// True if a world has the property with this name.
-fn checks(world: &AnyWorld, name: &str) -> bool {
-    world.properties().iter().any(|it| it.name == name)
+/// True if a model has the property with this name.
+fn checks(model: &DynModel, name: &str) -> bool {
+    model.properties().iter().any(|it| it.name == name)
 }
 
 /// True if a seeded bug violates the property with this name.
@@ -122,7 +122,7 @@ fn violates(bug: &Check, name: &str) -> bool {
     matches!(bug.expected, Expected::Violates { property, .. } if property == name)
 }
 
-/// The `safety` lines of `register.spec`. Together they are Lynch's conditions for linearizability.
+/// The `safety` lines of `quorum-register.spec`. Together they are Lynch's conditions for linearizability.
 const LINEARIZABLE_REGISTER: &[&str] = &[
     "done_answers_put",
     "got_answers_get",
@@ -137,10 +137,10 @@ const LINEARIZABLE_REGISTER: &[&str] = &[
 pub(super) const ROWS: &[Row] = &[
     Row {
         title: "A store that chooses consistency or availability",
-        protocol: "cap",
+        protocol: "cap_store",
         proved: &[Theorem {
             words: "the consistent mode is linearizable",
-            specification: "register",
+            specification: "quorum_register",
             safety: LINEARIZABLE_REGISTER,
             properties: &["linearizable"],
         }],
@@ -151,7 +151,7 @@ pub(super) const ROWS: &[Row] = &[
     },
     Row {
         title: "Two-phase commit",
-        protocol: "commit",
+        protocol: "two_phase_commit",
         proved: &[Theorem {
             words: "all nodes commit, or none does",
             specification: "two-phase-commit",
@@ -179,10 +179,10 @@ pub(super) const ROWS: &[Row] = &[
     },
     Row {
         title: "A store with a leader",
-        protocol: "store",
+        protocol: "strong_store",
         proved: &[Theorem {
             words: "no committed write is lost, and no reply is stale",
-            specification: "store",
+            specification: "strong_store",
             safety: &["one_chain", "writes_follow", "replies_are_current"],
             properties: &["committed writes survive"],
         }],
@@ -342,10 +342,10 @@ pub(super) const ROWS: &[Row] = &[
     },
     Row {
         title: "Quorum reads and writes",
-        protocol: "register",
+        protocol: "quorum_register",
         proved: &[Theorem {
             words: "linearizable",
-            specification: "register",
+            specification: "quorum_register",
             safety: LINEARIZABLE_REGISTER,
             properties: &["linearizable"],
         }],
@@ -370,7 +370,7 @@ pub(super) const ROWS: &[Row] = &[
     },
     Row {
         title: "Repair by Merkle trees",
-        protocol: "sync",
+        protocol: "merkle_sync",
         proved: &[Theorem {
             words: "no replica replaces a value by an older one",
             specification: "epidemics",
@@ -384,7 +384,7 @@ pub(super) const ROWS: &[Row] = &[
     },
     Row {
         title: "Failure detection by heartbeats",
-        protocol: "detector",
+        protocol: "failure_detector",
         proved: &[],
         checked: Checked {
             words: "every crash is detected in time, if delays are bounded",
@@ -468,10 +468,10 @@ pub(super) const ROWS: &[Row] = &[
     },
     Row {
         title: "Retries and circuit breakers",
-        protocol: "service",
+        protocol: "retries",
         proved: &[Theorem {
             words: "no request is executed twice",
-            specification: "service",
+            specification: "retries",
             safety: &["at_most_once"],
             properties: &["executed at most once"],
         }],

@@ -1,6 +1,6 @@
 //! `cargo test stateright`: stateright's own search verifies the safety properties.
 //!
-//! - Each world within a [limit of transitions](super::transitions) is searched by stateright with
+//! - Each model within a [limit of transitions](super::transitions) is searched by stateright with
 //!   all its `always` and `sometimes` properties. All must hold, and the number of transitions
 //!   must equal that of quorate's engine.
 //! - Each seeded bug that violates an `always` property, deep or not, is found by stateright's
@@ -16,7 +16,7 @@ use quorate_checker::check::{Check, Expected, Suite};
 use quorate_checker::engine::{Verdict, ignore_progress};
 use quorate_checker::property::Kind;
 use quorate_checker::tooling::guarded;
-use quorate_checker::world::FaultBudget;
+use quorate_checker::model::FaultBudget;
 use quorate_checker::{reference, saved_trace};
 
 use super::progress::trial;
@@ -33,7 +33,7 @@ pub(super) fn tests(
     transitions: &Transitions,
 ) -> Vec<Trial> {
     let shared = Arc::clone(registry);
-    let name = "stateright::every protocol and every kind of fault is among the verified worlds";
+    let name = "stateright::every protocol and every kind of fault is among the verified models";
     let mut tests = vec![trial(name, move || covers_everything(&shared))];
     for (at, protocol) in registry.iter().enumerate() {
         for (place, check) in protocol.checks().enumerate() {
@@ -59,21 +59,21 @@ pub(super) fn tests(
 
 /// True for a seeded bug that violates an `always` property.
 pub(super) fn violates_safety(check: &Check) -> bool {
-    // The world of a seeded bug has only the property that the bug violates.
+    // The model of a seeded bug has only the property that the bug violates.
     matches!(check.expected, Expected::Violates { .. })
         && check
-            .world()
+            .model()
             .properties()
             .iter()
             .all(|property| property.kind == Kind::Always)
 }
 
-/// `transitions` is the engine's count for the same search. The engine's verdict on the world is a
+/// `transitions` is the engine's count for the same search. The engine's verdict on the model is a
 /// test of its own, which also prints a counterexample.
 fn verify(check: &Check, transitions: usize) -> Result<(), Failed> {
-    let world = check.world().without_progress();
-    let unreduced = world.without_symmetry().without_fusion();
-    // A change of the code may have made the world much larger, or endless.
+    let model = check.model().without_liveness();
+    let unreduced = model.without_symmetry().without_fusion();
+    // A change of the code may have made the model much larger, or endless.
     let limit = Some(2 * transitions + TRANSITIONS_PER_BUG_MAX);
     let found = guarded(|| reference::search(unreduced, 1, limit, &mut ignore_progress))?;
     match found.verdict {
@@ -81,7 +81,7 @@ fn verify(check: &Check, transitions: usize) -> Result<(), Failed> {
         Verdict::Exhausted if found.generated == transitions => Ok(()),
         Verdict::Exhausted | Verdict::Bounded { .. } | Verdict::Sampled { .. } => Err(format!(
             "stateright's verdict is {} after {} transitions, but the engine has counted \
-             {transitions}; if the world has changed, BLESS=1 counts them again",
+             {transitions}; if the model has changed, BLESS=1 counts them again",
             found.verdict, found.generated
         )
         .into()),
@@ -89,42 +89,42 @@ fn verify(check: &Check, transitions: usize) -> Result<(), Failed> {
 }
 
 fn confirm(protocol: &Suite, check: &Check) -> Result<(), Failed> {
-    let world = check.world();
-    let text = fs::read_to_string(trace_of(protocol, world.name()))?;
-    let property = world.properties().first().ok_or("a property")?.name;
-    let path = saved_trace::parse(protocol.name, &world, property, &text)
-        .ok_or("the kept trace is no path of this world")?;
+    let model = check.model();
+    let text = fs::read_to_string(trace_of(protocol, model.name()))?;
+    let property = model.properties().first().ok_or("a property")?.name;
+    let path = saved_trace::parse(protocol.name, &model, property, &text)
+        .ok_or("the kept trace is no path of this model")?;
     let confirmation = check.confirm_by_stateright(TRANSITIONS_PER_BUG_MAX, &path);
     confirmation.ok_or("stateright finds no violation")?;
     Ok(())
 }
 
-/// Only the worlds of a plain `cargo test` count. Raft does not tolerate Byzantine members, so
+/// Only the models of a plain `cargo test` count. Raft does not tolerate Byzantine members, so
 /// there stateright confirms the violation instead.
 fn covers_everything(registry: &[Suite]) -> Result<(), Failed> {
     let transitions = Transitions::read()?;
     let mut missing = Vec::new();
-    for protocol in registry.iter().filter(|it| !it.worlds.is_empty()) {
+    for protocol in registry.iter().filter(|it| !it.models.is_empty()) {
         let searched = selection::searched(protocol);
         let verified = protocol
-            .worlds
+            .models
             .iter()
             .filter(|it| transitions.is_verified(protocol, it) && searched.contains(&it.name()));
-        let faults: Vec<FaultBudget> = verified.map(|it| it.world().fault_budget()).collect();
+        let faults: Vec<FaultBudget> = verified.map(|it| it.model().fault_budget()).collect();
         let mut require = |is_there: bool, what: &str| {
             missing.extend((!is_there).then(|| format!("{} lacks {what}", protocol.name)));
         };
-        require(!faults.is_empty(), "a world that is small enough");
+        require(!faults.is_empty(), "a model that is small enough");
         if ["raft", "pbft"].contains(&protocol.name) {
             require(faults.iter().any(|it| it.crashes > 0), "a crash");
-            require(faults.iter().any(|it| it.cuts > 0), "a partition");
+            require(faults.iter().any(|it| it.partitions > 0), "a partition");
         }
         if protocol.name == "pbft" {
             require(faults.iter().any(|it| it.byzantine > 0), "a Byzantine node");
         }
         if protocol.name == "raft" {
             let mut confirmed = protocol.bugs.iter().filter(|it| violates_safety(it));
-            let has_byzantine = confirmed.any(|it| it.world().fault_budget().byzantine > 0);
+            let has_byzantine = confirmed.any(|it| it.model().fault_budget().byzantine > 0);
             require(has_byzantine, "a seeded bug with a Byzantine node");
         }
     }

@@ -2,10 +2,10 @@
 //!
 //! `cargo test` runs
 //!
-//! - every small world, since those are nearly free;
-//! - the worlds that the chapter's page cites: see [`chapter`];
-//! - the larger worlds in `larger_worlds.txt`;
-//! - for each property that none of those has, the smallest world that has it.
+//! - every small model, since those are nearly free;
+//! - the models that the chapter's page cites: see [`chapter`];
+//! - the larger models in `larger_models.txt`;
+//! - for each property that none of those has, the smallest model that has it.
 //!
 //! It searches for a seeded bug if the book cites it. Of the other seeded bugs, it replays the
 //! stored trace. stateright repeats whatever `cargo test` searches, if it can: see
@@ -27,92 +27,92 @@ use super::root;
 /// The files that cite the mistakes of the chapter, and the published bugs of real systems.
 const CITING: [&str; 2] = [chapter::PAGE, "tests/traces/real_bugs.toml"];
 
-fn larger_worlds() -> impl Iterator<Item = &'static str> {
-    let lines = include_str!("larger_worlds.txt").lines();
+fn larger_models() -> impl Iterator<Item = &'static str> {
+    let lines = include_str!("larger_models.txt").lines();
     lines.filter(|line| !line.starts_with('#'))
 }
 
-/// The names of a protocol's worlds and seeded bugs that a plain `cargo test` searches.
+/// The names of a protocol's models and seeded bugs that a plain `cargo test` searches.
 pub(super) fn searched(protocol: &Suite) -> BTreeSet<String> {
-    let mut searched = chapter::worlds(protocol);
+    let mut searched = chapter::models(protocol);
     searched.extend(bugs(protocol));
     // A check without counts is new, and its author wants to see it run.
     let new = protocol.checks().filter(|check| check.counts().is_none());
     searched.extend(new.map(Check::name));
 
-    let worlds = by_size(protocol);
+    let models = by_size(protocol);
     let mut covered = BTreeSet::new();
-    for &(check, size) in &worlds {
+    for &(check, size) in &models {
         let full_name = name(protocol.name, check);
-        let is_listed = larger_worlds().any(|listed| listed == full_name);
+        let is_listed = larger_models().any(|listed| listed == full_name);
         if is_listed || is_small(check, size) || searched.contains(&check.name()) {
             searched.insert(check.name());
-            covered.extend(promises(check));
+            covered.extend(properties(check));
         }
     }
-    for (check, _) in worlds {
-        let promises = promises(check);
-        if !promises.is_subset(&covered) {
+    for (check, _) in models {
+        let properties = properties(check);
+        if !properties.is_subset(&covered) {
             searched.insert(check.name());
-            covered.extend(promises);
+            covered.extend(properties);
         }
     }
     searched
 }
 
-/// Requires that each name in `larger_worlds.txt` is that of a world.
-pub(super) fn larger_worlds_exist(registry: &[Suite]) -> Result<(), Failed> {
+/// Requires that each name in `larger_models.txt` is that of a model.
+pub(super) fn larger_models_exist(registry: &[Suite]) -> Result<(), Failed> {
     let mut names = BTreeSet::new();
     for protocol in registry {
-        names.extend(protocol.worlds.iter().map(|it| name(protocol.name, it)));
+        names.extend(protocol.models.iter().map(|it| name(protocol.name, it)));
     }
-    match larger_worlds().find(|listed| !names.contains(*listed)) {
+    match larger_models().find(|listed| !names.contains(*listed)) {
         Some(unknown) => {
-            Err(format!("larger_worlds.txt lists {unknown}, which is no world").into())
+            Err(format!("larger_models.txt lists {unknown}, which is no model").into())
         }
         None => Ok(()),
     }
 }
 
-/// The worlds of a protocol that are not deep, from the smallest to the largest.
+/// The models of a protocol that are not deep, from the smallest to the largest.
 fn by_size(protocol: &Suite) -> Vec<(&Check, Size)> {
-    let mut worlds = Vec::new();
-    for check in &protocol.worlds {
+    let mut models = Vec::new();
+    for check in &protocol.models {
         if let (Depth::Default, Expected::Holds(size)) = (check.depth, check.expected) {
-            worlds.push((check, size));
+            models.push((check, size));
         }
     }
-    worlds.sort_by_key(|(_, size)| size.states());
-    worlds
+    models.sort_by_key(|(_, size)| size.states());
+    models
 }
 
-/// True if the world is nearly free. A state costs more if each step is compared with a
-/// specification. It costs the most if the world is also searched by subsumption, where it stands
+/// True if the model is nearly free. A state costs more if each step is compared with a
+/// specification. It costs the most if the model is also searched by subsumption, where it stands
 /// for many states.
 fn is_small(check: &Check, size: Size) -> bool {
     let states_max = match size {
-        _ if check.world().refined_specification().is_none() => 40_000,
+        _ if check.model().refined_specification().is_none() => 40_000,
         Size::States { .. } => 20_000,
         Size::Subsumed(_) => 50,
     };
     size.states() <= states_max
 }
 
-/// A property that a world covers for one machine. The settings of `quorate serve` make another
-/// machine, so the worlds that have them are counted apart.
+/// A property that a model covers for one machine. The settings of `quorate serve` make another
+/// machine, so the models that have them are counted apart.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 struct Covered {
     property: &'static str,
     is_served: bool,
 }
 
-fn promises(check: &Check) -> BTreeSet<Covered> {
-    let world = check.world();
-    let is_served = world.name().starts_with("served");
-    world
+fn properties(check: &Check) -> BTreeSet<Covered> {
+    let model = check.model();
+    let is_served = model.name().starts_with("served");
+    model
         .properties()
         .iter()
-        // A `sometimes` property promises nothing. It shows that its world is not vacuous.
+        // A `sometimes` property promises nothing. It shows that its model is not vacuous.
         .filter(|it| it.kind != Kind::Sometimes)
         .map(|it| Covered {
             property: it.name,
@@ -130,12 +130,12 @@ fn bugs(protocol: &Suite) -> Vec<String> {
     let cited_on_page = words(&page);
     let cited_anywhere = &cited_on_page | &words(&elsewhere);
     let mut names = Vec::new();
-    for world in protocol.bugs.iter().map(Check::world) {
-        let name = world.name();
+    for model in protocol.bugs.iter().map(Check::model) {
+        let name = model.name();
         let is_cited = cited_on_page.contains(name)
             || cited_anywhere.contains(format!("{}/{name}", protocol.name).as_str());
         // Only a search can tell that an endless run is fair.
-        let mut kinds = world.properties().iter().map(|property| property.kind);
+        let mut kinds = model.properties().iter().map(|property| property.kind);
         if is_cited || kinds.any(|kind| kind == Kind::Eventually) {
             names.push(name.to_owned());
         }

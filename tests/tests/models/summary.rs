@@ -21,7 +21,7 @@ pub(super) fn of(
 ) -> String {
     let mut text = lines(registry, passed);
     if text.contains(EXHAUSTED) {
-        text += "Code is checked only within the bounds of its worlds: see \
+        text += "Code is checked only within the bounds of its models: see \
                  src/book/concepts/limits.md.\n";
     }
     if !left_out.is_empty() {
@@ -31,24 +31,24 @@ pub(super) fn of(
     text
 }
 
-const EXHAUSTED: &str = "worlds and scenarios exhausted";
+const EXHAUSTED: &str = "models and scenarios exhausted";
 
 /// The amounts of evidence that some tests give.
 #[derive(Default)]
 struct Tally {
-    worlds: usize,
+    models: usize,
     states: usize,
-    refining_worlds: usize,
-    verified_worlds: usize,
+    refining_models: usize,
+    verified_models: usize,
     found_bugs: usize,
     confirmed_bugs: usize,
     replayed_bugs: usize,
     /// The refuted cells of the CAP matrix. They are checked like seeded bugs, in correct code.
     cells: usize,
     audits: usize,
-    /// The properties that the exhausted worlds must keep.
+    /// The properties that the exhausted models must keep.
     properties: BTreeSet<&'static str>,
-    /// The specifications that those worlds must refine.
+    /// The specifications that those models must refine.
     specifications: BTreeSet<String>,
 }
 
@@ -73,19 +73,19 @@ impl Tally {
         let by_replay = tests.contains(&format!("{name} replayed"));
         match check.expected {
             Expected::Holds(size) => {
-                self.verified_worlds += usize::from(by_stateright);
+                self.verified_models += usize::from(by_stateright);
                 if !by_engine {
                     return;
                 }
-                self.worlds += 1;
+                self.models += 1;
                 self.states += size.states();
-                let world = check.world();
-                let properties = world.properties().iter();
-                let promises = properties.filter(|it| it.kind != Kind::Sometimes);
-                self.properties.extend(promises.map(|it| it.name));
-                if let Some(specification) = world.refined_specification() {
-                    self.refining_worlds += 1;
-                    // A world that refines several specifications joins their names.
+                let model = check.model();
+                let properties = model.properties().iter();
+                let properties = properties.filter(|it| it.kind != Kind::Sometimes);
+                self.properties.extend(properties.map(|it| it.name));
+                if let Some(specification) = model.refined_specification() {
+                    self.refining_models += 1;
+                    // A model that refines several specifications joins their names.
                     let names = specification.split(" and ");
                     self.specifications.extend(names.map(str::to_owned));
                 }
@@ -112,12 +112,12 @@ fn lines(registry: &[Suite], tests: &BTreeSet<String>) -> String {
     let exhausted = format!("{EXHAUSTED}, with {} states", thousands(tally.states));
     let lines = [
         (proved.count(), "specifications proved for any size"),
-        (tally.worlds, &exhausted),
+        (tally.models, &exhausted),
         (
-            tally.refining_worlds,
+            tally.refining_models,
             "of those refine a specification at each step",
         ),
-        (tally.verified_worlds, "worlds verified again by stateright"),
+        (tally.verified_models, "models verified again by stateright"),
         (tally.found_bugs, "seeded bugs found by a search"),
         (tally.confirmed_bugs, "seeded bugs confirmed by stateright"),
         (
@@ -146,15 +146,15 @@ pub(super) fn of_subject(
         let words = match subject {
             "documents" => "the tables of the README and the book, against the models",
             "proofs" => "each specification is proved for any size, and fails with a mistake",
-            "stateright" => "its worlds cover every protocol and every kind of fault",
+            "stateright" => "its models cover every protocol and every kind of fault",
             _ => "further tests",
         };
         return vec![words.to_owned()];
     };
     let tally = Tally::of(slice::from_ref(protocol), tests);
-    let by_stateright = tally.verified_worlds + tally.confirmed_bugs;
+    let by_stateright = tally.verified_models + tally.confirmed_bugs;
     let amounts = [
-        (tally.worlds, "world", ""),
+        (tally.models, "model", ""),
         (tally.found_bugs + tally.replayed_bugs, "seeded bug", ""),
         (by_stateright, "check", " again by stateright"),
         (tally.cells, "cell", " of the CAP matrix to refute"),

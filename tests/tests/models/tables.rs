@@ -5,7 +5,7 @@ use std::fmt::Write as _;
 use quorate_checker::check::{Check, Depth, Expected, Size, Suite};
 use quorate_checker::engine::Subsumed;
 use quorate_checker::tooling::record::Run;
-use quorate_checker::tooling::{AnyWorld, size_in_words};
+use quorate_checker::tooling::{DynModel, size_in_words};
 
 use super::second_opinion::violates_safety;
 use super::transitions::Transitions;
@@ -14,10 +14,10 @@ use super::transitions::Transitions;
 /// among them.
 #[derive(Default)]
 struct Figures {
-    worlds: usize,
+    models: usize,
     scenarios: usize,
-    subsumed_worlds: usize,
-    verified_worlds: usize,
+    subsumed_models: usize,
+    verified_models: usize,
     bugs: usize,
     confirmed_bugs: usize,
 }
@@ -35,10 +35,10 @@ impl Figures {
                     if check.is_scenario() {
                         figures.scenarios += 1;
                     } else {
-                        figures.worlds += 1;
+                        figures.models += 1;
                     }
-                    figures.subsumed_worlds += usize::from(matches!(size, Size::Subsumed(_)));
-                    figures.verified_worlds +=
+                    figures.subsumed_models += usize::from(matches!(size, Size::Subsumed(_)));
+                    figures.verified_models +=
                         usize::from(transitions.is_verified(protocol, check));
                 }
                 Expected::Violates { .. } => {
@@ -54,24 +54,24 @@ impl Figures {
     fn cells(&self) -> String {
         format!(
             "{} | {} | {} | {} | {} | {}",
-            self.worlds,
+            self.models,
             self.scenarios,
-            self.subsumed_worlds,
-            self.verified_worlds,
+            self.subsumed_models,
+            self.verified_models,
             self.bugs,
             self.confirmed_bugs
         )
     }
 }
 
-/// The numbers of worlds and seeded bugs of each protocol.
+/// The numbers of models and seeded bugs of each protocol.
 pub(super) fn summary(registry: &[Suite], transitions: &Transitions) -> String {
     let mut text = String::from(
-        "| protocol | | worlds | scenarios | searched by subsumption | verified by stateright \
+        "| protocol | | models | scenarios | searched by subsumption | verified by stateright \
          | seeded bugs | bugs that stateright confirms |\n\
          |---|---|---:|---:|---:|---:|---:|---:|\n",
     );
-    let protocols = || registry.iter().filter(|it| !it.worlds.is_empty());
+    let protocols = || registry.iter().filter(|it| !it.models.is_empty());
     for protocol in protocols() {
         let Suite { name, summary, .. } = protocol;
         let cells = Figures::of([protocol], transitions).cells();
@@ -98,13 +98,13 @@ fn size_of_run(run: &Run) -> Size {
 /// True if a run is one of this check as it is pinned today.
 fn is_run_of(run: &Run, protocol: &Suite, check: &Check) -> bool {
     let has_result = match check.expected {
-        Expected::Holds(size) => run.verdict == "EXHAUSTED" && size_of_run(run) == size,
-        Expected::Violates { .. } => run.verdict == "REFUTED",
+        Expected::Holds(size) => run.verdict == "PASS" && size_of_run(run) == size,
+        Expected::Violates { .. } => run.verdict == "VIOLATION",
         Expected::Unpinned => false,
     };
     has_result
-        && (run.protocol.as_str(), &run.world) == (protocol.name, &check.name())
-        && run.properties == check.world().properties().len()
+        && (run.protocol.as_str(), &run.model) == (protocol.name, &check.name())
+        && run.properties == check.model().properties().len()
 }
 
 /// Requires each run to name a plain commit hash, as `--record` writes it. Whether the commit
@@ -114,7 +114,7 @@ pub(super) fn require_commits(runs: &[Run]) -> Result<(), String> {
     match runs.iter().find(|run| !is_hash(&run.commit)) {
         Some(run) => Err(format!(
             "the run of {}/{} names {:?}, which nobody can check out: record it again",
-            run.protocol, run.world, run.commit
+            run.protocol, run.model, run.commit
         )),
         None => Ok(()),
     }
@@ -129,7 +129,7 @@ pub(super) fn deep(registry: &[Suite], runs: &[Run]) -> String {
     let mut unrecorded = String::new();
     for protocol in registry {
         for check in protocol.checks().filter(|it| it.depth == Depth::Deep) {
-            let bounds = bounds(&check.world());
+            let bounds = bounds(&check.model());
             let head = format!("`{}/{}` | {bounds}", protocol.name, check.name());
             let _ = match runs.iter().find(|run| is_run_of(run, protocol, check)) {
                 Some(run) => writeln!(
@@ -153,8 +153,8 @@ pub(super) fn deep(registry: &[Suite], runs: &[Run]) -> String {
     recorded
 }
 
-/// The summary of a world, and below it all its bounds, as one cell of a table.
-fn bounds(world: &AnyWorld) -> String {
-    let bounds = world.bounds().join("; ").replace('|', "\\|");
-    format!("{}<br>*Bounds:* {bounds}", world.summary())
+/// The summary of a model, and below it all its bounds, as one cell of a table.
+fn bounds(model: &DynModel) -> String {
+    let bounds = model.bounds().join("; ").replace('|', "\\|");
+    format!("{}<br>*Bounds:* {bounds}", model.summary())
 }

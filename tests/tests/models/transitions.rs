@@ -1,8 +1,8 @@
-//! The file `transitions.json`: the number of transitions that stateright takes in each world.
+//! The file `transitions.json`: the number of transitions that stateright takes in each model.
 //!
 //! stateright searches without symmetry, fused steps and subsumption, so the pinned counts of a
-//! world do not tell how long it would take. `BLESS=1` measures that, and nobody edits the file by
-//! hand. stateright's own count must equal each number in it. For a world that is too large the
+//! model do not tell how long it would take. `BLESS=1` measures that, and nobody edits the file by
+//! hand. stateright's own count must equal each number in it. For a model that is too large the
 //! file has `null`, which the stage `seeded-bugs` measures again.
 
 use std::collections::BTreeMap;
@@ -20,10 +20,10 @@ use super::{SEARCHED_AGAIN, compare, root};
 
 const FILE: &str = "tests/tests/models/transitions.json";
 
-/// stateright verifies every world in which it takes at most so many transitions.
+/// stateright verifies every model in which it takes at most so many transitions.
 const TRANSITIONS_MAX: usize = 600_000;
 
-/// The transitions of each world that is not deep, by its full name.
+/// The transitions of each model that is not deep, by its full name.
 #[derive(Clone)]
 pub(super) struct Transitions(BTreeMap<String, Option<usize>>);
 
@@ -33,12 +33,12 @@ impl Transitions {
         Ok(Self(serde_json::from_str(&text)?))
     }
 
-    /// The number of transitions in a world, if stateright verifies that world.
+    /// The number of transitions in a model, if stateright verifies that model.
     pub(super) fn of(&self, protocol: &Suite, check: &Check) -> Option<usize> {
         *self.0.get(&name(protocol.name, check))?
     }
 
-    /// True for a world that stateright verifies.
+    /// True for a model that stateright verifies.
     pub(super) fn is_verified(&self, protocol: &Suite, check: &Check) -> bool {
         self.of(protocol, check).is_some()
     }
@@ -54,12 +54,12 @@ fn compare_after(change: impl FnOnce(&mut Transitions)) -> Result<(), Failed> {
     compare(&root().join(FILE), &text)
 }
 
-fn worlds(protocol: &Suite) -> impl Iterator<Item = &Check> {
-    let worlds = protocol.worlds.iter();
-    worlds.filter(|check| check.depth == Depth::Default)
+fn models(protocol: &Suite) -> impl Iterator<Item = &Check> {
+    let models = protocol.models.iter();
+    models.filter(|check| check.depth == Depth::Default)
 }
 
-/// For each protocol, a test that counts the transitions of its worlds anew.
+/// For each protocol, a test that counts the transitions of its models anew.
 pub(super) fn measurements(registry: &Arc<Vec<Suite>>) -> Vec<Trial> {
     let test = |(at, protocol): (usize, &Suite)| {
         let name = format!(
@@ -73,13 +73,13 @@ pub(super) fn measurements(registry: &Arc<Vec<Suite>>) -> Vec<Trial> {
 }
 
 fn measure(protocol: &Suite) -> Result<(), Failed> {
-    let found: Vec<_> = worlds(protocol)
+    let found: Vec<_> = models(protocol)
         .map(|check| (name(protocol.name, check), count(check)))
         .collect();
     compare_after(|transitions| transitions.0.extend(found))
 }
 
-/// The transitions of a world without the reductions that stateright lacks, unless they are too
+/// The transitions of a model without the reductions that stateright lacks, unless they are too
 /// many. The engine counts them, since that is much faster.
 fn count(check: &Check) -> Option<usize> {
     if let Expected::Holds(Size::States { generated, .. }) = check.expected
@@ -88,8 +88,8 @@ fn count(check: &Check) -> Option<usize> {
         return None;
     }
     // Properties cost time and change no count.
-    let world = check.world().only(&[]).without_symmetry().without_fusion();
-    // The engine has a limit only on states. Most large worlds have too many transitions long
+    let model = check.model().only(&[]).without_symmetry().without_fusion();
+    // The engine has a limit only on states. Most large models have too many transitions long
     // before they have as many states, so the first search stops early.
     for states_max in [TRANSITIONS_MAX / 5, TRANSITIONS_MAX] {
         let options = Options {
@@ -97,7 +97,7 @@ fn count(check: &Check) -> Option<usize> {
             states_max: Some(states_max),
             ..Options::default()
         };
-        let outcome = search(&world, options, &mut ignore_progress);
+        let outcome = search(&model, options, &mut ignore_progress);
         if outcome.generated > TRANSITIONS_MAX {
             return None;
         } else if outcome.waiting == 0 {
@@ -107,12 +107,12 @@ fn count(check: &Check) -> Option<usize> {
     None
 }
 
-/// Requires a line for each world, and no other line.
-pub(super) fn match_the_worlds(registry: &[Suite]) -> Result<(), Failed> {
+/// Requires a line for each model, and no other line.
+pub(super) fn match_the_models(registry: &[Suite]) -> Result<(), Failed> {
     let transitions = Transitions::read()?;
     let mut names = Vec::new();
     for protocol in registry {
-        for check in worlds(protocol) {
+        for check in models(protocol) {
             let name = name(protocol.name, check);
             if !transitions.0.contains_key(&name) {
                 return Err(format!(

@@ -2,7 +2,7 @@
 //!
 //! A seeded bug is a mistake that somebody might make, and its trace is a run in which that mistake
 //! does harm. So the same steps are a directed test of the real code. They often have inputs that
-//! no world of the correct code has, such as a message that those worlds drop as obsolete.
+//! no model of the correct code has, such as a message that those models drop as obsolete.
 //!
 //! This applies to the bugs that change the code. A bug that is a setting or a fault, such as a
 //! small quorum or a lying disk, fails with the correct code too.
@@ -16,7 +16,7 @@ use quorate_checker::check::{Check, Suite};
 use quorate_checker::error::CheckError;
 use quorate_checker::property::Kind;
 use quorate_checker::saved_trace;
-use quorate_checker::tooling::{AnyWorld, as_correct, guarded};
+use quorate_checker::tooling::{DynModel, as_correct, guarded};
 use quorate_papers_models::counts::name;
 
 use super::progress::trial;
@@ -31,7 +31,7 @@ pub(super) fn tests(registry: &Arc<Vec<Suite>>) -> Vec<Trial> {
     };
     let protocols = registry.iter().enumerate();
     protocols
-        .filter(|(_, it)| !it.worlds.is_empty())
+        .filter(|(_, it)| !it.models.is_empty())
         .map(test)
         .collect()
 }
@@ -55,40 +55,40 @@ fn pass_all(protocol: &Suite) -> Result<(), Failed> {
 
 /// The property that the correct code violates on the steps of a bug's trace, if there is one.
 fn violated_without(protocol: &Suite, bug: &Check) -> Result<Option<&'static str>, Failed> {
-    let world = bug.world();
-    let property = world.properties().first().ok_or("a property")?;
+    let model = bug.model();
+    let property = model.properties().first().ok_or("a property")?;
     // Only a search can tell that an endless run is fair.
-    if !world.has_seeded_code() || property.kind == Kind::Eventually {
+    if !model.has_seeded_code() || property.kind == Kind::Eventually {
         return Ok(None);
     }
-    let text = fs::read_to_string(trace_of(protocol, world.name()))?;
+    let text = fs::read_to_string(trace_of(protocol, model.name()))?;
     let path =
-        saved_trace::follow(&world, property.name, &text).ok_or("the trace of the bug fails")?;
-    // A world caches its steps, so the correct code needs one that has never seen the bug.
-    let mended = bug.world().with_set_aside();
+        saved_trace::follow(&model, property.name, &text).ok_or("the trace of the bug fails")?;
+    // A model caches its steps, so the correct code needs one that has never seen the bug.
+    let mended = bug.model().with_set_aside();
     match guarded(|| as_correct(|| violation(&mended, &path))) {
         Ok(violated) => Ok(violated),
-        // The fixed beginning of the world needs the bug, so there is no run without it.
-        Err(CheckError::InvalidWorld(_)) if world.has_prefix() => Ok(None),
+        // The fixed beginning of the model needs the bug, so there is no run without it.
+        Err(CheckError::InvalidModel(_)) if model.has_prefix() => Ok(None),
         Err(error) => Err(error.into()),
     }
 }
 
 /// Takes those steps of `path` that are possible. Returns the first safety property that a step
-/// violates, or else the world's first property if the last state refutes that.
-fn violation(world: &AnyWorld, path: &[Action]) -> Option<&'static str> {
-    let mut state = world.initial();
+/// violates, or else the model's first property if the last state refutes that.
+fn violation(model: &DynModel, path: &[Action]) -> Option<&'static str> {
+    let mut state = model.initial();
     for action in path {
-        if world.is_possible(&state, action) {
-            state = world.apply(&state, action).unwrap_or(state);
+        if model.is_possible(&state, action) {
+            state = model.apply(&state, action).unwrap_or(state);
         }
-        let mut properties = world.properties().iter();
+        let mut properties = model.properties().iter();
         let violated =
-            properties.find(|it| it.kind == Kind::Always && !world.satisfies(it, &state));
+            properties.find(|it| it.kind == Kind::Always && !model.satisfies(it, &state));
         if let Some(violated) = violated {
             return Some(violated.name);
         }
     }
-    let first = world.properties().first()?;
-    world.is_refuted_in(first, &state).then_some(first.name)
+    let first = model.properties().first()?;
+    model.is_refuted_in(first, &state).then_some(first.name)
 }

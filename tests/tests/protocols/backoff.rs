@@ -4,7 +4,7 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
-use quorate_checker::variant::Modification;
+use quorate_checker::variant::Mutation;
 use quorate_machine::{Machine as _, NodeId};
 use quorate_protocols::clients::backoff::{Backoff, Call, Event, Message, Timer};
 use quorate_simulation::{FAST, Simulation};
@@ -37,7 +37,7 @@ fn a_wait_doubles_32_times_and_never_overflows() {
 #[derive(Debug)]
 struct Lockstep;
 
-impl Modification<Backoff> for Lockstep {
+impl Mutation<Backoff> for Lockstep {
     fn delay(&self, correct: &Backoff, timer: &Timer) -> Range<Duration> {
         let Range { start, end } = correct.delay(timer);
         match timer {
@@ -48,7 +48,7 @@ impl Modification<Backoff> for Lockstep {
 }
 
 /// Lets two clients call at the same moment. Returns the number of calls that return in this time.
-fn served_within(time: Duration, seed: u64, bug: Option<Arc<dyn Modification<Backoff>>>) -> usize {
+fn served_within(time: Duration, seed: u64, bug: Option<Arc<dyn Mutation<Backoff>>>) -> usize {
     let mut simulation = Simulation::new((0..3).map(node), FAST, seed);
     simulation.bug = bug;
     for client in [1, 2] {

@@ -30,17 +30,17 @@ use quorate_protocols::storage::causal::Causal;
 use quorate_protocols::storage::database::{CallContext, Level};
 use quorate_protocols::storage::gossip::{Gossip, Overwrites};
 use quorate_protocols::storage::rebalance::{self, Rebalance};
-use quorate_protocols::storage::sync;
+use quorate_protocols::storage::merkle_sync;
 use quorate_protocols::values::clock::Vector;
 use quorate_protocols::values::group::Group;
 use quorate_protocols::values::kv::{FromOperation, Operation, RequestId};
 use quorate_protocols::values::merkle::Sha256;
 use quorate_simulation::{Simulation, Speed, ms};
 
-/// The number of writes during the cut. There is one write in each millisecond.
-const CUT_WRITES: u64 = 3_000;
+/// The number of writes during the partition. There is one write in each millisecond.
+const PARTITION_WRITES: u64 = 3_000;
 /// The number of writes by the end of which the lag must be gone.
-const ALL_WRITES: u64 = CUT_WRITES + 5_000;
+const ALL_WRITES: u64 = PARTITION_WRITES + 5_000;
 
 /// A member of `vsr` makes one call in each round trip, so that must be below a millisecond.
 const LOCAL: Speed = Speed {
@@ -98,10 +98,10 @@ impl<M: Machine> Store<M> {
         let laggard = all.iter().find(|node| *node != writer).unwrap();
 
         self.cluster.isolate(laggard);
-        self.write_all(1..=CUT_WRITES);
+        self.write_all(1..=PARTITION_WRITES);
         assert_eq!((self.applied)(self.state(laggard)), 0);
         self.cluster.heal();
-        self.write_all(CUT_WRITES + 1..=ALL_WRITES);
+        self.write_all(PARTITION_WRITES + 1..=ALL_WRITES);
 
         // Comparing the members with each other would pass a store that has stopped serving.
         for node in all {
@@ -213,8 +213,8 @@ fn gossip() {
 fn sync() {
     let mut store = Store::new(
         3,
-        |me, all| sync::Sync::new(me, all, Sha256),
-        |id| sync::Call::Put {
+        |me, all| merkle_sync::Sync::new(me, all, Sha256),
+        |id| merkle_sync::Call::Put {
             call_id: id,
             key: id.to_string(),
             value: Some(value()),
@@ -222,7 +222,7 @@ fn sync() {
         |state| state.durable.entries.len() as u64,
     );
     // A write waits for the next comparison, whose timer takes up to twice its setting.
-    store.in_flight_max += 2 * u64::from(sync::Timeouts::DEFAULT.compare_ms);
+    store.in_flight_max += 2 * u64::from(merkle_sync::Timeouts::DEFAULT.compare_ms);
     store.assert_catches_up();
 }
 

@@ -1,7 +1,7 @@
 //! The causal store: single nodes, the resending of updates, and the laws of its values.
 
 use quorate_checker::engine::{Options, ignore_progress, search};
-use quorate_checker::tooling::AnyWorld;
+use quorate_checker::tooling::DynModel;
 use quorate_machine::{CallId, Input, Machine as _, NodeId, NodeSet, Output, Step, boot, step};
 use quorate_models::published::causal_broadcast::{causal_broadcast, repeated_broadcast};
 use quorate_protocols::storage::causal::{
@@ -15,9 +15,9 @@ use crate::prelude::*;
 #[test]
 #[ignore = "slow"]
 fn causal_broadcast_has_the_published_counts_of_states() {
-    let states = |world: &AnyWorld| {
-        let outcome = search(world, Options::default(), &mut ignore_progress);
-        assert_eq!(outcome.verdict.to_string(), "EXHAUSTED");
+    let states = |model: &DynModel| {
+        let outcome = search(model, Options::default(), &mut ignore_progress);
+        assert_eq!(outcome.verdict.to_string(), "PASS");
         outcome.unique
     };
     assert_eq!(states(&causal_broadcast(3, 3)), 5_131);

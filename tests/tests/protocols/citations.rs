@@ -7,16 +7,16 @@ use quorate_checker::check::{Check, Depth, Expected, Suite};
 use quorate_tests::repository::{all_sources, files, root, sources};
 
 /// A protocol's page in the book, which must name the command that prints the bounds. If the page
-/// leaves its properties to that command too, the names of those that worlds check are appended.
+/// leaves its properties to that command too, the names of those that models check are appended.
 fn promises_in_book(protocol: &Suite) -> String {
     let path = format!("src/book/protocols/{}.md", protocol.name);
     let mut page = fs::read_to_string(root().join(&path)).expect(&path);
     let command = format!(" list {}`", protocol.name);
     assert!(page.contains(&command), "{path} does not name `list`");
     if page.contains("[The properties](") {
-        let checks = protocol.worlds.iter();
+        let checks = protocol.models.iter();
         for check in checks.filter(|check| check.depth == Depth::Default) {
-            for property in check.world().properties() {
+            for property in check.model().properties() {
                 page.extend(["*", property.name, "*\n"]);
             }
         }
@@ -38,8 +38,8 @@ fn every_protocol_page_says_what_it_guarantees() {
             name if name.ends_with("_paper") => {
                 format!("papers/src/{}.rs", name.replace("_paper", ""))
             }
-            name @ ("cap" | "store") => format!("papers/src/{name}.rs"),
-            "commit" => "two_phase_commit.rs".to_owned(),
+            name @ ("cap_store" | "strong_store") => format!("papers/src/{name}.rs"),
+            "two_phase_commit" => "two_phase_commit.rs".to_owned(),
             name => format!("{name}.rs"),
         };
         let found = sources.iter().find(|(path, _)| path.ends_with(&file));
@@ -48,7 +48,7 @@ fn every_protocol_page_says_what_it_guarantees() {
             .lines()
             .map(|line| line.trim_start_matches("//!").trim());
         let page = lines.collect::<Vec<_>>().join(" ");
-        // The atlas takes the protocol's title from this first heading.
+        // The gallery takes the protocol's title from this first heading.
         assert!(page.starts_with("# "), "{} has no title", protocol.name);
         for heading in headings {
             assert!(page.contains(heading), "{} has no {heading}", protocol.name);
@@ -69,7 +69,7 @@ fn every_protocol_page_says_what_it_guarantees() {
 }
 
 #[test]
-fn cited_worlds_and_bugs_exist() {
+fn cited_models_and_bugs_exist() {
     let mut texts = all_sources();
     texts.extend(files("src/book", "md"));
     let readme = root().join("README.md");
@@ -102,9 +102,9 @@ fn every_counter_names_tests_that_exist() {
     for last_column in list.lines().filter_map(|line| line.rsplit('|').nth(1)) {
         for name in last_column.split('`').skip(1).step_by(2) {
             let exists = match name.split_once("::") {
-                Some((protocol, world)) => registry
+                Some((protocol, model)) => registry
                     .iter()
-                    .any(|it| it.name == protocol && it.checks().any(|it| it.name() == world)),
+                    .any(|it| it.name == protocol && it.checks().any(|it| it.name() == model)),
                 None => code.contains(name),
             };
             assert!(exists, "counters.md names {name}");

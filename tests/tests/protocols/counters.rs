@@ -12,7 +12,7 @@ use quorate_protocols::consensus::raft::{self, server::Server};
 use quorate_protocols::membership::Membership;
 use quorate_protocols::storage::gossip::{self, Gossip};
 use quorate_protocols::storage::rebalance::{self, Rebalance, client::Timed};
-use quorate_protocols::storage::register::{self, Register};
+use quorate_protocols::storage::quorum_register::{self, Register};
 use quorate_protocols::values::clock::HybridTime;
 use quorate_protocols::values::kv::Reply;
 use quorate_simulation::Manual;
@@ -86,7 +86,7 @@ impl Store for Register {
     }
 
     fn writes(cluster: &mut Cluster<Self>) -> bool {
-        let put = register::client::Request::Put {
+        let put = quorum_register::client::Request::Put {
             key: "k".into(),
             value: "v".into(),
         };

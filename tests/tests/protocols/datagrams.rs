@@ -16,7 +16,7 @@ use quorate_protocols::storage::causal::{self, Causal};
 use quorate_protocols::storage::gossip::{self, Gossip};
 use quorate_protocols::storage::rebalance::client::{Request, Timed};
 use quorate_protocols::storage::rebalance::{Rebalance, Step};
-use quorate_protocols::storage::sync::{self, Sync};
+use quorate_protocols::storage::merkle_sync::{self, Sync};
 use quorate_protocols::values::clock::Vector;
 use quorate_protocols::values::merkle::Sha256;
 use quorate_simulation::Simulation;
@@ -104,8 +104,8 @@ fn the_backlog_of_the_causal_store_fits() {
 
 #[test]
 fn the_comparisons_of_merkle_trees_fit() {
-    let items = items(sync::KEY_BYTES_MAX, sync::VALUE_BYTES_MAX);
-    let put = |(key, value)| sync::client::Request::Put { key, value };
+    let items = items(merkle_sync::KEY_BYTES_MAX, merkle_sync::VALUE_BYTES_MAX);
+    let put = |(key, value)| merkle_sync::client::Request::Put { key, value };
     let machine = |me, members| Sync::new(me, members, Sha256);
     catch_up(machine, items.map(put), |disk| disk.entries.len());
 }

@@ -1,7 +1,7 @@
 //! The random runs of `cargo test` make every kind of call, and reach every limit.
 //!
 //! A promise judges only the code that runs. So these tests repeat the runs of `simulated.rs` and
-//! `simulated_worlds.rs`, until they have met all of this:
+//! `simulated_models.rs`, until they have met all of this:
 //!
 //! - Each [kind](kinds) of the protocol's type of calls, such as `Write level All`.
 //! - Each limit in the settings of a system under test. A step *reaches* a limit if it would have
@@ -16,13 +16,13 @@ mod watched;
 
 use quorate_checker::action::Action;
 use quorate_checker::check::Suite;
-use quorate_checker::tooling::{Enlargement, Run};
+use quorate_checker::tooling::{Scaling, Run};
 use quorate_checker::trace::replay;
 use quorate_machine::protocol::Numbered;
 use quorate_models as models;
 use quorate_protocols::clients::batch::Batch;
 use quorate_protocols::clients::cache::Cache;
-use quorate_protocols::clients::{backoff, service};
+use quorate_protocols::clients::{backoff, retries};
 use quorate_protocols::commit::two_phase_commit;
 use quorate_protocols::consensus::raft::server::Server;
 use quorate_protocols::consensus::raft::{Flow, Snapshots};
@@ -33,11 +33,11 @@ use quorate_protocols::storage::causal::Causal;
 use quorate_protocols::storage::database::Hints;
 use quorate_protocols::storage::gossip::Gossip;
 use quorate_protocols::storage::rebalance::Rebalance;
-use quorate_protocols::storage::sync;
+use quorate_protocols::storage::merkle_sync;
 use quorate_protocols::values::kv;
-use quorate_simulation::{Enlarged, SystemUnderTest};
+use quorate_simulation::{SimulationModel, SystemUnderTest};
 
-use crate::simulated_worlds::{SEEDS, protocols_without_system};
+use crate::simulated_models::{SEEDS, protocols_without_system};
 use kinds::Kinds;
 use limit::{Limit, limits};
 use watched::Watch;
@@ -193,7 +193,7 @@ fn membership() {
         "limit updates_max",
         "limit health_max",
         "limit confirmations_max",
-        // Only worlds set this bound, to keep their search finite.
+        // Only models set this bound, to keep their search finite.
         "limit requests_max",
     ];
     assert_system(
@@ -220,7 +220,7 @@ fn batch() {
 fn the_runs_of_each_system_make_every_kind_of_call_and_reach_every_limit() {
     for system in models::simulations() {
         match system.name() {
-            "register" => assert_system(models::storage::register::SimulatedRegister, vec![], &[]),
+            "quorum_register" => assert_system(models::storage::quorum_register::SimulatedRegister, vec![], &[]),
             "raft" => raft(),
             "pbft" => pbft(),
             "database" => database(),
@@ -250,10 +250,10 @@ fn the_runs_of_each_system_make_every_kind_of_call_and_reach_every_limit() {
     }
 }
 
-/// Repeats the first runs of a protocol's worlds, until `met` has found all `missing` kinds.
-fn assert_worlds_meet(protocol: &Suite, mut missing: Kinds, met: fn(&Run) -> Vec<Kinds>) {
-    let worlds = protocol.worlds_to_simulate(Enlargement::default());
-    for (check, seed) in worlds
+/// Repeats the first runs of a protocol's models, until `met` has found all `missing` kinds.
+fn assert_models_meet(protocol: &Suite, mut missing: Kinds, met: fn(&Run) -> Vec<Kinds>) {
+    let models = protocol.models_to_simulate(Scaling::default());
+    for (check, seed) in models
         .iter()
         .flat_map(|it| SEEDS.map(move |seed| (it, seed)))
     {
@@ -261,7 +261,7 @@ fn assert_worlds_meet(protocol: &Suite, mut missing: Kinds, met: fn(&Run) -> Vec
             break;
         }
         // A check of progress takes long, and has no influence on the run.
-        let plan = Enlarged::new(&check.world().without_progress(), Enlargement::default());
+        let plan = SimulationModel::new(&check.model().without_liveness(), Scaling::default());
         for kind in plan.unwrap().with_run(seed, met).iter().flatten() {
             missing.remove(kind);
         }
@@ -271,8 +271,8 @@ fn assert_worlds_meet(protocol: &Suite, mut missing: Kinds, met: fn(&Run) -> Vec
 
 fn assert_calls<C: quorate_machine::Value>(protocol: &Suite, exceptions: Exceptions) {
     let wanted = without(kinds::of_type::<C>(), exceptions);
-    assert_worlds_meet(protocol, wanted, |run| {
-        let mut scripts: Vec<_> = run.world().scripts.iter().map(|it| it.iter()).collect();
+    assert_models_meet(protocol, wanted, |run| {
+        let mut scripts: Vec<_> = run.model().scripts.iter().map(|it| it.iter()).collect();
         let mut kinds = Vec::new();
         for action in &run.path {
             if let Action::Call { client, .. } = action.plain() {
@@ -287,23 +287,23 @@ fn assert_calls<C: quorate_machine::Value>(protocol: &Suite, exceptions: Excepti
 
 #[test]
 fn the_runs_of_each_other_protocol_make_every_kind_of_call() {
-    use quorate_papers::{cap, epidemics, paxos, pbft, raft, store};
+    use quorate_papers::{cap_store, epidemics, paxos, pbft, raft, strong_store};
     for protocol in &protocols_without_system() {
         match protocol.name {
             "paxos_paper" => assert_calls::<paxos::Call>(protocol, &[]),
             "raft_paper" => assert_calls::<raft::Command>(protocol, &[]),
             "pbft_paper" => assert_calls::<pbft::Operation>(protocol, &[]),
-            "cap" => assert_calls::<cap::Call>(protocol, &[]),
-            "store" => assert_calls::<store::Call>(protocol, &[]),
+            "cap_store" => assert_calls::<cap_store::Call>(protocol, &[]),
+            "strong_store" => assert_calls::<strong_store::Call>(protocol, &[]),
             "epidemics_paper" => assert_calls::<epidemics::Call>(protocol, &[]),
             "vsr" => assert_calls::<kv::Operation>(protocol, &[]),
-            "commit" | "paxos_commit" => assert_calls::<two_phase_commit::Call>(protocol, &[]),
-            "sync" => assert_calls::<sync::Call>(protocol, &[]),
+            "two_phase_commit" | "paxos_commit" => assert_calls::<two_phase_commit::Call>(protocol, &[]),
+            "merkle_sync" => assert_calls::<merkle_sync::Call>(protocol, &[]),
             "singleton" => assert_calls::<singleton::Call>(protocol, &[]),
-            "service" => assert_calls::<service::Call>(protocol, &[]),
+            "retries" => assert_calls::<retries::Call>(protocol, &[]),
             "backoff" => assert_calls::<backoff::Call>(protocol, &[]),
             // The first four have no clients. The last has calls that only its model defines.
-            "clock" | "merkle" | "detector" | "split_brain" | "replicated" => {}
+            "clock" | "merkle" | "failure_detector" | "split_brain" | "replicated" => {}
             new => panic!("name the type of the calls of {new} in this test"),
         }
     }
@@ -319,13 +319,13 @@ fn the_runs_of_the_service_reach_every_limit() {
         // No client calls the server itself.
         "Refused refusal NoCaller",
     ];
-    let wanted = without(kinds::of_type::<service::Event>(), exceptions);
-    assert_worlds_meet(&models::clients::service::protocol(), wanted, |run| {
-        let steps = replay(run.world(), &run.path).into_iter();
+    let wanted = without(kinds::of_type::<retries::Event>(), exceptions);
+    assert_models_meet(&models::clients::retries::protocol(), wanted, |run| {
+        let steps = replay(run.model(), &run.path).into_iter();
         steps
-            .filter_map(|(state, action)| Some(run.world().events(&state, &action?)))
+            .filter_map(|(state, action)| Some(run.model().events(&state, &action?)))
             .flatten()
-            .map(|(_, event)| kinds::of_value(event.typed::<service::Event>()))
+            .map(|(_, event)| kinds::of_value(event.typed::<retries::Event>()))
             .collect()
     });
 }

@@ -1,5 +1,5 @@
 //! Gossip and SWIM as they are deployed, in groups of up to 1,000 members. Above 64, each member
-//! talks to only some of the others, which no world is large enough to show.
+//! talks to only some of the others, which no model is large enough to show.
 
 use std::cell::RefCell;
 use std::collections::BTreeSet;

@@ -1,7 +1,7 @@
 //! A directed test on the simulated cluster. The simulation tests that Raft survives one lasting
 //! failure. This test adds a second one.
 
-use quorate_checker::action::Cut;
+use quorate_checker::action::Partition;
 use quorate_machine::{NodeSet, State};
 use quorate_models::consensus::raft::SimulatedRaft;
 use quorate_protocols::consensus::raft::{Role, server::Server};
@@ -24,7 +24,7 @@ fn one_deaf_leader_after_another_is_replaced() {
             let leader = leader(&cluster).expect("a leader");
             cluster.run(cluster.promises.latency);
             hearing.remove(leader);
-            cluster.simulation.cut(&Cut::Deaf(leader));
+            cluster.simulation.partition(&Partition::Deaf(leader));
         }
         cluster.assert_serves(hearing, 1);
     }

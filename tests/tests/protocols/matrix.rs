@@ -7,7 +7,7 @@ use quorate_checker::check::{Check, Counts};
 use quorate_checker::ghost::Ghost;
 use quorate_machine::NodeId;
 use quorate_machine::protocol::{Answer, Numbered};
-use quorate_papers::cap::{Call, Cap, Level, Record};
+use quorate_papers::cap_store::{Call, Cap, Level, Record};
 use quorate_papers_models::matrix::{
     Fault, Matrix, Place, Property, REFUTED, is_sequential, matrix,
 };
@@ -16,7 +16,7 @@ use quorate_papers_models::matrix::{
 static MATRIX: LazyLock<Matrix> = LazyLock::new(matrix);
 
 const TEXT: &str = "\
-gets     puts      no fault    one crash   one cut
+gets     puts      no fault    one crash   one partition
 local    local     . . . A C   . . . A C   . . . A C
 quorum   local     . . . A C   . . . A C   . . . . C
 all      local     . . R A C   . . R . C   . . R . C
@@ -48,16 +48,16 @@ fn every_refuted_property_is_a_bug_with_as_many_steps() {
 
 /// Gilbert and Lynch: no store is linearizable and available while a node is isolated.
 #[test]
-fn no_cell_is_linearizable_and_available_during_a_cut() {
+fn no_cell_is_linearizable_and_available_during_a_partition() {
     for cell in &MATRIX.0 {
         let both = cell.has(Property::Linearizable) && cell.has(Property::Available);
-        assert!(!both || cell.place.fault != Fault::Cut, "{cell:?}");
+        assert!(!both || cell.place.fault != Fault::Partition, "{cell:?}");
     }
 }
 
-/// Without a cut, some cells are both.
+/// Without a partition, some cells are both.
 #[test]
-fn quorums_are_linearizable_and_available_without_a_cut() {
+fn quorums_are_linearizable_and_available_without_a_partition() {
     for fault in [Fault::None, Fault::Crash] {
         let reads = Level::Quorum;
         let writes = Level::Quorum;

@@ -1,5 +1,5 @@
 //! Raft as in its paper: the contract of every machine, whatever arrives, and logs that are longer
-//! than those of the worlds.
+//! than those of the models.
 
 use proptest::collection::vec;
 use proptest::prelude::*;

@@ -1,6 +1,6 @@
 //! Without faults, a request id stays good while other clients use its key, at any member.
 //!
-//! No world can require this across members, because a timer may fire at any moment there. These
+//! No model can require this across members, because a timer may fire at any moment there. These
 //! tests have the deployed settings and realistic timers.
 
 use std::collections::BTreeMap;

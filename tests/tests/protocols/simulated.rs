@@ -8,7 +8,7 @@ use quorate_checker::trace::replay;
 use quorate_models::consensus::pbft::SimulatedPbft;
 use quorate_models::consensus::raft::SimulatedRaft;
 use quorate_models::storage::rebalance::{SimulatedDatabase, SimulatedLastWriteWins};
-use quorate_models::storage::register::SimulatedRegister;
+use quorate_models::storage::quorum_register::SimulatedRegister;
 use quorate_simulation::{Cluster, Failure, Options, Plan, Rng, Simulated, SystemUnderTest};
 
 /// The number of seeds, from the first on, among which one must catch a seeded bug.
@@ -73,7 +73,7 @@ fn each_seeded_bug_is_caught_by_a_seed_that_passes_without_it() {
 }
 
 #[test]
-fn a_failing_run_is_shrunk_and_is_a_counterexample_of_a_world() {
+fn a_failing_run_is_shrunk_and_is_a_counterexample_of_a_model() {
     let plan = SimulatedRaft.plan(with("stale-acknowledgement"));
     let shrunk = plan.shrink(&catch(&*plan).unwrap());
     assert_eq!(shrunk.promise(), REFINES);
@@ -82,7 +82,7 @@ fn a_failing_run_is_shrunk_and_is_a_counterexample_of_a_world() {
     let path = shrunk.path.unwrap();
     assert_eq!(path.violated, Some(REFINES.name));
     assert_eq!(
-        replay(&path.world, &path.actions).len(),
+        replay(&path.model, &path.actions).len(),
         path.actions.len() + 1
     );
 }

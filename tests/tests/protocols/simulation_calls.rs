@@ -1,10 +1,10 @@
 //! The calls of a `Simulation` that wait for their answers, as a user of the library makes them.
 
 use quorate_machine::protocol::Calls;
-use quorate_papers::store::{self, Store};
+use quorate_papers::strong_store::{self, Store};
 use quorate_protocols::consensus::raft::server::{self, Server};
 use quorate_protocols::consensus::raft::{Operation, Reply, RequestId};
-use quorate_protocols::membership::detector::{Call, Detector, Event};
+use quorate_protocols::membership::failure_detector::{Call, Detector, Event};
 use quorate_protocols::storage::database::{Database, Placement};
 use quorate_simulation::{Answer, CALL_TIMEOUT, NodeId, Simulation, ms};
 
@@ -45,7 +45,7 @@ fn a_request_that_is_repeated_until_it_has_a_reply_takes_effect_once() {
                 Answer::Reply(reply) => break reply,
                 Answer::Refused | Answer::Unknown => failed_attempts += 1,
             }
-            cluster.faults.cuts.clear();
+            cluster.faults.partitions.clear();
         };
         assert_eq!(reply, Reply::Value(Some(serial.to_string())));
     }
@@ -55,7 +55,7 @@ fn a_request_that_is_repeated_until_it_has_a_reply_takes_effect_once() {
 #[test]
 fn time_passes_in_a_loop_of_refused_calls() {
     let mut cluster = Simulation::of_protocol(3, Store);
-    let get = store::Call::Get("x".into());
+    let get = strong_store::Call::Get("x".into());
     let mut attempts = (0..10_000).map(|it| cluster.call(NodeId(it % 3), get.clone()));
     assert!(attempts.any(|answer| answer == Answer::Reply(None)));
 }

@@ -2,14 +2,14 @@
 //! specification.
 
 use quorate_checker::engine::{Options, ignore_progress, search};
-use quorate_checker::tooling::AnyWorld;
+use quorate_checker::tooling::DynModel;
 use quorate_models::commit::two_phase_commit::specification::{Stage, refines};
 use quorate_models::published::paxos_commit::paxos_commit;
 use quorate_models::published::two_phase;
 
-fn states(world: &AnyWorld) -> usize {
-    let outcome = search(world, Options::default(), &mut ignore_progress);
-    assert_eq!(outcome.verdict.to_string(), "EXHAUSTED");
+fn states(model: &DynModel) -> usize {
+    let outcome = search(model, Options::default(), &mut ignore_progress);
+    assert_eq!(outcome.verdict.to_string(), "PASS");
     outcome.unique
 }
 
@@ -28,7 +28,7 @@ fn paxos_commit_has_the_states_that_tlc_counts() {
 
 #[test]
 fn two_phase_commit_refines_the_specification() {
-    let world = two_phase(3);
+    let model = two_phase(3);
     let stage = |stage: &quorate_models::published::Stage| match stage {
         quorate_models::published::Stage::Working => Some(Stage::Working),
         quorate_models::published::Stage::Prepared => Some(Stage::Prepared),
@@ -37,8 +37,8 @@ fn two_phase_commit_refines_the_specification() {
         quorate_models::published::Stage::Deciding(_)
         | quorate_models::published::Stage::Decided(..) => None,
     };
-    let refined = refines(&world, |state| {
-        world.view(state, |snapshot| {
+    let refined = refines(&model, |state| {
+        model.view(state, |snapshot| {
             let nodes = snapshot.running();
             nodes
                 .filter_map(|(_, node)| stage(&node.volatile))

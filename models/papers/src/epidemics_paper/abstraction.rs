@@ -18,7 +18,7 @@ pub(super) fn refinement() -> Refinement<Database> {
         };
         [Database { write }]
     })
-    .among_other_worlds()
+    .among_other_models()
 }
 
 /// The abstraction of one site. Which rumors are hot matters only for progress.

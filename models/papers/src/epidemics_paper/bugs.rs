@@ -1,6 +1,6 @@
 //! Seeded bugs of the epidemic algorithms. Most are shortcuts that the paper warns against.
 
-use quorate_checker::variant::Modification;
+use quorate_checker::variant::Mutation;
 use quorate_machine::protocol::{Member, Numbered};
 use quorate_machine::{Coins, Input, NodeId, Outbox, Output, State, handle};
 use quorate_papers::epidemics::{Call, Epidemics, Message, Timer, ValueOf, Volatile};
@@ -20,7 +20,7 @@ pub(super) enum Bug {
     DatabaseInMemory,
 }
 
-impl Modification<Site> for Bug {
+impl Mutation<Site> for Bug {
     fn boot(
         &self,
         correct: &dyn Fn(&mut ValueOf, &mut Outbox<Site>) -> Volatile,

@@ -1,16 +1,16 @@
-//! The worlds and seeded bugs of the epidemic algorithms, as Demers and others state them.
+//! The models and seeded bugs of the epidemic algorithms, as Demers and others state them.
 
 mod abstraction;
 mod bugs;
-mod picture;
+mod state_view;
 mod properties;
 
-use quorate_checker::action::Cut;
-use quorate_checker::calls::WorldOf;
+use quorate_checker::action::Partition;
+use quorate_checker::calls::ModelOf;
 use quorate_checker::check::{Check, Suite};
 use quorate_checker::prefix::{N0, N1, N2};
-use quorate_checker::property::Promise;
-use quorate_checker::world::{World, kind};
+use quorate_checker::property::Property;
+use quorate_checker::model::{ClusterModel, kind};
 use quorate_machine::NodeId;
 use quorate_papers::epidemics::{Call, Epidemics, Timer};
 
@@ -18,11 +18,11 @@ pub use abstraction::SPECIFICATION;
 use abstraction::refinement;
 use bugs::Bug;
 use properties::{
-    CONVERGE, CONVERGE_WHILE_CUT, DIE_OUT, NEVER_RETURNS, STAYS, informed, nobody_is_infective,
-    promises, under_cuts,
+    CONVERGE, CONVERGE_WHILE_PARTITION, DIE_OUT, NEVER_RETURNS, STAYS, informed, nobody_is_infective,
+    promises, under_partitions,
 };
 
-type Sites = WorldOf<Epidemics>;
+type Sites = ModelOf<Epidemics>;
 
 const EVERY_SITE: &str = "the update reaches every site";
 
@@ -38,14 +38,14 @@ fn read(key: &str) -> Call {
     Call::Read(key.into())
 }
 
-/// A world of `count` sites, with at most one client at each.
-fn world(name: &str, count: usize, clients: &[(NodeId, &[Call])]) -> Sites {
-    let mut world = World::of(name, count, Epidemics).picture(picture::draw);
+/// A model of `count` sites, with at most one client at each.
+fn model(name: &str, count: usize, clients: &[(NodeId, &[Call])]) -> Sites {
+    let mut model = ClusterModel::of(name, count, Epidemics).state_view(state_view::draw);
     for (site, calls) in clients {
-        world = world.client_at(*site, calls.to_vec());
+        model = model.client_at(*site, calls.to_vec());
     }
-    let world = promises(world).refines(refinement());
-    world.random_calls(|draw| {
+    let model = promises(model).refines(refinement());
+    model.random_calls(|draw| {
         let keys = &["x", "y", "z"][..=draw.shape.any_place(3)];
         let key = draw.rng.any_of(keys);
         let write = update(key, &draw.id.to_string());
@@ -55,20 +55,20 @@ fn world(name: &str, count: usize, clients: &[(NodeId, &[Call])]) -> Sites {
 }
 
 fn one_update(name: &str, count: usize) -> Sites {
-    world(name, count, &[(N0, &[update("x", "a")])])
-        .sometimes(EVERY_SITE, move |world| informed(world) == count)
+    model(name, count, &[(N0, &[update("x", "a")])])
+        .sometimes(EVERY_SITE, move |model| informed(model) == count)
 }
 
 fn rumors() -> Sites {
     one_update("rumors", 3)
         .describe("three sites spread one update by rumors alone, which may leave a residue")
-        // Anti-entropy begins only in the quiet suffix, and must then repair the residue.
+        // Anti-entropy begins only in the fair suffix, and must then repair the residue.
         .timers_fire_if("anti-entropy begins only once faults end", |_, timer| {
             *timer == Timer::Rumors
         })
         .never(kind!(fire Timer::AntiEntropy))
-        .sometimes("the rumor dies out before one site hears it", |world| {
-            informed(world) == 2 && nobody_is_infective(world)
+        .sometimes("the rumor dies out before one site hears it", |model| {
+            informed(model) == 2 && nobody_is_infective(model)
         })
 }
 
@@ -96,17 +96,17 @@ fn crash() -> Sites {
     one_update("crash", 2)
         .describe("two sites, one update, a crash and a partition")
         .crashes(0..2, 1)
-        .cuts(Cut::all(2), 1)
+        .partitions(Partition::all(2), 1)
 }
 
 fn death_certificate() -> Sites {
     let calls = [update("x", "a"), delete("x")];
-    world("death-certificate", 2, &[(N0, &calls)])
+    model("death-certificate", 2, &[(N0, &calls)])
         .describe("a key is written and deleted, and nothing crashes")
 }
 
 fn deletion() -> Sites {
-    world("deletion", 2, &[(N0, &[update("x", "a"), delete("x")])])
+    model("deletion", 2, &[(N0, &[update("x", "a"), delete("x")])])
         .describe("a key is written and deleted, while old copies of it are on their way")
         .crashes(0..2, 2)
 }
@@ -114,7 +114,7 @@ fn deletion() -> Sites {
 fn conflict() -> Sites {
     let first = [update("x", "a")];
     let second = [update("x", "b")];
-    world("conflict", 2, &[(N0, &first), (N1, &second)])
+    model("conflict", 2, &[(N0, &first), (N1, &second)])
         .describe("two sites update one key, concurrently or in turn")
         .crashes(0..2, 1)
 }
@@ -122,7 +122,7 @@ fn conflict() -> Sites {
 fn overwrite() -> Sites {
     let first = [read("x"), update("x", "b"), read("x")];
     let second = [update("x", "a")];
-    world("overwrite", 2, &[(N0, &first), (N1, &second)])
+    model("overwrite", 2, &[(N0, &first), (N1, &second)])
         .describe("a client reads the update of another site, and replaces it")
         .crashes(0..2, 1)
 }
@@ -130,32 +130,32 @@ fn overwrite() -> Sites {
 fn two_keys() -> Sites {
     let first = [update("x", "a")];
     let second = [update("y", "b")];
-    world("two-keys", 2, &[(N0, &first), (N1, &second)])
+    model("two-keys", 2, &[(N0, &first), (N1, &second)])
         .describe("each site is ahead of the other in one key")
 }
 
 fn three_sites() -> Sites {
     let first = [update("x", "a")];
     let second = [read("x"), delete("x")];
-    world("three-sites", 3, &[(N0, &first), (N2, &second)])
+    model("three-sites", 3, &[(N0, &first), (N2, &second)])
         .describe("a deletion follows an update, or races with it, among three sites")
         .crashes(0..3, 1)
-        .cuts(Cut::all(3), 1)
+        .partitions(Partition::all(3), 1)
 }
 
-fn cuts() -> Sites {
-    under_cuts(one_update("cuts", 3))
-        .describe("three sites and one update, with a partition that heals and a cut that lasts")
-        .cuts(Cut::all(3), 1)
+fn partitions() -> Sites {
+    under_partitions(one_update("partitions", 3))
+        .describe("three sites and one update, with a partition that heals and a partition that lasts")
+        .partitions(Partition::all(3), 1)
 }
 
-/// The worlds and seeded bugs of the epidemic algorithms.
+/// The models and seeded bugs of the epidemic algorithms.
 pub fn protocol() -> Suite {
     Suite {
         name: "epidemics_paper",
         summary: "epidemics as in the paper: rumor mongering, backed up by anti-entropy, with \
             death certificates",
-        worlds: vec![
+        models: vec![
             Check::holds(rumors),
             Check::holds(push),
             Check::holds(pull),
@@ -165,7 +165,7 @@ pub fn protocol() -> Suite {
             Check::holds_by_subsumption(conflict),
             Check::holds_by_subsumption(overwrite),
             Check::holds_by_subsumption(two_keys),
-            Check::holds_by_subsumption(cuts),
+            Check::holds_by_subsumption(partitions),
             Check::holds_by_subsumption(three_sites),
         ],
         bugs: seeded_bugs(),
@@ -176,14 +176,14 @@ pub fn protocol() -> Suite {
 
 #[track_caller]
 fn violates(
-    property: Promise,
+    property: Property,
     name: &'static str,
     bug: Bug,
-    world: fn() -> Sites,
+    model: fn() -> Sites,
     summary: &'static str,
 ) -> Check {
     Check::violates(property, move || {
-        world().named(name).describe(summary).with_bug(bug)
+        model().named(name).describe(summary).with_bug(bug)
     })
 }
 
@@ -232,10 +232,10 @@ fn seeded_bugs() -> Vec<Check> {
             "timestamps are not globally unique (§1.1)",
         ),
         violates(
-            CONVERGE_WHILE_CUT,
+            CONVERGE_WHILE_PARTITION,
             "fixed-partner",
             Bug::FixedPartner,
-            cuts,
+            partitions,
             "a site always contacts the first of the others, instead of a random one",
         ),
         violates(

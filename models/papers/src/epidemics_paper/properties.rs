@@ -2,38 +2,38 @@
 
 use std::time::Duration;
 
-use quorate_checker::action::Cut;
-use quorate_checker::calls::{Calls, MachineOf, WorldOf};
-use quorate_checker::property::Promise;
+use quorate_checker::action::Partition;
+use quorate_checker::calls::{Calls, MachineOf, ModelOf};
+use quorate_checker::property::Property;
 use quorate_checker::state::Snapshot;
 use quorate_machine::{NodeId, NodeSet};
 use quorate_papers::epidemics::{Call, Epidemics, Key, ValueOf};
 
-pub(super) const STAYS: Promise = Promise {
+pub(super) const STAYS: Property = Property {
     name: "an update stays until another replaces it",
     meaning: "A site keeps its client's last update of a key, unless another site's update \
         replaces it.",
 };
-pub(super) const NEVER_RETURNS: Promise = Promise {
+pub(super) const NEVER_RETURNS: Property = Property {
     name: "a replaced value never returns",
     meaning: "Once a client has seen a value replaced or deleted, its site never has that value \
         again.",
 };
-pub(super) const CONVERGE: Promise = Promise {
+pub(super) const CONVERGE: Property = Property {
     name: "all sites converge",
     meaning: "Once updates and faults end, all running sites have the same database.",
 };
-pub(super) const CONVERGE_WHILE_CUT: Promise = Promise {
-    name: "connected sites converge while a cut lasts",
-    meaning: "While a cut lasts, any two sites whose link works come to have the same database.",
+pub(super) const CONVERGE_WHILE_PARTITION: Property = Property {
+    name: "connected sites converge while a partition lasts",
+    meaning: "While a partition lasts, any two sites whose link works come to have the same database.",
 };
-pub(super) const DIE_OUT: Promise = Promise {
+pub(super) const DIE_OUT: Property = Property {
     name: "rumors die out",
     meaning: "Once updates and faults end, every site stops spreading rumors.",
 };
 
 /// About twenty cycles of anti-entropy. With random partners no time is certain to suffice, so this
-/// is a bound for the one sequence of outcomes that a quiet suffix follows.
+/// is a bound for the one sequence of outcomes that a fair suffix follows.
 const PATIENCE: Duration = Duration::from_secs(20);
 
 pub(super) type View<'a> = Snapshot<'a, MachineOf<Epidemics>, Calls<Epidemics>>;
@@ -50,17 +50,17 @@ struct Answered<'a> {
 }
 
 /// The calls so far, in order.
-fn answered<'a>(world: &View<'a>) -> Vec<Answered<'a>> {
-    let mut operations = world.ghost.operations();
+fn answered<'a>(model: &View<'a>) -> Vec<Answered<'a>> {
+    let mut operations = model.ghost.operations();
     operations.sort_by_key(|operation| operation.called_at);
     let answered = operations.into_iter().filter_map(|operation| {
         let (key, value) = match operation.call {
             Call::Update(key, value) => (key, value),
             Call::Read(key) => (key, operation.reply?),
         };
-        let site = world.ghost.node_of(operation.id);
+        let site = model.ghost.node_of(operation.id);
         Some(Answered {
-            site: site.expect("the world records the site of each call"),
+            site: site.expect("the model records the site of each call"),
             key,
             value: value.as_deref(),
             is_update: matches!(operation.call, Call::Update(..)),
@@ -75,10 +75,10 @@ fn value_of<'a>(database: &'a ValueOf, key: &Key) -> Value<'a> {
 
 /// A site has the value of its client's last update of a key, or one that another site's client has
 /// written to that key.
-fn updates_stay(world: &View<'_>) -> bool {
-    let mut updates = answered(world);
+fn updates_stay(model: &View<'_>) -> bool {
+    let mut updates = answered(model);
     updates.retain(|call| call.is_update);
-    world.durable_states().all(|(site, database)| {
+    model.durable_states().all(|(site, database)| {
         updates.iter().all(|update| {
             let held = value_of(database, update.key);
             let of_key = updates.iter().filter(|it| it.key == update.key);
@@ -90,10 +90,10 @@ fn updates_stay(world: &View<'_>) -> bool {
 }
 
 /// Once a site's client has seen a value and then something else, the site never has that value
-/// again. No two updates of a world write the same value, but several may delete a key.
-fn no_value_returns(world: &View<'_>) -> bool {
-    let calls = answered(world);
-    world.durable_states().all(|(site, database)| {
+/// again. No two updates of a model write the same value, but several may delete a key.
+fn no_value_returns(model: &View<'_>) -> bool {
+    let calls = answered(model);
+    model.durable_states().all(|(site, database)| {
         let own = || calls.iter().filter(move |call| call.site == site);
         own().all(|call| {
             let of_key = own().filter(|it| it.key == call.key);
@@ -107,36 +107,36 @@ fn no_value_returns(world: &View<'_>) -> bool {
 }
 
 /// The paper's goal, `s.ValueOf = s'.ValueOf`, for the pairs of running sites that `must_agree`.
-fn agree(world: &View<'_>, must_agree: impl Fn(NodeId, NodeId) -> bool) -> bool {
-    world.running().all(|(one, first)| {
-        let mut others = world.running().filter(|(other, _)| must_agree(one, *other));
+fn agree(model: &View<'_>, must_agree: impl Fn(NodeId, NodeId) -> bool) -> bool {
+    model.running().all(|(one, first)| {
+        let mut others = model.running().filter(|(other, _)| must_agree(one, *other));
         others.all(|(_, second)| first.durable == second.durable)
     })
 }
 
-pub(super) fn nobody_is_infective(world: &View<'_>) -> bool {
-    world.running().all(|(_, it)| it.volatile.hot.is_empty())
+pub(super) fn nobody_is_infective(model: &View<'_>) -> bool {
+    model.running().all(|(_, it)| it.volatile.hot.is_empty())
 }
 
 /// The number of sites that have an entry for some key.
-pub(super) fn informed(world: &View<'_>) -> usize {
-    let databases = world.durable_states();
+pub(super) fn informed(model: &View<'_>) -> usize {
+    let databases = model.durable_states();
     databases.filter(|(_, it)| !it.is_empty()).count()
 }
 
-/// Adds the promises to a world.
-pub(super) fn promises(world: WorldOf<Epidemics>) -> WorldOf<Epidemics> {
-    let all = NodeSet::first(world.len());
+/// Adds the promises to a model.
+pub(super) fn properties(model: ModelOf<Epidemics>) -> ModelOf<Epidemics> {
+    let all = NodeSet::first(model.len());
     // The last of two sites has nobody to agree with, or to tell it that its rumor is old.
     let failures = all.len().saturating_sub(2);
-    let world = world
+    let model = model
         .with_ghost(Calls::<Epidemics>::record_nodes)
         .always(STAYS, updates_stay)
         .always(NEVER_RETURNS, no_value_returns);
-    let converge: fn(&View<'_>) -> bool = |world| agree(world, |_, _| true);
+    let converge: fn(&View<'_>) -> bool = |model| agree(model, |_, _| true);
     let goals = [(CONVERGE, converge), (DIE_OUT, nobody_is_infective)];
-    goals.into_iter().fold(world, |world, (name, goal)| {
-        world.recovers_with(name, PATIENCE, goal, |suffix| {
+    goals.into_iter().fold(model, |model, (name, goal)| {
+        model.recovers_with(name, PATIENCE, goal, |suffix| {
             suffix
                 .without_calls()
                 .without_history()
@@ -145,14 +145,14 @@ pub(super) fn promises(world: WorldOf<Epidemics>) -> WorldOf<Epidemics> {
     })
 }
 
-/// Requires that two sites agree if the link between them works, whichever partial cut lasts.
-pub(super) fn under_cuts(world: WorldOf<Epidemics>) -> WorldOf<Epidemics> {
-    let cuts = Cut::partial(NodeSet::first(world.len()));
-    world.tolerates_cuts(
-        CONVERGE_WHILE_CUT,
+/// Requires that two sites agree if the link between them works, whichever partial partition lasts.
+pub(super) fn under_partitions(model: ModelOf<Epidemics>) -> ModelOf<Epidemics> {
+    let partitions = Partition::partial(NodeSet::first(model.len()));
+    model.tolerates_partitions(
+        CONVERGE_WHILE_PARTITION,
         PATIENCE,
-        cuts,
-        |world, cut| agree(world, |one, other| cut.connects(one, other)),
+        partitions,
+        |model, partition| agree(model, |one, other| partition.connects(one, other)),
         |suffix, _| suffix.without_calls().without_history(),
     )
 }

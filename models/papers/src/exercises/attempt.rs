@@ -140,18 +140,18 @@ impl Attempt {
              extern crate self as quorate_papers;\n\
              #[path = {file}] pub mod {module};\n\
              #[path = {model}] mod model;\n\
-             #[path = {picture}] mod picture;\n\
+             #[path = {state_view}] mod state view;\n\
              #[path = {seeding}] mod seeding;\n\
              use quorate_papers_models::exercises::examiner;\n\
              fn main() -> std::process::ExitCode {{\n\
-             examiner::main(&model::protocol(), &{worlds:?}, {keeps_obsolete}, {property:?})\n\
+             examiner::main(&model::protocol(), &{models:?}, {keeps_obsolete}, {property:?})\n\
              }}\n",
             file = literal(self.file()),
             module = exercise.paper.module,
             model = literal(root().join(exercise.paper.model).join("mod.rs")),
-            picture = literal(root().join("models/papers/src/picture.rs")),
+            state_view = literal(root().join("models/papers/src/state_view.rs")),
             seeding = literal(root().join("models/papers/src/seeding.rs")),
-            worlds = exercise.worlds,
+            models = exercise.models,
             keeps_obsolete = exercise.keeps_obsolete,
             property = exercise.violates,
         )

@@ -26,11 +26,11 @@ pub struct Exercise {
     pub paper: &'static Paper,
     /// The change that takes the rule out.
     pub patch: Patch,
-    /// The behaviour of the patched code, and the world in which it runs.
+    /// The behaviour of the patched code, and the model in which it runs.
     pub question: &'static str,
-    /// The worlds of the paper's model that a mend must pass. The patched code fails the first.
-    pub worlds: &'static [&'static str],
-    /// True if the patched code acts on messages that correct code ignores. The worlds then keep
+    /// The models of the paper's model that a mend must pass. The patched code fails the first.
+    pub models: &'static [&'static str],
+    /// True if the patched code acts on messages that correct code ignores. The models then keep
     /// those messages, which makes them larger.
     pub keeps_obsolete: bool,
     /// The name of the property that the patched code violates.
@@ -86,7 +86,7 @@ const EPIDEMICS: Paper = Paper {
 
 const CAP: Paper = Paper {
     title: "The CAP store",
-    module: "cap",
+    module: "cap_store",
     model: "models/papers/src/cap",
     promises: &[
         "a version names one value: no two writes of a key get the same version",
@@ -104,7 +104,7 @@ pub static EXERCISES: [Exercise; 10] = [
         patch: Patch(include_str!("patches/votes.diff")),
         question: "A server grants its vote to every candidate of its term whose log is good \
             enough. Three servers hold elections for two terms, and one of them may crash.",
-        worlds: &["elections", "two-terms"],
+        models: &["elections", "two-terms"],
         keeps_obsolete: true,
         violates: "Election Safety",
         solution: "Two servers stand in the same term, and each gets a second vote, which is a \
@@ -118,7 +118,7 @@ pub static EXERCISES: [Exercise; 10] = [
         patch: Patch(include_str!("patches/acceptors.diff")),
         question: "An acceptor accepts every proposal that reaches it. There are three \
             processes, and two clients propose A and B. Messages may be late.",
-        worlds: &["two-proposers"],
+        models: &["two-proposers"],
         keeps_obsolete: true,
         violates: "only a single value is chosen",
         solution: "Both proposers finish phase 1 before anything is accepted, so each proposes \
@@ -133,7 +133,7 @@ pub static EXERCISES: [Exercise; 10] = [
         patch: Patch(include_str!("patches/deletions.diff")),
         question: "A site deletes a key by removing it from its database. There are two sites. \
             A client writes a key at one of them, and then deletes it there.",
-        worlds: &["deletion"],
+        models: &["deletion"],
         keeps_obsolete: false,
         violates: "a replaced value never returns",
         solution: "To a site that has forgotten the key, the old value is news, so the other \
@@ -148,7 +148,7 @@ pub static EXERCISES: [Exercise; 10] = [
         patch: Patch(include_str!("patches/timeouts.diff")),
         question: "A proposer that times out sends its last request again, since that may have \
             been lost. There are three processes, and two clients propose A and B.",
-        worlds: &["two-proposers", "one-proposer"],
+        models: &["two-proposers", "one-proposer"],
         keeps_obsolete: false,
         violates: "every call returns",
         solution: "Nothing unsafe happens. But once a majority has promised a higher number, it \
@@ -163,7 +163,7 @@ pub static EXERCISES: [Exercise; 10] = [
         question: "A client returns the result of the first signed reply to its request. There \
             are four replicas, of which one backup is Byzantine, and the client adds 1 to the \
             counter.",
-        worlds: &["byzantine-backup"],
+        models: &["byzantine-backup"],
         keeps_obsolete: false,
         violates: "linearizable",
         solution: "The correct replicas agree, but the Byzantine one replies first, with a result \
@@ -178,7 +178,7 @@ pub static EXERCISES: [Exercise; 10] = [
         question: "With the promises of a majority, a proposer proposes the value that its client \
             wants. There are three processes, and two clients propose A and B. Is a late or a \
             lost message needed for anything to go wrong?",
-        worlds: &["two-proposers"],
+        models: &["two-proposers"],
         keeps_obsolete: false,
         violates: "only a single value is chosen",
         solution: "One value is chosen, and afterwards a proposer with a higher number has the \
@@ -193,8 +193,8 @@ pub static EXERCISES: [Exercise; 10] = [
         patch: Patch(include_str!("patches/candidates.diff")),
         question: "A server gives its one vote of a term to the first candidate that asks. Three \
             servers go through two terms, and a client makes one call. The mend must also hold \
-            in a second world, in which two leaders have left different entries behind.",
-        worlds: &["two-terms", "figure-8"],
+            in a second model, in which two leaders have left different entries behind.",
+        models: &["two-terms", "figure-8"],
         keeps_obsolete: false,
         violates: "Leader Completeness",
         solution: "An entry is committed on two servers, and the third, which lacks it, wins the \
@@ -210,7 +210,7 @@ pub static EXERCISES: [Exercise; 10] = [
         question: "In the consistent mode, a get asks a majority, and at once returns the newest \
             record among the answers. There are three nodes. One client puts a value, and \
             another gets the key twice, at any nodes.",
-        worlds: &["cp-two-gets"],
+        models: &["cp-two-gets"],
         keeps_obsolete: false,
         violates: "linearizable",
         solution: "While the put has reached only one node, the first get sees its record there. \
@@ -227,7 +227,7 @@ pub static EXERCISES: [Exercise; 10] = [
             four replicas, the first primary is Byzantine. It proposes one request to n1, and \
             another to n2 and n3. Replicas may time out, and n1 is the next primary. Can anything \
             go wrong within the first view?",
-        worlds: &["example"],
+        models: &["example"],
         keeps_obsolete: false,
         violates: "Agreement",
         solution: "Within one view, two requests cannot both prepare with one number. But if only \
@@ -243,7 +243,7 @@ pub static EXERCISES: [Exercise; 10] = [
         question: "A leader commits an entry as soon as a majority holds it. Of three servers, \
             n0 has led term 1 and n1 term 2, and each has an entry at index 1 that no other \
             server has. Two more terms follow.",
-        worlds: &["figure-8", "two-terms"],
+        models: &["figure-8", "two-terms"],
         keeps_obsolete: false,
         violates: "Leader Completeness",
         solution: "This is Figure 8. n0 leads term 3, copies its entry of term 1 to n2, and \

@@ -28,7 +28,7 @@ pub enum Error {
     NoLibrary(&'static str),
     /// The compiler has rejected the student's copy, and has printed why.
     #[error(
-        "{} does not compile: see the errors above. The worlds read its public types, so leave \
+        "{} does not compile: see the errors above. The models read its public types, so leave \
          those as they were",
         .0.display()
     )]

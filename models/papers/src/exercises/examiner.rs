@@ -1,4 +1,4 @@
-//! Searches the worlds of an exercise, and reports what the student's code violates.
+//! Searches the models of an exercise, and reports what the student's code violates.
 
 use std::process::ExitCode;
 
@@ -11,12 +11,12 @@ use quorate_checker::engine::{
 use quorate_checker::error::CheckError;
 use quorate_checker::property::Kind;
 use quorate_checker::refinement::REFINES;
-use quorate_checker::tooling::{AnyWorld, thousands};
+use quorate_checker::tooling::{DynModel, thousands};
 
 /// Ends the search of code that has endlessly many states, for example because it counts messages.
 const STATES_MAX: usize = 1_000_000;
 
-/// The result of searching one world.
+/// The result of searching one model.
 #[derive(Debug, PartialEq, Eq)]
 pub enum Finding {
     /// Every property holds.
@@ -29,25 +29,25 @@ pub enum Finding {
     TooLarge,
 }
 
-/// Checks the worlds with these `names`, up to the first that fails. `lesson` is the property that
+/// Checks the models with these `names`, up to the first that fails. `lesson` is the property that
 /// the exercise is about. The exit code is 0 if all properties hold, and otherwise 1.
 ///
-/// With arguments, the program is the checker's command line for the world that fails, or else for
+/// With arguments, the program is the checker's command line for the model that fails, or else for
 /// the first one. So it can open the Explorer, and the commands that a trace suggests work.
 pub fn main(suite: &Suite, names: &[&str], keeps_obsolete: bool, lesson: &str) -> ExitCode {
     let has_arguments = std::env::args_os().len() > 1;
     for name in names {
-        let world = world(suite, name, keeps_obsolete);
-        eprintln!("Searching the world {name}: {}", world.summary());
-        let reason = match examine(&world, lesson) {
+        let model = model(suite, name, keeps_obsolete);
+        eprintln!("Searching the model {name}: {}", model.summary());
+        let reason = match examine(&model, lesson) {
             Ok(Finding::Holds) => continue,
             Ok(Finding::Violated(property)) => {
-                let check = Check::violates(property, move || world.clone());
+                let check = Check::violates(property, move || model.clone());
                 let registry = alone(suite, check);
                 if has_arguments {
                     return cli::main(&registry);
                 }
-                print_story(&registry[0]);
+                print_counterexample(&registry[0]);
                 format!("{property:?} is violated")
             }
             Ok(Finding::Unreached(goal)) => {
@@ -56,50 +56,50 @@ pub fn main(suite: &Suite, names: &[&str], keeps_obsolete: bool, lesson: &str) -
             Ok(Finding::TooLarge) => {
                 format!("the code has more than {} states", thousands(STATES_MAX))
             }
-            Err(error) => format!("the world cannot be searched with this code: {error}"),
+            Err(error) => format!("the model cannot be searched with this code: {error}"),
         };
         println!("\nNot mended: {reason}.");
         return ExitCode::FAILURE;
     }
     if has_arguments {
-        let first = world(suite, names[0], keeps_obsolete);
+        let first = model(suite, names[0], keeps_obsolete);
         let check = Check::holds_by_subsumption(move || first.clone());
         return cli::main(&alone(suite, check));
     }
-    println!("\nMended: no run of these small worlds violates a property.");
+    println!("\nMended: no run of these small models violates a property.");
     ExitCode::SUCCESS
 }
 
-/// The world of the suite that has this name, with or without the messages that correct code
+/// The model of the suite that has this name, with or without the messages that correct code
 /// ignores.
-pub fn world(suite: &Suite, name: &str, keeps_obsolete: bool) -> AnyWorld {
-    let check = suite.check(name).expect("an exercise names its worlds");
+pub fn model(suite: &Suite, name: &str, keeps_obsolete: bool) -> DynModel {
+    let check = suite.check(name).expect("an exercise names its models");
     if keeps_obsolete {
-        check.world().with_obsolete()
+        check.model().with_obsolete()
     } else {
-        check.world()
+        check.model()
     }
 }
 
-/// Searches a world. Of several violated properties, the result names `lesson` if it can, and
+/// Searches a model. Of several violated properties, the result names `lesson` if it can, and
 /// refinement only if there is no other.
 ///
 /// # Errors
 ///
-/// If the world cannot be searched, for example because the code panics.
-pub fn examine(world: &AnyWorld, lesson: &str) -> Result<Finding, CheckError> {
-    let finding = search(world)?;
+/// If the model cannot be searched, for example because the code panics.
+pub fn examine(model: &DynModel, lesson: &str) -> Result<Finding, CheckError> {
+    let finding = search(model)?;
     if !matches!(finding, Finding::Violated(property) if property != lesson) {
         return Ok(finding);
     }
     // The search has stopped at the first violation. That is usually a step that the specification
     // forbids, several steps before it does the harm that the student was asked to predict.
-    let all = || world.properties().iter().map(|it| it.name);
+    let all = || model.properties().iter().map(|it| it.name);
     let only_lesson: Vec<&str> = all().filter(|name| *name == lesson).collect();
     let promises: Vec<&str> = all().filter(|name| *name != REFINES).collect();
     for names in [only_lesson, promises] {
         if !names.is_empty()
-            && let harm @ Finding::Violated(_) = search(&world.clone().only(&names))?
+            && let harm @ Finding::Violated(_) = search(&model.clone().only(&names))?
         {
             return Ok(harm);
         }
@@ -107,8 +107,8 @@ pub fn examine(world: &AnyWorld, lesson: &str) -> Result<Finding, CheckError> {
     Ok(finding)
 }
 
-fn search(world: &AnyWorld) -> Result<Finding, CheckError> {
-    world.validate()?;
+fn search(model: &DynModel) -> Result<Finding, CheckError> {
+    model.validate()?;
     let options = Options {
         stop: Stop::AtViolation,
         subsumption: Subsumption::Always,
@@ -117,9 +117,9 @@ fn search(world: &AnyWorld) -> Result<Finding, CheckError> {
         ..Options::default()
     };
     let Outcome { verdict, .. } =
-        search_with(world, options, &Workers::default(), &mut ignore_progress)?;
+        search_with(model, options, &Workers::default(), &mut ignore_progress)?;
     let is_goal = |name| {
-        let mut properties = world.properties().iter();
+        let mut properties = model.properties().iter();
         properties.any(|it| it.name == name && it.kind == Kind::Sometimes)
     };
     Ok(match verdict {
@@ -135,17 +135,17 @@ fn alone(suite: &Suite, check: Check) -> [Suite; 1] {
     [Suite {
         name: suite.name,
         summary: suite.summary,
-        worlds: vec![check],
+        models: vec![check],
         bugs: Vec::new(),
         soundness_checks: Vec::new(),
     }]
 }
 
-/// Prints the story of a shortest counterexample. If there is none, the verdict stands without it.
-fn print_story(suite: &Suite) {
+/// Prints the counterexample of a shortest counterexample. If there is none, the verdict stands without it.
+fn print_counterexample(suite: &Suite) {
     for check in suite.checks() {
         match check.trace(suite.name) {
-            Ok(Some(trace)) => print!("\n{}", text::story(&trace.data)),
+            Ok(Some(trace)) => print!("\n{}", text::counterexample(&trace.data)),
             Ok(None) => {}
             Err(error) => eprintln!("There is no trace: {error}"),
         }

@@ -1,9 +1,9 @@
 //! The CAP matrix: the guarantees of a store, by the number of nodes that its gets and puts reach
 //! and by the fault. The checker computes every cell.
 //!
-//! Three nodes run [`quorate_papers::cap`], and clients change nodes as they like. A cell is a
+//! Three nodes run [`quorate_papers::cap_store`], and clients change nodes as they like. A cell is a
 //! combination of a read level, a write level and a fault. A property holds in a cell if no
-//! reachable state of its worlds violates it; otherwise it is *refuted*, and [`protocol`] has the
+//! reachable state of its models violates it; otherwise it is *refuted*, and [`protocol`] has the
 //! trace.
 //!
 //! | property | it holds if |
@@ -17,7 +17,7 @@
 //! *Sequential* is violated wherever *linearizable* is, because clients change nodes and remember
 //! nothing.
 //!
-//! No cell is both linearizable and available during a cut. This illustrates the theorem of Gilbert
+//! No cell is both linearizable and available during a partition. This illustrates the theorem of Gilbert
 //! and Lynch, and does not prove it.
 
 use std::fmt::{self, Write as _};
@@ -27,16 +27,16 @@ use std::thread;
 use quorate_checker::calls::{LINEARIZABLE, RETURNS_ONCE};
 use quorate_checker::check::{Check, Suite};
 use quorate_checker::engine::{Options, ignore_progress, search};
-use quorate_checker::property::Promise;
+use quorate_checker::property::Property;
 use quorate_checker::scope::observed;
-use quorate_papers::cap::{Call, Cap, Level};
+use quorate_papers::cap_store::{Call, Cap, Level};
 
-use crate::cap::during_faults::all_answer;
-use crate::cap::picture::name_of;
-use crate::cap::properties::{
+use crate::cap_store::during_faults::all_answer;
+use crate::cap_store::state_view::name_of;
+use crate::cap_store::properties::{
     ONE_VALUE, PATIENCE, READ_YOUR_WRITES, all_are_equal, clients_read_their_writes, linearizable,
 };
-use crate::cap::{self, Store, get, isolations, put, without_timeouts};
+use crate::cap_store::{self, Store, get, isolations, put, without_timeouts};
 
 mod refuted;
 mod sequential;
@@ -44,15 +44,15 @@ mod sequential;
 pub use refuted::{REFUTED, Refutation};
 pub use sequential::is_sequential;
 
-const SEQUENTIAL: Promise = Promise {
+const SEQUENTIAL: Property = Property {
     name: "sequential",
     meaning: "All calls take effect in one order, which keeps each client's own order.",
 };
-const AVAILABLE: Promise = Promise {
+const AVAILABLE: Property = Property {
     name: "available",
     meaning: "Every live node answers, though the fault persists.",
 };
-const CONVERGENT: Promise = Promise {
+const CONVERGENT: Property = Property {
     name: "convergent",
     meaning: "Once faults have ended, all copies become equal.",
 };
@@ -64,8 +64,8 @@ pub enum Fault {
     None,
     /// Any one node crashes, and may restart.
     Crash,
-    /// Any one node is isolated, and the cut may heal.
-    Cut,
+    /// Any one node is isolated, and the partition may heal.
+    Partition,
 }
 
 /// A guarantee. The table in the module's documentation defines each one.
@@ -82,7 +82,7 @@ pub enum Property {
 /// The levels, in the order in which the matrix is printed.
 pub const LEVELS: [Level; 3] = [Level::Local, Level::Quorum, Level::All];
 /// The faults, in the order in which the matrix is printed.
-pub const FAULTS: [Fault; 3] = [Fault::None, Fault::Crash, Fault::Cut];
+pub const FAULTS: [Fault; 3] = [Fault::None, Fault::Crash, Fault::Partition];
 const PROPERTIES: [Property; 5] = [
     Property::Linearizable,
     Property::Sequential,
@@ -92,7 +92,7 @@ const PROPERTIES: [Property; 5] = [
 ];
 
 impl Property {
-    fn promise(self) -> Promise {
+    fn promise(self) -> Property {
         match self {
             Self::Linearizable => LINEARIZABLE,
             Self::Sequential => SEQUENTIAL,
@@ -140,7 +140,7 @@ impl fmt::Display for Place {
         let fault = match self.fault {
             Fault::None => "none",
             Fault::Crash => "crash",
-            Fault::Cut => "cut",
+            Fault::Partition => "partition",
         };
         write!(
             f,
@@ -151,7 +151,7 @@ impl fmt::Display for Place {
     }
 }
 
-/// One world of each cell.
+/// One model of each cell.
 struct Workload {
     /// The calls of each client.
     scripts: Vec<Vec<Call>>,
@@ -185,7 +185,7 @@ fn workloads() -> [Workload; 4] {
     ]
 }
 
-fn world(place: Place, scripts: &[Vec<Call>], properties: &[Property]) -> Store {
+fn model(place: Place, scripts: &[Vec<Call>], properties: &[Property]) -> Store {
     let Place {
         reads,
         writes,
@@ -194,27 +194,27 @@ fn world(place: Place, scripts: &[Vec<Call>], properties: &[Property]) -> Store 
     let scripts: Vec<&[Call]> = scripts.iter().map(Vec::as_slice).collect();
     let make = || {
         // Timeouts would only add refusals, and no property concerns refusals.
-        let world = without_timeouts(cap::world("", 3, Cap { reads, writes }, &scripts))
+        let model = without_timeouts(cap_store::model("", 3, Cap { reads, writes }, &scripts))
             .only(&[ONE_VALUE.name, RETURNS_ONCE.name]);
         match fault {
-            Fault::None => world,
-            Fault::Crash => world.crashes(0..3, 1),
-            Fault::Cut => world.cuts(isolations(), 1),
+            Fault::None => model,
+            Fault::Crash => model.crashes(0..3, 1),
+            Fault::Partition => model.partitions(isolations(), 1),
         }
     };
-    let add = |world: Store, property: &Property| {
+    let add = |model: Store, property: &Property| {
         let name = property.promise();
         match property {
-            Property::Linearizable => linearizable(world),
-            Property::Sequential => world.always(observed(name), |seen| is_sequential(seen.ghost)),
+            Property::Linearizable => linearizable(model),
+            Property::Sequential => model.always(observed(name), |seen| is_sequential(seen.ghost)),
             Property::ReadYourWrites => {
-                world.always(observed(name), |seen| clients_read_their_writes(seen.ghost))
+                model.always(observed(name), |seen| clients_read_their_writes(seen.ghost))
             }
             Property::Available => {
                 let same = make();
-                world.always(name, move |state| all_answer(&same, state))
+                model.always(name, move |state| all_answer(&same, state))
             }
-            Property::Convergent => world.recovers(name, PATIENCE, all_are_equal),
+            Property::Convergent => model.recovers(name, PATIENCE, all_are_equal),
         }
     };
     properties.iter().fold(make(), add)
@@ -249,8 +249,8 @@ impl Cell {
             refuted: None,
         });
         for (script, workload) in workloads().into_iter().enumerate() {
-            let world = world(place, &workload.scripts, workload.properties);
-            let outcome = search(&world, Options::default(), &mut ignore_progress);
+            let model = model(place, &workload.scripts, workload.properties);
+            let outcome = search(&model, Options::default(), &mut ignore_progress);
             assert_eq!(outcome.waiting, 0, "{place} is exhausted");
             for finding in outcome.findings {
                 let Some(steps) = finding.steps else {
@@ -283,11 +283,11 @@ impl Cell {
 #[derive(Clone, Debug)]
 pub struct Matrix(pub Vec<Cell>);
 
-/// Computes the matrix, by searching every state of every world of every cell.
+/// Computes the matrix, by searching every state of every model of every cell.
 ///
 /// # Panics
 ///
-/// Panics if a world is not exhausted, or violates a property that is not in the table.
+/// Panics if a model is not exhausted, or violates a property that is not in the table.
 pub fn matrix() -> Matrix {
     let threads = thread::available_parallelism().map_or(1, NonZero::get);
     let mut cells: Vec<(usize, Cell)> = thread::scope(|scope| {
@@ -300,7 +300,7 @@ pub fn matrix() -> Matrix {
             .collect();
         let cells = threads.into_iter().map(thread::ScopedJoinHandle::join);
         cells
-            .flat_map(|cells| cells.expect("every world is exhausted"))
+            .flat_map(|cells| cells.expect("every model is exhausted"))
             .collect()
     });
     cells.sort_unstable_by_key(|(at, _)| *at);
@@ -318,9 +318,9 @@ fn describe(place: Place) -> String {
         Level::All => "every node",
     };
     let fault = match place.fault {
-        Fault::None => "no crash and no cut",
+        Fault::None => "no crash and no partition",
         Fault::Crash => "one node may crash",
-        Fault::Cut => "one node may be isolated",
+        Fault::Partition => "one node may be isolated",
     };
     let reads = nodes(place.reads);
     let writes = nodes(place.writes);
@@ -336,7 +336,7 @@ pub fn protocol() -> Suite {
         let Refutation { script, .. } = REFUTED.iter().find(|row| row.name == name)?;
         let Workload { scripts, .. } = workloads().into_iter().nth(*script)?;
         Some(Check::violates(property.promise(), move || {
-            world(place, &scripts, &[property])
+            model(place, &scripts, &[property])
                 .named(&name)
                 .describe(&describe(place))
         }))
@@ -344,7 +344,7 @@ pub fn protocol() -> Suite {
     Suite {
         name: "matrix",
         summary: "the CAP matrix: what a store lacks, by the nodes that gets and puts need",
-        worlds: Vec::new(),
+        models: Vec::new(),
         bugs: bugs.collect(),
         soundness_checks: Vec::new(),
     }
@@ -374,7 +374,7 @@ impl Matrix {
     /// The table as text: the letter of each property that holds, and a dot for each that is
     /// refuted.
     pub fn text(&self) -> String {
-        let mut text = String::from("gets     puts      no fault    one crash   one cut\n");
+        let mut text = String::from("gets     puts      no fault    one crash   one partition\n");
         for cells in self.0.chunks(FAULTS.len()) {
             let mut line = String::new();
             if let Some(Cell { place, .. }) = cells.first() {

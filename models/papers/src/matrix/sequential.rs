@@ -4,9 +4,9 @@
 use std::collections::BTreeMap;
 
 use quorate_checker::calls::{Calls, OperationOf};
-use quorate_papers::cap::{Cap, Key};
+use quorate_papers::cap_store::{Cap, Key};
 
-use crate::cap::properties::apply;
+use crate::cap_store::properties::apply;
 
 /// True if there is one order of the calls in which every get returns the latest put, and the calls
 /// of each client keep their order. The order must contain every call that has returned. A call
@@ -16,7 +16,7 @@ pub fn is_sequential(calls: &Calls<Cap>) -> bool {
 }
 
 /// True if the calls in `rest` have such an order, on a store that begins with `values`. Tries all
-/// orders, which is quick enough for the few calls of a world.
+/// orders, which is quick enough for the few calls of a model.
 fn can_follow(
     values: &BTreeMap<Key, String>,
     rest: &[OperationOf<'_, Cap>],

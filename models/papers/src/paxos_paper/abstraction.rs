@@ -14,7 +14,7 @@ pub(super) fn refinement() -> Refinement<Roles> {
             members: step.machine.members,
         }]
     })
-    .among_other_worlds()
+    .among_other_models()
 }
 
 /// The abstraction of one process.

@@ -1,6 +1,6 @@
 //! The classic mistakes in Paxos. Each is seeded from outside, so `paxos.rs` has no switch for any.
 
-use quorate_checker::variant::Modification;
+use quorate_checker::variant::Mutation;
 use quorate_machine::protocol::Member;
 use quorate_machine::{Input, Outbox, Output, State};
 use quorate_papers::paxos::{Acceptor, Message, Number, Paxos, Phase, Proposer};
@@ -52,7 +52,7 @@ impl Bug {
     }
 }
 
-impl Modification<Process> for Bug {
+impl Mutation<Process> for Bug {
     fn reads_obsolete_messages(&self) -> bool {
         !matches!(
             self,

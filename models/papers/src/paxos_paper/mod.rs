@@ -1,27 +1,27 @@
 //! The model of "Paxos Made Simple", `src/papers/src/paxos.rs`.
 //!
-//! Every world checks that one value is chosen, that clients are told just that value, that each
+//! Every model checks that one value is chosen, that clients are told just that value, that each
 //! step refines `paxos.spec`, and that calls return once faults end, even if a minority stays down.
 
 mod abstraction;
 mod bugs;
 mod obsolete;
-mod picture;
+mod state_view;
 
 use quorate_checker::check::{SoundnessCheck, Suite};
 use quorate_checker::prelude::*;
-use quorate_checker::tooling::AnyWorld;
+use quorate_checker::tooling::DynModel;
 use quorate_papers::paxos::{Call, Paxos, Phase, Timer, Value};
 
 pub use abstraction::SPECIFICATION;
 use bugs::Bug;
 
-const ONE_VALUE: Promise = Promise {
+const ONE_VALUE: Property = Property {
     name: "only a single value is chosen",
     meaning: "No two processes have learned different values.",
 };
 
-/// The size of a world. Its network may always lose, repeat and reorder messages.
+/// The size of a model. Its network may always lose, repeat and reorder messages.
 #[derive(Clone, Copy, Debug)]
 struct Bounds {
     processes: usize,
@@ -59,10 +59,10 @@ const ONE_PROPOSER: Bounds = Bounds {
 };
 
 impl Bounds {
-    fn world(self, name: &str) -> WorldOf<Paxos> {
+    fn model(self, name: &str) -> ModelOf<Paxos> {
         let all = NodeSet::first(self.processes);
-        let mut world = World::of(name, self.processes, Paxos)
-            .picture(picture::draw)
+        let mut model = ClusterModel::of(name, self.processes, Paxos)
+            .state_view(state_view::draw)
             .crashes(all, self.crashes)
             .random_calls(|draw| Call::Propose(draw.rng.any_of(&['A', 'B', 'C', 'D', 'E'])))
             .drop_obsolete(obsolete::for_sender, obsolete::for_receiver)
@@ -79,60 +79,60 @@ impl Bounds {
             })
             .refines(abstraction::refinement());
         for value in self.values {
-            world = world.client([Call::Propose(*value)]);
+            model = model.client([Call::Propose(*value)]);
         }
         // The only process of a cluster chooses a value in the step of the call.
         if self.processes > 1 {
             let bound = format!("no timeout after round {}", self.rounds);
-            world = world.timers_fire_if(&bound, move |state, _| {
+            model = model.timers_fire_if(&bound, move |state, _| {
                 state.durable.promised.round < self.rounds
             });
         }
         if self.rounds == 1 {
-            world = world.never(kind!(fire Timer::Retry));
+            model = model.never(kind!(fire Timer::Retry));
         }
         if self.processes > 2 {
-            world = world.tolerates(all, self.processes - all.majority());
+            model = model.tolerates(all, self.processes - all.majority());
         }
-        world
+        model
     }
 
-    fn with_bug(self, name: &str, bug: Bug, summary: &str) -> AnyWorld {
-        self.world(name).describe(summary).with_bug(bug).into()
+    fn with_bug(self, name: &str, bug: Bug, summary: &str) -> DynModel {
+        self.model(name).describe(summary).with_bug(bug).into()
     }
 }
 
-/// A new call must be served while any one cut lasts that leaves some process a majority.
-fn lasting_cuts() -> WorldOf<Paxos> {
-    let world = Bounds {
+/// A new call must be served while any one partition lasts that leaves some process a majority.
+fn permanent_partitions() -> ModelOf<Paxos> {
+    let model = Bounds {
         crashes: 0,
         ..ONE_PROPOSER
     }
-    .world("lasting-cuts");
-    let cuts = Cut::partial(NodeSet::first(3));
-    let world = world.describe("3 processes, 1 value, 2 rounds; then a cut that lasts");
-    world.serves_despite(cuts, Duration::ZERO, Call::Propose('B'))
+    .model("permanent-partitions");
+    let partitions = Partition::partial(NodeSet::first(3));
+    let model = model.describe("3 processes, 1 value, 2 rounds; then a partition that lasts");
+    model.serves_despite(partitions, Duration::ZERO, Call::Propose('B'))
 }
 
-/// Paxos as in the paper, with its worlds and seeded bugs.
+/// Paxos as in the paper, with its models and seeded bugs.
 pub fn protocol() -> Suite {
     Suite {
         name: "paxos_paper",
         summary: "Paxos as in \"Paxos Made Simple\": the choice of one value, in one file",
-        worlds: worlds(),
+        models: models(),
         bugs: bugs(),
         soundness_checks: vec![SoundnessCheck::obsolete("obsolete after a crash", || {
-            ONE_PROPOSER.world("one-proposer")
+            ONE_PROPOSER.model("one-proposer")
         })],
     }
     .narrated(include_str!("narrations.md"))
 }
 
-fn worlds() -> Vec<Check> {
+fn models() -> Vec<Check> {
     let holds =
-        |name, summary, bounds: Bounds| Check::holds(move || bounds.world(name).describe(summary));
+        |name, summary, bounds: Bounds| Check::holds(move || bounds.model(name).describe(summary));
     let subsumed = |name, summary, bounds: Bounds| {
-        Check::holds_by_subsumption(move || bounds.world(name).describe(summary))
+        Check::holds_by_subsumption(move || bounds.model(name).describe(summary))
     };
     vec![
         holds(
@@ -150,7 +150,7 @@ fn worlds() -> Vec<Check> {
                 ..TWO_PROPOSERS
             },
         ),
-        Check::holds(lasting_cuts),
+        Check::holds(permanent_partitions),
         subsumed("crash", "3 processes, 2 values, 1 crash", CRASH),
         subsumed("retry", "3 processes, 2 values, 2 rounds", RETRY),
         subsumed("three-proposers", "3 processes, 3 values", THREE_PROPOSERS),
@@ -168,7 +168,7 @@ fn worlds() -> Vec<Check> {
 
 #[track_caller]
 fn violates(
-    property: Promise,
+    property: Property,
     bounds: Bounds,
     name: &'static str,
     bug: Bug,

@@ -1,4 +1,4 @@
-//! The messages that can no longer have an effect, and that a world therefore drops.
+//! The messages that can no longer have an effect, and that a model therefore drops.
 
 use quorate_checker::calls::MachineOf;
 use quorate_checker::state::{Envelope, NodeState};

@@ -1,6 +1,6 @@
 //! The meaning of a replica's states and messages in the terms of `pbft.spec`.
 //!
-//! The served PBFT refines the same specification, `pbft.spec`.
+//! The full PBFT refines the same specification, `pbft.spec`.
 //! Without checkpoints, the specification's `low` stays 0.
 
 use quorate_checker::refinement::{StateRef, Step};
@@ -23,7 +23,7 @@ pub(super) fn refinement() -> Refinement<PaperAbstraction> {
             byzantine: step.byzantine,
         }]
     })
-    .among_other_worlds()
+    .among_other_models()
 }
 
 /// The configuration on which the meaning of a step depends.

@@ -1,9 +1,9 @@
-//! The bounds that keep the worlds small, and the messages that the search may drop. Quiet
+//! The bounds that keep the models small, and the messages that the search may drop. Fair
 //! suffixes, which check progress, run replicas without any of these bounds.
 
 use quorate_checker::calls::MachineOf;
 use quorate_checker::state::{Envelope, NodeState};
-use quorate_checker::variant::Modification;
+use quorate_checker::variant::Mutation;
 use quorate_machine::protocol::Member;
 use quorate_machine::{Input, NodeId, NodeSet, Outbox, Output, State};
 use quorate_papers::pbft::{
@@ -12,12 +12,12 @@ use quorate_papers::pbft::{
 
 type Replica = Member<Pbft>;
 
-/// The four replicas of every world.
+/// The four replicas of every model.
 pub(super) fn members() -> NodeSet {
     NodeSet::first(4)
 }
 
-/// The schedules that a world searches.
+/// The schedules that a model searches.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Bounds {
     /// The view in which no replica suspects the primary.
@@ -131,7 +131,7 @@ impl Bounds {
     }
 }
 
-impl Modification<Replica> for Bounds {
+impl Mutation<Replica> for Bounds {
     fn boot(
         &self,
         correct: &dyn Fn(&mut Durable, &mut Outbox<Replica>) -> Volatile,

@@ -1,7 +1,7 @@
 //! Seeded bugs. The protocol has no switch for them: each changes a replica's state or input just
 //! before or after the correct handler runs.
 
-use quorate_checker::variant::Modification;
+use quorate_checker::variant::Mutation;
 use quorate_machine::protocol::Member;
 use quorate_machine::{Input, NodeId, Outbox, Output, Signature, Signed, State};
 use quorate_papers::pbft::{
@@ -43,7 +43,7 @@ pub(super) enum Bug {
 /// The voters whose votes are made up, to lower a threshold. They are not members.
 const PHANTOMS: [NodeId; 2] = [NodeId(8), NodeId(9)];
 
-impl Modification<Replica> for Bug {
+impl Mutation<Replica> for Bug {
     fn boot(
         &self,
         correct: &dyn Fn(&mut Durable, &mut Outbox<Replica>) -> Volatile,

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeSet;
 
-use quorate_checker::world::Domains;
+use quorate_checker::model::Domains;
 use quorate_machine::{NodeId, Signed};
 use quorate_papers::pbft::{
     Assignment, Certificate, Digest, Message, NewView, Operation, PrePrepare, Prepare, Reply,
@@ -56,7 +56,7 @@ pub(super) fn messages(me: NodeId, bounds: Bounds, operations: &[Operation]) -> 
         )
 }
 
-/// As [`messages`], in a world with correct clients. A write by `me` would be its right as a
+/// As [`messages`], in a model with correct clients. A write by `me` would be its right as a
 /// client, but no history would record it, and so the replies of the others would seem wrong.
 pub(super) fn messages_of_reader(me: NodeId, bounds: Bounds) -> Domains<Message> {
     messages(me, bounds, &[Operation::Read])

@@ -1,9 +1,9 @@
-//! Worlds, properties and seeded bugs of [`quorate_papers::pbft`].
+//! Models, properties and seeded bugs of [`quorate_papers::pbft`].
 //!
-//! Every world has four replicas, unless a simulation adds some, and each step of a correct one
-//! must refine `pbft.spec`, the specification of the served PBFT. The checker derives the messages
+//! Every model has four replicas, unless a simulation adds some, and each step of a correct one
+//! must refine `pbft.spec`, the specification of the full PBFT. The checker derives the messages
 //! of a Byzantine replica from the message type (`byzantine.rs`). `bounds.rs` limits views,
-//! sequence numbers and schedules. Most worlds with a view change begin after a fixed run that
+//! sequence numbers and schedules. Most models with a view change begin after a fixed run that
 //! makes the view change matter.
 
 use std::convert::identity;
@@ -21,7 +21,7 @@ mod abstraction;
 mod bounds;
 mod bugs;
 mod byzantine;
-mod picture;
+mod state_view;
 mod properties;
 
 pub use abstraction::SPECIFICATION;
@@ -50,26 +50,26 @@ const EARLY_VOTES: Bounds = Bounds {
     ..ONE_VIEW
 };
 
-// Some kinds of steps never happen in a world, because they are all in its prefix, or because the
+// Some kinds of steps never happen in a model, because they are all in its prefix, or because the
 // client or the primary is Byzantine and so takes no steps.
 const CALLS: TransitionKind = kind!(call Add);
 const REQUESTS: TransitionKind = kind!(deliver Message::Request, Request);
 const PRE_PREPARES: TransitionKind = kind!(deliver Message::PrePrepare, PrePrepare, Assignment);
 const REPLIES: TransitionKind = kind!(deliver Message::Reply, Reply);
 
-/// PBFT as in the paper, with its worlds and seeded bugs.
+/// PBFT as in the paper, with its models and seeded bugs.
 pub fn protocol() -> Suite {
     Suite {
         name: "pbft_paper",
         summary: "PBFT as in the paper of 1999: the normal case and the view change, in one file",
-        worlds: worlds(),
+        models: models(),
         bugs: bugs().into_iter().chain(certificate_bugs()).collect(),
         soundness_checks: Vec::new(),
     }
     .narrated(include_str!("narrations.md"))
 }
 
-fn worlds() -> Vec<Check> {
+fn models() -> Vec<Check> {
     vec![
         Check::holds(early_votes),
         Check::holds(crash),
@@ -181,7 +181,7 @@ fn early_votes() -> Model {
         .describe("1 view, 2 requests, Byzantine primary; votes arrive in any order")
 }
 
-/// A smaller world for seeded bugs, in which the Byzantine primary deceives only n1 and n2.
+/// A smaller model for seeded bugs, in which the Byzantine primary deceives only n1 and n2.
 fn two_backups(name: &str, bounds: Bounds) -> Model {
     replicas(name, bounds).byzantine_from(N0, sparing_n3(rivals(bounds)))
 }
@@ -357,8 +357,8 @@ fn forged_certificates(narrow: fn(Domains<Message>) -> Domains<Message>) -> Mode
         .describe("2 views, 1 crash; a request was executed, and a backup forges certificates")
 }
 
-fn silent(world: Model, node: NodeId) -> Model {
-    world
+fn silent(model: Model, node: NodeId) -> Model {
+    model
         .byzantine_any_of(node, [])
         .never(TransitionKind::FORGE)
         .bounded_by(&format!("the Byzantine node {node} sends nothing"))
@@ -482,5 +482,5 @@ fn lasting_faults() -> Model {
             &executed_at_n0(N1, N2),
         )
         .never(CALLS)
-        .describe("4 correct replicas, 1 call; progress while a replica is down or a cut lasts")
+        .describe("4 correct replicas, 1 call; progress while a replica is down or a partition lasts")
 }

@@ -1,4 +1,4 @@
-//! The properties, and the two kinds of worlds that have them.
+//! The properties, and the two kinds of models that have them.
 
 use std::time::Duration;
 
@@ -11,17 +11,17 @@ use quorate_papers::pbft::{Digest, Durable, Operation, Pbft, Phase, Timer};
 use super::abstraction::refinement;
 use super::bounds::{Bounds, Timeouts, members};
 
-pub(super) const AGREEMENT: Promise = Promise {
+pub(super) const AGREEMENT: Property = Property {
     name: "Agreement",
     meaning: "No two correct replicas execute different requests at one sequence number.",
 };
-pub(super) const SERVES: Promise = Promise {
+pub(super) const SERVES: Property = Property {
     name: "a quorum serves",
     meaning: "Once faults end, a new call gets a reply, although the Byzantine replica stays \
         silent.",
 };
 
-pub(super) type Model = WorldOf<Pbft>;
+pub(super) type Model = ModelOf<Pbft>;
 type Nodes<'a> = [&'a NodeState<MachineOf<Pbft>>];
 
 /// Four replicas within `bounds`, which must agree and refine the specification.
@@ -30,15 +30,15 @@ pub(super) fn replicas(name: &str, bounds: Bounds) -> Model {
         Timeouts::AtWill => "all retransmissions",
         Timeouts::OfProtocol => "retransmissions of view changes",
     };
-    World::of(name, 4, Pbft)
-        // In some worlds the only client is Byzantine. The others get these from `answering`.
+    ClusterModel::of(name, 4, Pbft)
+        // In some models the only client is Byzantine. The others get these from `answering`.
         .except(RETURNS)
         .except(RETURNS_ONCE)
-        .picture(super::picture::draw)
+        .state_view(super::state_view::draw)
         .restricted_by(&bounds.describe(), bounds)
         .simulated_from_boot()
         .random_calls(|draw| draw.rng.any_of(&[Operation::Add(draw.id), Operation::Read]))
-        .fires_only_in_quiet_suffix(late, move |timer| match timer {
+        .fires_only_in_fair_suffix(late, move |timer| match timer {
             Timer::Retransmit => bounds.timeouts == Timeouts::AtWill,
             Timer::RepeatViewChange => true,
             Timer::Suspect(_) => false,
@@ -49,17 +49,17 @@ pub(super) fn replicas(name: &str, bounds: Bounds) -> Model {
 }
 
 /// Adds the promises to clients: each call returns, once, and the results are linearizable.
-pub(super) fn answering(world: Model) -> Model {
-    world
+pub(super) fn answering(model: Model) -> Model {
+    model
         .expects_answers()
         .linearizable(|counter, operation: Operation| operation.execute(counter))
 }
 
-/// Adds [`SERVES`] for a new call at n2, to a world whose only client is Byzantine.
-pub(super) fn serving(world: Model) -> Model {
+/// Adds [`SERVES`] for a new call at n2, to a model whose only client is Byzantine.
+pub(super) fn serving(model: Model) -> Model {
     let call = Numbered(1, Operation::Read);
     let is_reply = |event: &Numbered<Answer<u64>>| matches!(event.1, Answer::Reply(_));
-    world.recovers_with(
+    model.recovers_with(
         SERVES,
         Duration::from_secs(60),
         |_| true,
@@ -86,9 +86,9 @@ fn agree(nodes: &Nodes<'_>) -> bool {
 }
 
 /// Requires a run in which a request is executed although the primary equivocates.
-pub(super) fn equivocating(world: Model) -> Model {
+pub(super) fn equivocating(model: Model) -> Model {
     let name = "a replica executes a request, and another has accepted its rival";
-    world.sometimes(of_nodes(name), |nodes| {
+    model.sometimes(of_nodes(name), |nodes| {
         for_some_pair(nodes, |one, other| {
             let both = one.executed.first().zip(other.accepted(1));
             both.is_some_and(|(executed, accepted)| *executed != accepted.digest)
@@ -97,9 +97,9 @@ pub(super) fn equivocating(world: Model) -> Model {
 }
 
 /// Requires a run in which a view change carries over a request that has been executed.
-pub(super) fn carrying_over(world: Model) -> Model {
+pub(super) fn carrying_over(model: Model) -> Model {
     let name = "a request is executed in one view, and commits again in a later one";
-    world.sometimes(of_nodes(name), |nodes| {
+    model.sometimes(of_nodes(name), |nodes| {
         for_some_pair(nodes, |one, other| {
             let is_committed = |it: &Durable| {
                 let entry = it.log.get(&1);
@@ -114,8 +114,8 @@ pub(super) fn carrying_over(world: Model) -> Model {
 }
 
 /// Requires a run in which a null request fills a gap, and the request after it is executed.
-pub(super) fn filling_a_gap(world: Model) -> Model {
-    world.sometimes(of_nodes("a null request fills a gap"), |nodes| {
+pub(super) fn filling_a_gap(model: Model) -> Model {
+    model.sometimes(of_nodes("a null request fills a gap"), |nodes| {
         disks(nodes).any(|it| {
             let nulls = it.executed.iter().map(|digest| *digest == Digest::Null);
             nulls.eq([true, false])
@@ -123,10 +123,10 @@ pub(super) fn filling_a_gap(world: Model) -> Model {
     })
 }
 
-/// Requires calls to return while any one replica stays down, and under each partial cut.
-pub(super) fn tolerating(world: Model) -> Model {
-    let cuts = Cut::partial(members());
-    world
+/// Requires calls to return while any one replica stays down, and under each partial partition.
+pub(super) fn tolerating(model: Model) -> Model {
+    let partitions = Partition::partial(members());
+    model
         .tolerates(members(), 1)
-        .serves_despite(cuts, Duration::from_secs(5), Operation::Read)
+        .serves_despite(partitions, Duration::from_secs(5), Operation::Read)
 }

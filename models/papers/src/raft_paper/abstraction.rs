@@ -15,7 +15,7 @@ pub(super) fn refinement() -> Refinement<Figure2> {
             members: step.machine.members,
         }]
     })
-    .among_other_worlds()
+    .among_other_models()
 }
 
 /// The abstraction of one server.

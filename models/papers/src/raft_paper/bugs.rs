@@ -1,6 +1,6 @@
 //! The classic mistakes in Raft. Each is seeded from outside, so `raft.rs` has no switch for any.
 
-use quorate_checker::variant::Modification;
+use quorate_checker::variant::Mutation;
 use quorate_machine::protocol::{Answer, Member, Numbered};
 use quorate_machine::{Input, Outbox, Output, State};
 use quorate_papers::raft::{Command, Message, Persistent, Raft, Role, Volatile};
@@ -70,7 +70,7 @@ impl Bug {
     }
 }
 
-impl Modification<Server> for Bug {
+impl Mutation<Server> for Bug {
     fn reads_obsolete_messages(&self) -> bool {
         matches!(self, Self::VoteForgotten | Self::CountsOldVotes)
     }

@@ -1,20 +1,20 @@
 //! The model of Figure 2 of the Raft paper, `src/papers/src/raft.rs`.
 //!
-//! Every world checks the properties of Figure 3, linearizability, that each step refines
-//! `raft.spec`, and that calls return once faults end, even if a minority stays down. The worlds
+//! Every model checks the properties of Figure 3, linearizability, that each step refines
+//! `raft.spec`, and that calls return once faults end, even if a minority stays down. The models
 //! differ only in their [`Bounds`].
 
 mod abstraction;
 mod bugs;
 mod obsolete;
-mod picture;
+mod state_view;
 pub mod properties;
 
-use quorate_checker::calls::{REPLIES, SERVES_WHILE_CUT, TOLERATES};
+use quorate_checker::calls::{REPLIES, SERVES_WHILE_PARTITION, TOLERATES};
 use quorate_checker::check::{SoundnessCheck, Suite};
 use quorate_checker::prefix::{N0, N1, N2, PrefixStep, client_calls, deliver, fire, pattern};
 use quorate_checker::prelude::*;
-use quorate_checker::tooling::AnyWorld;
+use quorate_checker::tooling::DynModel;
 use quorate_papers::raft::Command::{self, Get, Set};
 use quorate_papers::raft::{Message, Raft, Term, Timer, Variables};
 
@@ -25,7 +25,7 @@ use properties::{
     leads,
 };
 
-/// The size of a world. Its network may always lose, repeat and reorder messages.
+/// The size of a model. Its network may always lose, repeat and reorder messages.
 #[derive(Clone, Copy, Debug)]
 pub struct Bounds {
     pub servers: usize,
@@ -138,15 +138,15 @@ impl Bounds {
         words.chain(heartbeats).collect::<Vec<_>>().join(", ")
     }
 
-    /// The world of this size, with all properties.
-    pub fn world(self, name: &str) -> WorldOf<Raft> {
+    /// The model of this size, with all properties.
+    pub fn model(self, name: &str) -> ModelOf<Raft> {
         let all = NodeSet::first(self.servers);
         let mut timers = format!("terms end at {}", self.terms);
         if !self.heartbeats {
             timers += ", and leaders send no heartbeats";
         }
-        let mut world = World::of(name, self.servers, Raft)
-            .picture(picture::draw)
+        let mut model = ClusterModel::of(name, self.servers, Raft)
+            .state_view(state_view::draw)
             .describe(&self.summary())
             .begins_after(
                 "n0 and n1 lead terms 1 and 2, and each appends an entry that nobody else has",
@@ -169,113 +169,113 @@ impl Bounds {
             .refines(abstraction::refinement())
             .linearizable(|variables: &mut Variables, command| command.apply(variables));
         for (name, holds) in FIGURE_3 {
-            world = world.always(of_nodes(name), move |nodes| {
+            model = model.always(of_nodes(name), move |nodes| {
                 properties::of_all_pairs(nodes, holds)
             });
         }
         for calls in self.clients {
-            world = world.client(calls.iter().copied());
+            model = model.client(calls.iter().copied());
         }
         if self.servers > 2 && !self.clients.is_empty() {
-            world = world.tolerates(all, self.servers - all.majority());
+            model = model.tolerates(all, self.servers - all.majority());
         }
         if self.clients.is_empty() {
-            world = world.except(REPLIES);
+            model = model.except(REPLIES);
         }
         if self.partitions > 0 {
-            world = world.cuts(isolations(all), self.partitions);
+            model = model.partitions(isolations(all), self.partitions);
         }
         if !self.heartbeats {
-            world = world.never(kind!(fire Timer::Heartbeat));
+            model = model.never(kind!(fire Timer::Heartbeat));
         }
         if self.beginning.is_empty() {
-            world = world.symmetric(all);
+            model = model.symmetric(all);
         }
-        world
+        model
     }
 
-    /// The world with a seeded bug.
-    fn with_bug(self, name: &str, bug: Bug, summary: &str) -> AnyWorld {
-        self.world(name).describe(summary).with_bug(bug).into()
+    /// The model with a seeded bug.
+    fn with_bug(self, name: &str, bug: Bug, summary: &str) -> DynModel {
+        self.model(name).describe(summary).with_bug(bug).into()
     }
 }
 
-fn isolations(servers: NodeSet) -> Vec<Cut> {
-    servers.iter().map(Cut::Isolate).collect()
+fn isolations(servers: NodeSet) -> Vec<Partition> {
+    servers.iter().map(Partition::Isolate).collect()
 }
 
-/// A world in which a new call must be served while any one of the `cuts` lasts.
-fn under_cuts(name: &str, cuts: Vec<Cut>) -> WorldOf<Raft> {
+/// A model in which a new call must be served while any one of the `partitions` lasts.
+fn under_partitions(name: &str, partitions: Vec<Partition>) -> ModelOf<Raft> {
     let to_elect = Duration::from_secs(2);
-    let summary = format!("{}; then a cut that lasts", TWO_TERMS.summary());
-    let world = TWO_TERMS.world(name).describe(&summary);
-    world.serves_despite(cuts, to_elect, Get('x'))
+    let summary = format!("{}; then a partition that lasts", TWO_TERMS.summary());
+    let model = TWO_TERMS.model(name).describe(&summary);
+    model.serves_despite(partitions, to_elect, Get('x'))
 }
 
-/// A world that begins after [`TWO_LEADERS`]. Both writes have been called by then, and n0 has
+/// A model that begins after [`TWO_LEADERS`]. Both writes have been called by then, and n0 has
 /// given up the first.
-fn after_two_leaders(bounds: Bounds, name: &str) -> WorldOf<Raft> {
-    let world = bounds.world(name).never(kind!(call Command::Set));
-    world.except("Set('x', 1) [call 1] gets a reply")
+fn after_two_leaders(bounds: Bounds, name: &str) -> ModelOf<Raft> {
+    let model = bounds.model(name).never(kind!(call Command::Set));
+    model.except("Set('x', 1) [call 1] gets a reply")
 }
 
-/// The world of [`FIGURE_8`], with evidence that it reaches the danger: a leader has copied its old
+/// The model of [`FIGURE_8`], with evidence that it reaches the danger: a leader has copied its old
 /// entry to a majority, and another server has been elected without that entry.
-fn figure_8() -> WorldOf<Raft> {
-    let world = after_two_leaders(FIGURE_8, "figure-8");
+fn figure_8() -> ModelOf<Raft> {
+    let model = after_two_leaders(FIGURE_8, "figure-8");
     let danger = "a new leader lacks an entry that a majority holds";
-    world.sometimes(danger, |world| {
-        let servers = world.running().map(|(_, server)| server);
+    model.sometimes(danger, |model| {
+        let servers = model.running().map(|(_, server)| server);
         let (holders, others): (Vec<_>, Vec<_>) =
             servers.partition(|it| it.durable.term_at(1) == Some(1));
         holders.len() == 2 && leads(others[0]) && others[0].durable.current_term == 4
     })
 }
 
-/// The world of [`OLD_ENTRIES`], with evidence that either of those entries can win.
-fn old_entries() -> WorldOf<Raft> {
-    let mut world = after_two_leaders(OLD_ENTRIES, "old-entries");
+/// The model of [`OLD_ENTRIES`], with evidence that either of those entries can win.
+fn old_entries() -> ModelOf<Raft> {
+    let mut model = after_two_leaders(OLD_ENTRIES, "old-entries");
     for (name, term) in [
         ("a later leader commits the entry of term 1", 1),
         ("a later leader commits the entry of term 2", 2),
     ] {
-        world = world.sometimes(name, move |world| {
-            let mut logs = world.running().map(|(_, server)| applied(server));
+        model = model.sometimes(name, move |model| {
+            let mut logs = model.running().map(|(_, server)| applied(server));
             logs.any(|log| matches!(log[..], [old, new] if old.term == term && new.term > 2))
         });
     }
-    world
+    model
 }
 
 pub fn protocol() -> Suite {
     Suite {
         name: "raft_paper",
         summary: "Raft as in its paper: Figure 2 in one file, without extensions",
-        worlds: worlds(),
+        models: models(),
         bugs: [election_bugs(), log_bugs(), client_bugs()]
             .into_iter()
             .flatten()
             .collect(),
         soundness_checks: vec![
             SoundnessCheck::obsolete("obsolete after a crash", || {
-                ONE_CALL_AND_CRASH.world("crash")
+                ONE_CALL_AND_CRASH.model("crash")
             }),
             SoundnessCheck::obsolete("obsolete in a later term", || {
                 Bounds {
                     servers: 2,
                     ..TWO_TERMS
                 }
-                .world("two-terms")
+                .model("two-terms")
             }),
-            SoundnessCheck::symmetric("servers are symmetric", || ONE_CALL.world("one-call")),
+            SoundnessCheck::symmetric("servers are symmetric", || ONE_CALL.model("one-call")),
         ],
     }
     .narrated(include_str!("narrations.md"))
 }
 
-fn worlds() -> Vec<Check> {
-    let holds = |name, bounds: Bounds| Check::holds(move || bounds.world(name));
-    let subsumed = |name, bounds: Bounds| Check::holds_by_subsumption(move || bounds.world(name));
+fn models() -> Vec<Check> {
+    let holds = |name, bounds: Bounds| Check::holds(move || bounds.model(name));
+    let subsumed = |name, bounds: Bounds| Check::holds_by_subsumption(move || bounds.model(name));
     let partition = Bounds {
         partitions: 1,
         ..WRITE_AND_READ
@@ -309,7 +309,7 @@ fn worlds() -> Vec<Check> {
         subsumed("five-servers", with_servers(5, ONE_CALL_AND_CRASH)),
         Check::holds_by_subsumption(figure_8),
         Check::holds_by_subsumption(old_entries),
-        Check::holds(|| under_cuts("lasting-cuts", isolations(NodeSet::first(3)))),
+        Check::holds(|| under_partitions("permanent-partitions", isolations(NodeSet::first(3)))),
     ]
 }
 
@@ -369,9 +369,9 @@ fn client_bugs() -> Vec<Check> {
             let summary = "a leader does not decrement `nextIndex` after a refusal";
             NEW_LEADER.with_bug("never-steps-back", Bug::NeverStepsBack, summary)
         }),
-        Check::violates(SERVES_WHILE_CUT, || {
-            let deaf = NodeSet::first(3).iter().map(Cut::Deaf).collect();
-            under_cuts("deaf-server", deaf)
+        Check::violates(SERVES_WHILE_PARTITION, || {
+            let deaf = NodeSet::first(3).iter().map(Partition::Deaf).collect();
+            under_partitions("deaf-server", deaf)
                 .describe("no bug: a server that hears nothing begins one election after another")
         }),
     ]

@@ -1,4 +1,4 @@
-//! The messages that can no longer have an effect, and that a world therefore drops.
+//! The messages that can no longer have an effect, and that a model therefore drops.
 
 use quorate_checker::calls::MachineOf;
 use quorate_checker::state::{Envelope, NodeState};
@@ -15,7 +15,7 @@ fn role_of(server: &Server) -> Option<&Role> {
 }
 
 /// True if the sender has no use for an answer. Even a refusal can tell the sender of a later term,
-/// so a request matters until its sender has reached the last term of the world.
+/// so a request matters until its sender has reached the last term of the model.
 pub(super) fn for_sender(sent: &Envelope<'_, Message>, sender: &Server, last_term: Term) -> bool {
     match *sent.message {
         Message::RequestVote { term, .. } => {

@@ -4,26 +4,26 @@
 //! lets a leader replace an entry.
 
 use quorate_checker::calls::MachineOf;
-use quorate_checker::property::Promise;
+use quorate_checker::property::Property;
 use quorate_checker::state::NodeState;
 use quorate_machine::State;
 use quorate_papers::raft::{Entry, Raft, Role};
 
-pub const ELECTION_SAFETY: Promise = Promise {
+pub const ELECTION_SAFETY: Property = Property {
     name: "Election Safety",
     meaning: "No two servers lead the same term.",
 };
-pub const LOG_MATCHING: Promise = Promise {
+pub const LOG_MATCHING: Property = Property {
     name: "Log Matching",
     meaning: "If two logs have an entry with the same index and term, they are equal up to that \
         entry.",
 };
-pub const LEADER_COMPLETENESS: Promise = Promise {
+pub const LEADER_COMPLETENESS: Property = Property {
     name: "Leader Completeness",
     meaning: "A leader has every entry that a server of the same or an earlier term knows to be \
         committed.",
 };
-pub const STATE_MACHINE_SAFETY: Promise = Promise {
+pub const STATE_MACHINE_SAFETY: Property = Property {
     name: "State Machine Safety",
     meaning: "No two servers have applied different entries at the same index.",
 };

@@ -1,10 +1,10 @@
-//! The program of the test `distributed_search`: `cargo model`, with further worlds for that test.
+//! The program of the test `distributed_search`: `cargo model`, with further models for that test.
 
 use std::process::ExitCode;
 
 use quorate_checker::check::{Check, Counts, Suite};
 use quorate_models::published::two_phase;
-use quorate_models::storage::register;
+use quorate_models::storage::quorum_register;
 use quorate_papers_models::counts::Table;
 use quorate_papers_models::raft_paper;
 
@@ -14,30 +14,30 @@ static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 /// One check for each way in which states are found and told apart, and some seeded bugs.
 fn small() -> Suite {
-    let mut protocol = Table::stored().pin(register::protocol());
+    let mut protocol = Table::stored().pin(quorum_register::protocol());
     protocol.name = "small";
-    protocol.worlds.retain(|check| {
+    protocol.models.retain(|check| {
         ["clients-apart", "two-replicas", "read-one"].contains(&check.name().as_str())
     });
-    // This world has both symmetry and subsumption. So has the register's `five`, but that takes
+    // This model has both symmetry and subsumption. So has the register's `five`, but that takes
     // longer, and the tests search it many times.
-    let mut raft = Table::stored().pin(raft_paper::protocol()).worlds;
+    let mut raft = Table::stored().pin(raft_paper::protocol()).models;
     raft.retain(|check| check.name() == "four-servers");
-    protocol.worlds.extend(raft);
+    protocol.models.extend(raft);
     protocol.bugs.retain(|check| {
         ["no-retries", "no-write-back", "disjoint-quorums"].contains(&check.name().as_str())
     });
     protocol
 }
 
-/// A world whose memory is mostly visited states. The world has 6^9 + 4^9 + 2^9 states. A quarter
+/// A model whose memory is mostly visited states. The model has 6^9 + 4^9 + 2^9 states. A quarter
 /// of its memory is what every process needs whatever it searches, so three processes can stay
 /// below two thirds, but not below half.
 fn medium() -> Suite {
     Suite {
         name: "medium",
         summary: "two-phase commit with nine resource managers",
-        worlds: vec![Check::holds(|| two_phase(9)).pinned(Counts::States {
+        models: vec![Check::holds(|| two_phase(9)).pinned(Counts::States {
             states: 10_340_352,
             transitions: 77_616_642,
         })],
@@ -46,12 +46,12 @@ fn medium() -> Suite {
     }
 }
 
-/// A world whose memory is nearly all visited states. The world has 6^10 + 4^10 + 2^10 states.
+/// A model whose memory is nearly all visited states. The model has 6^10 + 4^10 + 2^10 states.
 fn large() -> Suite {
     Suite {
         name: "large",
         summary: "two-phase commit with ten resource managers",
-        worlds: vec![Check::holds(|| two_phase(10)).pinned(Counts::States {
+        models: vec![Check::holds(|| two_phase(10)).pinned(Counts::States {
             states: 61_515_776,
             transitions: 512_802_818,
         })],

@@ -29,7 +29,7 @@ fn main() -> ExitCode {
         );
     }
     let extras = Extras {
-        atlas: Some(quorate_models::atlas),
+        gallery: Some(quorate_models::gallery),
         subjects: &quorate_models::simulations(),
         traces: Some(&Path::new(ROOT).join("tests/traces")),
     };

@@ -1,5 +1,5 @@
-//! The worlds, properties and seeded bugs of two-phase commit and Paxos Commit.
+//! The models, properties and seeded bugs of two-phase commit and Paxos Commit.
 
 pub mod paxos_commit;
-mod picture;
+mod state_view;
 pub mod two_phase_commit;

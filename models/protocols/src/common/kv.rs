@@ -2,7 +2,7 @@
 //!
 //! This is the one model of "each request id takes effect once". A protocol uses it in its file
 //! `request_ids.rs`, which records the protocol's calls and events in a [`ClientHistory`], and adds
-//! its own worlds and seeded bugs.
+//! its own models and seeded bugs.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -12,7 +12,7 @@ use quorate_machine::{CallId, Value};
 use quorate_protocols::values::kv::{Operation, Presence, Records, Reply};
 
 use quorate_checker::histories::{self, Effect, History, OperationId, Specification};
-use quorate_checker::world::Draw;
+use quorate_checker::model::Draw;
 
 pub const RETRIED: &str = "a retried command returns";
 pub const CONFLICT: &str = "a conflicting request id is refused";

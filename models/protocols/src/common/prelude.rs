@@ -5,39 +5,39 @@ pub use std::fmt;
 pub use std::ops::Range;
 pub use std::time::Duration;
 
-pub use quorate_checker::action::Cut;
+pub use quorate_checker::action::Partition;
 pub use quorate_checker::check::{Check, SoundnessCheck, Suite};
 pub use quorate_checker::ghost::Ghost;
-pub use quorate_checker::property::{Promise, Violations};
+pub use quorate_checker::property::{Property, Violations};
 pub use quorate_checker::scope::{observed, of_clients, of_nodes};
 pub use quorate_checker::state::{Envelope, NodeState, Snapshot, nobody_waits};
-pub use quorate_checker::variant::{Make, Modification, Variant};
-pub use quorate_checker::world::{DiskModel, TransitionKind, World, kind};
+pub use quorate_checker::variant::{Make, Mutation, Variant};
+pub use quorate_checker::model::{DiskModel, TransitionKind, ClusterModel, kind};
 pub use quorate_machine::{CallId, Input, Machine, Map, NodeId, NodeSet, Outbox, Output, State};
 pub use serde::{Deserialize, Serialize};
 
-/// Returns a [`Make`] (a function that wraps each machine of a world) that seeds `bug` into every
+/// Returns a [`Make`] (a function that wraps each machine of a model) that seeds `bug` into every
 /// node.
-pub fn with<M: Machine>(bug: impl Modification<M> + Copy) -> impl Fn(M) -> Variant<M> + Sync {
+pub fn with<M: Machine>(bug: impl Mutation<M> + Copy) -> impl Fn(M) -> Variant<M> + Sync {
     move |correct| Variant::buggy(correct, bug)
 }
 
 /// Those of `nodes`, other than `server`, whose link to `server` works in both directions despite
-/// `cut`.
-pub fn connected_to(server: NodeId, nodes: NodeSet, cut: &Cut) -> NodeSet {
+/// `partition`.
+pub fn connected_to(server: NodeId, nodes: NodeSet, partition: &Partition) -> NodeSet {
     let others = nodes.difference(server.into()).iter();
-    others.filter(|node| cut.connects(*node, server)).collect()
+    others.filter(|node| partition.connects(*node, server)).collect()
 }
 
-/// Those of `all` that have a link to another node which works in both directions despite `cut`.
-/// Under a cut of one node or one link, or a bridge, paths of such links join all of them.
-pub fn joined(cut: &Cut, all: NodeSet) -> NodeSet {
-    let has_link = |node: &NodeId| !connected_to(*node, all, cut).is_empty();
+/// Those of `all` that have a link to another node which works in both directions despite `partition`.
+/// Under a partition of one node or one link, or a bridge, paths of such links join all of them.
+pub fn joined(partition: &Partition, all: NodeSet) -> NodeSet {
+    let has_link = |node: &NodeId| !connected_to(*node, all, partition).is_empty();
     all.iter().filter(has_link).collect()
 }
 
 /// Converts a seeded bug's name to kebab case, such as `NoRetry` to `no-retry`. This is the name of
-/// the bug's world, unless the world is [named](World::named) otherwise.
+/// the bug's model, unless the model is [named](ClusterModel::named) otherwise.
 pub fn name_of(bug: impl fmt::Debug) -> String {
     let mut name = String::new();
     for letter in format!("{bug:?}").chars() {

@@ -1,8 +1,8 @@
 //! Probes: properties that give an input to a copy of a node, and check the reaction.
 //!
-//! Correct members never send an invalid message, and no world (finite model) is large enough for a
+//! Correct members never send an invalid message, and no model (finite model) is large enough for a
 //! thousand pending calls. So the search alone would never run the code that refuses such inputs. A
-//! probe runs that code in every state that a node reaches in a world. The copy is then discarded,
+//! probe runs that code in every state that a node reaches in a model. The copy is then discarded,
 //! so a probe adds no states to the search.
 //!
 //! The trace of a violation ends in the state in which the probe fails, and then shows the last
@@ -21,13 +21,13 @@ use quorate_machine::handle;
 
 use crate::common::prelude::*;
 
-pub const PROMPT: Promise = Promise {
+pub const PROMPT: Property = Property {
     name: "a healthy cluster needs no timer",
     meaning: "In an idle cluster that loses no messages, calls are answered before any timer \
         fires.",
 };
 
-/// A node that is not a member in any world.
+/// A node that is not a member in any model.
 pub const OUTSIDER: NodeId = NodeId(9);
 /// The id of a call in a probe. The scripted calls of clients all have smaller ids.
 pub const CALL_ID: CallId = 1000;
@@ -40,7 +40,7 @@ thread_local! {
     static STEPS: RefCell<Vec<String>> = const { RefCell::new(Vec::new()) };
 }
 
-/// A copy of a running node, to which a property can give inputs. The bounds that keep the world
+/// A copy of a running node, to which a property can give inputs. The bounds that keep the model
 /// finite do not apply to the copy.
 #[derive(Clone)]
 pub struct Probe<M: Machine> {
@@ -144,12 +144,12 @@ impl<M: Machine> Probe<M> {
 }
 
 /// Turns `rule`, a test of one node, into a condition that every running node passes it. `rule`
-/// gets the node's index, state and timers. `nodes` is the number of nodes in the world.
+/// gets the node's index, state and timers. `nodes` is the number of nodes in the model.
 fn of_each_node<M: Machine>(
     nodes: usize,
     rule: impl Fn(usize, &State<M>, &[M::Timer]) -> bool + Send + Sync + 'static,
 ) -> impl Fn(&[&NodeState<M>]) -> bool + Send + Sync + 'static {
-    // One state of a node is part of many states of the world, so its verdict is cached.
+    // One state of a node is part of many states of the model, so its verdict is cached.
     let verdicts: Vec<RwLock<HashMap<NodeState<M>, bool>>> =
         (0..nodes).map(|_| RwLock::default()).collect();
     move |nodes| {
@@ -193,18 +193,18 @@ fn explain_failure(node: usize, steps: &[String]) {
         .for_each(|step| explain(|| step.clone()));
 }
 
-/// Adds the safety property `name`: `passes` is true for a copy of every running node. The world's
+/// Adds the safety property `name`: `passes` is true for a copy of every running node. The model's
 /// machines are copied now, so any bug must be seeded before this call.
 pub fn always<M: Machine, G: Ghost<Variant<M>>>(
-    world: World<Variant<M>, G>,
-    name: Promise,
+    model: ClusterModel<Variant<M>, G>,
+    name: Property,
     passes: fn(&Probe<M>) -> bool,
-) -> World<Variant<M>, G> {
-    let machines: Vec<Variant<M>> = world.machines().cloned().collect();
-    let condition = of_each_node(world.len(), move |index, state, timers| {
+) -> ClusterModel<Variant<M>, G> {
+    let machines: Vec<Variant<M>> = model.machines().cloned().collect();
+    let condition = of_each_node(model.len(), move |index, state, timers| {
         passes(&Probe::new(&machines[index], state.clone(), timers))
     });
-    world.always(of_nodes(name), condition)
+    model.always(of_nodes(name), condition)
 }
 
 /// A bug that can be seeded into any machine.
@@ -214,14 +214,14 @@ pub enum Bug {
 }
 
 impl Bug {
-    /// Gives the world of this bug its name and its description.
-    pub fn label<M: Machine, G: Ghost<M>>(self, world: World<M, G>) -> World<M, G> {
+    /// Gives the model of this bug its name and its description.
+    pub fn label<M: Machine, G: Ghost<M>>(self, model: ClusterModel<M, G>) -> ClusterModel<M, G> {
         let summary = "the messages of a call leave only when a timer resends them";
-        world.named(&name_of(self)).describe(summary)
+        model.named(&name_of(self)).describe(summary)
     }
 }
 
-impl<M: Machine> Modification<M> for Bug {
+impl<M: Machine> Mutation<M> for Bug {
     fn modify_input(
         &self,
         correct: &M,

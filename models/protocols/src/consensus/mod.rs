@@ -1,4 +1,4 @@
-//! The worlds, properties and seeded bugs of Raft, Viewstamped Replication and PBFT.
+//! The models, properties and seeded bugs of Raft, Viewstamped Replication and PBFT.
 
 pub mod pbft;
 pub mod raft;

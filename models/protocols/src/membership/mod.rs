@@ -1,6 +1,6 @@
-//! The worlds, properties and seeded bugs of failure detection, leases and split-brain prevention.
+//! The models, properties and seeded bugs of failure detection, leases and split-brain prevention.
 
-pub mod detector;
+pub mod failure_detector;
 pub mod lease;
 #[expect(
     clippy::module_inception,

@@ -145,24 +145,24 @@ impl Volatile {
 /// Nodes deliver each broadcast once, after its causes.
 pub const CAUSAL: &str = "causal delivery";
 
-/// A world of `nodes` nodes that make `broadcasts` broadcasts in total.
-pub fn causal_broadcast(nodes: usize, broadcasts: usize) -> World<Broadcaster, NoGhost> {
-    world(nodes, broadcasts, &[Fate::Goes])
+/// A model of `nodes` nodes that make `broadcasts` broadcasts in total.
+pub fn causal_broadcast(nodes: usize, broadcasts: usize) -> ClusterModel<Broadcaster, NoGhost> {
+    model(nodes, broadcasts, &[Fate::Goes])
 }
 
-/// A world of causal broadcast in which each copy may be duplicated once.
-pub fn repeated_broadcast(nodes: usize, broadcasts: usize) -> World<Broadcaster, NoGhost> {
-    world(nodes, broadcasts, &[Fate::Stays, Fate::Goes])
+/// A model of causal broadcast in which each copy may be duplicated once.
+pub fn repeated_broadcast(nodes: usize, broadcasts: usize) -> ClusterModel<Broadcaster, NoGhost> {
+    model(nodes, broadcasts, &[Fate::Stays, Fate::Goes])
 }
 
-fn world(nodes: usize, broadcasts: usize, fates: &[Fate]) -> World<Broadcaster, NoGhost> {
+fn model(nodes: usize, broadcasts: usize, fates: &[Fate]) -> ClusterModel<Broadcaster, NoGhost> {
     let nodes = NodeSet::first(nodes);
     let machines = nodes.iter().map(|me| Broadcaster {
         me,
         nodes,
         fates: fates.iter().copied().collect(),
     });
-    World::new("causal-broadcast", machines.collect(), NoGhost)
+    ClusterModel::new("causal-broadcast", machines.collect(), NoGhost)
         .client((0..broadcasts).map(|number| number.to_string()))
         .always(of_nodes(CAUSAL), |nodes| {
             let mut running = nodes.iter().filter_map(|node| node.up());

@@ -145,14 +145,14 @@ fn cancel_all(out: &mut Outbox<TwoPhase>) {
 /// No resource manager commits if another one aborts.
 pub const CONSISTENT: &str = "consistent";
 
-/// A world of the given number of resource managers, and the transaction manager as the last node.
-pub fn two_phase(resources: usize) -> World<TwoPhase, NoGhost> {
+/// A model of the given number of resource managers, and the transaction manager as the last node.
+pub fn two_phase(resources: usize) -> ClusterModel<TwoPhase, NoGhost> {
     let manager = NodeId(resources as u64);
     let mut machines = vec![TwoPhase::Resource { manager }; resources];
     machines.push(TwoPhase::Manager {
         resources: NodeSet::first(resources),
     });
-    World::new("two-phase", machines, NoGhost).always(of_nodes(CONSISTENT), |nodes| {
+    ClusterModel::new("two-phase", machines, NoGhost).always(of_nodes(CONSISTENT), |nodes| {
         let mut aborted = false;
         let mut committed = false;
         for node in &nodes[..nodes.len() - 1] {

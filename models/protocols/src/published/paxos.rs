@@ -143,8 +143,8 @@ impl Ghost<Paxos> for Chosen {
     }
 }
 
-/// A world of `count` proposers and `acceptors` acceptors.
-pub fn paxos(count: usize, acceptors: usize, proposers: Proposers) -> World<Paxos, Chosen> {
+/// A model of `count` proposers and `acceptors` acceptors.
+pub fn paxos(count: usize, acceptors: usize, proposers: Proposers) -> ClusterModel<Paxos, Chosen> {
     let first = NodeSet::first(count);
     let all = NodeSet::first(count + acceptors);
     let node = |me| Paxos {
@@ -152,7 +152,7 @@ pub fn paxos(count: usize, acceptors: usize, proposers: Proposers) -> World<Paxo
         acceptors: all.difference(first),
         proposers,
     };
-    World::new("paxos", all.iter().map(node).collect(), Chosen::default())
+    ClusterModel::new("paxos", all.iter().map(node).collect(), Chosen::default())
         .describe("single-decree Paxos, one round for each proposer")
         .always(observed(AGREEMENT), |seen| seen.ghost.0.len() <= 1)
         .sometimes(observed(CHOSEN), |seen| !seen.ghost.0.is_empty())

@@ -15,7 +15,7 @@
 use super::CONSISTENT;
 use crate::common::prelude::*;
 use quorate_checker::ghost::NoGhost;
-use quorate_checker::world::Byzantine;
+use quorate_checker::model::Byzantine;
 
 /// A participant. Nobody fails, and each spontaneous action is a timer.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -369,13 +369,13 @@ fn allowed_values(promises: &[Option<(u64, Value)>], majority: usize) -> Vec<Val
     values
 }
 
-/// A world with the given numbers of resource managers and acceptors, and the ballots from 0 to
+/// A model with the given numbers of resource managers and acceptors, and the ballots from 0 to
 /// `ballots`.
 pub fn paxos_commit(
     resources: usize,
     acceptors: usize,
     ballots: u64,
-) -> World<PaxosCommit, NoGhost> {
+) -> ClusterModel<PaxosCommit, NoGhost> {
     let both = NodeSet::first(resources + acceptors);
     let relay = NodeId((resources + acceptors) as u64);
     let leader = NodeId(relay.0 + 1);
@@ -396,7 +396,7 @@ pub fn paxos_commit(
         };
         PaxosCommit { me, role, cluster }
     });
-    World::new("paxos-commit", machines.collect(), NoGhost)
+    ClusterModel::new("paxos-commit", machines.collect(), NoGhost)
         .byzantine(NodeSet::from_iter([leader]), Leader(cluster))
         .always(of_nodes(CONSISTENT), move |nodes| {
             let is_at = |wanted: &Stage| {

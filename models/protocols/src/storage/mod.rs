@@ -1,9 +1,9 @@
-//! The worlds, properties and seeded bugs of the replicated stores.
+//! The models, properties and seeded bugs of the replicated stores.
 
 pub mod causal;
 pub mod database;
 pub mod gossip;
-mod picture;
+mod state_view;
 pub mod rebalance;
-pub mod register;
-pub mod sync;
+pub mod quorum_register;
+pub mod merkle_sync;

@@ -1,4 +1,4 @@
-//! The worlds, properties and seeded bugs of logical clocks and Merkle trees.
+//! The models, properties and seeded bugs of logical clocks and Merkle trees.
 
 pub mod clock;
 pub mod merkle;

@@ -1,4 +1,4 @@
-//! The pictures in the book, against the commands that draw them.
+//! The state views in the book, against the commands that draw them.
 
 use std::fs;
 use std::path::Path;
@@ -7,33 +7,33 @@ use quorate_models::{ROOT, unpinned_registry};
 
 use super::{between, files, model};
 
-/// The page of a protocol shows `pictures/PROTOCOL/WORLD.svg` for a world, and then for a seeded
+/// The page of a protocol shows `diagrams/PROTOCOL/MODEL.svg` for a model, and then for a seeded
 /// bug. `BLESS=1` draws them anew.
 #[test]
-fn each_protocol_has_a_picture_of_a_good_run_and_of_a_bug() {
+fn each_protocol_has_a_state_view_of_a_good_run_and_of_a_bug() {
     let book = Path::new(ROOT).join("src/book");
-    let mut unused = files(&book.join("pictures"), "svg");
+    let mut unused = files(&book.join("diagrams"), "svg");
     let mut stale = Vec::new();
     for protocol in unpinned_registry() {
         let name = protocol.name;
         let page = fs::read_to_string(book.join(format!("protocols/{name}.md"))).unwrap();
-        let folder = format!("](../pictures/{name}/");
+        let folder = format!("](../diagrams/{name}/");
         let shown: Vec<&str> = between(&page, &folder, '.').collect();
-        let [world, bug] = shown[..] else {
+        let [model, bug] = shown[..] else {
             panic!("{name}.md shows {shown:?}");
         };
         assert!(
-            protocol.worlds.iter().any(|it| it.name() == world),
-            "{name}/{world}"
+            protocol.models.iter().any(|it| it.name() == model),
+            "{name}/{model}"
         );
         // In a timed cluster the faults are timers too, so only a search finds a good run.
-        let is_timed = ["detector", "split_brain"].contains(&name);
-        let good_run = format!("{name} {world}") + if is_timed { "" } else { " --fault-free" };
+        let is_timed = ["failure_detector", "split_brain"].contains(&name);
+        let good_run = format!("{name} {model}") + if is_timed { "" } else { " --fault-free" };
         let stored = format!("{ROOT}/tests/traces/{name}/{bug}.txt");
-        for (check, target) in [(world, good_run), (bug, stored)] {
+        for (check, target) in [(model, good_run), (bug, stored)] {
             let output = model(&format!("trace {target} --format svg"));
             assert!(output.status.success(), "{name}/{check}: {output:?}");
-            let file = book.join(format!("pictures/{name}/{check}.svg"));
+            let file = book.join(format!("diagrams/{name}/{check}.svg"));
             let kept = unused.remove(&file).unwrap_or_default();
             if std::env::var_os("BLESS").is_some() {
                 fs::create_dir_all(file.parent().unwrap()).unwrap();
@@ -45,7 +45,7 @@ fn each_protocol_has_a_picture_of_a_good_run_and_of_a_bug() {
     }
     assert!(
         stale.is_empty(),
-        "`BLESS=1 cargo test -p quorate-models --test command picture` draws {stale:#?}"
+        "`BLESS=1 cargo test -p quorate-models --test command state_view` draws {stale:#?}"
     );
     assert!(unused.is_empty(), "no page shows {:#?}", unused.keys());
 }

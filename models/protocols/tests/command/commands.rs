@@ -24,7 +24,7 @@ fn list_prints_properties_bounds_and_seeded_bugs() {
     let listed = printed("list raft_paper", 0);
     let words = listed.split_whitespace().collect::<Vec<_>>().join(" ");
     for expected in [
-        "Checked in 13 worlds. Violated by vote-forgotten, counts-old-votes.",
+        "Checked in 13 models. Violated by vote-forgotten, counts-old-votes.",
         "elections (1,451 states) 3 servers, 2 terms, 1 crash Bounds: 3 nodes and no client;",
         "so a server votes again after a restart Violates \"Election Safety\" in 8 steps.",
     ] {
@@ -55,21 +55,21 @@ fn list_fits_a_terminal_of_100_columns() {
 fn a_saved_counterexample_is_printed_and_replayed() {
     let folder = tempfile::tempdir().unwrap();
     let save = folder.path().display();
-    printed(&format!("check register no-write-back --save {save}"), 0);
+    printed(&format!("check quorum_register no-write-back --save {save}"), 0);
     let file = format!("{save}/register/no-write-back.txt");
     let saved = fs::read_to_string(&file).unwrap();
     let steps = |trace: &str| trace.split_once("\n 1  ").unwrap().1.to_owned();
     let again = printed(&format!("trace {file} --format steps"), 0);
     assert_eq!(steps(&again), steps(&saved));
-    let story = printed(&format!("trace {file}"), 0);
+    let counterexample = printed(&format!("trace {file}"), 0);
     assert!(
-        story.contains("^ MISTAKE. The specification forbids this step: `finish_get`"),
-        "{story}"
+        counterexample.contains("^ MISTAKE. The specification forbids this step: `finish_get`"),
+        "{counterexample}"
     );
     assert!(printed(&format!("replay {file}"), 1).contains("still fails"));
 
     // The correct register stands for the mended code. Its reader writes back before it answers.
-    let mended = saved.replacen("register/no-write-back", "register/two-gets", 1);
+    let mended = saved.replacen("quorum_register/no-write-back", "quorum_register/two-gets", 1);
     fs::write(&file, mended).unwrap();
     let verdict = printed(&format!("replay {file}"), 0);
     assert!(verdict.contains("passes") && verdict.contains("another effect is step"));
@@ -86,7 +86,7 @@ fn a_file_that_is_no_trace_gets_advice() {
     let folder = tempfile::tempdir().unwrap();
     let file = folder.path().join("file.txt");
     let trace =
-        fs::read_to_string(format!("{ROOT}/tests/traces/register/no-write-back.txt")).unwrap();
+        fs::read_to_string(format!("{ROOT}/tests/traces/quorum_register/no-write-back.txt")).unwrap();
     for (text, advice) in [
         (None, "cannot read"),
         (Some("notes".to_owned()), "no saved counterexample"),
@@ -166,7 +166,7 @@ fn a_record_needs_a_commit_that_holds_the_code() {
 }
 
 #[test]
-fn a_record_keeps_the_last_successful_run_of_each_world() {
+fn a_record_keeps_the_last_successful_run_of_each_model() {
     let folder = checkout();
     let file = folder.path().join("deep/runs.json");
     // Neither this file nor the changes to the record count as uncommitted code.
@@ -177,7 +177,7 @@ fn a_record_keeps_the_last_successful_run_of_each_world() {
     assert_eq!(check("pre-vote"), Some(0));
     assert_eq!(check("sessions --states 100"), Some(1));
     let runs = record::read(&file).unwrap();
-    let names: Vec<&str> = runs.iter().map(|run| run.world.as_str()).collect();
+    let names: Vec<&str> = runs.iter().map(|run| run.model.as_str()).collect();
     assert_eq!(names, ["half-elects", "pre-vote"]);
     assert_eq!((runs[1].states, runs[1].transitions), (872, 1_723));
     assert_eq!(runs[1].date.len(), "2026-12-26".len());
@@ -212,7 +212,7 @@ fn a_verdict_names_its_engine_and_what_it_rests_on() {
 }
 
 #[test]
-fn an_option_that_names_a_world_is_answered_with_the_right_command() {
+fn an_option_that_names_a_model_is_answered_with_the_right_command() {
     for command in [
         "check",
         "trace",
@@ -221,7 +221,7 @@ fn an_option_that_names_a_world_is_answered_with_the_right_command() {
         "simulate",
         "reductions",
     ] {
-        for option in ["--world", "--bug"] {
+        for option in ["--model", "--bug"] {
             let output = model(&format!("{command} raft {option} crash"));
             let errors = String::from_utf8(output.stderr).unwrap();
             let advice = format!("    cargo model {command} raft crash\n");
@@ -239,8 +239,8 @@ fn the_order_of_the_events_of_one_step_breaks_no_symmetry() {
 }
 
 #[test]
-fn check_runs_the_smallest_worlds_first() {
-    let reports = model("check register --states 1 --format json").stdout;
+fn check_runs_the_smallest_models_first() {
+    let reports = model("check quorum_register --states 1 --format json").stdout;
     let reports: Vec<Value> = serde_json::from_slice(&reports).unwrap();
     let transitions = |report: &Value| report["expected"]["holds"]["generated"].as_u64();
     let sizes: Vec<u64> = reports.iter().filter_map(transitions).collect();
@@ -248,15 +248,15 @@ fn check_runs_the_smallest_worlds_first() {
 }
 
 #[test]
-fn a_copy_of_a_world_and_too_many_nodes_get_advice() {
+fn a_copy_of_a_model_and_too_many_nodes_get_advice() {
     for (arguments, advice) in [
         (
-            "trace cap cp-in-a-row+5-nodes-8-rounds",
+            "trace cap_store cp-in-a-row+5-nodes-8-rounds",
             "the file in which",
         ),
         (
-            "check cap cp-in-a-row+descending-ids",
-            "a copy of the world",
+            "check cap_store cp-in-a-row+descending-ids",
+            "a copy of the model",
         ),
         ("simulate raft --nodes 64", "at most 63 nodes"),
     ] {

@@ -91,7 +91,7 @@ fn the_controls_of_stateright_work_or_say_why_not_in_a_browser() {
         "expect(all('.main-flex button')[0].disabled && all('#no-search')[0], 'no search');";
     let script = [include_str!("explorer/page.js"), script].concat();
     let mut browser = Browser::start();
-    visit(&mut browser, "register", |browser| {
+    visit(&mut browser, "quorum_register", |browser| {
         // That is the address of the playground, whose paths the Explorer beside it shows.
         let origin = browser.run("return location.origin;");
         browser.open(&format!("{}/#/steps/0", origin.as_str().unwrap()));

@@ -5,7 +5,7 @@ const isSeen = element => {
   const { left, top, width } = element.getBoundingClientRect();
   return element.contains(document.elementFromPoint(left + width / 2, top + 6));
 };
-const firsts = [".story h1", ".verdict h2", ".lanes", ".step.mistake"].flatMap(part => all(part).slice(0, 1));
+const firsts = [".counterexample h1", ".verdict h2", ".lanes", ".step.mistake"].flatMap(part => all(part).slice(0, 1));
 const missed = firsts.filter(it => !isSeen(it));
 
 for (const button of all(".fold button")) {

@@ -1,4 +1,4 @@
-//! The JSON of the checker against its schema, and the atlas that is made of it.
+//! The JSON of the checker against its schema, and the gallery that is made of it.
 
 mod book;
 mod browser;
@@ -6,8 +6,8 @@ mod commands;
 mod explorer;
 mod playground;
 mod recording;
-mod stories;
-mod without_pictures;
+mod counterexamples;
+mod without_state_views;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -24,13 +24,13 @@ use browser::Browser;
 
 static SITE: LazyLock<PathBuf> = LazyLock::new(|| {
     quorate_checker::trace::set_program("cargo model");
-    let out = Path::new(env!("CARGO_TARGET_TMPDIR")).join("atlas");
+    let out = Path::new(env!("CARGO_TARGET_TMPDIR")).join("gallery");
     let _ = fs::remove_dir_all(&out);
     let all: Vec<_> = registry()
         .into_iter()
         .chain([quorate_models::cap_matrix()])
         .collect();
-    quorate_models::atlas(&all, &out).unwrap();
+    quorate_models::gallery(&all, &out).unwrap();
     out.canonicalize().unwrap()
 });
 
@@ -142,7 +142,7 @@ fn replayed_traces_fit_the_schema_and_equal_searched_ones() {
     // are short, and have few such alternatives.
     for name in [
         "raft/answer-from-before-removal",
-        "register/no-retries",
+        "quorum_register/no-retries",
         "backoff/fair-but-not-random",
     ] {
         let searched = model(&format!("trace {} --format json", name.replace('/', " ")));
@@ -195,7 +195,7 @@ fn a_page_that_marks_a_step_shows_the_lines_of_its_bug() {
             assert!(html.contains("The lines that differ"), "{path:?}");
             // A wrong setting or a lying disk has no lines besides those of its check.
             assert!(
-                html.contains("The marked lines") || !bug.world().has_seeded_code(),
+                html.contains("The marked lines") || !bug.model().has_seeded_code(),
                 "{path:?}: the check should name its variant of `Bug`"
             );
         }
@@ -254,11 +254,11 @@ fn real_bugs_are_distinct_and_have_a_source_a_nearness_and_a_sentence() {
 }
 
 #[test]
-fn any_world_has_an_atlas_which_overwrites_nothing_else() {
-    let world = quorate_models::published::two_phase(2)
+fn any_model_has_an_gallery_which_overwrites_nothing_else() {
+    let model = quorate_models::published::two_phase(2)
         .named("../a <b>")
         .always("<i>", |state| state.messages().count() < 2);
-    let all = [quorate_checker::check::Suite::new(world.into(), [])];
+    let all = [quorate_checker::check::Suite::new(model.into(), [])];
     let folder = tempfile::tempdir().unwrap();
     let out = folder.path().join("site");
     for _ in 0..2 {

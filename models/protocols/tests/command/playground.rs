@@ -6,7 +6,7 @@ use std::io::{BufRead as _, BufReader, Read as _, Write as _};
 use std::net::TcpStream;
 use std::process::{Child, Command, Stdio};
 
-use quorate_checker::world::Rng;
+use quorate_checker::model::Rng;
 use serde_json::Value;
 
 use super::browser::Browser;
@@ -17,7 +17,7 @@ use super::model;
 const WITHOUT_CHOICE: [(&str, &str); 3] = [
     ("backoff", "it has one call, without arguments"),
     ("clock", "its nodes act by timers"),
-    ("detector", "it has one call, without arguments"),
+    ("failure_detector", "it has one call, without arguments"),
 ];
 
 /// A running `explore`, which is killed when it is dropped.
@@ -105,12 +105,12 @@ fn a_seeded_bug_is_shown_to_its_end_and_can_be_switched_off() {
             .step_by(stride)
         {
             let name = format!("{protocol}/{}", bug["name"].as_str().unwrap());
-            let with = server.ask(&format!("show/{}", bug["world"]));
+            let with = server.ask(&format!("show/{}", bug["model"]));
             if with["show"]["is_whole"] != true {
                 faults.push(format!("{name}: {}", with["show"]["ending"]));
             }
             let without = server.ask(&format!("show/{}", bug["without"]));
-            // A note says that the correct code runs in another world.
+            // A note says that the correct code runs in another model.
             let count = |answer: &Value| items(&answer["view"]["nodes"]).len();
             assert!(
                 !without["note"].is_null() || count(&with) == count(&without),
@@ -133,8 +133,8 @@ fn a_seeded_bug_is_shown_to_its_end_and_can_be_switched_off() {
 fn each_protocol_offers_a_choice_of_calls_that_raise_no_false_alarm() {
     for protocol in protocols() {
         let server = Server::start(protocol);
-        let world = server.ask("catalogue")["usual"]["world"].take();
-        let mut answer = server.ask(&format!("start/{world}"));
+        let model = server.ask("catalogue")["usual"]["model"].take();
+        let mut answer = server.ask(&format!("start/{model}"));
         let of_kind = |view: &Value, kind: &str| -> Vec<Value> {
             let actions = items(&view["actions"]).iter();
             actions.filter(|it| it["kind"] == kind).cloned().collect()
@@ -163,7 +163,7 @@ fn each_protocol_offers_a_choice_of_calls_that_raise_no_false_alarm() {
             };
             let step = chosen.and_then(|action| {
                 let key = action["key"].as_str().unwrap();
-                server.try_ask(&format!("step/{world}/{}/{key}/0", view["position"]))
+                server.try_ask(&format!("step/{model}/{}/{key}/0", view["position"]))
             });
             let Some(step) = step else { continue };
             answer = serde_json::from_str(&step).unwrap();
@@ -174,7 +174,7 @@ fn each_protocol_offers_a_choice_of_calls_that_raise_no_false_alarm() {
         }
         // A replay must draw the same calls again.
         if protocol == "raft" {
-            let saved = server.try_ask(&format!("save/{world}/{}", answer["view"]["position"]));
+            let saved = server.try_ask(&format!("save/{model}/{}", answer["view"]["position"]));
             let (status, verdict) = replay(&saved.into());
             assert_eq!(status, Some(0), "{verdict}");
         }
@@ -222,7 +222,7 @@ fn a_crashed_leader_is_replaced_while_the_play_runs_in_a_browser() {
 
 #[test]
 #[ignore = "needs Chromium"]
-fn two_cut_links_make_the_minority_step_aside_in_a_browser() {
+fn two_partition_links_make_the_minority_step_aside_in_a_browser() {
     let saved = play("split_brain", include_str!("playground/minority.js"));
     let (status, verdict) = replay(&saved);
     assert_eq!(status, Some(0), "{verdict}");
@@ -231,7 +231,7 @@ fn two_cut_links_make_the_minority_step_aside_in_a_browser() {
 #[test]
 #[ignore = "needs Chromium"]
 fn a_crashed_node_is_suspected_once_its_heartbeats_end_in_a_browser() {
-    play("detector", include_str!("playground/suspicion.js"));
+    play("failure_detector", include_str!("playground/suspicion.js"));
 }
 
 #[test]

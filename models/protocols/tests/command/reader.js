@@ -1,4 +1,4 @@
-// Uses the pages of the atlas in the frames as a reader does. See browser.rs.
+// Uses the pages of the gallery in the frames as a reader does. See browser.rs.
 const pages = Array.from(frames, frame => frame.document), [trace, start] = pages;
 const texts = (page, selector) => [...page.querySelectorAll(selector)].filter(one => one.checkVisibility()).map(one => one.innerText).join("|");
 const press = (page, key) => page.body.dispatchEvent(new KeyboardEvent("keydown", { key, bubbles: true }));

@@ -133,13 +133,13 @@ fn verdicts_counts_and_traces_equal_those_of_one_process() {
 
 #[test]
 fn both_kinds_of_search_resume_with_any_number_of_workers() {
-    for world in ["clients-apart", "four-servers"] {
+    for model in ["clients-apart", "four-servers"] {
         let cluster = Cluster::of(2);
-        let alone = facts(&cluster.alone(&format!("small {world}")));
-        let check = format!("small {world} --checkpoint kept");
+        let alone = facts(&cluster.alone(&format!("small {model}")));
+        let check = format!("small {model} --checkpoint kept");
         let unique = |options: &str| {
             let report = facts(&cluster.run(&format!("{check} {options}"))[0]).remove(0);
-            assert_eq!(report["verdict"], "BOUNDED");
+            assert_eq!(report["verdict"], "INCONCLUSIVE");
             report["unique"].as_u64().unwrap()
         };
         let first = unique("--workers 2 --states 300");
@@ -197,7 +197,7 @@ fn a_damaged_or_foreign_checkpoint_is_refused_and_not_changed() {
     }
     let other = cluster.other_build();
     let outputs = cluster.run_each(&[(&other, KEPT), (&other, KEPT)]);
-    assert_refused(&outputs, "another world or another build");
+    assert_refused(&outputs, "another model or another build");
     assert_refused(&[cluster.alone(KEPT)], "another list of hosts");
     cluster.addresses.reverse();
     assert_refused(&cluster.run(KEPT), "another list of hosts");
@@ -206,7 +206,7 @@ fn a_damaged_or_foreign_checkpoint_is_refused_and_not_changed() {
     assert!(cluster.run(KEPT).iter().all(|it| it.status.success()));
 }
 
-/// A process with the keys of another would skip states, and could call a wrong world exhausted.
+/// A process with the keys of another would skip states, and could call a wrong model exhausted.
 #[test]
 fn the_part_of_another_process_is_refused() {
     let cluster = Cluster::of(2);
@@ -232,7 +232,7 @@ fn processes_that_disagree_say_on_what() {
     let usual = "small clients-apart --workers 1";
     let differences = [
         ((&*other, usual), "build"),
-        ((program, "small no-retries --workers 1"), "world"),
+        ((program, "small no-retries --workers 1"), "model"),
         (
             (program, "small clients-apart --workers 2"),
             "number of workers",
@@ -248,14 +248,14 @@ fn processes_that_disagree_say_on_what() {
 #[cfg(target_os = "linux")]
 #[test]
 #[ignore = "needs unshare, ip and GNU time"]
-fn ten_million_states_survive_a_kill_and_a_cut_in_two_thirds_of_the_memory() {
+fn ten_million_states_survive_a_kill_and_a_partition_in_two_thirds_of_the_memory() {
     survive("medium", 66);
 }
 
 #[cfg(target_os = "linux")]
 #[test]
 #[ignore = "needs unshare, ip and GNU time, and takes four minutes"]
-fn sixty_two_million_states_survive_a_kill_and_a_cut_in_half_of_the_memory() {
+fn sixty_two_million_states_survive_a_kill_and_a_partition_in_half_of_the_memory() {
     survive("large", 50);
 }
 

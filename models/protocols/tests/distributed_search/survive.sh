@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
-# usage: survive.sh PROGRAM check PROTOCOL WORLD [OPTION...]
-# Searches a pinned world by three processes in separate network namespaces, each limited to half
+# usage: survive.sh PROGRAM check PROTOCOL MODEL [OPTION...]
+# Searches a pinned model by three processes in separate network namespaces, each limited to half
 # of the memory that one process needs, or to MEMORY_PERCENT of it. On the way one is killed and one
 # is cut off, and the same commands resume both times. Needs Linux, iproute2, util-linux and GNU time.
 set -euo pipefail
@@ -19,7 +19,7 @@ fail() { echo "FAILED: $*"; tail -n 5 "$work"/*.log; exit 1; }
 
 command time -o "$work/peak" -f %M "${command[@]}" >"$work/alone.log" 2>&1 || fail "one process"
 limit=$(($(<"$work/peak") * ${MEMORY_PERCENT:-50} / 100))
-grep EXHAUSTED "$work/alone.log"
+grep PASS "$work/alone.log"
 echo "one process needs $(($(<"$work/peak") / 1024)) MB; each of three may use $((limit / 1024)) MB"
 
 mount -t tmpfs none /run
@@ -110,6 +110,6 @@ await_level $((kept + 1)) "$kept"
 await_end
 for host in 0 1 2; do
     # The status is 0 only if the counts are the pinned ones.
-    wait "${pids[host]}" && grep EXHAUSTED "$work/$host.log" || fail "process $host has no verdict"
+    wait "${pids[host]}" && grep PASS "$work/$host.log" || fail "process $host has no verdict"
 done
 echo "peak memory: $((peaks[0] / 1024)), $((peaks[1] / 1024)) and $((peaks[2] / 1024)) MB"

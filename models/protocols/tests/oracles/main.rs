@@ -1,13 +1,13 @@
 //! `cargo test -p quorate-models --test oracles`: the engine against simpler searches, in the
-//! worlds of the registry.
+//! models of the registry.
 //!
-//! - Brute force counts the smallest worlds again.
+//! - Brute force counts the smallest models again.
 //! - The search by subsumption must agree with the search of every state: see [`subsumption`].
-//! - The reductions of the deep worlds pass an audit, so that a change which breaks one is noticed
-//!   without the hours that searching those worlds takes.
+//! - The reductions of the deep models pass an audit, so that a change which breaks one is noticed
+//!   without the hours that searching those models takes.
 //!
 //! These tests are part of `cargo test --workspace`, because they add no verdict on a protocol.
-//! `DEEP=1` adds larger worlds.
+//! `DEEP=1` adds larger models.
 
 mod subsumption;
 
@@ -29,12 +29,12 @@ fn main() -> ExitCode {
     let registry = Arc::new(registry);
     let mut tests = subsumption::tests(&registry);
     for (suite_index, suite) in registry.iter().enumerate() {
-        for (world_index, check) in suite.worlds.iter().enumerate() {
+        for (model_index, check) in suite.models.iter().enumerate() {
             if check.depth == Depth::Deep {
                 let name = format!("deep::{}::{} audited", suite.name, check.name());
                 let registry = Arc::clone(&registry);
                 tests.push(Trial::test(name, move || {
-                    registry[suite_index].worlds[world_index].audit(AUDITED_STATES)?;
+                    registry[suite_index].models[model_index].audit(AUDITED_STATES)?;
                     Ok(())
                 }));
             }

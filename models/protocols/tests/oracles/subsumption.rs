@@ -1,11 +1,11 @@
 //! The search by subsumption against the search of every state.
 //!
-//! - In each small world both must reach the same cores and decide the same properties, and the
-//!   maximal states must be those of the definition. In the worlds that `obstacles.txt` lists, the
+//! - In each small model both must reach the same cores and decide the same properties, and the
+//!   maximal states must be those of the definition. In the models that `obstacles.txt` lists, the
 //!   engine must refuse to use subsumption instead.
 //! - A search by subsumption must find each seeded bug of the default checks within a budget, that
 //!   is, refute some property. The bugs that `costly_bugs.txt` lists are searched only with
-//!   `DEEP=1`, which raises the budget. If the world of a bug has an obstacle, the engine searches
+//!   `DEEP=1`, which raises the budget. If the model of a bug has an obstacle, the engine searches
 //!   every state.
 //!
 //! Pinned counts and those two lists decide which tests run. The engine has no say in that, so a
@@ -24,7 +24,7 @@ use quorate_checker::subsumption::compare;
 const COSTLY_BUGS: &str = include_str!("costly_bugs.txt");
 const OBSTACLES: &str = include_str!("obstacles.txt");
 
-/// The most transitions, without symmetry, of a world in which the searches are compared.
+/// The most transitions, without symmetry, of a model in which the searches are compared.
 const TRANSITIONS_MAX: usize = 200_000;
 const DEEP_TRANSITIONS_MAX: usize = 3_000_000;
 
@@ -41,13 +41,13 @@ fn names(list: &str) -> BTreeSet<&str> {
     list.lines().filter(|line| !line.starts_with('#')).collect()
 }
 
-/// An upper bound on the transitions of a world without its symmetry, if its pinned counts tell.
+/// An upper bound on the transitions of a model without its symmetry, if its pinned counts tell.
 fn unreduced_transitions_max(check: &Check) -> Option<usize> {
     let Expected::Holds(Size::States { generated, .. }) = check.expected else {
         return None;
     };
-    let world = check.world();
-    (!world.is_fused()).then(|| generated.saturating_mul(world.permutations()))
+    let model = check.model();
+    (!model.is_fused()).then(|| generated.saturating_mul(model.permutations()))
 }
 
 pub(super) fn tests(registry: &Arc<Vec<Suite>>) -> Vec<Trial> {
@@ -96,14 +96,14 @@ pub(super) fn tests(registry: &Arc<Vec<Suite>>) -> Vec<Trial> {
 }
 
 fn agrees(check: &Check) -> Result<(), Failed> {
-    let counts = compare(&check.world(), Subsumption::Always, 1)?;
-    counts.ok_or("subsumption does not apply; if that is right, add the world to obstacles.txt")?;
+    let counts = compare(&check.model(), Subsumption::Always, 1)?;
+    counts.ok_or("subsumption does not apply; if that is right, add the model to obstacles.txt")?;
     Ok(())
 }
 
 fn refuses(check: &Check) -> Result<(), Failed> {
-    match compare(&check.world(), Subsumption::Always, 1)? {
-        Some(_) => Err("subsumption applies: remove the world from obstacles.txt".into()),
+    match compare(&check.model(), Subsumption::Always, 1)? {
+        Some(_) => Err("subsumption applies: remove the model from obstacles.txt".into()),
         None => Ok(()),
     }
 }
@@ -122,11 +122,11 @@ fn finds_bug(check: &Check) -> Result<(), Failed> {
         ..Options::default()
     };
     let workers = Workers::default();
-    let outcome = search_with(&check.world(), options, &workers, &mut ignore_progress)?;
+    let outcome = search_with(&check.model(), options, &workers, &mut ignore_progress)?;
     match outcome.verdict {
         Verdict::Refuted { .. } => Ok(()),
         Verdict::Bounded { waiting: 1.., .. } => Err(format!(
-            "the bug is not found within {states_max} states; if the bug or its world is new or \
+            "the bug is not found within {states_max} states; if the bug or its model is new or \
              has changed, add it to costly_bugs.txt"
         )
         .into()),

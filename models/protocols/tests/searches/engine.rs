@@ -1,4 +1,4 @@
-//! The engine against brute force on random worlds, alone and with several workers.
+//! The engine against brute force on random models, alone and with several workers.
 
 use std::fs;
 use std::path::Path;
@@ -12,15 +12,15 @@ use quorate_checker::engine::{
 use quorate_checker::error::CheckError;
 use quorate_checker::property::Kind;
 use quorate_checker::reference::Reference;
-use quorate_checker::tooling::AnyWorld;
+use quorate_checker::tooling::DynModel;
 use quorate_checker::tooling::network::Hosts;
 use quorate_checker::trace::replay;
 use quorate_models::published::{Stage, two_phase};
-use quorate_models::storage::register;
+use quorate_models::storage::quorum_register;
 use quorate_papers_models::counts::Table;
 use stateright::{Checker, Model as _};
 
-use crate::random_worlds::{Plan, RETURNS, RETURNS_BY_SNAPSHOT, as_brute_force, comparing, plan};
+use crate::random_models::{Plan, RETURNS, RETURNS_BY_SNAPSHOT, as_brute_force, comparing, plan};
 
 proptest! {
     #![proptest_config(comparing(750))]
@@ -28,13 +28,13 @@ proptest! {
     #[test]
     fn the_engine_counts_what_brute_force_counts(plan in plan()) {
         prop_assume!(plan.is_small());
-        let expected = count(plan.world());
-        let world = plan.world();
+        let expected = count(plan.model());
+        let model = plan.model();
         for exact in [false, true] {
             let options = Options { exact, ..as_brute_force() };
-            let outcome = search(&world, options, &mut ignore_progress);
+            let outcome = search(&model, options, &mut ignore_progress);
             prop_assert_eq!(&Counts::from(&outcome), &expected);
-            // The two ways to follow a quiet suffix agree.
+            // The two ways to follow a fair suffix agree.
             let steps = |name| {
                 let mut findings = outcome.findings.iter();
                 findings.find(|finding| finding.property == name).map(|finding| finding.steps)
@@ -46,20 +46,20 @@ proptest! {
     #[test]
     fn a_trace_is_a_shortest_one_and_only_its_end_decides_the_property(plan in plan()) {
         prop_assume!(plan.is_small());
-        let world = plan.world();
-        let outcome = search(&world, as_brute_force(), &mut ignore_progress);
+        let model = plan.model();
+        let outcome = search(&model, as_brute_force(), &mut ignore_progress);
         for finding in outcome.findings {
-            let path = example(&world, finding.property);
+            let path = example(&model, finding.property);
             prop_assert_eq!(path.as_ref().map(Vec::len), finding.steps);
             let Some(path) = path else {
                 continue;
             };
-            let property = world.properties().iter().find(|p| p.name == finding.property).expect("findings are of the properties of the world");
+            let property = model.properties().iter().find(|p| p.name == finding.property).expect("findings are of the properties of the model");
             let decides = property.kind == Kind::Sometimes;
-            let steps = replay(&world, &path);
+            let steps = replay(&model, &path);
             for (at, (state, _)) in steps.iter().enumerate() {
                 let is_last = at + 1 == steps.len();
-                prop_assert_eq!(world.satisfies(property, state) == decides, is_last);
+                prop_assert_eq!(model.satisfies(property, state) == decides, is_last);
             }
         }
     }
@@ -71,7 +71,7 @@ proptest! {
     #[test]
     fn several_workers_find_what_one_finds(plan in plan(), threads in 2..5_usize) {
         prop_assume!(plan.is_small());
-        let world = AnyWorld::from(plan.world());
+        let model = DynModel::from(plan.model());
         for (exact, stop) in [
             (false, Stop::Never),
             (true, Stop::Never),
@@ -79,9 +79,9 @@ proptest! {
         ] {
             let options = Options { exact, stop, ..Options::default() };
             let workers = Workers { threads, ..Workers::default() };
-            let alone = search(&world, options, &mut ignore_progress);
+            let alone = search(&model, options, &mut ignore_progress);
             let together =
-                search_with(&world, options, &workers, &mut ignore_progress).expect("workers");
+                search_with(&model, options, &workers, &mut ignore_progress).expect("workers");
             prop_assert_eq!(facts(&together), facts(&alone));
         }
     }
@@ -119,16 +119,16 @@ pub(crate) fn facts(outcome: &Outcome) -> String {
     format!("{counts:?} {results:?} {idle:?}")
 }
 
-fn violated_world() -> AnyWorld {
-    let world = two_phase(6).always("few messages", |state| state.messages().count() < 9);
-    world.into()
+fn violated_model() -> DynModel {
+    let model = two_phase(6).always("few messages", |state| state.messages().count() < 9);
+    model.into()
 }
 
 #[test]
 fn stateright_gives_the_same_verdicts() {
     let mut on_two_threads = Settings::default();
     on_two_threads.workers.threads = 2;
-    let protocol = Table::stored().pin(register::protocol());
+    let protocol = Table::stored().pin(quorum_register::protocol());
     for name in [
         "two-replicas",
         "clients-apart",
@@ -138,7 +138,7 @@ fn stateright_gives_the_same_verdicts() {
         let check = protocol.check(name).expect("a check of the register");
         let theirs = check
             .run_by_stateright(protocol.name, &on_two_threads, &mut ignore_progress)
-            .expect("the world is valid");
+            .expect("the model is valid");
         assert_eq!(theirs.engine, Engine::Stateright);
         let ours = check
             .run(protocol.name, &Settings::default(), &mut ignore_progress)
@@ -151,9 +151,9 @@ fn stateright_gives_the_same_verdicts() {
 
 #[test]
 fn the_gain_of_reductions_is_counted_up_to_a_budget() {
-    let protocol = register::protocol();
+    let protocol = quorum_register::protocol();
     let check = protocol.check("clients-apart");
-    let reductions = check.expect("a world of the register").reductions(130_000);
+    let reductions = check.expect("a model of the register").reductions(130_000);
     assert_eq!(reductions.reduced, Count::Exactly(24_870));
     assert_eq!(reductions.without_symmetry, Some(Count::Exactly(122_202)));
     let Some(Count::MoreThan(with_obsolete)) = reductions.with_obsolete else {
@@ -178,20 +178,20 @@ fn a_budget_is_no_verdict() {
         ..Options::default()
     };
     let outcome = search(&two_phase(4), options, &mut ignore_progress);
-    assert_eq!(outcome.verdict.to_string(), "BOUNDED");
+    assert_eq!(outcome.verdict.to_string(), "INCONCLUSIVE");
     assert!(outcome.unique < 1_568 && 0 < outcome.waiting);
     let options = Options {
         stop: Stop::AtViolation,
         ..Options::default()
     };
     let outcome = search(&two_phase(4), options, &mut ignore_progress);
-    assert_eq!(outcome.verdict.to_string(), "EXHAUSTED");
+    assert_eq!(outcome.verdict.to_string(), "PASS");
     assert_eq!((outcome.unique, outcome.waiting), (1_568, 0));
 }
 
 #[test]
 fn a_violation_is_found_without_its_trace() {
-    let world = two_phase(4).always("nobody commits", |state| {
+    let model = two_phase(4).always("nobody commits", |state| {
         let mut stages = state.running().map(|(_, node)| &node.volatile);
         !stages.any(|stage| *stage == Stage::Committed)
     });
@@ -201,8 +201,8 @@ fn a_violation_is_found_without_its_trace() {
             without_trace,
             ..Options::default()
         };
-        let outcome = search(&world, options, &mut ignore_progress);
-        assert_eq!(outcome.verdict.to_string(), "REFUTED");
+        let outcome = search(&model, options, &mut ignore_progress);
+        assert_eq!(outcome.verdict.to_string(), "VIOLATION");
         (outcome.findings, outcome.trace.map(|trace| trace.len()))
     };
     let (findings, steps) = found(false);
@@ -216,29 +216,29 @@ fn states_that_wait_on_disk_are_expanded() {
         memory: Some(0),
         ..Options::default()
     };
-    let world = AnyWorld::from(two_phase(6));
-    let outcome = search(&world, on_disk, &mut ignore_progress);
-    let in_memory = search(&world, Options::default(), &mut ignore_progress);
+    let model = DynModel::from(two_phase(6));
+    let outcome = search(&model, on_disk, &mut ignore_progress);
+    let in_memory = search(&model, Options::default(), &mut ignore_progress);
     assert_eq!(facts(&outcome), facts(&in_memory));
     let workers = Workers {
         threads: 3,
         ..Workers::default()
     };
-    let together = search_with(&world, on_disk, &workers, &mut ignore_progress)
+    let together = search_with(&model, on_disk, &workers, &mut ignore_progress)
         .expect("there is room on the disk");
     assert_eq!(facts(&together), facts(&in_memory));
     let few = Options {
         states_max: Some(20_000),
         ..on_disk
     };
-    let outcome = search(&world, few, &mut ignore_progress);
-    assert_eq!(outcome.verdict.to_string(), "BOUNDED");
+    let outcome = search(&model, few, &mut ignore_progress);
+    assert_eq!(outcome.verdict.to_string(), "INCONCLUSIVE");
     assert!(20_000 <= outcome.unique && 0 < outcome.waiting && outcome.waiting < outcome.unique);
 }
 
 /// Searches with checkpoints, and stops after about `states` states.
 fn resume(
-    world: &AnyWorld,
+    model: &DynModel,
     folder: &Path,
     threads: usize,
     states: usize,
@@ -253,24 +253,24 @@ fn resume(
         memory: Some(10_000),
         ..Options::default()
     };
-    search_with(world, options, &workers, &mut ignore_progress).map_err(String::from)
+    search_with(model, options, &workers, &mut ignore_progress).map_err(String::from)
 }
 
 #[test]
 fn a_search_resumes_with_any_number_of_workers() {
-    let symmetric = register::protocol()
+    let symmetric = quorum_register::protocol()
         .check("clients-apart")
-        .expect("a world")
-        .world();
-    for world in [&violated_world(), &symmetric] {
+        .expect("a model")
+        .model();
+    for model in [&violated_model(), &symmetric] {
         let folder = tempfile::tempdir().expect("a folder");
         let resume =
-            |threads, states| resume(world, folder.path(), threads, states).expect("it resumes");
+            |threads, states| resume(model, folder.path(), threads, states).expect("it resumes");
         for (threads, states) in [(2, 0), (1, 300), (3, 6_000), (2, 15_000)] {
             assert!(resume(threads, states).waiting > 0);
         }
         assert!(resume(1, 0).unique > 6_000, "it does not start again");
-        let whole = facts(&search(world, Options::default(), &mut ignore_progress));
+        let whole = facts(&search(model, Options::default(), &mut ignore_progress));
         assert_eq!(facts(&resume(3, usize::MAX)), whole);
         assert_eq!(facts(&resume(1, 0)), whole, "the result is kept");
         assert_eq!(
@@ -283,12 +283,12 @@ fn a_search_resumes_with_any_number_of_workers() {
 
 #[test]
 fn a_damaged_or_foreign_checkpoint_is_refused() {
-    let world = two_phase(4);
+    let model = two_phase(4);
     let folder = tempfile::tempdir().expect("a folder");
-    resume(&world, folder.path(), 1, 200).expect("it starts");
-    let refusal = |world| resume(world, folder.path(), 2, 0).expect_err("no verdict");
+    resume(&model, folder.path(), 1, 200).expect("it starts");
+    let refusal = |model| resume(model, folder.path(), 2, 0).expect_err("no verdict");
     let other = two_phase(5);
-    assert!(refusal(&other).contains("another world"));
+    assert!(refusal(&other).contains("another model"));
     for file in fs::read_dir(&folder).expect("a folder") {
         let path = file.expect("a file").path();
         let sound = fs::read(&path).expect("a file");
@@ -298,7 +298,7 @@ fn a_damaged_or_foreign_checkpoint_is_refused() {
         for damaged in [&[], rest, &[rest, &[last ^ 1]].concat()] {
             fs::write(&path, damaged).expect("a file");
             assert!(
-                refusal(&world).contains("remove that folder"),
+                refusal(&model).contains("remove that folder"),
                 "{}",
                 path.display()
             );
@@ -306,14 +306,14 @@ fn a_damaged_or_foreign_checkpoint_is_refused() {
         fs::write(&path, sound).expect("a file");
     }
     assert_eq!(
-        resume(&world, folder.path(), 2, usize::MAX).map(|found| found.unique),
+        resume(&model, folder.path(), 2, usize::MAX).map(|found| found.unique),
         Ok(1_568)
     );
 }
 
 #[test]
 fn a_property_that_panics_ends_all_workers() {
-    let world = two_phase(6).always("panics", |state| {
+    let model = two_phase(6).always("panics", |state| {
         assert!(state.messages().count() < 12);
         true
     });
@@ -321,32 +321,32 @@ fn a_property_that_panics_ends_all_workers() {
         threads: 3,
         ..Workers::default()
     };
-    let outcome = search_with(&world, Options::default(), &workers, &mut ignore_progress);
+    let outcome = search_with(&model, Options::default(), &workers, &mut ignore_progress);
     assert!(matches!(outcome, Err(CheckError::Panicked { .. })));
 }
 
 #[test]
 fn the_engine_has_the_counts_of_stateright_and_shortest_examples() {
-    let world = || {
+    let model = || {
         two_phase(3).sometimes("all commit", |state| {
             let stages = state.running().map(|(_, node)| &node.volatile);
             stages.take(3).all(|stage| *stage == Stage::Committed)
         })
     };
-    let theirs = Reference::new(world()).checker().spawn_bfs().join();
-    let ours = search(&world(), Options::default(), &mut ignore_progress);
+    let theirs = Reference::new(model()).checker().spawn_bfs().join();
+    let ours = search(&model(), Options::default(), &mut ignore_progress);
     assert_eq!(ours.verdict, Verdict::Exhausted);
     assert_eq!(ours.unique, theirs.unique_state_count());
     assert_eq!(ours.generated, theirs.state_count());
     assert_eq!(ours.depth, theirs.max_depth());
-    let path = example(&world(), "all commit").expect("all may commit");
+    let path = example(&model(), "all commit").expect("all may commit");
     // Three prepare, the manager receives three messages and decides, three receive the decision.
     assert_eq!(path.len(), 10);
     let their_path = theirs.discovery("all commit").expect("all may commit");
     assert!(path.len() <= their_path.into_actions().len());
 }
 
-/// The new call of a quiet suffix causes messages without end, which a call at the next contact may
+/// The new call of a fair suffix causes messages without end, which a call at the next contact may
 /// or may not stop.
 #[test]
 fn endless_deliveries_after_a_new_call_are_a_violation_in_both() {
@@ -356,14 +356,14 @@ fn endless_deliveries_after_a_new_call_are_a_violation_in_both() {
         messages_max: 2,
         ..Plan::default()
     };
-    let outcome = search(&plan.world(), as_brute_force(), &mut ignore_progress);
-    assert_eq!(Counts::from(&outcome), count(plan.world()));
+    let outcome = search(&plan.model(), as_brute_force(), &mut ignore_progress);
+    assert_eq!(Counts::from(&outcome), count(plan.model()));
 }
 
 /// Two restarts send different messages, and the arrivals after them leave the same node. Few
-/// random worlds have that.
+/// random models have that.
 #[test]
-fn quiet_suffixes_differ_by_what_a_restart_sends() {
+fn fair_suffixes_differ_by_what_a_restart_sends() {
     let plan = Plan {
         seed: 4_378_057_694_035_759_591,
         nodes: 1,
@@ -371,13 +371,13 @@ fn quiet_suffixes_differ_by_what_a_restart_sends() {
         messages_max: 4,
         ..Plan::default()
     };
-    let outcome = search(&plan.world(), as_brute_force(), &mut ignore_progress);
-    assert_eq!(Counts::from(&outcome), count(plan.world()));
+    let outcome = search(&plan.model(), as_brute_force(), &mut ignore_progress);
+    assert_eq!(Counts::from(&outcome), count(plan.model()));
 }
 
 /// With one node, the key of a safe history once equalled that of a safe node with another history.
 #[test]
-fn a_quiet_suffix_of_one_node_is_checked_by_its_history() {
+fn a_fair_suffix_of_one_node_is_checked_by_its_history() {
     let plan = Plan {
         seed: 4_808_130_858_430_179_153,
         nodes: 1,
@@ -386,6 +386,6 @@ fn a_quiet_suffix_of_one_node_is_checked_by_its_history() {
         messages_max: 2,
         ..Plan::default()
     };
-    let outcome = search(&plan.world(), as_brute_force(), &mut ignore_progress);
-    assert_eq!(Counts::from(&outcome), count(plan.world()));
+    let outcome = search(&plan.model(), as_brute_force(), &mut ignore_progress);
+    assert_eq!(Counts::from(&outcome), count(plan.model()));
 }

@@ -1,25 +1,25 @@
 //! `eventually`: the engine's search for fair runs that miss a goal, against another algorithm on
-//! random worlds.
+//! random models.
 
 use std::collections::{BTreeSet, HashMap};
 use std::ops::Range;
 use std::time::Duration;
 
 use proptest::prelude::*;
-use quorate_checker::action::{Action, Cut};
+use quorate_checker::action::{Action, Partition};
 use quorate_checker::engine::{Options, Outcome, Verdict, example, ignore_progress, search};
 use quorate_checker::ghost::Ghost;
 use quorate_checker::property::Kind;
 use quorate_checker::saved_trace::{self, Ending};
 use quorate_checker::scope::of_clients;
-use quorate_checker::state::{WorldState, nobody_waits};
+use quorate_checker::state::{ModelState, nobody_waits};
 use quorate_checker::trace::{self, Source, replay};
 use quorate_checker::value::fingerprint;
-use quorate_checker::world::World;
+use quorate_checker::model::ClusterModel;
 use quorate_machine::{CallId, Machine, NodeId, NodeSet, Outbox, State};
 use serde::{Deserialize, Serialize};
 
-use crate::random_worlds::comparing;
+use crate::random_models::comparing;
 
 /// One of two nodes whose behaviour is a hash of its seed, its state and its input.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -31,7 +31,7 @@ struct RandomMachine {
 impl RandomMachine {
     fn react(&self, memory: &mut u64, input: u64, out: &mut Outbox<Self>) {
         let before = *memory;
-        // The label is part of the hash: another label is another world for every seed.
+        // The label is part of the hash: another label is another model for every seed.
         let draw = |label: &str, below: u64| {
             fingerprint(&(self.seed, self.me, label, before, input)) % below
         };
@@ -96,14 +96,14 @@ impl Ghost<RandomMachine> for Calls {
     }
 }
 
-type RandomWorld = World<RandomMachine, Calls>;
+type RandomModel = ClusterModel<RandomMachine, Calls>;
 
-fn random_world(seed: u64, crashes: u32, cuts: u32) -> RandomWorld {
+fn random_model(seed: u64, crashes: u32, partitions: u32) -> RandomModel {
     let machines = (0..2).map(|me| RandomMachine { seed, me });
-    World::new("random", machines.collect(), Calls)
+    ClusterModel::new("random", machines.collect(), Calls)
         .client([1_u64])
         .crashes(NodeSet::first(2), crashes)
-        .cuts(vec![Cut::Isolate(NodeId(0))], cuts)
+        .partitions(vec![Partition::Isolate(NodeId(0))], partitions)
         .only(&[])
         .eventually("some value is 3", |state| {
             let mut running = state.running();
@@ -127,7 +127,7 @@ fn constraint(action: &Action) -> Option<String> {
         | Action::LiftBounds
         | Action::Restart { .. }
         | Action::Crash(_)
-        | Action::Cut(_)
+        | Action::Partition(_)
         | Action::Forge(_)
         | Action::Reset { .. }
         | Action::Disconnect(..) => None,
@@ -139,16 +139,16 @@ fn constraint(action: &Action) -> Option<String> {
 /// state.
 type Edges = Vec<(Option<String>, usize)>;
 
-/// All states of a world, compared by full equality, and the transitions from each. Returns `None`
+/// All states of a model, compared by full equality, and the transitions from each. Returns `None`
 /// if there are more than 3,000.
-fn graph(world: &RandomWorld) -> Option<(Vec<WorldState>, Vec<Edges>)> {
-    let mut states = vec![world.initial()];
+fn graph(model: &RandomModel) -> Option<(Vec<ModelState>, Vec<Edges>)> {
+    let mut states = vec![model.initial()];
     let mut numbers = HashMap::from([(states[0].clone(), 0)]);
     let mut edges = Vec::new();
     while let Some(state) = states.get(edges.len()).cloned() {
         let mut out = Vec::new();
-        world.each_action(&state, |action| {
-            let Some(next) = world.apply(&state, &action) else {
+        model.each_action(&state, |action| {
+            let Some(next) = model.apply(&state, &action) else {
                 return;
             };
             let number = *numbers.entry(next.clone()).or_insert_with(|| {
@@ -205,11 +205,11 @@ fn fair_states(edges: &[Edges], mut left: BTreeSet<usize>) -> BTreeSet<usize> {
 fn is_violated(outcome: &Outcome, name: &str) -> bool {
     let mut findings = outcome.findings.iter();
     let finding = findings.find(|finding| finding.property == name);
-    finding.expect("a property of the world").steps.is_some()
+    finding.expect("a property of the model").steps.is_some()
 }
 
 /// The part of a path that repeats forever: a cycle, or its last state.
-fn repeated(steps: &[(WorldState, Option<Action>)]) -> &[(WorldState, Option<Action>)] {
+fn repeated(steps: &[(ModelState, Option<Action>)]) -> &[(ModelState, Option<Action>)] {
     let ((end, _), before) = steps.split_last().expect("a path has a first state");
     let start = before.iter().position(|(state, _)| state == end);
     &steps[start.unwrap_or(steps.len() - 1)..]
@@ -217,11 +217,11 @@ fn repeated(steps: &[(WorldState, Option<Action>)]) -> &[(WorldState, Option<Act
 
 /// The constraints that are enabled all the way, and never satisfied: none if the run is weakly
 /// fair.
-fn neglected(world: &RandomWorld, repeated: &[(WorldState, Option<Action>)]) -> BTreeSet<String> {
+fn neglected(model: &RandomModel, repeated: &[(ModelState, Option<Action>)]) -> BTreeSet<String> {
     let enabled = repeated.iter().map(|(state, _)| {
         let mut enabled = BTreeSet::new();
-        world.each_action(state, |action| {
-            if world.apply(state, &action).is_some() {
+        model.each_action(state, |action| {
+            if model.apply(state, &action).is_some() {
                 enabled.extend(constraint(&action));
             }
         });
@@ -245,53 +245,53 @@ proptest! {
     fn a_goal_is_violated_if_and_only_if_a_fair_run_misses_it(
         seed: u64,
         crashes in 0..2_u32,
-        cuts in 0..2_u32,
+        partitions in 0..2_u32,
     ) {
-        let world = random_world(seed, crashes, cuts);
-        let Some((states, edges)) = graph(&world) else {
-            return Err(TestCaseError::reject("the world is too large"));
+        let model = random_model(seed, crashes, partitions);
+        let Some((states, edges)) = graph(&model) else {
+            return Err(TestCaseError::reject("the model is too large"));
         };
-        let outcome = search(&world, Options::default(), &mut ignore_progress);
+        let outcome = search(&model, Options::default(), &mut ignore_progress);
         prop_assert_eq!(outcome.unique, states.len());
-        for property in world.properties() {
-            let missing = (0..states.len()).filter(|at| !world.satisfies(property, &states[*at]));
+        for property in model.properties() {
+            let missing = (0..states.len()).filter(|at| !model.satisfies(property, &states[*at]));
             let is_missed = !fair_states(&edges, missing.collect()).is_empty();
             prop_assert_eq!(is_violated(&outcome, property.name), is_missed, "{}", property.name);
-            let Some(path) = example(&world, property.name) else {
+            let Some(path) = example(&model, property.name) else {
                 continue;
             };
-            let steps = replay(&world, &path);
+            let steps = replay(&model, &path);
             let repeated = repeated(&steps);
             for (state, _) in repeated {
-                prop_assert!(!world.satisfies(property, state), "the cycle misses the goal");
+                prop_assert!(!model.satisfies(property, state), "the cycle misses the goal");
             }
-            prop_assert_eq!(neglected(&world, repeated), BTreeSet::new(), "the cycle is fair");
+            prop_assert_eq!(neglected(&model, repeated), BTreeSet::new(), "the cycle is fair");
         }
     }
 }
 
-/// The random worlds of the test above are no special case: goals hold, or a cycle or a final state
+/// The random models of the test above are no special case: goals hold, or a cycle or a final state
 /// misses them.
 #[test]
-fn random_worlds_satisfy_goals_and_violate_them_by_cycles_and_by_final_states() {
+fn random_models_satisfy_goals_and_violate_them_by_cycles_and_by_final_states() {
     let mut satisfied = 0;
     let mut cycles = 0;
     let mut ends = 0;
     for seed in 0..60 {
-        let world = random_world(seed, 0, 0);
-        if graph(&world).is_none() {
+        let model = random_model(seed, 0, 0);
+        if graph(&model).is_none() {
             continue;
         }
-        let goals = world
+        let goals = model
             .properties()
             .iter()
             .filter(|it| it.kind == Kind::Eventually);
         for property in goals.take(2) {
-            let Some(path) = example(&world, property.name) else {
+            let Some(path) = example(&model, property.name) else {
                 satisfied += 1;
                 continue;
             };
-            if repeated(&replay(&world, &path)).len() > 1 {
+            if repeated(&replay(&model, &path)).len() > 1 {
                 cycles += 1;
             } else {
                 ends += 1;
@@ -385,9 +385,9 @@ impl Ghost<Walker> for Passed {
 
 const PASSES: &str = "somebody gets past";
 
-fn corridor(keeps_right: bool) -> World<Walker, Passed> {
+fn corridor(keeps_right: bool) -> ClusterModel<Walker, Passed> {
     let walkers = (0..2).map(|me| Walker { me, keeps_right });
-    World::new("corridor", walkers.collect(), Passed::default())
+    ClusterModel::new("corridor", walkers.collect(), Passed::default())
         .describe("two meet in a corridor, and step aside for each other")
         .eventually(PASSES, |state| !state.ghost.0.is_empty())
 }
@@ -401,23 +401,23 @@ fn without_the_livelock_every_fair_run_reaches_the_goal() {
 /// From every state somebody may get past, so no property of single states finds this livelock.
 #[test]
 fn a_livelock_violates_the_goal() {
-    let world = corridor(false);
-    let outcome = search(&world, Options::default(), &mut ignore_progress);
+    let model = corridor(false);
+    let outcome = search(&model, Options::default(), &mut ignore_progress);
     assert_eq!(outcome.verdict, Verdict::Refuted { property: PASSES });
     let path = outcome.trace.expect("a violation has a trace");
-    let page = trace::page("corridor", &world, PASSES, &path, Source::Search);
+    let page = trace::page("corridor", &model, PASSES, &path, Source::Search);
     assert!(page.contains("repeat forever.\n\n 7  "), "{page}");
     assert!(page.contains("the state before step 7 again"), "{page}");
-    let replayed = saved_trace::replay("corridor", &world, &page).unwrap();
+    let replayed = saved_trace::replay("corridor", &model, &page).unwrap();
     assert_eq!(replayed.ending, Ending::Fails);
     assert_eq!(replayed.run.cycle, Some(7));
     let other_effects = page.replace("'s state: ", "'s state: counter: 0 -> 0; ");
-    let replayed = saved_trace::replay("corridor", &world, &other_effects).unwrap();
+    let replayed = saved_trace::replay("corridor", &model, &other_effects).unwrap();
     assert_eq!(
         (replayed.ending, replayed.first_change),
         (Ending::Fails, Some(1))
     );
     let changed = page.replacen(" 1  n0", " 1  n7", 1);
-    let replayed = saved_trace::replay("corridor", &world, &changed).unwrap();
+    let replayed = saved_trace::replay("corridor", &model, &changed).unwrap();
     assert!(matches!(replayed.ending, Ending::Differs { step: 1, .. }));
 }

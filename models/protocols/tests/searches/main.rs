@@ -4,12 +4,12 @@
 mod engine;
 mod liveness;
 mod processes;
-mod random_worlds;
+mod random_models;
 mod reductions;
 mod simulation;
 mod subsumption;
 mod symmetry;
-mod world;
+mod model;
 
 /// The allocator of `cargo model`. Searches make and drop many small values.
 #[global_allocator]

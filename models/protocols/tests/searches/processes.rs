@@ -1,4 +1,4 @@
-//! The division of a search among processes, on random worlds. Threads stand in for the processes
+//! The division of a search among processes, on random models. Threads stand in for the processes
 //! and memory for the network; `models/protocols/tests/distributed_search` has real ones.
 
 use std::collections::VecDeque;
@@ -8,11 +8,11 @@ use proptest::prelude::*;
 use quorate_checker::engine::{
     Options, Outcome, Processes, Stop, Subsumption, Workers, ignore_progress, search, search_with,
 };
-use quorate_checker::tooling::AnyWorld;
+use quorate_checker::tooling::DynModel;
 use quorate_checker::tooling::network::{Connector, Deliver, Event, Hosts, Link, NetworkError};
 
 use crate::engine::facts;
-use crate::random_worlds::{comparing, plan};
+use crate::random_models::{comparing, plan};
 
 struct Port {
     deliver: Deliver,
@@ -67,7 +67,7 @@ impl Link for Volatile {
 }
 
 /// The outcome of each of `count` processes.
-fn together(world: &AnyWorld, options: Options, count: usize, threads: usize) -> Vec<Outcome> {
+fn together(model: &DynModel, options: Options, count: usize, threads: usize) -> Vec<Outcome> {
     let list: String = (1..=count).map(|at| format!("host:{at}\n")).collect();
     let network = Volatile::default();
     let connect = |process| Workers {
@@ -77,7 +77,7 @@ fn together(world: &AnyWorld, options: Options, count: usize, threads: usize) ->
     };
     let all: Vec<Workers> = (0..count).map(connect).collect();
     std::thread::scope(|scope| {
-        let run = |workers| search_with(world, options, workers, &mut ignore_progress).unwrap();
+        let run = |workers| search_with(model, options, workers, &mut ignore_progress).unwrap();
         let running: Vec<_> = all.iter().map(|it| scope.spawn(move || run(it))).collect();
         running.into_iter().map(|it| it.join().unwrap()).collect()
     })
@@ -93,19 +93,19 @@ proptest! {
         threads in 1..3_usize,
     ) {
         prop_assume!(plan.is_small());
-        let world = AnyWorld::from(plan.world());
+        let model = DynModel::from(plan.model());
         for stop in [Stop::Never, Stop::AtViolation] {
             let options = Options { stop, ..Options::default() };
-            let alone = search(&world, options, &mut ignore_progress);
-            for outcome in together(&world, options, count, threads) {
+            let alone = search(&model, options, &mut ignore_progress);
+            for outcome in together(&model, options, count, threads) {
                 prop_assert_eq!(facts(&outcome), facts(&alone));
             }
         }
         // Without properties, nothing is an obstacle to subsumption.
-        let world = world.only(&[]);
+        let model = model.only(&[]);
         let options = Options { subsumption: Subsumption::Always, ..Options::default() };
-        let alone = search(&world, options, &mut ignore_progress);
-        for outcome in together(&world, options, count, threads) {
+        let alone = search(&model, options, &mut ignore_progress);
+        for outcome in together(&model, options, count, threads) {
             prop_assert_eq!(outcome.subsumed, alone.subsumed);
             prop_assert_eq!(outcome.verdict.to_string(), alone.verdict.to_string());
         }

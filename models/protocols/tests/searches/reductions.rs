@@ -1,4 +1,4 @@
-//! The reductions that skip states: their soundness checks on random worlds, and their gain on
+//! The reductions that skip states: their soundness checks on random models, and their gain on
 //! Paxos.
 
 use std::collections::HashSet;
@@ -8,28 +8,28 @@ use std::time::Duration;
 use proptest::prelude::*;
 use proptest::strategy::ValueTree as _;
 use proptest::test_runner::TestRunner;
-use quorate_checker::action::{Action, Cut};
+use quorate_checker::action::{Action, Partition};
 use quorate_checker::check::Check;
 use quorate_checker::engine::{
     Options, Outcome, Verdict, check_dropped, example, ignore_progress, search,
 };
 use quorate_checker::ghost::NoGhost;
 use quorate_checker::prefix::{N0, N2, deliver, pattern};
-use quorate_checker::state::{AnyEnvelope, Envelope, WorldState};
-use quorate_checker::tooling::AnyWorld;
+use quorate_checker::state::{AnyEnvelope, Envelope, ModelState};
+use quorate_checker::tooling::DynModel;
 use quorate_checker::trace::replay;
 use quorate_checker::value::{Shared, fingerprint};
-use quorate_checker::world::World;
+use quorate_checker::model::ClusterModel;
 use quorate_checker::{fusion, obsolete_messages, symmetry};
 use quorate_machine::{Machine, NodeId, NodeSet, Outbox, State};
 use quorate_models::published::paxos::{
     AGREEMENT, CHOSEN, Chosen, Message, Paxos, Proposers, is_obsolete, paxos,
 };
 
-use crate::random_worlds::{Plan, comparing, is_within, plan};
+use crate::random_models::{Plan, comparing, is_within, plan};
 
-fn search_all(world: &AnyWorld) -> Outcome {
-    search(world, Options::default(), &mut ignore_progress)
+fn search_all(model: &DynModel) -> Outcome {
+    search(model, Options::default(), &mut ignore_progress)
 }
 
 /// Whether the search decided each property: a violation, or for a `sometimes` an example.
@@ -74,12 +74,12 @@ fn the_audit_refutes_what_brute_force_refutes() {
         let is_chosen = move |sent: &Envelope<'_, u64>, _: &_| {
             fingerprint(&(plan.seed, sent.from, sent.to, sent.message)).is_multiple_of(3)
         };
-        let world = || {
+        let model = || {
             plan.observed()
                 .drop_obsolete(is_chosen, |_, node| !fingerprint(node).is_multiple_of(4))
         };
-        let oracle = obsolete_messages::check_soundness(world);
-        let audit = check_dropped(&world(), usize::MAX);
+        let oracle = obsolete_messages::check_soundness(model);
+        let audit = check_dropped(&model(), usize::MAX);
         // The audit is stricter in one case: it objects to a lost forgery even if that has no
         // effect.
         let is_strict = audit
@@ -143,7 +143,7 @@ impl Machine for Counter {
 
 #[test]
 fn obsolete_messages_are_dropped_however_many_are_distinct() {
-    let world = World::new(
+    let model = ClusterModel::new(
         "counters",
         vec![Counter(NodeId(0)), Counter(NodeId(1))],
         NoGhost,
@@ -153,7 +153,7 @@ fn obsolete_messages_are_dropped_however_many_are_distinct() {
         |sent, to| to.up().is_some_and(|to| *sent.message <= to.volatile),
     )
     .always("one message is kept", |state| state.messages().count() == 1);
-    let outcome = search_all(&world);
+    let outcome = search_all(&model);
     assert_eq!(
         (outcome.unique as u64, outcome.verdict),
         (COUNT_MAX + 1, Verdict::Exhausted)
@@ -169,7 +169,7 @@ fn a_step_with_an_event_is_visible() {
         clients: vec![vec![1], vec![3, 4]],
         crashes: 1,
         has_lying_disks: false,
-        cuts: 0,
+        partitions: 0,
         has_byzantine_node: false,
         drops_obsolete: false,
         has_assumption: false,
@@ -180,28 +180,28 @@ fn a_step_with_an_event_is_visible() {
 }
 
 #[test]
-fn fusion_despite_cuts_is_refuted() {
-    let world = || paxos(1, 3, Proposers::Correct).cuts(Cut::all(4), 1);
-    let refusal = fusion::check_soundness(|| AnyWorld::from(world()).fused_despite_cuts())
-        .expect_err("a cut may come between the fused steps");
+fn fusion_despite_partitions_is_refuted() {
+    let model = || paxos(1, 3, Proposers::Correct).partitions(Partition::all(4), 1);
+    let refusal = fusion::check_soundness(|| DynModel::from(model()).fused_despite_partitions())
+        .expect_err("a partition may come between the fused steps");
     assert!(refusal.to_string().contains("cannot wait"), "{refusal}");
     // Sound fusion defers nothing before the last cut, which is possible in every state: no gain.
-    let checked = fusion::check_soundness(|| world().fuse_invisible_steps())
+    let checked = fusion::check_soundness(|| model().fuse_invisible_steps())
         .expect("fusion waits for the last cut");
     assert_eq!(checked.reduced, checked.states);
 }
 
 const PROPOSERS: NodeSet = NodeSet::first(2);
 
-type PaxosWorld = World<Paxos, Chosen>;
+type PaxosModel = ClusterModel<Paxos, Chosen>;
 
 /// Two proposers and three acceptors, without obsolete messages.
-fn relevant(proposers: Proposers) -> PaxosWorld {
+fn relevant(proposers: Proposers) -> PaxosModel {
     paxos(2, 3, proposers).drop_obsolete(|_, _| true, is_obsolete)
 }
 
-fn with_symmetry(world: PaxosWorld) -> PaxosWorld {
-    world.symmetric(NodeSet::first(5).difference(PROPOSERS))
+fn with_symmetry(model: PaxosModel) -> PaxosModel {
+    model.symmetric(NodeSet::first(5).difference(PROPOSERS))
 }
 
 #[test]
@@ -222,7 +222,7 @@ fn every_reduction_of_paxos_is_sound() {
 
 #[test]
 fn an_audit_says_how_far_it_went_and_refutes_wrong_declarations() {
-    let audit = |states, make: fn() -> PaxosWorld| {
+    let audit = |states, make: fn() -> PaxosModel| {
         let premises = Check::holds(make).audit(states);
         premises.map(|all| all.join("; ")).map_err(String::from)
     };
@@ -240,8 +240,8 @@ fn an_audit_says_how_far_it_went_and_refutes_wrong_declarations() {
     let in_prefix = || {
         let is_promise =
             |sent: &Envelope<'_, Message>, _: &_| matches!(sent.message, Message::Promise(_));
-        let world = paxos(2, 3, Proposers::Correct).drop_obsolete(|_, _| true, is_promise);
-        world.begins_after("n2 hears from n0", &[deliver(N0, N2, pattern!(_))])
+        let model = paxos(2, 3, Proposers::Correct).drop_obsolete(|_, _| true, is_promise);
+        model.begins_after("n2 hears from n0", &[deliver(N0, N2, pattern!(_))])
     };
     assert!(audit(1, in_prefix).unwrap_err().contains("has an effect"));
     // The first states have no such message: only a walk finds one.
@@ -255,10 +255,10 @@ fn an_audit_says_how_far_it_went_and_refutes_wrong_declarations() {
 
 /// The number of states in a network that is a multiset and may lose any message: that of
 /// stateright's actors, and of most models.
-fn states_with_a_lossy_multiset(world: &AnyWorld) -> usize {
+fn states_with_a_lossy_multiset(model: &DynModel) -> usize {
     /// A state without messages, and its messages, sorted.
-    type Whole = (WorldState, Vec<Shared<AnyEnvelope>>);
-    let initial = world.initial();
+    type Whole = (ModelState, Vec<Shared<AnyEnvelope>>);
+    let initial = model.initial();
     let messages = initial.network.to_vec();
     let first: Whole = (initial.without_messages(), messages);
     let mut seen = HashSet::from([first.clone()]);
@@ -267,7 +267,7 @@ fn states_with_a_lossy_multiset(world: &AnyWorld) -> usize {
         for place in 0..messages.len() {
             let mut rest = messages.clone();
             let delivery = Action::Deliver(rest.remove(place));
-            let received = world.apply(&state, &delivery).map(|next| {
+            let received = model.apply(&state, &delivery).map(|next| {
                 let mut messages = rest.clone();
                 messages.extend(next.network.iter().cloned());
                 messages.sort_unstable();
@@ -296,24 +296,24 @@ fn reductions_leave_a_thousandth_of_the_states_of_paxos() {
         with_symmetry(relevant()).fuse_invisible_steps(),
     ];
     let plain = states_with_a_lossy_multiset(&ladder[0]);
-    let unique = ladder.map(|world| search_all(&world).unique);
+    let unique = ladder.map(|model| search_all(&model).unique);
     assert_eq!((plain, unique), (893_738, [14_032, 3_646, 832, 748, 221]));
     assert!(unique[4] * 1_000 < plain);
 }
 
 #[test]
 fn every_reduction_keeps_the_shortest_counterexample() {
-    let worlds: [fn(Proposers) -> PaxosWorld; 4] = [
+    let models: [fn(Proposers) -> PaxosModel; 4] = [
         |proposers| paxos(2, 3, proposers),
         relevant,
         |proposers| with_symmetry(relevant(proposers)),
         |proposers| with_symmetry(relevant(proposers)).fuse_invisible_steps(),
     ];
-    for world in worlds {
-        let correct = search_all(&world(Proposers::Correct));
+    for model in models {
+        let correct = search_all(&model(Proposers::Correct));
         assert_eq!(decided(&correct)[2..], [(AGREEMENT, false), (CHOSEN, true)]);
         // A proposer that ignores values accepted in earlier rounds.
-        let bug = search_all(&world(Proposers::Bug));
+        let bug = search_all(&model(Proposers::Bug));
         assert_eq!(decided(&bug)[2..], [(AGREEMENT, true), (CHOSEN, true)]);
         assert_eq!(bug.trace.map(|trace| trace.len()), Some(16));
     }

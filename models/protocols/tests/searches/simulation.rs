@@ -1,13 +1,13 @@
-//! The simulation of worlds finds violations, shrinks them, and repeats for one seed.
+//! The simulation of models finds violations, shrinks them, and repeats for one seed.
 
 use quorate_checker::check::{Report, Sampling};
 use quorate_checker::error::CheckError;
 use quorate_checker::prelude::*;
 use quorate_checker::property::Kind;
 use quorate_checker::saved_trace::{self, Ending};
-use quorate_checker::tooling::AnyWorld;
+use quorate_checker::tooling::DynModel;
 use quorate_models::published::{Stage, two_phase};
-use quorate_models::storage::register;
+use quorate_models::storage::quorum_register;
 
 fn sampling(nodes: Option<usize>, rounds: Option<usize>, seeds: Range<u64>) -> Sampling {
     let mut sampling = Sampling::of(seeds);
@@ -16,9 +16,9 @@ fn sampling(nodes: Option<usize>, rounds: Option<usize>, seeds: Range<u64>) -> S
     sampling
 }
 
-fn simulate(world: &AnyWorld, sampling: &Sampling) -> Result<Report, CheckError> {
-    let world = world.clone();
-    Check::holds(move || world.clone()).simulate("test", sampling)
+fn simulate(model: &DynModel, sampling: &Sampling) -> Result<Report, CheckError> {
+    let model = model.clone();
+    Check::holds(move || model.clone()).simulate("test", sampling)
 }
 
 /// The number of steps of one kind in all runs.
@@ -29,10 +29,10 @@ fn times(report: &Report, kind: &str) -> u64 {
 
 #[test]
 fn every_bug_of_the_register_is_caught() {
-    for check in &register::protocol().bugs {
-        let report = check.simulate("register", &Sampling::of(0..5_000));
+    for check in &quorum_register::protocol().bugs {
+        let report = check.simulate("quorum_register", &Sampling::of(0..5_000));
         // A run is finite, and refutes no property of infinite runs.
-        if check.world().properties()[0].kind == Kind::Eventually {
+        if check.model().properties()[0].kind == Kind::Eventually {
             assert!(report.unwrap_err().to_string().contains("use `check`"));
         } else {
             assert_eq!(report.unwrap().mismatch, None, "{}", check.name());
@@ -42,11 +42,11 @@ fn every_bug_of_the_register_is_caught() {
 
 #[test]
 fn a_trace_has_no_unneeded_steps() {
-    let world = two_phase(4).always("not everybody commits", |state| {
+    let model = two_phase(4).always("not everybody commits", |state| {
         let stages = state.running().map(|(_, node)| &node.volatile);
         !stages.take(4).all(|stage| *stage == Stage::Committed)
     });
-    let report = simulate(&world, &Sampling::of(0..5_000)).unwrap();
+    let report = simulate(&model, &Sampling::of(0..5_000)).unwrap();
     // Four prepare, the manager receives four messages and decides, four receive the decision.
     assert_eq!(report.counterexample.unwrap().steps.len(), 13);
 }
@@ -99,8 +99,8 @@ impl Protocol for Counter {
     }
 }
 
-fn counter(limit: u64) -> WorldOf<Counter> {
-    World::of("counter", 2, Counter { limit })
+fn counter(limit: u64) -> ModelOf<Counter> {
+    ClusterModel::of("counter", 2, Counter { limit })
         .client([(), ()])
         .crashes(0..2, 1)
         .linearizable(|count: &mut u64, ()| std::mem::replace(count, *count + 1))
@@ -108,25 +108,25 @@ fn counter(limit: u64) -> WorldOf<Counter> {
 
 #[test]
 fn a_bug_that_needs_more_nodes_more_calls_and_a_coin_is_found_and_replayed() {
-    let world = counter(5);
-    world.assert_holds();
-    let report = simulate(&world, &sampling(Some(9), None, 0..5_000)).unwrap();
+    let model = counter(5);
+    model.assert_holds();
+    let report = simulate(&model, &sampling(Some(9), None, 0..5_000)).unwrap();
     assert_eq!(report.refuted, Some(LINEARIZABLE.name));
     let text = report.trace.unwrap();
     assert!(
         text.starts_with("# test/counter+9-nodes-8-rounds"),
         "{text}"
     );
-    let replay = |world: &AnyWorld| saved_trace::replay("test", world, &text).unwrap().ending;
-    assert_eq!(replay(&world), Ending::Fails);
+    let replay = |model: &DynModel| saved_trace::replay("test", model, &text).unwrap().ending;
+    assert_eq!(replay(&model), Ending::Fails);
     assert_ne!(replay(&counter(u64::MAX)), Ending::Fails);
 }
 
 #[test]
 fn a_correct_protocol_passes_and_a_seed_determines_its_run() {
-    let world = counter(u64::MAX);
-    world.assert_holds_in_simulation(9, 8);
-    let run = |seeds| simulate(&world, &sampling(Some(9), None, seeds)).unwrap();
+    let model = counter(u64::MAX);
+    model.assert_holds_in_simulation(9, 8);
+    let run = |seeds| simulate(&model, &sampling(Some(9), None, seeds)).unwrap();
     assert_eq!(run(1..2).coverage, run(1..2).coverage);
     assert_ne!(run(1..2).coverage, run(2..3).coverage);
     let report = run(0..20);
@@ -140,18 +140,18 @@ fn a_correct_protocol_passes_and_a_seed_determines_its_run() {
 #[test]
 #[should_panic(expected = "no call, message or timer ever changes a state")]
 fn a_simulation_in_which_nothing_happens_fails() {
-    World::of("idle", 2, Counter { limit: 0 }).assert_holds_in_simulation(3, 1);
+    ClusterModel::of("idle", 2, Counter { limit: 0 }).assert_holds_in_simulation(3, 1);
 }
 
 #[test]
-fn a_size_that_a_world_cannot_have_is_refused() {
-    let refusal = |world: &AnyWorld, nodes, rounds| {
-        let report = simulate(world, &sampling(nodes, rounds, 0..1));
+fn a_size_that_a_model_cannot_have_is_refused() {
+    let refusal = |model: &DynModel, nodes, rounds| {
+        let report = simulate(model, &sampling(nodes, rounds, 0..1));
         report.unwrap_err().to_string()
     };
     assert!(refusal(&counter(0), Some(1), None).contains("choose 2 to 64"));
     assert!(refusal(&counter(0), None, Some(0)).contains("choose 1 to 100"));
-    assert!(refusal(&two_phase(2), Some(9), None).contains("`World::of`"));
+    assert!(refusal(&two_phase(2), Some(9), None).contains("`ClusterModel::of`"));
     assert!(refusal(&two_phase(2), None, Some(2)).contains("choose one round"));
 }
 
@@ -187,21 +187,21 @@ impl Protocol for Resigns {
     }
 }
 
-/// A world without timeouts, whose goal is that the node leads, and has had fewer than so many
+/// A model without timeouts, whose goal is that the node leads, and has had fewer than so many
 /// `calls`.
-fn without_timeouts(calls: u8) -> WorldOf<Resigns> {
-    World::of("resigns", 1, Resigns)
+fn without_timeouts(calls: u8) -> ModelOf<Resigns> {
+    ClusterModel::of("resigns", 1, Resigns)
         .client([()])
         .timers_fire_if("no timer fires", |_, _| false)
         .never(kind!(fire Tired))
-        .recovers("it leads", Duration::from_secs(1), move |world| {
-            let mut running = world.running();
+        .recovers("it leads", Duration::from_secs(1), move |model| {
+            let mut running = model.running();
             running.all(|(_, node)| node.volatile.is_some_and(|it| it < calls))
         })
 }
 
 #[test]
-fn a_goal_is_judged_beyond_the_scripts_but_not_after_a_timeout_that_the_world_excludes() {
+fn a_goal_is_judged_beyond_the_scripts_but_not_after_a_timeout_that_the_model_excludes() {
     let correct = simulate(&without_timeouts(u8::MAX), &Sampling::of(0..200)).unwrap();
     assert_eq!(correct.refuted, None);
     assert!(times(&correct, "fire Tired") > 0, "safety is still tested");

@@ -1,5 +1,5 @@
 //! The search by subsumption against the search of every state. `models/protocols/tests/oracles`
-//! also compares the two on the small worlds of the registry.
+//! also compares the two on the small models of the registry.
 
 use std::fs;
 use std::ops::ControlFlow;
@@ -14,16 +14,16 @@ use quorate_checker::engine::{
     ignore_progress, search, search_with,
 };
 use quorate_checker::subsumption::compare;
-use quorate_checker::tooling::AnyWorld;
+use quorate_checker::tooling::DynModel;
 use quorate_checker::trace::replay;
 use quorate_machine::NodeSet;
 use quorate_models::consensus::raft;
 use quorate_models::published::paxos::{AGREEMENT, Proposers, paxos};
 use quorate_models::published::{Stage, two_phase};
-use quorate_models::storage::register;
+use quorate_models::storage::quorum_register;
 use quorate_papers_models::counts::Table;
 
-use crate::random_worlds::{Plan, comparing, is_within, plan};
+use crate::random_models::{Plan, comparing, is_within, plan};
 
 fn subsuming() -> Options {
     Options {
@@ -32,14 +32,14 @@ fn subsuming() -> Options {
     }
 }
 
-fn subsume(world: &AnyWorld) -> Outcome {
-    search(world, subsuming(), &mut ignore_progress)
+fn subsume(model: &DynModel) -> Outcome {
+    search(model, subsuming(), &mut ignore_progress)
 }
 
-/// The world of a plan, unless it has too many states for the oracle.
-fn small(plan: &Plan) -> Option<AnyWorld> {
-    let world = AnyWorld::from(plan.monotone());
-    is_within(&world, 1_500).then_some(world)
+/// The model of a plan, unless it has too many states for the oracle.
+fn small(plan: &Plan) -> Option<DynModel> {
+    let model = DynModel::from(plan.monotone());
+    is_within(&model, 1_500).then_some(model)
 }
 
 /// The same plans in every run.
@@ -60,29 +60,29 @@ proptest! {
     #[test]
     fn a_violation_has_the_trace_of_the_search_of_every_state(plan in plan()) {
         prop_assume!(small(&plan).is_some());
-        let world = AnyWorld::from(plan.monotone()).without_progress();
+        let model = DynModel::from(plan.monotone()).without_liveness();
         for stop in [Stop::AtViolation, Stop::Never] {
-            let all = search(&world, Options { stop, ..Options::default() }, &mut ignore_progress);
-            let subsumed = search(&world, Options { stop, ..subsuming() }, &mut ignore_progress);
+            let all = search(&model, Options { stop, ..Options::default() }, &mut ignore_progress);
+            let subsumed = search(&model, Options { stop, ..subsuming() }, &mut ignore_progress);
             prop_assert_eq!(subsumed.trace, all.trace);
         }
     }
 }
 
-/// The comparison above would prove little if random worlds seldom had a state to skip.
+/// The comparison above would prove little if random models seldom had a state to skip.
 #[test]
-fn random_worlds_with_each_kind_of_fault_have_subsumed_states() {
+fn random_models_with_each_kind_of_fault_have_subsumed_states() {
     let mut reduced = [0; 6];
     for plan in plans().take(400) {
-        let Some(world) = small(&plan).map(|world| world.only(&[])) else {
+        let Some(model) = small(&plan).map(|model| model.only(&[])) else {
             continue;
         };
-        let all = search(&world, Options::default(), &mut ignore_progress).unique;
-        let subsumed = subsume(&world).subsumed.expect("there is no obstacle");
+        let all = search(&model, Options::default(), &mut ignore_progress).unique;
+        let subsumed = subsume(&model).subsumed.expect("there is no obstacle");
         let kinds = [
             plan.crashes > 0,
             plan.crashes > 0 && plan.has_lying_disks,
-            plan.cuts > 0,
+            plan.partitions > 0,
             plan.has_byzantine_node,
             plan.drops_obsolete,
             subsumed.cores < subsumed.maximal,
@@ -96,86 +96,86 @@ fn random_worlds_with_each_kind_of_fault_have_subsumed_states() {
 
 #[test]
 fn the_oracle_catches_each_seeded_bug() {
-    let is_caught = |world: &AnyWorld, bug| {
-        let is_wrong = compare(world, Subsumption::WithBug(bug), 1).is_err();
-        is_wrong && compare(world, Subsumption::Always, 1).is_ok()
+    let is_caught = |model: &DynModel, bug| {
+        let is_wrong = compare(model, Subsumption::WithBug(bug), 1).is_err();
+        is_wrong && compare(model, Subsumption::Always, 1).is_ok()
     };
     for bug in [
         SubsumptionBug::IgnoresMessages,
         SubsumptionBug::IgnoresEnvironment,
-        SubsumptionBug::TrustsForgers,
+        SubsumptionBug::TrustsAdversaries,
     ] {
-        let mut worlds = plans().take(1_000).filter_map(|plan| small(&plan));
-        assert!(worlds.any(|world| is_caught(&world, bug)), "{bug:?}");
+        let mut models = plans().take(1_000).filter_map(|plan| small(&plan));
+        assert!(models.any(|model| is_caught(&model, bug)), "{bug:?}");
     }
 
     // This property fails only in states that others subsume.
     let not_monotone = |plan: Plan| {
-        let world = plan.monotone().only(&[]);
-        world.always("not one message", |state| state.messages().count() != 1)
+        let model = plan.monotone().only(&[]);
+        model.always("not one message", |state| state.messages().count() != 1)
     };
     let small_plans = plans().take(1_000).filter(|plan| small(plan).is_some());
-    let mut worlds = small_plans.map(not_monotone);
-    assert!(worlds.any(|world| is_caught(&world, SubsumptionBug::TrustsProperties)));
+    let mut models = small_plans.map(not_monotone);
+    assert!(models.any(|model| is_caught(&model, SubsumptionBug::TrustsProperties)));
 
     let acceptors = NodeSet::first(5).difference(NodeSet::first(2));
     let symmetric = paxos(2, 3, Proposers::Correct).symmetric(acceptors);
-    let raft = raft::protocol().check("crash").expect("a world").world();
-    let worlds = [symmetric.into(), raft.only(&[])];
+    let raft = raft::protocol().check("crash").expect("a model").model();
+    let models = [symmetric.into(), raft.only(&[])];
     let bug = SubsumptionBug::TriesOnePermutation;
-    assert!(worlds.iter().any(|world| is_caught(world, bug)));
+    assert!(models.iter().any(|model| is_caught(model, bug)));
 }
 
 #[test]
 fn whatever_may_not_be_monotone_is_named_and_every_state_is_visited() {
-    let world = || two_phase(3).only(&[]);
-    let states = search(&world(), Options::default(), &mut ignore_progress).unique;
-    let never = world().sometimes("never", |state| state.messages().count() > 100);
-    let conditional = world().recovers_with(
+    let model = || two_phase(3).only(&[]);
+    let states = search(&model(), Options::default(), &mut ignore_progress).unique;
+    let never = model().sometimes("never", |state| state.messages().count() > 100);
+    let conditional = model().recovers_with(
         "conditional",
         1,
         |_| true,
         |suffix| suffix.when(|state| state.messages().count() == 0),
     );
     // The initial state is not asked for its messages.
-    let late = world().always("late", |state| {
+    let late = model().always("late", |state| {
         let mut stages = state.running().map(|(_, node)| &node.volatile);
         stages.all(|stage| *stage != Stage::Committed) || state.messages().count() < 100
     });
-    for (world, obstacle) in [
+    for (model, obstacle) in [
         (late, Obstacle::Property("late")),
         (never, Obstacle::Property("never")),
         (conditional, Obstacle::Property("conditional")),
         (
-            world().within("few messages are in flight", |it| {
+            model().within("few messages are in flight", |it| {
                 it.messages().count() < 100
             }),
             Obstacle::Boundary,
         ),
         (
-            world().eventually("ends", |_| true),
+            model().eventually("ends", |_| true),
             Obstacle::Eventually("ends"),
         ),
     ] {
-        let outcome = subsume(&world);
+        let outcome = subsume(&model);
         assert_eq!(outcome.obstacle, Some(obstacle));
         assert_eq!((outcome.subsumed, outcome.unique), (None, states));
     }
-    let fused = subsume(&world().fuse_invisible_steps());
+    let fused = subsume(&model().fuse_invisible_steps());
     assert_eq!(
         (fused.subsumed, fused.obstacle),
         (None, Some(Obstacle::Fused))
     );
 
-    let reached = world().sometimes("reached", |state| state.messages().count() > 2);
+    let reached = model().sometimes("reached", |state| state.messages().count() > 2);
     let outcome = subsume(&reached.within("a node runs", |state| state.running().count() > 0));
     assert!(outcome.subsumed.is_some() && outcome.verdict == Verdict::Exhausted);
 }
 
 /// Searches by subsumption, and stops the breadth-first search for a shortest trace at once.
-fn without_shortest_trace(world: &AnyWorld) -> Outcome {
+fn without_shortest_trace(model: &DynModel) -> Outcome {
     let mut has_trace = false;
-    search(world, subsuming(), &mut |progress: &Progress| {
+    search(model, subsuming(), &mut |progress: &Progress| {
         has_trace |= progress.violation.is_some_and(|it| it.has_trace);
         if has_trace {
             ControlFlow::Break(())
@@ -188,23 +188,23 @@ fn without_shortest_trace(world: &AnyWorld) -> Outcome {
 #[test]
 fn a_violation_that_is_too_deep_for_a_shortest_trace_has_a_longer_one() {
     let mut long = 0;
-    // One property at a time, because most random worlds violate some property from the start.
-    let each_alone = |world: AnyWorld| {
-        let names = world.properties().iter().map(|property| property.name);
+    // One property at a time, because most random models violate some property from the start.
+    let each_alone = |model: DynModel| {
+        let names = model.properties().iter().map(|property| property.name);
         names
-            .map(|name| world.clone().only(&[name]))
+            .map(|name| model.clone().only(&[name]))
             .collect::<Vec<_>>()
     };
-    let worlds = plans().take(150).filter_map(|plan| small(&plan));
-    for world in worlds.flat_map(each_alone) {
-        let outcome = without_shortest_trace(&world);
+    let models = plans().take(150).filter_map(|plan| small(&plan));
+    for model in models.flat_map(each_alone) {
+        let outcome = without_shortest_trace(&model);
         let (Verdict::Refuted { property }, Some(trace)) = (outcome.verdict, outcome.trace) else {
             continue;
         };
-        let states = replay(&world, &trace);
+        let states = replay(&model, &trace);
         assert_eq!(states.len(), trace.len() + 1);
-        let property = world.properties().iter().find(|it| it.name == property);
-        assert!(!world.satisfies(property.unwrap(), &states.last().unwrap().0));
+        let property = model.properties().iter().find(|it| it.name == property);
+        assert!(!model.satisfies(property.unwrap(), &states.last().unwrap().0));
         long += usize::from(!outcome.is_trace_shortest);
     }
     assert!(long > 100, "{long}");
@@ -257,14 +257,14 @@ fn a_violation_is_announced_and_keeps_a_trace_if_the_search_for_a_shortest_one_i
 }
 
 #[test]
-fn keeping_going_in_a_large_world_loses_no_violation_of_its_first_states() {
-    let world = || {
-        let world = two_phase(7).only(&[]).always("nobody commits", |state| {
+fn keeping_going_in_a_large_model_loses_no_violation_of_its_first_states() {
+    let model = || {
+        let model = two_phase(7).only(&[]).always("nobody commits", |state| {
             state
                 .running()
                 .all(|(_, it)| it.volatile != Stage::Committed)
         });
-        world.always("nobody aborts", |state| {
+        model.always("nobody aborts", |state| {
             state.running().all(|(_, it)| it.volatile != Stage::Aborted)
         })
     };
@@ -272,8 +272,8 @@ fn keeping_going_in_a_large_world_loses_no_violation_of_its_first_states() {
         keeps_going: true,
         ..Settings::default()
     };
-    let report = Check::holds(world)
-        .run("commit", &settings, &mut ignore_progress)
+    let report = Check::holds(model)
+        .run("two_phase_commit", &settings, &mut ignore_progress)
         .unwrap();
     assert!(report.cores.is_some());
     assert_eq!(report.violated, ["nobody aborts", "nobody commits"]);
@@ -291,15 +291,15 @@ fn run(check: &Check, options: Options) -> Report {
 #[test]
 fn a_longer_trace_has_no_needless_step_and_says_that_it_may_not_be_shortest() {
     let acceptors = NodeSet::first(5).difference(NodeSet::first(2));
-    let world = move || paxos(2, 3, Proposers::Bug).symmetric(acceptors);
-    let check = Check::violates(AGREEMENT, world);
+    let model = move || paxos(2, 3, Proposers::Bug).symmetric(acceptors);
+    let check = Check::violates(AGREEMENT, model);
     let stop = Stop::AtViolation;
     let quickly = Options {
         stop,
         without_trace: true,
         ..subsuming()
     };
-    let enough = search(&check.world(), quickly, &mut ignore_progress).unique + 1;
+    let enough = search(&check.model(), quickly, &mut ignore_progress).unique + 1;
     let report = run(
         &check,
         Options {
@@ -313,10 +313,10 @@ fn a_longer_trace_has_no_needless_step_and_says_that_it_may_not_be_shortest() {
 }
 
 #[test]
-fn a_check_subsumes_unless_its_world_is_small_or_it_is_told_not_to() {
+fn a_check_subsumes_unless_its_model_is_small_or_it_is_told_not_to() {
     let unpinned = |name| {
-        let world = raft::protocol().check(name).expect("a world").world();
-        Check::holds(move || world.clone())
+        let model = raft::protocol().check(name).expect("a model").model();
+        Check::holds(move || model.clone())
     };
     let default = Options {
         samples: 0,
@@ -332,15 +332,15 @@ fn a_check_subsumes_unless_its_world_is_small_or_it_is_told_not_to() {
     assert_eq!((large.cores, large.unique), (Some(2_256), 2_356));
 
     let pinned = Table::stored().pin(raft::protocol());
-    let all = run(pinned.check("leases").expect("a world"), never);
+    let all = run(pinned.check("leases").expect("a model"), never);
     assert_eq!((all.unique, all.generated), (1_549_088, 12_555_909));
     assert_eq!(
         (all.cores, all.mismatch, all.no_subsumption),
         (None, None, None)
     );
 
-    let world = pinned.check("leases").expect("a world").world();
-    let wrong = Check::holds_by_subsumption(move || world.clone()).pinned(Counts::Subsumed {
+    let model = pinned.check("leases").expect("a model").model();
+    let wrong = Check::holds_by_subsumption(move || model.clone()).pinned(Counts::Subsumed {
         cores: 2_256,
         maximal: 2_355,
     });
@@ -353,7 +353,7 @@ fn a_check_subsumes_unless_its_world_is_small_or_it_is_told_not_to() {
 }
 
 fn resume(
-    world: &AnyWorld,
+    model: &DynModel,
     folder: &Path,
     threads: usize,
     states: usize,
@@ -368,20 +368,20 @@ fn resume(
         memory: Some(10_000),
         ..subsuming()
     };
-    Ok(search_with(world, options, &workers, &mut ignore_progress)?)
+    Ok(search_with(model, options, &workers, &mut ignore_progress)?)
 }
 
-fn symmetric_world() -> AnyWorld {
-    let protocol = register::protocol();
-    protocol.check("two-writers").expect("a world").world()
+fn symmetric_model() -> DynModel {
+    let protocol = quorum_register::protocol();
+    protocol.check("two-writers").expect("a model").model()
 }
 
 #[test]
 fn a_search_by_subsumption_resumes_with_any_number_of_workers() {
-    let world = symmetric_world().without_progress();
-    let whole = subsume(&world);
+    let model = symmetric_model().without_liveness();
+    let whole = subsume(&model);
     let folder = tempfile::tempdir().unwrap();
-    let resume = |threads, states| resume(&world, folder.path(), threads, states).unwrap();
+    let resume = |threads, states| resume(&model, folder.path(), threads, states).unwrap();
     for (threads, states) in [
         (2, 0),
         (1, 300),
@@ -405,9 +405,9 @@ fn a_search_by_subsumption_resumes_with_any_number_of_workers() {
 
 #[test]
 fn a_damaged_checkpoint_of_a_search_by_subsumption_is_refused() {
-    let world = symmetric_world().only(&[]);
+    let model = symmetric_model().only(&[]);
     let folder = tempfile::tempdir().unwrap();
-    resume(&world, folder.path(), 1, 500).unwrap();
+    resume(&model, folder.path(), 1, 500).unwrap();
     for file in fs::read_dir(folder.path().join("subsumption")).unwrap() {
         let path = file.unwrap().path();
         let sound = fs::read(&path).unwrap();
@@ -416,7 +416,7 @@ fn a_damaged_checkpoint_of_a_search_by_subsumption_is_refused() {
         };
         for damaged in [&[], rest, &[rest, &[last ^ 1]].concat()] {
             fs::write(&path, damaged).unwrap();
-            let refusal = resume(&world, folder.path(), 2, 0).unwrap_err();
+            let refusal = resume(&model, folder.path(), 2, 0).unwrap_err();
             assert!(refusal.contains("remove that folder"), "{refusal}");
         }
         fs::write(&path, sound).unwrap();

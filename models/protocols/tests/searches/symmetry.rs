@@ -1,10 +1,10 @@
-//! Symmetry: the engine's reduction against brute force, and its soundness check on random worlds.
+//! Symmetry: the engine's reduction against brute force, and its soundness check on random models.
 
 use std::ops::Range;
 use std::time::Duration;
 
 use proptest::prelude::*;
-use quorate_checker::action::Cut;
+use quorate_checker::action::Partition;
 use quorate_checker::brute_force::{Counts, count};
 use quorate_checker::engine::{Options, example, ignore_progress, search};
 use quorate_checker::ghost::{Ghost, NoGhost};
@@ -12,15 +12,15 @@ use quorate_checker::property::Kind;
 use quorate_checker::scope::{observed, of_nodes};
 use quorate_checker::state::NodeState;
 use quorate_checker::symmetry::{Permutation, check_soundness};
-use quorate_checker::tooling::AnyWorld;
+use quorate_checker::tooling::DynModel;
 use quorate_checker::trace::replay;
 use quorate_checker::value::fingerprint;
-use quorate_checker::world::World;
+use quorate_checker::model::ClusterModel;
 use quorate_machine::{CallId, Machine, Map, NodeId, NodeSet, Outbox, State};
 use quorate_models::published::two_phase;
 use serde::{Deserialize, Serialize};
 
-use crate::random_worlds::{as_brute_force, comparing, is_within};
+use crate::random_models::{as_brute_force, comparing, is_within};
 
 /// A machine whose behaviour is a hash of its seed, its input and the numbers of nodes that it
 /// knows, never of their ids: unless it is biased, nodes are symmetric.
@@ -54,7 +54,7 @@ impl Unbiased {
         let mut values: Vec<u64> = memory.values.values().copied().collect();
         values.sort_unstable();
         let digest = (memory.senders.len(), values, is_known, is_favourite, input);
-        // The label is part of the hash: another label is another world for every seed.
+        // The label is part of the hash: another label is another model for every seed.
         let draw = |label: &str, below: u64| fingerprint(&(self.seed, label, &digest)) % below;
         if let Some(from) = from {
             if draw("hears", 2) == 0 {
@@ -158,7 +158,7 @@ impl Ghost<Unbiased> for Last {
     }
 }
 
-/// The parameters of a random world.
+/// The parameters of a random model.
 #[derive(Clone, Debug)]
 struct Plan {
     seed: u64,
@@ -166,7 +166,7 @@ struct Plan {
     symmetric: Vec<NodeSet>,
     is_biased: bool,
     crashes: u32,
-    cuts: u32,
+    partitions: u32,
     messages_max: usize,
 }
 
@@ -179,30 +179,30 @@ fn plan() -> impl Strategy<Value = Plan> {
         Just((4, vec![two, NodeSet::first(4).difference(two)])),
     ];
     (any::<u64>(), nodes, 0..2_u32, 0..2_u32, 2..5_usize).prop_map(
-        |(seed, (nodes, symmetric), crashes, cuts, messages_max)| Plan {
+        |(seed, (nodes, symmetric), crashes, partitions, messages_max)| Plan {
             seed,
             nodes,
             symmetric,
             is_biased: false,
             crashes,
-            cuts,
+            partitions,
             messages_max,
         },
     )
 }
 
 impl Plan {
-    fn world(&self) -> World<Unbiased, Last> {
+    fn model(&self) -> ClusterModel<Unbiased, Last> {
         let machine = Unbiased {
             seed: self.seed,
             nodes: self.nodes,
             is_biased: self.is_biased,
         };
         let most = self.messages_max;
-        let mut world = World::new("unbiased", vec![machine; self.nodes], Last::default())
+        let mut model = ClusterModel::new("unbiased", vec![machine; self.nodes], Last::default())
             .client([0_u64, 1])
             .crashes(NodeSet::first(self.nodes), self.crashes)
-            .cuts(Cut::all(self.nodes as u64), self.cuts)
+            .partitions(Partition::all(self.nodes as u64), self.partitions)
             .within("few messages are in flight", move |state| {
                 state.messages().count() <= most
             })
@@ -218,17 +218,17 @@ impl Plan {
             })
             .always("few messages", move |state| state.messages().count() < most);
         for nodes in &self.symmetric {
-            world = world.symmetric(*nodes);
+            model = model.symmetric(*nodes);
         }
-        world
+        model
     }
 
-    /// The world with every permutation of every state.
-    fn whole(&self) -> AnyWorld {
-        AnyWorld::from(self.world()).without_symmetry()
+    /// The model with every permutation of every state.
+    fn whole(&self) -> DynModel {
+        DynModel::from(self.model()).without_symmetry()
     }
 
-    /// True if the world is small enough to be compared with brute force.
+    /// True if the model is small enough to be compared with brute force.
     fn is_small(&self) -> bool {
         is_within(&self.whole(), 1_500)
     }
@@ -244,34 +244,34 @@ proptest! {
     #[test]
     fn the_engine_counts_one_state_of_each_class_of_permutations(plan in plan()) {
         prop_assume!(plan.is_small());
-        let expected = count(plan.world());
-        let world = plan.world();
+        let expected = count(plan.model());
+        let model = plan.model();
         for exact in [false, true] {
             let options = Options { exact, ..as_brute_force() };
-            let outcome = search(&world, options, &mut ignore_progress);
+            let outcome = search(&model, options, &mut ignore_progress);
             prop_assert_eq!(&Counts::from(&outcome), &expected);
         }
         // Without the reduction there are more states, and the same results for the properties.
         let whole = search(&plan.whole(), as_brute_force(), &mut ignore_progress);
         prop_assert!(expected.unique <= whole.unique);
         prop_assert_eq!(&Counts::from(&whole).decided, &expected.decided);
-        let checked = check_soundness(|| plan.world());
+        let checked = check_soundness(|| plan.model());
         prop_assert_eq!(checked.map(|done| done.states), Ok(whole.unique));
     }
 
     #[test]
-    fn a_trace_of_a_symmetric_world_is_a_path_of_the_whole_world(plan in plan()) {
+    fn a_trace_of_a_symmetric_model_is_a_path_of_the_whole_model(plan in plan()) {
         prop_assume!(plan.is_small());
-        let world = plan.world();
-        for property in world.properties() {
-            let Some(path) = example(&world, property.name) else {
+        let model = plan.model();
+        for property in model.properties() {
+            let Some(path) = example(&model, property.name) else {
                 continue;
             };
             let decides = property.kind == Kind::Sometimes;
-            let steps = replay(&world, &path);
+            let steps = replay(&model, &path);
             for (at, (state, _)) in steps.iter().enumerate() {
                 let is_last = at + 1 == steps.len();
-                prop_assert_eq!(world.satisfies(property, state) == decides, is_last);
+                prop_assert_eq!(model.satisfies(property, state) == decides, is_last);
             }
         }
     }
@@ -285,11 +285,11 @@ fn a_machine_that_prefers_a_node_is_refuted() {
         symmetric: vec![NodeSet::first(3)],
         is_biased: true,
         crashes: 0,
-        cuts: 0,
+        partitions: 0,
         messages_max: 4,
     };
     let refusals: Vec<String> = (0..40)
-        .filter_map(|seed| check_soundness(|| biased(seed).world()).err())
+        .filter_map(|seed| check_soundness(|| biased(seed).model()).err())
         .map(String::from)
         .collect();
     assert!(!refusals.is_empty());
@@ -316,26 +316,26 @@ fn a_ghost_that_does_not_permute_its_nodes_is_refuted() {
         }
     }
 
-    let world = |seed| {
+    let model = |seed| {
         let machine = Unbiased {
             seed,
             nodes: 3,
             is_biased: false,
         };
-        World::new("unpermuted", vec![machine; 3], Unpermuted::default())
+        ClusterModel::new("unpermuted", vec![machine; 3], Unpermuted::default())
             .client([0_u64])
             .within("few messages are in flight", |state| {
                 state.messages().count() <= 2
             })
             .symmetric(NodeSet::first(3))
     };
-    // Worlds with more than two environments, so that some event was emitted.
+    // Models with more than two environments, so that some event was emitted.
     let emits = |seed: &u64| {
-        let outcome = search(&world(*seed), Options::default(), &mut ignore_progress);
+        let outcome = search(&model(*seed), Options::default(), &mut ignore_progress);
         outcome.sizes.environments > 2
     };
     let checked = (0..20).filter(emits);
-    let refusals = checked.filter_map(|seed| check_soundness(|| world(seed)).err());
+    let refusals = checked.filter_map(|seed| check_soundness(|| model(seed)).err());
     assert!(refusals.count() > 0);
 }
 
@@ -344,10 +344,10 @@ fn two_phase_commit_has_as_many_states_as_classes_of_resource_managers() {
     // 6,656 is also the count with sorted tuples, a canonical form that exists where no node names
     // another.
     for (resources, reduced) in [(3, 80), (5, 314), (12, 6_656)] {
-        let world = two_phase(resources).symmetric(NodeSet::first(resources));
-        let outcome = search(&world, Options::default(), &mut ignore_progress);
+        let model = two_phase(resources).symmetric(NodeSet::first(resources));
+        let outcome = search(&model, Options::default(), &mut ignore_progress);
         assert_eq!(outcome.unique, reduced, "{resources} resource managers");
-        assert_eq!(outcome.verdict.to_string(), "EXHAUSTED");
+        assert_eq!(outcome.verdict.to_string(), "PASS");
     }
     let checked = check_soundness(|| two_phase(4).symmetric(NodeSet::first(4)))
         .expect("resource managers are symmetric");
@@ -407,7 +407,7 @@ impl Forgetful {
 #[test]
 fn a_ring_of_messages_differs_from_one_in_the_other_direction() {
     let all = NodeSet::first(3);
-    let world = || World::new("rings", vec![Forgetful(all); 3], NoGhost).symmetric(all);
-    let outcome = search(&world(), Options::default(), &mut ignore_progress);
-    assert_eq!(Counts::from(&outcome), count(world()));
+    let model = || ClusterModel::new("rings", vec![Forgetful(all); 3], NoGhost).symmetric(all);
+    let outcome = search(&model(), Options::default(), &mut ignore_progress);
+    assert_eq!(Counts::from(&outcome), count(model()));
 }

@@ -6,7 +6,7 @@ use accounts::{Bank, Command};
 use quorate::prelude::*;
 
 fn main() -> ExitCode {
-    let world = |name, terms| {
+    let model = |name, terms| {
         let transfer = Command::Transfer {
             from: 1,
             to: 2,
@@ -16,7 +16,7 @@ fn main() -> ExitCode {
             .client([Command::Deposit(1, 5), transfer])
             .crashes(0..3, 1)
     };
-    world("bank", 1)
+    model("bank", 1)
         .client([Command::Balance(1)])
-        .main_with([Check::holds(move || world("failover", 2))])
+        .main_with([Check::holds(move || model("failover", 2))])
 }

@@ -115,7 +115,7 @@ impl Vote {
     }
 }
 
-/// Step 1. After the first round, the report waits for the timer. A world can then bound the
+/// Step 1. After the first round, the report waits for the timer. A model can then bound the
 /// rounds by holding that timer back.
 fn begin_round(node: &mut Node<BenOr>, round: u64, bit: bool) {
     let (phase, bit) = (Phase::Report, Some(bit));
@@ -145,9 +145,9 @@ fn decide(node: &mut Node<BenOr>, bit: bool) {
 const AGREEMENT: &str = "no two nodes decide differently";
 
 /// Three nodes, of which n0 and n1 are offered these bits. No vote is sent after `rounds` rounds.
-fn world(name: &str, protocol: BenOr, bits: [bool; 2], rounds: u64) -> WorldOf<BenOr> {
+fn model(name: &str, protocol: BenOr, bits: [bool; 2], rounds: u64) -> ModelOf<BenOr> {
     let last_round = format!("no vote is sent after round {rounds}");
-    World::of(name, 3, protocol)
+    ClusterModel::of(name, 3, protocol)
         .describe(&format!("{rounds} rounds on the bits {bits:?}"))
         .client_at(NodeId(0), [bits[0]])
         .client_at(NodeId(1), [bits[1]])
@@ -155,9 +155,9 @@ fn world(name: &str, protocol: BenOr, bits: [bool; 2], rounds: u64) -> WorldOf<B
             Status::Voting(vote) => vote.round <= rounds,
             Status::Idle | Status::Decided(_) => true,
         })
-        .always(AGREEMENT, |world| {
+        .always(AGREEMENT, |model| {
             let has_decided = |bit| {
-                let mut nodes = world.durable_states();
+                let mut nodes = model.durable_states();
                 nodes.any(|(_, status)| *status == Status::Decided(bit))
             };
             !(has_decided(false) && has_decided(true))
@@ -170,15 +170,15 @@ fn world(name: &str, protocol: BenOr, bits: [bool; 2], rounds: u64) -> WorldOf<B
 fn main() -> ExitCode {
     const BEN_OR: BenOr = BenOr { adopts: true };
     const SPLIT: [bool; 2] = [false, true];
-    let split = world("ben-or", BEN_OR, SPLIT, 2).sometimes("two rounds do not suffice", |world| {
-        let mut nodes = world.durable_states();
+    let split = model("ben-or", BEN_OR, SPLIT, 2).sometimes("two rounds do not suffice", |model| {
+        let mut nodes = model.durable_states();
         nodes.all(|(_, status)| matches!(status, Status::Voting(Vote { round: 3, .. })))
     });
     split.main_with([
-        Check::holds(|| world("unanimous", BEN_OR, [true, true], 2)),
-        Check::holds_by_subsumption(|| world("crash", BEN_OR, SPLIT, 2).crashes(0..3, 1)),
+        Check::holds(|| model("unanimous", BEN_OR, [true, true], 2)),
+        Check::holds_by_subsumption(|| model("crash", BEN_OR, SPLIT, 2).crashes(0..3, 1)),
         Check::violates(AGREEMENT, || {
-            world("always-tosses", BenOr { adopts: false }, SPLIT, 2)
+            model("always-tosses", BenOr { adopts: false }, SPLIT, 2)
         }),
     ])
 }

@@ -111,8 +111,8 @@ fn send_votes(node: &mut Node<Bracha>) {
 
 const AGREEMENT: &str = "no two correct nodes deliver different bits";
 
-/// A world in which one node may send any message to any other, at any time.
-fn world(name: &str, count: usize, byzantine: NodeId, protocol: Bracha) -> WorldOf<Bracha> {
+/// A model in which one node may send any message to any other, at any time.
+fn model(name: &str, count: usize, byzantine: NodeId, protocol: Bracha) -> ModelOf<Bracha> {
     let messages = [false, true].map(|bit| {
         [
             Message::Initial(bit),
@@ -120,35 +120,35 @@ fn world(name: &str, count: usize, byzantine: NodeId, protocol: Bracha) -> World
             Message::Ready(bit),
         ]
     });
-    World::of(name, count, protocol)
+    ClusterModel::of(name, count, protocol)
         .describe(&format!("{count} nodes, of which {byzantine} is Byzantine"))
         .byzantine_any_of(byzantine, messages.concat())
-        .always(AGREEMENT, |world| {
-            let bits = world
+        .always(AGREEMENT, |model| {
+            let bits = model
                 .running()
                 .filter_map(|(_, node)| node.volatile.delivered);
             bits.collect::<BTreeSet<_>>().len() <= 1
         })
-        .sometimes("all correct nodes deliver", |world| {
-            world
+        .sometimes("all correct nodes deliver", |model| {
+            model
                 .running()
                 .all(|(_, node)| node.volatile.delivered.is_some())
         })
 }
 
 /// The sender is Byzantine. Nobody has to deliver then, but if one correct node does, all must.
-fn byzantine_sender(name: &str, count: usize, protocol: Bracha) -> WorldOf<Bracha> {
-    world(name, count, SENDER, protocol).recovers_with(
+fn byzantine_sender(name: &str, count: usize, protocol: Bracha) -> ModelOf<Bracha> {
+    model(name, count, SENDER, protocol).recovers_with(
         "if one correct node delivers, all do",
         Duration::from_secs(1),
-        |world| {
-            world
+        |model| {
+            model
                 .running()
                 .all(|(_, node)| node.volatile.delivered.is_some())
         },
         |suffix| {
-            suffix.when(|world| {
-                world
+            suffix.when(|model| {
+                model
                     .running()
                     .any(|(_, node)| node.volatile.delivered.is_some())
             })
@@ -157,18 +157,18 @@ fn byzantine_sender(name: &str, count: usize, protocol: Bracha) -> WorldOf<Brach
 }
 
 /// The sender is correct, so every correct node must deliver its bit, and no other.
-fn correct_sender(protocol: Bracha) -> WorldOf<Bracha> {
-    world("correct-sender", 4, NodeId(3), protocol)
-        .always("only the sender's bit is delivered", |world| {
-            world
+fn correct_sender(protocol: Bracha) -> ModelOf<Bracha> {
+    model("correct-sender", 4, NodeId(3), protocol)
+        .always("only the sender's bit is delivered", |model| {
+            model
                 .running()
                 .all(|(_, node)| node.volatile.delivered != Some(false))
         })
         .recovers(
             "every correct node delivers",
             Duration::from_secs(1),
-            |world| {
-                world
+            |model| {
+                model
                     .running()
                     .all(|(_, node)| node.volatile.delivered.is_some())
             },
@@ -181,7 +181,7 @@ fn main() -> ExitCode {
     byzantine_sender("bracha", 4, BRACHA).main_with([
         Check::holds(|| correct_sender(BRACHA)),
         Check::violates(AGREEMENT, || byzantine_sender("three-nodes", 3, BRACHA)),
-        // The first world again, in the other sizes that the book compares.
+        // The first model again, in the other sizes that the book compares.
         Check::holds(|| byzantine_sender("keeps-votes", 4, Bracha { forgets: false })).deep(),
         Check::holds(move || byzantine_sender("symmetric", 4, BRACHA).symmetric(receivers)),
     ])

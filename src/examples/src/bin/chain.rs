@@ -72,7 +72,7 @@ fn register(value: &mut Option<String>, call: Call) -> Reply {
 }
 
 fn main() -> ExitCode {
-    World::of("chain", 3, Chain)
+    ClusterModel::of("chain", 3, Chain)
         .client_at(HEAD, [Call::Put("a".into()), Call::Put("b".into())])
         .client([Call::Get, Call::Put("c".into()), Call::Get])
         .crashes(0..3, 1)
@@ -82,7 +82,7 @@ fn main() -> ExitCode {
 
 #[test]
 fn a_read_follows_a_write_despite_two_crashes() {
-    World::of("two-crashes", 3, Chain)
+    ClusterModel::of("two-crashes", 3, Chain)
         .client_at(HEAD, [Call::Put("a".into())])
         .client([Call::Get, Call::Get])
         .crashes(0..3, 2)

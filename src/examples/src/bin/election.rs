@@ -1,5 +1,5 @@
 //! A leader election with terms. Its specification, `election.spec`, is proved for any number of
-//! nodes and terms. That this code follows the specification is checked, in a small world.
+//! nodes and terms. That this code follows the specification is checked, in a small model.
 
 use quorate::prelude::*;
 
@@ -119,14 +119,14 @@ fn meaning(step: &Step<'_, Member<Election>>) -> [Meaning; 1] {
 
 const ONE_LEADER: &str = "a term has at most one leader";
 
-fn world(name: &str, election: Election) -> WorldOf<Election> {
-    World::of(name, 3, election)
+fn model(name: &str, election: Election) -> ModelOf<Election> {
+    ClusterModel::of(name, 3, election)
         .client([Call::Campaign])
         .client([Call::Campaign])
         .crashes(0..3, 1)
-        .always(ONE_LEADER, |world| {
+        .always(ONE_LEADER, |model| {
             let mut leaders = BTreeMap::new();
-            let calls = world.ghost.operations();
+            let calls = model.ghost.operations();
             calls.iter().all(|call| match call.reply {
                 Some(Reply::Won { leader, term }) => {
                     *leaders.entry(term).or_insert(leader) == leader
@@ -146,11 +146,11 @@ fn main() -> ExitCode {
     };
     let others = [
         // Two campaigns are too few for the bug to do harm, so every other property holds.
-        Check::holds(|| world("unnoticed", BUGGY).except(REFINES)),
-        Check::violates(REFINES, || world("stale-vote", BUGGY)),
+        Check::holds(|| model("unnoticed", BUGGY).except(REFINES)),
+        Check::violates(REFINES, || model("stale-vote", BUGGY)),
         Check::violates(ONE_LEADER, || {
-            world("two-leaders", BUGGY).client([Call::Campaign])
+            model("two-leaders", BUGGY).client([Call::Campaign])
         }),
     ];
-    world("election", CORRECT).main_with_proofs(&[&SPECIFICATION], others)
+    model("election", CORRECT).main_with_proofs(&[&SPECIFICATION], others)
 }

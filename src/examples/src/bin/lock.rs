@@ -64,8 +64,8 @@ impl Protocol for Lock {
     }
 }
 
-fn world(name: &str, expires: bool) -> WorldOf<Lock> {
-    World::of(name, 3, Lock { expires })
+fn model(name: &str, expires: bool) -> ModelOf<Lock> {
+    ClusterModel::of(name, 3, Lock { expires })
         .client_at(NodeId(1), [Call::Acquire, Call::Acquire])
         .client([Call::Acquire, Call::Acquire])
         .crashes(0..3, 1)
@@ -73,6 +73,6 @@ fn world(name: &str, expires: bool) -> WorldOf<Lock> {
 }
 
 fn main() -> ExitCode {
-    let bug = Check::violates(RETURNS, || world("no-expiry", false));
-    world("lock", true).main_with([bug])
+    let bug = Check::violates(RETURNS, || model("no-expiry", false));
+    model("lock", true).main_with([bug])
 }

@@ -19,7 +19,7 @@ state! {
     #[derive(Copy)] enum Zyzzyva { CertificateWins, LaterViewWins }
 
     #[derive(Copy)] struct Vote { view: u32, value: char }
-    /// The promise of a replica that it has stored a certificate for this vote.
+    /// The property of a replica that it has stored a certificate for this vote.
     struct Commit(Vote);
     /// The latest vote and certificate of a replica when it enters `view`.
     struct Report { view: u32, vote: Option<Vote>, certificate: Option<Votes> }
@@ -319,19 +319,19 @@ fn two_changes() -> Domains<Message> {
 }
 
 /// n0 is Byzantine, and may send whatever can be built from `domains`.
-fn attacked(name: &str, protocol: Zyzzyva, domains: Domains<Message>) -> WorldOf<Zyzzyva> {
-    World::of(name, 4, protocol)
-        .picture(|node| {
+fn attacked(name: &str, protocol: Zyzzyva, domains: Domains<Message>) -> ModelOf<Zyzzyva> {
+    ClusterModel::of(name, 4, protocol)
+        .state_view(|node| {
             let tile = |value: char| Tile::new(value).colour(value.into());
             let vote = |vote: Vote| tile(vote.value).note(format!("view {}", vote.view));
             let decision = |value| tile(value).settled(true);
-            Picture::new(format!("view {}", node.durable.view))
+            StateView::new(format!("view {}", node.durable.view))
                 .row("vote", node.durable.vote.map(vote))
                 .row("decided", node.durable.decided.map(decision))
         })
         .byzantine_from(N0, domains)
-        .always(AGREEMENT, |world| {
-            let decided = world.running().filter_map(|(_, node)| node.durable.decided);
+        .always(AGREEMENT, |model| {
+            let decided = model.running().filter_map(|(_, node)| node.durable.decided);
             decided.collect::<BTreeSet<_>>().len() <= 1
         })
         .drop_obsolete(
@@ -342,9 +342,9 @@ fn attacked(name: &str, protocol: Zyzzyva, domains: Domains<Message>) -> WorldOf
 
 /// Requires that some run gets as far as a decision by the leader of the `last_view`, or by any
 /// replica if that is n0's view, so that agreement does not hold for lack of decisions.
-fn deciding_in(last_view: u32, world: WorldOf<Zyzzyva>) -> WorldOf<Zyzzyva> {
-    world.sometimes("the last view decides", move |world| {
-        world.running().any(|(id, node)| {
+fn deciding_in(last_view: u32, model: ModelOf<Zyzzyva>) -> ModelOf<Zyzzyva> {
+    model.sometimes("the last view decides", move |model| {
+        model.running().any(|(id, node)| {
             node.durable.decided.is_some() && (last_view == 0 || id == NodeId(last_view.into()))
         })
     })
@@ -361,7 +361,7 @@ fn is_obsolete(message: &Message, receiver: Option<&Durable>) -> bool {
 
 fn main() -> ExitCode {
     use Zyzzyva::{CertificateWins, LaterViewWins};
-    World::of("zyzzyva", 4, LaterViewWins)
+    ClusterModel::of("zyzzyva", 4, LaterViewWins)
         .client_at(NodeId(1), ['a'])
         .timers_fire_if("timers fire only once faults end", |_, _| false)
         .tolerates(0..4, 1)

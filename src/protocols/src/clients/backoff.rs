@@ -21,7 +21,7 @@
 //! - **Assumes.** Sooner or later, the random waits of two clients differ by more than a slot. To
 //!   model this once faults have ended, the checker gives each node a different part of the range
 //!   of delays. The server's disk keeps what it acknowledged.
-//! - **Leaves out.** Giving up, deadlines and budgets, which [`crate::clients::service`] has; more
+//! - **Leaves out.** Giving up, deadlines and budgets, which [`crate::clients::retries`] has; more
 //!   than one server.
 //!
 //! The book's page `src/book/protocols/backoff.md` has the promises and the limits of the

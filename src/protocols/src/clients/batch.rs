@@ -22,7 +22,7 @@
 //! - **Assumes.** The server's disk keeps what it acknowledged, and a batcher's disk its
 //!   incarnation. A batcher that crashes forgets its calls, whose outcome is then unknown. An
 //!   application that repeats such a call needs request ids
-//!   ([`crate::clients::service::Sessions`]).
+//!   ([`crate::clients::retries::Sessions`]).
 //! - **Leaves out.** Several batches in flight, for which the server has to refuse those out of
 //!   order; giving up, after which a batcher needs a new incarnation; forgetting batchers that are
 //!   gone. Compression is a matter of the transport.

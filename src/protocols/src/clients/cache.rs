@@ -20,7 +20,7 @@
 //!   Ticks are counted on the cache's clock alone, so clocks need not agree. But time for which a
 //!   cache is frozen together with its clock does not count towards the age of a value.
 //! - **Leaves out.** Eviction: a dropped value is fetched again, which is always correct. Retries
-//!   of puts and gets (see [`crate::clients::service`]). A store of several nodes.
+//!   of puts and gets (see [`crate::clients::retries`]). A store of several nodes.
 //!
 //! The book's page `src/book/protocols/cache.md` has the promises and the limits of the check,
 //! and says what frees each thing that a node stores.

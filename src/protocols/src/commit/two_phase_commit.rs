@@ -21,7 +21,7 @@
 //!   and waiting for locks: a participant votes no if a key is locked, or if its application has
 //!   put a [veto](Call::Veto) on it. Forgetting outcomes: a participant keeps them all.
 //!
-//! The book's page `src/book/protocols/commit.md` has the promises, assumptions and limits,
+//! The book's page `src/book/protocols/two_phase_commit.md` has the promises, assumptions and limits,
 //! and says what frees each thing that a node stores.
 //!
 //! # An example

@@ -25,7 +25,7 @@
 //!   of a node contain exactly the keys that it replicates.
 //! - **Assumes.** No two nodes share a token, which [`Ring::new`] checks.
 //! - **Leaves out.** Several data centres. Weights of nodes, except by their number of tokens.
-//! - **Limits of the check.** No world states these guarantees. The tests at the foot of this file
+//! - **Limits of the check.** No model states these guarantees. The tests at the foot of this file
 //!   check them on every small ring (`cargo test values::ring -- --ignored`), and some of them on
 //!   random larger rings (`cargo test values::ring`).
 

@@ -28,30 +28,30 @@ const CASES: &[Case] = &[
     ("raft", 3, &[(0, "SET k blue")], 1, (1, "GET k"), "blue"),
     ("pbft", 4, &[(0, "SET k blue")], 1, (1, "GET k"), "blue"),
     ("vsr", 3, &[(0, "CALL Put k blue")], 1, (1, "CALL Get k"), "blue"),
-    ("register", 3, &[(0, "SET k blue")], 1, (1, "GET k"), "blue"),
+    ("quorum_register", 3, &[(0, "SET k blue")], 1, (1, "GET k"), "blue"),
     ("database", 3, &[(0, "SET k blue")], 1, (1, "CALL Read k One"), "blue"),
     ("database --set writes=agreed", 3, &[(0, "SET k blue")], 1, (1, "GET k"), "blue"),
     ("gossip", 2, &[(0, "SET k blue")], 0, (1, "GET k"), "blue"),
     ("causal", 2, &[(0, "CALL Put k blue")], 0, (1, "CALL Get k"), "blue"),
-    ("sync", 2, &[(0, "CALL Put k blue")], 0, (1, "CALL Get k"), "blue"),
-    ("commit", 2, &[(0, BEGIN)], 1, (1, "CALL Get k"), "blue"),
+    ("merkle_sync", 2, &[(0, "CALL Put k blue")], 0, (1, "CALL Get k"), "blue"),
+    ("two_phase_commit", 2, &[(0, BEGIN)], 1, (1, "CALL Get k"), "blue"),
     ("paxos_commit", 3, &[(0, BEGIN)], 1, (1, "CALL Get k"), "blue"),
-    ("detector", 2, &[(0, "CALL Suspects")], 1, (0, "CALL Suspects"), "[]"),
+    ("failure_detector", 2, &[(0, "CALL Suspects")], 1, (0, "CALL Suspects"), "[]"),
     ("swim", 2, &[(1, "CALL Leave")], 1, (1, "CALL Members"), r#"{"0":{"#),
     ("split_brain", 3, &[(0, "CALL Retire 2")], 2, (2, "CALL MayServe"), "stepped aside"),
     ("lease", 3, &[(0, "CALL Acquire"), (0, "CALL Write blue")], 2, (2, "STATUS"), "blue"),
     ("membership", 3, &[(0, "CALL Write blue")], 2, (2, "STATUS"), "blue"),
     ("cache", 3, &[(1, "CALL Put k blue")], 0, (2, "CALL GetCurrent k"), "blue"),
     ("log", 2, &[(1, "CALL Append blue")], 0, (0, "CALL Read 0 10"), "blue"),
-    ("service", 2, &[(1, "CALL Add 100000")], 0, (1, "CALL Add 0"), "00000"),
+    ("retries", 2, &[(1, "CALL Add 100000")], 0, (1, "CALL Add 0"), "00000"),
     ("backoff", 2, &[(1, "CALL Send")], 0, (1, "CALL Send"), "null"),
     ("paxos_paper", 3, &[(0, "CALL Propose a")], 1, (1, "CALL Propose b"), r#"FAILED "a""#),
     ("raft_paper", 3, &[(ANY, "CALL Set x 7")], 1, (ANY, "CALL Get x"), "7"),
     ("pbft_paper", 4, &[(0, "CALL Add 100000")], 1, (1, "CALL Read"), "00000"),
-    ("cap", 3, &[(0, "CALL Put k blue")], 1, (1, "CALL Get k"), "blue"),
+    ("cap_store", 3, &[(0, "CALL Put k blue")], 1, (1, "CALL Get k"), "blue"),
     ("cap_available", 2, &[(0, "CALL Put k blue")], 0, (1, "CALL Get k"), "blue"),
     ("epidemics_paper", 2, &[(0, "CALL Update k blue")], 0, (1, "CALL Read k"), "blue"),
-    ("store", 3, &[(ANY, "CALL Put k blue")], 1, (ANY, "CALL Get k"), "blue"),
+    ("strong_store", 3, &[(ANY, "CALL Put k blue")], 1, (ANY, "CALL Get k"), "blue"),
 ];
 
 /// Stands for the first node that does not refuse a command.
@@ -121,7 +121,7 @@ fn every_protocol_has_a_case() {
 #[test]
 fn a_killed_node_is_detected() {
     for (protocol, line, part) in [
-        ("detector", "CALL Suspects", "[1]"),
+        ("failure_detector", "CALL Suspects", "[1]"),
         ("swim", "CALL Members", "Dead"),
     ] {
         let mut cluster = Cluster::start(2, &format!("--protocol {protocol}"));
@@ -133,7 +133,7 @@ fn a_killed_node_is_detected() {
 /// Another participant would answer about its own keys.
 #[test]
 fn a_call_about_one_node_goes_to_no_other() {
-    let mut cluster = Cluster::start(2, "--protocol commit");
+    let mut cluster = Cluster::start(2, "--protocol two_phase_commit");
     cluster.kill(0);
     cluster.call("Get k", 1, "cannot reach n0");
 }
@@ -141,13 +141,13 @@ fn a_call_about_one_node_goes_to_no_other() {
 #[test]
 fn a_reply_that_reports_a_failure_has_a_failure_status() {
     let begin = r#"Begin {"0":{"k":"v"}}"#;
-    for protocol in ["commit", "paxos_commit"] {
+    for protocol in ["two_phase_commit", "paxos_commit"] {
         let cluster = Cluster::start(1, &format!("--protocol {protocol}"));
         cluster.call("Veto k", 0, "");
         cluster.call(begin, 1, "aborted");
         cluster.call("Get k", 0, "null");
     }
-    for flags in ["store", "database --set writes=agreed"] {
+    for flags in ["strong_store", "database --set writes=agreed"] {
         let cluster = Cluster::start(1, &format!("--protocol {flags}"));
         cluster.call("CompareAndSwap n null 0", 0, "");
         cluster.call("CompareAndSwap n null 1", 1, "failed");
@@ -166,7 +166,7 @@ fn a_reply_that_reports_a_failure_has_a_failure_status() {
 fn redis_commands_claim_only_what_the_store_knows() {
     let long = format!("SET k {}", "v".repeat(769));
     for (flags, deleted, absent) in [
-        ("register", "OK", "OK"),
+        ("quorum_register", "OK", "OK"),
         ("gossip", "OK", "OK"),
         ("database", "OK", "OK"),
         ("database --set writes=agreed", "1", "0"),
@@ -184,7 +184,7 @@ fn redis_commands_claim_only_what_the_store_knows() {
                 ("GET k", "nil"),
             ],
         );
-        if flags == "register" {
+        if flags == "quorum_register" {
             dialogue(&cluster, &[("SET k ", "ERR the register cannot hold")]);
         } else {
             assert_eq!(ask(&cluster, 0, "SET k "), "OK");
@@ -228,7 +228,7 @@ fn a_causal_node_does_not_answer_from_before_a_token() {
 
 #[test]
 fn a_write_without_a_quorum_has_an_unknown_outcome() {
-    for protocol in ["register", "database --set timeouts.retry_ms=10"] {
+    for protocol in ["quorum_register", "database --set timeouts.retry_ms=10"] {
         let mut cluster = Cluster::init(3, &format!("--protocol {protocol}"));
         cluster.edit(0, |config| config.call_timeout_ms = 1_000);
         cluster.serve(0);
@@ -314,7 +314,7 @@ fn bad_settings_are_explained() {
 
 #[test]
 fn a_journal_is_refused_under_other_parameters() {
-    for (protocol, setting) in [("register", "read_quorum"), ("database", "spares")] {
+    for (protocol, setting) in [("quorum_register", "read_quorum"), ("database", "spares")] {
         let cluster = Cluster::init(2, &format!("--protocol {protocol}"));
         cluster.edit(0, |config| {
             config.settings.insert(setting.into(), 1.into());

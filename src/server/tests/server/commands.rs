@@ -57,7 +57,7 @@ fn init_explains_a_bad_flag_and_leaves_nothing_behind() {
         ("--set snapshot_entries=many", "expected u32"),
         ("--set timeouts.election=1", "use election_ms"),
         ("--set timeouts.election_ms=1", "at least twice"),
-        ("--protocol store --set a=1", "there is no field `a`"),
+        ("--protocol strong_store --set a=1", "there is no field `a`"),
     ] {
         cluster.expect(&format!("init c {flags}"), 2, words);
     }
@@ -150,7 +150,7 @@ fn raft_keeps_its_writes_through_kills_and_reports_its_status() {
 
 #[test]
 fn each_word_of_a_call_is_parsed_by_its_type() {
-    let cluster = Cluster::start(1, "--protocol store");
+    let cluster = Cluster::start(1, "--protocol strong_store");
     cluster.call("CompareAndSwap n null 0", 0, "null");
     cluster.call("Get n", 0, r#""0""#);
     cluster.call("CompareAndSwap n null 1", 1, r#""0""#);

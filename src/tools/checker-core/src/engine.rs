@@ -1,12 +1,12 @@
-//! The search engine: breadth-first over every reachable state of a [`World`](crate::world::World),
+//! The search engine: breadth-first over every reachable state of a [`ClusterModel`](crate::model::ClusterModel),
 //! or [by subsumption](crate::subsumption) over only the states that no other state
 //! covers with more messages in flight. `stages.rs` chooses between the two, and `blame.rs` finds
 //! the worst fault if progress has failed. `run_statistics.rs` gives random runs the same kind of
 //! outcome.
 //!
 //! The engine finds the same states as a naive search that calls
-//! [`AnyWorld::apply`](crate::tooling::AnyWorld::apply) for every action; a test compares the two
-//! on random worlds. A state is a short vector of numbers, each of which stands for a node, a
+//! [`DynModel::apply`](crate::tooling::DynModel::apply) for every action; a test compares the two
+//! on random models. A state is a short vector of numbers, each of which stands for a node, a
 //! message or the environment (see `space.rs`). The engine
 //!
 //! - computes each distinct step of a node once, and evaluates each property once for each distinct
@@ -14,7 +14,7 @@
 //! - searches level by level, so that a counterexample is a shortest one;
 //! - keeps 9 to 14 bytes for each visited state, and a packed vector for each state that waits to
 //!   be expanded;
-//! - reports EXHAUSTED only if no state is left and the world's boundary excluded no state.
+//! - reports PASS only if no state is left and the model's boundary excluded no state.
 //!
 //! States are told apart by 72-bit fingerprints, where stateright and TLC have 64. With *n* states
 //! the chance that two share one is about *n*² / 2⁷³ ([`collision`]), and every report states that
@@ -40,7 +40,7 @@
 //! # Layout
 //!
 //! Each of these modules builds on those before it, and says where to begin reading it: `storage`
-//! (containers), `space` (a world as numbers), `successors`, `properties`, `search` (one worker)
+//! (containers), `space` (a model as numbers), `successors`, `properties`, `search` (one worker)
 //! and `workers` (threads, processes and checkpoints). `outcome.rs` defines the options and the
 //! results, which all of them share.
 
@@ -78,22 +78,22 @@ use crate::error::CheckError;
 use crate::nodes::panics::{guarded, raise};
 use crate::properties::property::Kind;
 use crate::states::action::Action;
-use crate::worlds::AnyWorld;
+use crate::models::DynModel;
 
 const READABLE: &str = "states on disk can be read back";
 
-/// Explores `world` with one worker. Calls `watch` regularly, which may stop the search.
+/// Explores `model` with one worker. Calls `watch` regularly, which may stop the search.
 ///
-/// If a [quiet suffix](crate::quiet_suffix) violates a safety property, the verdict names
-/// that property, and the trace ends in the state from which the quiet suffix starts. Such a
+/// If a [fair suffix](crate::fair_suffix) violates a safety property, the verdict names
+/// that property, and the trace ends in the state from which the fair suffix starts. Such a
 /// violation is reported only if the search finds none in its own states. A lack of progress is
 /// reported only if a search for safety alone finds nothing in its first 500,000 states.
 ///
 /// # Panics
 ///
 /// Panics if [`search_with`] returns an error.
-pub fn search(world: &AnyWorld, options: Options, watch: &mut Watch<'_>) -> Outcome {
-    search_with(world, options, &Workers::default(), watch).unwrap_or_else(|error| raise(error))
+pub fn search(model: &DynModel, options: Options, watch: &mut Watch<'_>) -> Outcome {
+    search_with(model, options, &Workers::default(), watch).unwrap_or_else(|error| raise(error))
 }
 
 /// Runs [`search()`] with several workers.
@@ -105,14 +105,14 @@ pub fn search(world: &AnyWorld, options: Options, watch: &mut Watch<'_>) -> Outc
 ///
 /// If the protocol breaks a [`Rule`](crate::error::Rule), or a property panics; if states on disk
 /// cannot be read back; if a checkpoint cannot be written, is damaged, or belongs to another
-/// search; if other processes are lost, or do not check the same world with the same build.
+/// search; if other processes are lost, or do not check the same model with the same build.
 pub fn search_with(
-    world: &AnyWorld,
+    model: &DynModel,
     options: Options,
     workers: &Workers,
     watch: &mut Watch<'_>,
 ) -> Result<Outcome, CheckError> {
-    let outcome = guarded(|| blame::run(world, options, workers, watch))
+    let outcome = guarded(|| blame::run(model, options, workers, watch))
         .and_then(|outcome| outcome.map_err(CheckError::Search));
     if let (Err(error), Some(processes)) = (&outcome, &workers.processes) {
         processes.link.abort(error.to_string());
@@ -127,31 +127,31 @@ pub fn ignore_progress(_: &Progress) -> ControlFlow<()> {
 
 /// Returns a shortest path to a state that decides `property`: an example for a `sometimes`
 /// property, and a counterexample for any other kind.
-pub fn example(world: &AnyWorld, property: &str) -> Option<Vec<Action>> {
-    let at = world
+pub fn example(model: &DynModel, property: &str) -> Option<Vec<Action>> {
+    let at = model
         .properties()
         .iter()
         .position(|other| other.name == property)?;
-    let path = if world.properties()[at].kind == Kind::Eventually {
-        cycles::lasso(&mut Space::new(world), at)
+    let path = if model.properties()[at].kind == Kind::Eventually {
+        cycles::lasso(&mut Space::new(model), at)
     } else {
-        Search::new(world, Options::default(), 1)
+        Search::new(model, Options::default(), 1)
             .trace(at, None, &mut || false)
             .expect(READABLE)
     };
-    Some(actions(world, &path?))
+    Some(actions(model, &path?))
 }
 
-/// Searches a world, comparing whole states instead of fingerprints. Returns the number of states,
+/// Searches a model, comparing whole states instead of fingerprints. Returns the number of states,
 /// and the content hash of each distinct environment (the clients, history variables and fault
 /// budget of a state).
-pub(crate) fn environments(world: &AnyWorld) -> (usize, HashSet<u128>) {
+pub(crate) fn environments(model: &DynModel) -> (usize, HashSet<u128>) {
     let exactly = Options {
         exact: true,
         ..Options::default()
     };
     let (_, search) =
-        workers::run(world, exactly, &Workers::default(), &mut ignore_progress).expect(READABLE);
+        workers::run(model, exactly, &Workers::default(), &mut ignore_progress).expect(READABLE);
     let (vectors, _) = search.exact.unwrap_or_default();
     let space = search.space;
     let environment = |at| {

@@ -12,10 +12,10 @@ use crate::engine::hosts::Hosts;
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 #[non_exhaustive]
 pub enum CheckError {
-    /// The world contradicts itself, for example by naming a node that it does not have.
+    /// The model contradicts itself, for example by naming a node that it does not have.
     #[error("{0}")]
-    InvalidWorld(String),
-    /// The protocol, or a declaration of its world, breaks a rule that every verdict rests on.
+    InvalidModel(String),
+    /// The protocol, or a declaration of its model, breaks a rule that every verdict rests on.
     #[error("{}\n{}", .evidence, .rule.advice())]
     Broken {
         /// The rule that is broken.
@@ -26,7 +26,7 @@ pub enum CheckError {
     /// Code other than a handler panicked. (A panic of a handler is a counterexample instead.)
     #[error(
         "a panic at {location}: {message}\n\
-         Properties, ghosts, forgers, encodings and `delay` must not panic in any reachable \
+         Properties, ghosts, adversaries, encodings and `delay` must not panic in any reachable \
          state. If that place is in quorate itself, please report it."
     )]
     Panicked {
@@ -85,7 +85,7 @@ pub enum SearchError {
         /// The addresses in the checkpoint. Empty if a single process wrote it.
         hosts: Vec<String>,
     },
-    /// The checkpoint is damaged, or belongs to another world, build or process.
+    /// The checkpoint is damaged, or belongs to another model, build or process.
     #[error(
         "cannot resume from {}: {reason}; remove that folder{} to start again",
         folder.display(),
@@ -136,7 +136,7 @@ pub enum SearchError {
         other: String,
         /// The index and the address of this process.
         own: String,
-        /// The first setting that differs, such as "world" or "number of workers".
+        /// The first setting that differs, such as "model" or "number of workers".
         setting: &'static str,
     },
     /// A message from another process cannot be decoded, or names no worker as its sender.
@@ -168,7 +168,7 @@ impl From<CheckError> for String {
 /// The reason why the soundness check of a reduction failed.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum SoundnessError {
-    /// The reduction is unsound in this world. The text describes the state or the counts that show
+    /// The reduction is unsound in this model. The text describes the state or the counts that show
     /// the mistake.
     #[error("{0}")]
     Refuted(String),
@@ -198,14 +198,14 @@ pub enum Rule {
     Distinguishable,
     /// `Machine::still_holds` is true after every step that keeps `Machine::holds` true.
     IncrementalInvariant,
-    /// Nodes that the world declares symmetric behave alike.
+    /// Nodes that the model declares symmetric behave alike.
     Symmetric,
     /// Symmetric nodes keep no list whose order depends on node ids, such as a `Vec` of their
-    /// peers. A world without pinned counts that breaks this rule is searched without symmetry.
+    /// peers. A model without pinned counts that breaks this rule is searched without symmetry.
     UnorderedIds,
-    /// Messages that the world drops as obsolete never have an effect again.
+    /// Messages that the model drops as obsolete never have an effect again.
     Obsolete,
-    /// The specification that a world refines is proved.
+    /// The specification that a model refines is proved.
     ProvedSpecification,
     /// The abstractions of all steps give one meaning to each state, message and immutable symbol.
     OneMeaning,
@@ -214,7 +214,7 @@ pub enum Rule {
 }
 
 impl Rule {
-    /// Advice on how to fix a protocol or a world that breaks this rule.
+    /// Advice on how to fix a protocol or a model that breaks this rule.
     pub fn advice(self) -> &'static str {
         match self {
             Self::Deterministic => {

@@ -1,4 +1,4 @@
-//! Worlds and their search: the part of the model checker that runs once for each state.
+//! Models and their search: the part of the model checker that runs once for each state.
 //!
 //! Depend on `quorate-checker`, which exports these modules, and adds expected results, reports and
 //! a command line. Its documentation follows one check through both crates. The two are separate
@@ -19,7 +19,7 @@ mod faults;
 
 mod properties;
 
-mod worlds;
+mod models;
 
 mod steps;
 
@@ -48,8 +48,8 @@ pub use reductions::{fusion, obsolete_messages, subsumption, symmetry};
 #[doc(inline)]
 pub use states::{action, ghost, state};
 #[doc(inline)]
-pub use steps::quiet_suffix;
+pub use steps::fair_suffix;
 #[doc(inline)]
 pub use values::value;
 #[doc(inline)]
-pub use worlds::{calls, picture, prefix, world};
+pub use models::{calls, state_view, prefix, model};

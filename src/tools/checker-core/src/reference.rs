@@ -1,4 +1,4 @@
-//! The reference search: a world as a [`stateright::Model`], for stateright's checkers and its
+//! The reference search: a model as a [`stateright::Model`], for stateright's checkers and its
 //! Explorer.
 
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
@@ -8,32 +8,32 @@ use std::time::{Duration, Instant};
 use crate::action::Action;
 use crate::engine::{Progress, Verdict, Watch};
 use crate::property::Kind;
-use crate::state::WorldState;
-use crate::tooling::{AnyWorld, sentence_in};
+use crate::state::ModelState;
+use crate::tooling::{DynModel, sentence_in};
 use stateright::{Checker as _, Expectation, HasDiscoveries, Model, Path, Property};
 
-/// A world as a stateright model. Symmetry and the fusion of steps are ignored: each permutation of
+/// A model as a stateright model. Symmetry and the fusion of steps are ignored: each permutation of
 /// a state is a separate state, and each step a separate transition.
 pub struct Reference {
-    world: AnyWorld,
+    model: DynModel,
     /// A bit for each property that already has a discovery, which is stateright's term for a
     /// counterexample or an example. Such a property is not evaluated again, because stateright
     /// 0.31 would overwrite the discovery with every later one.
     decided: AtomicU64,
-    /// The number of transitions that leave the world's boundary. stateright drops them without
+    /// The number of transitions that leave the model's boundary. stateright drops them without
     /// counting them.
     cut_off: AtomicUsize,
     /// Once this is true, no state has actions. stateright has no other way to stop a search.
     is_stopped: AtomicBool,
     /// The text of a step in the Explorer: see [`Reference::with_step_text`].
-    step_text: fn(&AnyWorld, &WorldState, &Action) -> String,
+    step_text: fn(&DynModel, &ModelState, &Action) -> String,
 }
 
 impl Reference {
-    /// Wraps a world.
-    pub fn new(world: impl Into<AnyWorld>) -> Self {
+    /// Wraps a model.
+    pub fn new(model: impl Into<DynModel>) -> Self {
         Self {
-            world: world.into(),
+            model: model.into(),
             decided: AtomicU64::new(0),
             cut_off: AtomicUsize::new(0),
             is_stopped: AtomicBool::new(false),
@@ -44,22 +44,22 @@ impl Reference {
     /// Sets the text that stateright's Explorer shows for an action in a state. The default is one
     /// sentence that names the action.
     #[must_use]
-    pub fn with_step_text(self, step_text: fn(&AnyWorld, &WorldState, &Action) -> String) -> Self {
+    pub fn with_step_text(self, step_text: fn(&DynModel, &ModelState, &Action) -> String) -> Self {
         Self { step_text, ..self }
     }
 
-    /// The world that was given to [`Reference::new`].
-    pub fn world(&self) -> &AnyWorld {
-        &self.world
+    /// The model that was given to [`Reference::new`].
+    pub fn model(&self) -> &DynModel {
+        &self.model
     }
 
-    fn satisfies(&self, place: usize, state: &WorldState) -> bool {
-        let property = &self.world.properties()[place];
+    fn satisfies(&self, place: usize, state: &ModelState) -> bool {
+        let property = &self.model.properties()[place];
         let ordinary = property.kind != Kind::Sometimes;
         if self.decided.load(Ordering::Relaxed) >> place & 1 == 1 {
             return ordinary;
         }
-        let satisfied = self.world.satisfies(property, state);
+        let satisfied = self.model.satisfies(property, state);
         if satisfied != ordinary {
             self.decided.fetch_or(1 << place, Ordering::Relaxed);
         }
@@ -69,7 +69,7 @@ impl Reference {
 
 /// Evaluates the property with index `N`. The index is a const parameter because stateright takes
 /// plain function pointers, which capture nothing.
-fn nth<const N: usize>(model: &Reference, state: &WorldState) -> bool {
+fn nth<const N: usize>(model: &Reference, state: &ModelState) -> bool {
     model.satisfies(N, state)
 }
 
@@ -77,41 +77,41 @@ macro_rules! conditions {
     ($($place:literal)*) => { [$(nth::<$place>),*] };
 }
 
-/// One condition for each of the properties that a valid world can have.
-const CONDITIONS: [fn(&Reference, &WorldState) -> bool; 64] = conditions!(
+/// One condition for each of the properties that a valid model can have.
+const CONDITIONS: [fn(&Reference, &ModelState) -> bool; 64] = conditions!(
     0 1 2 3 4 5 6 7 8 9 10 11 12 13 14 15 16 17 18 19 20 21 22 23 24 25 26 27 28 29 30 31
     32 33 34 35 36 37 38 39 40 41 42 43 44 45 46 47 48 49 50 51 52 53 54 55 56 57 58 59 60 61 62 63
 );
 
 impl Model for Reference {
-    type State = WorldState;
+    type State = ModelState;
     type Action = Action;
 
-    fn init_states(&self) -> Vec<WorldState> {
-        vec![self.world.initial()]
+    fn init_states(&self) -> Vec<ModelState> {
+        vec![self.model.initial()]
     }
 
-    fn actions(&self, state: &WorldState, actions: &mut Vec<Action>) {
+    fn actions(&self, state: &ModelState, actions: &mut Vec<Action>) {
         if !self.is_stopped.load(Ordering::Relaxed) {
-            self.world.each_action(state, |action| actions.push(action));
+            self.model.each_action(state, |action| actions.push(action));
         }
     }
 
-    fn next_state(&self, last: &WorldState, action: Action) -> Option<WorldState> {
-        self.world.apply(last, &action)
+    fn next_state(&self, last: &ModelState, action: Action) -> Option<ModelState> {
+        self.model.apply(last, &action)
     }
 
     fn format_action(&self, action: &Action) -> String {
-        action.sentence(&self.world.faults.cuts)
+        action.sentence(&self.model.faults.partitions)
     }
 
-    fn format_step(&self, last: &WorldState, action: Action) -> Option<String> {
-        self.world.apply(last, &action)?;
-        Some((self.step_text)(&self.world, last, &action))
+    fn format_step(&self, last: &ModelState, action: Action) -> Option<String> {
+        self.model.apply(last, &action)?;
+        Some((self.step_text)(&self.model, last, &action))
     }
 
     fn properties(&self) -> Vec<Property<Self>> {
-        self.world
+        self.model
             .properties()
             .iter()
             .zip(CONDITIONS)
@@ -131,8 +131,8 @@ impl Model for Reference {
             .collect()
     }
 
-    fn within_boundary(&self, state: &WorldState) -> bool {
-        let is_within = self.world.is_within_boundary(state);
+    fn within_boundary(&self, state: &ModelState) -> bool {
+        let is_within = self.model.is_within_boundary(state);
         if !is_within {
             self.cut_off.fetch_add(1, Ordering::Relaxed);
         }
@@ -152,20 +152,20 @@ pub struct Found {
     /// because stateright does not tell how many states were still unexplored.
     pub verdict: Verdict,
     /// True if some state violates a property. A `sometimes` property that was never reached also
-    /// makes the verdict REFUTED, but leaves this field false.
+    /// makes the verdict VIOLATION, but leaves this field false.
     pub has_violation: bool,
 }
 
 /// Searches by stateright's breadth-first search, until a property is violated, `watch` stops the
 /// search, or about `transitions_max` transitions were taken.
 pub fn search(
-    world: AnyWorld,
+    model: DynModel,
     threads: usize,
     transitions_max: Option<usize>,
     watch: &mut Watch<'_>,
 ) -> Found {
     let started = Instant::now();
-    let mut builder = Reference::new(world).checker().threads(threads.max(1));
+    let mut builder = Reference::new(model).checker().threads(threads.max(1));
     if let Some(transitions_max) = transitions_max {
         builder = builder.target_state_count(transitions_max);
     }
@@ -191,7 +191,7 @@ pub fn search(
     let model = checker.model();
     let discovered = checker.discoveries();
     let first = |is_wanted: &dyn Fn(Kind, bool) -> bool| {
-        let mut properties = model.world.properties().iter();
+        let mut properties = model.model.properties().iter();
         let found = properties.find(|it| is_wanted(it.kind, discovered.contains_key(it.name)));
         found.map(|property| property.name)
     };
@@ -210,11 +210,11 @@ pub fn search(
     }
 }
 
-/// True if stateright can take these actions in the world's `Model`, and the model's `always`
+/// True if stateright can take these actions in the model's `Model`, and the model's `always`
 /// property of this name is false in the state that they lead to.
-pub fn is_counterexample(world: AnyWorld, property: &str, actions: &[Action]) -> bool {
-    let model = Reference::new(world);
-    let path = Path::from_actions(&model, model.world.initial(), actions);
+pub fn is_counterexample(model: DynModel, property: &str, actions: &[Action]) -> bool {
+    let model = Reference::new(model);
+    let path = Path::from_actions(&model, model.model.initial(), actions);
     let property = model
         .properties()
         .into_iter()

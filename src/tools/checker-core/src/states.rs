@@ -1,10 +1,10 @@
-//! The state of a whole world, and the actions that lead from one state to the next.
+//! The state of a whole model, and the actions that lead from one state to the next.
 //!
 //! Begin with `state.rs`, then `action.rs`.
 
 pub mod action;
 pub mod ghost;
-mod network_cut;
+mod network_partition;
 pub mod state;
 pub(crate) mod symmetry_signature;
 pub(crate) mod transition_kind;

@@ -1,7 +1,7 @@
 //! The interface for tools: the checker's other crates and the simulations. It may change in any
 //! release.
 //!
-//! Begin with [`AnyWorld`], the form in which every tool takes a world. A [`Run`] takes the steps
+//! Begin with [`DynModel`], the form in which every tool takes a model. A [`Run`] takes the steps
 //! that a tool chooses, and [`guarded`] turns the panics of a protocol into errors.
 
 /// The interface between a search and the connections of its processes.
@@ -10,19 +10,19 @@ pub mod network {
     pub use crate::error::NetworkError;
 }
 
-// A world and its parts, with their types erased.
+// A model and its parts, with their types erased.
 pub use crate::faults::budget::Faults;
 pub use crate::nodes::input::NodeInput;
-pub use crate::nodes::node::{AnyNode, Effect};
-pub use crate::properties::property::any_property::{Condition, Pairs, Plan, Property, Scope};
-pub use crate::states::ghost::any_ghost::AnyGhost;
+pub use crate::nodes::node::{DynNode, Effect};
+pub use crate::properties::property::dyn_property::{Condition, Pairs, Plan, DynProperty, Scope};
+pub use crate::states::ghost::dyn_ghost::DynGhost;
 pub use crate::states::state::parts::Parts;
-pub use crate::worlds::any_world::AnyWorld;
-pub use crate::worlds::builder::bounds::Assumption;
+pub use crate::models::dyn_model::DynModel;
+pub use crate::models::builder::bounds::Assumption;
 
 // Single runs, for simulations and the playground.
 pub use crate::engine::run_statistics::Sample;
-pub use crate::runs::enlargement::Enlargement;
+pub use crate::runs::scaling::Scaling;
 pub use crate::runs::playground::Switches;
 pub use crate::runs::run::{Outputs, Run, Shrunk, shrink};
 
@@ -33,7 +33,7 @@ pub use crate::properties::explanation::collection::explanations;
 pub use crate::states::transition_kind::expression_for;
 pub use crate::steps::deviation::Conduct;
 pub use crate::steps::narration::{failure, network_changes, outputs, sentence_in};
-pub use crate::steps::quiet_suffix::log::{Cause, Log, Taken};
+pub use crate::steps::fair_suffix::log::{Cause, Log, Taken};
 
 // The guards around the user's code.
 pub use crate::nodes::panics::{Panic, guarded, quietly};

@@ -26,7 +26,7 @@ impl Protocol for Counter {
 }
 
 fn main() -> ExitCode {
-    World::of("counter", 2, Counter)
+    ClusterModel::of("counter", 2, Counter)
         .network(Network::AtMostOnce)
         .client_at(0..1, [(), ()])
         .always(of_nodes("the copy is never ahead"), |nodes| {

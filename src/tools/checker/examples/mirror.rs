@@ -29,7 +29,7 @@ impl Protocol for Mirror {
 }
 
 fn main() -> ExitCode {
-    World::of("mirror", 3, Mirror)
+    ClusterModel::of("mirror", 3, Mirror)
         .client([Call::Put(1), Call::Get])
         .crashes(0..3, 1)
         .linearizable(|register: &mut u8, call| {

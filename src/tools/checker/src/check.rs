@@ -1,7 +1,7 @@
-//! A [`Check`] pairs a world or a seeded bug with its expected result. A [`Suite`] holds the checks
+//! A [`Check`] pairs a model or a seeded bug with its expected result. A [`Suite`] holds the checks
 //! of one protocol. Running a check gives a [`Report`].
 //!
-//! A *world* is a finite model of a protocol. A count is *pinned* if the check
+//! A *model* is a finite model of a protocol. A count is *pinned* if the check
 //! [records](Check::pinned) it, so that any other count fails the check.
 
 mod assertions;
@@ -12,7 +12,7 @@ mod report;
 mod savings;
 mod search;
 mod second_opinion;
-mod simulated_worlds;
+mod simulated_models;
 mod soundness;
 mod specification;
 mod suite;
@@ -24,7 +24,7 @@ use std::fmt;
 use std::panic::Location;
 use std::sync::Arc;
 
-use quorate_checker_core::tooling::AnyWorld;
+use quorate_checker_core::tooling::DynModel;
 use serde::Serialize;
 
 pub use crate::check::assertions::Assertions;
@@ -38,7 +38,7 @@ pub use crate::check::soundness::SoundnessCheck;
 pub use crate::check::suite::{KinderNetwork, Suite};
 pub(crate) use crate::check::witness::Violation;
 use crate::engine::{Outcome, Subsumed};
-use crate::property::Promise;
+use crate::property::Property;
 pub use crate::traces::trace::Trace;
 
 /// The least number of steps that a check [samples](Options::samples) to test them thoroughly, for
@@ -54,7 +54,7 @@ pub(crate) const RUNS_MIN: u64 = 50;
 pub enum Expected {
     /// Every property holds. Any number of states is accepted.
     Unpinned,
-    /// Every property holds, in a world of this size.
+    /// Every property holds, in a model of this size.
     Holds(Size),
     /// A property is violated.
     Violates {
@@ -65,7 +65,7 @@ pub enum Expected {
     },
 }
 
-/// The counts of a complete search. A check records them, so that a world cannot shrink unnoticed.
+/// The counts of a complete search. A check records them, so that a model cannot shrink unnoticed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, schemars::JsonSchema)]
 #[serde(untagged)]
 pub enum Size {
@@ -121,12 +121,12 @@ pub enum Depth {
     Deep,
 }
 
-/// A world and its expected result. The world is built when it is needed.
+/// A model and its expected result. The model is built when it is needed.
 pub struct Check {
-    make: Box<dyn Fn() -> AnyWorld + Send + Sync>,
-    /// True if the world is always searched by subsumption.
+    make: Box<dyn Fn() -> DynModel + Send + Sync>,
+    /// True if the model is always searched by subsumption.
     subsumes: bool,
-    /// True if the playground opens with this world.
+    /// True if the playground opens with this model.
     pub(crate) is_for_playground: bool,
     /// Pinned counts that belong to another kind of check. They fail this one.
     misfit: Option<Counts>,
@@ -154,16 +154,16 @@ enum Compared {
 }
 
 impl Check {
-    /// Expects every property to hold. Until its counts are [pinned](Self::pinned), a large world
+    /// Expects every property to hold. Until its counts are [pinned](Self::pinned), a large model
     /// is searched by subsumption if it can be. Pinned counts are those of all states.
-    pub fn holds<W: Into<AnyWorld> + 'static>(
+    pub fn holds<W: Into<DynModel> + 'static>(
         make: impl Fn() -> W + Send + Sync + 'static,
     ) -> Self {
         Self::new(Expected::Unpinned, Box::new(make))
     }
 
     /// Expects every property to hold in a [search by subsumption](crate::subsumption).
-    pub fn holds_by_subsumption<W: Into<AnyWorld> + 'static>(
+    pub fn holds_by_subsumption<W: Into<DynModel> + 'static>(
         make: impl Fn() -> W + Send + Sync + 'static,
     ) -> Self {
         Self {
@@ -173,14 +173,14 @@ impl Check {
     }
 
     /// Expects `property` to be violated. If it is a safety property that no state of the search
-    /// violates, the world's quiet suffixes are tried too, each until it first fails.
+    /// violates, the model's fair suffixes are tried too, each until it first fails.
     ///
-    /// Until the length of the trace is [pinned](Self::pinned), a large world is searched by
+    /// Until the length of the trace is [pinned](Self::pinned), a large model is searched by
     /// subsumption. That search can find a bug that lies too deep for a breadth-first search, but
     /// its trace may not be a shortest one.
     #[track_caller]
-    pub fn violates<W: Into<AnyWorld> + 'static>(
-        property: impl Into<Promise>,
+    pub fn violates<W: Into<DynModel> + 'static>(
+        property: impl Into<Property>,
         make: impl Fn() -> W + Send + Sync + 'static,
     ) -> Self {
         let property = property.into().name;
@@ -190,18 +190,18 @@ impl Check {
         check
     }
 
-    /// Says that this seeded bug is the world `original` with other settings of the protocol. Its
+    /// Says that this seeded bug is the model `original` with other settings of the protocol. Its
     /// traces then mark each step in which a node of `original` would act otherwise. That needs the
     /// same number of nodes. A check that is expected to hold stays as it is.
     #[must_use]
-    pub fn compared_with(self, original: &Arc<AnyWorld>) -> Self {
+    pub fn compared_with(self, original: &Arc<DynModel>) -> Self {
         let (make, original) = (self.make, Arc::clone(original));
         let make = Box::new(move || {
-            let mut world = make();
-            if world.expects_violation {
-                world.compare_with(&original);
+            let mut model = make();
+            if model.expects_violation {
+                model.compare_with(&original);
             }
-            world
+            model
         });
         Self { make, ..self }
     }
@@ -216,7 +216,7 @@ impl Check {
         }
     }
 
-    /// Lets the playground open with this world. By default it takes the first one that is like a
+    /// Lets the playground open with this model. By default it takes the first one that is like a
     /// deployment: with three nodes or more, with clients, and on the default network.
     #[must_use]
     pub fn for_playground(self) -> Self {
@@ -227,7 +227,7 @@ impl Check {
     }
 
     /// Asks for the pinned counts to be [compared](Check::cross_check) with those of a brute-force
-    /// search. This suits only small worlds.
+    /// search. This suits only small models.
     #[must_use]
     pub fn cross_checked(self) -> Self {
         Self {
@@ -237,16 +237,16 @@ impl Check {
     }
 
     /// Creates a check. The closure is boxed, so that this function is compiled once for each type
-    /// of world instead of once for each check.
+    /// of model instead of once for each check.
     #[inline(never)] // The models have over a thousand callers, which would each get a copy.
-    fn new<W: Into<AnyWorld> + 'static>(
+    fn new<W: Into<DynModel> + 'static>(
         expected: Expected,
         make: Box<dyn Fn() -> W + Send + Sync>,
     ) -> Self {
         let make = move || {
-            let mut world: AnyWorld = make().into();
-            world.expects_violation = matches!(expected, Expected::Violates { .. });
-            world
+            let mut model: DynModel = make().into();
+            model.expects_violation = matches!(expected, Expected::Violates { .. });
+            model
         };
         Self {
             make: Box::new(make),
@@ -261,49 +261,49 @@ impl Check {
         }
     }
 
-    /// Builds the world with all its properties.
-    fn whole_world(&self) -> AnyWorld {
-        let mut world = (self.make)();
-        world.narrations = self.narrations;
-        world
+    /// Builds the model with all its properties.
+    fn whole_model(&self) -> DynModel {
+        let mut model = (self.make)();
+        model.narrations = self.narrations;
+        model
     }
 
-    /// Builds the world. The world of a seeded bug keeps only the property that the bug must
+    /// Builds the model. The model of a seeded bug keeps only the property that the bug must
     /// violate.
-    pub fn world(&self) -> AnyWorld {
-        let world = self.whole_world();
+    pub fn model(&self) -> DynModel {
+        let model = self.whole_model();
         match self.expected {
-            Expected::Unpinned | Expected::Holds { .. } => world,
-            Expected::Violates { property, .. } => world.only_to_violate(property),
+            Expected::Unpinned | Expected::Holds { .. } => model,
+            Expected::Violates { property, .. } => model.only_to_violate(property),
         }
     }
 
-    /// Builds the world with this property alone, whatever the check expects. Returns `None` if the
-    /// world has no such property. For example, this shows at which step a seeded bug first leaves
+    /// Builds the model with this property alone, whatever the check expects. Returns `None` if the
+    /// model has no such property. For example, this shows at which step a seeded bug first leaves
     /// the [specification](crate::refinement).
-    pub fn world_with_only(&self, property: &str) -> Option<AnyWorld> {
-        let world = self.whole_world();
-        let has_it = world.properties().iter().any(|it| it.name == property);
-        has_it.then(|| world.only(&[property]))
+    pub fn model_with_only(&self, property: &str) -> Option<DynModel> {
+        let model = self.whole_model();
+        let has_it = model.properties().iter().any(|it| it.name == property);
+        has_it.then(|| model.only(&[property]))
     }
 
     /// The name, unique within a protocol.
     pub fn name(&self) -> String {
-        self.world().name().to_owned()
+        self.model().name().to_owned()
     }
 
     /// A description in a sentence.
     pub fn summary(&self) -> String {
-        self.world().summary().to_owned()
+        self.model().summary().to_owned()
     }
 
-    /// True if the check's pinned size makes its world a [scenario](AnyWorld::is_scenario).
+    /// True if the check's pinned size makes its model a [scenario](DynModel::is_scenario).
     pub fn is_scenario(&self) -> bool {
-        matches!(self.expected, Expected::Holds(size) if self.world().is_scenario(size.states()))
+        matches!(self.expected, Expected::Holds(size) if self.model().is_scenario(size.states()))
     }
 
-    /// True if it is worth searching this world for a counterexample. False for a deep (very large)
-    /// world that is known to hold, since that search may take hours and should find nothing.
+    /// True if it is worth searching this model for a counterexample. False for a deep (very large)
+    /// model that is known to hold, since that search may take hours and should find nothing.
     pub(crate) fn may_have_counterexample(&self) -> bool {
         self.depth == Depth::Default || !matches!(self.expected, Expected::Holds { .. })
     }

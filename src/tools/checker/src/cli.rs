@@ -1,5 +1,5 @@
 //! The checker's command line. A program's `main` only has to call [`main`] with its *registry*:
-//! the list of its protocols, each with its worlds (finite models) and its seeded bugs.
+//! the list of its protocols, each with its models (finite models) and its seeded bugs.
 //!
 //! This file passes each command to the module of the same name. `arguments.rs` defines the
 //! commands, and `selection.rs` finds the protocols and the checks that they name.
@@ -25,7 +25,7 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 
 use clap::{ArgMatches, Args as _, FromArgMatches as _, Parser as _};
-use quorate_checker_core::tooling::{AnyWorld, guarded};
+use quorate_checker_core::tooling::{DynModel, guarded};
 use quorate_simulation::Simulated;
 use signal_hook::consts::SIGPIPE;
 use signal_hook::flag;
@@ -44,7 +44,7 @@ use crate::traces::origin::{quoted, set_program};
 /// Runs the command line on these protocols.
 ///
 /// The exit code is 0 if every result is as expected, and 1 if some result is not. It is 2 if the
-/// arguments are bad, or if a mistake in a world or a protocol leaves a check without a verdict.
+/// arguments are bad, or if a mistake in a model or a protocol leaves a check without a verdict.
 pub fn main(registry: &[Suite]) -> ExitCode {
     execute(registry, &parser(registry).get_matches(), Extras::default())
 }
@@ -62,18 +62,18 @@ pub fn parser(registry: &[Suite]) -> clap::Command {
     parser_without_replay(registry).subcommand(replay.after_help(example).display_order(2))
 }
 
-/// A function that writes the atlas, a static site with the traces of these protocols, into a
+/// A function that writes the gallery, a static site with the traces of these protocols, into a
 /// folder.
-pub type Atlas = fn(&[Suite], &Path) -> Result<(), ExportError>;
+pub type Gallery = fn(&[Suite], &Path) -> Result<(), ExportError>;
 
 /// The parts that a program can add to the commands. The default has none.
 #[derive(Clone, Copy, Default)]
 pub struct Extras<'a> {
-    /// The function of the command `atlas`. Without one, the command runs the program
-    /// `quorate-atlas`, so that the caller need not compile the atlas.
-    pub atlas: Option<Atlas>,
-    /// The protocols that `simulate` runs with clusters and clients of their own, and not in an
-    /// enlarged world.
+    /// The function of the command `gallery`. Without one, the command runs the program
+    /// `quorate-gallery`, so that the caller need not compile the gallery.
+    pub gallery: Option<Gallery>,
+    /// The protocols that `simulate` runs with clusters and clients of their own, and not in a
+    /// simulation model.
     pub subjects: &'a [&'a dyn Simulated],
     /// A folder with the counterexample of each seeded bug, as `PROTOCOL/BUG.txt`. The playground
     /// shows these, and searches only for one that is missing or no longer fits. `list` says how to
@@ -108,31 +108,31 @@ pub fn execute(registry: &[Suite], matches: &ArgMatches, extras: Extras<'_>) -> 
         })
 }
 
-fn atlas_by_program(registry: &[Suite], out: &Path) -> Result<(), ExportError> {
+fn gallery_by_program(registry: &[Suite], out: &Path) -> Result<(), ExportError> {
     export(registry, None, out)?;
-    render(std::process::Command::new("quorate-atlas").arg(out))
+    render(std::process::Command::new("quorate-gallery").arg(out))
 }
 
-/// Gives a world a command line, so that a program's `main` can be `world.main()`.
-pub trait Main: Into<AnyWorld> {
-    /// Runs the command line on this world.
+/// Gives a model a command line, so that a program's `main` can be `model.main()`.
+pub trait Main: Into<DynModel> {
+    /// Runs the command line on this model.
     fn main(self) -> ExitCode {
         self.main_with([])
     }
 
-    /// Runs the command line on this world and on further worlds and seeded bugs.
+    /// Runs the command line on this model and on further models and seeded bugs.
     fn main_with(self, others: impl IntoIterator<Item = Check>) -> ExitCode {
         main(&[Suite::new(self.into(), others)])
     }
 }
 
-impl<W: Into<AnyWorld>> Main for W {}
+impl<W: Into<DynModel>> Main for W {}
 
 fn run(registry: &[Suite], command: Command, extras: Extras<'_>) -> Result<ExitCode, String> {
     registry.iter().try_for_each(require_distinct_names)?;
-    let selected = |target: Target| select(registry, &target.protocol, target.world);
+    let selected = |target: Target| select(registry, &target.protocol, target.model);
     match command {
-        Command::Atlas { out } => extras.atlas.unwrap_or(atlas_by_program)(registry, &out)
+        Command::Gallery { out } => extras.gallery.unwrap_or(gallery_by_program)(registry, &out)
             .map(|()| ExitCode::SUCCESS)
             .map_err(|error| error.to_string()),
         Command::Schema => {
@@ -148,27 +148,27 @@ fn run(registry: &[Suite], command: Command, extras: Extras<'_>) -> Result<ExitC
         } if is_trace(protocol.as_ref()) => trace::of_file(registry, protocol.as_ref(), format),
         Command::Trace {
             protocol,
-            world,
+            model,
             fault_free: true,
             format,
             ..
         } => Ok(trace::fault_free(
-            select(registry, &protocol, world)?,
+            select(registry, &protocol, model)?,
             format,
         )),
         Command::Trace {
             protocol,
-            world,
+            model,
             property,
             format,
             ..
-        } => trace::trace(select(registry, &protocol, world)?, property, format),
+        } => trace::trace(select(registry, &protocol, model)?, property, format),
         Command::Explore { target, address } if is_trace(target.protocol.as_ref()) => {
             explore::of_file(registry, target.protocol.as_ref(), extras.traces, address)
         }
         Command::Explore { target, address } => {
-            // The name of the only protocol is also the default, and so asks for no special world.
-            let is_named = target.world.is_some() || find(registry, &target.protocol).is_err();
+            // The name of the only protocol is also the default, and so asks for no special model.
+            let is_named = target.model.is_some() || find(registry, &target.protocol).is_err();
             let is_only = registry.len() == 1;
             explore::explore(selected(target)?, is_named, is_only, extras.traces, address)
         }

@@ -1,14 +1,14 @@
 //! Checks distributed protocols in every interleaving, crash, partition and Byzantine behaviour of
-//! a finite world.
+//! a finite model.
 //!
-//! A [`World`](world::World) consists of nodes that run a [`quorate_machine::Machine`], clients
+//! A [`ClusterModel`](model::ClusterModel) consists of nodes that run a [`quorate_machine::Machine`], clients
 //! with scripts, a budget of faults, and properties. [`engine::search()`] visits every reachable
 //! state, or only the states with the largest sets of messages in flight ([`subsumption`]), and
 //! gives one of three verdicts:
 //!
-//! - EXHAUSTED: every property holds in the whole world.
-//! - BOUNDED: no violation was found, but the search was cut short.
-//! - REFUTED: a property is violated, and a [`trace`] shows how.
+//! - PASS: every property holds in the whole model.
+//! - INCONCLUSIVE: no violation was found, but the search was cut short.
+//! - VIOLATION: a property is violated, and a [`trace`] shows how.
 //!
 //! This counter is linearizable until its node may crash, because it keeps its count in volatile
 //! state:
@@ -37,8 +37,8 @@
 //!     fn on_message(&self, _: &mut Node<Self>, _: NodeId, (): ()) {}
 //! }
 //!
-//! let world = |crashes| {
-//!     World::of("counter", 1, Counter)
+//! let model = |crashes| {
+//!     ClusterModel::of("counter", 1, Counter)
 //!         .client([Increment, Increment])
 //!         .crashes(0..1, crashes)
 //!         .linearizable(|count: &mut u8, _| {
@@ -46,12 +46,12 @@
 //!             *count
 //!         })
 //! };
-//! world(0).assert_holds();
-//! world(1).assert_violates(LINEARIZABLE);
+//! model(0).assert_holds();
+//! model(1).assert_violates(LINEARIZABLE);
 //! ```
 //!
-//! For a protocol of your own, begin at [`World::of`](world::World::of). The module [`tooling`] is
-//! for other tools, such as the simulations and the atlas.
+//! For a protocol of your own, begin at [`ClusterModel::of`](model::ClusterModel::of). The module [`tooling`] is
+//! for other tools, such as the simulations and the gallery.
 //!
 //! # From the command to the verdict
 //!
@@ -60,22 +60,22 @@
 //!
 //! 1. **`cli`** has a file for each command, with its output and its exit status. Their flags are
 //!    in `cli/arguments.rs`. `cli/check.rs` runs each chosen [`Check`](check::Check).
-//! 2. **`core/worlds`** builds that check's world, by the methods in `builder`, and validates it.
-//!    The world says what may go wrong (**`core/faults`**) and what must hold
-//!    (**`core/properties`**, and `core/worlds/linearizability.rs`).
+//! 2. **`core/models`** builds that check's model, by the methods in `builder`, and validates it.
+//!    The model says what may go wrong (**`core/faults`**) and what must hold
+//!    (**`core/properties`**, and `core/models/linearizability.rs`).
 //! 3. `check/search.rs` starts **`core/engine`**. Its `workers.rs` shares each level of the search
 //!    among threads, and stops at a limit. Its `search.rs` expands one worker's states, and
 //!    `storage/level.rs` spills those that wait to disk. The states that the engine may skip, and
 //!    the tests that this is sound, are in **`core/reductions`**.
 //! 4. For each state (**`core/states`**), `core/steps/transitions.rs` defines the possible actions
-//!    and their results. **`core/steps`** also has the quiet suffix, which is the fair schedule
+//!    and their results. **`core/steps`** also has the fair suffix, which is the fair schedule
 //!    that tests progress, and the inspector, which tests determinism. The engine's `successors`
 //!    and `properties` implement the same rules again for speed, so a change must be made in both.
 //! 5. Most actions concern one node. `core/nodes/node.rs` calls the user's handler, and keeps the
 //!    node's disk across a crash. The rest of **`core/nodes`** puts a seeded bug, a bound or a
 //!    clock around the handler. **`core/values`** holds and hashes the results.
 //! 6. **`check`** judges the outcome: `verdict.rs` compares it with the expected one, and
-//!    `vacuity.rs` refuses a world in which nothing happened. The result is a
+//!    `vacuity.rs` refuses a model in which nothing happened. The result is a
 //!    [`Report`](check::Report), which `cli/verdict.rs` prints.
 //! 7. **`traces`** describes the path to a violation as data, and follows a saved one.
 //!    `core/steps/narration.rs` words each step. The crate `quorate-drawing` lays the path out:
@@ -85,7 +85,7 @@
 //!
 //! Three other searches can replace step 3. `core/reference.rs` hands the same steps to
 //! stateright. **`core/oracles`** searches by brute force, to test the engine. For `simulate`,
-//! `check/random_runs.rs` takes runs (**`core/runs`**) of a larger copy of the world. Their steps
+//! `check/random_runs.rs` takes runs (**`core/runs`**) of a larger copy of the model. Their steps
 //! and faults are drawn by `enlarged/walk.rs` in the crate `quorate-simulation`.
 
 // Each of these modules imports only from those above it. The test `tidy` checks that.
@@ -105,11 +105,11 @@ pub use cli::main;
 #[doc(inline)]
 pub use quorate_checker_core::{
     Network, action, bounds, brute_force, calls, causality, clocks, contract, engine, error,
-    explanation, fusion, ghost, histories, obsolete_messages, picture, prefix, property,
-    quiet_suffix, reference, refinement, scope, state, subsumption, symmetry, value, variant,
-    world,
+    explanation, fusion, ghost, histories, obsolete_messages, state_view, prefix, property,
+    fair_suffix, reference, refinement, scope, state, subsumption, symmetry, value, variant,
+    model,
 };
-/// The forms in which a [counterexample] is shown: its story and its steps, as text and as HTML.
+/// The forms in which a [counterexample] is shown: its counterexample and its steps, as text and as HTML.
 pub use quorate_drawing as drawing;
 #[doc(no_inline)]
 pub use quorate_simulation as simulation;

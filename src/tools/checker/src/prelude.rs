@@ -14,14 +14,14 @@ pub use quorate_machine::{
 pub use serde;
 
 pub use crate::Network;
-pub use crate::action::Cut;
-pub use crate::calls::{LINEARIZABLE, MachineOf, RETURNS, TOLERATES, WorldOf};
+pub use crate::action::Partition;
+pub use crate::calls::{LINEARIZABLE, MachineOf, RETURNS, TOLERATES, ModelOf};
 pub use crate::check::{Assertions, Check};
 pub use crate::cli::Main;
 pub use crate::ghost::{Ghost, NoGhost};
-pub use crate::picture::{Picture, Tile};
-pub use crate::property::Promise;
+pub use crate::state_view::{StateView, Tile};
+pub use crate::property::Property;
 pub use crate::refinement::REFINES;
 pub use crate::scope::{observed, of_clients, of_nodes};
 pub use crate::state::Envelope;
-pub use crate::world::{Byzantine, Domains, TransitionKind, World, kind};
+pub use crate::model::{Byzantine, Domains, TransitionKind, ClusterModel, kind};

@@ -1,7 +1,7 @@
-//! The interface for tools that build on the checker, such as the simulations and the atlas. It
+//! The interface for tools that build on the checker, such as the simulations and the gallery. It
 //! may change in any release.
 //!
-//! Begin with [`AnyWorld`], the form in which every tool takes a world.
+//! Begin with [`DynModel`], the form in which every tool takes a model.
 
 pub use quorate_checker_core::tooling::*;
 

@@ -1,4 +1,4 @@
-//! A path through a world, in the forms that people read and that tools replay.
+//! A path through a model, in the forms that people read and that tools replay.
 //!
 //! Begin with `counterexample.rs`, which describes a path once for all of them.
 

@@ -91,7 +91,7 @@ impl Window {
         let states = self.first_states.values();
         Counterexample {
             protocol: finding.specification.to_owned(),
-            world: "log".to_owned(),
+            model: "log".to_owned(),
             summary: "the last steps, each with the number of its line".to_owned(),
             headline: finding.headline(),
             // Any network is possible, so the drawing must not guess which messages are duplicates.
@@ -204,7 +204,7 @@ pub(crate) fn document(mut run: Counterexample, finding: &Finding<'_>) -> String
     format!(
         "<!doctype html>\n<html lang=en><meta charset=utf-8><title>conform</title>\n\
          <style>{style}\nbody {{ margin: 0 1rem; background: var(--page) }}\n\
-         .story {{ height: 100vh }}</style>\n{page}<script>{script}\n\
+         .counterexample {{ height: 100vh }}</style>\n{page}<script>{script}\n\
          stepper(document.querySelector(\".run\"), () => {{}}).reveal();</script>\n"
     )
 }

@@ -105,7 +105,7 @@ fn run(arguments: &Arguments) -> Result<u8, String> {
     if built_in.is_none() && status == report::PASSED {
         let name = specification.name();
         print(&format!(
-            "Only the prover tells whether {name}.spec keeps its promises.\n"
+            "Only the prover tells whether {name}.spec keeps its properties.\n"
         ));
     }
     Ok(status)

@@ -55,9 +55,9 @@ pub(crate) struct Finding<'a> {
 impl Finding<'_> {
     pub(crate) fn headline(&self) -> String {
         let verdict = if self.is_refused {
-            "REFUSED"
+            "VIOLATION"
         } else {
-            "NO VERDICT"
+            "INCONCLUSIVE"
         };
         let node = self.reader.node_name(self.step.node);
         let note = self
@@ -156,24 +156,24 @@ pub(crate) fn summary(name: &str, tally: &Tally, judge: &Judge<'_>) -> (String, 
     } = *tally;
     let (runs, steps) = (counted(tally.runs, "run"), counted(tally.steps, "step"));
     let (mut sentences, status) = if refused > 0 {
-        let words = format!("REFUSED: {refused} of {runs}. {name}.spec allows the {steps} before.");
+        let words = format!("VIOLATION: {refused} of {runs}. {name}.spec allows the {steps} before.");
         (vec![words], REFUSED)
     } else if given_up > 0 {
         (
-            vec![format!("NO VERDICT: {name}.spec allows {steps}.")],
+            vec![format!("INCONCLUSIVE: {name}.spec allows {steps}.")],
             NO_VERDICT,
         )
     } else if tally.steps == 0 {
-        return (paragraph("NO VERDICT: the log has no steps."), NO_VERDICT);
+        return (paragraph("INCONCLUSIVE: the log has no steps."), NO_VERDICT);
     } else if !judge.has_decided() {
         let words = format!(
-            "NO VERDICT: {name}.spec allows the {steps} of {runs}, but nothing is decided in them. \
+            "INCONCLUSIVE: {name}.spec allows the {steps} of {runs}, but nothing is decided in them. \
              Let the runs go on for longer, and let the nodes say what they decide."
         );
         (vec![words], NO_VERDICT)
     } else {
         let words = format!(
-            "PASSED: {name}.spec allows the {steps} of {runs}. Other runs may still break it."
+            "PASS: {name}.spec allows the {steps} of {runs}. Other runs may still break it."
         );
         (vec![words], PASSED)
     };
@@ -193,8 +193,8 @@ pub(crate) fn summary(name: &str, tally: &Tally, judge: &Judge<'_>) -> (String, 
         &judge.untaken_actions(),
     ));
     sentences.extend(listed(
-        "Promises that the log does not test",
-        &judge.untested_promises(),
+        "Properties that the log does not test",
+        &judge.untested_properties(),
     ));
     sentences.extend(listed("Facts that no step has said", &judge.unsaid_facts()));
     (sentences.iter().map(|it| paragraph(it)).collect(), status)

@@ -165,7 +165,7 @@ impl<'a> Session<'a> {
             .as_ref()
             .map(|it| it.draw(&finding, self.judge.system()));
         if let Some(drawn) = drawn.as_ref().filter(|_| self.arguments.steps.is_some()) {
-            print(&(text::story(drawn) + "\n"));
+            print(&(text::counterexample(drawn) + "\n"));
         }
         print(&finding.full());
         if let Some((drawn, path)) = drawn.zip(self.arguments.html.as_ref()) {

@@ -3,18 +3,18 @@
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::picture::Picture;
+use crate::state_view::StateView;
 
-/// A run of a world, with the effect of each step. Usually it violates a property. The run starts
-/// in the state `nodes`, and takes the steps of `prefix`, `steps` and `quiet_suffix`, in that
+/// A run of a model, with the effect of each step. Usually it violates a property. The run starts
+/// in the state `nodes`, and takes the steps of `prefix`, `steps` and `fair_suffix`, in that
 /// order.
 #[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
 pub struct Counterexample {
     /// The name of the protocol.
     pub protocol: String,
-    /// The name of the world or of the seeded bug.
-    pub world: String,
-    /// A description of the world in one sentence.
+    /// The name of the model or of the seeded bug.
+    pub model: String,
+    /// A description of the model in one sentence.
     pub summary: String,
     /// The property that is violated or reached. Null for a run that decides none.
     pub property: Option<Property>,
@@ -25,11 +25,11 @@ pub struct Counterexample {
     pub shortest: bool,
     /// The shell command that finds the run again. Null if no search does.
     pub command: Option<String>,
-    /// The world's assumption in words, if it has one. Runs that break it were not searched.
+    /// The model's assumption in words, if it has one. Runs that break it were not searched.
     pub assumption: Option<String>,
     /// The network in words. Null for the default one, which loses, repeats and reorders messages.
     pub network: Option<String>,
-    /// The name of the specification whose actions the steps name, if the world refines one.
+    /// The name of the specification whose actions the steps name, if the model refines one.
     pub specification: Option<String>,
     /// The names that a foreign program has for the nodes n0, n1 and so on. Usually empty.
     pub names: Vec<String>,
@@ -43,7 +43,7 @@ pub struct Counterexample {
     /// the run stops instead.
     pub cycle: Option<usize>,
     /// The run that follows `steps` once faults end, if it misses its goal or violates safety.
-    pub quiet_suffix: Option<QuietSuffix>,
+    pub fair_suffix: Option<FairSuffix>,
     /// Sentences about the last state: the property's own explanation, or the goal that is missed.
     pub findings: Vec<String>,
     /// The values for which the property is false: those that conflict, or the calls that wait.
@@ -52,9 +52,9 @@ pub struct Counterexample {
     pub narration: Option<Narration>,
     /// Sentences that explain how the protocol prints its values. May be empty.
     pub notation: String,
-    /// The history variable in the last state. Empty if the world has none.
+    /// The history variable in the last state. Empty if the model has none.
     pub history: String,
-    /// True if the world's only node simulates a whole cluster with a common clock.
+    /// True if the model's only node simulates a whole cluster with a common clock.
     pub is_cluster: bool,
     /// For such a cluster, the same run as the steps of its members. Diagrams show that run. Its
     /// step `5.2` is the second thing that happens in step 5 of the cluster.
@@ -139,9 +139,9 @@ pub struct Remark {
 /// The name, the meaning and the kind of a property.
 #[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
 pub struct Property {
-    /// The name, which is unique within the world.
+    /// The name, which is unique within the model.
     pub name: String,
-    /// The promise in one sentence. Empty if the world does not say it.
+    /// The property in one sentence. Empty if the model does not say it.
     pub meaning: String,
     /// The kind, which says in which states or runs the property must hold.
     pub kind: PropertyKind,
@@ -150,11 +150,11 @@ pub struct Property {
 impl Property {
     /// The meaning with a label, so that nobody takes it for a fact about a run that violates it.
     /// Empty if the property has no meaning.
-    pub fn promise(&self) -> String {
+    pub fn property(&self) -> String {
         if self.meaning.is_empty() {
             String::new()
         } else {
-            format!("The promise: {}", self.meaning)
+            format!("The property: {}", self.meaning)
         }
     }
 }
@@ -173,17 +173,17 @@ pub enum PropertyKind {
     Eventually,
 }
 
-/// A fair schedule, after the last fault or under a lasting cut, that fails.
+/// A fair schedule, after the last fault or under a permanent partition, that fails.
 #[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
-pub struct QuietSuffix {
+pub struct FairSuffix {
     /// Sentences that say which faults remain, and what becomes of the messages in flight.
     pub conditions: String,
     /// True if the messages that were sent before the schedule arrive, false if they are lost.
     pub delivers: bool,
     /// The nodes that stay down.
     pub down: Vec<u64>,
-    /// The cut that lasts throughout the schedule, as a sentence without its full stop.
-    pub cut: Option<String>,
+    /// The partition that lasts throughout the schedule, as a sentence without its full stop.
+    pub partition: Option<String>,
     /// The steps, up to the last one. Those that repeat earlier ones are folded away.
     pub steps: Vec<Step>,
     /// The reason why the schedule is given up.
@@ -195,16 +195,16 @@ pub struct QuietSuffix {
 /// One action. It changes at most one node.
 #[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
 pub struct Step {
-    /// The number of the step, counted from 1. In the prefix it follows a `p`, and in a quiet
+    /// The number of the step, counted from 1. In the prefix it follows a `p`, and in a fair
     /// suffix an `r`.
     pub id: String,
-    /// The steps of a quiet suffix that are left out right before this one.
+    /// The steps of a fair suffix that are left out right before this one.
     pub fold: Option<Fold>,
     /// The kind of the action.
     pub kind: StepKind,
     /// The action as a sentence.
     pub text: String,
-    /// The node at which the action happens. Null for a cut, its healing, a reset and a tick.
+    /// The node at which the action happens. Null for a partition, its healing, a reset and a tick.
     pub node: Option<u64>,
     /// The sender of a message that is delivered or forged, or the peer that a notice is about.
     pub from: Option<u64>,
@@ -294,7 +294,7 @@ impl Step {
     }
 }
 
-/// Consecutive steps of a quiet suffix that are not listed.
+/// Consecutive steps of a fair suffix that are not listed.
 #[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
 pub struct Fold {
     /// The number of steps.
@@ -328,7 +328,7 @@ pub enum StepKind {
     Timer,
     Crash,
     Restart,
-    Cut,
+    Partition,
     Heal,
     Reset,
     /// The common clock of a timed cluster advances.
@@ -338,7 +338,7 @@ pub enum StepKind {
 impl StepKind {
     /// True for the doing of an adversary or of bad luck.
     pub(crate) fn is_fault(self) -> bool {
-        matches!(self, Self::Forge | Self::Crash | Self::Cut | Self::Reset)
+        matches!(self, Self::Forge | Self::Crash | Self::Partition | Self::Reset)
     }
 }
 
@@ -351,7 +351,7 @@ pub struct Outcome {
     pub sent: Vec<Sent>,
     /// The events that the node emitted.
     pub events: Vec<String>,
-    /// In a quiet suffix, where time counts: the timers that the node started, with their delays.
+    /// In a fair suffix, where time counts: the timers that the node started, with their delays.
     pub timers: Vec<String>,
     /// A panic, or a violated local invariant.
     pub failure: Option<String>,
@@ -379,8 +379,8 @@ pub struct Node {
     pub volatile: Option<String>,
     /// The timers that are set.
     pub timers: Option<String>,
-    /// The protocol's own picture of this state, if it draws one.
-    pub picture: Option<Picture>,
+    /// The protocol's own state view of this state, if it draws one.
+    pub state_view: Option<StateView>,
 }
 
 /// Whether a node runs.
@@ -417,9 +417,9 @@ impl Sent {
 }
 
 impl Counterexample {
-    /// The steps of the prefix, of the search and of the quiet suffix.
+    /// The steps of the prefix, of the search and of the fair suffix.
     pub fn all_steps(&self) -> impl Iterator<Item = &Step> {
-        let suffix = self.quiet_suffix.iter().flat_map(|it| &it.steps);
+        let suffix = self.fair_suffix.iter().flat_map(|it| &it.steps);
         self.prefix.iter().chain(&self.steps).chain(suffix)
     }
 
@@ -467,7 +467,7 @@ impl Counterexample {
     /// The kind of a node, such as "client" or "Byzantine replica". Empty if it is like the others.
     pub(crate) fn kind_of(&self, node: usize) -> String {
         let node = &self.nodes[node];
-        let kind = node.picture.as_ref().map_or("", Picture::kind);
+        let kind = node.state_view.as_ref().map_or("", StateView::kind);
         match node.status {
             Status::Byzantine => format!("Byzantine {kind}").trim_end().to_owned(),
             Status::Up | Status::Down => kind.to_owned(),
@@ -527,7 +527,7 @@ impl Counterexample {
         } else if searched == Some(0) && !self.prefix.is_empty() && !self.steps.is_empty() {
             headings.push(("After the prefix.", "From here on, any step is possible."));
         }
-        if let Some(suffix) = &self.quiet_suffix
+        if let Some(suffix) = &self.fair_suffix
             && searched == Some(self.steps.len())
         {
             headings.push(("A fair schedule.", &suffix.conditions));

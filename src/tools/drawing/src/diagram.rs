@@ -1,6 +1,6 @@
 //! A run as a sequence diagram: a lane for each node, and a line for each step.
 //!
-//! The terminal, the Explorer, the atlas and the book all draw this one [`Diagram`]. It keeps three
+//! The terminal, the Explorer, the gallery and the book all draw this one [`Diagram`]. It keeps three
 //! rules, so that a reader can trust it:
 //!
 //! - A line shows the change that its own steps make, and no other.
@@ -64,7 +64,7 @@ pub enum Line {
         /// Their joint change.
         changes: Vec<Cell>,
     },
-    /// Repeated steps of a quiet suffix, which the run itself only counts.
+    /// Repeated steps of a fair suffix, which the run itself only counts.
     Omitted {
         /// The place of the step that follows them.
         before: usize,
@@ -80,16 +80,16 @@ pub enum Line {
         /// The conditions of that part.
         text: String,
     },
-    /// The whole pictures of the first or the last state.
+    /// The whole state views of the first or the last state.
     State {
         /// A few words, with their full stop.
         title: &'static str,
-        /// The pictures. Nodes that look alike share one.
+        /// The state views. Nodes that look alike share one.
         cells: Vec<Cell>,
     },
 }
 
-/// A picture of some nodes, or a change of it.
+/// A state view of some nodes, or a change of it.
 #[derive(Debug)]
 pub struct Cell {
     /// The numbers of the nodes.
@@ -134,8 +134,8 @@ pub struct Row {
 pub struct Charge {
     /// A sentence, in which backticks mark code.
     pub text: String,
-    /// The picture that a correct node would have, in so far as it differs from the actual one.
-    pub picture: Vec<Piece>,
+    /// The state view that a correct node would have, in so far as it differs from the actual one.
+    pub state_view: Vec<Piece>,
     /// The further differences of a correct node, each as a noun phrase.
     pub items: Vec<String>,
 }
@@ -464,10 +464,10 @@ fn changes(before: &Frame<'_>, after: &Frame<'_>) -> Vec<Cell> {
     cells(nodes.map(|(old, new)| change::between(old, new)))
 }
 
-/// The fields that have one value in all these states, of those that run and have no picture.
+/// The fields that have one value in all these states, of those that run and have no state view.
 fn common_fields<'a>(states: impl Iterator<Item = &'a Node>) -> HashSet<Fields> {
     states
-        .filter(|node| node.status == Status::Up && node.picture.is_none())
+        .filter(|node| node.status == Status::Up && node.state_view.is_none())
         .map(|node| HashSet::from_iter(fields::whole(node)))
         .reduce(|all: HashSet<Fields>, next| &all & &next)
         .unwrap_or_default()
@@ -507,10 +507,10 @@ fn arrows(run: &Counterexample, steps: &[&Step]) -> Vec<Arrow> {
     // And the messages of the last step have had no time to arrive.
     // A run that decides no property leaves out the messages that would change nothing.
     // The members of a timed cluster say for themselves which messages are lost.
-    let may_be_lost = match &run.quiet_suffix {
+    let may_be_lost = match &run.fair_suffix {
         _ if run.is_timed => steps.len(),
         _ if run.property.is_none() => 0,
-        Some(suffix) if suffix.delivers && suffix.cut.is_none() => 0,
+        Some(suffix) if suffix.delivers && suffix.partition.is_none() => 0,
         Some(_) => run.prefix.len() + run.steps.len(),
         None => steps.len().saturating_sub(1),
     };

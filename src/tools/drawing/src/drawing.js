@@ -6,8 +6,8 @@ function stepper(run, onMove) {
   "use strict";
   const one = (selector, within = run) => within.querySelector(selector);
   const all = (selector, within = run) => [...within.querySelectorAll(selector)];
-  const steps = all(".step"), nodes = all(".panel .node"), frames = all(".pictures > div");
-  const firstStates = all(".node .state"), firstPictures = all(".pictures .picture");
+  const steps = all(".step"), nodes = all(".panel .node"), frames = all(".state_views > div");
+  const firstStates = all(".node .state"), firstStateViews = all(".state_views .state_view");
   run.classList.add("js");
   // The page has only the fields that a step changes, which keeps it small. This adds the others.
   const latest = new Map();
@@ -51,11 +51,11 @@ function stepper(run, onMove) {
 
   function select(place) {
     at = Math.max(-1, Math.min(place, steps.length - 1));
-    const step = steps[at], states = [...firstStates], pictures = [...firstPictures];
+    const step = steps[at], states = [...firstStates], state_views = [...firstStateViews];
     let history = "";
     for (const earlier of steps.slice(0, at + 1)) {
       for (const state of all(".state", earlier)) states[state.dataset.node] = state;
-      for (const picture of all(".picture", earlier)) pictures[picture.dataset.node] = picture;
+      for (const state_view of all(".state_view", earlier)) state_views[state_view.dataset.node] = state_view;
       history = one(".history", earlier)?.textContent ?? history;
     }
     for (const other of steps) other.ariaCurrent = other === step ? "step" : null;
@@ -65,7 +65,7 @@ function stepper(run, onMove) {
         one("h3 em", box).textContent = state.dataset.status ?? "";
       }
       one(".state", nodes[node]).replaceWith(state.cloneNode(true));
-      one(".picture", frames[node]).replaceWith(pictures[node].cloneNode(true));
+      one(".state_view", frames[node]).replaceWith(state_views[node].cloneNode(true));
     });
     one("#effects .details").replaceChildren(...(step ? all(".details > *", step) : []).map(line => line.cloneNode(true)));
     one("#place").textContent = step ? `After step ${id(step)}` : "At the start";

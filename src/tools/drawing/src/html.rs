@@ -1,4 +1,4 @@
-//! A counterexample as HTML: the violated promise on the left, and the sequence diagram beside it.
+//! A counterexample as HTML: the violated property on the left, and the sequence diagram beside it.
 
 mod fields;
 mod panel;
@@ -7,21 +7,21 @@ mod sequence;
 use crate::counterexample::{Counterexample, Narration};
 use crate::diagram::Diagram;
 use crate::escape;
-pub use panel::pictures;
+pub use panel::state_views;
 
 /// The style sheet of a [`page`].
 pub const STYLE: &str = include_str!("drawing.css");
 /// The script that steps through a [`page`]. It defines the function `stepper`.
 pub const SCRIPT: &str = include_str!("drawing.js");
 
-/// Draws a run as one element of the class `story`. Its second part, of the class `run`, is the
+/// Draws a run as one element of the class `counterexample`. Its second part, of the class `run`, is the
 /// sequence diagram.
 pub fn page(run: &Counterexample) -> String {
     let run = run.drawn();
     let diagram = Diagram::of(run);
     let narration = run.narration.as_ref();
     let summary = if run.summary.is_empty() {
-        &run.world
+        &run.model
     } else {
         &run.summary
     };
@@ -43,7 +43,7 @@ pub fn page(run: &Counterexample) -> String {
         )
     });
     format!(
-        "<section class=story><div><hgroup>{title}</hgroup>{}{}</div>\n{}</section>\n",
+        "<section class=counterexample><div><hgroup>{title}</hgroup>{}{}</div>\n{}</section>\n",
         verdict(run, &diagram),
         told.unwrap_or_default(),
         sequence::draw(run, &diagram)
@@ -66,7 +66,7 @@ fn verdict(run: &Counterexample, diagram: &Diagram) -> String {
         "<div class=\"verdict violation\"><h2><small>Violated</small> {}</h2><p>{}</p>\
          <ul>{}</ul></div><p class=headline>{}.</p>",
         escape(&capitalized(&property.name)),
-        escape(&property.promise()),
+        escape(&property.property()),
         evidence.collect::<String>(),
         escape(&run.headline)
     )

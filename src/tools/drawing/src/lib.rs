@@ -1,16 +1,16 @@
 //! A [`Counterexample`] as data, as [`text`] for the terminal and for files, as [`html`] for
-//! stateright's Explorer and the atlas, and as [`svg`] for the book.
+//! stateright's Explorer and the gallery, and as [`svg`] for the book.
 //!
 //! The checker describes each step once, and this crate only lays the description out. Each form
 //! draws the same sequence [`diagram`]. States and messages arrive as the strings that `Debug`
 //! prints, so a protocol has nothing to implement. Each step is then drawn with the fields that it
-//! changes, by their paths. A protocol may add a [`Picture`] of a node's state instead.
+//! changes, by their paths. A protocol may add a [`StateView`] of a node's state instead.
 
 mod contrast;
 mod counterexample;
 pub mod diagram;
 pub mod html;
-mod picture;
+mod state_view;
 pub mod svg;
 pub mod text;
 mod value;
@@ -19,9 +19,9 @@ mod words;
 pub use contrast::without_the_bug;
 pub use counterexample::{
     BrokenRule, Counterexample, Fold, Narration, Node, Outcome, Property, PropertyKind,
-    QuietSuffix, Refusal, Remark, Sent, Status, Step, StepKind, Updated, Witness, WitnessKind,
+    FairSuffix, Refusal, Remark, Sent, Status, Step, StepKind, Updated, Witness, WitnessKind,
 };
-pub use picture::{Picture, Tile};
+pub use state_view::{StateView, Tile};
 pub use value::{Change, Edit, Element, Field, changes, differing_fields, fields};
 pub use words::name;
 

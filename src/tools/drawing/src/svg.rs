@@ -6,7 +6,7 @@
 use crate::counterexample::{Counterexample, Status, StepKind};
 use crate::diagram::{Arrow, Cell, Diagram, Line, Piece, Row};
 use crate::escape;
-use crate::picture::Tile;
+use crate::state_view::Tile;
 use crate::text::wrap;
 
 const STYLE: &str = include_str!("svg.css");
@@ -51,7 +51,7 @@ pub fn file(run: &Counterexample) -> String {
     let arrows: String = diagram.arrows.iter().map(|it| canvas.arrow(it)).collect();
     if let Some(property) = run.property.as_ref().filter(|_| run.is_violation()) {
         let top = canvas.top;
-        let verdict = format!("Violated: {}. {}", property.name, property.promise());
+        let verdict = format!("Violated: {}. {}", property.name, property.property());
         let characters = (canvas.width - 2 * GAP) * 10 / TEN_CHARACTERS;
         canvas.top += GAP;
         canvas.text("verdict", GAP, characters, &verdict);
@@ -67,7 +67,7 @@ pub fn file(run: &Counterexample) -> String {
         marks,
         ..
     } = canvas;
-    // A page shrinks the picture to fit. On a wide one, it is a quarter larger than its units.
+    // A page shrinks the state view to fit. On a wide one, it is a quarter larger than its units.
     format!(
         "<svg xmlns=\"http://www.w3.org/2000/svg\" width=\"{}\" height=\"{}\" \
          viewBox=\"0 0 {width} {height}\">\n\
@@ -226,7 +226,7 @@ impl Canvas<'_> {
         }
         for charge in &row.mistake {
             self.words("charge", &format!("▲ {}", charge.text));
-            self.pieces(None, &charge.picture);
+            self.pieces(None, &charge.state_view);
             for item in &charge.items {
                 self.words("instead", &format!("- {item}"));
             }

@@ -1,4 +1,4 @@
-//! A counterexample as text: its [`story`] for the terminal, and a [`page`] with all effects of
+//! A counterexample as text: its [`counterexample`] for the terminal, and a [`page`] with all effects of
 //! its steps for files.
 //!
 //! ```text
@@ -13,12 +13,12 @@
 //! A file can be [read](steps) again. Only its head and the sentences of its numbered steps
 //! matter for that.
 
-mod story;
+mod counterexample;
 
 use crate::contrast::without_the_bug;
 use crate::counterexample::{Counterexample, Node, Nodes, Status, Step};
 use crate::value::{changes, summary};
-pub use story::story;
+pub use counterexample::counterexample;
 
 /// Lines are wrapped at this column.
 const WIDTH: usize = 120;
@@ -92,7 +92,7 @@ impl Page {
 /// Lays all steps of a counterexample out, each with all its effects.
 pub fn page(run: &Counterexample) -> String {
     let mut page = Page::default();
-    let title = format!("{}/{}: {}", run.protocol, run.world, run.summary);
+    let title = format!("{}/{}: {}", run.protocol, run.model, run.summary);
     for line in [&title, &run.headline] {
         page.0 += &wrap("# ", "#   ", line, WIDTH);
     }
@@ -113,7 +113,7 @@ pub fn page(run: &Counterexample) -> String {
         }
         add_step(&mut page, run, step, &mut nodes);
     }
-    if let Some(suffix) = &run.quiet_suffix {
+    if let Some(suffix) = &run.fair_suffix {
         page.paragraph(&suffix.conditions);
         for step in &suffix.steps {
             add_step(&mut page, run, step, &mut nodes);
@@ -253,14 +253,14 @@ fn add_node(page: &mut Page, name: &str, node: &Node) {
         Status::Down => " is down",
         Status::Byzantine => " is Byzantine",
     };
-    let picture = node
-        .picture
+    let state_view = node
+        .state_view
         .as_ref()
         .filter(|_| node.durable.is_some())
         .map(|it| format!(": {it}"));
     page.line(
         "  ",
-        &format!("{name}{status}{}", picture.unwrap_or_default()),
+        &format!("{name}{status}{}", state_view.unwrap_or_default()),
     );
     for (part, text) in node.parts() {
         let fields = text.map(summary).unwrap_or_default();
@@ -296,7 +296,7 @@ pub fn steps(page: &str) -> Vec<Vec<String>> {
 }
 
 /// The comment at the top of a [`page`], with single spaces between its words. It begins with
-/// `PROTOCOL/WORLD: `, and holds the headline.
+/// `PROTOCOL/MODEL: `, and holds the headline.
 pub fn head(page: &str) -> String {
     // Some editors put a byte order mark first.
     let lines = page.trim_start_matches('\u{feff}').trim_start().lines();

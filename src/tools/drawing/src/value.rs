@@ -26,7 +26,7 @@ pub(crate) struct Tree<'a> {
 /// stand outside all string literals and brackets. The outermost brackets count as outside.
 ///
 /// Every text is scanned once for each level of its brackets, and this crate is not optimised. With
-/// the adapters of iterators in place of this loop, the scan took most of the time of the atlas.
+/// the adapters of iterators in place of this loop, the scan took most of the time of the gallery.
 pub(crate) fn outermost(text: &str, wanted: &[u8]) -> Vec<usize> {
     let bytes = text.as_bytes();
     let mut offsets = Vec::new();

@@ -37,7 +37,7 @@ const NUMBER_END: usize = 3;
 /// The number of digits that remain of a digest.
 const DIGEST_SHOWN: usize = 5;
 /// The most characters of a value that matters: that of a field, or that in a step which is a
-/// mistake, has a value that conflicts, or belongs to a protocol without pictures.
+/// mistake, has a value that conflicts, or belongs to a protocol without state views.
 pub(crate) const KEY_VALUE_MAX: usize = 180;
 /// The deepest level of a value that [`plain`] shows.
 const DEPTH_MAX: usize = 6;

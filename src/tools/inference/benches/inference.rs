@@ -16,8 +16,8 @@ use std::time::Instant;
 use quorate_prover::{SearchOptions, Specification, Verdict};
 
 const SEEDS: [u64; 3] = [1, 2, 3];
-const SHIPPED: [&str; 4] = ["two-phase-commit", "register", "pbft", "paxos-commit"];
-const REQUIRED: [&str; 3] = ["two-phase-commit", "register", "pbft"];
+const SHIPPED: [&str; 4] = ["two-phase-commit", "quorum-register", "pbft", "paxos-commit"];
+const REQUIRED: [&str; 3] = ["two-phase-commit", "quorum-register", "pbft"];
 const PROVED_MIN: usize = 31;
 
 /// Some specifications that quorate ships, and those of this package's tests. None has a proof.

@@ -1,7 +1,7 @@
 //! The formulas that the search takes for invariants, and which of them rests on which.
 //!
 //! The *support* of a candidate is a set of others that keep it true in every step. A candidate is
-//! *needed* if a promise rests on it, through supports. Only those have to be inductive, so a
+//! *needed* if a property rests on it, through supports. Only those have to be inductive, so a
 //! candidate that is true but useless costs little.
 
 use std::ops::{Index, IndexMut, Range};
@@ -9,7 +9,7 @@ use std::ops::{Index, IndexMut, Range};
 use crate::cube::Cube;
 use crate::features::{Feature, Hazard};
 
-/// The number of a candidate. The first ones are the promises and the invariants of the author, in
+/// The number of a candidate. The first ones are the properties and the invariants of the author, in
 /// the order of the text. They are *given*, and the others are *found*.
 pub(crate) type CandidateId = usize;
 

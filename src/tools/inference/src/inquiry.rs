@@ -2,7 +2,7 @@
 //!
 //! The solver knows only small instances, so the prover has the first word and the last:
 //!
-//! 1. It names the promises and invariants that the author's proof fails to keep. The others are
+//! 1. It names the properties and invariants that the author's proof fails to keep. The others are
 //!    *settled*. So if a long proof lacks one line, the search looks at only a few invariants.
 //! 2. The search finds candidates that keep those true. With the author's proof they are the
 //!    *draft*, and the prover sees it whenever it has grown and each member has a support.

@@ -19,7 +19,7 @@ use crate::cube::Cube;
 use crate::search::Search;
 use writer::{Writer, Written};
 
-/// One promise or invariant of a draft.
+/// One property or invariant of a draft.
 struct Entry {
     name: String,
     /// The formula, or `None` if the author has written it.
@@ -97,7 +97,7 @@ impl<'a> Draft<'a> {
         &self.entries[&id].name
     }
 
-    /// The promise or invariant of the author, if this candidate is one.
+    /// The property or invariant of the author, if this candidate is one.
     fn given(&self, id: CandidateId) -> Option<&'a Invariant> {
         self.system.invariants.get(id)
     }

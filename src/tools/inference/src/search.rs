@@ -1,4 +1,4 @@
-//! Grows a set of candidates until the promises are inductive in some small instances.
+//! Grows a set of candidates until the properties are inductive in some small instances.
 //!
 //! A step that breaks a needed candidate begins in some state. If a short cube tells that state
 //! from all samples, its negation is a new candidate. If none does, then no set of short invariants

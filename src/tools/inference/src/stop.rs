@@ -7,7 +7,7 @@ use crate::candidates::CandidateId;
 
 /// The reason why a search ends without a proof.
 pub(crate) enum Stop {
-    /// Runs break a promise, or an invariant of the author.
+    /// Runs break a property, or an invariant of the author.
     Refuted(Vec<Failure>),
     /// No short invariant rules out some step that breaks a given one, or only ever more false
     /// ones.

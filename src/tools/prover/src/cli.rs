@@ -16,7 +16,7 @@ use crate::specification::{ReadError, Specification, separator, stem};
 /// proof lacks.
 #[derive(clap::Args, Debug)]
 #[command(after_help = "\
-The exit status is 0 if everything is PROVED; 1 for UNSAFE, FALSE INVARIANT, NOT PROVED or VACUOUS;
+The exit status is 0 if everything is PROVED; 1 for VIOLATION, FALSE INVARIANT, NOT PROVED or VACUOUS;
 2 for a mistake in the arguments or in a file; and 3 if the prover GAVE UP.")]
 pub struct Prove {
     /// Files NAME.spec, each with an optional NAME.proof beside it; or the names of specifications
@@ -27,7 +27,7 @@ pub struct Prove {
     /// guard as `unneeded`.
     #[arg(long)]
     guards: bool,
-    /// After the proof, print its runs: one for each action, and one for a premise of each promise.
+    /// After the proof, print its runs: one for each action, and one for a premise of each property.
     #[arg(long)]
     runs: bool,
     /// Print the proof obligations in SMT-LIB instead. Another solver, such as `z3 -in`, must
@@ -337,11 +337,11 @@ fn describe(guard: &GuardReport) -> String {
         (Some(failure), None) => format!("needed: without it, {}", failure.headline()),
         (None, Some(reason)) => format!("unneeded, and kept because {reason}"),
         (Some(failure), Some(_)) => format!(
-            "FAILED: it is listed as `unneeded`, but without it, {}; remove the listing",
+            "ERROR: it is listed as `unneeded`, but without it, {}; remove the listing",
             failure.headline()
         ),
         (None, None) => format!(
-            "FAILED: the proof does not need it; remove it, or add to the proof\n      before {} \
+            "ERROR: the proof does not need it; remove it, or add to the proof\n      before {} \
              {{ unneeded \"{}\" because \"...\" }}",
             guard.action, guard.guard
         ),

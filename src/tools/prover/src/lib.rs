@@ -7,7 +7,7 @@
 //!   any number of nodes, terms and entries, and by runs that it does something. The specification
 //!   is then *proved*.
 //! - A `Refinement` shows that a step of a machine is a sequence of the specification's actions.
-//!   The code is then *checked*, in the worlds and simulations whose steps were compared with the
+//!   The code is then *checked*, in the models and simulations whose steps were compared with the
 //!   specification.
 //!
 //! Each node votes once, so two nodes cannot both have the votes of a majority:

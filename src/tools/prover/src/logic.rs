@@ -276,9 +276,9 @@ pub struct NamedFormula {
 pub struct Invariant {
     /// The claim that is to hold in every reachable state.
     pub formula: NamedFormula,
-    /// True for a promise, and false for an invariant that only serves the proof.
+    /// True for a property, and false for an invariant that only serves the proof.
     pub is_safety: bool,
-    /// True if the author says that the promise holds even without the guards of the actions.
+    /// True if the author says that the property holds even without the guards of the actions.
     pub is_by_construction: bool,
     /// True if other proofs may use the invariant only by naming it. This keeps an invariant that
     /// asks for many new elements out of the proofs that do not need it.

@@ -98,7 +98,7 @@ impl<'a> Prover<'a> {
     }
 
     /// As [`Prover::prove`], but reports only the first obligation that fails, and looks for no
-    /// run that breaks a promise.
+    /// run that breaks a property.
     pub(crate) fn prove_up_to_failure(mut self) -> Report {
         self.needs = Some(Needs::default());
         self.prove_or(|first| Refutation {
@@ -149,7 +149,7 @@ impl<'a> Prover<'a> {
                 report.remarks.extend(needs.remarks(source, system));
             }
             let marked = system.invariants.iter().filter(|it| it.is_by_construction);
-            let names = marked.map(|promise| promise.formula.name.clone());
+            let names = marked.map(|property| property.formula.name.clone());
             report.remarks.extend(names.map(Remark::ByConstruction));
             report.remarks.sort();
             report.remarks.dedup();

@@ -10,7 +10,7 @@
 //! `language/rules.rs`. Nobody has to name the actions of a step: `search.rs` finds them.
 //!
 //! The induction also needs all steps to give the same meaning to a state, a message or an
-//! immutable symbol. In a check of a world, `ledger.rs` compares them.
+//! immutable symbol. In a check of a model, `ledger.rs` compares them.
 //!
 //! [`conformance`] puts the same search in front of the logged steps of a foreign program.
 
@@ -58,7 +58,7 @@ const EXPLAINED_MAX: usize = 1 << 20;
 ///
 /// An abstraction is trusted for what the facts of the safety properties mean to a client, for
 /// which instances a step or a message concerns, and for what [`Abstraction::TRUSTED`] lists. Any
-/// other mistake in it can only make the check of a world fail. For that, the check compares its
+/// other mistake in it can only make the check of a model fail. For that, the check compares its
 /// steps with each other: a state must keep its meaning, the receiver of a message may read only
 /// facts that the sender has justified, and all nodes must agree on the immutable symbols. A
 /// simulation checks each step alone.
@@ -69,7 +69,7 @@ pub trait Abstraction: Hash + Send + 'static {
 
     /// The specification's actions for nodes that lie. An immutable relation must tell which nodes
     /// those are. Their steps are not checked, so no step has to take these actions. If there are
-    /// none, every step in a world with a Byzantine node fails.
+    /// none, every step in a model with a Byzantine node fails.
     const LIES: &'static [&'static str] = &[];
 
     /// The parts of the abstraction on which steps need not agree.
@@ -140,10 +140,10 @@ impl<A: Abstraction> Immutables for A {
     }
 }
 
-/// The oracle for `World::refines` and for the simulation: a specification with an abstraction.
+/// The oracle for `ClusterModel::refines` and for the simulation: a specification with an abstraction.
 pub struct Refinement<A: Abstraction> {
     instances: Arc<dyn Fn(&Step<'_, A::Machine>) -> Vec<A> + Send + Sync>,
-    is_among_other_worlds: bool,
+    is_among_other_models: bool,
     erased: Erased,
 }
 
@@ -160,20 +160,20 @@ impl<A: Abstraction> Refinement<A> {
     ) -> Self {
         Self {
             instances: Arc::new(move |step| instances(step).into_iter().collect()),
-            is_among_other_worlds: false,
+            is_among_other_models: false,
             erased: Erased::new::<A>(specification, None),
         }
     }
 
-    /// Lets each world leave out any actions, without [`World::never_reaches`]. Its verdict still
-    /// names them. This suits a protocol with very many small worlds, which then needs a test that
+    /// Lets each model leave out any actions, without [`ClusterModel::never_reaches`]. Its verdict still
+    /// names them. This suits a protocol with very many small models, which then needs a test that
     /// searches them and ends with [`Specification::untaken_actions`].
     ///
-    /// [`World::never_reaches`]: quorate_checker_core::world::World::never_reaches
+    /// [`ClusterModel::never_reaches`]: quorate_checker_core::model::Model::never_reaches
     #[must_use]
-    pub fn among_other_worlds(self) -> Self {
+    pub fn among_other_models(self) -> Self {
         Self {
-            is_among_other_worlds: true,
+            is_among_other_models: true,
             ..self
         }
     }
@@ -338,7 +338,7 @@ impl<A: Abstraction> Oracle<A::Machine> for Refinement<A> {
         let ledger = self.erased.open_ledger()?;
         Ok(Some(Arc::new(Self {
             instances: Arc::clone(&self.instances),
-            is_among_other_worlds: self.is_among_other_worlds,
+            is_among_other_models: self.is_among_other_models,
             erased: Erased::new::<A>(self.erased.specification, Some(ledger)),
         })))
     }
@@ -349,9 +349,9 @@ impl<A: Abstraction> Oracle<A::Machine> for Refinement<A> {
         };
         Ok(vec![Conclusion {
             specification: self.specification().to_owned(),
-            promises: ledger.applicable_promises(),
+            properties: ledger.applicable_properties(),
             unreached: ledger.conclude(&self.erased.specification.source)?,
-            is_among_other_worlds: self.is_among_other_worlds,
+            is_among_other_models: self.is_among_other_models,
             trusted: A::TRUSTED.iter().map(|it| it.describe()).collect(),
         }])
     }
@@ -419,7 +419,7 @@ impl Specification {
     ///
     /// A variable of another sort than `node` takes the values in `samples`, and 0 if the sort is
     /// ordered. Every checked step runs the same test with the values that it uses, and a check of
-    /// a world ends with it, on the values of all steps.
+    /// a model ends with it, on the values of all steps.
     ///
     /// # Errors
     ///
@@ -460,7 +460,7 @@ struct Erased {
     trusted: &'static [Trusted],
     /// The hashes of the abstract steps that have been explained. Many real steps share one.
     explained: Mutex<HashSet<u64, FixedState>>,
-    /// The evidence of all steps so far, if this oracle serves one check of one world.
+    /// The evidence of all steps so far, if this oracle serves one check of one model.
     ledger: Option<Ledger>,
 }
 
@@ -480,7 +480,7 @@ impl Erased {
         let source = &self.specification.source;
         let name = &source.name;
         let unreadable = |words: String| {
-            CheckError::InvalidWorld(format!("{name}.spec or its proof has a mistake:{words}"))
+            CheckError::InvalidModel(format!("{name}.spec or its proof has a mistake:{words}"))
         };
         let (system, program) = compiled(self.specification).map_err(unreadable)?;
         let report = self
@@ -499,7 +499,7 @@ impl Erased {
     /// Fails if a constant of the abstraction names something that the specification lacks.
     fn check_names(&self, system: &System) -> Result<(), CheckError> {
         let unknown = |constant: &str, name: &str, kinds: &str| {
-            Err(CheckError::InvalidWorld(format!(
+            Err(CheckError::InvalidModel(format!(
                 "`Abstraction::{constant}` lists `{name}`, but {}.spec has no such {kinds}",
                 self.specification.name()
             )))

@@ -1,6 +1,6 @@
 //! Remarks on what a proof did not need, and on what never happened in its runs.
 //!
-//! A slip in a promise or in a declaration can leave a specification that is safe, but for a dull
+//! A slip in a property or in a declaration can leave a specification that is safe, but for a dull
 //! reason. No tool can know that, since a correct text may have a spare guard too. But its author
 //! can, if the verdict says that agreement holds without any majority.
 
@@ -24,7 +24,7 @@ const LINES_MAX: usize = 9;
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 #[non_exhaustive]
 pub enum Remark {
-    /// No run changes this symbol of the specification, although no promise forbids that.
+    /// No run changes this symbol of the specification, although no property forbids that.
     Unchanged(String),
     /// In every run, a relation or a fact holds only with one value for one of its arguments.
     FixedArgument {
@@ -37,14 +37,14 @@ pub enum Remark {
     },
     /// No action, promise or axiom reads this immutable symbol.
     Unread(String),
-    /// All promises hold without an axiom, or without the guards that wait for a quorum.
+    /// All properties hold without an axiom, or without the guards that wait for a quorum.
     Unneeded(Assumption),
-    /// All promises hold without this guard, and the proof does not list it as `unneeded`.
+    /// All properties hold without this guard, and the proof does not list it as `unneeded`.
     UnneededGuard(Quote),
-    /// A part of a promise says something only where this formula holds, and it holds in no run.
+    /// A part of a property says something only where this formula holds, and it holds in no run.
     UnmetPremise {
-        /// The name of the promise.
-        promise: String,
+        /// The name of the property.
+        property: String,
         /// The formula, for some values of its variables.
         formula: String,
     },
@@ -54,12 +54,12 @@ pub enum Remark {
     IdleSide(Quote),
     /// Some promises hold without an axiom or a quorum that others need.
     UnneededFor {
-        /// The names of those promises.
-        promises: Vec<String>,
+        /// The names of those properties.
+        properties: Vec<String>,
         /// The axiom or the quorum.
         assumption: Assumption,
     },
-    /// This promise is marked `by construction`, so it may hold even without the guards.
+    /// This property is marked `by construction`, so it may hold even without the guards.
     ByConstruction(String),
 }
 
@@ -134,11 +134,11 @@ impl Remark {
             Self::UnneededGuard(quote) | Self::IdleStatement(quote) | Self::IdleSide(quote) => {
                 quote.to_string()
             }
-            Self::UnmetPremise { promise, formula } => format!("`{formula}` (in {promise})"),
+            Self::UnmetPremise { property, formula } => format!("`{formula}` (in {property})"),
             Self::UnneededFor {
-                promises,
+                properties,
                 assumption,
-            } => format!("{assumption} (for {})", promises.join(", ")),
+            } => format!("{assumption} (for {})", properties.join(", ")),
             Self::ByConstruction(name) => name.clone(),
         }
     }

@@ -8,7 +8,7 @@ use crate::remarks::{self, Remark};
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Verdict {
     /// Every safety property holds in every reachable state, for sorts of any size that the axioms
-    /// allow. And runs show that each action happens, and that each promise needs the guards.
+    /// allow. And runs show that each action happens, and that each property needs the guards.
     Proved,
     /// A run breaks a safety property.
     Unsafe,
@@ -17,8 +17,8 @@ pub enum Verdict {
     /// Some step breaks an invariant, but no run was found that does. The step may begin in a state
     /// that is not reachable, so the specification may be safe all the same.
     NotProved,
-    /// The promises hold, but perhaps only because the axioms allow too little, an action never
-    /// happens, or a promise holds even without the guards.
+    /// The properties hold, but perhaps only because the axioms allow too little, an action never
+    /// happens, or a property holds even without the guards.
     Vacuous,
     /// The prover found neither a proof nor a counterexample within its limits.
     GaveUp,
@@ -28,7 +28,7 @@ impl fmt::Display for Verdict {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
             Self::Proved => "PROVED",
-            Self::Unsafe => "UNSAFE",
+            Self::Unsafe => "VIOLATION",
             Self::FalseInvariant => "FALSE INVARIANT",
             Self::NotProved => "NOT PROVED",
             Self::Vacuous => "VACUOUS",
@@ -51,7 +51,7 @@ pub struct Report {
     pub runs: usize,
     /// The sorts whose size the axioms limit to six members or fewer, each with that limit.
     pub limited_sorts: Vec<(String, usize)>,
-    /// The reasons why the verdict is not PROVED. If a run breaks a promise or an invariant, the
+    /// The reasons why the verdict is not PROVED. If a run breaks a property or an invariant, the
     /// obligations that fail are left out.
     pub failures: Vec<Failure>,
     /// Remarks on what never happened in the runs, and on what the proof did not need. There are
@@ -62,7 +62,7 @@ pub struct Report {
 /// One reason why a specification is not proved.
 #[derive(Clone, Debug)]
 pub struct Failure {
-    /// The name of an action, `init` for the initial state, `axioms`, `promises` or `runs`.
+    /// The name of an action, `init` for the initial state, `axioms`, `properties` or `runs`.
     pub step: String,
     /// The name of the invariant or the lemma, or a word for what was to be shown.
     pub formula: String,
@@ -128,11 +128,11 @@ impl Failure {
         }
     }
 
-    /// The failure that a run breaks a promise, or else another invariant.
-    pub(crate) fn of_run(run: Run, breaks_promise: bool) -> Self {
+    /// The failure that a run breaks a property, or else another invariant.
+    pub(crate) fn of_run(run: Run, breaks_property: bool) -> Self {
         let step = run.steps.last().map_or("init", |(name, _)| name).to_owned();
         let formula = run.about.clone();
-        let cause = if breaks_promise {
+        let cause = if breaks_property {
             Cause::Unsafe
         } else {
             Cause::FalseInvariant
@@ -189,11 +189,11 @@ impl fmt::Display for Failure {
         match &self.cause {
             Cause::Unsafe(run) => write!(
                 f,
-                "{run}\n\nNo invariant can help. Correct an action, an axiom or the promise."
+                "{run}\n\nNo invariant can help. Correct an action, an axiom or the property."
             ),
             Cause::FalseInvariant(run) => write!(
                 f,
-                "{run}\n\nNo run was found that breaks a promise. If this run is as it should be, \
+                "{run}\n\nNo run was found that breaks a property. If this run is as it should be, \
                  weaken the\ninvariant. If not, correct the action that goes wrong."
             ),
             Cause::Counterexample(counterexample) => counterexample.fmt(f),
@@ -282,7 +282,7 @@ impl fmt::Display for Counterexample {
 /// step with its effects, and what holds at the end.
 #[derive(Clone, Debug)]
 pub struct Run {
-    /// The name of the action, the promise or the invariant that the run was sought for.
+    /// The name of the action, the property or the invariant that the run was sought for.
     pub about: String,
     /// The name of each sort, with the number of its members.
     pub sizes: Vec<(String, usize)>,

@@ -1,10 +1,10 @@
 //! Runs of a specification in small clusters. They tell what an induction cannot.
 //!
 //! - An induction also succeeds if nothing can ever happen. So a proof needs runs as *evidence*:
-//!   one that takes each action, and in `unguarded.rs` one that breaks each promise once the
+//!   one that takes each action, and in `unguarded.rs` one that breaks each property once the
 //!   guards are gone. What else the runs never reach becomes a [`Remark`].
 //! - An induction fails in the same way for a wrong protocol and for a weak invariant. A run that
-//!   breaks a promise or an invariant tells them apart.
+//!   breaks a property or an invariant tells them apart.
 //!
 //! `instance.rs` and `transitions.rs` turn a specification with small sorts into a circuit, and
 //! `axioms.rs` chooses the quorums and the immutable symbols. `search.rs` then looks for the
@@ -60,7 +60,7 @@ const FOR_EVIDENCE: [Shape; 4] = [
 /// runs get deep quickly.
 const FOR_DETAILS: [Shape; 2] = [shape(3, 2, 3, true), shape(2, 2, 4, true)];
 
-/// The instances in which a broken promise is sought. A run of the first is the easiest to believe.
+/// The instances in which a broken property is sought. A run of the first is the easiest to believe.
 const FOR_BUGS: [Shape; 6] = [
     shape(3, 2, 3, true),
     shape(2, 2, 3, false),
@@ -100,7 +100,7 @@ impl GaveUp {
             }
             Self::SomeTooLarge => {
                 "A `run` may need a larger cluster than could be tried, because that has too many \
-                 moves\nor atoms. Split the actions and the promises that have the most variables."
+                 moves\nor atoms. Split the actions and the properties that have the most variables."
                     .into()
             }
             Self::TooHard { run } => format!(
@@ -144,42 +144,42 @@ pub(crate) fn has_cluster(system: &System) -> bool {
     axioms::least(system, axioms::Cluster::Any).is_some()
 }
 
-/// The result of a search for runs that break a promise or another invariant.
+/// The result of a search for runs that break a property or another invariant.
 #[derive(Clone, Debug, Default)]
 pub struct Refutation {
-    /// A failure for each promise that a run breaks or, if there is none, for each such invariant.
+    /// A failure for each property that a run breaks or, if there is none, for each such invariant.
     pub broken: Vec<Failure>,
-    /// The limit that the search has met, unless it has broken a promise all the same.
+    /// The limit that the search has met, unless it has broken a property all the same.
     pub gave_up: Option<Failure>,
 }
 
-/// Looks for runs that break a promise or, failing that, another invariant.
+/// Looks for runs that break a property or, failing that, another invariant.
 pub(crate) fn refute(source: &Source, system: &System) -> Refutation {
     let mut search = Search::new(system, Purpose::Refutation);
     // The other goals draw the runs to where something happens. So does a false invariant, which is
-    // often the first half of a broken promise.
+    // often the first half of a broken property.
     search.add_goals(Goal::required(system, &[]));
-    search.add_goals(broken_promises(system));
+    search.add_goals(broken_properties(system));
     search.add_goals(Goal::premises(system, &[]));
     let others = (0..system.invariants.len()).filter(|it| !system.invariants[*it].is_safety);
     search.add_goals(others.map(Goal::Broken));
-    let is_unsafe = |it: &Search<'_>| broken_promises(system).any(|goal| it.has_reached(&goal));
+    let is_unsafe = |it: &Search<'_>| broken_properties(system).any(|goal| it.has_reached(&goal));
     search.explore(&shapes(system, &FOR_BUGS), &is_unsafe);
     let limit = search.gave_up().filter(|_| !is_unsafe(&search));
     Refutation {
         broken: broken(source, system, &mut search),
-        gave_up: limit.map(|it| it.failure(system, "whether a run breaks a promise")),
+        gave_up: limit.map(|it| it.failure(system, "whether a run breaks a property")),
     }
 }
 
-fn broken_promises(system: &System) -> impl Iterator<Item = Goal> {
-    let promises = (0..system.invariants.len()).filter(|it| system.invariants[*it].is_safety);
-    promises.map(Goal::Broken)
+fn broken_properties(system: &System) -> impl Iterator<Item = Goal> {
+    let properties = (0..system.invariants.len()).filter(|it| system.invariants[*it].is_safety);
+    properties.map(Goal::Broken)
 }
 
-/// A failure for each promise that the search has broken or, if there is none, for each invariant.
+/// A failure for each property that the search has broken or, if there is none, for each invariant.
 fn broken(source: &Source, system: &System, search: &mut Search<'_>) -> Vec<Failure> {
-    let is_unsafe = broken_promises(system).any(|goal| search.has_reached(&goal));
+    let is_unsafe = broken_properties(system).any(|goal| search.has_reached(&goal));
     let mut runs = Vec::new();
     for (index, invariant) in system.invariants.iter().enumerate() {
         if invariant.is_safety == is_unsafe {
@@ -201,8 +201,8 @@ fn run_to(source: &Source, search: &mut Search<'_>, goal: &Goal) -> Option<Run> 
 fn unread_immutables(system: &System) -> Vec<Remark> {
     let mut read = BTreeSet::new();
     let mut note = |it: Mention<'_>| _ = read.insert(it.symbol);
-    let promises = system.invariants.iter().filter(|it| it.is_safety);
-    for formula in promises.map(|it| &it.formula).chain(&system.axioms) {
+    let properties = system.invariants.iter().filter(|it| it.is_safety);
+    for formula in properties.map(|it| &it.formula).chain(&system.axioms) {
         formula.body.mentions(&mut note);
     }
     for guard in system.actions.iter().flat_map(|it| &it.guards) {
@@ -244,8 +244,8 @@ impl<'a> Evidence<'a> {
         };
         let mut search = Search::new(system, Purpose::Evidence);
         search.add_goals(needed.iter().cloned());
-        // The induction has succeeded, so a broken promise here would show a bug of the prover.
-        search.add_goals(broken_promises(system));
+        // The induction has succeeded, so a broken property here would show a bug of the prover.
+        search.add_goals(broken_properties(system));
         search.explore(&shapes(system, &FOR_EVIDENCE), &is_complete);
         if !is_complete(&search) {
             // A second try follows each guard of the missing actions. That leads the runs towards
@@ -268,7 +268,7 @@ impl<'a> Evidence<'a> {
         }
     }
 
-    /// Goes on for a while, to meet the premises of the promises and to use all parts of the
+    /// Goes on for a while, to meet the premises of the properties and to use all parts of the
     /// actions. What is still missing then becomes the [`Evidence::remarks`].
     pub(crate) fn seek_details(&mut self) {
         self.wanted = Goal::premises(self.system, self.alarms);
@@ -288,14 +288,14 @@ impl<'a> Evidence<'a> {
         self.search.explore(&shapes, &has_all);
     }
 
-    /// The goals whose runs are shown: those of the actions, and the last premise of each promise
+    /// The goals whose runs are shown: those of the actions, and the last premise of each property
     /// that was reached. Of `A & B -> C`, the very last is `A & B`.
     fn shown(&self) -> Vec<Goal> {
         let is_reached = |goal: &&Goal| self.search.has_reached(goal);
         let mut premises = BTreeMap::new();
         for goal in self.wanted.iter().filter(is_reached) {
             if let Goal::Premise(premise) = goal {
-                premises.insert(premise.promise, goal);
+                premises.insert(premise.property, goal);
             }
         }
         let actions = self.needed.iter().filter(is_reached);
@@ -339,7 +339,7 @@ impl<'a> Evidence<'a> {
             }
         }
         let mut remarks = Vec::new();
-        // A ghost of the proof cannot change what a promise means.
+        // A ghost of the proof cannot change what a property means.
         let symbols = &self.system.vocabulary.symbols[..self.system.symbols_of_specification];
         for (id, symbol) in symbols.iter().enumerate() {
             let is_alarm = self.alarms.iter().any(|alarm| alarm.symbol == id);
@@ -375,7 +375,7 @@ impl<'a> Evidence<'a> {
                 && !self.search.has_reached(goal)
             {
                 remarks.push(Remark::UnmetPremise {
-                    promise: self.system.invariants[premise.promise].formula.name.clone(),
+                    property: self.system.invariants[premise.property].formula.name.clone(),
                     formula: self.system.text(&premise.formula),
                 });
             }
@@ -465,7 +465,7 @@ impl<'a> Evidence<'a> {
         };
         format!(
             "In no run did this guard ({}) hold{company}:\n    {}\nAn action that never happens \
-             keeps every promise.",
+             keeps every property.",
             self.source.place(span),
             self.source.quote(span)
         )

@@ -10,7 +10,7 @@ use annotate_snippets::{AnnotationKind, Group, Level, Renderer, Snippet};
 pub enum File {
     /// `NAME.spec`, which says what the protocol does and promises. A reader has to trust it.
     Specification,
-    /// `NAME.proof`, which says why the promises hold. The prover checks all of it.
+    /// `NAME.proof`, which says why the properties hold. The prover checks all of it.
     Proof,
 }
 

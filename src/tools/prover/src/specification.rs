@@ -145,9 +145,9 @@ impl Specification {
     /// # Errors
     ///
     /// If the text has a mistake.
-    pub fn promises(&self) -> Result<Vec<&str>, SpecificationError> {
-        let promises = self.system()?.invariants.iter().filter(|it| it.is_safety);
-        Ok(promises.map(|it| &*it.formula.name).collect())
+    pub fn properties(&self) -> Result<Vec<&str>, SpecificationError> {
+        let properties = self.system()?.invariants.iter().filter(|it| it.is_safety);
+        Ok(properties.map(|it| &*it.formula.name).collect())
     }
 
     /// The names of the actions, in the order of the text.
@@ -161,7 +161,7 @@ impl Specification {
 
     /// Tries to prove that the axioms are satisfiable, that the invariants hold at first, and that
     /// every action keeps them. If so, looks for the [`Specification::runs`] which show that the
-    /// proof is not vacuous. If not, looks for a run that breaks a promise or an invariant.
+    /// proof is not vacuous. If not, looks for a run that breaks a property or an invariant.
     ///
     /// # Errors
     ///
@@ -171,7 +171,7 @@ impl Specification {
     }
 
     /// As [`Specification::prove`], with the same verdict, but only the first call does the work,
-    /// and none is spent on [`Report::remarks`] or on runs for premises. Each check of a world that
+    /// and none is spent on [`Report::remarks`] or on runs for premises. Each check of a model that
     /// refines the specification begins with this.
     ///
     /// # Errors
@@ -184,7 +184,7 @@ impl Specification {
     }
 
     /// Runs of small clusters, as far as they are found: one that takes each action, and one that
-    /// meets a premise of each promise. No step can be dropped from any of them.
+    /// meets a premise of each property. No step can be dropped from any of them.
     ///
     /// # Errors
     ///
@@ -255,8 +255,8 @@ impl Specification {
 #[cfg(feature = "refinement")]
 impl Specification {
     /// The actions that no step has needed so far, in any check or simulation of this process. This
-    /// is the test for a [`Refinement`](crate::Refinement) whose actions no single world reaches:
-    /// see [`among_other_worlds`](crate::Refinement::among_other_worlds).
+    /// is the test for a [`Refinement`](crate::Refinement) whose actions no single model reaches:
+    /// see [`among_other_models`](crate::Refinement::among_other_models).
     ///
     /// # Errors
     ///

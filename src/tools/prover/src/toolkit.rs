@@ -77,7 +77,7 @@ pub fn try_invariant(
     prover.metered(meter).try_invariant(name)
 }
 
-/// Looks for runs that break a promise or, failing that, another invariant, as
+/// Looks for runs that break a property or, failing that, another invariant, as
 /// [`Specification::prove`] does if the induction fails.
 pub fn refute(specification: &Specification, system: &System) -> Refutation {
     runs::refute(&specification.source, system)

@@ -5,8 +5,8 @@ use std::fmt::Debug;
 use std::ops::DerefMut;
 use std::time::Duration;
 
-use quorate_checker_core::tooling::AnyWorld;
-use quorate_checker_core::value::AnyValue;
+use quorate_checker_core::tooling::DynModel;
+use quorate_checker_core::value::DynValue;
 use quorate_machine::protocol::Answer;
 use quorate_machine::{CallId, NodeId, NodeSet};
 
@@ -17,7 +17,7 @@ use crate::ms;
 use crate::nemesis::AnyAdversary;
 use crate::network::AnySimulation;
 use crate::recording::Recording;
-use crate::system_under_test::{Promises, Retries, Tolerance};
+use crate::system_under_test::{Properties, Retries, Tolerance};
 use crate::wait::Wait;
 use crate::workload::{AnyWorkload, Record};
 
@@ -29,7 +29,7 @@ const SESSIONS: u64 = 4;
 
 /// An operation of a client, with all its attempts.
 struct Request {
-    operation: AnyValue,
+    operation: DynValue,
     /// The node of the first attempt.
     node: NodeId,
     session: u64,
@@ -40,7 +40,7 @@ struct Request {
     /// The time of the first attempt.
     called: Duration,
     /// The first reply, with its time.
-    reply: Option<(Duration, AnyValue)>,
+    reply: Option<(Duration, DynValue)>,
     /// The attempt that got this reply.
     replied_to: Option<CallId>,
     is_final: bool,
@@ -60,8 +60,8 @@ struct Open {
 pub(crate) struct AnyAttempt {
     pub(crate) call_id: CallId,
     pub(crate) now: u64,
-    pub(crate) operation: AnyValue,
-    pub(crate) session: Vec<(AnyValue, AnyValue)>,
+    pub(crate) operation: DynValue,
+    pub(crate) session: Vec<(DynValue, DynValue)>,
     pub(crate) client: u64,
     pub(crate) since: u64,
     pub(crate) may_be_retried: bool,
@@ -69,13 +69,13 @@ pub(crate) struct AnyAttempt {
 
 /// The clients of a [`Cluster`](crate::Cluster), which dereferences to them.
 pub struct Clients {
-    /// The promises of the cluster.
-    pub promises: Promises,
+    /// The properties of the cluster.
+    pub properties: Properties,
     /// The calls and answers so far, each as a line, if they are to be kept.
     pub log: Option<Vec<String>>,
     pub(crate) workload: Box<dyn AnyWorkload>,
     /// The event that has answered each call.
-    pub(crate) answers: BTreeMap<CallId, AnyValue>,
+    pub(crate) answers: BTreeMap<CallId, DynValue>,
     /// The error of each wrong clock, in milliseconds.
     clock_errors: BTreeMap<NodeId, i64>,
     /// The least and the greatest error that any clock has had.
@@ -89,9 +89,9 @@ pub struct Clients {
 }
 
 impl Clients {
-    pub(crate) fn new(promises: Promises, workload: Box<dyn AnyWorkload>) -> Self {
+    pub(crate) fn new(properties: Properties, workload: Box<dyn AnyWorkload>) -> Self {
         Self {
-            promises,
+            properties,
             log: None,
             workload,
             answers: BTreeMap::new(),
@@ -110,7 +110,7 @@ impl Clients {
     }
 
     /// The first reply to a request, if it has any.
-    pub(crate) fn first_reply(&self, request: usize) -> Option<&AnyValue> {
+    pub(crate) fn first_reply(&self, request: usize) -> Option<&DynValue> {
         self.requests[request].reply.as_ref().map(|(_, it)| it)
     }
 
@@ -143,24 +143,24 @@ pub(crate) trait AnyCluster: DerefMut<Target = Clients> {
     fn first_machine(&self) -> &dyn Debug;
     /// True if the steps are checked against a specification.
     fn has_oracle(&self) -> bool;
-    /// The [world](Recording::world) of a run of this cluster.
-    fn world(&self, recording: &Recording) -> AnyWorld;
+    /// The [model](Recording::model) of a run of this cluster.
+    fn model(&self, recording: &Recording) -> DynModel;
     /// The call that an event [answers](quorate_machine::Machine::answered), and how.
-    fn answered(&self, event: &AnyValue) -> Option<(CallId, Answer<()>)>;
+    fn answered(&self, event: &DynValue) -> Option<(CallId, Answer<()>)>;
 
-    fn accepts(&self, node: NodeId, operation: &AnyValue) -> bool;
-    fn position(&self, node: NodeId, operation: &AnyValue) -> u64;
-    fn call_of(&self, attempt: &AnyAttempt) -> AnyValue;
-    fn reply_in(&self, event: &AnyValue) -> Option<AnyValue>;
-    fn operators_call(&self, rng: &mut Rng, node: NodeId, call_id: CallId) -> Option<AnyValue>;
+    fn accepts(&self, node: NodeId, operation: &DynValue) -> bool;
+    fn position(&self, node: NodeId, operation: &DynValue) -> u64;
+    fn call_of(&self, attempt: &AnyAttempt) -> DynValue;
+    fn reply_in(&self, event: &DynValue) -> Option<DynValue>;
+    fn operators_call(&self, rng: &mut Rng, node: NodeId, call_id: CallId) -> Option<DynValue>;
     fn replaceable(&self) -> NodeSet;
     fn serving(&self) -> NodeSet;
     fn tolerance(&self) -> Tolerance;
     fn unfinished(&self) -> Option<String>;
     fn unrepaired(&self) -> Option<String>;
     fn adversary(&self) -> Option<AnyAdversary>;
-    fn observe_call(&mut self, session: u64, call: &AnyValue);
-    fn observe_event(&mut self, node: NodeId, event: &AnyValue);
+    fn observe_call(&mut self, session: u64, call: &DynValue);
+    fn observe_event(&mut self, node: NodeId, event: &DynValue);
     fn observe_rest(&self);
 }
 
@@ -202,7 +202,7 @@ impl dyn AnyCluster + '_ {
     }
 
     /// Makes a read that must see all that has been acknowledged, since the cluster is at rest.
-    pub(crate) fn read_finally(&mut self, node: NodeId, read: AnyValue) -> usize {
+    pub(crate) fn read_finally(&mut self, node: NodeId, read: DynValue) -> usize {
         let request = self.call(self.taker(node, &read), read, false);
         self.requests[request].is_final = true;
         request
@@ -210,7 +210,7 @@ impl dyn AnyCluster + '_ {
 
     /// The first live node from `node` on, in a circle, whose role accepts the operation. If there
     /// is none, `node` has to refuse it.
-    fn taker(&self, node: NodeId, operation: &AnyValue) -> NodeId {
+    fn taker(&self, node: NodeId, operation: &DynValue) -> NodeId {
         let mut circle = self.simulation().live_nodes();
         let before = circle.partition_point(|it| *it < node);
         circle.rotate_left(before);
@@ -221,7 +221,7 @@ impl dyn AnyCluster + '_ {
     pub(crate) fn call(
         &mut self,
         node: NodeId,
-        operation: AnyValue,
+        operation: DynValue,
         may_be_retried: bool,
     ) -> usize {
         let request = self.add_request(node, operation, may_be_retried);
@@ -229,7 +229,7 @@ impl dyn AnyCluster + '_ {
         request
     }
 
-    fn add_request(&mut self, node: NodeId, operation: AnyValue, may_be_retried: bool) -> usize {
+    fn add_request(&mut self, node: NodeId, operation: DynValue, may_be_retried: bool) -> usize {
         let now = self.now();
         let number = self.requests.len();
         self.workload.remember(&operation);
@@ -238,7 +238,7 @@ impl dyn AnyCluster + '_ {
             session: SESSIONS + number as u64,
             since: self.position(node, &operation),
             may_be_retried: may_be_retried
-                && self.promises.retries != Retries::Never
+                && self.properties.retries != Retries::Never
                 && !self.workload.only_reads(&operation),
             operation,
             attempts: 0,
@@ -251,7 +251,7 @@ impl dyn AnyCluster + '_ {
         number
     }
 
-    pub(crate) fn ask(&mut self, node: NodeId, operation: AnyValue) -> CallId {
+    pub(crate) fn ask(&mut self, node: NodeId, operation: DynValue) -> CallId {
         let request = self.add_request(node, operation, false);
         self.attempt(node, request)
     }
@@ -262,14 +262,14 @@ impl dyn AnyCluster + '_ {
     }
 
     /// The call must have the id that `next_call_id` returns.
-    pub(crate) fn send(&mut self, node: NodeId, operation: Option<AnyValue>, call: AnyValue) {
+    pub(crate) fn send(&mut self, node: NodeId, operation: Option<DynValue>, call: DynValue) {
         let request = operation.map(|it| self.add_request(node, it, false));
         self.open_call(node, request);
         self.hand_over(node, call);
     }
 
     pub(crate) fn retry(&mut self, mut node: NodeId, request: usize) -> Option<CallId> {
-        if self.promises.retries == Retries::AtSameNode {
+        if self.properties.retries == Retries::AtSameNode {
             node = self.requests[request].node;
         }
         let is_live = self.simulation().is_live(node);
@@ -326,7 +326,7 @@ impl dyn AnyCluster + '_ {
         call_id
     }
 
-    fn hand_over(&mut self, node: NodeId, call: AnyValue) {
+    fn hand_over(&mut self, node: NodeId, call: DynValue) {
         self.note(|| format!("{node} is called with {call:?}"));
         self.simulation_mut().give(node, AnyInput::Call(call));
     }
@@ -358,7 +358,7 @@ impl dyn AnyCluster + '_ {
         for (time, node, event) in &events {
             self.on_event(*time, *node, event);
         }
-        let Some(deadline) = self.promises.deadline else {
+        let Some(deadline) = self.properties.deadline else {
             return;
         };
         for (id, call) in self.owed().filter(|(_, it)| it.request.is_some()) {
@@ -374,7 +374,7 @@ impl dyn AnyCluster + '_ {
         Wait::at_most(limit).until(self, Self::run, goal).is_some()
     }
 
-    fn on_event(&mut self, time: Duration, node: NodeId, event: &AnyValue) {
+    fn on_event(&mut self, time: Duration, node: NodeId, event: &DynValue) {
         let Some((call_id, answer)) = self.answered(event) else {
             return;
         };
@@ -454,7 +454,7 @@ impl dyn AnyCluster + '_ {
                     .map(|at| format!("\n  {}", history[*at]));
                 panic!(
                     "{}: nothing explains{}",
-                    anomaly.promise,
+                    anomaly.property,
                     lines.collect::<String>()
                 )
             });

@@ -8,8 +8,8 @@ use std::ops::{Deref, DerefMut};
 use std::rc::Rc;
 use std::time::Duration;
 
-use quorate_checker_core::tooling::AnyWorld;
-use quorate_checker_core::value::AnyValue;
+use quorate_checker_core::tooling::DynModel;
+use quorate_checker_core::value::DynValue;
 use quorate_machine::protocol::Answer;
 use quorate_machine::{CallId, Machine, NodeId, NodeSet};
 
@@ -76,14 +76,14 @@ impl<'a, S: SystemUnderTest> Cluster<'a, S> {
         simulation.rules = Rules {
             oracle: system.oracle(),
             fits: S::fits,
-            broken_promise: S::broken_promise,
+            violated_property: S::violated_property,
         };
         let workload = system.workload(&mut Rng::of_run(!seed), &machines[0]);
         Self {
             simulation,
             system,
             observer: S::Observer::default(),
-            clients: Clients::new(system.promises(&machines[0]), workload::erase(workload)),
+            clients: Clients::new(system.properties(&machines[0]), workload::erase(workload)),
             machines,
             is_checked_at_drop: false,
         }
@@ -108,12 +108,12 @@ impl<'a, S: SystemUnderTest> Cluster<'a, S> {
     /// Only an operation that `may_be_retried` needs a request id.
     pub fn call(&mut self, node: NodeId, operation: OperationOf<S>, may_be_retried: bool) -> usize {
         self.erased()
-            .call(node, AnyValue::new(operation), may_be_retried)
+            .call(node, DynValue::new(operation), may_be_retried)
     }
 
     /// Like [`Cluster::call`], for an operation that is attempted once. Returns the call's id.
     pub fn ask(&mut self, node: NodeId, operation: OperationOf<S>) -> CallId {
-        self.erased().ask(node, AnyValue::new(operation))
+        self.erased().ask(node, DynValue::new(operation))
     }
 
     /// Makes a call that the test builds from its id, and returns that id. If the call is an
@@ -126,8 +126,8 @@ impl<'a, S: SystemUnderTest> Cluster<'a, S> {
         call: impl FnOnce(CallId) -> <S::Machine as Machine>::Call,
     ) -> CallId {
         let call_id = self.erased().next_call_id();
-        let call = AnyValue::new(call(call_id));
-        self.erased().send(node, operation.map(AnyValue::new), call);
+        let call = DynValue::new(call(call_id));
+        self.erased().send(node, operation.map(DynValue::new), call);
         call_id
     }
 
@@ -150,7 +150,7 @@ impl<'a, S: SystemUnderTest> Cluster<'a, S> {
 
     /// The first reply to a request, if it has any.
     pub fn reply(&self, request: usize) -> Option<&ReplyOf<S>> {
-        self.first_reply(request).map(AnyValue::typed)
+        self.first_reply(request).map(DynValue::typed)
     }
 
     /// Lets time pass.
@@ -199,31 +199,31 @@ impl<S: SystemUnderTest> AnyCluster for Cluster<'_, S> {
         self.simulation.rules.oracle.is_some()
     }
 
-    fn world(&self, recording: &Recording) -> AnyWorld {
+    fn model(&self, recording: &Recording) -> DynModel {
         let bug = self.simulation.bug.as_ref();
-        recording.world(&self.machines, bug, self.system.oracle())
+        recording.model(&self.machines, bug, self.system.oracle())
     }
 
-    fn answered(&self, event: &AnyValue) -> Option<(CallId, Answer<()>)> {
+    fn answered(&self, event: &DynValue) -> Option<(CallId, Answer<()>)> {
         S::Machine::answered(event.typed())
     }
 
-    fn accepts(&self, node: NodeId, operation: &AnyValue) -> bool {
+    fn accepts(&self, node: NodeId, operation: &DynValue) -> bool {
         let machine = &self.simulation.members[&node].machine;
         self.system.accepts(machine, operation.typed())
     }
 
-    fn position(&self, node: NodeId, operation: &AnyValue) -> u64 {
+    fn position(&self, node: NodeId, operation: &DynValue) -> u64 {
         let member = &self.simulation.members[&node];
         self.system.position(member, operation.typed())
     }
 
-    fn call_of(&self, attempt: &AnyAttempt) -> AnyValue {
+    fn call_of(&self, attempt: &AnyAttempt) -> DynValue {
         let mut session = Vec::new();
         for (operation, event) in &attempt.session {
             session.push((operation.typed(), event.typed()));
         }
-        AnyValue::new(self.system.call(Attempt {
+        DynValue::new(self.system.call(Attempt {
             call_id: attempt.call_id,
             now: attempt.now,
             operation: attempt.operation.typed::<OperationOf<S>>().clone(),
@@ -234,14 +234,14 @@ impl<S: SystemUnderTest> AnyCluster for Cluster<'_, S> {
         }))
     }
 
-    fn reply_in(&self, event: &AnyValue) -> Option<AnyValue> {
+    fn reply_in(&self, event: &DynValue) -> Option<DynValue> {
         let event: &<S::Machine as Machine>::Event = event.typed();
-        self.system.reply(event.clone()).map(AnyValue::new)
+        self.system.reply(event.clone()).map(DynValue::new)
     }
 
-    fn operators_call(&self, rng: &mut Rng, node: NodeId, call_id: CallId) -> Option<AnyValue> {
+    fn operators_call(&self, rng: &mut Rng, node: NodeId, call_id: CallId) -> Option<DynValue> {
         let member = &self.simulation.members[&node];
-        self.system.operate(rng, member, call_id).map(AnyValue::new)
+        self.system.operate(rng, member, call_id).map(DynValue::new)
     }
 
     fn replaceable(&self) -> NodeSet {
@@ -271,12 +271,12 @@ impl<S: SystemUnderTest> AnyCluster for Cluster<'_, S> {
             .map(erase_adversary)
     }
 
-    fn observe_call(&mut self, session: u64, call: &AnyValue) {
+    fn observe_call(&mut self, session: u64, call: &DynValue) {
         self.observer
             .on_call(&self.simulation, session, call.typed());
     }
 
-    fn observe_event(&mut self, node: NodeId, event: &AnyValue) {
+    fn observe_event(&mut self, node: NodeId, event: &DynValue) {
         self.observer
             .on_event(&self.simulation, node, event.typed());
     }
@@ -292,8 +292,8 @@ fn erase_adversary<M: Machine>(adversary: &Adversary<M>) -> AnyAdversary {
         candidates: adversary.candidates,
         count: adversary.count,
         lie: Rc::new(move |from, message| {
-            AnyValue::new(lie(from, message.typed::<M::Message>().clone()))
+            DynValue::new(lie(from, message.typed::<M::Message>().clone()))
         }),
-        invent: Rc::new(move |rng, from| AnyValue::new(invent(rng, from))),
+        invent: Rc::new(move |rng, from| DynValue::new(invent(rng, from))),
     }
 }

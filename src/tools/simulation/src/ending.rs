@@ -1,8 +1,8 @@
-//! The promises of progress, which a cluster must keep once the faults have ended.
+//! The properties of progress, which a cluster must keep once the faults have ended.
 
 use std::time::Duration;
 
-use quorate_checker_core::action::Cut;
+use quorate_checker_core::action::Partition;
 use quorate_machine::{NodeId, NodeSet};
 
 use crate::Rng;
@@ -62,7 +62,7 @@ impl dyn AnyCluster + '_ {
     }
 
     pub(crate) fn assert_all_answered(&mut self) {
-        let recovery = self.promises.recovery;
+        let recovery = self.properties.recovery;
         if !self.reaches(recovery, |it| it.unanswered().is_empty()) {
             let id = self.unanswered()[0];
             panic!("every call returns: call {id} has no answer {recovery:?} after the faults");
@@ -70,7 +70,7 @@ impl dyn AnyCluster + '_ {
     }
 
     pub(crate) fn assert_serves(&mut self, nodes: NodeSet, count: usize) {
-        let recovery = self.promises.recovery;
+        let recovery = self.properties.recovery;
         let end = self.now() + recovery;
         let mut done = 0;
         loop {
@@ -100,7 +100,7 @@ impl dyn AnyCluster + '_ {
     /// Lets a random node crash, if the others promise to repair that, and requires that they do.
     /// Then the node restarts.
     pub(crate) fn assert_survivors_repair(&mut self, rng: &mut Rng) {
-        let Some(limit) = self.promises.repair else {
+        let Some(limit) = self.properties.repair else {
             return;
         };
         let Some(victim) = rng.any_node(self.simulation().live()) else {
@@ -119,16 +119,16 @@ impl dyn AnyCluster + '_ {
     /// first, and counters get longer. But a leak costs at least a byte for each write, in every
     /// period.
     pub(crate) fn assert_garbage_levels_off(&mut self, rng: &mut Rng) {
-        let Some(collection) = self.promises.collection else {
+        let Some(collection) = self.properties.collection else {
             return;
         };
         let all = self.simulation().live();
         if collection.survives_a_broken_link && all.len() >= 3 {
             let one = rng.any_node(all).expect("three nodes");
             let other = rng.any_node(all.difference(one.into()));
-            let cut = Cut::Link(one, other.expect("three nodes"));
-            self.note(|| format!("during the load, {cut}"));
-            self.simulation_mut().cut(&cut);
+            let partition = Partition::Link(one, other.expect("three nodes"));
+            self.note(|| format!("during the load, {partition}"));
+            self.simulation_mut().partition(&partition);
         }
         let mut sizes: Vec<usize> = Vec::new();
         let leak = WRITES_PER_PERIOD as usize;
@@ -146,7 +146,7 @@ impl dyn AnyCluster + '_ {
             };
             sizes.extend((0..WRITES_PER_PERIOD).map(write).min());
         }
-        self.simulation_mut().faults.cuts.clear();
+        self.simulation_mut().faults.partitions.clear();
         self.monitor()
             .tally
             .count("loads under which garbage levels off");
@@ -166,13 +166,13 @@ impl dyn AnyCluster + '_ {
     }
 
     pub(crate) fn assert_comes_to_rest(&mut self) {
-        let recovery = self.promises.recovery;
+        let recovery = self.properties.recovery;
         if !self.reaches(recovery, |it| it.unfinished().is_none()) {
             let work = self.unfinished().unwrap_or_default();
             panic!("the cluster comes to rest: after {recovery:?}, {work}");
         }
         // The last messages of that work arrive.
-        self.run(self.promises.latency);
+        self.run(self.properties.latency);
         self.observe_rest();
         let serving = self.correct_serving();
         let disks: Vec<_> = serving
@@ -188,7 +188,7 @@ impl dyn AnyCluster + '_ {
         }
         let sent = (self.simulation().traffic.messages - sent_before) as u128;
         let nodes = self.monitor().nodes.len() as u128;
-        let interval = self.promises.idle_interval;
+        let interval = self.properties.idle_interval;
         let per_link = interval.map_or(0, |it| IDLE_TIME.as_micros() / it.as_micros() + 1);
         assert!(
             sent <= nodes * (nodes - 1) * per_link,
@@ -200,7 +200,7 @@ impl dyn AnyCluster + '_ {
         let nodes: Vec<NodeId> = self.correct_serving().iter().collect();
         let writes = (0..nodes.len()).map(|number| self.workload.write(number));
         let operations: Vec<_> = self.workload.reads().into_iter().chain(writes).collect();
-        let mut limit = self.promises.recovery;
+        let mut limit = self.properties.recovery;
         for (operation, node) in operations.into_iter().zip(nodes.into_iter().cycle()) {
             let start = self.now();
             let request = if self.workload.only_reads(&operation) {
@@ -214,8 +214,8 @@ impl dyn AnyCluster + '_ {
                 "a cluster at rest replies at once: {node} has no reply to {operation:?} in \
                  {limit:?}"
             );
-            if self.now() > start + self.promises.latency {
-                limit = self.promises.latency;
+            if self.now() > start + self.properties.latency {
+                limit = self.properties.latency;
             }
         }
     }
@@ -223,10 +223,10 @@ impl dyn AnyCluster + '_ {
     /// Lets one node fail for good, in a way that the protocol tolerates, and requires that the
     /// nodes which the failure does not touch serve. The node is `preferred` if it can be.
     pub(crate) fn assert_survives_a_failure(&mut self, preferred: NodeId, rng: &mut Rng) {
-        let (nodes, may_cut) = match self.tolerance() {
+        let (nodes, may_partition) = match self.tolerance() {
             Tolerance::Nothing => return,
             Tolerance::Crash(nodes) => (nodes, false),
-            Tolerance::Cut(nodes) => (nodes, true),
+            Tolerance::Partition(nodes) => (nodes, true),
         };
         let preferred = Some(preferred).filter(|it| nodes.contains(*it) && !rng.one_in(3));
         let Some(victim) = preferred.or_else(|| rng.any_node(nodes)) else {
@@ -235,26 +235,26 @@ impl dyn AnyCluster + '_ {
         let all = self.simulation().live();
         let mut untouched = all.difference(victim.into());
         let other = rng.any_node(nodes.intersection(untouched));
-        if let Some(other) = other.filter(|_| may_cut && !rng.one_in(5)) {
-            let cut = rng.any_of(&[
-                Cut::Deaf(victim),
-                Cut::Mute(victim.into()),
-                Cut::Link(victim, other),
-                Cut::OneWay {
+        if let Some(other) = other.filter(|_| may_partition && !rng.one_in(5)) {
+            let partition = rng.any_of(&[
+                Partition::Deaf(victim),
+                Partition::Mute(victim.into()),
+                Partition::Link(victim, other),
+                Partition::OneWay {
                     from: victim,
                     to: other,
                 },
-                Cut::OneWay {
+                Partition::OneWay {
                     from: other,
                     to: victim,
                 },
             ]);
-            if matches!(cut, Cut::Link(..) | Cut::OneWay { .. }) {
+            if matches!(partition, Partition::Link(..) | Partition::OneWay { .. }) {
                 untouched.remove(other);
             }
-            self.note(|| format!("for good, {cut}"));
-            self.simulation_mut().cut(&cut);
-            self.monitor().tally.count("lasting cuts");
+            self.note(|| format!("for good, {partition}"));
+            self.simulation_mut().partition(&partition);
+            self.monitor().tally.count("permanent partitions");
         } else {
             self.note(|| format!("{victim} crashes for good"));
             self.simulation_mut().crash(victim);

@@ -1,9 +1,9 @@
-//! The random test of a protocol that has only a world.
+//! The random test of a protocol that has only a model.
 //!
-//! The simulation decides when each message arrives and each timer fires, and the world takes those
-//! steps. So the world's properties, its specification and its coins all apply, and a failing run
-//! is a counterexample like those of a search. A fault that the world lacks does not happen: a
-//! simulated node only seems to crash if its world has no crashes, and a lost message stays in
+//! The simulation decides when each message arrives and each timer fires, and the model takes those
+//! steps. So the model's properties, its specification and its coins all apply, and a failing run
+//! is a counterexample like those of a search. A fault that the model lacks does not happen: a
+//! simulated node only seems to crash if its model has no crashes, and a lost message stays in
 //! flight.
 //!
 //! If the seed draws the calls, most of these are *split runs*. A protocol is often weakest just
@@ -14,7 +14,7 @@
 //!
 //! Some seeds draw a [`walk`] instead, which has no time.
 //!
-//! A script often stages what its world is about, such as a retry or a change of the members, which
+//! A script often stages what its model is about, such as a retry or a change of the members, which
 //! the random calls may lack. So every third seed follows the scripts, even if calls can be drawn.
 
 mod walk;
@@ -27,11 +27,11 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use quorate_checker_core::Network;
-use quorate_checker_core::action::{Action as Move, Cut};
+use quorate_checker_core::action::{Action as Move, Partition};
 use quorate_checker_core::error::CheckError;
 use quorate_checker_core::state::AnyEnvelope;
-use quorate_checker_core::tooling::{AnyWorld, Enlargement, Outputs, Run};
-use quorate_checker_core::value::{AnyValue, Shared, fingerprint};
+use quorate_checker_core::tooling::{DynModel, Scaling, Outputs, Run};
+use quorate_checker_core::value::{DynValue, Shared, fingerprint};
 use quorate_machine::{Data, Machine, NodeId, NodeSet, Outbox, State};
 use serde::{Deserialize, Serialize};
 
@@ -54,44 +54,44 @@ const RUNS_PER_LISTED_ATTACK: u64 = 5;
 /// A time that no run reaches.
 const HOUR: Duration = Duration::from_secs(3_600);
 
-/// The random test of a world with more nodes, calls and crashes, and without its bounds.
+/// The random test of a model with more nodes, calls and crashes, and without its bounds.
 ///
-/// Safety and refinement are checked after each step. Progress is checked by the world's own quiet
+/// Safety and refinement are checked after each step. Progress is checked by the model's own fair
 /// suffixes, from a few states of each run whose timers were not shortened.
 #[derive(Clone, Debug)]
-pub struct Enlarged {
-    world: AnyWorld,
-    /// The same world with its scripts, if drawn calls replace them in `world`.
-    scripted: Option<AnyWorld>,
+pub struct SimulationModel {
+    model: DynModel,
+    /// The same model with its scripts, if drawn calls replace them in `model`.
+    scripted: Option<DynModel>,
     /// The most nodes that are down at once: the crashes of one round.
     down_max: usize,
 }
 
-impl Enlarged {
-    /// The test of a world at this size. The world's specification is proved first.
+impl SimulationModel {
+    /// The test of a model at this size. The model's specification is proved first.
     ///
     /// A test that finds nothing has shown nothing yet: `Check::simulate` gives the verdict.
     ///
     /// # Errors
     ///
-    /// If the world is not valid, if its specification is not proved, or if it cannot have that
+    /// If the model is not valid, if its specification is not proved, or if it cannot have that
     /// size.
-    pub fn new(world: &AnyWorld, size: Enlargement) -> Result<Self, CheckError> {
-        // The oracle is made last, so that it never sees a step of the original, smaller world.
-        let enlarged = world.enlarged(size)?.for_check()?;
-        let with_scripts = || world.enlarged_with_scripts(size);
+    pub fn new(model: &DynModel, size: Scaling) -> Result<Self, CheckError> {
+        // The oracle is made last, so that it never sees a step of the original, smaller model.
+        let enlarged = model.simulation_model(size)?.for_check()?;
+        let with_scripts = || model.simulation_model_with_scripts(size);
         let scripted = enlarged.replaces_scripts().then(with_scripts).transpose()?;
         Ok(Self {
             // Both copies share one record of the specification's actions that were taken.
             scripted: scripted.map(|it| it.with_oracle_of(&enlarged)),
-            world: enlarged,
-            down_max: world.fault_budget().crashes as usize,
+            model: enlarged,
+            down_max: model.fault_budget().crashes as usize,
         })
     }
 
-    /// The enlarged world.
-    pub fn world(&self) -> &AnyWorld {
-        &self.world
+    /// The simulation model.
+    pub fn model(&self) -> &DynModel {
+        &self.model
     }
 
     /// Runs one seed, and passes the finished run to `look`.
@@ -114,26 +114,26 @@ impl Enlarged {
     }
 
     /// The run of a seed, before its first step. In some runs the Byzantine nodes send only what
-    /// the world lists for them, so that the others must get on without their help.
+    /// the model lists for them, so that the others must get on without their help.
     fn begin(&self, seed: u64) -> Run {
-        let world = self.world_of(seed).clone();
+        let model = self.model_of(seed).clone();
         let mut rng = Rng::of_run(fingerprint(&("attacker", seed)));
         if rng.one_in(RUNS_PER_LISTED_ATTACK) {
-            Run::new(world)
+            Run::new(model)
         } else {
-            Run::attacked(world, rng)
+            Run::attacked(model, rng)
         }
     }
 
-    /// The world in which this seed runs.
-    fn world_of(&self, seed: u64) -> &AnyWorld {
+    /// The model in which this seed runs.
+    fn model_of(&self, seed: u64) -> &DynModel {
         let scripted = self.scripted.as_ref().filter(|_| seed % 3 == 2);
-        scripted.unwrap_or(&self.world)
+        scripted.unwrap_or(&self.model)
     }
 
     /// With random calls there are fewer walks, since the split runs need their share of the seeds.
     fn is_walk(&self, seed: u64) -> bool {
-        let one_in = if self.world_of(seed).draws_calls() {
+        let one_in = if self.model_of(seed).draws_calls() {
             4
         } else {
             2
@@ -152,7 +152,7 @@ impl Enlarged {
             driver.next_call += u32::from(step.action == Action::Call) * driver.burst;
         }
         driver.simulation.run_for(ms(rng.any_of(&[0, 10, 300])));
-        driver.stage.lock().check_progress();
+        driver.stage.lock().check_liveness();
         driver.stage
     }
 }
@@ -163,7 +163,7 @@ fn draw(seed: u64) -> (Vec<Step>, Rng) {
     (schedule::draw(&mut rng.fork(), true), rng)
 }
 
-impl Plan for Enlarged {
+impl Plan for SimulationModel {
     fn steps(&self, seed: u64) -> usize {
         // A walk has no schedule, so only its path is shrunk.
         if self.is_walk(seed) {
@@ -203,7 +203,7 @@ fn any_forgery(run: &Run, rng: &mut Rng) -> Option<Move> {
 }
 
 fn is_ordered(run: &Run) -> bool {
-    matches!(run.world().chosen_network(), Network::Ordered { .. })
+    matches!(run.model().chosen_network(), Network::Ordered { .. })
 }
 
 /// An action that the driver has chosen.
@@ -214,7 +214,7 @@ struct Chosen {
     drawn: Option<u32>,
 }
 
-/// The run of the world, which all simulated nodes share.
+/// The run of the model, which all simulated nodes share.
 struct Stage {
     run: Run,
     seed: u64,
@@ -223,20 +223,20 @@ struct Stage {
     /// The number of messages that were sent.
     tickets: usize,
     /// The timers that were set, by their numbers, each with the factor by which it is too slow.
-    timers: Vec<(AnyValue, u32)>,
+    timers: Vec<(DynValue, u32)>,
     /// The factors from which each timer draws its own. Some runs let a few timers be far too late,
     /// or a timeout could always keep the protocol from doing something else.
     slowness: &'static [u32],
-    timer_numbers: BTreeMap<AnyValue, usize>,
+    timer_numbers: BTreeMap<DynValue, usize>,
     /// The actions that the driver has chosen, by their numbers.
     chosen: Vec<Chosen>,
-    /// The longest delay of a timer. In a world, a timer may fire at any time. A run with a low
+    /// The longest delay of a timer. In a model, a timer may fire at any time. A run with a low
     /// limit lets timers overtake messages, and reaches those that are longer than a whole run.
     delay_max: Duration,
     /// The divisor of all delays. Unlike the limit, it keeps their proportions, so that each side
     /// of a split has the time to elect a leader, and can keep it.
     haste: u32,
-    /// True if the timers that the world excludes never fire, so that its own progress properties
+    /// True if the timers that the model excludes never fire, so that its own progress properties
     /// can be checked until the end of the run.
     keeps_exclusions: bool,
     inputs_left: usize,
@@ -275,7 +275,7 @@ impl Stage {
             out.send(sent.to, self.ticket(sent));
         }
         for timer in outputs.timers {
-            if self.keeps_exclusions && self.run.world().excludes(&timer) {
+            if self.keeps_exclusions && self.run.model().excludes(&timer) {
                 continue;
             }
             let next = self.timers.len();
@@ -297,9 +297,9 @@ impl Stage {
 
     /// Checks progress, unless timers were shortened. A timeout that doubles could then have grown
     /// far beyond what the length of the run permits, and beyond any promised time.
-    fn check_progress(&mut self) {
+    fn check_liveness(&mut self) {
         if self.has_real_delays() {
-            self.run.check_progress();
+            self.run.check_liveness();
         }
     }
 
@@ -323,7 +323,7 @@ impl SharedStage {
     }
 }
 
-/// The stand-in for a message of the world on the simulated network.
+/// The stand-in for a message of the model on the simulated network.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 struct Ticket {
     number: usize,
@@ -341,7 +341,7 @@ impl fmt::Debug for Ticket {
     }
 }
 
-/// The stand-in for a node of the world. Unlike a real machine it has no state of its own, and is
+/// The stand-in for a node of the model. Unlike a real machine it has no state of its own, and is
 /// not pure: each of its inputs is a step of the shared [`Stage`].
 #[derive(Clone)]
 struct Actor {
@@ -383,7 +383,7 @@ impl Machine for Actor {
     fn boot(&self, has_booted: &mut bool, out: &mut Outbox<Self>) {
         let mut stage = self.stage.lock();
         let is_first = !std::mem::replace(has_booted, true);
-        // The node may be up in the world: in the initial state, or if it could not crash there.
+        // The node may be up in the model: in the initial state, or if it could not crash there.
         let mut sent = if is_first {
             stage.run.first_messages()
         } else {
@@ -412,7 +412,7 @@ impl Machine for Actor {
         let mut stage = self.stage.lock();
         let sent = ticket.sent.expect("no ticket is decoded");
         // A Byzantine node keeps no order.
-        let byzantine = stage.run.world().faults.byzantine;
+        let byzantine = stage.run.model().faults.byzantine;
         if !is_ordered(&stage.run) || byzantine.contains(sent.from) || byzantine.contains(sent.to) {
             return stage.take_if_possible(Move::Deliver(sent), out);
         }
@@ -428,7 +428,7 @@ impl Machine for Actor {
         let timer = stage.timers[number].0.clone();
         // The timer may have been cancelled.
         stage.take_if_possible(Move::Fire { node, timer }, out);
-        // The world may have held the timer back, for an assumption or a full link.
+        // The model may have held the timer back, for an assumption or a full link.
         if stage.inputs_left > 0 && stage.run.timers(node).contains(&stage.timers[number].0) {
             out.set_timer(number);
         }
@@ -447,30 +447,30 @@ impl Machine for Actor {
     }
 }
 
-/// Follows a schedule in a world.
+/// Follows a schedule in a model.
 struct Driver {
     stage: SharedStage,
     simulation: Simulation<Actor>,
     nemesis: Nemesis,
     /// Only one call in this many is made. A short script would otherwise end before the faults.
     calls_one_in: u64,
-    /// The number of the next call that the seed draws, if the world has random calls.
+    /// The number of the next call that the seed draws, if the model has random calls.
     next_call: u32,
     /// The number of such calls that one step of the schedule makes.
     burst: u32,
     is_split_run: bool,
     /// The present split lasts until the call with this number.
     split_until: u32,
-    /// Only one crash in this many happens in the world, whose budget is soon used up.
+    /// Only one crash in this many happens in the model, whose budget is soon used up.
     crashes_one_in: u64,
     down_max: usize,
 }
 
 impl Driver {
-    fn new(plan: &Enlarged, seed: u64, rng: &mut Rng) -> Self {
-        let world = plan.world_of(seed);
-        let nodes = NodeSet::first(world.len());
-        let is_split_run = world.draws_calls() && rng.below(5) < 3;
+    fn new(plan: &SimulationModel, seed: u64, rng: &mut Rng) -> Self {
+        let model = plan.model_of(seed);
+        let nodes = NodeSet::first(model.len());
+        let is_split_run = model.draws_calls() && rng.below(5) < 3;
         let mut stage = Stage {
             run: plan.begin(seed),
             seed,
@@ -525,14 +525,14 @@ impl Driver {
         }
         let rng = &mut step.rng.clone();
         let victim = self.nemesis.victim(rng);
-        // A world has no operator, so those steps restart nodes in the midst of calls.
+        // A model has no operator, so those steps restart nodes in the midst of calls.
         let is_restart = matches!(step.action, Action::Operate | Action::LoseDisk);
         let action = if is_restart {
             Action::Restart
         } else {
             step.action
         };
-        if action == Action::Call && self.stage.lock().run.world().draws_calls() {
+        if action == Action::Call && self.stage.lock().run.model().draws_calls() {
             let numbers = self.next_call..self.next_call + self.burst;
             return numbers.for_each(|number| self.make_drawn_call(number, rng));
         } else if matches!(action, Action::Call | Action::Retry) {
@@ -540,10 +540,10 @@ impl Driver {
         } else if action == Action::Meddle {
             return self.choose(self.meddling(rng), None);
         } else if matches!(action, Action::Crash | Action::Restart) {
-            self.crash_in_world(victim, rng);
+            self.crash_in_model(victim, rng);
         } else if action == Action::Heal {
             if rng.one_in(4) {
-                self.stage.lock().check_progress();
+                self.stage.lock().check_liveness();
             }
             self.drain_ordered_links();
         }
@@ -593,26 +593,26 @@ impl Driver {
     /// The seed picks one kind in three.
     fn splits_after(&self, client: usize) -> bool {
         let stage = self.stage.lock();
-        let call = stage.run.world().scripts[client].last();
+        let call = stage.run.model().scripts[client].last();
         call.is_some_and(|it| fingerprint(&(stage.seed, kind_of("call", it))).is_multiple_of(3))
     }
 
     /// Ends all faults, and splits the cluster in two. `node` loses at least one peer.
     fn split(&mut self, node: NodeId, rng: &mut Rng) {
-        let all = NodeSet::first(self.stage.lock().run.world().len());
+        let all = NodeSet::first(self.stage.lock().run.model().len());
         if let Some(lost) = rng.any_node(all.difference(node.into())) {
             self.nemesis
                 .inject(&mut self.simulation, Action::Heal, node, rng);
             let side = rng.any_subset(all).union(node.into());
             self.simulation
-                .cut(&Cut::Split(side.difference(lost.into())));
+                .partition(&Partition::Split(side.difference(lost.into())));
         }
     }
 
-    /// May let the node crash in the world too, if the world permits that.
-    fn crash_in_world(&self, node: NodeId, rng: &mut Rng) {
+    /// May let the node crash in the model too, if the model permits that.
+    fn crash_in_model(&self, node: NodeId, rng: &mut Rng) {
         let run = &mut self.stage.lock().run;
-        let correct = run.world().len() - run.world().fault_budget().byzantine;
+        let correct = run.model().len() - run.model().fault_budget().byzantine;
         let down = correct - run.state().running().count();
         let crash = Move::Crash(node);
         if down < self.down_max && rng.one_in(self.crashes_one_in) && run.is_possible(&crash) {

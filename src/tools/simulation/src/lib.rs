@@ -2,7 +2,7 @@
 //!
 //! **To try a protocol, you need only [`Simulation`].** The rest of this crate is for testing one.
 //!
-//! A world of the checker has every run of a few nodes and calls. A simulation has only a sample
+//! A model of the checker has every run of a few nodes and calls. A simulation has only a sample
 //! of the runs, but each has all features, hundreds of calls, and limits so small that they are
 //! reached. The crate knows no protocol, and needs no server. It has three layers:
 //!
@@ -15,8 +15,8 @@
 //! A test that needs one exact interleaving stops the time of a simulation, with [`Manual`].
 //!
 //! There are two kinds of plans. A protocol that implements [`SystemUnderTest`] draws its own
-//! limits, and gets clients with a rich workload. Any other protocol has a world, which is
-//! [`Enlarged`].
+//! limits, and gets clients with a rich workload. Any other protocol has a model, which is
+//! [`SimulationModel`].
 //!
 //! The simulation is compiled once, in this crate, and handles calls, messages, timers and events
 //! as the checker's erased values. [`Simulation`] and [`Cluster`] are typed views of it. They hold
@@ -24,7 +24,7 @@
 //! a [`Network`], and [`Clients`]. A generic function is compiled again for every protocol, so new
 //! logic belongs behind those views.
 //!
-//! Every check of a cluster panics if it fails, with a message of the form `promise: what was
+//! Every check of a cluster panics if it fails, with a message of the form `property: what was
 //! seen`. A directed test needs nothing more, and a [`Plan`] turns the panic into a [`Failure`].
 //!
 //! The book's page `src/book/internals/simulation.md` lists the faults, the checks and the
@@ -52,19 +52,19 @@ mod workload;
 
 pub use clients::Clients;
 pub use cluster::Cluster;
-pub use enlarged::Enlarged;
+pub use enlarged::SimulationModel;
 pub use manual::Manual;
 pub use monitor::Monitor;
 pub use network::{FAST, Faults, Network, Speed, Traffic};
 pub use plan::{Failure, Path, Plan};
 #[doc(inline)]
-pub use quorate_checker_core::{action::Cut, world::Rng};
+pub use quorate_checker_core::{action::Partition, model::Rng};
 #[doc(no_inline)]
 pub use quorate_machine::{NodeId, NodeSet, protocol::Answer};
 pub use simulation::{CALL_TIMEOUT, Interceptor, Member, Rules, Sent, Simulation, encoded_bytes};
 pub use swarm::{Options, Simulated};
 pub use system_under_test::{
-    Adversary, Attempt, Bug, Collection, Observer, Promises, Retries, SystemUnderTest, Tolerance,
+    Adversary, Attempt, Bug, Collection, Observer, Properties, Retries, SystemUnderTest, Tolerance,
 };
 pub use tally::{Tally, kind_of};
 pub use wait::Wait;

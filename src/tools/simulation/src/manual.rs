@@ -1,6 +1,6 @@
 //! A simulation in which time stands still, and a test delivers each message by hand.
 
-use quorate_checker_core::value::AnyValue;
+use quorate_checker_core::value::DynValue;
 use quorate_machine::{Input, Machine, NodeId, NodeSet, State};
 
 use crate::monitor::Monitor;
@@ -86,7 +86,7 @@ impl<M: Machine> Manual<M> {
     /// The timers that a node has set.
     pub fn timers(&self, node: u64) -> Vec<M::Timer> {
         let timers = self.simulation.timers(NodeId(node));
-        timers.iter().map(AnyValue::typed).cloned().collect()
+        timers.iter().map(DynValue::typed).cloned().collect()
     }
 
     /// Lets a node take a step. An input for a node that does not exist is lost.

@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use quorate_checker_core::value::AnyValue;
+use quorate_checker_core::value::DynValue;
 use quorate_machine::{NodeId, NodeSet};
 
 use crate::erased::{AnyInput, AnyOutput};
@@ -38,11 +38,11 @@ pub(crate) trait AnyTaken {
     /// The node's state after the step.
     fn after(&self) -> &dyn fmt::Debug;
     /// True if the node [may send](crate::Rules::fits) the message.
-    fn fits(&self, message: &AnyValue) -> bool;
+    fn fits(&self, message: &DynValue) -> bool;
     /// True if the node's invariant holds after the step.
     fn holds(&self) -> bool;
-    /// A [promise](crate::Rules::broken_promise) that the step has broken, if there is any.
-    fn broken_promise(&self) -> Option<&'static str>;
+    /// A [promise](crate::Rules::violated_property) that the step has broken, if there is any.
+    fn violated_property(&self) -> Option<&'static str>;
     /// The verdict of the specification, if there is one.
     fn refines(
         &self,
@@ -57,11 +57,11 @@ pub(crate) trait AnyTaken {
 ///
 /// - The step refines the specification, and so would a crash right after it.
 /// - The node keeps its [invariant](quorate_machine::Machine::holds).
-/// - It keeps the promises that its protocol makes about a node.
+/// - It keeps the properties that its protocol makes about a node.
 /// - Its messages are within the limits of its settings.
 /// - The changes that it writes to its journal restore its disk.
 pub struct Monitor {
-    /// False for a machine with a seeded bug, so that a promise to its users has to catch the bug.
+    /// False for a machine with a seeded bug, so that a property to its users has to catch the bug.
     pub checks_invariant: bool,
     /// All nodes that exist.
     pub nodes: NodeSet,
@@ -111,8 +111,8 @@ impl Monitor {
                 "local invariants hold: {step}, and has {after:?}"
             );
         }
-        if has_changed && let Some(promise) = taken.broken_promise() {
-            panic!("{promise}: {step}, and has {after:?}");
+        if has_changed && let Some(property) = taken.violated_property() {
+            panic!("{property}: {step}, and has {after:?}");
         }
         if !has_changed && !has_spoken {
             return; // Every specification lets a node do nothing.

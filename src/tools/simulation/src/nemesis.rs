@@ -4,12 +4,12 @@ use std::cell::{OnceCell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
-use quorate_checker_core::action::Cut;
-use quorate_checker_core::value::AnyValue;
+use quorate_checker_core::action::Partition;
+use quorate_checker_core::value::DynValue;
 use quorate_machine::{NodeId, NodeSet};
 
 use crate::Rng;
-use crate::erased::{AnyInput, AnySent};
+use crate::erased::{AnyInput, DynSent};
 use crate::ms;
 use crate::network::{AnySimulation, FAST, Faults, Network};
 use crate::schedule::Action;
@@ -18,18 +18,18 @@ use crate::tally::kind_of;
 /// The number of old messages that are kept, of which some arrive again much later.
 const OLD_MESSAGES_MAX: usize = 300;
 
-/// A cut that hits `node`, unless that is the only one of `all`.
-fn any_cut(rng: &mut Rng, node: NodeId, all: NodeSet) -> Option<Cut> {
+/// A partition that hits `node`, unless that is the only one of `all`.
+fn any_partition(rng: &mut Rng, node: NodeId, all: NodeSet) -> Option<Partition> {
     let other = rng.any_node(all.difference(node.into()))?;
     let side = rng.any_subset(all).union(node.into());
     Some(rng.any_of(&[
-        Cut::Isolate(node),
-        Cut::Isolate(node),
-        Cut::Split(side),
-        Cut::Deaf(node),
-        Cut::Mute(node.into()),
-        Cut::Link(node, other),
-        Cut::OneWay {
+        Partition::Isolate(node),
+        Partition::Isolate(node),
+        Partition::Split(side),
+        Partition::Deaf(node),
+        Partition::Mute(node.into()),
+        Partition::Link(node, other),
+        Partition::OneWay {
             from: node,
             to: other,
         },
@@ -45,8 +45,8 @@ pub(crate) struct AnyAdversary {
     pub(crate) invent: Rc<Invent>,
 }
 
-type Lie = dyn Fn(NodeId, &AnyValue) -> AnyValue;
-type Invent = dyn Fn(&mut Rng, NodeId) -> AnyValue;
+type Lie = dyn Fn(NodeId, &DynValue) -> DynValue;
+type Invent = dyn Fn(&mut Rng, NodeId) -> DynValue;
 
 /// The way in which the Byzantine nodes treat one receiver.
 #[derive(Clone, Copy, Debug)]
@@ -60,7 +60,7 @@ enum Manner {
 /// A message with its sender and its receiver, and with its kind once that has been asked for.
 #[derive(Clone)]
 struct Old {
-    sent: AnySent,
+    sent: DynSent,
     kind: OnceCell<String>,
 }
 
@@ -79,13 +79,13 @@ struct Links {
 }
 
 impl Links {
-    fn pass(&mut self, from: NodeId, to: NodeId, message: AnyValue) -> Vec<AnyValue> {
+    fn pass(&mut self, from: NodeId, to: NodeId, message: DynValue) -> Vec<DynValue> {
         if self.senders.len() == 64 {
             self.senders.drain(..32);
         }
         self.senders.push(from);
         let sent = || Old {
-            sent: AnySent {
+            sent: DynSent {
                 from,
                 to,
                 message: message.clone(),
@@ -183,10 +183,10 @@ impl Nemesis {
                 simulation.restart(node);
                 format!("{node} restarts")
             }
-            Action::Cut => {
-                let cut = any_cut(rng, node, all)?;
-                simulation.cut(&cut);
-                cut.to_string()
+            Action::Partition => {
+                let partition = any_partition(rng, node, all)?;
+                simulation.partition(&partition);
+                partition.to_string()
             }
             Action::RandomLinks => {
                 let percent = rng.any_of(&[25, 40, 60]);
@@ -194,8 +194,8 @@ impl Nemesis {
                     .iter()
                     .flat_map(|from| all.iter().map(move |to| (from, to)))
                     .filter(|(from, to)| from != to && rng.below(100) < percent);
-                faults.cuts = links.collect();
-                format!("the links {:?} are cut, and no others", faults.cuts)
+                faults.partitions = links.collect();
+                format!("the links {:?} are cut, and no others", faults.partitions)
             }
             Action::BadLinks => {
                 let [lost, repeated, late] = [(); 3].map(|()| rng.any_of(&[0, 10, 25, 50]));
@@ -289,7 +289,7 @@ impl Nemesis {
         let links = self.links.borrow();
         let mut count = 0;
         for old in links.old_messages.iter().filter(|_| rng.one_in(6)) {
-            let AnySent { from, to, message } = old.sent.clone();
+            let DynSent { from, to, message } = old.sent.clone();
             network.give(to, AnyInput::Message { from, message });
             count += 1;
         }

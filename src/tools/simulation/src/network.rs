@@ -11,8 +11,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::{DerefMut, Range};
 use std::time::Duration;
 
-use quorate_checker_core::action::Cut;
-use quorate_checker_core::value::AnyValue;
+use quorate_checker_core::action::Partition;
+use quorate_checker_core::value::DynValue;
 use quorate_machine::{Coins, NodeId, NodeSet};
 
 use crate::Rng;
@@ -53,7 +53,7 @@ pub struct Faults {
     /// The longest time by which a message is late. It is zero at first, so set it too.
     pub lateness_max: Duration,
     /// The links that lose every message, each as its sender and its receiver.
-    pub cuts: BTreeSet<(NodeId, NodeId)>,
+    pub partitions: BTreeSet<(NodeId, NodeId)>,
     /// At one broadcast in this many, the sender is [ambushed](Faults::ambushed) before any of its
     /// messages leaves. A *broadcast* is a step that sends several messages, and is not a timer's.
     ///
@@ -83,7 +83,7 @@ pub struct Traffic {
 pub(crate) type AnyStopped = Box<dyn Any>;
 
 /// An [`Interceptor`](crate::Interceptor) of any machine.
-pub(crate) type AnyInterceptor = Box<dyn FnMut(NodeId, NodeId, AnyValue) -> Vec<AnyValue>>;
+pub(crate) type AnyInterceptor = Box<dyn FnMut(NodeId, NodeId, DynValue) -> Vec<DynValue>>;
 
 /// The result of a step.
 pub(crate) struct Stepped {
@@ -95,7 +95,7 @@ pub(crate) struct Stepped {
 /// The events of one step.
 pub(crate) struct Emitted {
     pub(crate) node: NodeId,
-    pub(crate) events: Vec<AnyValue>,
+    pub(crate) events: Vec<DynValue>,
 }
 
 /// All that the adapter would keep for one boot of a node.
@@ -103,7 +103,7 @@ struct Process {
     /// A number that no other boot of any node has.
     boot: u64,
     /// The moment at which each running timer fires, which is its key in [`Network::agenda`].
-    timers: BTreeMap<AnyValue, Moment>,
+    timers: BTreeMap<DynValue, Moment>,
     /// The time at which all changes so far are on disk.
     flushed: Duration,
 }
@@ -182,7 +182,7 @@ impl Network {
     }
 
     /// The timers that a live node has set, sorted.
-    pub(crate) fn timers(&self, node: NodeId) -> Vec<AnyValue> {
+    pub(crate) fn timers(&self, node: NodeId) -> Vec<DynValue> {
         self.processes[&node].timers.keys().cloned().collect()
     }
 
@@ -241,7 +241,7 @@ impl Network {
         &mut self,
         from: NodeId,
         to: NodeId,
-        mut messages: Vec<AnyValue>,
+        mut messages: Vec<DynValue>,
         bytes: usize,
         mut departure: Duration,
     ) {
@@ -256,7 +256,7 @@ impl Network {
             .faults
             .ambushed
             .is_some_and(|it| it == from || it == to);
-        if is_ambushed || self.faults.cuts.contains(&(from, to)) {
+        if is_ambushed || self.faults.partitions.contains(&(from, to)) {
             return;
         }
         if let Some(rate) = self.faults.bytes_per_second {
@@ -286,13 +286,13 @@ impl Network {
         }
     }
 
-    fn cancel_timer(&mut self, node: NodeId, timer: &AnyValue) {
+    fn cancel_timer(&mut self, node: NodeId, timer: &DynValue) {
         if let Some(moment) = self.process(node).timers.remove(timer) {
             self.agenda.remove(&moment);
         }
     }
 
-    fn set_timer(&mut self, node: NodeId, timer: AnyValue, delay: Range<Duration>) {
+    fn set_timer(&mut self, node: NodeId, timer: DynValue, delay: Range<Duration>) {
         self.cancel_timer(node, &timer);
         let delay = self.rng.any_duration(delay);
         let moment = self.schedule(self.now + delay, node, AnyInput::Timer(timer.clone()));
@@ -303,7 +303,7 @@ impl Network {
 /// A [`Simulation`](crate::Simulation) of any machine. The required methods are those that need the
 /// machine's type. Unless a method says otherwise, its node must be up.
 ///
-/// Values are erased as in a world. States are not, since a world copies and hashes a node at each
+/// Values are erased as in a model. States are not, since a model copies and hashes a node at each
 /// step, whereas a simulation changes it in place, and lets tests read and change it.
 pub(crate) trait AnySimulation: DerefMut<Target = Network> {
     /// The nodes that are up, in order. There can be more than a [`NodeSet`] holds.
@@ -320,9 +320,9 @@ pub(crate) trait AnySimulation: DerefMut<Target = Network> {
     /// The settings of a node, with an empty disk.
     fn replacement(&self, node: NodeId) -> AnyStopped;
     /// The range of delays of a node's timer.
-    fn delay(&self, node: NodeId, timer: &AnyValue) -> Range<Duration>;
+    fn delay(&self, node: NodeId, timer: &DynValue) -> Range<Duration>;
     /// Shows a message to the test. Returns the messages that travel in its place.
-    fn intercept(&mut self, from: NodeId, to: NodeId, message: AnyValue) -> Vec<AnyValue>;
+    fn intercept(&mut self, from: NodeId, to: NodeId, message: DynValue) -> Vec<DynValue>;
     /// Checks that a restart would find the node's disk, if there is a monitor. That takes time in
     /// proportion to the disk, so it is not done at every step.
     fn check_journal(&self, node: NodeId);
@@ -345,7 +345,7 @@ impl dyn AnySimulation {
         self.is_live(node).then(|| self.processes[&node].boot)
     }
 
-    pub(crate) fn start(&mut self, node: NodeId, stopped: AnyStopped) -> Vec<AnyValue> {
+    pub(crate) fn start(&mut self, node: NodeId, stopped: AnyStopped) -> Vec<DynValue> {
         self.crash(node);
         self.crashed.remove(&node);
         self.record(node, || Happening::Boot);
@@ -380,12 +380,12 @@ impl dyn AnySimulation {
         }
     }
 
-    pub(crate) fn cut(&mut self, cut: &Cut) {
+    pub(crate) fn partition(&mut self, partition: &Partition) {
         let mut nodes = self.live_nodes();
         nodes.extend(self.crashed.keys());
         for &from in &nodes {
-            let blocked = nodes.iter().filter(|to| cut.blocks(from, **to));
-            self.faults.cuts.extend(blocked.map(|to| (from, *to)));
+            let blocked = nodes.iter().filter(|to| partition.blocks(from, **to));
+            self.faults.partitions.extend(blocked.map(|to| (from, *to)));
         }
     }
 
@@ -421,7 +421,7 @@ impl dyn AnySimulation {
     }
 
     /// Lets a node take a step at once, and returns its events.
-    pub(crate) fn step(&mut self, node: NodeId, input: &AnyInput) -> Vec<AnyValue> {
+    pub(crate) fn step(&mut self, node: NodeId, input: &AnyInput) -> Vec<DynValue> {
         if !self.is_live(node) {
             return Vec::new();
         }
@@ -448,7 +448,7 @@ impl dyn AnySimulation {
     }
 
     /// Sends the messages and sets the timers among a node's outputs. Returns the events.
-    fn perform(&mut self, node: NodeId, outputs: Vec<AnyOutput>) -> Vec<AnyValue> {
+    fn perform(&mut self, node: NodeId, outputs: Vec<AnyOutput>) -> Vec<DynValue> {
         let departure = self.processes[&node].flushed.max(self.now);
         let mut events = Vec::new();
         for output in outputs {
@@ -466,7 +466,7 @@ impl dyn AnySimulation {
     }
 
     /// Puts a message on its link, where it meets the interceptors and the faults.
-    fn send(&mut self, from: NodeId, to: NodeId, message: AnyValue, departure: Duration) {
+    fn send(&mut self, from: NodeId, to: NodeId, message: DynValue, departure: Duration) {
         let bytes = message.encode().len();
         let messages = self.intercept(from, to, message);
         self.transmit(from, to, messages, bytes, departure);

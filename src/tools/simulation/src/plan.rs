@@ -4,7 +4,7 @@ use std::fmt;
 use std::ops::Range;
 
 use quorate_checker_core::action::Action;
-use quorate_checker_core::tooling::{AnyWorld, Run, Shrunk};
+use quorate_checker_core::tooling::{DynModel, Run, Shrunk};
 
 use crate::tally::Tally;
 
@@ -16,7 +16,7 @@ const SHRINKING_RUNS_MAX: usize = 300;
 pub struct Failure {
     /// The seed of the run.
     pub seed: u64,
-    /// The promise that was broken, and after a colon what was seen. For a system under test that
+    /// The property that was broken, and after a colon what was seen. For a system under test that
     /// has panicked, this is the message of the panic.
     pub violation: String,
     /// The settings, faults, calls and answers of a system's run, a line each, once it is shrunk.
@@ -26,8 +26,8 @@ pub struct Failure {
 }
 
 impl Failure {
-    /// The promise that was broken.
-    pub fn promise(&self) -> &str {
+    /// The property that was broken.
+    pub fn property(&self) -> &str {
         self.violation.split(':').next().unwrap_or_default()
     }
 }
@@ -39,14 +39,14 @@ impl fmt::Display for Failure {
     }
 }
 
-/// A run, as steps of a world.
+/// A run, as steps of a model.
 #[derive(Clone, Debug)]
 pub struct Path {
-    /// A world that has the run's machines and calls.
-    pub world: AnyWorld,
-    /// The steps, from the world's initial state on.
+    /// A model that has the run's machines and calls.
+    pub model: DynModel,
+    /// The steps, from the model's initial state on.
     pub actions: Vec<Action>,
-    /// The property of the world that the steps violate. The world of a system under test has only
+    /// The property of the model that the steps violate. The model of a system under test has only
     /// the properties of single steps, so this is `None` if its clients have seen the failure.
     pub violated: Option<&'static str>,
 }
@@ -54,9 +54,9 @@ pub struct Path {
 impl Path {
     /// The steps of a run, without those that its violation does not need.
     pub(crate) fn shrunk(run: &Run) -> Box<Self> {
-        let Shrunk { world, path } = run.shrunk();
+        let Shrunk { model, path } = run.shrunk();
         Box::new(Self {
-            world,
+            model,
             actions: path,
             violated: run.violated,
         })
@@ -89,13 +89,13 @@ pub trait Plan: Sync {
         self.follow(seed, &|_| true, false)
     }
 
-    /// Deletes steps of a failing run for as long as the same promise is broken, first in large
+    /// Deletes steps of a failing run for as long as the same property is broken, first in large
     /// pieces and then in small ones, until no single step can go. Returns the failure of the
     /// remaining steps.
     fn shrink(&self, failure: &Failure) -> Failure {
         let follow = |kept: &[usize], is_explained| {
             let outcome = self.follow(failure.seed, &|at| kept.contains(&at), is_explained);
-            outcome.err().filter(|it| it.promise() == failure.promise())
+            outcome.err().filter(|it| it.property() == failure.property())
         };
         let count = self.steps(failure.seed);
         let mut kept: Vec<usize> = (0..count).collect();

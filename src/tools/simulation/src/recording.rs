@@ -1,7 +1,7 @@
-//! The run of a system under test as a path of a world, so that the Explorer can show it.
+//! The run of a system under test as a path of a model, so that the Explorer can show it.
 //!
-//! The world is made for that one run. Each call is a client of its own, and the Byzantine nodes
-//! can send exactly the messages that they have sent. Everything else is possible in any world: its
+//! The model is made for that one run. Each call is a client of its own, and the Byzantine nodes
+//! can send exactly the messages that they have sent. Everything else is possible in any model: its
 //! network may deliver a message at any time, and its timers may fire at any time.
 
 use std::sync::Arc;
@@ -10,12 +10,12 @@ use quorate_checker_core::action::Action;
 use quorate_checker_core::ghost::NoGhost;
 use quorate_checker_core::refinement::Oracle;
 use quorate_checker_core::state::Envelope;
-use quorate_checker_core::tooling::{AnyWorld, Run};
-use quorate_checker_core::variant::{Modification, Variant};
-use quorate_checker_core::world::{Byzantine, World};
+use quorate_checker_core::tooling::{DynModel, Run};
+use quorate_checker_core::variant::{Mutation, Variant};
+use quorate_checker_core::model::{Byzantine, ClusterModel};
 use quorate_machine::{Machine, NodeId, NodeSet};
 
-use crate::erased::{AnyInput, AnySent};
+use crate::erased::{AnyInput, DynSent};
 use crate::plan::Path;
 
 /// A step of a node, as a recording has it.
@@ -27,7 +27,7 @@ pub(crate) enum Happening {
 
 /// The steps of the correct nodes of a run, in order.
 pub(crate) struct Recording {
-    /// The name of the run's world.
+    /// The name of the run's model.
     name: String,
     byzantine: NodeSet,
     steps: Vec<(NodeId, Happening)>,
@@ -55,7 +55,7 @@ impl Recording {
             if let Happening::Input(AnyInput::Message { from, message }) = happening
                 && self.byzantine.contains(*from)
             {
-                forged.push(AnySent {
+                forged.push(DynSent {
                     from: *from,
                     to: *node,
                     message: message.clone(),
@@ -67,38 +67,38 @@ impl Recording {
         Forgeries(forged)
     }
 
-    /// A world of these machines in which the recorded run is possible.
-    pub(crate) fn world<M: Machine>(
+    /// A model of these machines in which the recorded run is possible.
+    pub(crate) fn model<M: Machine>(
         &self,
         machines: &[M],
-        bug: Option<&Arc<dyn Modification<M>>>,
+        bug: Option<&Arc<dyn Mutation<M>>>,
         oracle: Option<Arc<dyn Oracle<M>>>,
-    ) -> AnyWorld {
+    ) -> DynModel {
         let variants = machines
             .iter()
             .map(|it| Variant::with(it.clone(), bug.cloned()));
         let correct = NodeSet::first(machines.len()).difference(self.byzantine);
-        let mut world = World::new(&self.name, variants.collect(), NoGhost)
+        let mut model = ClusterModel::new(&self.name, variants.collect(), NoGhost)
             .describe("the calls and faults of one simulation")
             .crashes(correct, u32::MAX);
         for (node, happening) in &self.steps {
             if let Happening::Input(AnyInput::Call(call)) = happening {
-                world = world.client_at(*node, [call.typed::<M::Call>().clone()]);
+                model = model.client_at(*node, [call.typed::<M::Call>().clone()]);
             }
         }
         if !self.byzantine.is_empty() {
-            world = world.byzantine(self.byzantine, self.forgeries());
+            model = model.byzantine(self.byzantine, self.forgeries());
         }
         if let Some(oracle) = oracle {
-            world = world.refines::<M>(oracle);
+            model = model.refines::<M>(oracle);
         }
-        world.into()
+        model.into()
     }
 
-    /// The path of the run in its [world](Recording::world). If a step violates refinement, an
+    /// The path of the run in its [model](Recording::model). If a step violates refinement, an
     /// invariant, or panics, the path has only the steps that are needed for that.
-    pub(crate) fn path(&self, world: AnyWorld) -> Box<Path> {
-        let mut run = Run::new(world);
+    pub(crate) fn path(&self, model: DynModel) -> Box<Path> {
+        let mut run = Run::new(model);
         let mut clients = 0..;
         for (node, happening) in &self.steps {
             let node = *node;
@@ -128,7 +128,7 @@ impl Recording {
 }
 
 /// The messages that Byzantine nodes have sent in a run.
-struct Forgeries(Vec<AnySent>);
+struct Forgeries(Vec<DynSent>);
 
 impl<M: Machine> Byzantine<M> for Forgeries {
     fn forge(

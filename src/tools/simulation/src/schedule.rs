@@ -21,7 +21,7 @@ pub(crate) enum Action {
     Heal,
     Crash,
     Restart,
-    Cut,
+    Partition,
     /// Each direction of each link is cut or healed at random.
     RandomLinks,
     /// Shares of all messages are lost, repeated and late.
@@ -53,7 +53,7 @@ impl Action {
     pub(crate) const FAULTS: [Self; 10] = [
         Self::Crash,
         Self::Restart,
-        Self::Cut,
+        Self::Partition,
         Self::RandomLinks,
         Self::BadLinks,
         Self::SlowNode,
@@ -106,7 +106,7 @@ impl Schedule {
 pub(crate) fn draw(rng: &mut Rng, has_byzantine: bool) -> Vec<Step> {
     let mut faults = Action::FAULTS.to_vec();
     faults.retain(|_| !rng.one_in(3));
-    faults.push(rng.any_of(&[Action::Cut, Action::LoseKind]));
+    faults.push(rng.any_of(&[Action::Partition, Action::LoseKind]));
     let mut calls = vec![Action::Call; 6];
     calls.extend([Action::Retry].repeat(rng.any_of(&[0, 1, 2])));
     calls.extend([Action::Operate].repeat(rng.any_of(&[0, 2, 4])));
@@ -115,7 +115,7 @@ pub(crate) fn draw(rng: &mut Rng, has_byzantine: bool) -> Vec<Step> {
         faults.push(Action::Equivocate);
         calls.extend([Action::Meddle; 4]);
     }
-    // A cut loses whole exchanges. It takes one of these in every period to leave many of them half
+    // A partition loses whole exchanges. It takes one of these in every period to leave many of them half
     // done, and then few other faults, or nothing would get far enough.
     let mut lasting = vec![None, None, Some(Action::HeavyLoss)];
     lasting.extend([Some(Action::Ambush), Some(Action::AmbushKinds)].repeat(3));

@@ -12,11 +12,11 @@ use std::ops::{Deref, DerefMut, Range};
 use std::sync::Arc;
 use std::time::Duration;
 
-use quorate_checker_core::action::Cut;
+use quorate_checker_core::action::Partition;
 use quorate_checker_core::calls::Answers as _;
 use quorate_checker_core::refinement::{Oracle, StateRef, Step};
-use quorate_checker_core::value::AnyValue;
-use quorate_checker_core::variant::{Modification, handle_modified};
+use quorate_checker_core::value::DynValue;
+use quorate_checker_core::variant::{Mutation, handle_modified};
 use quorate_machine::protocol::{self, Answer, CallIds, Calls, Protocol};
 use quorate_machine::{
     CallId, Durable, Input, Machine, NodeId, NodeSet, Outbox, Output, State, handle,
@@ -79,14 +79,14 @@ struct Stopped<M: Machine> {
     disk: M::Durable,
 }
 
-/// The promises about each step of a machine, which a [`Monitor`] checks.
+/// The properties about each step of a machine, which a [`Monitor`] checks.
 pub struct Rules<M: Machine> {
     /// The tie to the protocol's specification, if it has one.
     pub oracle: Option<Arc<dyn Oracle<M>>>,
     /// True if the machine may send this message, which must fit its transport.
     pub fits: fn(&M, &M::Message) -> bool,
-    /// The protocol's [own promises](crate::SystemUnderTest::broken_promise) about a node.
-    pub broken_promise: fn(&M, &M::Durable, &State<M>) -> Option<&'static str>,
+    /// The protocol's [own properties](crate::SystemUnderTest::violated_property) about a node.
+    pub violated_property: fn(&M, &M::Durable, &State<M>) -> Option<&'static str>,
 }
 
 /// A whole cluster in one thread, with simulated time, links and disks. Use it to try a protocol,
@@ -121,7 +121,7 @@ pub struct Simulation<M: Machine> {
     /// and no limits.
     pub rules: Rules<M>,
     /// A seeded bug of all members.
-    pub bug: Option<Arc<dyn Modification<M>>>,
+    pub bug: Option<Arc<dyn Mutation<M>>>,
     /// All messages as their senders made them, if they are to be kept.
     pub sent: Option<Vec<Sent<M>>>,
     network: Network,
@@ -179,7 +179,7 @@ impl<M: Machine> Simulation<M> {
             rules: Rules {
                 oracle: None,
                 fits: |_, _| true,
-                broken_promise: |_, _, _| None,
+                violated_property: |_, _, _| None,
             },
             bug: None,
             sent: None,
@@ -213,7 +213,7 @@ impl<M: Machine> Simulation<M> {
         let events = self
             .erased()
             .start(node, Box::new(Stopped { machine, disk }));
-        events.iter().map(AnyValue::typed).cloned().collect()
+        events.iter().map(DynValue::typed).cloned().collect()
     }
 
     /// Refuses an id that has never booted. A test with such a typo would pass without its fault.
@@ -240,12 +240,12 @@ impl<M: Machine> Simulation<M> {
     #[track_caller]
     pub fn isolate(&mut self, node: NodeId) {
         self.assert_exists(node);
-        self.cut(&Cut::Isolate(node));
+        self.partition(&Partition::Isolate(node));
     }
 
     /// Cuts these links, in addition to those that are cut.
-    pub fn cut(&mut self, cut: &Cut) {
-        self.erased().cut(cut);
+    pub fn partition(&mut self, partition: &Partition) {
+        self.erased().partition(partition);
     }
 
     /// From now on, loses the messages for which `is_lost` is true, given their sender and their
@@ -257,7 +257,7 @@ impl<M: Machine> Simulation<M> {
         }));
     }
 
-    /// Ends all cuts and all [faults](Network::faults) of the links, and restarts the crashed
+    /// Ends all partitions and all [faults](Network::faults) of the links, and restarts the crashed
     /// members. Late messages may still arrive. This does not end [`Simulation::lose`].
     pub fn heal(&mut self) {
         self.erased().heal();
@@ -279,7 +279,7 @@ impl<M: Machine> Simulation<M> {
 
     /// Like [`Simulation::inject`], at a later time.
     pub fn inject_at(&mut self, time: Duration, from: NodeId, to: NodeId, message: M::Message) {
-        let message = AnyValue::new(message);
+        let message = DynValue::new(message);
         self.give_at(time, to, AnyInput::Message { from, message });
     }
 
@@ -329,7 +329,7 @@ impl<M: Machine> Simulation<M> {
         let mut end = start + CALL_TIMEOUT;
         let mut answer = None;
         while let Some(emitted) = self.erased().next_events(end) {
-            for event in emitted.events.iter().map(AnyValue::typed::<M::Event>) {
+            for event in emitted.events.iter().map(DynValue::typed::<M::Event>) {
                 let answered = M::answered(event).map(|(id, _)| id);
                 if emitted.node == node && answered == Some(id) {
                     answer = Some(event.clone());
@@ -346,7 +346,7 @@ impl<M: Machine> Simulation<M> {
     /// from a new id, which is also returned.
     pub fn submit(&mut self, node: NodeId, build: impl FnOnce(CallId) -> M::Call) -> CallId {
         let id = self.serial;
-        self.give(node, AnyInput::Call(AnyValue::new(build(id))));
+        self.give(node, AnyInput::Call(DynValue::new(build(id))));
         id
     }
 
@@ -395,15 +395,15 @@ impl<M: Machine> Simulation<M> {
     /// Lets a node take a step at once, and returns its events.
     pub(crate) fn step(&mut self, node: NodeId, input: Input<M>) -> Vec<M::Event> {
         let input = match input {
-            Input::Call(call) => AnyInput::Call(AnyValue::new(call)),
+            Input::Call(call) => AnyInput::Call(DynValue::new(call)),
             Input::Message { from, message } => AnyInput::Message {
                 from,
-                message: AnyValue::new(message),
+                message: DynValue::new(message),
             },
-            Input::Timer(timer) => AnyInput::Timer(AnyValue::new(timer)),
+            Input::Timer(timer) => AnyInput::Timer(DynValue::new(timer)),
         };
         let events = self.erased().step(node, &input);
-        events.iter().map(AnyValue::typed).cloned().collect()
+        events.iter().map(DynValue::typed).cloned().collect()
     }
 }
 
@@ -413,11 +413,11 @@ fn erase_outputs<M: Machine>(mut out: Outbox<M>) -> Vec<AnyOutput> {
         outputs.push(match output {
             Output::Send { to, message } => AnyOutput::Send {
                 to,
-                message: AnyValue::new(message),
+                message: DynValue::new(message),
             },
-            Output::SetTimer(timer) => AnyOutput::SetTimer(AnyValue::new(timer)),
-            Output::CancelTimer(timer) => AnyOutput::CancelTimer(AnyValue::new(timer)),
-            Output::Event(event) => AnyOutput::Event(AnyValue::new(event)),
+            Output::SetTimer(timer) => AnyOutput::SetTimer(DynValue::new(timer)),
+            Output::CancelTimer(timer) => AnyOutput::CancelTimer(DynValue::new(timer)),
+            Output::Event(event) => AnyOutput::Event(DynValue::new(event)),
         });
     }
     outputs
@@ -519,7 +519,7 @@ impl<M: Machine> AnySimulation for Simulation<M> {
         })
     }
 
-    fn delay(&self, node: NodeId, timer: &AnyValue) -> Range<Duration> {
+    fn delay(&self, node: NodeId, timer: &DynValue) -> Range<Duration> {
         let machine = &self.members[&node].machine;
         match &self.bug {
             Some(bug) => bug.delay(machine, timer.typed()),
@@ -527,7 +527,7 @@ impl<M: Machine> AnySimulation for Simulation<M> {
         }
     }
 
-    fn intercept(&mut self, from: NodeId, to: NodeId, message: AnyValue) -> Vec<AnyValue> {
+    fn intercept(&mut self, from: NodeId, to: NodeId, message: DynValue) -> Vec<DynValue> {
         let copy = || message.typed::<M::Message>().clone();
         if let Some(sent) = &mut self.sent {
             sent.push((from, to, copy()));
@@ -537,7 +537,7 @@ impl<M: Machine> AnySimulation for Simulation<M> {
         };
         let mut messages = Vec::new();
         for message in intercept(from, to, copy()) {
-            messages.push(AnyValue::new(message));
+            messages.push(DynValue::new(message));
         }
         messages
     }
@@ -603,7 +603,7 @@ impl<M: Machine> AnyTaken for Taken<'_, M> {
         &self.member.state
     }
 
-    fn fits(&self, message: &AnyValue) -> bool {
+    fn fits(&self, message: &DynValue) -> bool {
         (self.rules.fits)(&self.member.machine, message.typed())
     }
 
@@ -611,8 +611,8 @@ impl<M: Machine> AnyTaken for Taken<'_, M> {
         self.member.machine.holds(&self.member.state)
     }
 
-    fn broken_promise(&self) -> Option<&'static str> {
-        (self.rules.broken_promise)(&self.member.machine, self.disk_before, &self.member.state)
+    fn violated_property(&self) -> Option<&'static str> {
+        (self.rules.violated_property)(&self.member.machine, self.disk_before, &self.member.state)
     }
 
     fn refines(

@@ -99,7 +99,7 @@ impl<S: SystemUnderTest> Simulated for S {
         let mut bugs = self.bugs().into_iter();
         let bug = bugs
             .find(|bug| Some(bug.name) == options.bug)
-            .map(|it| it.modification);
+            .map(|it| it.mutation);
         let members = options.members;
         let swarm = Swarm {
             has_bug: bug.is_some(),
@@ -173,11 +173,11 @@ impl<'a> Swarm<'a> {
         if cluster.has_oracle() {
             kinds.push("steps refined");
         }
-        let promises = cluster.promises;
-        if promises.retries != Retries::Never {
+        let properties = cluster.properties;
+        if properties.retries != Retries::Never {
             kinds.push("replies repeated");
         }
-        if promises.collection.is_some() {
+        if properties.collection.is_some() {
             kinds.push("loads under which garbage levels off");
         }
         if drawn.adversary.is_some() {
@@ -232,7 +232,7 @@ impl Plan for Swarm<'_> {
             return Ok(tally);
         };
         let recording = run.cluster.simulation_mut().recording.take();
-        let path = recording.map(|it| it.path(run.cluster.world(&it)));
+        let path = recording.map(|it| it.path(run.cluster.model(&it)));
         Err(Failure {
             seed,
             violation: panic.message,

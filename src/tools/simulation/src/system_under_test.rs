@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use quorate_checker_core::refinement::Oracle;
-use quorate_checker_core::variant::Modification;
+use quorate_checker_core::variant::Mutation;
 use quorate_machine::{CallId, Machine, NodeId, NodeSet, State};
 
 use crate::Rng;
@@ -17,7 +17,7 @@ pub(crate) type OperationOf<S> = <<S as SystemUnderTest>::Workload as Workload>:
 pub(crate) type ReplyOf<S> = <<S as SystemUnderTest>::Workload as Workload>::Reply;
 
 /// A protocol, as the simulation knows it: its limits, its calls and answers, its operator's
-/// actions, and its promises. The faults, the clients and the checks are the simulation's.
+/// actions, and its properties. The faults, the clients and the checks are the simulation's.
 pub trait SystemUnderTest: Sync {
     /// The machine of a node.
     type Machine: Machine;
@@ -40,8 +40,8 @@ pub trait SystemUnderTest: Sync {
     /// the number of members, unless that is given.
     fn machines(&self, rng: &mut Rng, members: Option<usize>) -> Vec<Self::Machine>;
 
-    /// The promises of a cluster with this machine.
-    fn promises(&self, machine: &Self::Machine) -> Promises;
+    /// The properties of a cluster with this machine.
+    fn properties(&self, machine: &Self::Machine) -> Properties;
 
     /// The tie to the protocol's specification, if it has one.
     fn oracle(&self) -> Option<Arc<dyn Oracle<Self::Machine>>> {
@@ -93,7 +93,7 @@ pub trait SystemUnderTest: Sync {
     fn unfinished(&self, cluster: &Simulation<Self::Machine>) -> Option<String>;
 
     /// Describes something that the survivors of a crash have yet to learn or to copy, if there is
-    /// anything. They get the time of [`Promises::repair`].
+    /// anything. They get the time of [`Properties::repair`].
     fn unrepaired(&self, _: &Simulation<Self::Machine>) -> Option<String> {
         None
     }
@@ -103,10 +103,10 @@ pub trait SystemUnderTest: Sync {
         true
     }
 
-    /// Names a promise about one node that a step has broken, if there is any: a limit on what the
+    /// Names a property about one node that a step has broken, if there is any: a limit on what the
     /// node stores, for example. The arguments are the node's machine, its disk before the step,
     /// and its state afterwards.
-    fn broken_promise(
+    fn violated_property(
         _: &Self::Machine,
         _: &<Self::Machine as Machine>::Durable,
         _: &State<Self::Machine>,
@@ -159,9 +159,9 @@ pub struct Attempt<'a, S: SystemUnderTest + ?Sized> {
     pub may_be_retried: bool,
 }
 
-/// The promises of a cluster about time and retries.
+/// The properties of a cluster about time and retries.
 #[derive(Clone, Copy, Debug)]
-pub struct Promises {
+pub struct Properties {
     /// The time after the last fault within which the cluster serves, and then comes to rest.
     pub recovery: Duration,
     /// The time within which a cluster at rest replies, on [fast](crate::FAST) links.
@@ -181,8 +181,8 @@ pub struct Promises {
     pub collection: Option<Collection>,
 }
 
-impl Promises {
-    /// The promises of a cluster that is silent when idle, and promises only these two times.
+impl Properties {
+    /// The properties of a cluster that is silent when idle, and promises only these two times.
     pub fn new(recovery: Duration, latency: Duration) -> Self {
         Self {
             recovery,
@@ -196,7 +196,7 @@ impl Promises {
     }
 }
 
-/// The promise that garbage levels off under a load that never pauses.
+/// The property that garbage levels off under a load that never pauses.
 #[derive(Clone, Copy, Debug)]
 pub struct Collection {
     /// The time within which a piece of garbage is freed, on fast links.
@@ -226,7 +226,7 @@ pub enum Tolerance {
     /// Any one of these nodes may crash.
     Crash(NodeSet),
     /// Any one of these nodes may crash, turn deaf or mute, or lose one of its links.
-    Cut(NodeSet),
+    Partition(NodeSet),
 }
 
 /// The Byzantine nodes of a protocol. They run the correct machine, and the simulation changes what
@@ -252,16 +252,16 @@ pub struct Bug<M: Machine> {
     /// The mistake, as a clause.
     pub about: &'static str,
     /// The change of the machine.
-    pub modification: Arc<dyn Modification<M>>,
+    pub mutation: Arc<dyn Mutation<M>>,
 }
 
 impl<M: Machine> Bug<M> {
     /// A bug with this name, which is described by `about`.
-    pub fn new(name: &'static str, about: &'static str, change: impl Modification<M>) -> Self {
+    pub fn new(name: &'static str, about: &'static str, change: impl Mutation<M>) -> Self {
         Self {
             name,
             about,
-            modification: Arc::new(change),
+            mutation: Arc::new(change),
         }
     }
 }

@@ -3,7 +3,7 @@
 use std::fmt;
 use std::time::Duration;
 
-use quorate_checker_core::value::AnyValue;
+use quorate_checker_core::value::DynValue;
 use quorate_machine::{NodeId, Value};
 
 use crate::Rng;
@@ -54,16 +54,16 @@ pub trait Workload: 'static {
 /// A [`Workload`] of any type, which remembers the earlier operations itself.
 pub(crate) trait AnyWorkload {
     /// Adds an operation to the earlier ones.
-    fn remember(&mut self, operation: &AnyValue);
-    fn any(&self, rng: &mut Rng) -> AnyValue;
-    fn write(&self, number: usize) -> AnyValue;
-    fn delete(&self, number: usize) -> Option<AnyValue>;
-    fn reads(&self) -> Vec<AnyValue>;
-    fn only_reads(&self, operation: &AnyValue) -> bool;
+    fn remember(&mut self, operation: &DynValue);
+    fn any(&self, rng: &mut Rng) -> DynValue;
+    fn write(&self, number: usize) -> DynValue;
+    fn delete(&self, number: usize) -> Option<DynValue>;
+    fn reads(&self) -> Vec<DynValue>;
+    fn only_reads(&self, operation: &DynValue) -> bool;
     fn has_sessions(&self) -> bool;
     fn check(
         &self,
-        history: &[Record<AnyValue, AnyValue>],
+        history: &[Record<DynValue, DynValue>],
         skew: Duration,
     ) -> Result<bool, Anomaly>;
 }
@@ -83,28 +83,28 @@ pub(crate) fn erase(workload: impl Workload) -> Box<dyn AnyWorkload> {
 }
 
 impl<W: Workload> AnyWorkload for Remembering<W> {
-    fn remember(&mut self, operation: &AnyValue) {
+    fn remember(&mut self, operation: &DynValue) {
         self.earlier.push(operation.typed::<W::Operation>().clone());
     }
 
-    fn any(&self, rng: &mut Rng) -> AnyValue {
-        AnyValue::new(self.workload.any(rng, &self.earlier))
+    fn any(&self, rng: &mut Rng) -> DynValue {
+        DynValue::new(self.workload.any(rng, &self.earlier))
     }
 
-    fn write(&self, number: usize) -> AnyValue {
-        AnyValue::new(self.workload.write(number))
+    fn write(&self, number: usize) -> DynValue {
+        DynValue::new(self.workload.write(number))
     }
 
-    fn delete(&self, number: usize) -> Option<AnyValue> {
-        self.workload.delete(number).map(AnyValue::new)
+    fn delete(&self, number: usize) -> Option<DynValue> {
+        self.workload.delete(number).map(DynValue::new)
     }
 
-    fn reads(&self) -> Vec<AnyValue> {
+    fn reads(&self) -> Vec<DynValue> {
         let reads = self.workload.reads(&self.earlier);
-        reads.into_iter().map(AnyValue::new).collect()
+        reads.into_iter().map(DynValue::new).collect()
     }
 
-    fn only_reads(&self, operation: &AnyValue) -> bool {
+    fn only_reads(&self, operation: &DynValue) -> bool {
         self.workload.only_reads(operation.typed())
     }
 
@@ -114,7 +114,7 @@ impl<W: Workload> AnyWorkload for Remembering<W> {
 
     fn check(
         &self,
-        history: &[Record<AnyValue, AnyValue>],
+        history: &[Record<DynValue, DynValue>],
         skew: Duration,
     ) -> Result<bool, Anomaly> {
         let mut records = Vec::new();
@@ -204,11 +204,11 @@ impl<O: fmt::Debug, R: fmt::Debug> fmt::Display for Record<O, R> {
     }
 }
 
-/// Replies that contradict a promise.
+/// Replies that contradict a property.
 #[derive(Clone, Debug)]
 pub struct Anomaly {
-    /// The promise, as a clause.
-    pub promise: &'static str,
+    /// The property, as a clause.
+    pub property: &'static str,
     /// The positions in the history of the records that together contradict it.
     pub evidence: Vec<usize>,
 }

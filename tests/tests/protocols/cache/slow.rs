@@ -50,7 +50,7 @@ fn gets_succeed_although_the_store_takes_longer_to_answer_than_a_value_lives() {
 fn a_cache_does_not_go_back_after_a_slow_answer() {
     let mut cluster = patient_pair();
     assert_eq!(get(&mut cluster, Need::Cached, 5), [None]);
-    cluster.faults.cuts.insert((STORE, CACHE));
+    cluster.faults.partitions.insert((STORE, CACHE));
     cluster.submit(CACHE, |call_id| Call::Put {
         call_id,
         key: KEY.into(),

@@ -1,6 +1,6 @@
 //! Coordinators that compete for one key, with the deployed settings, in simulated time.
 //!
-//! No world can require progress here, because a turn may time out at any moment, and two
+//! No model can require progress here, because a turn may time out at any moment, and two
 //! coordinators of Paxos may then preempt each other forever. These tests have realistic timers.
 
 use std::time::Duration;
@@ -201,7 +201,7 @@ fn a_deaf_coordinator_leaves_the_key_to_the_others_and_gets_its_share_once_it_he
     let deaf = NodeId(2);
     simulation
         .faults
-        .cuts
+        .partitions
         .extend([(NodeId(0), deaf), (NodeId(1), deaf)]);
     let all = compete(&mut simulation, 8);
     let done = all[0].done + all[1].done;

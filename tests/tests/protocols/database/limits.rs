@@ -1,5 +1,5 @@
 //! A served node refuses what exceeds its limits, and takes no harm from messages that no correct
-//! node would send. No world has such calls or messages.
+//! node would send. No model has such calls or messages.
 
 use quorate_machine::{Input, Machine, Map, NodeId, NodeSet, Output, State, boot};
 use quorate_protocols::storage::database::{

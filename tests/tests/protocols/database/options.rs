@@ -63,7 +63,7 @@ fn without_hints_a_dead_replica_takes_no_room_at_a_coordinator() {
 }
 
 #[test]
-fn a_call_with_unlimited_retries_outlasts_a_long_cut() {
+fn a_call_with_unlimited_retries_outlasts_a_long_partition() {
     let mut network = members_with(|database| {
         database.retries_max = None;
         assert_eq!(database.conflict(), None);

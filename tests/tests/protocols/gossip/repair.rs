@@ -98,7 +98,7 @@ fn with_backlog(settings: &Gossip, has_gap: bool) -> Simulation<Gossip> {
     if has_gap {
         cluster.isolate(ORIGIN);
         write(&mut cluster, ORIGIN, "missed");
-        cluster.faults.cuts.clear();
+        cluster.faults.partitions.clear();
     }
     for key in [0, 0, 0].into_iter().chain(0..BACKLOG) {
         write(&mut cluster, ORIGIN, &key.to_string());
@@ -240,7 +240,7 @@ fn no_write_is_skipped_if_the_peer_closes_a_gap_during_its_answer() {
     cluster.speed.round_trip = Duration::from_millis(200);
     cluster.run_for(Duration::from_secs(2));
     cluster.restart(ORIGIN);
-    cluster.faults.cuts = [(ORIGIN, LAGGARD)].into();
+    cluster.faults.partitions = [(ORIGIN, LAGGARD)].into();
     // The origin's batches are larger, so the peer's own repair ends first.
     cluster.members.get_mut(&ORIGIN).unwrap().machine.batch_max = BACKLOG;
     assert!(agree_within(&mut cluster, 30, BACKLOG + 1));

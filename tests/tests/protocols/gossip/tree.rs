@@ -23,7 +23,7 @@ fn start_tree(bypassed_max: usize) -> Simulation<Gossip> {
     })
 }
 
-/// A cluster whose root has written these keys while it was cut off. The cut has ended.
+/// A cluster whose root has written these keys while it was cut off. The partition has ended.
 fn with_lost_pushes(keys: &[&str]) -> Simulation<Gossip> {
     let mut cluster = start_tree(0);
     cluster.isolate(ROOT);

@@ -3,10 +3,10 @@
 use std::fmt;
 use std::sync::{Arc, Mutex};
 
-use quorate_checker::variant::Modification;
+use quorate_checker::variant::Mutation;
 use quorate_machine::{CallId, Input, Machine, NodeSet, Outbox, State, handle};
 use quorate_simulation::{
-    Adversary, Attempt, Bug, Member, Options, Promises, Rng, Simulated, Simulation,
+    Adversary, Attempt, Bug, Member, Options, Properties, Rng, Simulated, Simulation,
     SystemUnderTest, Tolerance, Workload,
 };
 
@@ -81,7 +81,7 @@ impl<M> fmt::Debug for Watcher<M> {
     }
 }
 
-impl<M: Machine> Modification<M> for Watcher<M> {
+impl<M: Machine> Mutation<M> for Watcher<M> {
     fn modifies_outputs(&self) -> bool {
         false
     }
@@ -139,8 +139,8 @@ impl<S: SystemUnderTest<Machine = M>, M: Machine> SystemUnderTest for Watched<S>
         self.system.machines(rng, members)
     }
 
-    fn promises(&self, machine: &M) -> Promises {
-        self.system.promises(machine)
+    fn properties(&self, machine: &M) -> Properties {
+        self.system.properties(machine)
     }
 
     fn accepts(&self, machine: &M, operation: &OperationOf<S>) -> bool {

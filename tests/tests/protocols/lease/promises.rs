@@ -34,7 +34,7 @@ fn a_lost_message_costs_neither_a_renewal_nor_a_write_beside_it() {
         cluster.submit(HOLDERS[0], acquire);
         cluster.run_for(TERM / 4);
         for _ in 0..6 {
-            cluster.faults.cuts.insert((lost, HOLDERS[0]));
+            cluster.faults.partitions.insert((lost, HOLDERS[0]));
             cluster.submit(HOLDERS[0], renew);
             cluster.submit(HOLDERS[0], write);
             let mut events = cluster.run_for(TERM / 20);
@@ -56,7 +56,7 @@ fn a_holder_with_a_slow_clock_never_gets_the_token_of_its_successor() {
         ..node(0)
     };
     let mut cluster = Simulation::new([slow, node(1), node(2)], FAST, 0);
-    cluster.faults.cuts.insert((AUTHORITY, HOLDERS[0]));
+    cluster.faults.partitions.insert((AUTHORITY, HOLDERS[0]));
     cluster.submit(HOLDERS[0], acquire);
     cluster.run_for(TERM / 2);
     cluster.isolate(HOLDERS[0]);

@@ -109,13 +109,13 @@ fn a_worker_that_loses_a_link_is_replaced_in_time_and_its_successor_stays() {
             } else {
                 (peer, first)
             };
-            service.cluster.faults.cuts.insert(link);
+            service.cluster.faults.partitions.insert(link);
             service.write_for(Duration::from_millis(3_250));
             let successor = service.steady_writer();
             service.cluster.restart(first);
             assert_eq!(service.steady_writer(), successor, "after a restart");
             service.cluster.heal();
-            assert_eq!(service.steady_writer(), successor, "after the cut");
+            assert_eq!(service.steady_writer(), successor, "after the partition");
         }
     }
 }
@@ -146,7 +146,7 @@ fn the_last_able_worker_takes_over_and_stays_although_others_return_or_restart()
         (NodeId(0), service.authority),
         (NodeId(1), service.resource),
     ];
-    service.cluster.faults.cuts.extend(links);
+    service.cluster.faults.partitions.extend(links);
     service.write_for(SECOND * 4);
     let writer = service.steady_writer();
     service.cluster.heal();
@@ -187,7 +187,7 @@ fn the_flapping_link_of_another_worker_does_not_postpone_the_service() {
         service
             .cluster
             .faults
-            .cuts
+            .partitions
             .insert((NodeId(2), service.authority));
         service.write_for(SECOND * 2);
         service.cluster.heal();

@@ -199,11 +199,11 @@ fn a_source_that_keeps_sending_outdated_states_loses_its_turn() {
 
 /// The laggard hears the checkpoint votes of only f + 1 replicas, more often than `resend_ms`.
 #[test]
-fn a_replica_catches_up_under_load_although_one_link_is_cut() {
+fn a_replica_catches_up_under_load_although_one_link_is_partition() {
     let mut cluster = Replicas::new(small());
     cluster.simulation.isolate(LAGGARD);
     cluster.write(0..8, 10);
-    cluster.simulation.faults.cuts = [(SOURCE, LAGGARD)].into();
+    cluster.simulation.faults.partitions = [(SOURCE, LAGGARD)].into();
     (0..25).for_each(|_| cluster.write(0..8, 10));
     cluster.expect_one_state_within(1);
 }

@@ -1,7 +1,7 @@
 //! PBFT: a message that does not prove what it claims has no effect.
 //!
 //! A cluster goes through ordering, reads, a state transfer and a view change. Just before a useful
-//! message arrives, its receiver is offered copies that have one defect each. The forger may use
+//! message arrives, its receiver is offered copies that have one defect each. The adversary may use
 //! any key, because any author could be the Byzantine one.
 
 use std::collections::HashSet;

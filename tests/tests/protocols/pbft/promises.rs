@@ -1,4 +1,4 @@
-//! PBFT: promises that need more views, batches, bytes or cluster sizes than the worlds have.
+//! PBFT: promises that need more views, batches, bytes or cluster sizes than the models have.
 
 use quorate_machine::{Input, Machine as _, NodeId, NodeSet, Output, State, boot};
 use quorate_protocols::consensus::pbft::{

@@ -63,7 +63,7 @@ impl Transfer {
                 durable.service.values.insert(format!("key {key}"), value);
             }
             simulation.start(me, machine, durable);
-            simulation.faults.cuts.insert((me, LAGGARD));
+            simulation.faults.partitions.insert((me, LAGGARD));
         }
         simulation.sent = Some(Vec::new());
         Self {

@@ -130,7 +130,7 @@ impl Store {
     fn catch_up(&mut self) {
         self.0.heal();
         self.write(put(0, 98));
-        // If a round was lost during the cut, the laggard asks again only after a timeout.
+        // If a round was lost during the partition, the laggard asks again only after a timeout.
         let fetch_ms = self.0.members[&LAGGARD].machine.timeouts.fetch_ms;
         self.0.run_for(ms(500) + fetch_ms * ms(1));
         assert!(self.durable(LAGGARD).snapshots == self.durable(PRIMARY).snapshots);

@@ -1,4 +1,4 @@
-//! Served Raft with its default settings on slow networks and disks.
+//! Full Raft with its default settings on slow networks and disks.
 //!
 //! These tests move megabytes, and run hundreds of seeds. So they use the simulated network without
 //! its checks of each step, and count the replies only.
@@ -84,9 +84,9 @@ impl Trio {
 
     /// A leader that is not cut off.
     fn leader(&self) -> Option<NodeId> {
-        let cuts = &self.simulation.faults.cuts;
+        let partitions = &self.simulation.faults.partitions;
         NodeSet::first(3).iter().find(|node| {
-            let is_cut_off = cuts.iter().filter(|(from, _)| from == node).count() == 2;
+            let is_cut_off = partitions.iter().filter(|(from, _)| from == node).count() == 2;
             !is_cut_off && matches!(self.state(*node).volatile.raft.role, Role::Leader(_))
         })
     }
@@ -141,7 +141,7 @@ impl Trio {
         }
         self.run(2 * SECOND);
         self.simulation.speed = speed;
-        self.simulation.faults.cuts.clear();
+        self.simulation.faults.partitions.clear();
         follower
     }
 
@@ -217,7 +217,7 @@ fn failover_is_fast_again_after_slow_elections_and_a_long_partition() {
             .iter()
             .for_each(|it| cluster.simulation.isolate(it));
         cluster.run(30 * SECOND);
-        cluster.simulation.faults.cuts.clear();
+        cluster.simulation.faults.partitions.clear();
         let healed = cluster.time_until(10 * SECOND, Trio::has_committing_leader);
         cluster.run(SECOND);
         // One timeout of at most 300 ms, or two after a split vote.

@@ -1,9 +1,9 @@
 //! Runs in which a node holds a report that is no longer true, with the settings of a deployment.
-//! Unlike in the worlds, heartbeats take time here, and the nodes send them at different moments.
+//! Unlike in the models, heartbeats take time here, and the nodes send them at different moments.
 
 use std::time::Duration;
 
-use quorate_checker::action::Cut;
+use quorate_checker::action::Partition;
 use quorate_machine::{NodeId, NodeSet};
 use quorate_protocols::membership::split_brain::{SplitBrain, Status};
 use quorate_simulation::{FAST, Simulation};
@@ -77,7 +77,7 @@ fn no_member_serves_again_before_the_side_that_took_over_notices() {
     let [n0, n2, n3] = [0, 2, 3].map(NodeId);
     for seed in 0..100 {
         let mut cluster = deployed(4, seed);
-        cluster.cut(&Cut::OneWay { from: n3, to: n2 });
+        cluster.partition(&Partition::OneWay { from: n3, to: n2 });
         cluster.run_for(RESOLVED);
         assert_eq!(status(&cluster, 2), Status::Aside);
         assert_eq!(status(&cluster, 0), Status::TookOver(set(&[0, 1])));
@@ -86,7 +86,7 @@ fn no_member_serves_again_before_the_side_that_took_over_notices() {
             let reports = &cluster.members[&n2].state.volatile.reports;
             reports.contains_key(&n3)
         });
-        cluster.cut(&Cut::OneWay { from: n2, to: n0 });
+        cluster.partition(&Partition::OneWay { from: n2, to: n0 });
         keeps_one_side(&mut cluster, RESOLVED);
     }
 }
@@ -101,7 +101,7 @@ fn a_majority_serves_without_a_break_while_reports_settle() {
                 assert!((0..2).all(|node| status(cluster, node) != Status::Aside));
             });
         };
-        cluster.cut(&Cut::Isolate(NodeId(2)));
+        cluster.partition(&Partition::Isolate(NodeId(2)));
         majority_serves(&mut cluster);
         assert_eq!(status(&cluster, 0), Status::TookOver(set(&[0, 1])));
         cluster.heal();

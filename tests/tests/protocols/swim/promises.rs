@@ -47,7 +47,7 @@ fn with_deployed_settings_no_member_is_declared_dead_for_loss_or_one_broken_link
     for count in [3, 5, 12] {
         let mut group = group(&deployed(count), 0);
         group.speed.round_trip = Duration::from_millis(38);
-        group.faults.cuts.insert((NodeId(0), NodeId(1)));
+        group.faults.partitions.insert((NodeId(0), NodeId(1)));
         assert_eq!(group.run_for(PERIOD * 40), [], "not even a suspicion");
         group.heal();
         group.faults.lost_percent = 15;
@@ -64,7 +64,7 @@ fn the_last_live_helper_relays_for_members_without_a_link() {
     let mut group = group(&deployed(9), 0);
     (3..9).for_each(|node| group.crash(NodeId(node)));
     group.run_for(PERIOD * 100);
-    group.faults.cuts.insert((NodeId(0), NodeId(1)));
+    group.faults.partitions.insert((NodeId(0), NodeId(1)));
     assert_eq!(group.run_for(PERIOD * 100), []);
 }
 
@@ -83,7 +83,7 @@ fn members_without_a_link_do_not_believe_each_other_dead_for_ever() {
     assert!(is_given_up(&group, NodeId(0)));
     group
         .faults
-        .cuts
+        .partitions
         .retain(|(from, to)| ![*from, *to].contains(&NodeId(2)));
     group.within(PERIOD * 40, views_agree);
 }
@@ -119,7 +119,7 @@ fn a_suspect_refutes_through_a_helper() {
             ..deployed(3)
         });
     let mut group = Simulation::new(machines, FAST, 0);
-    group.faults.cuts.insert((NodeId(0), NodeId(1)));
+    group.faults.partitions.insert((NodeId(0), NodeId(1)));
     let suspicion = message_about(1, at(Status::Suspect, 0));
     group.inject(NodeId(2), NodeId(0), suspicion);
     let events = group.run_for(PERIOD * 20);

@@ -5,8 +5,8 @@
 
 use quorate_checker::action::Action;
 use quorate_checker::calls::MachineOf;
-use quorate_checker::state::WorldState;
-use quorate_checker::tooling::AnyWorld;
+use quorate_checker::state::ModelState;
+use quorate_checker::tooling::DynModel;
 use quorate_checker::trace::replay;
 use quorate_papers::raft::{Command, Entry, Raft};
 use quorate_papers_models::raft_paper::Bounds;
@@ -14,19 +14,19 @@ use quorate_papers_models::raft_paper::properties::{Server, applied, leads};
 
 use crate::Outcome;
 
-/// Prints the fixed beginning of `bounds`, and then `path`, which continues it in `world`. Ends
+/// Prints the fixed beginning of `bounds`, and then `path`, which continues it in `model`. Ends
 /// with the first command that each server has applied.
-pub(crate) fn print(bounds: Bounds, world: &AnyWorld, path: &[Action]) -> Outcome {
+pub(crate) fn print(bounds: Bounds, model: &DynModel, path: &[Action]) -> Outcome {
     let beginning = (0..bounds.beginning.len()).map(|steps| {
         let beginning = &bounds.beginning[..steps];
         let shorter = Bounds {
             beginning,
             ..bounds
         };
-        shorter.world("beginning").initial()
+        shorter.model("beginning").initial()
     });
-    let found = replay(world, path).into_iter().map(|(state, _)| state);
-    let states: Vec<WorldState> = beginning.chain(found).collect();
+    let found = replay(model, path).into_iter().map(|(state, _)| state);
+    let states: Vec<ModelState> = beginning.chain(found).collect();
     let states = states
         .iter()
         .map(servers)
@@ -56,12 +56,12 @@ pub(crate) fn print(bounds: Bounds, world: &AnyWorld, path: &[Action]) -> Outcom
             ))
         })
         .collect();
-    println!("   VIOLATED: at log position 1, {}.", firsts.join(", but "));
+    println!("   VIOLATION: at log position 1, {}.", firsts.join(", but "));
     Ok(())
 }
 
 /// The state of each server, if all of them run.
-fn servers(state: &WorldState) -> Option<Vec<&Server>> {
+fn servers(state: &ModelState) -> Option<Vec<&Server>> {
     let nodes = state.nodes.iter();
     nodes
         .map(|node| node.get::<MachineOf<Raft>>()?.up())

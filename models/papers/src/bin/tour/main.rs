@@ -14,7 +14,7 @@ use quorate_checker::cli::{self, Extras};
 use quorate_checker::tooling::advise_if_slow;
 use quorate_papers_models::counts::Table;
 use quorate_papers_models::{
-    ROOT, cap, epidemics_paper, paxos_paper, pbft_paper, raft_paper, store,
+    ROOT, cap_store, epidemics_paper, paxos_paper, pbft_paper, raft_paper, strong_store,
 };
 use quorate_prover::cli::{BuiltIn, Prove};
 
@@ -33,8 +33,8 @@ fn main() -> ExitCode {
         paxos_paper::protocol(),
         raft_paper::protocol(),
         pbft_paper::protocol(),
-        cap::protocol(),
-        store::protocol(),
+        cap_store::protocol(),
+        strong_store::protocol(),
         epidemics_paper::protocol(),
     ]
     .map(|suite| Table::stored().pin(suite));
@@ -60,8 +60,8 @@ fn specifications() -> [BuiltIn; 6] {
         of(&quorate_specs::PAXOS, &["paxos_paper"]),
         of(&quorate_specs::RAFT, &["raft_paper"]),
         of(&quorate_specs::PBFT, &["pbft_paper"]),
-        of(&quorate_specs::REGISTER, &["cap"]),
-        of(&quorate_specs::STORE, &["store"]),
+        of(&quorate_specs::QUORUM_REGISTER, &["cap_store"]),
+        of(&quorate_specs::STRONG_STORE, &["strong_store"]),
         of(&quorate_specs::EPIDEMICS, &["epidemics_paper"]),
     ]
 }

@@ -16,10 +16,10 @@ use quorate_prover::Verdict;
 
 use crate::{Outcome, figure};
 
-/// The worlds that both stateright and quorate's engine search. stateright needs them small.
-const SMALL_WORLDS: [&str; 2] = ["two-terms", "crash"];
-/// The world in which a rule is then removed, and the seeded bug that removes it.
-const LARGE_WORLD: &str = "figure-8";
+/// The models that both stateright and quorate's engine search. stateright needs them small.
+const SMALL_MODELS: [&str; 2] = ["two-terms", "crash"];
+/// The model in which a rule is then removed, and the seeded bug that removes it.
+const LARGE_MODEL: &str = "figure-8";
 const BUG: &str = "figure-8-counted";
 
 pub(crate) fn run() -> ExitCode {
@@ -76,9 +76,9 @@ fn check(suite: &Suite) -> Outcome {
     println!("   Try every order of events in small clusters, with lost and repeated messages.");
     println!("   Safety must hold, and the specification must allow each step of the code.\n");
     print_row("", "states", "stateright", "our checker");
-    for name in SMALL_WORLDS {
-        let world = find(suite, name)?.world().without_progress();
-        let check = Check::holds(move || world.clone());
+    for name in SMALL_MODELS {
+        let model = find(suite, name)?.model().without_liveness();
+        let check = Check::holds(move || model.clone());
         // This runs both searches, and has a mismatch unless they find the same number of states.
         let settings = Settings::one_of(usize::MAX);
         let report = check.run_by_stateright(suite.name, &settings, &mut ignore_progress)?;
@@ -88,18 +88,18 @@ fn check(suite: &Suite) -> Outcome {
         print_row(
             &check.summary(),
             &thousands(report.unique),
-            "HOLDS",
-            "HOLDS",
+            "PASS",
+            "PASS",
         );
     }
-    let world = find(suite, LARGE_WORLD)?.world().without_progress();
-    let outcome = search(&world, Options::default(), &mut ignore_progress);
+    let model = find(suite, LARGE_MODEL)?.model().without_liveness();
+    let outcome = search(&model, Options::default(), &mut ignore_progress);
     if outcome.verdict != engine::Verdict::Exhausted {
-        let advice = format!("`cargo tour check raft_paper {LARGE_WORLD}` shows why");
-        return Err(format!("the world {LARGE_WORLD} is {}: {advice}", outcome.verdict).into());
+        let advice = format!("`cargo tour check raft_paper {LARGE_MODEL}` shows why");
+        return Err(format!("the model {LARGE_MODEL} is {}: {advice}", outcome.verdict).into());
     }
     let states = thousands(outcome.unique);
-    print_row(world.summary(), &states, "not run", "HOLDS");
+    print_row(model.summary(), &states, "not run", "PASS");
     Ok(())
 }
 
@@ -111,15 +111,15 @@ fn remove_a_rule(suite: &Suite) -> Outcome {
     heading("3. Remove one rule", "Figure 8 of the Raft paper");
     println!("   The rule: a leader counts the copies only of entries from its own term.");
     let bug = find(suite, BUG)?;
-    let world = bug.world();
-    let path = example(&world, STATE_MACHINE_SAFETY.name).ok_or("the bug does no harm")?;
-    let path = with_mistakes_early(&world, path);
+    let model = bug.model();
+    let path = example(&model, STATE_MACHINE_SAFETY.name).ok_or("the bug does no harm")?;
+    let path = with_mistakes_early(&model, path);
     let given = FIGURE_8.beginning.len();
     println!(
         "   Without it, the last cluster fails after the {given} given steps and {} found ones:\n",
         path.len()
     );
-    figure::print(FIGURE_8, &world, &path)?;
+    figure::print(FIGURE_8, &model, &path)?;
     let (step, reason) = first_refused(bug, &path).ok_or("the specification allows the bug")?;
     println!(
         "   The specification forbids step {}: {reason}",
@@ -130,7 +130,7 @@ fn remove_a_rule(suite: &Suite) -> Outcome {
 
 /// The number of the first step of `path` that does not refine the specification, and the reason.
 fn first_refused(bug: &Check, path: &[Action]) -> Option<(usize, String)> {
-    let states = replay(&bug.world_with_only(REFINES.name)?, path);
+    let states = replay(&bug.model_with_only(REFINES.name)?, path);
     states.iter().enumerate().find_map(|(step, (state, _))| {
         let FailureKind::Refinement(words) = &state.environment.failure.as_ref()?.kind else {
             return None;

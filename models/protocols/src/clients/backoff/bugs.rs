@@ -24,7 +24,7 @@ pub(super) enum Bug {
     ExecutesCollisions,
 }
 
-impl Modification<Backoff> for Bug {
+impl Mutation<Backoff> for Bug {
     fn modify_input(
         &self,
         correct: &Backoff,

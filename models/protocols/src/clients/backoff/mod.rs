@@ -6,41 +6,41 @@
 use quorate_protocols::clients::backoff::{Backoff, Call, Event, Timer};
 
 mod bugs;
-mod picture;
+mod state_view;
 
 use bugs::Bug;
 
 use crate::common::prelude::*;
 
-const ALONE: Promise = Promise {
+const ALONE: Property = Property {
     name: "one request per slot",
     meaning: "An executed request was the only one in its slot.",
 };
-const DONE_ONCE: Promise = Promise {
+const DONE_ONCE: Property = Property {
     name: "executed at most once",
     meaning: "No request is executed twice.",
 };
-const BOUNDED: Promise = Promise {
+const BOUNDED: Property = Property {
     name: "waits are bounded",
     meaning: "No client waits longer than the largest back-off.",
 };
-const SERVED: Promise = Promise {
+const SERVED: Property = Property {
     name: "everyone is served",
     meaning: "Once faults end, every client's request is executed and answered.",
 };
-const SERVED_IF_FAIR: Promise = Promise {
+const SERVED_IF_FAIR: Property = Property {
     name: "everyone is served on every fair run",
     meaning: "On every fair run, every client's request is answered.",
     // This holds only if there is a single client, because a fair schedule may let the retries of
     // two clients overlap forever.
 };
-const OVERLAPS_END: Promise = Promise {
+const OVERLAPS_END: Property = Property {
     name: "overlaps end",
     meaning: "Once faults end, clients whose requests overlapped get their answers.",
 };
-const SERVES: Promise = Promise {
-    name: "serves while a cut lasts",
-    meaning: "While a cut lasts, every client that still reaches the server gets its answer.",
+const SERVES: Property = Property {
+    name: "serves while a partition lasts",
+    meaning: "While a partition lasts, every client that still reaches the server gets its answer.",
     // A new call at such a client is answered too.
 };
 
@@ -99,11 +99,11 @@ impl<M: Machine<Call = Call, Event = Event>> Ghost<M> for History {
     }
 }
 
-type Model = World<Variant<Backoff>, History>;
+type Model = ClusterModel<Variant<Backoff>, History>;
 
-/// A world of a server and `clients` clients. There is one further node for each client, and each
+/// A model of a server and `clients` clients. There is one further node for each client, and each
 /// client makes one call.
-fn world(name: &str, clients: usize, make: Make<'_, Backoff>) -> Model {
+fn model(name: &str, clients: usize, make: Make<'_, Backoff>) -> Model {
     let nodes = NodeSet::first(1 + clients);
     let machines = nodes.iter().map(|me| {
         make(Backoff {
@@ -114,19 +114,19 @@ fn world(name: &str, clients: usize, make: Make<'_, Backoff>) -> Model {
         })
     });
     let contacts = nodes.iter().filter(|node| *node != SERVER).collect();
-    let mut world = World::new(name, machines.collect(), History::default())
-        .picture(picture::draw)
+    let mut model = ClusterModel::new(name, machines.collect(), History::default())
+        .state_view(state_view::draw)
         .contacts(contacts)
         .random_calls(|draw| Call { call_id: draw.id });
     for call_id in (0..).take(clients) {
-        world = world.client([Call { call_id }]);
+        model = model.client([Call { call_id }]);
     }
     for property in [ALONE, DONE_ONCE, BOUNDED] {
-        world = world.always(observed(property), move |seen| {
+        model = model.always(observed(property), move |seen| {
             !seen.ghost.violated.of(property)
         });
     }
-    world
+    model
         .recovers_with(
             SERVED,
             ROUNDS,
@@ -143,7 +143,7 @@ fn world(name: &str, clients: usize, make: Make<'_, Backoff>) -> Model {
 }
 
 fn correct(name: &str, clients: usize) -> Model {
-    world(name, clients, &Variant::correct)
+    model(name, clients, &Variant::correct)
         .sometimes(observed("one is served after two overlapped"), |seen| {
             seen.ghost.served_after
         })
@@ -152,27 +152,27 @@ fn correct(name: &str, clients: usize) -> Model {
         })
 }
 
-/// Adds the property [`SERVES`] to a world of two clients, under every cut of one link or one node
+/// Adds the property [`SERVES`] to a model of two clients, under every partition of one link or one node
 /// that leaves a client connected to the server.
-fn under_cuts(world: Model) -> Model {
+fn under_partitions(model: Model) -> Model {
     let nodes = NodeSet::first(3);
-    let connected = move |cut: &Cut| connected_to(SERVER, nodes, cut);
-    let mut cuts = Cut::partial(nodes);
-    cuts.retain(|cut| !connected(cut).is_empty());
-    world.tolerates_cuts(
+    let connected = move |partition: &Partition| connected_to(SERVER, nodes, partition);
+    let mut partitions = Partition::partial(nodes);
+    partitions.retain(|partition| !connected(partition).is_empty());
+    model.tolerates_partitions(
         SERVES,
         Duration::from_secs(1),
-        cuts,
-        move |state, cut| {
+        partitions,
+        move |state, partition| {
             let mut clients = state
                 .running()
-                .filter(|(id, _)| connected(cut).contains(*id));
+                .filter(|(id, _)| connected(partition).contains(*id));
             clients.all(|(_, node)| node.volatile.call.is_none())
         },
-        |suffix, cut| {
+        |suffix, partition| {
             suffix
                 .without_history()
-                .then_serves(connected(cut), Call { call_id: 99 }, |event| {
+                .then_serves(connected(partition), Call { call_id: 99 }, |event| {
                     matches!(event, Event::Returned { call_id: 99 })
                 })
         },
@@ -180,25 +180,25 @@ fn under_cuts(world: Model) -> Model {
 }
 
 fn buggy(bug: Bug, clients: usize) -> Model {
-    world(&name_of(bug), clients, &with(bug))
+    model(&name_of(bug), clients, &with(bug))
 }
 
-/// Back-off, its worlds and its seeded bugs.
+/// Back-off, its models and its seeded bugs.
 pub fn protocol() -> Suite {
     Suite {
         name: "backoff",
         summary: "exponential back-off with jitter: clients that collided retry at random times",
-        worlds: worlds(),
+        models: models(),
         bugs: [bugs(), weakened()].into_iter().flatten().collect(),
         soundness_checks: Vec::new(),
     }
     .narrated(include_str!("narrations.md"))
 }
 
-fn worlds() -> Vec<Check> {
+fn models() -> Vec<Check> {
     vec![
         Check::holds(|| {
-            world("one-client", 1, &Variant::correct)
+            model("one-client", 1, &Variant::correct)
                 .describe("a server and one client")
                 .except(OVERLAPS_END)
                 .eventually(of_clients(SERVED_IF_FAIR), nobody_waits)
@@ -206,12 +206,12 @@ fn worlds() -> Vec<Check> {
                     seen.ghost.done.len() == 1
                 })
         }),
-        Check::holds(|| under_cuts(correct("two-clients", 2)).describe("a server and two clients"))
+        Check::holds(|| under_partitions(correct("two-clients", 2)).describe("a server and two clients"))
             .cross_checked(),
         Check::holds(|| {
             correct("three-clients", 3)
-                .describe("a server and three clients; requests time out in quiet suffixes only")
-                .fires_only_in_quiet_suffix("the timeouts of requests", |timer| {
+                .describe("a server and three clients; requests time out in fair suffixes only")
+                .fires_only_in_fair_suffix("the timeouts of requests", |timer| {
                     matches!(timer, Timer::Lost(_))
                 })
         })
@@ -239,8 +239,8 @@ fn bugs() -> Vec<Check> {
             buggy(Bug::NoTimeout, 2).describe("a client waits for an answer without a time-out")
         }),
         Check::violates(SERVES, || {
-            under_cuts(buggy(Bug::NoTimeout, 2).except(SERVED).except(OVERLAPS_END))
-                .named("no-timeout-under-a-cut")
+            under_partitions(buggy(Bug::NoTimeout, 2).except(SERVED).except(OVERLAPS_END))
+                .named("no-timeout-under-a-partition")
                 .describe("a client that still reaches the server does not repeat a lost request")
         }),
         Check::violates(BOUNDED, || {
@@ -253,16 +253,16 @@ fn bugs() -> Vec<Check> {
     ]
 }
 
-/// Worlds in which the correct machine fails, because one of its assumptions does not hold.
+/// Models in which the correct machine fails, because one of its assumptions does not hold.
 fn weakened() -> Vec<Check> {
     vec![
         Check::violates(SERVED_IF_FAIR, || {
-            world("fair-but-not-random", 2, &Variant::correct)
+            model("fair-but-not-random", 2, &Variant::correct)
                 .describe("a schedule that is fair but not random lets two clients collide forever")
                 .eventually(of_clients(SERVED_IF_FAIR), nobody_waits)
         }),
         Check::violates(DONE_ONCE, || {
-            world("lying-disk", 2, &Variant::correct)
+            model("lying-disk", 2, &Variant::correct)
                 .describe("the server's disk loses an acknowledged write")
                 .crashes(NodeSet::first(1), 1)
                 .disk(DiskModel::Lying)

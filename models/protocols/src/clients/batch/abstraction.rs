@@ -13,7 +13,7 @@ pub fn refinement() -> Refinement<OneStep> {
     Refinement::new(&SPECIFICATION, |step: &Step<'_, Batch>| {
         [OneStep::new(step)]
     })
-    .among_other_worlds()
+    .among_other_models()
 }
 
 /// The log and its batchers, during one step of one node.

@@ -5,7 +5,7 @@
     reason = "each seeded bug changes one thing and leaves the rest alone"
 )]
 
-use quorate_checker::variant::Modification;
+use quorate_checker::variant::Mutation;
 use quorate_machine::{Input, Outbox, Output, State};
 use quorate_protocols::clients::batch::{Batch, Batcher, Event, Message, Outcome, Timer, Volatile};
 
@@ -30,7 +30,7 @@ pub(super) enum Bug {
     KeepsAllOutcomes,
 }
 
-impl Modification<Batch> for Bug {
+impl Mutation<Batch> for Bug {
     fn modify_input(
         &self,
         _: &Batch,
@@ -118,7 +118,7 @@ impl Bug {
                 *first = volatile.first;
             }
             Self::RepliesTwice if !is_present && *first < volatile.first => {
-                // In this world an item's call id is its serial number minus one.
+                // In this model an item's call id is its serial number minus one.
                 for (call_id, outcome) in (*first - 1..).zip(outcomes) {
                     let outcome = *outcome;
                     out.emit(Event::Returned { call_id, outcome });

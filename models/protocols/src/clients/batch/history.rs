@@ -19,7 +19,7 @@ pub(super) struct History {
     pub(super) reached: BTreeSet<Reached>,
 }
 
-/// Situations that a world must reach, or its properties are vacuous.
+/// Situations that a model must reach, or its properties are vacuous.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(super) enum Reached {
     FullBatch,

@@ -4,14 +4,14 @@
 //! which appends them to its log. A read returns a *page* of that log.
 
 use quorate_checker::state::Snapshot;
-use quorate_checker::world::Draw;
+use quorate_checker::model::Draw;
 use quorate_protocols::clients::batch::{Batch, Call, Event, Message};
 
 mod abstraction;
 mod bugs;
 mod history;
-mod picture;
-mod served;
+mod state_view;
+mod deployed;
 mod simulation;
 
 pub use abstraction::{SPECIFICATION, refinement};
@@ -22,38 +22,38 @@ use history::{History, Reached};
 
 use crate::common::prelude::*;
 
-const DONE_ONCE: Promise = Promise {
+const DONE_ONCE: Property = Property {
     name: "executed at most once",
     meaning: "No item is appended twice.",
 };
-const ORDER: Promise = Promise {
+const ORDER: Property = Property {
     name: "order is kept",
     meaning: "The items of one batcher are appended in the order of its calls.",
 };
-const ANSWERED_ONCE: Promise = Promise {
+const ANSWERED_ONCE: Property = Property {
     name: "answered once",
     meaning: "No call returns twice.",
 };
-const ITS_OWN: Promise = Promise {
+const ITS_OWN: Property = Property {
     name: "each item gets its own outcome",
     meaning: "The index in a reply is the index of the call's own item.",
     // An item is refused as too long only if it exceeds the limit.
 };
-const BOUNDS: Promise = Promise {
+const BOUNDS: Property = Property {
     name: "bounds are kept",
     meaning: "No batch or page exceeds its limits of items and bytes.",
     // As an exception, a page always has room for one item.
 };
-const READ: Promise = Promise {
+const READ: Property = Property {
     name: "reads return appended items",
     meaning: "A page is a contiguous part of the log that starts at the requested index.",
 };
-const TIDY: Promise = Promise {
+const TIDY: Property = Property {
     name: "nothing is left over",
     meaning: "The server remembers outcomes of only one batch for each batcher, and queues stay \
         within their limit.",
 };
-const CALLS_RETURN: Promise = Promise {
+const CALLS_RETURN: Property = Property {
     name: "calls return",
     meaning: "Once faults end, every call at a live batcher returns.",
 };
@@ -64,7 +64,7 @@ const SERVER: NodeId = NodeId(0);
 /// property. Each item takes one timer that sends it, and one that restores the server's capacity.
 const ROUNDS: u32 = 12;
 
-type Model = World<Variant<Batch>, History>;
+type Model = ClusterModel<Variant<Batch>, History>;
 
 /// The items that each client appends, one after the other.
 type Scripts = &'static [&'static [&'static str]];
@@ -89,10 +89,10 @@ fn small(me: NodeId, members: NodeSet, room: u32) -> Batch {
     }
 }
 
-fn world(name: &str, batchers: usize, room: u32, scripts: Scripts, make: Make<'_, Batch>) -> Model {
+fn model(name: &str, batchers: usize, room: u32, scripts: Scripts, make: Make<'_, Batch>) -> Model {
     let members = NodeSet::first(1 + batchers);
     let machines = members.iter().map(|me| make(small(me, members, room)));
-    world_of(name, machines.collect(), batchers, scripts)
+    model_of(name, machines.collect(), batchers, scripts)
         .random_calls(move |draw| any_call(draw, scripts.len()))
 }
 
@@ -116,32 +116,32 @@ fn any_call(draw: &mut Draw, writers: usize) -> Call {
     Call::Append { call_id, value }
 }
 
-/// A world of these machines, with all properties. Clients call the first `batchers` batchers.
-fn world_of(name: &str, machines: Vec<Variant<Batch>>, batchers: usize, scripts: Scripts) -> Model {
+/// A model of these machines, with all properties. Clients call the first `batchers` batchers.
+fn model_of(name: &str, machines: Vec<Variant<Batch>>, batchers: usize, scripts: Scripts) -> Model {
     let settings = machines[0].machine().clone();
     let batchers: NodeSet = settings.batchers.iter().take(batchers).collect();
     let items = scripts.iter().copied().flatten();
     let fitting = items
         .filter(|item| item.len() <= settings.bytes_max as usize)
         .count();
-    let mut world = World::new(name, machines, History::new(settings))
-        .picture(picture::draw)
+    let mut model = ClusterModel::new(name, machines, History::new(settings))
+        .state_view(state_view::draw)
         .contacts(batchers)
         .refines(refinement());
     let mut call_ids = 0..;
     for values in scripts {
         let calls = values.iter().zip(&mut call_ids);
-        world = world.client(calls.map(|(value, call_id)| Call::Append {
+        model = model.client(calls.map(|(value, call_id)| Call::Append {
             call_id,
             value: (*value).to_owned(),
         }));
     }
     for property in [DONE_ONCE, ORDER, ANSWERED_ONCE, ITS_OWN, BOUNDS, READ] {
-        world = world.always(observed(property), move |seen| {
+        model = model.always(observed(property), move |seen| {
             !seen.ghost.violated.of(property)
         });
     }
-    world
+    model
         .always(TIDY, nothing_is_left_over)
         .recovers_with(
             CALLS_RETURN,
@@ -163,9 +163,9 @@ fn world_of(name: &str, machines: Vec<Variant<Batch>>, batchers: usize, scripts:
         })
 }
 
-fn nothing_is_left_over(world: &Snapshot<'_, Variant<Batch>, History>) -> bool {
-    let settings = &world.ghost.settings;
-    world.running().all(|(_, state)| {
+fn nothing_is_left_over(model: &Snapshot<'_, Variant<Batch>, History>) -> bool {
+    let settings = &model.ghost.settings;
+    model.running().all(|(_, state)| {
         let mut records = state.durable.batchers.values();
         records.all(|record| record.outcomes.len() <= settings.items_max as usize)
             && state.volatile.queue.len() <= settings.queue_max
@@ -173,18 +173,18 @@ fn nothing_is_left_over(world: &Snapshot<'_, Variant<Batch>, History>) -> bool {
 }
 
 /// Adds a client that reads at the server, starting at each of the given indices.
-fn with_reads(world: Model, places: &[u64]) -> Model {
+fn with_reads(model: Model, places: &[u64]) -> Model {
     let calls = places.iter().zip(100..).map(|(first, call_id)| Call::Read {
         call_id,
         first: *first,
         count: 9,
     });
-    let world = world.client_at(SERVER, calls);
-    reaches(world, "something is read", Reached::Page)
+    let model = model.client_at(SERVER, calls);
+    reaches(model, "something is read", Reached::Page)
 }
 
-fn reaches(world: Model, name: &'static str, what: Reached) -> Model {
-    world.sometimes(observed(name), move |seen| {
+fn reaches(model: Model, name: &'static str, what: Reached) -> Model {
+    model.sometimes(observed(name), move |seen| {
         seen.ghost.reached.contains(&what)
     })
 }
@@ -212,20 +212,20 @@ fn is_obsolete(sent: &Envelope<'_, Message>, to: &NodeState<Variant<Batch>>) -> 
 
 fn correct(name: &str, batchers: usize, room: u32, scripts: Scripts) -> Model {
     // The sender never matters: an obsolete message has no effect, whoever sent it.
-    world(name, batchers, room, scripts, &Variant::correct).drop_obsolete(|_, _| true, is_obsolete)
+    model(name, batchers, room, scripts, &Variant::correct).drop_obsolete(|_, _| true, is_obsolete)
 }
 
 fn buggy(bug: Bug, room: u32, scripts: Scripts) -> Model {
-    world(&name_of(bug), 1, room, scripts, &with(bug))
+    model(&name_of(bug), 1, room, scripts, &with(bug))
 }
 
-/// Batching, its worlds and its seeded bugs.
+/// Batching, its models and its seeded bugs.
 pub fn protocol() -> Suite {
     Suite {
         name: "batch",
         summary: "batching: each item is appended once, in order, and answered once",
-        worlds: [worlds(), served::worlds()].into_iter().flatten().collect(),
-        bugs: [bugs(), served::bugs(), weakened()]
+        models: [models(), deployed::models()].into_iter().flatten().collect(),
+        bugs: [bugs(), deployed::bugs(), weakened()]
             .into_iter()
             .flatten()
             .collect(),
@@ -238,17 +238,17 @@ pub fn protocol() -> Suite {
     }
 }
 
-fn worlds() -> Vec<Check> {
+fn models() -> Vec<Check> {
     vec![
         Check::holds(|| {
-            let world = correct("too-long", 1, 1, ONE_TOO_LONG);
-            let world = reaches(world, "a batch is full", Reached::FullBatch);
-            let world = reaches(
-                world,
+            let model = correct("too-long", 1, 1, ONE_TOO_LONG);
+            let model = reaches(model, "a batch is full", Reached::FullBatch);
+            let model = reaches(
+                model,
                 "a call returns while another waits",
                 Reached::Partial,
             );
-            reaches(world, "an item is refused", Reached::TooLong)
+            reaches(model, "an item is refused", Reached::TooLong)
                 .describe("one batcher; the server takes one item at a time; one item is too long")
         }),
         Check::holds(|| {
@@ -301,18 +301,18 @@ fn bugs() -> Vec<Check> {
     ]
 }
 
-/// Worlds in which the correct machine fails, because one of its assumptions does not hold.
+/// Models in which the correct machine fails, because one of its assumptions does not hold.
 fn weakened() -> Vec<Check> {
     vec![
         Check::violates(CALLS_RETURN, || {
-            world("lying-disk", 1, 9, ONE, &Variant::correct)
+            model("lying-disk", 1, 9, ONE, &Variant::correct)
                 .describe("the server's disk loses an answered item, and the server waits for it")
                 .crashes(NodeSet::first(1), 1)
                 .disk(DiskModel::Lying)
                 .outside_specification("a disk loses writes that it acknowledged")
         }),
         Check::violates(READ, || {
-            with_reads(world("lying-disk-read", 2, 9, TWO, &Variant::correct), &[0])
+            with_reads(model("lying-disk-read", 2, 9, TWO, &Variant::correct), &[0])
                 .describe(
                     "the server's disk loses an item that was read, and another takes its place",
                 )

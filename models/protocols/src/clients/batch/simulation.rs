@@ -5,7 +5,7 @@ use std::sync::Arc;
 use quorate_checker::refinement::Oracle;
 use quorate_protocols::clients::batch::{Batch, Call, Event, Outcome};
 use quorate_simulation::{
-    Attempt, Bug, Observer, Promises, Rng, Simulation, SystemUnderTest, Tolerance, ms,
+    Attempt, Bug, Observer, Properties, Rng, Simulation, SystemUnderTest, Tolerance, ms,
 };
 
 use super::{Bug as Seeded, refinement};
@@ -51,12 +51,12 @@ impl SystemUnderTest for SimulatedLog {
             .collect()
     }
 
-    fn promises(&self, batch: &Batch) -> Promises {
+    fn properties(&self, batch: &Batch) -> Properties {
         // A timeout is up to twice its setting. Each item that waits may need a retry of its own.
         let retry = 2 * ms(batch.timeouts.retry_ms.into());
         let waiting = u32::try_from(batch.batchers.len() * batch.queue_max).unwrap_or(u32::MAX);
         // An item may find the server's capacity used up by the one before it.
-        Promises::new(retry * (waiting + 1), retry + retry / 4)
+        Properties::new(retry * (waiting + 1), retry + retry / 4)
     }
 
     fn oracle(&self) -> Option<Arc<dyn Oracle<Batch>>> {

@@ -15,7 +15,7 @@ pub fn refinement() -> Refinement<OneStep> {
         let call = step.call.cloned();
         [OneStep { cache, call }]
     })
-    .among_other_worlds()
+    .among_other_models()
 }
 
 /// The store and its caches, during one step of one node.

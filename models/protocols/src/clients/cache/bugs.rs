@@ -5,7 +5,7 @@
     reason = "each seeded bug changes one thing and leaves the rest alone"
 )]
 
-use quorate_checker::variant::Modification;
+use quorate_checker::variant::Mutation;
 use quorate_machine::{Input, NodeId, Outbox, Output, State};
 use quorate_protocols::clients::cache::{
     Cache, Call, Durable, Event, Fallback, Message, Need, Reach, Timer, Volatile, Waiting,
@@ -47,7 +47,7 @@ pub(super) enum Bug {
     KeepsExpiredValues,
 }
 
-impl Modification<Cache> for Bug {
+impl Mutation<Cache> for Bug {
     fn boot(
         &self,
         correct: &dyn Fn(&mut Durable, &mut Outbox<Cache>) -> Volatile,

@@ -58,7 +58,7 @@ struct Get {
     everywhere: Version,
 }
 
-/// Situations that a world must reach, or its properties are vacuous.
+/// Situations that a model must reach, or its properties are vacuous.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(super) enum Reached {
     /// A get returned an older value than the store's, but one that was still within its lifetime.

@@ -13,8 +13,8 @@ use quorate_protocols::clients::cache::{
 mod abstraction;
 mod bugs;
 mod history;
-mod picture;
-mod served;
+mod state_view;
+mod deployed;
 mod simulation;
 
 pub use abstraction::{SPECIFICATION, refinement};
@@ -26,52 +26,52 @@ use history::{History, Reached};
 use crate::common::prelude::*;
 use crate::common::probes;
 
-const AGE: Promise = Promise {
+const AGE: Property = Property {
     name: "reported age is an upper bound",
     meaning: "A value is never older than the age that the cache reports for it.",
     // A value with age `a` was the store's current value less than `a + 1` ticks ago.
 };
-const BOUND: Promise = Promise {
+const BOUND: Property = Property {
     name: "bounded staleness",
     meaning: "No get returns a value older than the configured lifetime, unless its caller \
         allowed that.",
     // Even then, the value is within the caller's bound.
 };
-const CURRENT: Promise = Promise {
+const CURRENT: Property = Property {
     name: "current reads are not stale",
     meaning: "An answer marked current is at least as new as the store's value when the call \
         began.",
 };
-const EVERYWHERE: Promise = Promise {
+const EVERYWHERE: Property = Property {
     name: "acknowledged invalidation is complete",
     meaning: "Once a put is reported as invalidated at all caches, no later get returns an older \
         value.",
 };
-const NEVER_BACK: Promise = Promise {
+const NEVER_BACK: Property = Property {
     name: "a cache never goes back",
     meaning: "No get at a cache returns an older value than an earlier get there.",
 };
-const WHAT_WAS_PUT: Promise = Promise {
+const WHAT_WAS_PUT: Property = Property {
     name: "gets return written values",
     meaning: "The value that a get returns is the one that was put under the returned version.",
 };
-const ANSWERS_FIT: Promise = Promise {
+const ANSWERS_FIT: Property = Property {
     name: "answers fit their calls",
     meaning: "Each call gets at most one fitting answer, and a put succeeds only if it was \
         stored.",
     // The answer is of the call's own kind, and comes at its own node. A call is refused exactly if
     // its node is not a cache, or has too many calls in progress.
 };
-const HITS: Promise = Promise {
+const HITS: Property = Property {
     name: "hits do not wait",
     meaning: "No get waits for the store while its cache has a value that would serve it.",
 };
-const CALLS_RETURN: Promise = Promise {
+const CALLS_RETURN: Property = Property {
     name: "calls return",
     meaning: "Once faults end, every call at a live cache returns.",
 };
 
-const OVERTAKEN: Promise = Promise {
+const OVERTAKEN: Property = Property {
     name: "an overtaken put is executed",
     meaning: "The store executes a put exactly once, even if a later put of its cache arrives \
         first.",
@@ -84,7 +84,7 @@ const KEY: &str = "k";
 /// property. These are the ticks while a call is in progress, and the timeout of each call.
 const ROUNDS: u32 = 40;
 
-type Model = World<Variant<Cache>, History>;
+type Model = ClusterModel<Variant<Cache>, History>;
 
 #[derive(Clone, Copy)]
 enum Operation {
@@ -144,9 +144,9 @@ fn call(operation: Operation, call_id: CallId) -> Call {
     }
 }
 
-/// A world of one store and `caches` caches. A cached value serves gets until the next tick, and is
+/// A model of one store and `caches` caches. A cached value serves gets until the next tick, and is
 /// kept for one more tick as a fallback.
-fn world(name: &str, caches: usize, scripts: Scripts, make: Make<'_, Cache>) -> Model {
+fn model(name: &str, caches: usize, scripts: Scripts, make: Make<'_, Cache>) -> Model {
     let members = NodeSet::first(1 + caches);
     let machines = members.iter().map(|me| {
         make(Cache {
@@ -156,24 +156,24 @@ fn world(name: &str, caches: usize, scripts: Scripts, make: Make<'_, Cache>) -> 
             ..Cache::new(me, members)
         })
     });
-    world_of(name, machines.collect(), scripts).random_calls(|draw| {
+    model_of(name, machines.collect(), scripts).random_calls(|draw| {
         let operations = [PUT, GET, GET_CURRENT, GET_OR_OLD, GET_OR_FRESH];
         call(draw.rng.any_of(&operations), draw.id)
     })
 }
 
-/// A world of these machines, with all properties.
-fn world_of(name: &str, machines: Vec<Variant<Cache>>, scripts: Scripts) -> Model {
+/// A model of these machines, with all properties.
+fn model_of(name: &str, machines: Vec<Variant<Cache>>, scripts: Scripts) -> Model {
     let settings = machines[0].machine().clone();
     let caches = settings.caches;
-    let mut world = World::new(name, machines, History::new(settings))
-        .picture(picture::draw)
+    let mut model = ClusterModel::new(name, machines, History::new(settings))
+        .state_view(state_view::draw)
         .contacts(caches)
         .refines(refinement());
     let mut call_ids = 0..;
     for script in scripts {
         let calls = script.iter().zip(&mut call_ids);
-        world = world.client(calls.map(|(operation, call_id)| call(*operation, call_id)));
+        model = model.client(calls.map(|(operation, call_id)| call(*operation, call_id)));
     }
     let properties = [
         AGE,
@@ -185,11 +185,11 @@ fn world_of(name: &str, machines: Vec<Variant<Cache>>, scripts: Scripts) -> Mode
         ANSWERS_FIT,
     ];
     for property in properties {
-        world = world.always(observed(property), move |seen| {
+        model = model.always(observed(property), move |seen| {
             !seen.ghost.violated.of(property)
         });
     }
-    world.always(HITS, no_hit_waits).recovers_with(
+    model.always(HITS, no_hit_waits).recovers_with(
         CALLS_RETURN,
         ROUNDS,
         |state| nobody_waits(state.clients),
@@ -213,22 +213,22 @@ fn world_of(name: &str, machines: Vec<Variant<Cache>>, scripts: Scripts) -> Mode
     )
 }
 
-fn no_hit_waits(world: &Snapshot<'_, Variant<Cache>, History>) -> bool {
-    let lifetime = world.ghost.settings.lifetime_ticks;
-    world.running().all(|(_, state)| {
+fn no_hit_waits(model: &Snapshot<'_, Variant<Cache>, History>) -> bool {
+    let lifetime = model.ghost.settings.lifetime_ticks;
+    model.running().all(|(_, state)| {
         let is_hit = |(call_id, waiting): (&CallId, &Waiting)| {
             let Waiting::Get { key, .. } = waiting else {
                 return false;
             };
             let entry = state.volatile.entries.get(key);
-            world.ghost.accepts_cached(*call_id) && entry.is_some_and(|it| it.ticks <= lifetime)
+            model.ghost.accepts_cached(*call_id) && entry.is_some_and(|it| it.ticks <= lifetime)
         };
         !state.volatile.waiting.iter().any(is_hit)
     })
 }
 
-fn reaches(world: Model, name: &'static str, what: Reached) -> Model {
-    world.sometimes(observed(name), move |seen| {
+fn reaches(model: Model, name: &'static str, what: Reached) -> Model {
+    model.sometimes(observed(name), move |seen| {
         seen.ghost.reached.contains(&what)
     })
 }
@@ -267,7 +267,7 @@ fn obsolete_at_receiver(sent: &Envelope<'_, Message>, to: &NodeState<Variant<Cac
             !waits_for(to, *request)
         }
         Message::Write { request, .. } => to.durable().is_some_and(|durable| {
-            // No world has a longer window than a deployment.
+            // No model has a longer window than a deployment.
             !Cache::new(STORE, STORE.into()).is_new_put(durable, sent.from, *request)
         }),
         Message::Invalidated { key, version } => to.up().is_none_or(|state| {
@@ -280,8 +280,8 @@ fn obsolete_at_receiver(sent: &Envelope<'_, Message>, to: &NodeState<Variant<Cac
 
 /// Adds [`OVERTAKEN`]. In each state, a copy of the store gets puts of a new incarnation in reverse
 /// order, and then again after the window has moved past them.
-fn with_overtaking(world: Model) -> Model {
-    probes::always(world, OVERTAKEN, |node| {
+fn with_overtaking(model: Model) -> Model {
+    probes::always(model, OVERTAKEN, |node| {
         let window = node.machine().waiting_max as u64;
         let mut store = node.clone();
         let mut executes = |number| {
@@ -302,21 +302,21 @@ fn with_overtaking(world: Model) -> Model {
 }
 
 fn correct(name: &str, caches: usize, scripts: Scripts) -> Model {
-    world(name, caches, scripts, &Variant::correct)
+    model(name, caches, scripts, &Variant::correct)
         .drop_obsolete(obsolete_at_sender, obsolete_at_receiver)
 }
 
 fn buggy(bug: Bug, scripts: Scripts) -> Model {
-    world(&name_of(bug), 1, scripts, &with(bug))
+    model(&name_of(bug), 1, scripts, &with(bug))
 }
 
-/// The cache, its worlds and its seeded bugs.
+/// The cache, its models and its seeded bugs.
 pub fn protocol() -> Suite {
     Suite {
         name: "cache",
         summary: "a read-through cache: values of known age, and stale ones only if allowed",
-        worlds: [worlds(), served::worlds()].into_iter().flatten().collect(),
-        bugs: [bugs(), served::bugs(), weakened()]
+        models: [models(), deployed::models()].into_iter().flatten().collect(),
+        bugs: [bugs(), deployed::bugs(), weakened()]
             .into_iter()
             .flatten()
             .collect(),
@@ -330,27 +330,27 @@ pub fn protocol() -> Suite {
     .narrated(include_str!("narrations.md"))
 }
 
-fn worlds() -> Vec<Check> {
+fn models() -> Vec<Check> {
     vec![
         Check::holds_by_subsumption(|| {
-            let world = correct("two-caches", 2, PUT_THEN_GET)
+            let model = correct("two-caches", 2, PUT_THEN_GET)
                 .describe("two caches; one client puts and then gets, another gets");
-            reaches(world, "a put is everywhere", Reached::Everywhere)
+            reaches(model, "a put is everywhere", Reached::Everywhere)
         })
         .deep(),
         Check::holds(|| {
-            let world = correct("current", 1, PUT_AND_CURRENT).describe(
+            let model = correct("current", 1, PUT_AND_CURRENT).describe(
                 "one cache; one client puts, another gets the current value, a third a cached one",
             );
-            let world = reaches(world, "a put is everywhere", Reached::Everywhere);
-            let world = reaches(world, "a put is not everywhere", Reached::NotEverywhere);
-            reaches(world, "a get is not answered", Reached::Unanswered)
+            let model = reaches(model, "a put is everywhere", Reached::Everywhere);
+            let model = reaches(model, "a put is not everywhere", Reached::NotEverywhere);
+            reaches(model, "a get is not answered", Reached::Unanswered)
         }),
         Check::holds(|| {
-            let world = correct("crash", 1, PUT_AND_OLD)
+            let model = correct("crash", 1, PUT_AND_OLD)
                 .describe("one cache; one client puts, another accepts an older value; one crash")
                 .crashes(NodeSet::first(2), 1);
-            reaches(world, "a get falls back", Reached::FellBack)
+            reaches(model, "a get falls back", Reached::FellBack)
         }),
         Check::holds(|| {
             correct("two-puts", 2, TWO_PUTS)
@@ -412,10 +412,10 @@ fn bugs() -> Vec<Check> {
     ]
 }
 
-/// Worlds in which the correct machine fails, because one of its assumptions does not hold.
+/// Models in which the correct machine fails, because one of its assumptions does not hold.
 fn weakened() -> Vec<Check> {
     vec![Check::violates(WHAT_WAS_PUT, || {
-        world("lying-disk", 1, TWO_PUTS, &Variant::correct)
+        model("lying-disk", 1, TWO_PUTS, &Variant::correct)
             .describe(
                 "the store's disk loses an acknowledged write, and another value gets its version",
             )

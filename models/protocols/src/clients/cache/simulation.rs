@@ -1,4 +1,4 @@
-//! The cache in a [simulation](quorate_simulation). Unlike the worlds, it has several keys, and
+//! The cache in a [simulation](quorate_simulation). Unlike the models, it has several keys, and
 //! ages are measured in real time.
 
 use std::sync::Arc;
@@ -8,7 +8,7 @@ use quorate_protocols::clients::cache::{
     Age, Cache, Call, Demand, Durable, Event, Fallback, Need, Reach, Timer,
 };
 use quorate_simulation::{
-    Attempt, Bug, Collection, Observer, Promises, Rng, Simulation, SystemUnderTest, Tolerance, ms,
+    Attempt, Bug, Collection, Observer, Properties, Rng, Simulation, SystemUnderTest, Tolerance, ms,
 };
 
 use super::{Bug as Seeded, refinement};
@@ -52,19 +52,19 @@ impl SystemUnderTest for SimulatedCache {
             .collect()
     }
 
-    fn promises(&self, cache: &Cache) -> Promises {
+    fn properties(&self, cache: &Cache) -> Properties {
         let call = cache.delay(&Timer::Timeout(0)).end;
         let kept = cache.delay(&Timer::Tick).end * (cache.kept_ticks + 1);
         // While a cache is down, the put at each other one waits for it.
         let caches = u32::try_from(cache.caches.len()).unwrap_or(u32::MAX);
-        Promises {
+        Properties {
             deadline: Some(call),
             collection: Some(Collection {
                 within: kept,
                 frees_deleted_keys: false,
                 survives_a_broken_link: true,
             }),
-            ..Promises::new(
+            ..Properties::new(
                 caches * call + kept,
                 ms(cache.timeouts.settle_ms.into()) / 2,
             )
@@ -138,7 +138,7 @@ impl SystemUnderTest for SimulatedCache {
         })
     }
 
-    fn broken_promise(cache: &Cache, _: &Durable, state: &State<Cache>) -> Option<&'static str> {
+    fn violated_property(cache: &Cache, _: &Durable, state: &State<Cache>) -> Option<&'static str> {
         let is_bounded = state.durable.executed.len() <= cache.caches.len() * cache.waiting_max;
         (!is_bounded).then_some("the store remembers few puts")
     }

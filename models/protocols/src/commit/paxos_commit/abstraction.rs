@@ -25,7 +25,7 @@ const INCARNATIONS: Value = 1_000_000;
 
 /// Returns the oracle that checks each step of [`PaxosCommit`] against [`SPECIFICATION`].
 pub fn refinement() -> Refinement<OneTransaction> {
-    Refinement::new(&SPECIFICATION, instances).among_other_worlds()
+    Refinement::new(&SPECIFICATION, instances).among_other_models()
 }
 
 /// One transaction, as one node sees it.

@@ -6,7 +6,7 @@
     reason = "each seeded bug changes one thing and leaves the rest alone"
 )]
 
-use quorate_checker::variant::Modification;
+use quorate_checker::variant::Mutation;
 use quorate_machine::{Input, Machine as _, Map, NodeId, NodeSet, Outbox, Output, State};
 use quorate_protocols::commit::paxos_commit::{
     Ballot, Durable, Leading, Message, PaxosCommit, Phase, Timer, Values, Volatile, unchecked,
@@ -67,13 +67,13 @@ pub(super) enum Bug {
     /// A participant that has aborted votes again.
     PreparesAgain,
     /// An abort ends every in-doubt transaction that locks one of the aborted transaction's keys.
-    /// In these worlds all transactions write the same key, so it ends all of them.
+    /// In these models all transactions write the same key, so it ends all of them.
     AbortByKey,
     /// A participant votes yes although another transaction holds the keys.
     LocksNothing,
 }
 
-impl Modification<PaxosCommit> for Bug {
+impl Mutation<PaxosCommit> for Bug {
     fn boot(
         &self,
         correct: &dyn Fn(&mut Durable, &mut Outbox<PaxosCommit>) -> Volatile,

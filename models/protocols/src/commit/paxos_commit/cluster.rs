@@ -1,4 +1,4 @@
-//! The nodes, clients and bounds of a world.
+//! The nodes, clients and bounds of a model.
 
 use quorate_checker::bounds::Bound;
 use quorate_machine::Quorums;
@@ -10,7 +10,7 @@ use crate::commit::two_phase_commit::script::Script;
 use crate::commit::two_phase_commit::{History, with_clients};
 use crate::common::prelude::*;
 
-/// The roles of the nodes, and the bounds of a world. The participants are the first nodes. They
+/// The roles of the nodes, and the bounds of a model. The participants are the first nodes. They
 /// are followed by the coordinator and the acceptors, if those are separate nodes.
 #[derive(Clone, Copy)]
 pub(super) struct Cluster {
@@ -176,14 +176,14 @@ impl Cluster {
         PaxosCommit {
             me,
             members: self.all(),
-            // Unchecked, because some worlds have quorums that are too small.
+            // Unchecked, because some models have quorums that are too small.
             acceptors: Quorums::unchecked(acceptors, promise, choose),
             timeouts: Timeouts::DEFAULT,
         }
     }
 
-    /// A world with the nodes and clients of this cluster, and no property but refinement yet.
-    pub(super) fn world(
+    /// A model with the nodes and clients of this cluster, and no property but refinement yet.
+    pub(super) fn model(
         self,
         name: &str,
         clients: &[Script],
@@ -193,12 +193,12 @@ impl Cluster {
             .all()
             .iter()
             .map(|me| make(self.machine(me)).within(LastRound(self.rounds)));
-        let world = World::new(name, machines.collect(), History::default())
-            .picture(crate::commit::picture::of_paxos_commit)
+        let model = ClusterModel::new(name, machines.collect(), History::default())
+            .state_view(crate::commit::state_view::of_paxos_commit)
             .contacts(self.contacts())
             .crashes(self.all(), self.crashes)
             .refines(refinement());
-        with_clients(world, self.participants, clients)
+        with_clients(model, self.participants, clients)
     }
 }
 

@@ -1,6 +1,6 @@
 //! The model of [`quorate_protocols::commit::paxos_commit`].
 //!
-//! Leaders may preempt each other forever, so a world has a last round, and no ballot begins after
+//! Leaders may preempt each other forever, so a model has a last round, and no ballot begins after
 //! that round. The search reaches every state within this bound. Progress is checked without the
 //! bound: from each of these states, the machine continues in a fair, fault-free run with as many
 //! rounds as it needs.
@@ -12,7 +12,7 @@ use quorate_protocols::commit::two_phase_commit::Call;
 
 use crate::commit::two_phase_commit::specification::{Stage, refines};
 use crate::commit::two_phase_commit::{
-    AC1, AC2, AC3, AC4, AC5, CALLS_RETURN, FINISHED, History, ONE_LOCK, ONE_ORDER, UNDER_CUTS,
+    AC1, AC2, AC3, AC4, AC5, CALLS_RETURN, FINISHED, History, ONE_LOCK, ONE_ORDER, UNDER_PARTITIONS,
 };
 use crate::common::prelude::*;
 
@@ -30,11 +30,11 @@ use cluster::{
     ALL, Acceptors, Cluster, DUO, FIVE, FLEXIBLE, LONE, PAIR, QUARTET, THREE, TRIO, TWO_ACCEPTORS,
 };
 use obsolete::{obsolete_at_receiver, obsolete_at_sender};
-use properties::{VOTES_KEPT, is_alive, restarting, stopping, with_lasting_cuts};
+use properties::{VOTES_KEPT, is_alive, restarting, stopping, with_permanent_partitions};
 
 type Participant = Variant<PaxosCommit>;
 type Member = NodeState<Participant>;
-type Model = World<Participant, History>;
+type Model = ClusterModel<Participant, History>;
 
 /// The kind of step in which the retry timer fires. The step normally changes no state, because a
 /// retry repeats messages that are already in the network. It matters only when progress is
@@ -43,30 +43,30 @@ const RETRY: TransitionKind = kind!(fire Timer::Retry);
 
 /// Applies the reductions: drops obsolete messages, and treats acceptors without another role as
 /// symmetric.
-fn reduced(world: Model, cluster: Cluster) -> Model {
-    let world = world.drop_obsolete(obsolete_at_sender, obsolete_at_receiver);
+fn reduced(model: Model, cluster: Cluster) -> Model {
+    let model = model.drop_obsolete(obsolete_at_sender, obsolete_at_receiver);
     match cluster.acceptors {
-        Acceptors::Apart(_) => world.symmetric(cluster.acceptors()),
-        Acceptors::First(_) => world,
+        Acceptors::Apart(_) => model.symmetric(cluster.acceptors()),
+        Acceptors::First(_) => model,
     }
 }
 
 fn correct(name: &str, cluster: Cluster, clients: &[Script]) -> Model {
-    let world = restarting(name, cluster, clients, &Variant::correct);
-    let world = reduced(world, cluster);
+    let model = restarting(name, cluster, clients, &Variant::correct);
+    let model = reduced(model, cluster);
     if clients.concat().len() < 2 {
-        world.never(RETRY)
+        model.never(RETRY)
     } else {
         // With two transactions a retry can change the state: a coordinator whose own key is locked
         // handles its request again, and learns of its own no vote.
-        world
+        model
     }
 }
 
-/// A world in which nodes that crash never restart. Messages to crashed nodes are obsolete.
+/// A model in which nodes that crash never restart. Messages to crashed nodes are obsolete.
 fn stopped(name: &str, cluster: Cluster, tolerated: usize) -> Model {
-    let world = stopping(name, cluster, tolerated, &Variant::correct);
-    reduced(world, cluster)
+    let model = stopping(name, cluster, tolerated, &Variant::correct);
+    reduced(model, cluster)
         .never(RETRY)
         .drop_obsolete(obsolete_at_sender, |sent, to| {
             !is_alive(to) || obsolete_at_receiver(sent, to)
@@ -77,18 +77,18 @@ fn buggy(bug: Bug, cluster: Cluster, clients: &[Script]) -> Model {
     restarting(&name_of(bug), cluster, clients, &with(bug))
 }
 
-/// A world with a seeded bug and with reductions, for traces that are too long to find otherwise.
+/// A model with a seeded bug and with reductions, for traces that are too long to find otherwise.
 /// The reductions are justified only for the correct machine. But the network could have lost any
 /// dropped message, so each trace is still a real run of the buggy machine.
 fn buggy_reduced(bug: Bug, cluster: Cluster) -> Model {
-    let world = reduced(buggy(bug, cluster, &[&[Transact("A")]]), cluster);
-    world.drop_obsolete(obsolete_at_sender, |sent, to| {
+    let model = reduced(buggy(bug, cluster, &[&[Transact("A")]]), cluster);
+    model.drop_obsolete(obsolete_at_sender, |sent, to| {
         // A buggy leader may count late acceptances, so these are never obsolete.
         !matches!(sent.message, Message::Phase2b { .. }) && obsolete_at_receiver(sent, to)
     })
 }
 
-/// Paxos Commit, its worlds and its seeded bugs.
+/// Paxos Commit, its models and its seeded bugs.
 pub fn protocol() -> Suite {
     let bugs = [
         acceptor_bugs(),
@@ -100,7 +100,7 @@ pub fn protocol() -> Suite {
     Suite {
         name: "paxos_commit",
         summary: "Paxos Commit: all or nothing, and no single crash blocks it",
-        worlds: [worlds(), lasting_cuts(), large_worlds()]
+        models: [models(), permanent_partitions(), large_models()]
             .into_iter()
             .flatten()
             .collect(),
@@ -110,7 +110,7 @@ pub fn protocol() -> Suite {
     .narrated(include_str!("narrations.md"))
 }
 
-fn worlds() -> Vec<Check> {
+fn models() -> Vec<Check> {
     vec![
         Check::holds_by_subsumption(|| {
             correct("crash", PAIR.with_crashes(1), &[&[Transact("A")]]).describe(
@@ -118,9 +118,9 @@ fn worlds() -> Vec<Check> {
             )
         }),
         Check::holds_by_subsumption(|| {
-            correct("crash-and-cut", PAIR.with_crashes(1), &[&[Transact("A")]])
+            correct("crash-and-partition", PAIR.with_crashes(1), &[&[Transact("A")]])
                 .describe("the same, with one crash and one partition")
-                .cuts(Cut::all(3), 1)
+                .partitions(Partition::all(3), 1)
         })
         .deep(),
         Check::holds_by_subsumption(|| {
@@ -152,7 +152,7 @@ fn worlds() -> Vec<Check> {
     ]
 }
 
-/// A fixed run from which worlds begin. At its end both participants have voted yes, and they are
+/// A fixed run from which models begin. At its end both participants have voted yes, and they are
 /// the only acceptors that have accepted the votes.
 const VOTED: [PrefixStep<Message, Timer>; 4] = [
     client_calls(0, N0),
@@ -161,10 +161,10 @@ const VOTED: [PrefixStep<Message, Timer>; 4] = [
     deliver(N1, N0, pattern!(Message::Phase2a { .. })),
 ];
 
-fn lasting_cuts() -> Vec<Check> {
+fn permanent_partitions() -> Vec<Check> {
     vec![
         Check::holds(|| {
-            with_lasting_cuts(correct("lasting-cuts", PAIR, &[&[Transact("A")]]))
+            with_permanent_partitions(correct("permanent-partitions", PAIR, &[&[Transact("A")]]))
                 .begins_after(
                     "both participants vote yes, and n1 accepts the vote of n0",
                     &VOTED[..3],
@@ -173,7 +173,7 @@ fn lasting_cuts() -> Vec<Check> {
                 .never(kind!(deliver Message::Prepare))
                 .describe(
                     "two participants, which have voted, and a third node, all acceptors; then \
-                     any cut lasts",
+                     any partition lasts",
                 )
         }),
         Check::holds(|| {
@@ -181,8 +181,8 @@ fn lasting_cuts() -> Vec<Check> {
                 acceptors: Acceptors::First(5),
                 ..PAIR.with_rounds(0)
             };
-            with_lasting_cuts(correct(
-                "lasting-cuts-of-five",
+            with_permanent_partitions(correct(
+                "permanent-partitions-of-five",
                 cluster,
                 &[&[Transact("A")]],
             ))
@@ -196,16 +196,16 @@ fn lasting_cuts() -> Vec<Check> {
                 AC1.name,
                 AC2.name,
                 FINISHED.name,
-                UNDER_CUTS.name,
+                UNDER_PARTITIONS.name,
                 REFINES.name,
             ])
             .never(kind!(fire Timer::Lead))
-            .describe("the same with five acceptors, and no ballot before the cut")
+            .describe("the same with five acceptors, and no ballot before the partition")
         }),
     ]
 }
 
-fn large_worlds() -> Vec<Check> {
+fn large_models() -> Vec<Check> {
     vec![
         Check::holds_by_subsumption(|| {
             correct("acceptors-apart", FIVE, &[&[Transact("A")]])
@@ -299,9 +299,9 @@ fn leader_bugs() -> Vec<Check> {
                 .named("one-leader-restarts")
                 .describe("only the coordinator leads, and it forgets the transaction in a crash")
         }),
-        Check::violates(UNDER_CUTS, || {
-            with_lasting_cuts(buggy(Bug::OneLeader, PAIR, &[&[Transact("A")]]))
-                .only(&[UNDER_CUTS.name, REFINES.name])
+        Check::violates(UNDER_PARTITIONS, || {
+            with_permanent_partitions(buggy(Bug::OneLeader, PAIR, &[&[Transact("A")]]))
+                .only(&[UNDER_PARTITIONS.name, REFINES.name])
                 .named("one-leader-cut-off")
                 .describe("only the coordinator leads, and a participant cannot hear it")
         }),
@@ -397,7 +397,7 @@ fn lock_bugs() -> Vec<Check> {
     ]
 }
 
-/// Worlds in which an assumption of the correct machine does not hold, and a seeded bug that
+/// Models in which an assumption of the correct machine does not hold, and a seeded bug that
 /// violates *AC5*.
 fn weakened() -> Vec<Check> {
     let correct: Make<'_, PaxosCommit> = &Variant::correct;
@@ -503,10 +503,10 @@ fn soundness_checks() -> Vec<SoundnessCheck> {
             correct("", TWO_ACCEPTORS, &[&[Transact("A")]])
         }),
         SoundnessCheck::new("refines the problem of atomic commit", || {
-            let world = QUARTET.world("", &[&[Transact("A")]], &Variant::correct);
-            let world = reduced(world, QUARTET);
-            refines(&world, |state| {
-                world.view(state, |snapshot| {
+            let model = QUARTET.model("", &[&[Transact("A")]], &Variant::correct);
+            let model = reduced(model, QUARTET);
+            refines(&model, |state| {
+                model.view(state, |snapshot| {
                     let participants = snapshot.durable_states().take(QUARTET.participants);
                     participants
                         .map(|(_, durable)| Stage::of(&durable.branches))

@@ -10,12 +10,12 @@ use super::{Member, Model, Participant};
 use crate::commit::two_phase_commit::script::Op::Transact;
 use crate::commit::two_phase_commit::script::Script;
 use crate::commit::two_phase_commit::{
-    AC3, AC5, ALIVE, CALLS_RETURN, CrashStop, FINISHED, History, UNDER_CUTS, then_commits,
+    AC3, AC5, ALIVE, CALLS_RETURN, CrashStop, FINISHED, History, UNDER_PARTITIONS, then_commits,
     with_properties,
 };
 use crate::common::prelude::*;
 
-pub(super) const VOTES_KEPT: Promise = Promise {
+pub(super) const VOTES_KEPT: Property = Property {
     name: "yes votes are kept",
     meaning: "A participant remembers each transaction for which it voted yes.",
 };
@@ -25,10 +25,10 @@ pub(super) const VOTES_KEPT: Promise = Promise {
 /// before it begins a ballot. Each node in doubt also begins a ballot, and may be preempted.
 pub(super) const ROUNDS: u32 = 80;
 
-/// A world of this cluster, with the properties that hold whether or not crashed nodes restart.
-fn world(name: &str, cluster: Cluster, clients: &[Script], make: Make<'_, PaxosCommit>) -> Model {
-    let world = cluster.world(name, clients, make);
-    let world = with_properties(world, clients, |durable| &durable.branches)
+/// A model of this cluster, with the properties that hold whether or not crashed nodes restart.
+fn model(name: &str, cluster: Cluster, clients: &[Script], make: Make<'_, PaxosCommit>) -> Model {
+    let model = cluster.model(name, clients, make);
+    let model = with_properties(model, clients, |durable| &durable.branches)
         // A crash alone causes no abort, unlike in two-phase commit.
         .always(observed(AC3), |seen| seen.ghost.aborts_have_causes())
         .sometimes(
@@ -42,22 +42,22 @@ fn world(name: &str, cluster: Cluster, clients: &[Script], make: Make<'_, PaxosC
             led(snapshot).any(|(_, phase)| matches!(phase, Phase::Overtaken { .. }))
         });
     if clients.concat().len() < 2 {
-        return world;
+        return model;
     }
-    world.sometimes(
+    model.sometimes(
         observed("a participant whose key is locked votes no"),
         |seen| seen.ghost.has_no_vote(),
     )
 }
 
-/// A world in which nodes that crash restart.
+/// A model in which nodes that crash restart.
 pub(super) fn restarting(
     name: &str,
     cluster: Cluster,
     clients: &[Script],
     make: Make<'_, PaxosCommit>,
 ) -> Model {
-    world(name, cluster, clients, make)
+    model(name, cluster, clients, make)
         .always(VOTES_KEPT, every_vote_is_kept)
         .recovers_with(FINISHED, ROUNDS, everything_is_settled, |suffix| {
             let others = cluster.all().difference(cluster.acceptors());
@@ -69,27 +69,27 @@ pub(super) fn restarting(
         .recovers(of_clients(CALLS_RETURN), ROUNDS, nobody_waits)
 }
 
-/// Adds [`UNDER_CUTS`] to a world in which every node is an acceptor.
-pub(super) fn with_lasting_cuts(world: Model) -> Model {
-    let all = NodeSet::first(world.len());
-    world.tolerates_cuts(
-        UNDER_CUTS,
+/// Adds [`UNDER_PARTITIONS`] to a model in which every node is an acceptor.
+pub(super) fn with_permanent_partitions(model: Model) -> Model {
+    let all = NodeSet::first(model.len());
+    model.tolerates_partitions(
+        UNDER_PARTITIONS,
         Duration::from_secs(5),
-        Cut::partial(all),
-        move |state, cut| {
-            let mut able = cut.with_majority(all).iter();
+        Partition::partial(all),
+        move |state, partition| {
+            let mut able = partition.with_majority(all).iter();
             able.all(|id| state.node(id).is_some_and(is_settled))
         },
-        |suffix, cut| {
+        |suffix, partition| {
             // The coordinator must reach every participant. The participants need not reach each
             // other.
-            let coordinator = cut.well_connected(all).iter().take(1).collect();
-            then_commits(suffix, coordinator, cut.with_majority(all))
+            let coordinator = partition.well_connected(all).iter().take(1).collect();
+            then_commits(suffix, coordinator, partition.with_majority(all))
         },
     )
 }
 
-/// A world in which nodes that crash never restart. The check of *transactions finish* would
+/// A model in which nodes that crash never restart. The check of *transactions finish* would
 /// restart these nodes, so *AC5* (non-blocking) replaces it: the surviving nodes decide every
 /// transaction that has begun, as long as at most `tolerated` acceptors have crashed.
 pub(super) fn stopping(
@@ -118,8 +118,8 @@ pub(super) fn stopping(
             Vec::new()
         }
     })
-    .among_other_worlds();
-    world(name, cluster, &[&[Transact("A")]], make)
+    .among_other_models();
+    model(name, cluster, &[&[Transact("A")]], make)
         .refines(until_stopped)
         .recovers_with(AC5, ROUNDS, survivors_are_settled, |suffix| {
             suffix

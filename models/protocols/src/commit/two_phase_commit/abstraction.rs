@@ -14,7 +14,7 @@ use crate::common::prelude::*;
 
 /// Returns the oracle that checks each step of [`Commit`] against [`SPECIFICATION`].
 pub fn refinement() -> Refinement<OneTransaction> {
-    Refinement::new(&SPECIFICATION, instances).among_other_worlds()
+    Refinement::new(&SPECIFICATION, instances).among_other_models()
 }
 
 /// One transaction, as one node sees it.

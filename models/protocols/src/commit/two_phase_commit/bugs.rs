@@ -5,7 +5,7 @@
     reason = "each seeded bug changes one thing and leaves the rest alone"
 )]
 
-use quorate_checker::variant::Modification;
+use quorate_checker::variant::Mutation;
 use quorate_machine::{Input, Machine as _, NodeId, Outbox, State};
 use quorate_protocols::commit::two_phase_commit::{
     Branch, Call, Commit, Durable, Event, Message, Outcome, Timer, Transaction, Volatile, Vote,
@@ -30,7 +30,7 @@ pub(super) enum Bug {
     /// A coordinator that restarts uses the transaction ids of its last incarnation again.
     IncarnationForgotten,
     /// An abort ends every in-doubt transaction that locks one of the aborted transaction's keys.
-    /// In these worlds all transactions write the same key, so it ends all of them.
+    /// In these models all transactions write the same key, so it ends all of them.
     AbortByKey,
     /// A participant that has aborted votes again.
     PreparesAgain,
@@ -52,7 +52,7 @@ pub(super) enum Bug {
     ReadIgnoresLock,
 }
 
-impl Modification<Commit> for Bug {
+impl Mutation<Commit> for Bug {
     fn boot(
         &self,
         correct: &dyn Fn(&mut Durable, &mut Outbox<Commit>) -> Volatile,

@@ -1,6 +1,6 @@
 //! The crash-stop fault model: a node that crashes never restarts.
 
-use quorate_checker::variant::Modification;
+use quorate_checker::variant::Mutation;
 use quorate_machine::{Input, Machine, Outbox, State};
 
 /// The incarnation of a node that has not crashed.
@@ -13,7 +13,7 @@ const STOPPED: u64 = 2;
 #[derive(Debug)]
 pub(crate) struct CrashStop<M: Machine>(pub(crate) fn(&mut M::Durable) -> &mut u64);
 
-impl<M: Machine<Volatile: Default>> Modification<M> for CrashStop<M> {
+impl<M: Machine<Volatile: Default>> Mutation<M> for CrashStop<M> {
     fn boot(
         &self,
         correct: &dyn Fn(&mut M::Durable, &mut Outbox<M>) -> M::Volatile,

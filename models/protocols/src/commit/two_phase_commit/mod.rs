@@ -1,8 +1,8 @@
 //! The model of [`quorate_protocols::commit::two_phase_commit`], and the parts that
 //! [`crate::commit::paxos_commit`] shares.
 
-use quorate_checker::property::QuietSuffix;
-use quorate_checker::world::Draw;
+use quorate_checker::property::FairSuffix;
+use quorate_checker::model::Draw;
 use quorate_protocols::commit::two_phase_commit::{
     Branches, Call, Commit, Event, Outcome, Timeouts, Timer, Writes,
 };
@@ -27,58 +27,58 @@ use crate::common::prelude::*;
 use script::Op::Transact;
 use script::Script;
 
-pub(crate) const AC1: Promise = Promise {
+pub(crate) const AC1: Property = Property {
     name: "AC1 agreement",
     meaning: "No two nodes decide differently.",
 };
-pub(crate) const AC2: Promise = Promise {
+pub(crate) const AC2: Property = Property {
     name: "AC2 unanimity",
     meaning: "A commit is decided only if every participant voted yes.",
 };
-pub(crate) const AC3: Promise = Promise {
+pub(crate) const AC3: Property = Property {
     name: "AC3 no abort without a cause",
     meaning: "An abort is decided only after a vote of no, a timeout or a crash.",
 };
-pub(crate) const AC4: Promise = Promise {
+pub(crate) const AC4: Property = Property {
     name: "AC4 decisions are stable",
     meaning: "A node that has decided neither changes its decision nor votes again.",
 };
-pub(crate) const AC5: Promise = Promise {
+pub(crate) const AC5: Property = Property {
     name: "AC5 non-blocking",
     meaning: "Every participant that stays up decides, whichever nodes stay down.",
 };
-pub(crate) const ONE_LOCK: Promise = Promise {
+pub(crate) const ONE_LOCK: Property = Property {
     name: "one lock per key",
     meaning: "No two transactions that are in doubt at a node write the same key there.",
 };
-pub(crate) const ONE_ORDER: Promise = Promise {
+pub(crate) const ONE_ORDER: Property = Property {
     name: "one order",
     meaning: "Two transactions that conflict at two nodes take effect in the same order at both.",
 };
-const VETO: Promise = Promise {
+const VETO: Property = Property {
     name: "a veto makes a participant vote no",
     meaning: "No participant votes yes on a key while its application's veto holds.",
 };
-const READS: Promise = Promise {
+const READS: Property = Property {
     name: "a read sees what has committed",
     meaning: "A read at a participant finds a value exactly if some node has decided to commit \
         one.",
 };
-pub(crate) const FINISHED: Promise = Promise {
+pub(crate) const FINISHED: Property = Property {
     name: "transactions finish",
     meaning: "Once faults end, every participant decides, and no key stays locked.",
 };
-const TERMINATION: Promise = Promise {
+const TERMINATION: Property = Property {
     name: "termination",
     meaning: "On every fair run every participant decides, and no key stays locked.",
 };
-pub(crate) const CALLS_RETURN: Promise = Promise {
+pub(crate) const CALLS_RETURN: Property = Property {
     name: "calls return",
     meaning: "Once faults end, every call at a live node returns.",
 };
-pub(crate) const UNDER_CUTS: Promise = Promise {
-    name: "decides while a cut lasts",
-    meaning: "While a cut lasts, the nodes connected to a majority decide, and commit a new \
+pub(crate) const UNDER_PARTITIONS: Property = Property {
+    name: "decides while a partition lasts",
+    meaning: "While a partition lasts, the nodes connected to a majority decide, and commit a new \
         transaction.",
 };
 
@@ -87,10 +87,10 @@ pub(crate) const UNDER_CUTS: Promise = Promise {
 /// timeout of a vote, during which retries continue.
 const ROUNDS: u32 = 24;
 
-type Model = World<Variant<Commit>, History>;
+type Model = ClusterModel<Variant<Commit>, History>;
 type Member = NodeState<Variant<Commit>>;
 
-/// The nodes of a world. The participants come first. The coordinator is one of them, or a separate
+/// The nodes of a model. The participants come first. The coordinator is one of them, or a separate
 /// last node.
 #[derive(Clone, Copy)]
 struct Cluster {
@@ -134,10 +134,10 @@ impl Cluster {
 /// a random run has some of the participants, and writes one or two of up to three keys at each.
 /// Such a run also has vetoes and reads.
 pub(crate) fn with_clients<M: Machine<Call = Call, Event = Event>>(
-    mut world: World<M, History>,
+    mut model: ClusterModel<M, History>,
     participants: usize,
     clients: &[Script],
-) -> World<M, History> {
+) -> ClusterModel<M, History> {
     let mut call_ids = 0..;
     for ops in clients {
         let calls = ops
@@ -152,9 +152,9 @@ pub(crate) fn with_clients<M: Machine<Call = Call, Event = Event>>(
                     branches: participants.map(|node| (node, writes.clone())).collect(),
                 }
             });
-        world = world.client(calls.collect::<Vec<_>>());
+        model = model.client(calls.collect::<Vec<_>>());
     }
-    world.random_calls(move |draw| {
+    model.random_calls(move |draw| {
         let keys = &["x", "y", "z"][..=draw.shape.any_place(3)];
         if draw.rng.one_in(4) {
             // The check of progress needs a transaction on *x* to commit, so no veto is on that.
@@ -194,10 +194,10 @@ fn local_call(draw: &mut Draw, keys: &[&str]) -> Call {
 /// commit. The transaction writes the same key as the scripts, so their locks must have been
 /// released.
 pub(crate) fn then_commits<M: Machine<Call = Call, Event = Event>>(
-    suffix: QuietSuffix<M, History>,
+    suffix: FairSuffix<M, History>,
     coordinator: NodeSet,
     participants: NodeSet,
-) -> QuietSuffix<M, History> {
+) -> FairSuffix<M, History> {
     let writes = Writes::from_iter([("x".to_owned(), "new".to_owned())]);
     let branches = participants.iter().map(|node| (node, writes.clone()));
     let begin = Call::Begin {
@@ -214,11 +214,11 @@ pub(crate) fn then_commits<M: Machine<Call = Call, Event = Event>>(
 /// Adds the properties of every protocol of atomic commit. `branches` finds the votes and locks on
 /// a node's disk.
 pub(crate) fn with_properties<M: Machine<Call = Call, Event = Event>>(
-    world: World<M, History>,
+    model: ClusterModel<M, History>,
     clients: &[Script],
     branches: fn(&M::Durable) -> &Branches,
-) -> World<M, History> {
-    let world = world
+) -> ClusterModel<M, History> {
+    let model = model
         .always(observed(AC1), |seen| seen.ghost.agrees())
         .always(observed(AC2), |seen| seen.ghost.is_unanimous())
         .always(observed(AC4), |seen| seen.ghost.is_stable())
@@ -233,16 +233,16 @@ pub(crate) fn with_properties<M: Machine<Call = Call, Event = Event>>(
             seen.ghost.has_needless_abort()
         });
     if clients.concat().len() < 2 {
-        return world;
+        return model;
     }
-    world
+    model
         .always(observed(ONE_ORDER), |seen| seen.ghost.has_one_order())
         .sometimes(observed("two transactions that meet take effect"), |seen| {
             seen.ghost.has_conflicting_commits()
         })
 }
 
-fn world(
+fn model(
     name: &str,
     cluster: Cluster,
     clients: &[Script],
@@ -257,13 +257,13 @@ fn world(
             timeouts: Timeouts::DEFAULT,
         })
     });
-    let world = World::new(name, machines.collect(), History::default())
-        .picture(crate::commit::picture::of_two_phase_commit)
+    let model = ClusterModel::new(name, machines.collect(), History::default())
+        .state_view(crate::commit::state_view::of_two_phase_commit)
         .contacts(cluster.contacts())
         .crashes(members, crashes)
         .refines(refinement());
-    let world = with_clients(world, cluster.participants, clients);
-    with_properties(world, clients, |durable| &durable.branches)
+    let model = with_clients(model, cluster.participants, clients);
+    with_properties(model, clients, |durable| &durable.branches)
         .always(observed(AC3), |seen| {
             seen.ghost.has_crashed || seen.ghost.aborts_have_causes()
         })
@@ -303,33 +303,33 @@ fn is_settled(node: &Member) -> bool {
     })
 }
 
-/// Adds [`UNDER_CUTS`] to a world of [`TWO`]. No participant can learn the outcome from a
+/// Adds [`UNDER_PARTITIONS`] to a model of [`TWO`]. No participant can learn the outcome from a
 /// coordinator that cannot receive, cannot send or is isolated, so these three cuts are left out.
-fn with_lasting_cuts(world: Model) -> Model {
+fn with_permanent_partitions(model: Model) -> Model {
     let all = TWO.all();
     let coordinator = NodeId(2);
-    let mut cuts = Cut::partial(all);
-    cuts.retain(|cut| cut.with_majority(all).contains(coordinator));
+    let mut partitions = Partition::partial(all);
+    partitions.retain(|partition| partition.with_majority(all).contains(coordinator));
     // A participant that is cut off from the coordinator needs another one that it can ask.
     let both = NodeSet::first(TWO.participants);
-    let world = world.random_calls(move |draw| transaction(draw, both, &["x", "y"]));
-    world.tolerates_cuts(
-        UNDER_CUTS,
+    let model = model.random_calls(move |draw| transaction(draw, both, &["x", "y"]));
+    model.tolerates_partitions(
+        UNDER_PARTITIONS,
         Duration::from_secs(3),
-        cuts,
-        move |state, cut| {
-            let mut able = cut.with_majority(all).iter();
+        partitions,
+        move |state, partition| {
+            let mut able = partition.with_majority(all).iter();
             able.all(|id| state.node(id).is_some_and(is_settled))
         },
-        |suffix, cut| {
-            let reached = all.iter().filter(|id| cut.connects(coordinator, *id));
+        |suffix, partition| {
+            let reached = all.iter().filter(|id| partition.connects(coordinator, *id));
             then_commits(suffix, coordinator.into(), reached.collect())
         },
     )
 }
 
 /// Adds an application at n0 that puts a veto on *x*, lifts it, and reads the key.
-fn with_application(world: Model) -> Model {
+fn with_application(model: Model) -> Model {
     let key = || "x".to_owned();
     let calls = [
         Call::Veto {
@@ -345,7 +345,7 @@ fn with_application(world: Model) -> Model {
             key: key(),
         },
     ];
-    world
+    model
         .client_at(NodeId(0), calls)
         .random_calls(|draw| {
             let keys = &["x", "y", "z"][..=draw.shape.any_place(3)];
@@ -359,7 +359,7 @@ fn with_application(world: Model) -> Model {
 }
 
 fn correct(name: &str, cluster: Cluster, clients: &[Script], crashes: u32) -> Model {
-    world(name, cluster, clients, crashes, &Variant::correct)
+    model(name, cluster, clients, crashes, &Variant::correct)
         .drop_obsolete(obsolete_at_sender, obsolete_at_receiver)
         // A retry only repeats messages that are already in the network, so retries matter only
         // when progress is checked.
@@ -367,14 +367,14 @@ fn correct(name: &str, cluster: Cluster, clients: &[Script], crashes: u32) -> Mo
 }
 
 fn buggy(bug: Bug, cluster: Cluster, clients: &[Script], crashes: u32) -> Model {
-    world(&name_of(bug), cluster, clients, crashes, &with(bug))
+    model(&name_of(bug), cluster, clients, crashes, &with(bug))
 }
 
-/// A world with one transaction, in which a node that crashes never restarts. *AC5* is checked in
+/// A model with one transaction, in which a node that crashes never restarts. *AC5* is checked in
 /// its weakest form, so that a violation is as convincing as possible: all faults end, the messages
 /// in flight are lost, and a participant that has not voted is free to abort.
 fn crash_stop(name: &str) -> Model {
-    world(name, THREE, &[&[Transact("A")]], 1, &|correct| {
+    model(name, THREE, &[&[Transact("A")]], 1, &|correct| {
         Variant::correct(correct).bounded(
             "a crash is permanent",
             CrashStop::<Commit>(|durable| &mut durable.incarnation),
@@ -388,16 +388,16 @@ fn crash_stop(name: &str) -> Model {
         AC5,
         ROUNDS,
         survivors_are_settled,
-        QuietSuffix::without_messages,
+        FairSuffix::without_messages,
     )
 }
 
-/// Two-phase commit, its worlds and its seeded bugs.
+/// Two-phase commit, its models and its seeded bugs.
 pub fn protocol() -> Suite {
     Suite {
-        name: "commit",
+        name: "two_phase_commit",
         summary: "two-phase commit: all or nothing, unless the coordinator stays down",
-        worlds: worlds(),
+        models: models(),
         bugs: [vote_bugs(), decision_bugs(), lock_bugs(), weakened()]
             .into_iter()
             .flatten()
@@ -407,9 +407,9 @@ pub fn protocol() -> Suite {
     .narrated(include_str!("narrations.md"))
 }
 
-fn worlds() -> Vec<Check> {
+fn models() -> Vec<Check> {
     let mut all = single_transactions();
-    all.extend(conflicts_and_lasting_cuts());
+    all.extend(conflicts_and_permanent_partitions());
     all
 }
 
@@ -422,9 +422,9 @@ fn single_transactions() -> Vec<Check> {
         })
         .cross_checked(),
         Check::holds_by_subsumption(|| {
-            correct("crash-and-cut", THREE, &[&[Transact("A")]], 1)
+            correct("crash-and-partition", THREE, &[&[Transact("A")]], 1)
                 .describe("the same, with one crash and one partition")
-                .cuts(Cut::all(4), 1)
+                .partitions(Partition::all(4), 1)
         }),
         Check::holds(|| {
             correct(
@@ -434,12 +434,12 @@ fn single_transactions() -> Vec<Check> {
                 1,
             )
             .describe("three participants, any of them the coordinator; one crash, one partition")
-            .cuts(Cut::all(3), 1)
+            .partitions(Partition::all(3), 1)
         }),
     ]
 }
 
-fn conflicts_and_lasting_cuts() -> Vec<Check> {
+fn conflicts_and_permanent_partitions() -> Vec<Check> {
     vec![
         Check::holds(|| {
             correct(
@@ -462,8 +462,8 @@ fn conflicts_and_lasting_cuts() -> Vec<Check> {
         })
         .deep(),
         Check::holds(|| {
-            with_lasting_cuts(correct("lasting-cuts", TWO, &[&[Transact("A")]], 1)).describe(
-                "two participants and a coordinator; one transaction, one crash; then a cut lasts",
+            with_permanent_partitions(correct("permanent-partitions", TWO, &[&[Transact("A")]], 1)).describe(
+                "two participants and a coordinator; one transaction, one crash; then a partition lasts",
             )
         }),
         Check::holds(|| {
@@ -540,8 +540,8 @@ fn decision_bugs() -> Vec<Check> {
             buggy(Bug::RecordNeverEnded, TWO, &[&[Transact("A")]], 0)
                 .describe("the coordinator keeps a commit record that all have acknowledged")
         }),
-        Check::violates(UNDER_CUTS, || {
-            with_lasting_cuts(buggy(
+        Check::violates(UNDER_PARTITIONS, || {
+            with_permanent_partitions(buggy(
                 Bug::AsksOnlyTheCoordinator,
                 TWO,
                 &[&[Transact("A")]],
@@ -601,7 +601,7 @@ fn lock_bugs() -> Vec<Check> {
     ]
 }
 
-/// Worlds in which the correct machine fails, because one of its assumptions does not hold.
+/// Models in which the correct machine fails, because one of its assumptions does not hold.
 fn weakened() -> Vec<Check> {
     vec![
         Check::violates(AC5, || {
@@ -615,7 +615,7 @@ fn weakened() -> Vec<Check> {
                 .eventually(TERMINATION, survivors_are_settled)
         }),
         Check::violates(AC1, || {
-            world("lying-disk", TWO, &[&[Transact("A")]], 1, &Variant::correct)
+            model("lying-disk", TWO, &[&[Transact("A")]], 1, &Variant::correct)
                 .describe("a disk loses an acknowledged vote")
                 .disk(DiskModel::Lying)
                 .outside_specification("a disk loses a write that it has acknowledged")
@@ -640,15 +640,15 @@ fn soundness_checks() -> Vec<SoundnessCheck> {
         })
         .refuted(),
         SoundnessCheck::new("refines the problem of atomic commit", || {
-            let world = world(
+            let model = model(
                 "",
                 THREE_OF_THREE,
                 &[&[Transact("A")]],
                 0,
                 &Variant::correct,
             );
-            refines(&world, |state| {
-                world.view(state, |snapshot| {
+            refines(&model, |state| {
+                model.view(state, |snapshot| {
                     let disks = snapshot.durable_states();
                     disks
                         .map(|(_, durable)| Stage::of(&durable.branches))

@@ -5,8 +5,8 @@
 use std::collections::BTreeSet;
 
 use quorate_checker::brute_force::visit;
-use quorate_checker::state::WorldState;
-use quorate_checker::tooling::AnyWorld;
+use quorate_checker::state::ModelState;
+use quorate_checker::tooling::DynModel;
 use quorate_protocols::commit::two_phase_commit::{Branch, Branches};
 use stateright::{Model, Property};
 
@@ -25,7 +25,7 @@ pub enum Stage {
 
 impl Stage {
     /// The stage of a participant whose disk records these `branches` (its votes and outcomes), in
-    /// a world that has only one transaction.
+    /// a model that has only one transaction.
     pub(crate) fn of(branches: &Branches) -> Self {
         match branches.known.values().next() {
             None => Self::Working,
@@ -74,33 +74,33 @@ fn leads(from: &[Stage], to: &[Stage]) -> bool {
         })
 }
 
-/// A difference between a world and the specification.
+/// A difference between a model and the specification.
 #[derive(PartialEq, Eq, Debug, thiserror::Error)]
 pub enum RefinementError {
     /// The search stopped, as it does at a step that the specification forbids.
     #[error("{reason}")]
     Search { reason: String },
-    /// The world reaches only some states of the specification.
+    /// The model reaches only some states of the specification.
     #[error("only {reached} of {all} states are reached")]
     Unreached { reached: usize, all: usize },
 }
 
-/// Checks that a world refines the specification. The specification must allow every step of the
-/// world, and the world must reach every state of the specification.
+/// Checks that a model refines the specification. The specification must allow every step of the
+/// model, and the model must reach every state of the specification.
 ///
-/// `stages` maps a state of the world to one of the specification.
+/// `stages` maps a state of the model to one of the specification.
 ///
 /// # Errors
 ///
-/// If the specification does not allow a step of the world, or the world does not reach every state
+/// If the specification does not allow a step of the model, or the model does not reach every state
 /// of the specification.
 pub fn refines(
-    world: &AnyWorld,
-    stages: impl Fn(&WorldState) -> Vec<Stage>,
+    model: &DynModel,
+    stages: impl Fn(&ModelState) -> Vec<Stage>,
 ) -> Result<(), RefinementError> {
     let mut reached = BTreeSet::new();
     let mut participants = 0;
-    visit(world, |last, successors| {
+    visit(model, |last, successors| {
         let from = stages(last);
         participants = from.len();
         for (action, next) in successors {

@@ -38,7 +38,7 @@ pub(super) fn refinement_with_keys<K: Keys>(
             reads_new_view: sends_new_view || stores_new_view,
         }]
     })
-    .among_other_worlds()
+    .among_other_models()
 }
 
 /// The configuration on which the meaning of one step depends.

@@ -1,13 +1,13 @@
-//! Bounds of the worlds. Every world has a last view, and worlds about safety contain only the part
+//! Bounds of the models. Every model has a last view, and models about safety contain only the part
 //! of a replica on which safety depends.
 
-use quorate_checker::variant::Modification;
+use quorate_checker::variant::Mutation;
 use quorate_machine::{Input, Map, Outbox, Output, State};
 use quorate_protocols::consensus::pbft::{Durable, Message, Timer, View, ViewStatus, Volatile};
 
 use super::Replica;
 
-/// The part of a replica that a world contains.
+/// The part of a replica that a model contains.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Scope {
     /// The whole replica.
@@ -23,7 +23,7 @@ pub(super) enum Scope {
     Safety,
 }
 
-/// Bounds a world by a last view, in which no replica suspects the primary, and cuts each replica
+/// Bounds a model by a last view, in which no replica suspects the primary, and cuts each replica
 /// down to the given `scope`.
 #[derive(Debug)]
 pub(super) struct Bounds {
@@ -33,7 +33,7 @@ pub(super) struct Bounds {
 
 const SUSPECT: Timer = Timer::Suspect { failed_views: 0 };
 
-impl Modification<Replica> for Bounds {
+impl Mutation<Replica> for Bounds {
     fn boot(
         &self,
         correct: &dyn Fn(&mut Durable, &mut Outbox<Replica>) -> Volatile,
@@ -134,7 +134,7 @@ fn affects_safety(replica: &Replica, durable: &Durable, message: &Message) -> bo
             let is_awaited = change.value.view == durable.view;
             durable.status == ViewStatus::Changing && is_awaited && is_primary
         }
-        // Clients in worlds about safety do not use optimistic reads.
+        // Clients in models about safety do not use optimistic reads.
         Message::Status { .. } | Message::Read(_) | Message::Reading(_) | Message::Fetch { .. } => {
             false
         }

@@ -10,7 +10,7 @@
 use std::collections::BTreeMap;
 use std::mem;
 
-use quorate_checker::variant::Modification;
+use quorate_checker::variant::Mutation;
 use quorate_machine::{Input, Machine as _, Map, NodeId, Outbox, Output, State, handle};
 use quorate_protocols::consensus::pbft::{
     Assignment, Certificate, Durable, Keys as _, Message, NewView, Pbft, Prepare, Sequence,
@@ -111,7 +111,7 @@ pub(super) enum Bug {
     SilentWhenIdle,
 }
 
-impl Modification<Replica> for Bug {
+impl Mutation<Replica> for Bug {
     fn boot(
         &self,
         correct: &dyn Fn(&mut Durable, &mut Outbox<Replica>) -> Volatile,

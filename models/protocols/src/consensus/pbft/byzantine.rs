@@ -8,7 +8,7 @@
 //! node knows the signatures in the messages that it received, and combines them into certificates
 //! and new views in every way that correct replicas accept. Byzantine nodes share their keys.
 //!
-//! Within the bounds of a world (views, sequence numbers, requests) Byzantine nodes send:
+//! Within the bounds of a model (views, sequence numbers, requests) Byzantine nodes send:
 //!
 //! | message | content |
 //! |---|---|
@@ -21,16 +21,16 @@
 //! | answer, reading | each listed reply, to each request |
 //!
 //! Correct replicas refuse all other messages at once, so those messages change nothing: forged
-//! signatures, invalid certificates and quorums, and new views with other orders. For worlds whose
-//! replicas skip these checks, [`Forger::forges`] adds such messages. The other worlds that use
-//! this forger assume that correct replicas do refuse them. The worlds of [`super::served`] send
+//! signatures, invalid certificates and quorums, and new views with other orders. For models whose
+//! replicas skip these checks, [`Adversary::forges`] adds such messages. The other models that use
+//! this adversary assume that correct replicas do refuse them. The models of [`super::deployed`] send
 //! them from a list, and check that they do no harm.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use quorate_checker::state::Envelope;
 use quorate_checker::variant::Variant;
-use quorate_checker::world::Byzantine;
+use quorate_checker::model::Byzantine;
 use quorate_machine::{Map, NodeId, NodeSet};
 use quorate_protocols::consensus::pbft::{
     Answer, Assignment, Batch, Certificate, Checkpoint, Commit, Digest, Keys, Message, NewView,
@@ -42,7 +42,7 @@ use super::Replica;
 use super::symbolic::{enough, forged};
 
 /// Generates the messages of Byzantine nodes.
-pub(super) struct Forger {
+pub(super) struct Adversary {
     /// A correct replica, which supplies the sizes, the watermarks and the keys.
     pub(super) correct: Replica,
     /// The Byzantine replicas.
@@ -112,7 +112,7 @@ impl Received {
     }
 }
 
-impl Byzantine<Variant<Replica>> for Forger {
+impl Byzantine<Variant<Replica>> for Adversary {
     fn forge(
         &self,
         me: NodeId,
@@ -163,7 +163,7 @@ fn answer(client: NodeId, request: &Request, reply: &Reply) -> Answer {
     }
 }
 
-impl Forger {
+impl Adversary {
     fn to_everyone(&self, messages: Vec<Message>) -> Vec<(NodeId, Message)> {
         let correct = self.correct.sizes.replicas.difference(self.byzantine);
         messages

@@ -1,9 +1,9 @@
-//! Worlds with correct clients, which wait for their replies.
+//! Models with correct clients, which wait for their replies.
 
 use quorate_checker::scope::observed;
 use quorate_checker::state::{Envelope, nobody_waits};
 use quorate_checker::variant::Variant;
-use quorate_checker::world::{Byzantine, Draw, TransitionKind, World, kind};
+use quorate_checker::model::{Byzantine, Draw, TransitionKind, ClusterModel, kind};
 use quorate_machine::{NodeId, NodeSet};
 use quorate_protocols::consensus::pbft::{
     Batch, Call, Message, Reads, Request, Sequence, Signature, Signed, Timer, View,
@@ -11,9 +11,9 @@ use quorate_protocols::consensus::pbft::{
 use quorate_protocols::values::kv::{Operation, Reply, RequestId};
 
 use super::bounds::Scope;
-use super::byzantine::Forger;
+use super::byzantine::Adversary;
 use super::history::Clients;
-use super::picture;
+use super::state_view;
 use super::script::Op::{Get, Increment, Put};
 use super::script::{Op, Script};
 use super::{
@@ -21,12 +21,12 @@ use super::{
 };
 use crate::common::kv::{RETRY, any_operation, drawn_id};
 
-type Model = World<Variant<Replica>, Clients>;
+type Model = ClusterModel<Variant<Replica>, Clients>;
 
 /// Once faults end, every call must return before more than this many timers have fired.
 const ROUNDS: u32 = 60;
 
-/// The messages that Byzantine replicas send to correct ones, in a world with correct clients.
+/// The messages that Byzantine replicas send to correct ones, in a model with correct clients.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Behaviour {
     /// No messages, as if the replica had crashed permanently.
@@ -51,7 +51,7 @@ impl Byzantine<Variant<Replica>> for Silent {
     }
 }
 
-/// A world with one client for each script. All operations are on the key `x`.
+/// A model with one client for each script. All operations are on the key `x`.
 pub(super) fn clients(name: &str, cluster: &Cluster, scripts: &[Script]) -> Model {
     let first = if cluster.is_served {
         SERVED_CONTACT.0
@@ -69,39 +69,39 @@ pub(super) fn clients(name: &str, cluster: &Cluster, scripts: &[Script]) -> Mode
     };
     cluster.watermarks.window = count;
     if !cluster.is_served {
-        // Only a served world lets a Byzantine primary order requests of its own.
+        // Only a served model lets a Byzantine primary order requests of its own.
         cluster.requests.clear();
     }
-    let mut forger = cluster.forger();
+    let mut adversary = cluster.adversary();
     let contacts: NodeSet = nodes().map(|(node, _)| node).collect();
     let machines = cluster.machines(Scope::Whole, contacts);
-    let mut world = World::new(name, machines, Clients::default())
-        .picture(picture::draw_with_request_ids)
+    let mut model = ClusterModel::new(name, machines, Clients::default())
+        .state_view(state_view::draw_with_request_ids)
         .contacts(contacts);
     for (node, script) in nodes() {
-        let calls = calls(&cluster, node, node.0 - first, script, &mut forger);
-        world = if cluster.changes_contact {
-            world.client(calls)
+        let calls = calls(&cluster, node, node.0 - first, script, &mut adversary);
+        model = if cluster.changes_contact {
+            model.client(calls)
         } else {
-            world.client_at(node, calls)
+            model.client_at(node, calls)
         };
     }
-    world = with_byzantine_replicas(world, &cluster, forger);
+    model = with_byzantine_replicas(model, &cluster, adversary);
     if 1 < cluster.symmetric().len() {
-        world = world.symmetric(cluster.symmetric());
+        model = model.symmetric(cluster.symmetric());
     }
     if cluster.last_view.0 == 0 {
-        world = world.never(kind!(fire Timer::Suspect));
+        model = model.never(kind!(fire Timer::Suspect));
     }
     if !cluster.is_served {
-        world = world
-            .fires_only_in_quiet_suffix("retransmissions", |timer| *timer == Timer::Resend)
+        model = model
+            .fires_only_in_fair_suffix("retransmissions", |timer| *timer == Timer::Resend)
             .never(kind!(deliver Message::Status));
     }
     let final_view = final_view(&cluster);
     let obsolete = cluster.obsolete(Scope::Whole);
     cluster
-        .recovering(world, Scope::Whole)
+        .recovering(model, Scope::Whole)
         // The primary of the final view is correct, so a further view change must not be needed.
         // Allowing one would hide a bug.
         .recovers_with(
@@ -133,25 +133,25 @@ pub(super) fn clients(name: &str, cluster: &Cluster, scripts: &[Script]) -> Mode
 }
 
 /// Lets the Byzantine replicas behave as the cluster says.
-fn with_byzantine_replicas(world: Model, cluster: &Cluster, mut forger: Forger) -> Model {
-    let world = world.bounded_by(&cluster.describe_lies());
+fn with_byzantine_replicas(model: Model, cluster: &Cluster, mut adversary: Adversary) -> Model {
+    let model = model.bounded_by(&cluster.describe_lies());
     if cluster.byzantine.is_empty() {
-        return world;
+        return model;
     }
     match cluster.behaviour {
         Behaviour::Silent => {
-            return world
+            return model
                 .byzantine(cluster.byzantine, Silent)
                 .never(TransitionKind::FORGE);
         }
-        Behaviour::Replies => forger.batches = Vec::new(),
-        Behaviour::Votes => forger.changes_views = false,
+        Behaviour::Replies => adversary.batches = Vec::new(),
+        Behaviour::Votes => adversary.changes_views = false,
         Behaviour::All => {}
     }
-    world.byzantine(cluster.byzantine, forger)
+    model.byzantine(cluster.byzantine, adversary)
 }
 
-/// A world with one client that uses optimistic reads. The world has sequence numbers only for the
+/// A model with one client that uses optimistic reads. The model has sequence numbers only for the
 /// client's writes. So a read cannot fall back to being ordered like a write, except in the
 /// fault-free runs that check progress.
 pub(super) fn optimistic_reader(name: &str, cluster: &Cluster, script: Script) -> Model {
@@ -167,13 +167,13 @@ pub(super) fn optimistic_reader(name: &str, cluster: &Cluster, script: Script) -
         })
 }
 
-/// Translates a script into the calls of a client, and tells the `forger` of its requests.
+/// Translates a script into the calls of a client, and tells the `adversary` of its requests.
 fn calls(
     cluster: &Cluster,
     node: NodeId,
     client: u64,
     script: Script,
-    forger: &mut Forger,
+    adversary: &mut Adversary,
 ) -> Vec<Call> {
     let mut calls = Vec::new();
     for (count, op) in (1..).zip(script.iter().copied()) {
@@ -192,22 +192,22 @@ fn calls(
             operation: request.operation.clone(),
         });
         if op == Get {
-            forger.reads.push((node, request.clone()));
+            adversary.reads.push((node, request.clone()));
         }
         if cluster.orders(op) {
-            forger.batches.push(Batch(vec![Signed {
+            adversary.batches.push(Batch(vec![Signed {
                 by: node,
                 value: request.clone(),
                 signature: Signature::default(),
             }]));
-            forger.ordered.push((node, request));
+            adversary.ordered.push((node, request));
         }
     }
     calls
 }
 
-/// A random call, which is the first one of a session of its own. A world with lies cannot use it,
-/// since its forger knows only the scripted requests.
+/// A random call, which is the first one of a session of its own. A model with lies cannot use it,
+/// since its adversary knows only the scripted requests.
 pub(super) fn any_call(draw: &mut Draw) -> Call {
     let call_id = drawn_id(draw);
     Call {
@@ -229,7 +229,7 @@ fn operation(op: Op) -> Operation {
     }
 }
 
-/// The view in which the cluster must settle once faults end: the first one, from the world's last
+/// The view in which the cluster must settle once faults end: the first one, from the model's last
 /// view on, whose primary is correct.
 fn final_view(cluster: &Cluster) -> View {
     let mut views = (cluster.last_view.0..).map(View);

@@ -1,4 +1,4 @@
-//! The messages of Byzantine nodes in the worlds of [`super::served`].
+//! The messages of Byzantine nodes in the models of [`super::deployed`].
 //!
 //! A *lie* is a valid message with false content, which a correct node counts. A *forgery* is an
 //! invalid message. No property demands that a forgery is ignored. But a node that uses one leaves
@@ -15,7 +15,7 @@
 
 use quorate_checker::state::Envelope;
 use quorate_checker::variant::Variant;
-use quorate_checker::world::Byzantine;
+use quorate_checker::model::Byzantine;
 use quorate_machine::{Map, NodeId};
 use quorate_protocols::consensus::pbft::{
     Answer, Assignment, Batch, Certificate, Checkpoint, Commit, Digest, Entry, Keys as _, Message,

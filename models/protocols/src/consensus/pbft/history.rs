@@ -3,7 +3,7 @@
 use std::fmt;
 
 use quorate_checker::ghost::Ghost;
-use quorate_checker::property::Promise;
+use quorate_checker::property::Property;
 use quorate_checker::property::Violations;
 use quorate_checker::symmetry::Permutation;
 use quorate_checker::variant::Variant;
@@ -31,7 +31,7 @@ pub(super) struct History {
     /// The first violation: the replica, and a description of its action. The description names no
     /// replica, so that symmetry can permute the replicas.
     cause: Option<(NodeId, String)>,
-    /// The calls of correct clients, in the worlds that have any.
+    /// The calls of correct clients, in the models that have any.
     pub(super) clients: Clients,
 }
 
@@ -62,7 +62,7 @@ impl fmt::Debug for History {
 
 impl History {
     /// True if the property was violated.
-    pub(super) fn violates(&self, property: Promise) -> bool {
+    pub(super) fn violates(&self, property: Property) -> bool {
         self.violations.of(property)
     }
 
@@ -85,7 +85,7 @@ impl History {
     fn note(
         &mut self,
         is_violated: bool,
-        property: Promise,
+        property: Property,
         node: NodeId,
         action: impl FnOnce() -> String,
     ) {

@@ -1,34 +1,34 @@
-//! Worlds, properties and seeded bugs of [`quorate_protocols::consensus::pbft`].
+//! Models, properties and seeded bugs of [`quorate_protocols::consensus::pbft`].
 //!
-//! There are two kinds of worlds. In the worlds about safety ([`properties`]) up to f replicas and
+//! There are two kinds of models. In the models about safety ([`properties`]) up to f replicas and
 //! all clients are Byzantine, and send everything that they can sign ([`byzantine`]). In the others
 //! (`clients.rs`) correct clients wait for replies, so linearizability and the return of every call
 //! are checked too.
 //!
-//! The worlds of [`served`] check the properties of both kinds, with the settings of a deployment.
+//! The models of [`deployed`] check the properties of both kinds, with the settings of a deployment.
 //! There Byzantine replicas also send invalid messages ([`forgeries`]).
 //!
-//! In every world, each step of a correct node must also refine [`SPECIFICATION`].
+//! In every model, each step of a correct node must also refine [`SPECIFICATION`].
 //!
-//! A world has a last view, in which nobody suspects the primary, and a few sequence numbers
+//! A model has a last view, in which nobody suspects the primary, and a few sequence numbers
 //! ([`bounds`]).
 //!
 //! In these modules, an *order* is a pre-prepare: the primary's assignment of a batch to a sequence
 //! number. A *vote* is a prepare, a commit or a checkpoint message. An *answer* is a replica's
-//! reply to an ordered request, and a *reading* is its reply to an optimistic read. A *quiet
+//! reply to an ordered request, and a *reading* is its reply to an optimistic read. A *fair
 //! suffix* is a fair run without further faults, which the checker starts from every reachable
 //! state to check progress.
 
-use quorate_checker::action::Cut;
+use quorate_checker::action::Partition;
 use quorate_checker::check::{Check, SoundnessCheck, Suite};
 use quorate_checker::ghost::Ghost;
 use quorate_checker::obsolete_messages as reduction;
-use quorate_checker::property::Promise;
+use quorate_checker::property::Property;
 use quorate_checker::scope::{observed, of_clients};
 use quorate_checker::state::nobody_waits;
-use quorate_checker::tooling::AnyWorld;
+use quorate_checker::tooling::DynModel;
 use quorate_checker::variant::Variant;
-use quorate_checker::world::World;
+use quorate_checker::model::ClusterModel;
 use quorate_machine::{NodeId, NodeSet};
 use quorate_protocols::consensus::pbft::{
     Batch, Call, Event, Pbft, Reads, Request, Sequence, Signature, Signed, Sizes, TimeoutReset,
@@ -44,12 +44,12 @@ mod clients;
 mod forgeries;
 mod history;
 mod obsolete;
-pub(crate) mod picture;
+pub(crate) mod state_view;
 mod properties;
 mod reads;
 mod replies;
 mod script;
-mod served;
+mod deployed;
 mod simulation;
 mod symbolic;
 mod violations;
@@ -57,7 +57,7 @@ mod violations;
 pub use abstraction::{PbftAbstraction, SPECIFICATION, refinement};
 use bounds::{Bounds, Scope};
 use bugs::Bug;
-use byzantine::Forger;
+use byzantine::Adversary;
 use clients::{Behaviour, clients, optimistic_reader};
 use obsolete::Obsolete;
 use properties::{check, reduced, safety};
@@ -68,87 +68,87 @@ use script::Op::{Get, Increment, Put};
 pub use simulation::SimulatedPbft;
 pub use symbolic::{Symbolic, empty_view_change, signed};
 
-pub const AGREEMENT: Promise = Promise {
+pub const AGREEMENT: Property = Property {
     name: "Agreement",
     meaning: "No two correct replicas execute different batches at one sequence number.",
 };
-pub const UNIQUE: Promise = Promise {
+pub const UNIQUE: Property = Property {
     name: "prepared certificates are unique",
     meaning: "In one view, no two correct replicas prepare different batches at one sequence \
         number.",
 };
-pub const IN_ORDER: Promise = Promise {
+pub const IN_ORDER: Property = Property {
     name: "exactly once, in order",
     meaning: "A replica skips no sequence number, and no request takes effect at two sequence \
         numbers.",
 };
-pub const VALIDITY: Promise = Promise {
+pub const VALIDITY: Property = Property {
     name: "validity",
     meaning: "Every executed request was signed by its client.",
 };
-pub const ONE_STATE: Promise = Promise {
+pub const ONE_STATE: Property = Property {
     name: "one state",
     meaning: "Correct replicas that executed up to the same sequence number have equal stores.",
 };
-pub const STABLE: Promise = Promise {
+pub const STABLE: Property = Property {
     name: "stable checkpoints are correct",
     meaning: "Enough correct replicas have executed up to a stable checkpoint.",
 };
-pub const BOUNDED: Promise = Promise {
+pub const BOUNDED: Property = Property {
     name: "the log is bounded",
     meaning: "A replica keeps no pre-prepare beyond its high watermark.",
 };
-pub const LINEARIZABLE: Promise = Promise {
+pub const LINEARIZABLE: Property = Property {
     name: "linearizable",
     meaning: "Clients see one store, on which each command takes effect once.",
 };
-pub const EXECUTED: Promise = Promise {
+pub const EXECUTED: Property = Property {
     name: "requests are executed",
     meaning: "Once faults end, every call returns.",
 };
-pub const SERVES: Promise = Promise {
+pub const SERVES: Property = Property {
     name: "a quorum serves",
     meaning: "Once faults end, a new request is executed, even with as many replicas down as are \
         tolerated.",
 };
-pub const FAIR_RUNS: Promise = Promise {
+pub const FAIR_RUNS: Property = Property {
     name: "requests are executed on every fair run",
     meaning: "If the last primary is correct, every call returns, in whatever order messages \
         arrive and timers fire.",
 };
-pub const OUTLASTS: Promise = Promise {
+pub const OUTLASTS: Property = Property {
     name: "a state outlasts its transfer",
     meaning: "A correct replica that stays up can finish sending any state that it has begun to \
         send.",
 };
-pub const MEMORY: Promise = Promise {
+pub const MEMORY: Property = Property {
     name: "memory is bounded",
     meaning: "A replica stores no more requests, batches, votes and states than its settings \
         allow.",
     // No item is larger than the settings allow, and a stable checkpoint frees what led to it.
 };
-pub const SPARES_LINKS: Promise = Promise {
+pub const SPARES_LINKS: Property = Property {
     name: "a primary does not flood its links",
     meaning: "A primary limits the bytes of its batches in flight, and rarely repeats a long \
         batch.",
     // The primary does not repeat a long batch each time that its resend timer fires.
 };
-pub const NOT_DEPOSED: Promise = Promise {
+pub const NOT_DEPOSED: Property = Property {
     name: "no client deposes a correct primary",
     meaning: "Whatever a client sends, correct replicas keep their view, and no request stays \
         pending.",
 };
-pub const SERVES_DESPITE_CUT: Promise = Promise {
-    name: "serves while a cut lasts",
+pub const SERVES_DESPITE_PARTITION: Property = Property {
+    name: "serves while a partition lasts",
     meaning: "While some links stay down, replicas that still reach a quorum serve, and their \
         views stop changing.",
 };
-pub const TIMEOUTS_SHRINK: Promise = Promise {
+pub const TIMEOUTS_SHRINK: Property = Property {
     name: "timeouts shrink again",
     meaning: "Under a working primary, each replica returns to the shortest timeout, even if no \
         client calls.",
 };
-pub const CATCHES_UP: Promise = Promise {
+pub const CATCHES_UP: Property = Property {
     name: "a replica catches up in an idle cluster",
     meaning: "Once faults end, a replica that has missed batches or views gets them, even if no \
         client calls.",
@@ -156,7 +156,7 @@ pub const CATCHES_UP: Promise = Promise {
 
 const REPLACED: &str = "another batch is prepared in a later view";
 
-/// The number of timers that fire in a quiet suffix of about seven seconds, in which two primaries
+/// The number of timers that fire in a fair suffix of about seven seconds, in which two primaries
 /// are replaced. Most of these timers are retransmissions.
 const ROUNDS_OF_TWO_VIEWS: u32 = 220;
 
@@ -174,7 +174,7 @@ struct Cluster {
     /// The Byzantine replicas.
     byzantine: NodeSet,
     last_view: View,
-    /// The only replica that may suspect a primary before the quiet suffix. `None` means that every
+    /// The only replica that may suspect a primary before the fair suffix. `None` means that every
     /// replica may.
     isolated: Option<NodeId>,
     last_sequence: Sequence,
@@ -187,9 +187,9 @@ struct Cluster {
     /// The requests of Byzantine clients.
     requests: Vec<Signed<Request>>,
     /// True if Byzantine replicas also send messages that correct replicas refuse. See
-    /// [`Forger::forges`].
+    /// [`Adversary::forges`].
     forges: bool,
-    /// The messages that Byzantine replicas send in a world with correct clients.
+    /// The messages that Byzantine replicas send in a model with correct clients.
     behaviour: Behaviour,
     /// The replies that Byzantine replicas give to ordered requests.
     replies: Vec<Reply>,
@@ -198,7 +198,7 @@ struct Cluster {
     request_ids: RequestIds,
     /// True if a correct client may retry at another node, which signs the request as its own.
     changes_contact: bool,
-    /// True if the world has a sequence number for each read.
+    /// True if the model has a sequence number for each read.
     orders_reads: bool,
     /// True if the replicas have the settings of a deployment, and retransmit at any time.
     is_served: bool,
@@ -345,20 +345,20 @@ impl Cluster {
 
     /// Adds [`SERVES`].
     ///
-    /// Its quiet suffixes run the whole replica, without a last view. If the world has no
-    /// checkpoints to free sequence numbers, quiet suffixes also get a wider window between the
-    /// watermarks. Worlds of [`Scope::Safety`] leave out the replica's timers, so there all
+    /// Its fair suffixes run the whole replica, without a last view. If the model has no
+    /// checkpoints to free sequence numbers, fair suffixes also get a wider window between the
+    /// watermarks. Models of [`Scope::Safety`] leave out the replica's timers, so there all
     /// replicas restart first, which sets the timers.
     fn recovering<G: Ghost<Variant<Replica>>>(
         &self,
-        world: World<Variant<Replica>, G>,
+        model: ClusterModel<Variant<Replica>, G>,
         scope: Scope,
-    ) -> World<Variant<Replica>, G> {
+    ) -> ClusterModel<Variant<Replica>, G> {
         let mut unbounded = self.clone();
         if !self.has_checkpoints() {
             unbounded.watermarks.window += 4;
         }
-        let nodes = NodeSet::first(world.len());
+        let nodes = NodeSet::first(model.len());
         let correct = self.sizes.replicas.difference(self.byzantine);
         let spare = correct.len().saturating_sub(self.sizes.commits);
         let (contacts, rounds) = match scope {
@@ -375,7 +375,7 @@ impl Cluster {
             operation: put(0, "Z").value.operation,
         };
         let machines = nodes.iter().map(|me| unbounded.machine(me)).collect();
-        world.quiet_suffix_machines(machines).recovers_with(
+        model.fair_suffix_machines(machines).recovers_with(
             SERVES,
             rounds,
             |state| nobody_waits(state.clients),
@@ -403,16 +403,16 @@ impl Cluster {
             _ if self.byzantine.is_empty() => return numbers,
             Behaviour::Silent => "nothing",
             Behaviour::Replies => "only listed replies",
-            Behaviour::Votes => "only valid orders and votes for the world's requests",
+            Behaviour::Votes => "only valid orders and votes for the model's requests",
             Behaviour::All if self.forges => "valid messages and a few kinds of invalid ones",
-            Behaviour::All => "only valid signed messages about the world's requests",
+            Behaviour::All => "only valid signed messages about the model's requests",
         };
         format!("{numbers}, and Byzantine nodes send {lies}")
     }
 
-    fn forger(&self) -> Forger {
+    fn adversary(&self) -> Adversary {
         let batches = self.requests.iter().map(|one| Batch(vec![one.clone()]));
-        Forger {
+        Adversary {
             correct: self.replica(NodeId(0)),
             byzantine: self.byzantine,
             last_view: self.last_view,
@@ -475,29 +475,29 @@ impl Cluster {
     }
 }
 
-/// PBFT, with its worlds and seeded bugs.
+/// PBFT, with its models and seeded bugs.
 pub fn protocol() -> Suite {
-    let worlds = [
-        safety_worlds(),
-        client_worlds(),
-        one_request_worlds(),
-        served::worlds(),
-        large_worlds(),
+    let models = [
+        safety_models(),
+        client_models(),
+        one_request_models(),
+        deployed::models(),
+        large_models(),
     ];
     Suite {
         name: "pbft",
         summary: "Practical Byzantine fault tolerance: a replicated store with Byzantine replicas",
-        worlds: worlds.into_iter().flatten().collect(),
+        models: models.into_iter().flatten().collect(),
         bugs: violations::checks()
             .into_iter()
-            .chain(served::bugs())
+            .chain(deployed::bugs())
             .collect(),
         soundness_checks: soundness_checks(),
     }
     .narrated(include_str!("narrations.md"))
 }
 
-fn safety_worlds() -> Vec<Check> {
+fn safety_models() -> Vec<Check> {
     let four = Cluster::four;
     let one_request_id = Cluster {
         requests: vec![put(4, "A"), put(4, "B")],
@@ -550,9 +550,9 @@ fn safety_worlds() -> Vec<Check> {
         .describe("4 replicas, 1 view, 2 requests, Byzantine primary, 1 crash")
         .holds(),
         Check::holds(move || {
-            let isolations = NodeSet::first(4).iter().map(Cut::Isolate).collect();
+            let isolations = NodeSet::first(4).iter().map(Partition::Isolate).collect();
             reduced("partition", &four(0, 1))
-                .cuts(isolations, 1)
+                .partitions(isolations, 1)
                 .describe("4 replicas, 1 view, 2 requests, Byzantine primary, 1 partition")
         }),
     ]
@@ -570,13 +570,13 @@ fn crash() -> Cluster {
     }
 }
 
-fn client_worlds() -> Vec<Check> {
-    let mut all = request_worlds();
-    all.extend(faulty_replica_worlds());
+fn client_models() -> Vec<Check> {
+    let mut all = request_models();
+    all.extend(faulty_replica_models());
     all
 }
 
-fn request_worlds() -> Vec<Check> {
+fn request_models() -> Vec<Check> {
     vec![
         Check::holds(|| {
             clients("one-client", &replying(sum(5)), &[&[Increment, Get]])
@@ -611,7 +611,7 @@ fn request_worlds() -> Vec<Check> {
     ]
 }
 
-fn faulty_replica_worlds() -> Vec<Check> {
+fn faulty_replica_models() -> Vec<Check> {
     vec![
         Check::holds(|| {
             clients(
@@ -626,8 +626,8 @@ fn faulty_replica_worlds() -> Vec<Check> {
             let mut cluster = isolated();
             // The search ends before a checkpoint, but random calls would fill the window.
             cluster.watermarks.interval = 4;
-            let world = clients("isolated-replica", &cluster, &[&[Increment]]);
-            world.random_calls(clients::any_call).describe(
+            let model = clients("isolated-replica", &cluster, &[&[Increment]]);
+            model.random_calls(clients::any_call).describe(
                 "4 correct replicas, 1 request; one alone suspects the primary, as often as it \
                  will",
             )
@@ -636,16 +636,16 @@ fn faulty_replica_worlds() -> Vec<Check> {
     ]
 }
 
-/// Worlds that follow one request from empty disks to its reply, with the settings of a deployment
+/// Models that follow one request from empty disks to its reply, with the settings of a deployment
 /// and a Byzantine primary. No input is withheld, except the suspicion of the last primary. The
 /// window between the watermarks is scaled down to one sequence number.
-fn one_request_worlds() -> Vec<Check> {
+fn one_request_models() -> Vec<Check> {
     let served = |cluster| Cluster {
         is_served: true,
         requests: Vec::new(),
         ..cluster
     };
-    let world = |name, cluster: &Cluster| {
+    let model = |name, cluster: &Cluster| {
         clients(name, cluster, &[&[Increment]]).sometimes("the call returns", |now| {
             !now.ghost.0.is_empty() && nobody_waits(now.clients)
         })
@@ -659,20 +659,20 @@ fn one_request_worlds() -> Vec<Check> {
                 replies: vec![sum(5)],
                 ..served(Cluster::four(0, 1))
             };
-            world("served-one-request-one-view", &cluster).describe(
+            model("deployed-one-request-one-view", &cluster).describe(
                 "served settings, 1 view, 1 request; the primary sends all that it can sign, also \
                  for a request of its own, and a false reply",
             )
         }),
         Check::holds_by_subsumption(move || {
             let cluster = served(first_primary(Behaviour::Votes));
-            world("served-one-request-votes", &cluster).describe(
+            model("deployed-one-request-votes", &cluster).describe(
                 "served settings, 2 views, 1 request; the first primary sends any orders and votes",
             )
         }),
         Check::holds_by_subsumption(move || {
             let cluster = served(first_primary(Behaviour::All));
-            world("served-one-request", &cluster).describe(
+            model("deployed-one-request", &cluster).describe(
                 "served settings, 2 views, 1 request; the first primary sends any orders, votes \
                  and view changes",
             )
@@ -713,9 +713,9 @@ fn isolated() -> Cluster {
     }
 }
 
-/// Worlds that have millions of states, unless each step that sends and emits nothing is fused with
+/// Models that have millions of states, unless each step that sends and emits nothing is fused with
 /// the visible step that it leads to.
-fn large_worlds() -> Vec<Check> {
+fn large_models() -> Vec<Check> {
     let three_views = |byzantine| Cluster::four(byzantine, 3);
     let checkpoints = |byzantine| Cluster::four(byzantine, 2).checkpoints(2).one_request();
     vec![
@@ -767,10 +767,10 @@ fn large_worlds() -> Vec<Check> {
     ]
 }
 
-/// Checks that dropping obsolete messages is sound in a world with one view. Unlike
+/// Checks that dropping obsolete messages is sound in a model with one view. Unlike
 /// `SoundnessCheck::obsolete`, this does not require that dropping saves states. It saves none in
-/// such a world, where the messages in flight follow from the states of the replicas.
-fn obsolete_in_one_view<W: Into<AnyWorld>>(
+/// such a model, where the messages in flight follow from the states of the replicas.
+fn obsolete_in_one_view<W: Into<DynModel>>(
     name: &'static str,
     make: impl Fn() -> W + Send + Sync + 'static,
 ) -> SoundnessCheck {
@@ -818,13 +818,13 @@ fn soundness_checks() -> Vec<SoundnessCheck> {
                 keeps_votes: true,
                 ..crash().obsolete(Scope::Safety)
             };
-            let world = || {
+            let model = || {
                 safety("crash", &crash()).drop_obsolete(
                     |_, _| true,
                     move |envelope, to| obsolete.holds(envelope, to),
                 )
             };
-            reduction::check_soundness(world)?;
+            reduction::check_soundness(model)?;
             Ok(())
         })
         .refuted(),
@@ -840,8 +840,8 @@ fn soundness_checks() -> Vec<SoundnessCheck> {
         SoundnessCheck::new("fused steps hide no seeded bug", || {
             Ok(violations::are_found_fused()?)
         }),
-        SoundnessCheck::new("every pair of served features shares a world", || {
-            Ok(served::has_every_pair()?)
+        SoundnessCheck::new("every pair of served features shares a model", || {
+            Ok(deployed::has_every_pair()?)
         }),
     ]
 }

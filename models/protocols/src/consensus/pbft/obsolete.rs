@@ -14,7 +14,7 @@ use quorate_protocols::consensus::pbft::{
 
 use super::Replica;
 
-/// The facts about a world that decide which messages are obsolete.
+/// The facts about a model that decide which messages are obsolete.
 #[derive(Clone, Copy, Debug)]
 #[expect(clippy::struct_excessive_bools, reason = "each is a fact of its own")]
 pub(super) struct Obsolete {

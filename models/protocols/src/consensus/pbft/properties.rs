@@ -1,37 +1,37 @@
-//! Safety properties and their worlds. These worlds have Byzantine replicas and clients, and record
+//! Safety properties and their models. These models have Byzantine replicas and clients, and record
 //! the history of the correct replicas.
 
 use quorate_checker::check::Check;
-use quorate_checker::property::Promise;
+use quorate_checker::property::Property;
 use quorate_checker::scope::{observed, of_nodes};
 use quorate_checker::state::{NodeState, Snapshot};
 use quorate_checker::variant::Variant;
-use quorate_checker::world::{World, kind};
+use quorate_checker::model::{ClusterModel, kind};
 use quorate_machine::NodeSet;
 use quorate_protocols::consensus::pbft::{Durable, Message, Sequence, Sizes, View, ViewStatus};
 
 use super::abstraction::refinement_with_keys;
 use super::bounds::Scope;
 use super::history::History;
-use super::picture;
+use super::state_view;
 use super::{
     AGREEMENT, BOUNDED, Cluster, IN_ORDER, ONE_STATE, REPLACED, Replica, STABLE, Symbolic, UNIQUE,
     VALIDITY,
 };
 
-type Model = World<Variant<Replica>, History>;
+type Model = ClusterModel<Variant<Replica>, History>;
 type Nodes<'a> = [&'a NodeState<Variant<Replica>>];
 
-/// A world about safety, without reductions: it keeps every message, and uses no symmetry.
+/// A model about safety, without reductions: it keeps every message, and uses no symmetry.
 pub(super) fn safety(name: &str, cluster: &Cluster) -> Model {
     let Cluster {
         sizes, byzantine, ..
     } = *cluster;
     let clients: NodeSet = cluster.requests.iter().map(|request| request.by).collect();
     let machines = cluster.machines(Scope::Safety, clients);
-    let mut world = World::new(name, machines, History::default())
-        .picture(picture::draw)
-        .byzantine(byzantine.union(clients), cluster.forger())
+    let mut model = ClusterModel::new(name, machines, History::default())
+        .state_view(state_view::draw)
+        .byzantine(byzantine.union(clients), cluster.adversary())
         // Byzantine clients need no answers, and nobody requests retransmission.
         .never(kind!(deliver Message::Answer))
         .never(kind!(deliver Message::Status));
@@ -41,34 +41,34 @@ pub(super) fn safety(name: &str, cluster: &Cluster) -> Model {
     };
     if has_byzantine_primaries(0..=last_view) {
         // A Byzantine primary orders the listed batches.
-        world = world.never(kind!(deliver Message::Request));
+        model = model.never(kind!(deliver Message::Request));
     }
     if 0 < last_view && has_byzantine_primaries(1..=last_view) {
-        // Only the forger uses them, for new views.
-        world = world.never(kind!(deliver Message::ViewChange));
+        // Only the adversary uses them, for new views.
+        model = model.never(kind!(deliver Message::ViewChange));
     }
-    world = with_safety(world, cluster.watermarks.window)
+    model = with_safety(model, cluster.watermarks.window)
         .bounded_by(&cluster.describe_lies())
         .sometimes(observed("a batch is executed"), |seen| {
             seen.ghost.has_executed()
         });
     let has_conflicts = 1 < cluster.requests.len();
     if byzantine.contains(sizes.primary(View(0))) && has_conflicts {
-        world = world.sometimes("a primary equivocates", has_equivocation);
+        model = model.sometimes("a primary equivocates", has_equivocation);
     }
     if 0 < last_view {
-        world = world.sometimes(
+        model = model.sometimes(
             observed("a batch is prepared again in a later view"),
             |seen| seen.ghost.is_prepared_again(PartialEq::eq),
         );
     }
     if 0 < last_view && has_conflicts {
-        world = world.sometimes(observed(REPLACED), |seen| {
+        model = model.sometimes(observed(REPLACED), |seen| {
             seen.ghost.is_prepared_again(PartialEq::ne)
         });
     }
     if cluster.has_checkpoints() {
-        world = world
+        model = model
             .always(of_nodes(STABLE), move |nodes| {
                 is_supported(nodes, sizes.honest)
             })
@@ -78,48 +78,48 @@ pub(super) fn safety(name: &str, cluster: &Cluster) -> Model {
                 })
             });
     } else {
-        // The window is what bounds this world, and quiet suffixes widen it.
-        world = world.only_within_bounds(BOUNDED);
+        // The window is what bounds this model, and fair suffixes widen it.
+        model = model.only_within_bounds(BOUNDED);
     }
     if 0 < cluster.crashes {
-        world = world.crashes(sizes.replicas.difference(byzantine), cluster.crashes);
+        model = model.crashes(sizes.replicas.difference(byzantine), cluster.crashes);
     }
     cluster
-        .recovering(world, Scope::Safety)
+        .recovering(model, Scope::Safety)
         .refines(refinement_with_keys(|keys: &Symbolic| keys.verifying()))
 }
 
 /// Adds the properties of the history, and those of the disks. `window` is the distance between the
 /// watermarks.
-pub(super) fn with_safety(mut world: Model, window: u64) -> Model {
+pub(super) fn with_safety(mut model: Model, window: u64) -> Model {
     for property in [AGREEMENT, UNIQUE, IN_ORDER, VALIDITY] {
-        world = world.always(observed(property), move |seen| {
+        model = model.always(observed(property), move |seen| {
             !seen.ghost.violates(property)
         });
     }
-    world
+    model
         .always(of_nodes(ONE_STATE), have_one_state)
         .always(of_nodes(BOUNDED), move |nodes| is_bounded(nodes, window))
 }
 
-/// A [`safety`] world with reductions: obsolete messages are dropped, and correct replicas that are
+/// A [`safety`] model with reductions: obsolete messages are dropped, and correct replicas that are
 /// never primary are symmetric.
 pub(super) fn reduced(name: &str, cluster: &Cluster) -> Model {
     let obsolete = cluster.obsolete(Scope::Safety);
-    let world = safety(name, cluster).drop_obsolete(
+    let model = safety(name, cluster).drop_obsolete(
         |_, _| true,
         move |envelope, to| obsolete.holds(envelope, to),
     );
     match cluster.symmetric() {
-        symmetric if 1 < symmetric.len() => world.symmetric(symmetric),
-        _ => world,
+        symmetric if 1 < symmetric.len() => model.symmetric(symmetric),
+        _ => model,
     }
 }
 
 /// A builder for a check of safety. Giving the expected result turns it into a [`Check`].
 #[derive(Clone)]
 pub(super) struct Safety {
-    world: fn(&str, &Cluster) -> Model,
+    model: fn(&str, &Cluster) -> Model,
     name: &'static str,
     summary: &'static str,
     cluster: Cluster,
@@ -128,7 +128,7 @@ pub(super) struct Safety {
 /// A check with the reductions of [`reduced`].
 pub(super) fn check(name: &'static str, cluster: Cluster) -> Safety {
     Safety {
-        world: reduced,
+        model: reduced,
         name,
         summary: "",
         cluster,
@@ -139,7 +139,7 @@ pub(super) fn check(name: &'static str, cluster: Cluster) -> Safety {
 /// replica.
 pub(super) fn unreduced(name: &'static str, cluster: Cluster) -> Safety {
     Safety {
-        world: safety,
+        model: safety,
         ..check(name, cluster)
     }
 }
@@ -150,7 +150,7 @@ impl Safety {
     }
 
     fn build(&self) -> Model {
-        (self.world)(self.name, &self.cluster).describe(self.summary)
+        (self.model)(self.name, &self.cluster).describe(self.summary)
     }
 
     pub(super) fn holds(self) -> Check {
@@ -172,18 +172,18 @@ impl Safety {
 
     /// As [`Self::violates`], for a cluster whose mistake is the size of a quorum.
     #[track_caller]
-    pub(super) fn violates_by_sizes(self, property: Promise) -> Check {
+    pub(super) fn violates_by_sizes(self, property: Property) -> Check {
         let usual = Cluster {
             sizes: Sizes::of(self.cluster.sizes.replicas.len()),
             ..self.cluster.clone()
         };
         Check::violates(property, move || {
-            self.build().compared_with((self.world)("", &usual))
+            self.build().compared_with((self.model)("", &usual))
         })
     }
 
     #[track_caller]
-    pub(super) fn violates(self, property: Promise) -> Check {
+    pub(super) fn violates(self, property: Property) -> Check {
         Check::violates(property, move || self.build())
     }
 }

@@ -18,7 +18,7 @@ pub(super) fn refinement<K: Keys>() -> Refinement<ReadsAbstraction<K>> {
             byzantine: step.byzantine,
         }]
     })
-    .among_other_worlds()
+    .among_other_models()
 }
 
 /// The configuration on which the meaning of one step depends.

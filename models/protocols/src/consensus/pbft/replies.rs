@@ -37,7 +37,7 @@ pub(super) fn refinement<K: Keys>() -> Refinement<OneClient<K>> {
         };
         concerned(step).into_iter().map(instance).collect()
     })
-    .among_other_worlds()
+    .among_other_models()
 }
 
 /// The requests of one client, in one step of one node.

@@ -10,7 +10,7 @@ use quorate_protocols::consensus::pbft::{
 };
 use quorate_protocols::values::kv::{CLIENTS_MAX, Operation, Reply, RequestId};
 use quorate_simulation::{
-    Adversary, Attempt, Bug, Collection, Member, Promises, Retries, Rng, Simulation,
+    Adversary, Attempt, Bug, Collection, Member, Properties, Retries, Rng, Simulation,
     SystemUnderTest, Tolerance, encoded_bytes, ms,
 };
 
@@ -90,9 +90,9 @@ impl SystemUnderTest for SimulatedPbft {
             .collect()
     }
 
-    fn promises(&self, replica: &Replica) -> Promises {
+    fn properties(&self, replica: &Replica) -> Properties {
         let timeouts = &replica.timeouts;
-        Promises {
+        Properties {
             // The timeout doubles with each view that fails, during the faults too.
             recovery: 64 * 2 * ms(timeouts.suspect_ms.into()),
             latency: ms(timeouts.resend_ms.into()),
@@ -175,7 +175,7 @@ impl SystemUnderTest for SimulatedPbft {
     }
 
     /// The limits are those of the book's table of what a replica stores.
-    fn broken_promise(
+    fn violated_property(
         replica: &Replica,
         before: &pbft::Durable,
         State { durable, volatile }: &State<Replica>,
@@ -268,7 +268,7 @@ fn parts_fit(replica: &Replica, parts: &[Part]) -> bool {
 #[derive(Clone, Copy, Debug)]
 struct ReadWaitsForSlots;
 
-impl Modification<Replica> for ReadWaitsForSlots {
+impl Mutation<Replica> for ReadWaitsForSlots {
     fn modifies_outputs(&self) -> bool {
         false
     }

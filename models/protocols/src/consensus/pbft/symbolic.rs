@@ -11,8 +11,8 @@ use serde::Serialize;
 /// Symbolic keys. A digest is the encoded value itself, if that is short. A genuine signature is
 /// empty, except with [`Symbolic::Of`].
 ///
-/// The world decides who can sign: a correct machine signs for itself, and the world lists the
-/// messages that a [`Byzantine`](quorate_checker::world::Byzantine) node may send.
+/// The model decides who can sign: a correct machine signs for itself, and the model lists the
+/// messages that a [`Byzantine`](quorate_checker::model::Byzantine) node may send.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Symbolic {
     /// Signatures are verified.
@@ -27,7 +27,7 @@ pub enum Symbolic {
 }
 
 impl Symbolic {
-    /// The keys that tell which signatures are genuine, in a world whose replicas have these keys.
+    /// The keys that tell which signatures are genuine, in a model whose replicas have these keys.
     pub(super) fn verifying(self) -> Self {
         match self {
             Self::Checked | Self::Ignored => Self::Checked,

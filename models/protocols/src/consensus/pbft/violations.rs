@@ -5,7 +5,7 @@ use quorate_checker::check::Check;
 use quorate_checker::engine::{Options, Stop, Verdict, ignore_progress, search};
 use quorate_checker::scope::of_clients;
 use quorate_checker::state::nobody_waits;
-use quorate_checker::tooling::AnyWorld;
+use quorate_checker::tooling::DynModel;
 use quorate_protocols::consensus::pbft::Sizes;
 
 use super::bugs::Bug;
@@ -195,15 +195,15 @@ pub(super) fn are_found_fused() -> Result<(), String> {
         ..Options::default()
     };
     let mut found = 0;
-    for world in checks().iter().map(|check| check.world().fused()) {
-        if let [property] = world.properties() {
+    for model in checks().iter().map(|check| check.model().fused()) {
+        if let [property] = model.properties() {
             let property = property.name;
-            if search(&world, options, &mut ignore_progress).verdict
+            if search(&model, options, &mut ignore_progress).verdict
                 != (Verdict::Refuted { property })
             {
                 return Err(format!(
                     "{} keeps {property:?} with fused steps",
-                    world.name()
+                    model.name()
                 ));
             }
             found += 1;
@@ -353,11 +353,11 @@ fn progress() -> Vec<Check> {
         }),
         Check::violates(EXECUTED, || {
             let cluster = first_primary(Behaviour::Votes).with(Bug::LateBatchUnnoticed);
-            let world = clients("late-batch-unnoticed", &cluster, &[&[Increment]]).describe(
+            let model = clients("late-batch-unnoticed", &cluster, &[&[Increment]]).describe(
                 "a new primary that lacks a carried batch orders it again, and leaves the first \
                  order open",
             );
-            AnyWorld::from(world).without_symmetry()
+            DynModel::from(model).without_symmetry()
         }),
         unreduced(
             "checkpoint-vote-forgotten",

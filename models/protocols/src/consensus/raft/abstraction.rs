@@ -38,7 +38,7 @@ pub fn refinement<M: HasRaft>(voters: Voters) -> Refinement<RaftAbstraction<M>> 
     Refinement::new(specification, move |step: &Step<'_, M>| {
         [RaftAbstraction::new(step.machine, voters)]
     })
-    .among_other_worlds()
+    .among_other_models()
 }
 
 /// [`Raft`], or the [`Server`] that contains it.

@@ -6,7 +6,7 @@
 )]
 
 use quorate_checker::check::Check;
-use quorate_checker::variant::Modification;
+use quorate_checker::variant::Mutation;
 use quorate_machine::{Input, Machine as _, NodeId, NodeSet, Outbox, Output, State};
 use quorate_protocols::consensus::raft::{
     Call, Durable, Event, Index, Leader, Leadership, Message, Position, Progress, Raft, Reply,
@@ -22,7 +22,7 @@ use super::script::Op::{Get, Increment, Put, Retry};
 use super::script::Script;
 use super::{
     Cluster, DIVERGED, FIGURE_8, FOUR_TERMS, Model, NO_OPS, ONE_TERM, PAIR, READS, THREE, TWO_READ,
-    fair_runs, reading_twice, serving, world,
+    fair_runs, reading_twice, serving, model,
 };
 use crate::common::prelude::with;
 
@@ -60,20 +60,20 @@ pub(super) enum Bug {
     ReadReusesRound,
 }
 
-/// A world with a seeded bug. The world uses no reductions (symmetry, dropping obsolete messages),
+/// A model with a seeded bug. The model uses no reductions (symmetry, dropping obsolete messages),
 /// because they are designed for the correct machine and could hide the bug.
 pub(super) fn buggy(
-    bug: impl Modification<Raft> + Copy,
+    bug: impl Mutation<Raft> + Copy,
     name: &str,
     cluster: Cluster,
     clients: &[Script],
 ) -> Model {
-    world(name, cluster, clients, &with(bug))
+    model(name, cluster, clients, &with(bug))
 }
 
-/// A world with a seeded bug, no reductions, and clients that wait for replies.
+/// A model with a seeded bug, no reductions, and clients that wait for replies.
 pub(super) fn buggy_serving(
-    bug: impl Modification<Raft> + Copy,
+    bug: impl Mutation<Raft> + Copy,
     name: &str,
     cluster: Cluster,
     clients: &[Script],
@@ -384,7 +384,7 @@ pub(super) fn change_progress(state: &mut State<Raft>, change: impl Fn(&mut Prog
     }
 }
 
-impl Modification<Raft> for Bug {
+impl Mutation<Raft> for Bug {
     fn boot(
         &self,
         correct: &dyn Fn(&mut Durable, &mut Outbox<Raft>) -> Volatile,

@@ -1,7 +1,7 @@
 //! Pre-votes (thesis §4.2.3, §9.6): a member that has lost contact with the leader must not depose
 //! it while a majority still follows that leader.
 //!
-//! Each world begins once node 0 leads and node 1 follows it. From then on the election timers of
+//! Each model begins once node 0 leads and node 1 follows it. From then on the election timers of
 //! these two nodes do not fire, because they receive each other's messages in time. Node 2 may be
 //! partitioned, crash, restart or be removed, and its election timer may fire at any time.
 
@@ -10,7 +10,7 @@ use quorate_checker::prefix::{N0, N1, PrefixStep, deliver, fire, pattern};
 use quorate_checker::scope::of_nodes;
 use quorate_checker::state::NodeState;
 use quorate_checker::variant::{Make, Variant};
-use quorate_checker::world::kind;
+use quorate_checker::model::kind;
 use quorate_machine::{NodeId, NodeSet};
 use quorate_protocols::consensus::raft::{
     Elections, MemberChange, MemberChanges, Message, Raft, Role, Timer,
@@ -35,7 +35,7 @@ const HEALTHY: Cluster = Cluster {
     ..NO_OPS
 };
 
-/// The steps with which a world begins: node 1 elects node 0, and receives its first entry.
+/// The steps with which a model begins: node 1 elects node 0, and receives its first entry.
 const ELECTION: [PrefixStep<Message, Timer>; 6] = [
     fire(N0, pattern!(Timer::Election)),
     deliver(N0, N1, pattern!(Message::RequestPreVote { .. })),
@@ -60,7 +60,7 @@ fn healthy(name: &str, cluster: Cluster, changes: &[MemberChange], make: Make<'_
         .crashes(NodeSet::from_iter([NodeId(2)]), cluster.crashes)
         .begins_after("n1 elects n0, and receives its first entry", election)
         .always(of_nodes(NOT_DEPOSED), is_led_by_first)
-        // A quiet suffix may keep node 0 or node 1 down, and the leader is not healthy then.
+        // A fair suffix may keep node 0 or node 1 down, and the leader is not healthy then.
         .only_within_bounds(NOT_DEPOSED)
         .sometimes(CAMPAIGNS, |snapshot| {
             let mut running = snapshot.running();
@@ -82,11 +82,11 @@ fn is_led_by_first(nodes: &[&NodeState<Member>]) -> bool {
     is_leader(&leader.volatile) && leader.durable.term == follower.durable.term
 }
 
-pub(super) fn worlds() -> Vec<Check> {
+pub(super) fn models() -> Vec<Check> {
     vec![Check::holds(|| {
         let changes = [MemberChange::Remove(NodeId(2))];
-        let world = healthy("removed-member", HEALTHY, &changes, &Variant::correct);
-        drop_obsolete(world, HEALTHY)
+        let model = healthy("removed-member", HEALTHY, &changes, &Variant::correct);
+        drop_obsolete(model, HEALTHY)
             // The election is over.
             .never(kind!(deliver Message::PreVote))
             .never(kind!(deliver Message::Vote))

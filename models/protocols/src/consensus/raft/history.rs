@@ -6,7 +6,7 @@ use std::fmt;
 
 use quorate_checker::ghost::Ghost;
 use quorate_checker::histories::OperationId;
-use quorate_checker::property::Promise;
+use quorate_checker::property::Property;
 use quorate_checker::property::Violations;
 use quorate_checker::symmetry::Permutation;
 use quorate_machine::{CallId, Machine, NodeId};
@@ -16,16 +16,16 @@ use quorate_protocols::consensus::raft::{
 
 use crate::common::kv;
 
-pub(super) const ELECTION_SAFETY: Promise = Promise {
+pub(super) const ELECTION_SAFETY: Property = Property {
     name: "Election Safety",
     meaning: "At most one leader is elected in a term.",
     // `History` remembers the leader of each term, and checks this at every `Event::Elected`.
 };
-pub(super) const STATE_MACHINE_SAFETY: Promise = Promise {
+pub(super) const STATE_MACHINE_SAFETY: Property = Property {
     name: "State Machine Safety",
     meaning: "No two nodes apply different entries at one index.",
 };
-pub(super) const OWN_TERM: Promise = Promise {
+pub(super) const OWN_TERM: Property = Property {
     name: "only entries of its own term are counted",
     meaning: "A leader decides to commit only by counting the copies of an entry of its own \
         term.",
@@ -132,7 +132,7 @@ impl AsRef<Self> for History {
 }
 
 impl<M: Machine<Call = Call, Event = Event>> Ghost<M> for History {
-    /// Returns `None`, so that clients make their next call without waiting for a reply. The world
+    /// Returns `None`, so that clients make their next call without waiting for a reply. The model
     /// then has fewer states.
     fn call_id(_: &Call) -> Option<CallId> {
         None

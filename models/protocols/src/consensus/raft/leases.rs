@@ -6,7 +6,7 @@
 //! [`LeaseHistory`] measures how far the clocks differ. The properties assume that the leader's
 //! clock counts at least a whole lease while a follower's clock counts an election timeout.
 //!
-//! Each world begins once node 0 leads the first term and has committed its first entry with the
+//! Each model begins once node 0 leads the first term and has committed its first entry with the
 //! acknowledgement of one other member. From then on node 0 may begin heartbeat rounds, and other
 //! nodes campaign for the second and last term.
 
@@ -20,14 +20,14 @@ use quorate_checker::ghost::Ghost;
 use quorate_checker::prefix::{N0, N1, N2, PrefixStep, deliver, fire, pattern};
 use quorate_checker::scope::observed;
 use quorate_checker::variant::{Make, Variant};
-use quorate_checker::world::{World, kind};
+use quorate_checker::model::{ClusterModel, kind};
 use quorate_machine::{Machine, NodeId, NodeSet, State};
 use quorate_protocols::consensus::raft::{
     Call, ELECTION_MIN_MS, Elections, Message, Raft, Reads, Role, Timer,
 };
 
 use super::abstraction::{Voters, refinement};
-use super::picture::of_timed_member;
+use super::state_view::of_timed_member;
 use super::properties::{ELECTION_SAFETY, LEASE_EXCLUSIVE, LINEARIZABLE, a_leader_committed};
 use super::{Cluster, Member, NO_OPS, Terms, calls, is_new_reply, recovering};
 use crate::common::prelude::with;
@@ -51,7 +51,7 @@ const READ_BY_LEASE: &str = "a read is answered by a lease";
 
 const LEADER: NodeId = NodeId(0);
 
-type Model = World<Timed<Member, Timeouts>, LeaseHistory>;
+type Model = ClusterModel<Timed<Member, Timeouts>, LeaseHistory>;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(super) struct Timeouts {
@@ -114,7 +114,7 @@ enum Rival {
     Another,
 }
 
-/// The bounds of a world.
+/// The bounds of a model.
 #[derive(Clone, Copy, Debug)]
 struct Bounds {
     rival: Rival,
@@ -163,7 +163,7 @@ const CLIENTS: Bounds = Bounds {
     ..ONE_ROUND
 };
 
-/// Applies the world's `Bounds` to one node: limits its heartbeats, and loses some messages to it.
+/// Applies the model's `Bounds` to one node: limits its heartbeats, and loses some messages to it.
 #[derive(Debug)]
 struct NodeBounds {
     me: NodeId,
@@ -208,7 +208,7 @@ const LEASED: Cluster = Cluster {
     ..NO_OPS
 };
 
-/// The steps with which each world begins: node 0 is elected, and commits its first entry. Node 2
+/// The steps with which each model begins: node 0 is elected, and commits its first entry. Node 2
 /// has been up for longer than a lease lasts, so no promise keeps it from voting.
 const BEGINNING: [PrefixStep<Message, TimedTimer<Timer>>; 14] = [
     fire(N0, pattern!(TimedTimer::Tick)),
@@ -246,11 +246,11 @@ const FIRST_LEASE: [PrefixStep<Message, TimedTimer<Timer>>; 3] = [
 
 /// Adds the assumption about clock drift, and [`LEASE_EXCLUSIVE`], which depends on that
 /// assumption.
-pub(super) fn with_leases<M: Machine>(world: World<M, LeaseHistory>) -> World<M, LeaseHistory>
+pub(super) fn with_leases<M: Machine>(model: ClusterModel<M, LeaseHistory>) -> ClusterModel<M, LeaseHistory>
 where
     LeaseHistory: Ghost<M>,
 {
-    world
+    model
         .assuming(
             "the leader's clock loses no more than the permitted drift during a follower's timeout",
             |ghost| !ghost.has_drifted,
@@ -284,17 +284,17 @@ fn leased(name: &str, bounds: Bounds, make: Make<'_, Raft>) -> Model {
     let words = format!("n1 elects n0, and the two commit its first entry{words}");
     let members = LEASED.nodes().iter().map(member);
     let follower = NodeSet::from_iter([NodeId(1)]);
-    let mut world = World::new(name, members.collect(), LeaseHistory::new(bounds.drift))
-        .picture(|node| of_timed_member(node.durable, node.volatile))
+    let mut model = ClusterModel::new(name, members.collect(), LeaseHistory::new(bounds.drift))
+        .state_view(|node| of_timed_member(node.durable, node.volatile))
         .refines(refinement::<Raft>(Voters::Fixed))
         .crashes(follower, bounds.crashes)
         .begins_after(&words, &[&BEGINNING[..], more].concat())
         .always(observed(ELECTION_SAFETY), |seen| {
             !seen.ghost.has_violated(ELECTION_SAFETY)
         });
-    world = with_leases(world).sometimes(observed(SUCCESSOR), |seen| seen.ghost.has_successor);
+    model = with_leases(model).sometimes(observed(SUCCESSOR), |seen| seen.ghost.has_successor);
     if bounds.has_clients {
-        world = world
+        model = model
             .client_at(follower, calls(0, &[Put("A")]))
             .client_at(NodeSet::from_iter([LEADER]), calls(1, &[Get]))
             .always(observed(LINEARIZABLE), |seen| {
@@ -304,17 +304,17 @@ fn leased(name: &str, bounds: Bounds, make: Make<'_, Raft>) -> Model {
     }
     if let Some(to) = bounds.transferee {
         let transfer = Call::Transfer { call_id: 1000, to };
-        world = world.client_at(NodeSet::from_iter([LEADER]), [transfer]);
+        model = model.client_at(NodeSet::from_iter([LEADER]), [transfer]);
     }
     recovering(
-        world,
+        model,
         false,
         a_leader_committed,
         |event| matches!(event, TimedEvent::Event(event) if is_new_reply(event)),
     )
 }
 
-pub(super) fn worlds() -> Vec<Check> {
+pub(super) fn models() -> Vec<Check> {
     vec![
         Check::holds_by_subsumption(|| {
             leased("leases", TWO_ROUNDS, &Variant::correct).describe(

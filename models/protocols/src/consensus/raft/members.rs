@@ -4,8 +4,8 @@ use quorate_checker::check::{Check, SoundnessCheck};
 use quorate_checker::ghost::Ghost;
 use quorate_checker::prefix::{N0, N1, client_calls, crash, restart};
 use quorate_checker::scope::{observed, of_nodes};
-use quorate_checker::variant::{Make, Modification, Variant};
-use quorate_checker::world::{TransitionKind, kind};
+use quorate_checker::variant::{Make, Mutation, Variant};
+use quorate_checker::model::{TransitionKind, kind};
 use quorate_machine::{Input, NodeId, NodeSet, Outbox, Output, State};
 use quorate_protocols::consensus::raft::{
     Call, Command, Durable, Elections, Entry, Event, FirstEntry, Leadership, MemberChange,
@@ -20,7 +20,7 @@ use super::properties::{
 use super::script::Op::{Get, Put};
 use super::{
     Candidates, Cluster, FIRST_COMMIT, INDIRECTLY, Member, Model, NO_OPS, OVERWRITTEN, ROUNDS,
-    TWO_LEADERS, calls, drop_obsolete, serving, world,
+    TWO_LEADERS, calls, drop_obsolete, serving, model,
 };
 use crate::common::prelude::with;
 
@@ -78,30 +78,30 @@ fn replace() -> [MemberChange; 1] {
     ]))]
 }
 
-/// A world with one client for each list of membership changes in `clients`.
+/// A model with one client for each list of membership changes in `clients`.
 pub(super) fn changing(
     name: &str,
     cluster: Cluster,
     clients: &[&[MemberChange]],
     make: Make<'_, Raft>,
 ) -> Model {
-    let world = world::<History>(name, cluster, &[], make);
-    let world = (1..).zip(clients).fold(world, |world, (client, changes)| {
+    let model = model::<History>(name, cluster, &[], make);
+    let model = (1..).zip(clients).fold(model, |model, (client, changes)| {
         let calls = (100 * client..).zip(*changes);
-        world.client(calls.map(|(call_id, change)| Call::Members {
+        model.client(calls.map(|(call_id, change)| Call::Members {
             call_id,
             change: *change,
         }))
     });
-    with_properties(world, cluster)
+    with_properties(model, cluster)
 }
 
-/// Adds the properties of a world whose members change.
+/// Adds the properties of a model whose members change.
 fn with_properties<G: Ghost<Member> + AsRef<History>>(
-    world: Model<G>,
+    model: Model<G>,
     cluster: Cluster,
 ) -> Model<G> {
-    world
+    model
         .recovers_with(
             A_LEADER_COMMITS,
             ROUNDS,
@@ -162,8 +162,8 @@ fn reading_at_removed_leader(name: &str, make: Make<'_, Raft>) -> Model<ClientHi
         call_id: call_id(OPERATOR, 1, 0),
         change: MemberChange::Remove(N0),
     };
-    let world = serving(name, cluster, &[&[Put("A"), Get]], make).client_at(N0, [removal]);
-    drop_obsolete(with_properties(world, cluster), cluster)
+    let model = serving(name, cluster, &[&[Put("A"), Get]], make).client_at(N0, [removal]);
+    drop_obsolete(with_properties(model, cluster), cluster)
 }
 
 /// The leader of three members takes a command, and replaces the voters by itself alone. The
@@ -185,7 +185,7 @@ fn joint_under_load(name: &str, make: Make<'_, Raft>) -> Model {
 #[derive(Debug)]
 struct ReplacedDisk;
 
-impl Modification<Raft> for ReplacedDisk {
+impl Mutation<Raft> for ReplacedDisk {
     fn boot(
         &self,
         correct: &dyn Fn(&mut Durable, &mut Outbox<Raft>) -> Volatile,
@@ -197,7 +197,7 @@ impl Modification<Raft> for ReplacedDisk {
     }
 }
 
-/// A world in which node 1 is removed, restarts with an empty disk, and is added again in the same
+/// A model in which node 1 is removed, restarts with an empty disk, and is added again in the same
 /// term. Messages from before its removal may still arrive.
 fn rejoining(name: &str, make: Make<'_, Raft>) -> Model {
     let cluster = Cluster {
@@ -225,7 +225,7 @@ fn rejoining(name: &str, make: Make<'_, Raft>) -> Model {
     )
 }
 
-pub(super) fn worlds() -> Vec<Check> {
+pub(super) fn models() -> Vec<Check> {
     let mut all = basic_changes();
     all.extend(corner_cases());
     all
@@ -335,8 +335,8 @@ pub(super) fn bugs() -> Vec<Check> {
                 ..APART
             };
             let make = with(Bug::ChangesTooEarly);
-            let world = changing("changes-too-early", cluster, &CHANGES_APART, &make);
-            drop_obsolete(world, cluster).describe(
+            let model = changing("changes-too-early", cluster, &CHANGES_APART, &make);
+            drop_obsolete(model, cluster).describe(
                 "a leader changes the members before it commits an entry of its term: the bug of \
                  2015",
             )
@@ -452,7 +452,7 @@ enum Bug {
     LearnerHidesTerm,
 }
 
-impl Modification<Raft> for Bug {
+impl Mutation<Raft> for Bug {
     fn boot(
         &self,
         correct: &dyn Fn(&mut Durable, &mut Outbox<Raft>) -> Volatile,

@@ -1,16 +1,16 @@
 //! The model of [`quorate_protocols::consensus::raft`].
 //!
-//! Terms are unbounded, so each world has a last term: an election timer that would begin a later
+//! Terms are unbounded, so each model has a last term: an election timer that would begin a later
 //! term does not fire. This also bounds the logs, because entries come only from a finite number of
 //! calls and from one no-op per term. The search reaches all states within the bound, so its
-//! verdict is EXHAUSTED.
+//! verdict is PASS.
 //!
-//! Progress is checked by a *quiet suffix*: one fair run without further faults, which the checker
-//! starts from every reachable state. A quiet suffix may continue beyond the last term.
+//! Progress is checked by a *fair suffix*: one fair run without further faults, which the checker
+//! starts from every reachable state. A fair suffix may continue beyond the last term.
 
 use std::ops::RangeInclusive;
 
-use quorate_checker::action::Cut;
+use quorate_checker::action::Partition;
 use quorate_checker::bounds::Bound;
 use quorate_checker::check::{Check, SoundnessCheck, Suite};
 use quorate_checker::ghost::Ghost;
@@ -18,7 +18,7 @@ use quorate_checker::prefix::{N0, N1, N2, PrefixStep, client_calls, deliver, fir
 use quorate_checker::scope::observed;
 use quorate_checker::state::{NodeState, Snapshot};
 use quorate_checker::variant::{Make, Variant};
-use quorate_checker::world::{Draw, World, kind};
+use quorate_checker::model::{Draw, ClusterModel, kind};
 use quorate_machine::{Machine, NodeId, NodeSet, State};
 use quorate_protocols::consensus::raft::obsolete::{Rules, View};
 use quorate_protocols::consensus::raft::{
@@ -33,12 +33,12 @@ mod healthy_leader;
 mod history;
 mod leases;
 mod members;
-pub(crate) mod picture;
+pub(crate) mod state_view;
 mod pipelining;
 mod properties;
 mod request_ids;
 mod script;
-pub mod served;
+pub mod deployed;
 mod simulation;
 mod snapshots;
 mod stale;
@@ -58,9 +58,9 @@ const COMMITTED: &str = "an entry is committed";
 const OVERWRITTEN: &str = "a leader's entry is overwritten";
 const INDIRECTLY: &str = "an entry is committed in a later term than its own";
 
-/// A member, with or without a seeded bug, that stays within the bounds of its world.
+/// A member, with or without a seeded bug, that stays within the bounds of its model.
 type Member = Variant<Raft>;
-type Model<G = History> = World<Member, G>;
+type Model<G = History> = ClusterModel<Member, G>;
 
 /// The settings and the bounds of a cluster.
 #[derive(Clone, Copy)]
@@ -195,7 +195,7 @@ impl Cluster {
 }
 
 /// The terms that a node may begin when its election timer fires. A transfer of the leadership may
-/// begin a later term. Terms are still bounded, because a world has only a finite number of
+/// begin a later term. Terms are still bounded, because a model has only a finite number of
 /// transfer calls.
 #[derive(Debug)]
 struct Terms(RangeInclusive<u64>);
@@ -279,9 +279,9 @@ fn any_call(draw: &mut Draw, cluster: Cluster) -> Call {
     }
 }
 
-/// A world with the properties of Figure 3 of the Raft paper. Its only faults are network faults
+/// A model with the properties of Figure 3 of the Raft paper. Its only faults are network faults
 /// and the crashes that `cluster` allows.
-fn world<G: Ghost<Member> + AsRef<History> + Default>(
+fn model<G: Ghost<Member> + AsRef<History> + Default>(
     name: &str,
     cluster: Cluster,
     clients: &[Script],
@@ -292,31 +292,31 @@ fn world<G: Ghost<Member> + AsRef<History> + Default>(
     let has_sessions =
         operations.any(|it| matches!(it, Retry | ReuseRequestId | Since(_) | Increment));
     let draw = if has_sessions {
-        picture::of_member_with_sessions
+        state_view::of_member_with_sessions
     } else {
-        picture::of_member
+        state_view::of_member
     };
-    let mut world = World::new(name, cluster.machines(make), G::default())
-        .picture(move |node| draw(node.durable, node.volatile));
+    let mut model = ClusterModel::new(name, cluster.machines(make), G::default())
+        .state_view(move |node| draw(node.durable, node.volatile));
     // Random calls would outrun the few entries that a leader keeps while it sends a snapshot.
     if !matches!(cluster.snapshots, Snapshots::Every { .. }) {
-        world = world.random_calls(move |draw| any_call(draw, cluster));
+        model = model.random_calls(move |draw| any_call(draw, cluster));
     }
-    let world = if cluster.changes == MemberChanges::Never {
+    let model = if cluster.changes == MemberChanges::Never {
         recovering(
-            world.refines(refinement::<Raft>(Voters::Fixed)),
+            model.refines(refinement::<Raft>(Voters::Fixed)),
             cluster.first_entry == FirstEntry::NoOp,
             properties::a_leader_committed,
             is_new_reply,
         )
     } else {
-        world.refines(refinement::<Raft>(Voters::Changing))
+        model.refines(refinement::<Raft>(Voters::Changing))
     };
     let clients = (0..).zip(clients);
-    let world = clients
-        .fold(world, |world, (id, script)| world.client(calls(id, script)))
+    let model = clients
+        .fold(model, |model, (id, script)| model.client(calls(id, script)))
         .crashes(cluster.nodes(), cluster.crashes);
-    properties::with_safety(world, first)
+    properties::with_safety(model, first)
         .sometimes(TWO_LEADERS, properties::two_leaders)
         .sometimes(observed(COMMITTED), |seen| {
             !seen.ghost.as_ref().committed.is_empty()
@@ -329,40 +329,40 @@ fn world<G: Ghost<Member> + AsRef<History> + Default>(
         })
 }
 
-/// A world whose clients wait for replies.
+/// A model whose clients wait for replies.
 fn serving(
     name: &str,
     cluster: Cluster,
     clients: &[Script],
     make: Make<'_, Raft>,
 ) -> Model<ClientHistory> {
-    let world = world::<ClientHistory>(name, cluster, clients, make)
+    let model = model::<ClientHistory>(name, cluster, clients, make)
         .always(observed(LINEARIZABLE), |seen| seen.ghost.calls.linearizable);
     if cluster.reads == Reads::ReadIndex && cluster.changes == MemberChanges::Never {
-        world.refines(refinement::<Raft>(Voters::Fixed).and(reads::refinement()))
+        model.refines(refinement::<Raft>(Voters::Fixed).and(reads::refinement()))
     } else {
-        world
+        model
     }
 }
 
-fn drop_obsolete<G: Ghost<Member>>(world: Model<G>, cluster: Cluster) -> Model<G> {
+fn drop_obsolete<G: Ghost<Member>>(model: Model<G>, cluster: Cluster) -> Model<G> {
     fn view(node: &NodeState<Member>) -> View<'_, KeyValues> {
         (node.durable(), node.up().map(|state| &state.volatile))
     }
     let rules = Rules::new(&cluster.raft(NodeId(0)), cluster.crashes);
-    world.drop_obsolete(
+    model.drop_obsolete(
         move |sent, from| rules.obsolete_at_sender(sent.message, sent.to, view(from)),
         move |sent, to| rules.obsolete_at_receiver(sent.message, sent.from, view(to)),
     )
 }
 
-/// Adds all reductions to a world: obsolete messages are dropped, and the members are symmetric.
-fn reduced<G: Ghost<Member>>(world: Model<G>, cluster: Cluster) -> Model<G> {
-    drop_obsolete(world, cluster).symmetric(NodeSet::first(cluster.members))
+/// Adds all reductions to a model: obsolete messages are dropped, and the members are symmetric.
+fn reduced<G: Ghost<Member>>(model: Model<G>, cluster: Cluster) -> Model<G> {
+    drop_obsolete(model, cluster).symmetric(NodeSet::first(cluster.members))
 }
 
 fn correct(name: &str, cluster: Cluster, clients: &[Script]) -> Model {
-    reduced(world(name, cluster, clients, &Variant::correct), cluster)
+    reduced(model(name, cluster, clients, &Variant::correct), cluster)
 }
 
 fn correct_serving(name: &str, cluster: Cluster, clients: &[Script]) -> Model<ClientHistory> {
@@ -372,16 +372,16 @@ fn correct_serving(name: &str, cluster: Cluster, clients: &[Script]) -> Model<Cl
 /// Adds [`A_LEADER_COMMITS`] for a fixed membership. The cluster must recover even with a minority
 /// down, and must then serve a new command.
 ///
-/// The quiet suffix loses the messages in flight. If `delivers` is set, a quiet suffix that
-/// delivers those messages is checked as well; this is too slow for large worlds.
+/// The fair suffix loses the messages in flight. If `delivers` is set, a fair suffix that
+/// delivers those messages is checked as well; this is too slow for large models.
 fn recovering<M: Machine<Call = Call>, G: Ghost<M>>(
-    world: World<M, G>,
+    model: ClusterModel<M, G>,
     delivers: bool,
     has_converged: fn(&Snapshot<'_, M, G>) -> bool,
     is_reply: fn(&M::Event) -> bool,
-) -> World<M, G> {
-    let all = NodeSet::first(world.len());
-    world.recovers_with(A_LEADER_COMMITS, ROUNDS, has_converged, |suffix| {
+) -> ClusterModel<M, G> {
+    let all = NodeSet::first(model.len());
+    model.recovers_with(A_LEADER_COMMITS, ROUNDS, has_converged, |suffix| {
         let suffix = if delivers {
             suffix
         } else {
@@ -403,23 +403,23 @@ fn is_new_reply(event: &Event) -> bool {
     matches!(event, Event::Replied { call_id: id, .. } if *id == call_id(NEW_CLIENT, 1, 0))
 }
 
-/// Raft, its worlds and its seeded bugs.
+/// Raft, its models and its seeded bugs.
 pub fn protocol() -> Suite {
     Suite {
         name: "raft",
         summary: "Raft: a replicated log, and the key-value store that it makes",
-        worlds: [
-            core_worlds(),
-            option_worlds(),
-            served::worlds(),
-            request_ids::worlds(),
-            pipelining::worlds(),
-            snapshots::worlds(),
-            transfer::worlds(),
-            members::worlds(),
-            write_behind::worlds(),
-            healthy_leader::worlds(),
-            leases::worlds(),
+        models: [
+            core_models(),
+            option_models(),
+            deployed::models(),
+            request_ids::models(),
+            pipelining::models(),
+            snapshots::models(),
+            transfer::models(),
+            members::models(),
+            write_behind::models(),
+            healthy_leader::models(),
+            leases::models(),
         ]
         .into_iter()
         .flatten()
@@ -436,7 +436,7 @@ pub fn protocol() -> Suite {
             write_behind::bugs(),
             healthy_leader::bugs(),
             leases::bugs(),
-            served::bugs(),
+            deployed::bugs(),
         ]
         .into_iter()
         .flatten()
@@ -455,9 +455,9 @@ pub fn protocol() -> Suite {
     .narrated(include_str!("narrations.md"))
 }
 
-/// Worlds with only elections and replication. Their sizes are those that published models of Raft
+/// Models with only elections and replication. Their sizes are those that published models of Raft
 /// use, so that results can be compared.
-fn core_worlds() -> Vec<Check> {
+fn core_models() -> Vec<Check> {
     vec![
         Check::holds(|| {
             correct(
@@ -486,9 +486,9 @@ fn core_worlds() -> Vec<Check> {
         })
         .deep(),
         Check::holds(|| {
-            let isolations = NodeSet::first(3).iter().map(Cut::Isolate).collect();
+            let isolations = NodeSet::first(3).iter().map(Partition::Isolate).collect();
             correct("partition", THREE, &[&[Put("A")]])
-                .cuts(isolations, 1)
+                .partitions(isolations, 1)
                 .describe("three members, two terms; any one is cut off for a while; one command")
                 .except(OVERWRITTEN)
                 .except(INDIRECTLY)
@@ -504,13 +504,13 @@ fn core_worlds() -> Vec<Check> {
                 .except(INDIRECTLY)
         }),
         Check::holds_by_subsumption(|| {
-            let world: Model = world(
+            let model: Model = model(
                 "figure-8",
                 FOUR_TERMS,
                 &[&[Put("A"), Put("B"), Put("C")]],
                 &Variant::correct,
             );
-            drop_obsolete(world, FOUR_TERMS)
+            drop_obsolete(model, FOUR_TERMS)
                 .begins_after(DIVERGED, &FIGURE_8)
                 .describe(
                     "three members, four terms, from the beginning of Figure 8; three commands",
@@ -558,7 +558,7 @@ const FIRST_COMMIT: [PrefixStep<Message, Timer>; 5] = [
     deliver(N1, N0, pattern!(Message::Appended { .. })),
 ];
 
-/// A world with two reads at a leader, which may be deposed between them while acknowledgements for
+/// A model with two reads at a leader, which may be deposed between them while acknowledgements for
 /// the first read are still in flight.
 fn reading_twice(name: &str, make: Make<'_, Raft>) -> Model<ClientHistory> {
     let cluster = Cluster {
@@ -574,11 +574,11 @@ fn reading_twice(name: &str, make: Make<'_, Raft>) -> Model<ClientHistory> {
         )
 }
 
-/// A world with [`FAIR_RUNS`]. No protocol can guarantee that elections end on every fair run
-/// (Fischer, Lynch and Paterson, 1985), so the world begins with the leader of the last term, which
+/// A model with [`FAIR_RUNS`]. No protocol can guarantee that elections end on every fair run
+/// (Fischer, Lynch and Paterson, 1985), so the model begins with the leader of the last term, which
 /// does not crash.
 fn fair_runs(name: &str, make: Make<'_, Raft>) -> Model {
-    world(
+    model(
         name,
         Cluster { batch: 1, ..THREE },
         &[&[Put("A"), Put("B"), Put("C")]],
@@ -589,8 +589,8 @@ fn fair_runs(name: &str, make: Make<'_, Raft>) -> Model {
     .eventually(FAIR_RUNS, properties::a_leader_committed)
 }
 
-/// Worlds that each enable one more option.
-fn option_worlds() -> Vec<Check> {
+/// Models that each enable one more option.
+fn option_models() -> Vec<Check> {
     vec![
         Check::holds_by_subsumption(|| {
             let cluster = Cluster { terms: 3, ..NO_OPS };
@@ -633,8 +633,8 @@ fn option_worlds() -> Vec<Check> {
         })
         .for_playground(),
         Check::holds_by_subsumption(|| {
-            let world = reading_twice("reads-at-a-deposed-leader", &Variant::correct);
-            drop_obsolete(world, READS)
+            let model = reading_twice("reads-at-a-deposed-leader", &Variant::correct);
+            drop_obsolete(model, READS)
                 .except(OVERWRITTEN)
                 .except(INDIRECTLY)
                 .describe(
@@ -666,7 +666,7 @@ fn symmetric(name: &'static str, cluster: Cluster, clients: &'static [Script]) -
 }
 
 /// Checks that the reductions (dropping obsolete messages, and symmetry) are sound. There is one
-/// small world for each option that the reductions depend on.
+/// small model for each option that the reductions depend on.
 fn soundness_checks() -> Vec<SoundnessCheck> {
     let crash = Cluster { crashes: 1, ..TWO };
     let pre_vote = Cluster {
@@ -709,10 +709,10 @@ fn soundness_checks() -> Vec<SoundnessCheck> {
             correct_serving("", one_term(TWO_READ), &[&[Get]])
         }),
         // A crash loses the commit index, so messages that advance the commit index are not
-        // obsolete. This world drops them anyway, and its soundness check must be refuted.
+        // obsolete. This model drops them anyway, and its soundness check must be refuted.
         SoundnessCheck::obsolete("obsolete despite a crash", move || {
-            let world: Model = world("", one_term(crash), &[&[Put("A")]], &Variant::correct);
-            drop_obsolete(world, PAIR)
+            let model: Model = model("", one_term(crash), &[&[Put("A")]], &Variant::correct);
+            drop_obsolete(model, PAIR)
         })
         .refuted(),
         symmetric("symmetric", ONE_TERM, &[&[Put("A")]]),

@@ -1,7 +1,7 @@
 //! Pipelining: a leader sends entries before earlier ones are acknowledged (thesis §10.2.2).
 
 use quorate_checker::check::{Check, SoundnessCheck};
-use quorate_checker::variant::Modification;
+use quorate_checker::variant::Mutation;
 use quorate_machine::{Input, Outbox, State};
 use quorate_protocols::consensus::raft::{FirstEntry, Flow, Message, Raft};
 
@@ -22,7 +22,7 @@ const TWO_PIPELINED: Cluster = Cluster {
     ..PIPELINED
 };
 
-pub(super) fn worlds() -> Vec<Check> {
+pub(super) fn models() -> Vec<Check> {
     vec![Check::holds(|| {
         correct("pipelined", PIPELINED, &[&[Put("A"), Put("B")]]).describe(
             "three members, two terms; two commands, two messages ahead of one entry each",
@@ -63,7 +63,7 @@ enum Bug {
     InFlightNeverReset,
 }
 
-impl Modification<Raft> for Bug {
+impl Mutation<Raft> for Bug {
     fn modify_input(
         &self,
         _: &Raft,

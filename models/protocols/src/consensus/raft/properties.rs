@@ -2,10 +2,10 @@
 
 use quorate_checker::clocks::{Timed, Timing};
 use quorate_checker::ghost::Ghost;
-use quorate_checker::property::Promise;
+use quorate_checker::property::Property;
 use quorate_checker::scope::{observed, of_nodes};
 use quorate_checker::state::{NodeState, Observed, Snapshot};
-use quorate_checker::world::World;
+use quorate_checker::model::ClusterModel;
 use quorate_machine::{Machine, NodeId, NodeSet};
 use quorate_protocols::consensus::raft::{
     Durable, Index, Log, Membership, Position, Role, Volatile,
@@ -15,60 +15,60 @@ use super::Member;
 pub(super) use super::history::{ELECTION_SAFETY, OWN_TERM, STATE_MACHINE_SAFETY};
 use super::history::{History, TermLeader};
 
-pub(super) const LEADER_APPEND_ONLY: Promise = Promise {
+pub(super) const LEADER_APPEND_ONLY: Property = Property {
     name: "Leader Append-Only",
     meaning: "A leader only appends to its log.",
 };
-pub(super) const LOG_MATCHING: Promise = Promise {
+pub(super) const LOG_MATCHING: Property = Property {
     name: "Log Matching",
     meaning: "Two logs that have an entry with the same index and term are equal up to it.",
 };
-pub(super) const LEADER_COMPLETENESS: Promise = Promise {
+pub(super) const LEADER_COMPLETENESS: Property = Property {
     name: "Leader Completeness",
     meaning: "An entry committed in a term is in the log of every leader of a later term.",
 };
-pub(super) const SURVIVES: Promise = Promise {
+pub(super) const SURVIVES: Property = Property {
     name: "committed entries survive",
     meaning: "A majority of disks has every entry that a running node knows to be committed.",
 };
-pub(super) const MATCH_INDEX: Promise = Promise {
+pub(super) const MATCH_INDEX: Property = Property {
     name: "match index is sound",
     meaning: "A follower has every entry that the leader of its term believes it to have.",
 };
-pub(super) const LINEARIZABLE: Promise = Promise {
+pub(super) const LINEARIZABLE: Property = Property {
     name: "linearizable",
     meaning: "Clients see one store, and each command takes effect once.",
 };
-pub(super) const A_LEADER_COMMITS: Promise = Promise {
+pub(super) const A_LEADER_COMMITS: Property = Property {
     name: "a leader commits",
     meaning: "Once faults end, an elected leader commits its whole log, and every running member \
         receives it.",
 };
-pub(super) const FAIR_RUNS: Promise = Promise {
+pub(super) const FAIR_RUNS: Property = Property {
     name: "logs converge on every fair run",
     meaning: "Once elections have ended, a leader commits its log at all members.",
     // This holds in whatever order messages arrive and timers fire.
 };
-pub(super) const STORES: Promise = Promise {
+pub(super) const STORES: Property = Property {
     name: "stores match the log",
     meaning: "The store of a running node, with its sessions, is the result of the committed \
         entries.",
 };
-pub(super) const SECOND_MAJORITY: Promise = Promise {
+pub(super) const SECOND_MAJORITY: Property = Property {
     name: "no second majority",
     meaning: "Any two nodes that could be elected need majorities that share a member.",
 };
-pub(super) const TRANSFER_ENDS: Promise = Promise {
+pub(super) const TRANSFER_ENDS: Property = Property {
     name: "a transfer ends",
     meaning: "Once faults end, a leader that transfers its leadership completes the transfer or \
         gives it up.",
 };
-pub(super) const NOT_DEPOSED: Promise = Promise {
+pub(super) const NOT_DEPOSED: Property = Property {
     name: "a healthy leader is not deposed",
     meaning: "One node that misses the leader cannot depose it while a majority still hears from \
         it.",
 };
-pub(super) const LEASE_EXCLUSIVE: Promise = Promise {
+pub(super) const LEASE_EXCLUSIVE: Property = Property {
     name: "no other leader during a lease",
     meaning: "While a leader holds a lease, no other node is elected.",
 };
@@ -110,10 +110,10 @@ impl<M: HasRaft, G: Ghost<M> + AsRef<History>> HasHistory<M> for G {}
 
 /// Adds the properties of Figure 3 and of replication. `first` is the set of initial members.
 pub(super) fn with_safety<M: HasRaft, G: HasHistory<M>>(
-    world: World<M, G>,
+    model: ClusterModel<M, G>,
     first: NodeSet,
-) -> World<M, G> {
-    world
+) -> ClusterModel<M, G> {
+    model
         .always(observed(ELECTION_SAFETY), is_unviolated(ELECTION_SAFETY))
         .always(
             observed(STATE_MACHINE_SAFETY),
@@ -129,7 +129,7 @@ pub(super) fn with_safety<M: HasRaft, G: HasHistory<M>>(
 
 /// Returns a condition that holds while the history has recorded no violation of `property`.
 pub(super) fn is_unviolated<G: AsRef<History>>(
-    property: Promise,
+    property: Property,
 ) -> impl Fn(&Observed<'_, G>) -> bool + use<G> {
     move |seen| !seen.ghost.as_ref().violated.of(property)
 }
@@ -309,7 +309,7 @@ pub(super) fn has_converged<'a>(running: impl Iterator<Item = Running<'a>>) -> b
     })
 }
 
-/// Applies [`has_converged`] to the running nodes of a world.
+/// Applies [`has_converged`] to the running nodes of a model.
 pub(super) fn a_leader_committed<M: HasRaft, G: Ghost<M>>(snapshot: &Snapshot<'_, M, G>) -> bool {
     has_converged(running(snapshot))
 }

@@ -2,7 +2,7 @@
 //! expired.
 
 use quorate_checker::check::Check;
-use quorate_checker::variant::{Make, Modification};
+use quorate_checker::variant::{Make, Mutation};
 use quorate_machine::{Output, State};
 use quorate_protocols::consensus::raft::{Event, Message, Raft};
 
@@ -24,11 +24,11 @@ const EXPIRING_SNAPSHOTS: Cluster = Cluster {
     ..COMPACTED
 };
 
-pub(super) fn worlds() -> Vec<Check> {
+pub(super) fn models() -> Vec<Check> {
     vec![Check::holds_by_subsumption(|| {
         let clients: &[Script] = &[&[Increment], &[Increment]];
-        let world = correct_serving("snapshots-session-expiry", EXPIRING_SNAPSHOTS, clients);
-        snapshots::with_stores(world, 1)
+        let model = correct_serving("snapshots-session-expiry", EXPIRING_SNAPSHOTS, clients);
+        snapshots::with_stores(model, 1)
             .describe(
                 "three members, one term; the store remembers one client of two, and takes a \
                  snapshot after each entry",
@@ -66,18 +66,18 @@ pub(super) fn bugs() -> Vec<Check> {
         Check::violates(STORES, || {
             let bug = Bug::SnapshotOmitsExpiry;
             let name = "snapshot-omits-expiry";
-            let world = buggy(
+            let model = buggy(
                 name,
                 EXPIRING_SNAPSHOTS,
                 &[&[Increment], &[Increment]],
                 &with(bug),
             );
-            snapshots::with_stores(world, 1).describe("a snapshot does not say what is forgotten")
+            snapshots::with_stores(model, 1).describe("a snapshot does not say what is forgotten")
         }),
     ]
 }
 
-/// A world with a seeded bug. Unlike in `bugs.rs`, the reductions (symmetry, dropping obsolete
+/// A model with a seeded bug. Unlike in `bugs.rs`, the reductions (symmetry, dropping obsolete
 /// messages) are on, because they remain sound with these bugs.
 fn buggy(
     name: &str,
@@ -95,7 +95,7 @@ enum Bug {
     SnapshotOmitsExpiry,
 }
 
-impl Modification<Raft> for Bug {
+impl Mutation<Raft> for Bug {
     fn modify_output(
         &self,
         _: &Raft,

@@ -1,4 +1,4 @@
-//! The served Raft in a [simulation](quorate_simulation), with changes of its members.
+//! The full Raft in a [simulation](quorate_simulation), with changes of its members.
 
 use std::sync::Arc;
 
@@ -9,17 +9,17 @@ use quorate_protocols::consensus::raft::{
     Role, Snapshots,
 };
 use quorate_simulation::{
-    Attempt, Bug, Collection, Member, Promises, Retries, Rng, Simulation, SystemUnderTest,
+    Attempt, Bug, Collection, Member, Properties, Retries, Rng, Simulation, SystemUnderTest,
     Tolerance, ms,
 };
 
 use super::CountsStaleAcknowledgements;
 use super::abstraction::{Voters, reads, refinement};
-use super::served::message_fits;
+use super::deployed::message_fits;
 use crate::common::prelude::*;
 use crate::common::workload::{self, KeyValues};
 
-/// The served Raft, as a system under test.
+/// The full Raft, as a system under test.
 #[derive(Clone, Copy, Debug)]
 pub struct SimulatedRaft;
 
@@ -87,9 +87,9 @@ impl SystemUnderTest for SimulatedRaft {
         nodes.iter().map(member).collect()
     }
 
-    fn promises(&self, server: &Server) -> Promises {
+    fn properties(&self, server: &Server) -> Properties {
         let timeouts = &server.raft.timeouts;
-        Promises {
+        Properties {
             // Split votes can repeat, and a timeout is up to twice its setting.
             recovery: 16 * 2 * ms(timeouts.election_ms.into()),
             // A follower may learn of a commit only with the next heartbeat.
@@ -188,7 +188,7 @@ impl SystemUnderTest for SimulatedRaft {
         };
         let voters = membership(leader).voters;
         match leader.machine.raft.leadership {
-            Leadership::CheckQuorum => Tolerance::Cut(voters),
+            Leadership::CheckQuorum => Tolerance::Partition(voters),
             // A deaf leader stays in office.
             Leadership::UntilDeposed => Tolerance::Crash(voters),
         }
@@ -290,7 +290,7 @@ impl Oracle<Server> for AppliesInOrder {
 #[derive(Clone, Copy, Debug)]
 struct AppliesInReverse;
 
-impl Modification<Server> for AppliesInReverse {
+impl Mutation<Server> for AppliesInReverse {
     fn modify_output(
         &self,
         _: &Server,
@@ -311,7 +311,7 @@ impl Modification<Server> for AppliesInReverse {
 #[derive(Clone, Copy, Debug)]
 struct KeepsOverwrittenMembers;
 
-impl Modification<Server> for KeepsOverwrittenMembers {
+impl Mutation<Server> for KeepsOverwrittenMembers {
     fn modify_output(
         &self,
         _: &Server,

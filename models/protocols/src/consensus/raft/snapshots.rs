@@ -4,10 +4,10 @@
 use quorate_checker::check::{Check, SoundnessCheck};
 use quorate_checker::ghost::Ghost;
 use quorate_checker::prefix::{N0, N1, client_calls, deliver, pattern};
-use quorate_checker::property::Promise;
+use quorate_checker::property::Property;
 use quorate_checker::scope::observed;
-use quorate_checker::variant::{Modification, Variant};
-use quorate_checker::world::kind;
+use quorate_checker::variant::{Mutation, Variant};
+use quorate_checker::model::kind;
 use quorate_machine::{Input, NodeId, NodeSet, Outbox, Output, State};
 use quorate_protocols::consensus::raft::{Flow, Message, Raft, Role, Snapshots};
 use quorate_protocols::values::kv::Records;
@@ -18,10 +18,10 @@ use super::properties::{self, LINEARIZABLE, STORES, SURVIVES};
 use super::script::Op::{Increment, Put, Retry};
 use super::{
     Cluster, FIGURE_8, INDIRECTLY, Member, Model, OVERWRITTEN, THREE, TWO_LEADERS, correct,
-    drop_obsolete, obsolete, symmetric, world,
+    drop_obsolete, obsolete, symmetric, model,
 };
 
-const OUTLASTS: Promise = Promise {
+const OUTLASTS: Property = Property {
     name: "the log outlasts a snapshot transfer",
     meaning: "A leader keeps the entries that follow a snapshot while it sends that snapshot.",
 };
@@ -52,10 +52,10 @@ const TWO_AND_CRASH: Cluster = Cluster {
 
 /// Adds [`STORES`] and [`INSTALLED`], for stores that remember at least `clients_max` clients.
 pub(super) fn with_stores<G: Ghost<Member> + AsRef<History>>(
-    world: Model<G>,
+    model: Model<G>,
     clients_max: u32,
 ) -> Model<G> {
-    world
+    model
         .always(STORES, move |snapshot| {
             properties::stores(snapshot, clients_max)
         })
@@ -98,7 +98,7 @@ fn under_load(name: &str, kept_max: u32) -> Model {
             pattern!(Message::Appended { matching, .. } if matching.0 == 2),
         ),
     ];
-    let world = world(
+    let model = model(
         name,
         cluster,
         &[&[Put("A")], &[Put("B"), Put("C")]],
@@ -111,7 +111,7 @@ fn under_load(name: &str, kept_max: u32) -> Model {
         "n1 elects n0, and the two commit two puts, which n2 lacks",
         &[&FIGURE_8[..3], &commits].concat(),
     );
-    with_stores(drop_obsolete(world, cluster), u32::MAX)
+    with_stores(drop_obsolete(model, cluster), u32::MAX)
         .always(OUTLASTS, |snapshot| {
             snapshot.running().all(|(_, state)| {
                 let Role::Leader(leader) = &state.volatile.role else {
@@ -137,7 +137,7 @@ fn under_load(name: &str, kept_max: u32) -> Model {
         })
 }
 
-pub(super) fn worlds() -> Vec<Check> {
+pub(super) fn models() -> Vec<Check> {
     vec![
         Check::holds(|| {
             with_stores(
@@ -183,13 +183,13 @@ pub(super) fn bugs() -> Vec<Check> {
                 )
         }),
         Check::violates(SURVIVES, || {
-            let world = buggy(
+            let model = buggy(
                 Bug::KeepsTheLog,
                 "keeps-the-log",
                 COMPACTED,
                 &[&[Put("A"), Put("B")]],
             );
-            drop_obsolete(world, COMPACTED)
+            drop_obsolete(model, COMPACTED)
                 .describe("a follower that installs a snapshot keeps its log, whatever is in it")
         }),
         Check::violates(SURVIVES, || {
@@ -224,7 +224,7 @@ enum Bug {
     CompactedIsAConflict,
 }
 
-impl Modification<Raft> for Bug {
+impl Mutation<Raft> for Bug {
     fn modify_input(
         &self,
         _: &Raft,

@@ -1,11 +1,11 @@
-//! A seeded bug that no property of any world sees, and that refinement catches at once.
+//! A seeded bug that no property of any model sees, and that refinement catches at once.
 //!
 //! To lose a committed entry, the bug needs five members and three terms. But the step that counts
 //! the old acknowledgement is already wrong with two members, where it can do no harm.
 
 use quorate_checker::check::Check;
 use quorate_checker::refinement::REFINES;
-use quorate_checker::variant::Modification;
+use quorate_checker::variant::Mutation;
 use quorate_machine::{Input, Outbox, State};
 use quorate_protocols::consensus::raft::Message;
 
@@ -19,7 +19,7 @@ use super::{Cluster, PAIR};
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct CountsStaleAcknowledgements;
 
-impl<M: HasRaft> Modification<M> for CountsStaleAcknowledgements {
+impl<M: HasRaft> Mutation<M> for CountsStaleAcknowledgements {
     fn modifies_outputs(&self) -> bool {
         false
     }

@@ -2,7 +2,7 @@
 
 use quorate_checker::check::{Check, SoundnessCheck};
 use quorate_checker::scope::observed;
-use quorate_checker::variant::{Make, Modification, Variant};
+use quorate_checker::variant::{Make, Mutation, Variant};
 use quorate_machine::{Input, Machine as _, NodeId, NodeSet, Outbox, Output, State};
 use quorate_protocols::consensus::raft::{Call, Message, Raft, Timer};
 
@@ -12,7 +12,7 @@ use super::script::Op::Put;
 use super::script::Script;
 use super::{
     Cluster, INDIRECTLY, Model, ONE_TERM, OVERWRITTEN, ROUNDS, THREE, any_call, drop_obsolete,
-    world,
+    model,
 };
 use crate::common::prelude::with;
 
@@ -21,7 +21,7 @@ pub(super) const TRANSFERRED: &str = "a leadership is handed over";
 fn transferring(name: &str, cluster: Cluster, clients: &[Script], make: Make<'_, Raft>) -> Model {
     let call_id = 100;
     let to = NodeId(2);
-    world::<History>(name, cluster, clients, make)
+    model::<History>(name, cluster, clients, make)
         .client([Call::Transfer { call_id, to }])
         .random_calls(move |draw| {
             if draw.rng.one_in(3) {
@@ -40,13 +40,13 @@ fn transferring(name: &str, cluster: Cluster, clients: &[Script], make: Make<'_,
         .sometimes(observed(TRANSFERRED), |seen| seen.ghost.has_transferred)
 }
 
-/// A world of the correct machine. The nodes other than the transferee are symmetric.
+/// A model of the correct machine. The nodes other than the transferee are symmetric.
 fn correct(name: &str, cluster: Cluster, clients: &[Script]) -> Model {
-    let world = transferring(name, cluster, clients, &Variant::correct);
-    drop_obsolete(world, cluster).symmetric(NodeSet::first(2))
+    let model = transferring(name, cluster, clients, &Variant::correct);
+    drop_obsolete(model, cluster).symmetric(NodeSet::first(2))
 }
 
-pub(super) fn worlds() -> Vec<Check> {
+pub(super) fn models() -> Vec<Check> {
     vec![Check::holds(|| {
         correct("transfer", THREE, &[&[Put("A")]])
             .describe(
@@ -82,7 +82,7 @@ enum Bug {
     TransferNeverTimesOut,
 }
 
-impl Modification<Raft> for Bug {
+impl Mutation<Raft> for Bug {
     fn modify_input(
         &self,
         correct: &Raft,

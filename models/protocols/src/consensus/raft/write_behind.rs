@@ -21,7 +21,7 @@ use quorate_checker::refinement::{Contains, StateRef};
 use quorate_checker::scope::{observed, of_nodes};
 use quorate_checker::state::NodeState;
 use quorate_checker::variant::Variant;
-use quorate_checker::world::World;
+use quorate_checker::model::ClusterModel;
 use quorate_machine::protocol::Answer;
 use quorate_machine::{CallId, Machine, NodeId, NodeSet, Outbox, Output, State};
 use quorate_protocols::consensus::raft::{Call, Durable, Event, Message, Raft, Timer, Volatile};
@@ -29,7 +29,7 @@ use serde::{Deserialize, Serialize};
 
 use super::abstraction::{Voters, refinement};
 use super::history::History;
-use super::picture::of_member_with_disk;
+use super::state_view::of_member_with_disk;
 use super::properties::{
     ELECTION_SAFETY, OWN_TERM, Running, STATE_MACHINE_SAFETY, SURVIVES, has_converged,
     is_on_quorum, is_unviolated,
@@ -88,7 +88,7 @@ pub(super) enum MemberTimer {
     Member(Timer),
 }
 
-/// Prints a Raft timer without the wrapper, so that traces read as in the other worlds.
+/// Prints a Raft timer without the wrapper, so that traces read as in the other models.
 impl Debug for MemberTimer {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
@@ -118,7 +118,7 @@ impl WriteBehind {
         handle(&self.member, &mut inner, &mut outbox);
         let waits = self.pass(&mut outbox, out);
         let State { durable, volatile } = inner;
-        // With `Early::Nothing` the disk never lags, so such a node adds no states to the world.
+        // With `Early::Nothing` the disk never lags, so such a node adds no states to the model.
         if waits || self.early == Early::Nothing {
             state.durable = durable.clone();
         }
@@ -250,14 +250,14 @@ fn survives(nodes: &[&NodeState<WriteBehind>], first: NodeSet) -> bool {
     })
 }
 
-/// A world in which the last member writes behind. Only that member may crash, since a lagging disk
+/// A model in which the last member writes behind. Only that member may crash, since a lagging disk
 /// matters only in a crash.
-fn world(
+fn model(
     early: Early,
     name: &str,
     cluster: Cluster,
     clients: &[Script],
-) -> World<WriteBehind, History> {
+) -> ClusterModel<WriteBehind, History> {
     let first = NodeSet::first(cluster.members);
     let last = first.iter().last();
     let machines = first
@@ -271,12 +271,12 @@ fn world(
                 Early::Nothing
             },
         });
-    let world = World::new(name, machines.collect(), History::default()).picture(|node| {
+    let model = ClusterModel::new(name, machines.collect(), History::default()).state_view(|node| {
         let memory = node.volatile.map_or(node.durable, |it| &it.durable);
         of_member_with_disk(memory, node.durable, node.volatile.map(|it| &it.volatile))
     });
-    let world = recovering(
-        world.refines(refinement::<Raft>(Voters::Fixed)),
+    let model = recovering(
+        model.refines(refinement::<Raft>(Voters::Fixed)),
         false,
         |snapshot| {
             has_converged(snapshot.running().map(|(id, state)| Running {
@@ -289,7 +289,7 @@ fn world(
     );
     let clients = (0..).zip(clients);
     clients
-        .fold(world, |world, (id, script)| world.client(calls(id, script)))
+        .fold(model, |model, (id, script)| model.client(calls(id, script)))
         .crashes(NodeSet::from_iter(last), cluster.crashes)
         .always(observed(ELECTION_SAFETY), is_unviolated(ELECTION_SAFETY))
         .always(
@@ -306,14 +306,14 @@ fn world(
         })
 }
 
-pub(super) fn worlds() -> Vec<Check> {
+pub(super) fn models() -> Vec<Check> {
     vec![Check::holds_by_subsumption(|| {
         let cluster = Cluster {
             crashes: 1,
             candidates: Candidates::InTurn,
             ..NO_OPS
         };
-        world(Early::Refusals, "refusal-before-flush", cluster, &[]).describe(
+        model(Early::Refusals, "refusal-before-flush", cluster, &[]).describe(
             "three members, two terms begun with no-ops; one, which may crash, refuses before it \
              writes",
         )
@@ -327,12 +327,12 @@ pub(super) fn bugs() -> Vec<Check> {
                 crashes: 1,
                 ..ONE_TERM
             };
-            world(Early::Votes, "vote-before-flush", cluster, &[])
+            model(Early::Votes, "vote-before-flush", cluster, &[])
                 .describe("a vote is sent before the disk has it")
         }),
         Check::violates(SURVIVES, || {
             let early = Early::Acknowledgements;
-            world(early, "ack-before-flush", PAIR, &[&[Put("A")]])
+            model(early, "ack-before-flush", PAIR, &[&[Put("A")]])
                 .describe("entries are acknowledged before the disk has them")
         }),
     ]

@@ -26,7 +26,7 @@ type Replica = Member<Vsr>;
 
 /// The oracle for each replica's steps.
 pub(super) fn refinement() -> Refinement<VsrAbstraction> {
-    Refinement::new(&SPECIFICATION, |step| [VsrAbstraction::new(step)]).among_other_worlds()
+    Refinement::new(&SPECIFICATION, |step| [VsrAbstraction::new(step)]).among_other_models()
 }
 
 /// The abstraction of one replica, in one step.

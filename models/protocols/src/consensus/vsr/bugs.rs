@@ -1,6 +1,6 @@
 //! Seeded bugs of Viewstamped Replication, including the mistakes in the paper as it was published.
 
-use quorate_checker::variant::Modification;
+use quorate_checker::variant::Mutation;
 use quorate_machine::protocol::Member;
 use quorate_machine::{Input, Outbox, Output, State};
 use quorate_protocols::consensus::vsr::{Durable, Message, Status, Timer, Volatile, Vsr};
@@ -26,7 +26,7 @@ pub(super) enum Bug {
     LoneBackupChangesView,
 }
 
-impl Modification<Replica> for Bug {
+impl Mutation<Replica> for Bug {
     fn reads_obsolete_messages(&self) -> bool {
         matches!(
             self,

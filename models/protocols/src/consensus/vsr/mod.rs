@@ -3,14 +3,14 @@
 mod abstraction;
 mod bugs;
 pub mod model;
-mod picture;
+mod state_view;
 
 use quorate_checker::calls::{LINEARIZABLE, RETURNS, RETURNS_ONCE};
 use quorate_checker::check::{Check, SoundnessCheck, Suite};
 use quorate_checker::prefix::{
     N0, N1, N2, N3, N4, PrefixStep, client_calls, crash, deliver, fire, pattern, restart,
 };
-use quorate_checker::world::{TransitionKind, World, kind};
+use quorate_checker::model::{TransitionKind, ClusterModel, kind};
 use quorate_protocols::consensus::vsr::{Message, Request, Timer, ViewChanges};
 use quorate_protocols::values::kv::Operation;
 
@@ -30,7 +30,7 @@ const ONE_CALL: Bounds = Bounds {
     beginning: "",
 };
 
-/// Fixed steps with which a world begins: n1 proposes view 1, crashes, and recovers into view 0,
+/// Fixed steps with which a model begins: n1 proposes view 1, crashes, and recovers into view 0,
 /// having forgotten its proposal.
 const FORGOTTEN: &[PrefixStep<Message, Timer>] = &[
     fire(N1, pattern!(Timer::Timeout)),
@@ -42,7 +42,7 @@ const FORGOTTEN: &[PrefixStep<Message, Timer>] = &[
     deliver(N2, N1, pattern!(_)),
 ];
 
-/// Fixed steps with which a world of five replicas begins. n2 counts the `StartViewChange` vote of
+/// Fixed steps with which a model of five replicas begins. n2 counts the `StartViewChange` vote of
 /// n3 for view 1, and learns only from n1 that n3 has restarted. Then n2 restarts too, and n2 and
 /// n3 help n0 to commit an operation in view 0. Five replicas are needed, because among three the
 /// second vote already completes the quorum.
@@ -74,7 +74,7 @@ const STALE_VOTE: &[PrefixStep<Message, Timer>] = &[
     deliver(N3, N0, pattern!(Message::PrepareOk { .. })),
 ];
 
-/// Fixed steps with which a world of five replicas begins. n0, n3 and n4 commit an operation. n3
+/// Fixed steps with which a model of five replicas begins. n0, n3 and n4 commit an operation. n3
 /// restarts, and n0 and n4 respond to it. While those responses are on their way, n4 restarts too,
 /// and recovers. So the response of n0 still counts for n3, and that of n4 may not.
 const OVERLAP: &[PrefixStep<Message, Timer>] = &[
@@ -170,35 +170,35 @@ pub fn protocol() -> Suite {
         heartbeats: false,
         ..ONE_CALL
     };
-    let cuts = Bounds {
+    let partitions = Bounds {
         last_view: 1,
         ..by_majority
     };
-    let cuts_five = Bounds {
+    let partitions_five = Bounds {
         replicas: 5,
         ..by_majority
     };
 
-    let holds = |name, bounds: Bounds| Check::holds(move || bounds.world(name));
-    let subsumed = |name, bounds: Bounds| Check::holds_by_subsumption(move || bounds.world(name));
+    let holds = |name, bounds: Bounds| Check::holds(move || bounds.model(name));
+    let subsumed = |name, bounds: Bounds| Check::holds_by_subsumption(move || bounds.model(name));
     let buggy = |name, bug: Bug, bounds: Bounds, summary| {
         move || {
             // The paper assumes at most f simultaneous failures, so a counterexample must not rely
             // on more.
-            bounds.world(name).describe(summary).with_bug(bug).within(
+            bounds.model(name).describe(summary).with_bug(bug).within(
                 "a majority of the replicas is up and has recovered",
                 has_majority,
             )
         }
     };
-    let under_cuts = |name, bug: Bug, summary| {
-        move || cuts.world_with_cuts(name).describe(summary).with_bug(bug)
+    let under_partitions = |name, bug: Bug, summary| {
+        move || partitions.model_with_partitions(name).describe(summary).with_bug(bug)
     };
     Suite {
         name: "vsr",
         summary: "Viewstamped Replication: a replicated log in memory, with two errors of the \
             paper corrected",
-        worlds: vec![
+        models: vec![
             holds("normal", normal),
             holds("view-change", one_view),
             subsumed("two-view-changes", two_views),
@@ -243,15 +243,15 @@ pub fn protocol() -> Suite {
                 },
             ),
             subsumed("conflicting-logs", conflict),
-            Check::holds_by_subsumption(move || cuts.world_with_cuts("cuts")),
-            Check::holds(move || cuts_five.world_with_cuts("cuts-five-replicas")),
+            Check::holds_by_subsumption(move || partitions.model_with_partitions("partitions")),
+            Check::holds(move || partitions_five.model_with_partitions("partitions-five-replicas")),
             Check::holds_by_subsumption(move || {
                 Bounds {
                     crashes: 1,
                     can_crash: &[0, 1, 2],
-                    ..cuts
+                    ..partitions
                 }
-                .world("crash-by-majority")
+                .model("crash-by-majority")
             }),
             Check::holds(move || {
                 let over = [
@@ -261,7 +261,7 @@ pub fn protocol() -> Suite {
                     kind!(deliver Message::PrepareOk),
                 ];
                 over.into_iter()
-                    .fold(overlap.world("overlapping-recoveries"), World::never)
+                    .fold(overlap.model("overlapping-recoveries"), ClusterModel::never)
             }),
             Check::holds(move || {
                 let over = [
@@ -274,7 +274,7 @@ pub fn protocol() -> Suite {
                     kind!(deliver Message::Reply),
                 ];
                 over.into_iter()
-                    .fold(five.world("five-replicas"), World::never)
+                    .fold(five.model("five-replicas"), ClusterModel::never)
             })
             .deep(),
         ],
@@ -413,7 +413,7 @@ pub fn protocol() -> Suite {
             ),
             Check::violates(
                 SERVES,
-                under_cuts(
+                under_partitions(
                     "deaf-primary-stays",
                     Bug::DeafPrimaryStays,
                     "as in the paper, a deaf primary keeps its backups from timing out",
@@ -421,7 +421,7 @@ pub fn protocol() -> Suite {
             ),
             Check::violates(
                 SERVES,
-                under_cuts(
+                under_partitions(
                     "lone-backup-changes-view",
                     Bug::LoneBackupChangesView,
                     "as in the paper, one timeout begins a view change, so a deaf backup deposes \
@@ -430,7 +430,7 @@ pub fn protocol() -> Suite {
             ),
             Check::violates(RETURNS, move || {
                 two_crashes
-                    .world("majority-forgets")
+                    .model("majority-forgets")
                     .returns_within(model::PATIENCE)
                     .describe(
                         "no bug: two of three replicas crash at once, and neither can recover",
@@ -438,13 +438,13 @@ pub fn protocol() -> Suite {
             }),
         ],
         soundness_checks: vec![
-            SoundnessCheck::obsolete("obsolete after a crash", move || restart.world("restart")),
+            SoundnessCheck::obsolete("obsolete after a crash", move || restart.model("restart")),
             SoundnessCheck::obsolete("obsolete after a view change", move || {
                 Bounds {
                     clients: &[(2, 1)],
                     ..view_change
                 }
-                .world("view-change")
+                .model("view-change")
             }),
         ],
     }

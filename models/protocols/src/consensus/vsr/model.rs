@@ -1,35 +1,35 @@
-//! The worlds of Viewstamped Replication: their bounds, their properties, and the messages that
+//! The models of Viewstamped Replication: their bounds, their properties, and the messages that
 //! they drop.
 
-use quorate_checker::action::Cut;
+use quorate_checker::action::Partition;
 use quorate_checker::calls::Calls;
 use quorate_checker::prefix::PrefixStep;
 use quorate_checker::prelude::*;
 use quorate_checker::state::{Envelope, NodeState, Snapshot, nobody_waits};
 use quorate_checker::variant::Variant;
-use quorate_checker::world::Draw;
+use quorate_checker::model::Draw;
 use quorate_machine::protocol::Member;
 use quorate_protocols::consensus::vsr::{
     Message, Request, Timeouts, Timer, ViewChanges, Volatile, Vsr,
 };
 use quorate_protocols::values::kv::{Operation, Presence};
 
-use super::{abstraction, picture};
+use super::{abstraction, state_view};
 
-pub const SURVIVE: Promise = Promise {
+pub const SURVIVE: Property = Property {
     name: "committed operations survive",
     meaning: "A primary's log has every operation executed in its view or before, at the same \
         position.",
     // See §8.1 of the paper.
 };
-pub const PROGRESS: Promise = Promise {
+pub const PROGRESS: Property = Property {
     name: "calls return and replicas catch up",
     meaning: "Once faults end, all calls return, and all running replicas execute the same log \
         in one view.",
     // This is not required if more than f replicas have failed.
 };
-pub const SERVES: Promise = Promise {
-    name: "serves while a cut lasts",
+pub const SERVES: Property = Property {
+    name: "serves while a partition lasts",
     meaning: "While one link or replica is cut off, some primary stays in office and serves.",
     // The replicas that are connected to it execute its log and get their replies. Each replica
     // that is connected to all possible primaries then serves a new call.
@@ -62,7 +62,7 @@ fn any_call(draw: &mut Draw) -> Operation {
     }
 }
 
-/// The size and the bounds of a world.
+/// The size and the bounds of a model.
 #[derive(Clone, Copy, Debug)]
 pub struct Bounds {
     pub replicas: usize,
@@ -78,7 +78,7 @@ pub struct Bounds {
     /// fault-free runs that check progress. The network duplicates messages anyway, so the search
     /// then lacks only the primary's heartbeats.
     pub heartbeats: bool,
-    /// The fixed steps after which the world begins.
+    /// The fixed steps after which the model begins.
     pub prefix: &'static [PrefixStep<Message, Timer>],
     /// A description of those steps, for the verdict.
     pub beginning: &'static str,
@@ -102,36 +102,36 @@ impl Bounds {
         parts.into_iter().flatten().collect::<Vec<_>>().join("; ")
     }
 
-    pub fn world(self, name: &str) -> WorldOf<Vsr> {
+    pub fn model(self, name: &str) -> ModelOf<Vsr> {
         let all = NodeSet::first(self.replicas);
         let can_crash: NodeSet = self.can_crash.iter().copied().map(NodeId).collect();
         let vsr = Vsr {
             view_changes: self.view_changes,
             timeouts: Timeouts::DEFAULT,
         };
-        let mut world = World::of(name, self.replicas, vsr).picture(picture::draw);
+        let mut model = ClusterModel::of(name, self.replicas, vsr).state_view(state_view::draw);
         for &(node, calls) in self.clients {
             // The reply to an increment reveals whether an earlier operation was lost or repeated.
             let key = "x".into();
-            world = world.client_at(
+            model = model.client_at(
                 NodeId(node),
                 vec![Operation::Increment { key, by: 1 }; calls],
             );
         }
         if !self.heartbeats {
-            world = world.never(kind!(fire Timer::Resend));
+            model = model.never(kind!(fire Timer::Resend));
         }
         if self.last_view == 0 {
-            world = world.never(kind!(fire Timer::Timeout));
+            model = model.never(kind!(fire Timer::Timeout));
             if self.clients.iter().all(|(node, _)| *node == 0) {
-                world = world.never(kind!(deliver Message::Request, Request));
+                model = model.never(kind!(deliver Message::Request, Request));
             }
         }
         let mut timers = format!("no replica times out in view {}", self.last_view);
         if !self.heartbeats {
             timers += ", and none sends heartbeats or resends a message";
         }
-        world
+        model
             .describe(&self.summary(can_crash))
             .begins_after(self.beginning, self.prefix)
             .crashes(can_crash, self.crashes)
@@ -146,14 +146,14 @@ impl Bounds {
             )
             .linearizable(|store, operation| operation.execute(store))
             // Refinement implies this, but stops at the first wrong step. This property lets the
-            // trace of a seeded bug go on until an operation is lost, in a world with one call.
+            // trace of a seeded bug go on until an operation is lost, in a model with one call.
             .always(of_nodes(SURVIVE), survive)
             .refines(abstraction::refinement())
             .except(RETURNS)
             .recovers_with(
                 PROGRESS,
                 PATIENCE,
-                |world| is_settled(world) || !has_majority(world),
+                |model| is_settled(model) || !has_majority(model),
                 |suffix| {
                     suffix
                         .despite_if_any(all.len() - all.majority(), all)
@@ -163,27 +163,27 @@ impl Bounds {
             )
     }
 
-    /// The world with these bounds, and with the additional property [`SERVES`].
-    pub fn world_with_cuts(self, name: &str) -> WorldOf<Vsr> {
+    /// The model with these bounds, and with the additional property [`SERVES`].
+    pub fn model_with_partitions(self, name: &str) -> ModelOf<Vsr> {
         let all = NodeSet::first(self.replicas);
         // Five seconds are both the time limit, and the time for which the primary must then stay
         // in office. They are more than three times the longest timeout.
         let five_seconds = Duration::from_secs(5);
-        self.world(name).tolerates_cuts(
+        self.model(name).tolerates_partitions(
             SERVES,
             five_seconds,
-            Cut::partial(all),
-            |world, cut| working_view(world, cut).is_some(),
-            |suffix, cut| {
-                let contacts = cut.well_connected(all);
+            Partition::partial(all),
+            |model, partition| working_view(model, partition).is_some(),
+            |suffix, partition| {
+                let contacts = partition.well_connected(all);
                 let is_served = move |nodes: &[&NodeState<Replica>]| {
                     volatile_states(nodes)
                         .all(|(id, it)| !contacts.contains(NodeId(id)) || it.calls.is_empty())
                 };
-                let cut = cut.clone();
+                let partition = partition.clone();
                 suffix
                     .without_history()
-                    .then_keeps(five_seconds, move |world| working_view(world, &cut))
+                    .then_keeps(five_seconds, move |model| working_view(model, &partition))
                     .then_reaches(
                         contacts,
                         Operation::Get { key: "x".into() }.into(),
@@ -196,13 +196,13 @@ impl Bounds {
 
 /// Returns the view of a working primary, if there is one. Such a primary is connected to a
 /// majority, and each replica connected to it has executed its log and has no pending call.
-fn working_view(world: &Snapshot<'_, Replica, Calls<Vsr>>, cut: &Cut) -> Option<u64> {
-    let all = NodeSet::first(world.nodes().count());
-    let replicas = || world.running().map(|(id, state)| (id, &state.volatile));
+fn working_view(model: &Snapshot<'_, Replica, Calls<Vsr>>, partition: &Partition) -> Option<u64> {
+    let all = NodeSet::first(model.nodes().count());
+    let replicas = || model.running().map(|(id, state)| (id, &state.volatile));
     let mut primaries = replicas().filter(|(id, Volatile { view, log, .. })| {
-        let mut connected = replicas().filter(|(other, _)| cut.connects(*id, *other));
+        let mut connected = replicas().filter(|(other, _)| partition.connects(*id, *other));
         view % all.len() as u64 == id.0
-            && cut.with_majority(all).contains(*id)
+            && partition.with_majority(all).contains(*id)
             && log.commit == log.requests.len()
             && connected
                 .all(|(_, it)| it.is_normal_in(*view) && it.log == *log && it.calls.is_empty())
@@ -235,20 +235,20 @@ fn survive(nodes: &[&NodeState<Replica>]) -> bool {
 
 /// True if at most f replicas have failed, as the paper assumes. A recovering replica still counts
 /// as failed (§8.2).
-pub fn has_majority(world: &Snapshot<'_, Replica, Calls<Vsr>>) -> bool {
-    let operational = world
+pub fn has_majority(model: &Snapshot<'_, Replica, Calls<Vsr>>) -> bool {
+    let operational = model
         .running()
         .filter(|(_, state)| !state.volatile.is_recovering());
-    2 * operational.count() > world.nodes().count()
+    2 * operational.count() > model.nodes().count()
 }
 
 /// True if no client waits, and all running replicas have executed one log in the view of a running
 /// primary.
-fn is_settled(world: &Snapshot<'_, Replica, Calls<Vsr>>) -> bool {
-    let replicas = || world.running().map(|(id, state)| (id, &state.volatile));
-    nobody_waits(world.clients)
+fn is_settled(model: &Snapshot<'_, Replica, Calls<Vsr>>) -> bool {
+    let replicas = || model.running().map(|(id, state)| (id, &state.volatile));
+    nobody_waits(model.clients)
         && replicas().any(|(id, Volatile { view, log, .. })| {
-            view % world.nodes().count() as u64 == id.0
+            view % model.nodes().count() as u64 == id.0
                 && log.commit == log.requests.len()
                 && replicas().all(|(_, other)| other.is_normal_in(*view) && other.log == *log)
         })

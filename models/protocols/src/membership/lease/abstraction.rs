@@ -1,6 +1,6 @@
 //! The meaning of the lease's states, messages and replies in the terms of `lease.spec`.
 //!
-//! The machine reads no clock, and only sets timers. In a world, the state of a node also has the
+//! The machine reads no clock, and only sets timers. In a model, the state of a node also has the
 //! ticks that are left of each timer, so the durations are checked. The steps of a simulation show
 //! no timers. There a term counts as a single tick, and all but the durations is checked.
 
@@ -17,7 +17,7 @@ pub use quorate_specs::LEASE as SPECIFICATION;
 use super::{TERM, TimedLease};
 use crate::common::prelude::*;
 
-/// Ties the nodes of a world to [`SPECIFICATION`]. `drift` is the number of ticks that the world
+/// Ties the nodes of a model to [`SPECIFICATION`]. `drift` is the number of ticks that the model
 /// lets a holder's clock lose in a term, whatever the machine allows for.
 pub(super) fn with_timers(drift: u64) -> Refinement<Node<TimedLease>> {
     refinement(TERM, TERM - drift)
@@ -41,7 +41,7 @@ fn refinement<M: Clocked>(term: u64, short_term: u64) -> Refinement<Node<M>> {
             machine: PhantomData,
         }]
     })
-    .among_other_worlds()
+    .among_other_models()
 }
 
 /// A machine that is or wraps a [`Lease`], with what its steps show of time.

@@ -40,7 +40,7 @@ pub(super) enum Bug {
     WaitsForResource,
 }
 
-impl Modification<Lease> for Bug {
+impl Mutation<Lease> for Bug {
     fn boot(
         &self,
         correct: &dyn Fn(&mut Durable, &mut Outbox<Lease>) -> Volatile,

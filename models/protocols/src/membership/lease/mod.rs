@@ -15,7 +15,7 @@ use quorate_protocols::membership::lease::{Call, Event, Lease, Timer};
 mod abstraction;
 mod bugs;
 mod history;
-pub(crate) mod picture;
+pub(crate) mod state_view;
 mod script;
 mod simulation;
 
@@ -29,35 +29,35 @@ use crate::common::prelude::*;
 use script::Op::{Acquire, Renew, Write};
 use script::{Op, Script};
 
-const ONE_HOLDER: Promise = Promise {
+const ONE_HOLDER: Property = Property {
     name: "one holder at a time",
     meaning: "No two nodes hold the lease at once, as long as clocks drift within the bound.",
 };
-const NO_INTERLEAVING: Promise = Promise {
+const NO_INTERLEAVING: Property = Property {
     name: "holders do not interleave",
     meaning: "Once a later holder has written, no earlier one writes.",
 };
-const STORED: Promise = Promise {
+const STORED: Property = Property {
     name: "acknowledged writes were accepted",
     meaning: "A write is reported as written only if the resource has accepted it.",
 };
-const PASSES_ON: Promise = Promise {
+const PASSES_ON: Property = Property {
     name: "a lease passes on",
     meaning: "Once faults end, the only node that asks gets the lease, even if its holder has \
         crashed.",
 };
-const CALLS_RETURN: Promise = Promise {
+const CALLS_RETURN: Property = Property {
     name: "calls return",
     meaning: "Once faults end, every call at a running node returns.",
 };
-const SERVES: Promise = Promise {
-    name: "serves while a cut lasts",
-    meaning: "While a cut lasts, all calls and leases end, and a node that reaches the authority \
+const SERVES: Property = Property {
+    name: "serves while a partition lasts",
+    meaning: "While a partition lasts, all calls and leases end, and a node that reaches the authority \
         can acquire.",
 };
 
 type TimedLease = Timed<Variant<Lease>, Terms>;
-type Model = World<TimedLease, History>;
+type Model = ClusterModel<TimedLease, History>;
 
 const HOLDERS: usize = 2;
 const AUTHORITY: NodeId = NodeId(2);
@@ -72,7 +72,7 @@ const SUCCESSOR: CallId = 1000;
 /// of a progress property.
 const ROUNDS: u32 = 80;
 
-/// The bounds of a world.
+/// The bounds of a model.
 #[derive(Clone, Copy)]
 struct Bounds {
     /// The calls of each client.
@@ -153,7 +153,7 @@ impl Timing<Variant<Lease>> for Terms {
     }
 }
 
-fn world(name: &str, bounds: Bounds, make: Make<'_, Lease>) -> Model {
+fn model(name: &str, bounds: Bounds, make: Make<'_, Lease>) -> Model {
     let holders = NodeSet::first(HOLDERS);
     // Once no timer is set, every lease has expired.
     with_successor(name, bounds, None, make).recovers_with(
@@ -193,29 +193,29 @@ fn with_successor(
     };
     let nodes = NodeSet::first(HOLDERS + 1 + usize::from(bounds.has(Write)));
     let machines = nodes.iter().map(node).collect();
-    let mut world = World::new(name, machines, History::new(bounds.drift, successor))
-        .picture(picture::draw)
+    let mut model = ClusterModel::new(name, machines, History::new(bounds.drift, successor))
+        .state_view(state_view::draw)
         .contacts(holders)
         .crashes(nodes, bounds.crashes);
     for (client, ops) in bounds.clients.iter().enumerate() {
-        world = match bounds.contacts {
-            Contacts::Any => world.client(script(client, ops)),
-            Contacts::Own => world.client_at(NodeId(client as u64), script(client, ops)),
+        model = match bounds.contacts {
+            Contacts::Any => model.client(script(client, ops)),
+            Contacts::Own => model.client_at(NodeId(client as u64), script(client, ops)),
         };
     }
     if let Some(call_id) = successor {
-        world = world.client([Call::Acquire { call_id }]);
+        model = model.client([Call::Acquire { call_id }]);
     } else {
         let mut ops = vec![Acquire, Renew];
-        // Only a world whose scripts write has a resource.
+        // Only a model whose scripts write has a resource.
         ops.extend(bounds.has(Write).then_some(Write));
-        world = world.random_calls(move |draw| call(draw.rng.any_of(&ops), draw.id));
+        model = model.random_calls(move |draw| call(draw.rng.any_of(&ops), draw.id));
     }
-    with_properties(world, bounds)
+    with_properties(model, bounds)
 }
 
-fn with_properties(world: Model, bounds: Bounds) -> Model {
-    let mut world = world
+fn with_properties(model: Model, bounds: Bounds) -> Model {
+    let mut model = model
         .always(observed(ONE_HOLDER), |seen| !seen.ghost.overlapped)
         .refines(abstraction::with_timers(bounds.drift))
         .recovers(of_clients(CALLS_RETURN), ROUNDS, nobody_waits)
@@ -228,14 +228,14 @@ fn with_properties(world: Model, bounds: Bounds) -> Model {
             |seen| seen.ghost.overlapped_by_drift,
         );
     if bounds.has(Renew) {
-        world = world.sometimes(observed("a lease is extended, and passes on"), |seen| {
+        model = model.sometimes(observed("a lease is extended, and passes on"), |seen| {
             seen.ghost.extended && seen.ghost.has_second_lease()
         });
     }
     if !bounds.has(Write) {
-        return world;
+        return model;
     }
-    world
+    model
         .always(observed(NO_INTERLEAVING), |seen| !seen.ghost.interleaved)
         .always(observed(STORED), |seen| !seen.ghost.lost_write)
         .sometimes(observed("two leases write"), |seen| {
@@ -247,7 +247,7 @@ fn with_properties(world: Model, bounds: Bounds) -> Model {
         )
 }
 
-/// A world with a successor: an extra client that asks for the lease. Once faults have ended and
+/// A model with a successor: an extra client that asks for the lease. Once faults have ended and
 /// all other clients are done, the successor must get the lease, whatever state they left.
 ///
 /// This is required only from states in which the successor has not called yet, since the network
@@ -288,10 +288,10 @@ fn succession(name: &str, bounds: Bounds, make: Make<'_, Lease>) -> Model {
         )
 }
 
-/// A world of one client, in which any cut may begin and last.
-fn lasting_cuts(name: &str, make: Make<'_, Lease>) -> Model {
+/// A model of one client, in which any partition may begin and last.
+fn permanent_partitions(name: &str, make: Make<'_, Lease>) -> Model {
     let holders = NodeSet::first(HOLDERS);
-    world(name, bounds(&[&[Acquire, Write, Renew, Write]], 1, 0), make)
+    model(name, bounds(&[&[Acquire, Write, Renew, Write]], 1, 0), make)
         .only(&[
             ONE_HOLDER.name,
             REFINES.name,
@@ -299,16 +299,16 @@ fn lasting_cuts(name: &str, make: Make<'_, Lease>) -> Model {
             PASSES_ON.name,
             CALLS_RETURN.name,
         ])
-        .tolerates_cuts(
+        .tolerates_partitions(
             SERVES,
             ROUNDS,
-            Cut::partial(NodeSet::first(HOLDERS + 2)),
+            Partition::partial(NodeSet::first(HOLDERS + 2)),
             |snapshot, _| snapshot.nodes().all(|node| node.timers().is_empty()),
-            |suffix, cut| {
+            |suffix, partition| {
                 let suffix = suffix.without_history();
                 let linked: NodeSet = holders
                     .iter()
-                    .filter(|it| cut.connects(*it, AUTHORITY))
+                    .filter(|it| partition.connects(*it, AUTHORITY))
                     .collect();
                 if linked.is_empty() {
                     return suffix;
@@ -320,12 +320,12 @@ fn lasting_cuts(name: &str, make: Make<'_, Lease>) -> Model {
         )
 }
 
-/// Leases, their worlds and their seeded bugs.
+/// Leases, their models and their seeded bugs.
 pub fn protocol() -> Suite {
     Suite {
         name: "lease",
         summary: "leases and fencing: one holder while clocks are good, one writer always",
-        worlds: worlds(),
+        models: models(),
         bugs: [safety_bugs(), liveness_bugs(), weakened()]
             .into_iter()
             .flatten()
@@ -338,13 +338,13 @@ pub fn protocol() -> Suite {
 fn correct(name: &str, bounds: Bounds) -> Model {
     // A retry only repeats messages that are already in the network, so it never changes the state
     // during the search. Retries matter only in the runs that check progress.
-    world(name, bounds, &Variant::correct).never(kind!(fire Timer::Retry))
+    model(name, bounds, &Variant::correct).never(kind!(fire Timer::Retry))
 }
 
-fn worlds() -> Vec<Check> {
+fn models() -> Vec<Check> {
     vec![
         Check::holds(|| {
-            lasting_cuts("lasting-cuts", &Variant::correct)
+            permanent_partitions("permanent-partitions", &Variant::correct)
                 .never(kind!(fire Timer::Retry))
                 .describe(
                     "one client acquires, writes, renews and writes again; at any point one link \
@@ -404,10 +404,10 @@ fn worlds() -> Vec<Check> {
 }
 
 fn buggy(bug: Bug, bounds: Bounds) -> Model {
-    world(&name_of(bug), bounds, &with(bug))
+    model(&name_of(bug), bounds, &with(bug))
 }
 
-/// A world with a successor and a seeded bug.
+/// A model with a successor and a seeded bug.
 fn buggy_succession(bug: Bug) -> Model {
     succession(&name_of(bug), bounds(&[&[Acquire]], 2, 1), &with(bug))
 }
@@ -468,7 +468,7 @@ fn liveness_bugs() -> Vec<Check> {
                 .describe("the authority never ends a lease, not even that of a crashed node")
         }),
         Check::violates(SERVES, || {
-            lasting_cuts("waits-for-resource", &with(Bug::WaitsForResource))
+            permanent_partitions("waits-for-resource", &with(Bug::WaitsForResource))
                 .describe("a holder does not stop while its write is unanswered")
         }),
         Check::violates(CALLS_RETURN, || {
@@ -479,7 +479,7 @@ fn liveness_bugs() -> Vec<Check> {
     ]
 }
 
-/// Worlds in which the correct machine fails, because one of its assumptions does not hold.
+/// Models in which the correct machine fails, because one of its assumptions does not hold.
 fn weakened() -> Vec<Check> {
     let lying = |node| NodeSet::from_iter([node]);
     vec![

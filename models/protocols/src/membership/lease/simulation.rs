@@ -7,7 +7,7 @@ use quorate_protocols::membership::lease::{
     Call, Durable, Epoch, Event, Holder, Lease, Outcome, VALUE_BYTES_MAX,
 };
 use quorate_simulation::{
-    Attempt, Bug, Observer, Promises, Requests, Rng, Simulation, SystemUnderTest, Tolerance, ms,
+    Attempt, Bug, Observer, Properties, Requests, Rng, Simulation, SystemUnderTest, Tolerance, ms,
 };
 
 use super::Bug as Seeded;
@@ -66,11 +66,11 @@ impl SystemUnderTest for SimulatedLease {
         NodeSet::first(count).iter().map(member).collect()
     }
 
-    fn promises(&self, lease: &Lease) -> Promises {
+    fn properties(&self, lease: &Lease) -> Properties {
         let term = ms(lease.term_ms.into());
         // An attempt lasts for a term, and its pause for two. The calls from the time of the faults
         // use up their attempts, their last lease ends, and then a new call has its own attempts.
-        Promises::new(2 * 3 * lease.attempts * term + 2 * term, term / 4)
+        Properties::new(2 * 3 * lease.attempts * term + 2 * term, term / 4)
     }
 
     fn oracle(&self) -> Option<Arc<dyn Oracle<Lease>>> {

@@ -1,6 +1,6 @@
 //! Seeded bugs of membership.
 
-use quorate_checker::variant::Modification;
+use quorate_checker::variant::Mutation;
 use quorate_machine::{Input, Machine as _, NodeId, Outbox, Output, State};
 use quorate_protocols::membership::lease::{self, Epoch};
 use quorate_protocols::membership::singleton::{self, Role};
@@ -30,7 +30,7 @@ pub(super) enum Bug {
     LowestTakesBack,
 }
 
-impl Modification<Membership> for Bug {
+impl Mutation<Membership> for Bug {
     fn modify_input(
         &self,
         correct: &Membership,

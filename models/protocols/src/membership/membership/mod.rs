@@ -12,11 +12,11 @@ use std::fmt;
 use quorate_checker::bounds::Bound;
 use quorate_checker::check::{Check, Suite};
 use quorate_checker::ghost::Ghost;
-use quorate_checker::property::Promise;
+use quorate_checker::property::Property;
 use quorate_checker::scope::{observed, of_nodes};
 use quorate_checker::state::{NodeState, Snapshot, nobody_waits};
 use quorate_checker::variant::{Make, Variant};
-use quorate_checker::world::{TransitionKind, World, kind};
+use quorate_checker::model::{TransitionKind, ClusterModel, kind};
 use quorate_machine::{NodeId, NodeSet, State};
 use quorate_protocols::membership::lease::{self, Lease, Outcome};
 use quorate_protocols::membership::singleton::{self, Role, Singleton};
@@ -28,15 +28,15 @@ use quorate_protocols::values::group::Group;
 use crate::membership::singleton::{History as ServiceHistory, NEVER_FALL, ONE_WRITER, RUNS_AGAIN};
 
 mod bugs;
-mod picture;
-mod served;
+mod state_view;
+mod deployed;
 mod simulation;
 
 pub use simulation::SimulatedMembership;
 
 use bugs::Bug;
 
-const SEES: Promise = Promise {
+const SEES: Property = Property {
     name: "the service has the view of SWIM",
     meaning: "The singleton service sees the same live members as SWIM.",
 };
@@ -44,7 +44,7 @@ const SEES: Promise = Promise {
 const BELIEVED_DEAD: &str = "a running worker is believed dead";
 const BOTH_RUN: &str = "both are to run";
 
-type Model = World<Variant<Membership>, History>;
+type Model = ClusterModel<Variant<Membership>, History>;
 
 const WORKERS: usize = 2;
 const AUTHORITY: NodeId = NodeId(2);
@@ -53,11 +53,11 @@ const RESOURCE: NodeId = NodeId(3);
 /// the search, because a retry repeats messages that are already in the network.
 const RETRY: TransitionKind =
     kind!(fire Timer::Singleton, singleton::Timer::Lease, lease::Timer::Retry);
-/// The name of the step in which a node's timer asks for the lease again. In most worlds the bounds
+/// The name of the step in which a node's timer asks for the lease again. In most models the bounds
 /// allow no further request, so that the step has no effect.
 const KEEP_LEASE: TransitionKind = kind!(fire Timer::Singleton, singleton::Timer::KeepLease);
 /// The name of the step in which SWIM asks a live member about a dead one. That matters only while
-/// a cut lasts, so the timer fires only in the runs that check progress.
+/// a partition lasts, so the timer fires only in the runs that check progress.
 const INQUIRE: TransitionKind = kind!(fire Timer::Swim, swim::Timer::Inquire);
 /// The maximum number of timers that may fire between the last fault and the goal of a progress
 /// property.
@@ -107,7 +107,7 @@ impl Ghost<Variant<Membership>> for History {
     }
 }
 
-/// The bounds of a world.
+/// The bounds of a model.
 #[derive(Clone, Copy)]
 struct Bounds {
     /// True if the nodes have the settings of a deployment.
@@ -194,7 +194,7 @@ impl Bound<Membership> for NodeBounds {
             Timer::Singleton(singleton::Timer::Ping) => {
                 self.pings_of(self.me) <= state.volatile.singleton.links.pings
             }
-            // The authority may time out only on the pings of the first worker, and only in a world
+            // The authority may time out only on the pings of the first worker, and only in a model
             // with pings.
             Timer::Singleton(singleton::Timer::Silence(worker)) => {
                 self.pings.is_empty() || *worker != NodeId(0)
@@ -269,8 +269,8 @@ fn without_properties(name: &str, bounds: Bounds, make: Make<'_, Membership>) ->
     };
     let nodes = NodeSet::first(workers + 2);
     let machines = nodes.iter().map(node).collect();
-    let mut world = World::new(name, machines, History::default())
-        .picture(picture::draw)
+    let mut model = ClusterModel::new(name, machines, History::default())
+        .state_view(state_view::draw)
         .contacts(NodeSet::first(workers))
         .never(INQUIRE)
         .crashes(bounds.can_crash, u32::from(!bounds.can_crash.is_empty()));
@@ -280,9 +280,9 @@ fn without_properties(name: &str, bounds: Bounds, make: Make<'_, Membership>) ->
             let value = call_id.to_string();
             Call::Write { call_id, value }
         };
-        world = world.client((0..*count).map(write));
+        model = model.client((0..*count).map(write));
     }
-    world.random_calls(|draw| {
+    model.random_calls(|draw| {
         let call_id = draw.id;
         let value = call_id.to_string();
         draw.rng
@@ -290,10 +290,10 @@ fn without_properties(name: &str, bounds: Bounds, make: Make<'_, Membership>) ->
     })
 }
 
-fn world(name: &str, bounds: Bounds, make: Make<'_, Membership>) -> Model {
-    let mut world = without_properties(name, bounds, make);
+fn model(name: &str, bounds: Bounds, make: Make<'_, Membership>) -> Model {
+    let mut model = without_properties(name, bounds, make);
     for name in [ONE_WRITER, NEVER_FALL] {
-        world = world.always(observed(name), move |seen| {
+        model = model.always(observed(name), move |seen| {
             !seen.ghost.service.violations.of(name)
         });
     }
@@ -308,7 +308,7 @@ fn world(name: &str, bounds: Bounds, make: Make<'_, Membership>) -> Model {
         call_id,
         outcome: Outcome::Written,
     }));
-    world
+    model
         .recovers_with(RUNS_AGAIN, ROUNDS, first_runs, |suffix| {
             let suffix = suffix
                 .without_history()
@@ -348,9 +348,9 @@ fn views_agree(node: &NodeState<Variant<Membership>>) -> bool {
     })
 }
 
-/// A correct world in which clients write.
+/// A correct model in which clients write.
 fn writing(name: &str, bounds: Bounds) -> Model {
-    world(name, bounds, &Variant::correct)
+    model(name, bounds, &Variant::correct)
         .never(RETRY)
         .sometimes(observed("two nodes write, each in its epoch"), |seen| {
             seen.ghost.service.both_wrote()
@@ -386,27 +386,27 @@ fn first_runs(snapshot: &Snapshot<'_, Variant<Membership>, History>) -> bool {
         && services.all(|service| service.role == Role::Aside)
 }
 
-/// A world in which a worker is believed dead, and later believed alive again.
+/// A model in which a worker is believed dead, and later believed alive again.
 fn recovering(name: &str, bounds: Bounds, make: Make<'_, Membership>) -> Model {
-    world(name, bounds, make).sometimes(
+    model(name, bounds, make).sometimes(
         observed("a member believed dead is believed alive again"),
         |seen| seen.ghost.revived,
     )
 }
 
-/// The composition of SWIM and the singleton service, its worlds and its seeded bugs.
+/// The composition of SWIM and the singleton service, its models and its seeded bugs.
 pub fn protocol() -> Suite {
     Suite {
         name: "membership",
         summary: "membership: SWIM detects failures, and one of the live workers runs the service",
-        worlds: worlds().into_iter().chain(served::worlds()).collect(),
-        bugs: bugs().into_iter().chain(served::bugs()).collect(),
+        models: models().into_iter().chain(deployed::models()).collect(),
+        bugs: bugs().into_iter().chain(deployed::bugs()).collect(),
         soundness_checks: Vec::new(),
     }
     .narrated(include_str!("narrations.md"))
 }
 
-fn worlds() -> Vec<Check> {
+fn models() -> Vec<Check> {
     let can_crash = NodeSet::first(WORKERS + 2);
     vec![
         Check::holds(|| {
@@ -435,14 +435,14 @@ fn worlds() -> Vec<Check> {
             recovering("recovery-crash", bounds, &Variant::correct)
                 .never(RETRY)
                 .never(KEEP_LEASE)
-                .describe("the same without writes; messages in flight may reach the quiet suffix")
+                .describe("the same without writes; messages in flight may reach the fair suffix")
         }),
     ]
 }
 
 fn buggy(bug: Bug, name: &str, writes: &'static [u64]) -> Model {
     let bounds = Bounds { writes, ..PROBED };
-    world(name, bounds, &move |correct| Variant::buggy(correct, bug))
+    model(name, bounds, &move |correct| Variant::buggy(correct, bug))
 }
 
 fn bugs() -> Vec<Check> {

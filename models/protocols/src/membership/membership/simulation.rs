@@ -6,7 +6,7 @@ use quorate_protocols::membership::swim::Status;
 use quorate_protocols::membership::{Call, Event, Membership};
 use quorate_protocols::values::group::Group;
 use quorate_simulation::{
-    Attempt, Bug, Collection, Member, Observer, Promises, Requests, Rng, Simulation,
+    Attempt, Bug, Collection, Member, Observer, Properties, Requests, Rng, Simulation,
     SystemUnderTest, Tolerance, ms,
 };
 
@@ -66,14 +66,14 @@ impl SystemUnderTest for SimulatedMembership {
         members.ids().iter().map(member).collect()
     }
 
-    fn promises(&self, Membership { swim, singleton }: &Membership) -> Promises {
+    fn properties(&self, Membership { swim, singleton }: &Membership) -> Properties {
         let term = ms(singleton.lease.term_ms.into());
         let ping_ms = singleton.ping_ms.unwrap_or(0);
         let others = singleton.lease.holders.len().saturating_sub(1) as u64;
         let detection = ms(swim.detection_ms_max(others.max(1)));
         let silence = ms(u64::from(ping_ms) * (UNANSWERED_MAX + 1));
         let takeover = silence + ms((singleton.settle_ms + singleton.turn_ms).into());
-        Promises {
+        Properties {
             // A link carries pings, renewals or the answers to them.
             idle_interval: Some(ms(ping_ms.min(swim.period_ms).into()) / 2),
             collection: Some(Collection {
@@ -82,7 +82,7 @@ impl SystemUnderTest for SimulatedMembership {
                 survives_a_broken_link: false,
             }),
             // The views become right, the old lease ends, and a vacancy may move the line once.
-            ..Promises::new(detection + 2 * term + 3 * takeover, term / 4)
+            ..Properties::new(detection + 2 * term + 3 * takeover, term / 4)
         }
     }
 

@@ -1,6 +1,6 @@
 //! Seeded bugs of the singleton service.
 
-use quorate_checker::variant::Modification;
+use quorate_checker::variant::Mutation;
 use quorate_machine::{Input, Machine as _, Outbox, State};
 use quorate_protocols::membership::lease::{self, Epoch, Holder, Holding};
 use quorate_protocols::membership::singleton::{Call, Message, Role, Singleton, Timer};
@@ -21,7 +21,7 @@ pub(super) enum Bug {
     WaitsToBeToldToGiveWay,
 }
 
-impl Modification<Singleton> for Bug {
+impl Mutation<Singleton> for Bug {
     fn modify_input(
         &self,
         correct: &Singleton,

@@ -8,7 +8,7 @@
 //! could have.
 
 use quorate_checker::prefix::{N0, N1, client_calls, fire, pattern};
-use quorate_checker::world::Draw;
+use quorate_checker::model::Draw;
 use quorate_protocols::membership::Membership;
 use quorate_protocols::membership::lease::{self, Lease, Outcome};
 use quorate_protocols::membership::singleton::{
@@ -19,7 +19,7 @@ use quorate_protocols::values::group::Group;
 
 mod bugs;
 mod history;
-pub(crate) mod picture;
+pub(crate) mod state_view;
 
 use bugs::Bug;
 pub use history::History;
@@ -27,34 +27,34 @@ pub use history::History;
 use crate::common::prelude::*;
 pub(crate) use bugs::hold_without_lease;
 
-pub const ONE_WRITER: Promise = Promise {
+pub const ONE_WRITER: Property = Property {
     name: "one writer per epoch",
     meaning: "All accepted writes with the same token come from the same node.",
 };
-pub const NEVER_FALL: Promise = Promise {
+pub const NEVER_FALL: Property = Property {
     name: "accepted tokens never decrease",
     meaning: "The resource never accepts a smaller token than one that it has accepted.",
 };
-const ASIDE: Promise = Promise {
+const ASIDE: Property = Property {
     name: "no service after stepping aside",
     meaning: "A node that has decided not to run the service accepts no write.",
 };
-pub const RUNS_AGAIN: Promise = Promise {
+pub const RUNS_AGAIN: Property = Property {
     name: "the service runs again",
     meaning: "Once the detectors see every node, the node that is first in line runs the \
         service.",
 };
-const TAKES_OVER: Promise = Promise {
+const TAKES_OVER: Property = Property {
     name: "a survivor takes over",
     meaning: "A node that sees itself alone runs the service, unless the first node still does.",
 };
-pub const SERVES: Promise = Promise {
-    name: "serves while a cut lasts",
-    meaning: "While a cut lasts, a worker that reaches the authority and the resource keeps \
+pub const SERVES: Property = Property {
+    name: "serves while a partition lasts",
+    meaning: "While a partition lasts, a worker that reaches the authority and the resource keeps \
         running the service.",
 };
 
-type Model = World<Variant<Singleton>, History>;
+type Model = ClusterModel<Variant<Singleton>, History>;
 
 const WORKERS: usize = 2;
 const AUTHORITY: NodeId = NodeId(2);
@@ -66,7 +66,7 @@ const RETRY: TransitionKind = kind!(fire Timer::Lease, lease::Timer::Retry);
 /// property.
 const ROUNDS: u32 = 120;
 
-/// The bounds of a world. Each node may learn that it is alone, once.
+/// The bounds of a model. Each node may learn that it is alone, once.
 #[derive(Clone, Copy)]
 struct Bounds {
     /// The number of writes of each client.
@@ -113,7 +113,7 @@ fn any_call(draw: &mut Draw) -> Call {
     draw.rng.any_of(&calls)
 }
 
-fn world(name: &str, bounds: Bounds, make: Make<'_, Singleton>) -> Model {
+fn model(name: &str, bounds: Bounds, make: Make<'_, Singleton>) -> Model {
     let workers = NodeSet::first(WORKERS);
     let node = |me, requests_max| {
         make(Singleton {
@@ -135,9 +135,9 @@ fn world(name: &str, bounds: Bounds, make: Make<'_, Singleton>) -> Model {
     };
     let nodes = NodeSet::first(WORKERS + 2);
     let machines = |requests| nodes.iter().map(|me| node(me, requests)).collect();
-    let mut world = World::new(name, machines(1), History::default())
-        .picture(picture::draw)
-        .quiet_suffix_machines(machines(REQUESTS_UNBOUNDED))
+    let mut model = ClusterModel::new(name, machines(1), History::default())
+        .state_view(state_view::draw)
+        .fair_suffix_machines(machines(REQUESTS_UNBOUNDED))
         .bounded_by_setting("a node acquires or renews the lease only once after each decision")
         .contacts(workers)
         .crashes(nodes, bounds.crashes)
@@ -150,12 +150,12 @@ fn world(name: &str, bounds: Bounds, make: Make<'_, Singleton>) -> Model {
             let value = call_id.to_string();
             Call::Write { call_id, value }
         };
-        world = world.client((0..*count).map(write));
+        model = model.client((0..*count).map(write));
     }
     for name in [ONE_WRITER, NEVER_FALL, ASIDE] {
-        world = world.always(observed(name), move |seen| !seen.ghost.violations.of(name));
+        model = model.always(observed(name), move |seen| !seen.ghost.violations.of(name));
     }
-    world
+    model
         .recovers_with(
             RUNS_AGAIN,
             ROUNDS,
@@ -192,34 +192,34 @@ fn runs(node: &NodeState<Variant<Singleton>>) -> bool {
     })
 }
 
-/// A world without writes, in which a node may ask for the lease twice and any one node may crash.
+/// A model without writes, in which a node may ask for the lease twice and any one node may crash.
 fn healing(name: &str, make: Make<'_, Singleton>) -> Model {
-    world(name, HEALING, make)
+    model(name, HEALING, make)
         .sometimes(observed("a node waits for its turn"), |seen| {
             seen.ghost.waited
         })
         .sometimes(observed("both are to run"), |seen| seen.ghost.both_run())
 }
 
-/// The workers that reach the authority and the resource in both directions during a cut.
-pub(crate) fn linked_workers(cut: &Cut, lease: &Lease) -> NodeSet {
+/// The workers that reach the authority and the resource in both directions during a partition.
+pub(crate) fn linked_workers(partition: &Partition, lease: &Lease) -> NodeSet {
     let is_linked = |worker: &NodeId| {
-        cut.connects(*worker, lease.authority) && cut.connects(*worker, lease.resource)
+        partition.connects(*worker, lease.authority) && partition.connects(*worker, lease.resource)
     };
     lease.holders.iter().filter(is_linked).collect()
 }
 
-/// A world of two workers that ping the authority and the resource, in which any cut may begin and
+/// A model of two workers that ping the authority and the resource, in which any partition may begin and
 /// last. The detectors see both workers throughout, so only unanswered pings can move the service
 /// to the other worker.
-fn lasting_cuts(name: &str, make: Make<'_, Singleton>) -> Model {
+fn permanent_partitions(name: &str, make: Make<'_, Singleton>) -> Model {
     let workers = NodeSet::first(WORKERS);
     let nodes = NodeSet::first(WORKERS + 2);
     let settings = |me| Membership::new(me, &Group::first(WORKERS + 2)).singleton;
     let machines = nodes.iter().map(|me| make(settings(me))).collect();
     let lease = settings(NodeId(0)).lease;
-    let mut cuts = Cut::partial(nodes);
-    cuts.retain(|cut| !linked_workers(cut, &lease).is_empty());
+    let mut partitions = Partition::partial(nodes);
+    partitions.retain(|partition| !linked_workers(partition, &lease).is_empty());
     let last_token = |state: &Snapshot<'_, Variant<Singleton>, History>| {
         state
             .durable_states()
@@ -228,8 +228,8 @@ fn lasting_cuts(name: &str, make: Make<'_, Singleton>) -> Model {
     };
     let is_served = {
         let lease = lease.clone();
-        move |state: &Snapshot<'_, Variant<Singleton>, History>, cut: &Cut| {
-            let linked = linked_workers(cut, &lease);
+        move |state: &Snapshot<'_, Variant<Singleton>, History>, partition: &Partition| {
+            let linked = linked_workers(partition, &lease);
             state.running().any(|(id, node)| {
                 let token = node.volatile.lease.holding.as_ref().map(|it| it.epoch);
                 linked.contains(id)
@@ -243,8 +243,8 @@ fn lasting_cuts(name: &str, make: Make<'_, Singleton>) -> Model {
     let is_written =
         move |event: &Event| *event == Event::Lease(lease::Event::Done { call_id, outcome });
     let within = Duration::from_millis(3_200);
-    World::new(name, machines, History::default())
-        .picture(picture::draw)
+    ClusterModel::new(name, machines, History::default())
+        .state_view(state_view::draw)
         .client_at(NodeId(0), [sees(&[0, 1])])
         .client_at(NodeId(1), [sees(&[0, 1])])
         .begins_after(
@@ -255,7 +255,7 @@ fn lasting_cuts(name: &str, make: Make<'_, Singleton>) -> Model {
                 fire(N1, pattern!(Timer::Settle)),
             ],
         )
-        .fires_only_in_quiet_suffix(
+        .fires_only_in_fair_suffix(
             "pings, their timeouts, and further requests for the lease",
             |timer| {
                 matches!(
@@ -272,25 +272,25 @@ fn lasting_cuts(name: &str, make: Make<'_, Singleton>) -> Model {
             |state| state.nodes().any(runs),
             |suffix| suffix.without_history().despite(1, workers),
         )
-        .tolerates_cuts(SERVES, within, cuts, is_served, |suffix, cut| {
+        .tolerates_partitions(SERVES, within, partitions, is_served, |suffix, partition| {
             let value = "new".to_owned();
             suffix
                 .without_history()
                 .then_keeps(Duration::from_secs(4), last_token)
                 .then_serves(
-                    linked_workers(cut, &lease),
+                    linked_workers(partition, &lease),
                     Call::Write { call_id, value },
                     is_written,
                 )
         })
 }
 
-/// The singleton service, its worlds and its seeded bugs.
+/// The singleton service, its models and its seeded bugs.
 pub fn protocol() -> Suite {
     Suite {
         name: "singleton",
         summary: "a singleton service: one writer per epoch, whatever its detectors believe",
-        worlds: worlds(),
+        models: models(),
         bugs: bugs(),
         soundness_checks: Vec::new(),
     }
@@ -298,7 +298,7 @@ pub fn protocol() -> Suite {
 }
 
 fn correct(name: &str, bounds: Bounds) -> Model {
-    world(name, bounds, &Variant::correct)
+    model(name, bounds, &Variant::correct)
         .never(RETRY)
         .sometimes(observed("two nodes write, each in its epoch"), |seen| {
             seen.ghost.both_wrote()
@@ -311,10 +311,10 @@ fn correct(name: &str, bounds: Bounds) -> Model {
         .sometimes(observed("both are to run"), |seen| seen.ghost.both_run())
 }
 
-fn worlds() -> Vec<Check> {
+fn models() -> Vec<Check> {
     vec![
         Check::holds(|| {
-            lasting_cuts("lasting-cuts", &Variant::correct).describe(
+            permanent_partitions("permanent-partitions", &Variant::correct).describe(
                 "two nodes that see each other; the first acquires the lease, and at any point one \
                  link or one node is cut permanently",
             )
@@ -336,7 +336,7 @@ fn worlds() -> Vec<Check> {
 
 fn buggy(bug: Bug, crashes: u32) -> Model {
     let bounds = Bounds { crashes, ..TWICE };
-    world(&name_of(bug), bounds, &with(bug))
+    model(&name_of(bug), bounds, &with(bug))
 }
 
 /// Bounds in which one client writes twice. A single write each would not expose two nodes that
@@ -362,7 +362,7 @@ fn bugs() -> Vec<Check> {
         }),
         Check::violates(TAKES_OVER, || {
             let make = with(Bug::AsksOnce);
-            world("survivor-asks-once", SPLIT, &make)
+            model("survivor-asks-once", SPLIT, &make)
                 .describe("a node that is denied the lease of a dead holder does not ask again")
         }),
         Check::violates(RUNS_AGAIN, || {
@@ -371,12 +371,12 @@ fn bugs() -> Vec<Check> {
         }),
         Check::violates(SERVES, || {
             let make = with(Bug::WaitsToBeToldToGiveWay);
-            lasting_cuts("waits-to-be-told-to-give-way", &make).describe(
+            permanent_partitions("waits-to-be-told-to-give-way", &make).describe(
                 "a node that does not hear the authority keeps asking, and so keeps the lease",
             )
         }),
         Check::violates(ONE_WRITER, || {
-            world("lying-disk", TWICE, &Variant::correct)
+            model("lying-disk", TWICE, &Variant::correct)
                 .crashes(NodeSet::from_iter([AUTHORITY]), 1)
                 .disk(DiskModel::Lying)
                 .describe("the authority's disk loses what it acknowledged")

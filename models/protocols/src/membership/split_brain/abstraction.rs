@@ -31,7 +31,7 @@ pub(super) fn refinement() -> impl Oracle<WholeCluster> {
         // Most steps only cut a link or answer a call.
         (before != after).then(|| Settings(step.machine.machines[&NodeId(0)].machine().clone()))
     });
-    OfMembers(Arc::new(refinement.among_other_worlds()))
+    OfMembers(Arc::new(refinement.among_other_models()))
 }
 
 /// An oracle for which the sort `node` has the members of the cluster, and not only the one node

@@ -51,7 +51,7 @@ pub(super) enum Bug {
     MembersForgotten,
 }
 
-impl Modification<SplitBrain> for Bug {
+impl Mutation<SplitBrain> for Bug {
     fn boot(
         &self,
         correct: &dyn Fn(&mut Durable, &mut Outbox<SplitBrain>) -> Volatile,

@@ -1,4 +1,4 @@
-//! A table that compares split-brain resolvers, for the atlas (the HTML view of the models). Each
+//! A table that compares split-brain resolvers, for the gallery (the HTML view of the models). Each
 //! resolver is run on all [views] of up to four members.
 
 use quorate_protocols::membership::split_brain::{Alone, Strategy, View};

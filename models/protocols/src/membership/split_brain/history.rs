@@ -64,7 +64,7 @@ impl Ghost<TimedCluster<Synchronous>> for History {
     }
 }
 
-/// The same history in the world that shows each member as a node.
+/// The same history in the model that shows each member as a node.
 impl Ghost<Variant<SplitBrain>> for History {
     fn assign_id(call: &mut Call, id: CallId) {
         let (Call::MayServe { call_id }

@@ -16,7 +16,7 @@ mod abstraction;
 mod bugs;
 pub mod comparison;
 mod history;
-mod picture;
+mod state_view;
 mod synchronous;
 pub mod views;
 
@@ -27,26 +27,26 @@ use synchronous::{Change, Cluster, Synchronous, TimedState};
 
 use crate::common::prelude::*;
 
-const ONE_SIDE: Promise = Promise {
+const ONE_SIDE: Property = Property {
     name: "one side",
     meaning: "Once a node has taken over, no node outside its side serves.",
 };
-const ASIDE: Promise = Promise {
+const ASIDE: Property = Property {
     name: "no service after stepping aside",
     meaning: "A node that has stepped aside does not serve.",
 };
-const STAYS_ACTIVE: Promise = Promise {
+const STAYS_ACTIVE: Property = Property {
     name: "a side stays active",
-    meaning: "If a cut lasts, the side that the strategy selects takes over, and all others step \
+    meaning: "If a partition lasts, the side that the strategy selects takes over, and all others step \
         aside.",
 };
-const REJOIN: Promise = Promise {
+const REJOIN: Property = Property {
     name: "rejoin",
     meaning: "Once all nodes reach each other, every member serves.",
 };
 
-type Model = World<TimedCluster<Synchronous>, History>;
-type Members = World<Variant<SplitBrain>, History>;
+type Model = ClusterModel<TimedCluster<Synchronous>, History>;
+type Members = ClusterModel<Variant<SplitBrain>, History>;
 
 /// The durations in milliseconds, where one millisecond is one tick. They are the smallest ones
 /// that are sound in a real cluster.
@@ -63,18 +63,18 @@ pub const TIMING: Timing = Timing {
 const NEEDED_MS: u64 = 5;
 
 /// The maximum number of steps without a further fault until every node has taken over or stepped
-/// aside. The cut heals only after more steps than these.
-const ROUNDS_WHILE_CUT: u32 = 40;
-/// The maximum number of steps without a further fault until the cut has healed and all nodes have
+/// aside. The partition heals only after more steps than these.
+const ROUNDS_WHILE_PARTITION: u32 = 40;
+/// The maximum number of steps without a further fault until the partition has healed and all nodes have
 /// rejoined.
 const ROUNDS: u32 = 120;
 
-/// The bounds of a world.
+/// The bounds of a model.
 struct Bounds {
     nodes: usize,
     strategy: Strategy,
-    cuts: Vec<Cut>,
-    cuts_max: u32,
+    partitions: Vec<Partition>,
+    partitions_max: u32,
     crashes_max: u32,
     timing: Timing,
     /// The initial members.
@@ -82,12 +82,12 @@ struct Bounds {
     changes: Vec<Change>,
 }
 
-fn bounds(nodes: usize, strategy: Strategy, cuts_max: u32) -> Bounds {
+fn bounds(nodes: usize, strategy: Strategy, partitions_max: u32) -> Bounds {
     Bounds {
         nodes,
         strategy,
-        cuts: Cut::all(nodes as u64),
-        cuts_max,
+        partitions: Partition::all(nodes as u64),
+        partitions_max,
         crashes_max: 0,
         timing: TIMING,
         members: NodeSet::first(nodes),
@@ -95,8 +95,8 @@ fn bounds(nodes: usize, strategy: Strategy, cuts_max: u32) -> Bounds {
     }
 }
 
-fn majority(nodes: usize, cuts_max: u32) -> Bounds {
-    bounds(nodes, Strategy::KeepMajority, cuts_max)
+fn majority(nodes: usize, partitions_max: u32) -> Bounds {
+    bounds(nodes, Strategy::KeepMajority, partitions_max)
 }
 
 /// The bounds for three nodes, where a client asks n1 to add or to remove n2, depending on `stage`.
@@ -126,14 +126,14 @@ fn with_margin(margin_ms: u64) -> Bounds {
 }
 
 /// The bounds in which a report can be out of date at one node and not at another. While n1 does
-/// not hear n2, the oldest node n0 takes over from both. The other cut hides from n0 that this link
+/// not hear n2, the oldest node n0 takes over from both. The other partition hides from n0 that this link
 /// has healed.
 fn one_way() -> Bounds {
     let [n0, n1, n2] = [0, 1, 2].map(NodeId);
     Bounds {
-        cuts: vec![
-            Cut::OneWay { from: n2, to: n1 },
-            Cut::OneWay { from: n1, to: n0 },
+        partitions: vec![
+            Partition::OneWay { from: n2, to: n1 },
+            Partition::OneWay { from: n1, to: n0 },
         ],
         ..bounds(3, Strategy::KeepOldest(vec![n0, n1, n2], Alone::Stays), 2)
     }
@@ -146,8 +146,8 @@ impl Bounds {
             "{} members with a common clock, where messages arrive at once unless their link is \
              cut (cuts: {} out of {} shapes, crashes: {}, changes of members: {})",
             self.nodes,
-            self.cuts_max,
-            self.cuts.len(),
+            self.partitions_max,
+            self.partitions.len(),
             self.crashes_max,
             self.changes.len()
         )
@@ -162,7 +162,7 @@ impl Bounds {
     }
 }
 
-fn world(name: &str, bounds: Bounds, make: Make<'_, SplitBrain>) -> Model {
+fn model(name: &str, bounds: Bounds, make: Make<'_, SplitBrain>) -> Model {
     let simulated = bounds.describe();
     let strategy = bounds.strategy;
     let node = |me| {
@@ -178,8 +178,8 @@ fn world(name: &str, bounds: Bounds, make: Make<'_, SplitBrain>) -> Model {
     let is_changing = !bounds.changes.is_empty();
     let model = Synchronous {
         nodes,
-        cuts: bounds.cuts,
-        cuts_max: bounds.cuts_max,
+        partitions: bounds.partitions,
+        partitions_max: bounds.partitions_max,
         crashes_max: bounds.crashes_max,
         changes: bounds.changes,
     };
@@ -187,12 +187,12 @@ fn world(name: &str, bounds: Bounds, make: Make<'_, SplitBrain>) -> Model {
         machines: nodes.iter().map(|me| (me, node(me))).collect(),
         model: model.clone(),
     };
-    let world = World::new(name, vec![machine], History::default())
+    let model = ClusterModel::new(name, vec![machine], History::default())
         .with_members(History::default(), |members| shown(members, nodes))
         .simulates(&simulated)
         .always(observed(ONE_SIDE), |seen| seen.ghost.has_one_side())
         .always(observed(ASIDE), |seen| !seen.ghost.aside_serves)
-        .recovers(STAYS_ACTIVE, ROUNDS_WHILE_CUT, move |snapshot| {
+        .recovers(STAYS_ACTIVE, ROUNDS_WHILE_PARTITION, move |snapshot| {
             cluster(snapshot).is_some_and(|cluster| has_settled(&model, &strategy, cluster))
         })
         .recovers(REJOIN, ROUNDS, |snapshot| {
@@ -207,11 +207,11 @@ fn world(name: &str, bounds: Bounds, make: Make<'_, SplitBrain>) -> Model {
         )
         .sometimes(observed("everybody serves"), |seen| seen.ghost.is_whole());
     if !is_changing {
-        return world.refines(abstraction::refinement());
+        return model.refines(abstraction::refinement());
     }
     // The side that stays active depends on which nodes know of the change, so the property that
     // predicts this side is left out.
-    world
+    model
         .except(STAYS_ACTIVE)
         .outside_specification("the members change")
         .sometimes(observed("a member joins or leaves"), |seen| {
@@ -231,7 +231,7 @@ fn world(name: &str, bounds: Bounds, make: Make<'_, SplitBrain>) -> Model {
 fn shown(members: Members, nodes: NodeSet) -> Members {
     let node = nodes.iter().last().unwrap_or(NodeId(0));
     members
-        .picture(picture::draw)
+        .state_view(state_view::draw)
         .always(observed(ONE_SIDE), |seen| seen.ghost.has_one_side())
         .always(observed(ASIDE), |seen| !seen.ghost.aside_serves)
         .random_calls(move |draw| {
@@ -248,7 +248,7 @@ fn cluster<'a>(snapshot: &Snapshot<'a, TimedCluster<Synchronous>, History>) -> O
     Some(&snapshot.node(NodeId(0))?.up()?.volatile)
 }
 
-/// The goal of *rejoin*: the cut has healed, all members serve and know the same members, and no
+/// The goal of *rejoin*: the partition has healed, all members serve and know the same members, and no
 /// other node serves.
 fn has_rejoined(cluster: &Cluster) -> bool {
     let Some(first) = cluster.nodes.first() else {
@@ -262,7 +262,7 @@ fn has_rejoined(cluster: &Cluster) -> bool {
             node.volatile.status == Status::Aside
         }
     };
-    cluster.cut.is_none()
+    cluster.partition.is_none()
         && roster.joining.is_empty()
         && roster.leaving.is_empty()
         && (0..).map(NodeId).zip(&cluster.nodes).all(is_right)
@@ -282,14 +282,14 @@ fn has_settled(model: &Synchronous, strategy: &Strategy, cluster: &Cluster) -> b
     })
 }
 
-/// Split-brain prevention, its worlds and its seeded bugs.
+/// Split-brain prevention, its models and its seeded bugs.
 pub fn protocol() -> Suite {
     let bugs = [bugs_of_sides(), bugs_of_time(), bugs_of_status()];
     Suite {
         name: "split_brain",
         summary: "split-brain prevention: each node decides alone which side of a partition stays \
             active",
-        worlds: worlds().into_iter().chain(changing_worlds()).collect(),
+        models: models().into_iter().chain(changing_models()).collect(),
         bugs: bugs.into_iter().flatten().collect(),
         soundness_checks: Vec::new(),
     }
@@ -297,20 +297,20 @@ pub fn protocol() -> Suite {
 }
 
 fn correct(name: &str, bounds: Bounds) -> Model {
-    world(name, bounds, &Variant::correct)
+    model(name, bounds, &Variant::correct)
 }
 
-fn worlds() -> Vec<Check> {
+fn models() -> Vec<Check> {
     vec![
         Check::holds(|| {
             correct("two", majority(2, 1).crashing()).describe(
-                "two nodes, of which the lower one stays active; one cut of any shape, \
+                "two nodes, of which the lower one stays active; one partition of any shape, \
                  and one crash",
             )
         }),
         Check::holds(|| {
             correct("two-crash", majority(2, 2).crashing()).describe(
-                "two nodes, of which the lower one stays active; two cuts of any shape, \
+                "two nodes, of which the lower one stays active; two partitions of any shape, \
                  and one crash",
             )
         })
@@ -325,61 +325,61 @@ fn worlds() -> Vec<Check> {
         .deep(),
         Check::holds(|| {
             correct("three-quorum", bounds(3, Strategy::StaticQuorum(2), 1))
-                .describe("three nodes, of which two are a quorum; one cut of any shape")
+                .describe("three nodes, of which two are a quorum; one partition of any shape")
         }),
         Check::holds(|| {
             correct("three", majority(3, 1))
-                .describe("three nodes, of which a majority stays active; one cut of any shape")
+                .describe("three nodes, of which a majority stays active; one partition of any shape")
         })
         .for_playground(),
         Check::holds(|| {
             correct("three-crash", majority(3, 1).crashing()).describe(
-                "three nodes, of which a majority stays active; one cut of any shape, \
+                "three nodes, of which a majority stays active; one partition of any shape, \
                  and one crash",
             )
         })
         .deep(),
         Check::holds(|| {
-            correct("three-two-cuts", majority(3, 2))
-                .describe("three nodes, of which a majority stays active; two cuts of any shape")
+            correct("three-two-partitions", majority(3, 2))
+                .describe("three nodes, of which a majority stays active; two partitions of any shape")
         })
         .deep(),
         Check::holds(|| {
             let seniority = [2, 0, 1].map(NodeId).to_vec();
             let oldest = Strategy::KeepOldest(seniority, Alone::Stays);
             correct("three-oldest", bounds(3, oldest, 1)).describe(
-                "three nodes, of which the oldest one's side stays active; one cut of any shape",
+                "three nodes, of which the oldest one's side stays active; one partition of any shape",
             )
         })
         .deep(),
         Check::holds(|| {
             correct("one-way", one_way()).describe(
-                "three nodes, of which the oldest one's side stays active; two cuts, each of one \
+                "three nodes, of which the oldest one's side stays active; two partitions, each of one \
                  direction of one link",
             )
         }),
         Check::holds(|| {
             correct("four", majority(4, 1))
-                .describe("four nodes, of which a majority stays active; one cut of any shape")
+                .describe("four nodes, of which a majority stays active; one partition of any shape")
         })
         .deep(),
     ]
 }
 
-fn changing_worlds() -> Vec<Check> {
+fn changing_models() -> Vec<Check> {
     vec![
         Check::holds(|| {
             correct("joins", changing(Stage::Joining))
-                .describe("two members, and a third that joins; one cut of any shape")
+                .describe("two members, and a third that joins; one partition of any shape")
         }),
         Check::holds(|| {
             correct("leaves", changing(Stage::Leaving))
-                .describe("three members, one of which leaves; one cut of any shape")
+                .describe("three members, one of which leaves; one partition of any shape")
         })
         .deep(),
         Check::holds(|| {
             correct("joins-crash", changing(Stage::Joining).crashing()).describe(
-                "two members, and a third that joins; one cut of any shape, and one crash",
+                "two members, and a third that joins; one partition of any shape, and one crash",
             )
         })
         .deep(),
@@ -387,7 +387,7 @@ fn changing_worlds() -> Vec<Check> {
 }
 
 fn buggy(bug: Bug, bounds: Bounds) -> Model {
-    world(&name_of(bug), bounds, &with(bug))
+    model(&name_of(bug), bounds, &with(bug))
 }
 
 /// Seeded bugs that are wrong about which side stays active, or which nodes are members.
@@ -395,7 +395,7 @@ fn bugs_of_sides() -> Vec<Check> {
     vec![
         Check::violates(ONE_SIDE, || {
             let halves = Bounds {
-                cuts: vec![Cut::Split(NodeSet::first(2))],
+                partitions: vec![Partition::Split(NodeSet::first(2))],
                 ..majority(4, 1)
             };
             buggy(Bug::AnyQuorum, halves)
@@ -422,7 +422,7 @@ fn bugs_of_sides() -> Vec<Check> {
         }),
         Check::violates(ONE_SIDE, || {
             let joins = Bounds {
-                cuts: vec![Cut::Link(NodeId(0), NodeId(1))],
+                partitions: vec![Partition::Link(NodeId(0), NodeId(1))],
                 ..changing(Stage::Joining).crashing()
             };
             buggy(Bug::MembersForgotten, joins)
@@ -459,9 +459,9 @@ fn bugs_of_time() -> Vec<Check> {
         Check::violates(ONE_SIDE, || {
             let second = NodeId(1);
             let flapping = Bounds {
-                cuts: vec![
-                    Cut::Mute(NodeSet::from_iter([second])),
-                    Cut::Isolate(second),
+                partitions: vec![
+                    Partition::Mute(NodeSet::from_iter([second])),
+                    Partition::Isolate(second),
                 ],
                 ..majority(2, 3)
             };
@@ -497,7 +497,7 @@ fn bugs_of_status() -> Vec<Check> {
                 let bug = Bug::HeartbeatsOnlyToReachable(correct.me);
                 Variant::buggy(correct, bug)
             };
-            world("heartbeats-only-to-reachable", majority(2, 1), &make).describe(
+            model("heartbeats-only-to-reachable", majority(2, 1), &make).describe(
                 "a node sends heartbeats only to nodes that it receives them from, so that two \
                  that have lost each other never rejoin",
             )

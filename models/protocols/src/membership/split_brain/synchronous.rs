@@ -20,9 +20,9 @@ use crate::common::prelude::*;
 pub(super) struct Synchronous {
     /// The nodes, which must be numbered from n0 without gaps.
     pub(super) nodes: NodeSet,
-    /// The cuts that may happen, one at a time.
-    pub(super) cuts: Vec<Cut>,
-    pub(super) cuts_max: u32,
+    /// The partitions that may happen, one at a time.
+    pub(super) partitions: Vec<Partition>,
+    pub(super) partitions_max: u32,
     pub(super) crashes_max: u32,
     /// The requests to add or remove a member.
     pub(super) changes: Vec<Change>,
@@ -46,7 +46,7 @@ pub(super) enum Action {
     /// A timer fires early: its shortest delay has passed, but not its longest.
     Fire(NodeId, Timer),
     /// Links are cut.
-    Cut(CutLinks),
+    Partition(PartitionLinks),
     /// The links heal.
     Heal,
     /// A node crashes and restarts at once. A node that stays down needs no action of its own,
@@ -63,10 +63,10 @@ pub(super) enum Action {
 /// The maximum number of nodes in a cluster.
 const NODES_MAX: usize = 5;
 
-/// A cut, given by its index in the cluster's list of possible cuts. `unreachable` is only for
+/// A partition, given by its index in the cluster's list of possible cuts. `unreachable` is only for
 /// printing traces: for each node, it lists the nodes whose messages no longer arrive there.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-pub(super) struct CutLinks {
+pub(super) struct PartitionLinks {
     index: u64,
     unreachable: [NodeSet; NODES_MAX],
 }
@@ -84,15 +84,15 @@ pub(super) type TimedState = TimedNodeOf<SplitBrain>;
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub(super) struct Cluster {
     pub(super) nodes: Vec<TimedState>,
-    /// The index of the cut that is in force.
-    pub(super) cut: Option<u64>,
-    /// The number of cuts that may still happen.
-    cuts: u32,
+    /// The index of the partition that is in force.
+    pub(super) partition: Option<u64>,
+    /// The number of partitions that may still happen.
+    partitions: u32,
     /// The number of crashes that may still happen.
     crashes: u32,
 }
 
-impl fmt::Debug for CutLinks {
+impl fmt::Debug for PartitionLinks {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let nodes = (0..).map(NodeId).zip(self.unreachable);
         let cut_off = nodes.filter(|(_, unreachable)| !unreachable.is_empty());
@@ -106,7 +106,7 @@ impl fmt::Debug for Action {
         let text = match self {
             Self::Tick => "Tick".to_owned(),
             Self::Fire(node, timer) => format!("{timer:?} of {node}"),
-            Self::Cut(links) => format!("Cut {links:?}"),
+            Self::Partition(links) => format!("Cut {links:?}"),
             Self::CountDown => "CountDown".to_owned(),
             Self::Heal => "Heal".to_owned(),
             Self::Restart(node) => format!("Restart of {node}"),
@@ -136,12 +136,12 @@ impl fmt::Debug for NodeEvent {
 }
 
 impl Synchronous {
-    /// For each node, the nodes whose messages this cut keeps from it.
-    fn unreachable(&self, cut: &Cut) -> [NodeSet; NODES_MAX] {
+    /// For each node, the nodes whose messages this partition keeps from it.
+    fn unreachable(&self, partition: &Partition) -> [NodeSet; NODES_MAX] {
         let mut unreachable = [NodeSet::EMPTY; NODES_MAX];
         for (to, unreachable) in self.nodes.iter().zip(&mut unreachable) {
             let from = self.nodes.iter();
-            *unreachable = from.filter(|from| cut.blocks(*from, to)).collect();
+            *unreachable = from.filter(|from| partition.blocks(*from, to)).collect();
         }
         unreachable
     }
@@ -150,7 +150,7 @@ impl Synchronous {
     pub(super) fn settled_view(&self, cluster: &Cluster, me: NodeId) -> View {
         let reachable = |to: NodeId| -> NodeSet {
             let from = self.nodes.iter();
-            from.filter(|from| !self.is_cut(cluster, *from, to))
+            from.filter(|from| !self.is_partitioned(cluster, *from, to))
                 .collect()
         };
         let roster = Roster {
@@ -219,8 +219,8 @@ impl SystemModel for Synchronous {
     fn initial(&self, nodes: BTreeMap<NodeId, TimedState>) -> Cluster {
         Cluster {
             nodes: nodes.into_values().collect(),
-            cut: None,
-            cuts: self.cuts_max,
+            partition: None,
+            partitions: self.partitions_max,
             crashes: self.crashes_max,
         }
     }
@@ -253,12 +253,12 @@ impl SystemModel for Synchronous {
                 actions.insert(Action::Change(*change));
             }
         }
-        if cluster.cut.is_some() {
+        if cluster.partition.is_some() {
             actions.insert(Action::Heal);
-        } else if cluster.cuts > 0 {
-            for (index, cut) in (0..).zip(&self.cuts) {
-                let unreachable = self.unreachable(cut);
-                actions.insert(Action::Cut(CutLinks { index, unreachable }));
+        } else if cluster.partitions > 0 {
+            for (index, partition) in (0..).zip(&self.partitions) {
+                let unreachable = self.unreachable(partition);
+                actions.insert(Action::Partition(PartitionLinks { index, unreachable }));
             }
         }
         actions
@@ -270,11 +270,11 @@ impl SystemModel for Synchronous {
             Action::Tick => tick(step),
             Action::CountDown => step.tick(),
             Action::Fire(node, timer) => step.handle(node, Input::Timer(timer)),
-            Action::Cut(links) => {
-                step.state.cut = Some(links.index);
-                step.state.cuts -= 1;
+            Action::Partition(links) => {
+                step.state.partition = Some(links.index);
+                step.state.partitions -= 1;
             }
-            Action::Heal => step.state.cut = None,
+            Action::Heal => step.state.partition = None,
             Action::Restart(node) => {
                 // Whatever its status was before the crash, a node boots as one that has stepped
                 // aside.
@@ -302,12 +302,12 @@ impl SystemModel for Synchronous {
         to: NodeId,
         message: Message,
     ) -> Option<Message> {
-        (!self.is_cut(cluster, from, to)).then_some(message)
+        (!self.is_partitioned(cluster, from, to)).then_some(message)
     }
 
-    fn is_cut(&self, cluster: &Cluster, from: NodeId, to: NodeId) -> bool {
-        let cut = cluster.cut.and_then(|cut| self.cuts.get(to_usize(cut)));
-        cut.is_some_and(|cut| cut.blocks(from, to))
+    fn is_partitioned(&self, cluster: &Cluster, from: NodeId, to: NodeId) -> bool {
+        let partition = cluster.partition.and_then(|partition| self.partitions.get(to_usize(partition)));
+        partition.is_some_and(|partition| partition.blocks(from, to))
     }
 
     fn event(node: NodeId, event: Event) -> NodeEvent {
@@ -316,13 +316,13 @@ impl SystemModel for Synchronous {
 
     fn delay(action: &Action) -> Range<Duration> {
         // These delays order the actions in the fault-free run that checks progress: the clock
-        // ticks, and a cut heals after a while. Faults and calls are an hour away, which that run
+        // ticks, and a partition heals after a while. Faults and calls are an hour away, which that run
         // never reaches.
         let micros = match action {
             Action::Fire(..) => 300..400,
             Action::Tick | Action::CountDown => 1_000..1_001,
             Action::Heal => 1_000 * HEALS_AFTER..1_000 * HEALS_AFTER + 1,
-            Action::Cut(_) | Action::Restart(_) | Action::Ask(_) | Action::Change(_) => {
+            Action::Partition(_) | Action::Restart(_) | Action::Ask(_) | Action::Change(_) => {
                 3_600_000_000..3_600_000_001
             }
         };
@@ -330,5 +330,5 @@ impl SystemModel for Synchronous {
     }
 }
 
-/// The number of ticks after which a cut heals, in the fault-free run that checks progress.
+/// The number of ticks after which a partition heals, in the fault-free run that checks progress.
 const HEALS_AFTER: u64 = 40;

@@ -18,7 +18,7 @@ pub(super) fn refinement() -> Refinement<Beliefs> {
             is_boot: step.before.volatile.is_none(),
         }]
     })
-    .among_other_worlds()
+    .among_other_models()
 }
 
 /// The beliefs of one member.

@@ -1,7 +1,7 @@
 //! The bounds that keep the models of SWIM finite: the number of probes, and what becomes of
 //! crashed members and of suspicions.
 
-use quorate_checker::variant::Modification;
+use quorate_checker::variant::Mutation;
 use quorate_machine::{Input, Outbox, State};
 use quorate_protocols::membership::swim::{Durable, Swim, Timer, Volatile};
 
@@ -77,7 +77,7 @@ pub(super) fn has_restarted(volatile: &Volatile) -> bool {
     NUMBERS <= volatile.number
 }
 
-impl Modification<Swim> for Bounds {
+impl Mutation<Swim> for Bounds {
     fn boot(
         &self,
         correct: &dyn Fn(&mut Durable, &mut Outbox<Swim>) -> Volatile,
@@ -103,7 +103,7 @@ impl Modification<Swim> for Bounds {
         let is_beyond = match &input {
             Input::Timer(Timer::Probe { .. }) => self.probes <= state.volatile.number % NUMBERS,
             Input::Timer(Timer::Suspicion { .. }) => self.suspicion == Suspicion::Stays,
-            // Inquiries matter only while a cut lasts. So they happen only in the runs that check
+            // Inquiries matter only while a partition lasts. So they happen only in the runs that check
             // progress, in which probes are unbounded.
             Input::Timer(Timer::Inquire { .. }) => self.probes != u64::MAX,
             Input::Timer(_) | Input::Call(_) | Input::Message { .. } => false,

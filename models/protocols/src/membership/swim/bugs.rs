@@ -5,7 +5,7 @@
     reason = "each seeded bug changes one thing and leaves the rest alone"
 )]
 
-use quorate_checker::variant::Modification;
+use quorate_checker::variant::Mutation;
 use quorate_machine::{Input, Machine as _, NodeId, Outbox, Output, State};
 use quorate_protocols::membership::swim::{
     Durable, Event, MemberState, MemberStates, Message, Status, Suspicion, Swim, Timer, Volatile,
@@ -62,7 +62,7 @@ pub(super) enum Bug {
     UpdatesNeverExpire,
 }
 
-impl Modification<Swim> for Bug {
+impl Mutation<Swim> for Bug {
     fn boot(
         &self,
         correct: &dyn Fn(&mut Durable, &mut Outbox<Swim>) -> Volatile,

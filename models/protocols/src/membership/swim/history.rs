@@ -4,7 +4,7 @@
 use std::fmt;
 
 use quorate_checker::ghost::Ghost;
-use quorate_checker::property::Promise;
+use quorate_checker::property::Property;
 use quorate_checker::property::Violations;
 use quorate_checker::symmetry::Permutation;
 use quorate_machine::{Map, NodeId, NodeSet};
@@ -14,32 +14,32 @@ use super::Member;
 
 // The properties that the ghost checks as it observes events.
 
-pub(super) const ANSWERS: Promise = Promise {
+pub(super) const ANSWERS: Property = Property {
     name: "answers match the emitted view",
     meaning: "A read of the view returns the states that the member's events have reported.",
     // Every call returns at once.
 };
-pub(super) const ASKED: Promise = Promise {
+pub(super) const ASKED: Property = Property {
     name: "indirect probes precede suspicion",
     meaning: "No member suspects another before it has asked a third member to ping the target.",
     // This is required only if it knows a live third member.
 };
-pub(super) const FRESH: Promise = Promise {
+pub(super) const FRESH: Property = Property {
     name: "no two runs share an incarnation",
     meaning: "Each boot and each refutation begins an incarnation that the member has never used \
         before.",
 };
-pub(super) const INDEPENDENT: Promise = Promise {
+pub(super) const INDEPENDENT: Property = Property {
     name: "confirmations are independent",
     meaning: "No member counts twice towards the confirmation of a suspicion.",
     // A suspicion has fewer confirmations than there are members whose probes of the suspect
     // failed.
 };
-pub(super) const NO_REVIVAL: Promise = Promise {
+pub(super) const NO_REVIVAL: Property = Property {
     name: "no revival by a stale alive",
     meaning: "A member believed dead is believed alive again only in a later incarnation.",
 };
-pub(super) const REFUTES: Promise = Promise {
+pub(super) const REFUTES: Property = Property {
     name: "a refutation overrides its suspicion",
     meaning: "A member refutes a suspicion with a state that is newer than the suspected one.",
     // This holds even after a disk is lost, which is outside the specification.
@@ -70,7 +70,7 @@ pub(super) struct History {
     /// The members that join later. At first, no member believes them alive, and they believe no
     /// other member alive.
     joining: NodeSet,
-    /// For each suspect, the members whose probes of it failed. `None` in worlds without
+    /// For each suspect, the members whose probes of it failed. `None` in models without
     /// confirmations.
     accusers: Option<Map<NodeId, NodeSet>>,
     pub(super) violations: Violations,

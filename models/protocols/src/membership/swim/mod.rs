@@ -1,15 +1,15 @@
 //! The model of [`quorate_protocols::membership::swim`].
 //!
-//! A *quiet suffix* is the fair run without further faults that the checker starts from each
+//! A *fair suffix* is the fair run without further faults that the checker starts from each
 //! reachable state, to check progress.
 
-use quorate_checker::action::Cut;
+use quorate_checker::action::Partition;
 use quorate_checker::check::{Check, SoundnessCheck, Suite};
 use quorate_checker::prefix::{N0, N1, N2, crash, deliver, fire, pattern};
 use quorate_checker::refinement::REFINES;
 use quorate_checker::scope::observed;
 use quorate_checker::variant::{Make, Variant};
-use quorate_checker::world::{DiskModel, TransitionKind, World, kind};
+use quorate_checker::model::{DiskModel, TransitionKind, ClusterModel, kind};
 use quorate_machine::{NodeId, NodeSet};
 use quorate_protocols::membership::swim::{Call, Message, Swim, Timer};
 
@@ -18,9 +18,9 @@ mod bounds;
 mod bugs;
 mod history;
 mod obsolete;
-pub(crate) mod picture;
+pub(crate) mod state_view;
 mod properties;
-mod served;
+mod deployed;
 mod simulation;
 
 pub use abstraction::SPECIFICATION;
@@ -36,9 +36,9 @@ use properties::{
 };
 
 type Member = Variant<Swim>;
-type Model = World<Member, History>;
+type Model = ClusterModel<Member, History>;
 
-/// The members of a world, and its bounds.
+/// The members of a model, and its bounds.
 #[derive(Clone, Copy)]
 struct Setting {
     members: usize,
@@ -53,16 +53,16 @@ struct Setting {
     updates_max: u32,
     confirmations_max: u8,
     suspicion: Suspicion,
-    /// True if all messages are lost until the quiet suffix, so that even many members have few
+    /// True if all messages are lost until the fair suffix, so that even many members have few
     /// states.
     is_cut_off: bool,
     /// If set, builds each member's machine with the settings of a real deployment. The protocol's
     /// parameters above are then ignored.
     served: Option<fn(NodeId) -> Swim>,
-    /// The members of which one may fail permanently at the start of a quiet suffix. `None` means
+    /// The members of which one may fail permanently at the start of a fair suffix. `None` means
     /// any member.
     may_fail: Option<NodeSet>,
-    /// The maximum number of timers that fire in a quiet suffix.
+    /// The maximum number of timers that fire in a fair suffix.
     timers_max: u32,
 }
 
@@ -170,35 +170,35 @@ impl Setting {
     }
 }
 
-fn world(name: &str, setting: Setting, make: Make<'_, Swim>) -> Model {
+fn model(name: &str, setting: Setting, make: Make<'_, Swim>) -> Model {
     let machines = setting.machines(make);
     let history = History::new(
         setting.joining(),
         machines[0].machine().confirmations_max > 0,
     );
     let crashes = u32::from(!setting.can_crash.is_empty());
-    let world = World::new(name, machines, history)
-        .picture(picture::draw)
+    let model = ClusterModel::new(name, machines, history)
+        .state_view(state_view::draw)
         .refines(abstraction::refinement())
         .crashes(setting.can_crash, crashes)
         .never(kind!(fire Timer::Inquire));
-    with_properties(world, setting, make)
+    with_properties(model, setting, make)
 }
 
-/// A world of the correct machine.
+/// A model of the correct machine.
 fn correct(name: &str, setting: Setting) -> Model {
-    drop_obsolete(world(name, setting, &Variant::correct), setting)
+    drop_obsolete(model(name, setting, &Variant::correct), setting)
         // Only a member that has lost its disk learns anything from this message.
         .never(kind!(deliver Message::Outdated))
 }
 
-/// A world with a seeded bug. It keeps the obsolete messages (those that can no longer affect a
+/// A model with a seeded bug. It keeps the obsolete messages (those that can no longer affect a
 /// correct machine), because they may still affect the buggy one.
 fn buggy(bug: Bug, name: &str, setting: Setting) -> Model {
-    world(name, setting, &move |correct| Variant::buggy(correct, bug))
+    model(name, setting, &move |correct| Variant::buggy(correct, bug))
 }
 
-/// A world that begins after member 0 has asked member 2 to ping member 1, and has then lost its
+/// A model that begins after member 0 has asked member 2 to ping member 1, and has then lost its
 /// disk in a crash. The member reuses probe numbers afterwards, so old messages can still have an
 /// effect, and none is dropped as obsolete.
 fn lost_disk(name: &str, make: Make<'_, Swim>) -> Model {
@@ -212,7 +212,7 @@ fn lost_disk(name: &str, make: Make<'_, Swim>) -> Model {
     // death.
     [FRESH.name, BELIEVED_DEAD, REVIVED]
         .into_iter()
-        .fold(world(name, setting, make), World::except)
+        .fold(model(name, setting, make), ClusterModel::except)
         .outside_specification("a member returns with an empty disk")
         .begins_after(
             "n0 asks n2 to ping n1, and then crashes",
@@ -226,18 +226,18 @@ fn lost_disk(name: &str, make: Make<'_, Swim>) -> Model {
         .never(kind!(fire Timer::Suspicion))
 }
 
-fn with_two_symmetric(world: Model) -> Model {
-    world.symmetric(NodeSet::first(2))
+fn with_two_symmetric(model: Model) -> Model {
+    model.symmetric(NodeSet::first(2))
 }
 
-fn with_spread(world: Model) -> Model {
-    world.sometimes(observed("a suspicion is passed on"), |seen| {
+fn with_spread(model: Model) -> Model {
+    model.sometimes(observed("a suspicion is passed on"), |seen| {
         seen.ghost.suspicion_spread
     })
 }
 
-fn with_calls(world: Model) -> Model {
-    world
+fn with_calls(model: Model) -> Model {
+    model
         .client([Call::Members { call_id: 0 }, Call::Leave { call_id: 1 }])
         .random_calls(|draw| {
             let call_id = draw.id;
@@ -250,21 +250,21 @@ fn with_calls(world: Model) -> Model {
         .sometimes(observed("a call is answered"), |seen| seen.ghost.answered)
 }
 
-/// SWIM, its worlds and its seeded bugs.
+/// SWIM, its models and its seeded bugs.
 pub fn protocol() -> Suite {
     Suite {
         name: "swim",
         summary: "SWIM: membership and failure detection, by each member for itself",
-        worlds: [
-            worlds_of_three(),
-            worlds_of_two(),
-            partial_worlds(),
-            served::worlds(),
+        models: [
+            models_of_three(),
+            models_of_two(),
+            partial_models(),
+            deployed::models(),
         ]
         .into_iter()
         .flatten()
         .collect(),
-        bugs: [bugs(), partial_bugs(), served::bugs()]
+        bugs: [bugs(), partial_bugs(), deployed::bugs()]
             .into_iter()
             .flatten()
             .collect(),
@@ -274,7 +274,7 @@ pub fn protocol() -> Suite {
 }
 
 #[expect(clippy::too_many_lines, reason = "a list of checks")]
-fn worlds_of_three() -> Vec<Check> {
+fn models_of_three() -> Vec<Check> {
     let third: NodeSet = [NodeId(2)].into_iter().collect();
     vec![
         Check::holds_by_subsumption(|| {
@@ -305,9 +305,9 @@ fn worlds_of_three() -> Vec<Check> {
             correct("two-probes", setting).describe("three members, one of which probes twice")
         }),
         Check::holds(|| {
-            correct("cut", ONE_PROBES)
-                .describe("three members, one of which probes once; any one cut")
-                .cuts(Cut::all(3), 1)
+            correct("partition", ONE_PROBES)
+                .describe("three members, one of which probes once; any one partition")
+                .partitions(Partition::all(3), 1)
         }),
         Check::holds_by_subsumption(move || {
             let setting = Setting {
@@ -384,7 +384,7 @@ fn worlds_of_three() -> Vec<Check> {
     ]
 }
 
-fn worlds_of_two() -> Vec<Check> {
+fn models_of_two() -> Vec<Check> {
     vec![
         Check::holds(|| {
             correct("two-crash", TWO_CRASH)
@@ -403,7 +403,7 @@ fn worlds_of_two() -> Vec<Check> {
     ]
 }
 
-fn partial_worlds() -> Vec<Check> {
+fn partial_models() -> Vec<Check> {
     vec![Check::holds(|| {
         correct("partial-crash-stop", PARTIAL_STOP)
             .describe("three members with one neighbour each; one probes, and any one may stop")
@@ -524,7 +524,7 @@ fn bugs() -> Vec<Check> {
                 .describe("the answer to a call leaves out the suspects")
         }),
         Check::violates(FRESH, || {
-            world("lying-disk", TWO_CRASH, &Variant::correct)
+            model("lying-disk", TWO_CRASH, &Variant::correct)
                 .describe("a disk loses what it acknowledged")
                 .disk(DiskModel::Lying)
                 .outside_specification("a disk loses what it acknowledged")
@@ -532,7 +532,7 @@ fn bugs() -> Vec<Check> {
     ]
 }
 
-/// Tests, in small worlds, of the conditions under which the reductions that the worlds use are
+/// Tests, in small models, of the conditions under which the reductions that the models use are
 /// sound.
 fn soundness_checks() -> Vec<SoundnessCheck> {
     let one_of_two = Setting {

@@ -9,8 +9,8 @@ use super::bounds::{Crash, has_restarted, is_stopped};
 use super::{Member, Model, Setting};
 
 /// Drops obsolete messages.
-pub(super) fn drop_obsolete(world: Model, setting: Setting) -> Model {
-    world.drop_obsolete(
+pub(super) fn drop_obsolete(model: Model, setting: Setting) -> Model {
+    model.drop_obsolete(
         move |sent, from| obsolete_at_sender(sent, from, setting),
         move |sent, to| obsolete_at_receiver(sent, to, setting),
     )

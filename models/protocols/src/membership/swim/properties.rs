@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use quorate_checker::action::Cut;
-use quorate_checker::property::Promise;
+use quorate_checker::action::Partition;
+use quorate_checker::property::Property;
 use quorate_checker::scope::observed;
 use quorate_checker::state::{Snapshot, nobody_waits};
 use quorate_checker::variant::Make;
@@ -16,34 +16,34 @@ use super::history::History;
 pub(super) use super::history::{ANSWERS, ASKED, FRESH, INDEPENDENT, NO_REVIVAL, REFUTES};
 use super::{Member, Model, Setting};
 
-pub(super) const COMPLETENESS: Promise = Promise {
+pub(super) const COMPLETENESS: Property = Property {
     name: "strong completeness",
     meaning: "Once faults end, a member that crashed permanently is eventually declared dead by \
         every other member.",
 };
-pub(super) const CONVERGE: Promise = Promise {
+pub(super) const CONVERGE: Property = Property {
     name: "views converge",
     meaning: "Once faults end, all members come to believe each running member alive, in its \
         present incarnation.",
 };
-pub(super) const RELAY: Promise = Promise {
+pub(super) const RELAY: Property = Property {
     name: "helpers relay",
     meaning: "Once faults end, a member whose direct link to another is broken reaches it \
         through a third.",
 };
-pub(super) const IN_TIME: Promise = Promise {
+pub(super) const IN_TIME: Property = Property {
     name: "failures are detected in time",
     meaning: "Once faults end, all members believe a failed member dead within the promised \
         detection time.",
     // The time is `Swim::detection_ms_max`.
 };
-pub(super) const RIGHT: Promise = Promise {
-    name: "views are right while a cut lasts",
-    meaning: "While a cut lasts, members believe those that they can reach alive, and the others \
+pub(super) const RIGHT: Property = Property {
+    name: "views are right while a partition lasts",
+    meaning: "While a partition lasts, members believe those that they can reach alive, and the others \
         dead.",
     // Members that are connected through a third count as reaching each other.
 };
-pub(super) const FREED: Promise = Promise {
+pub(super) const FREED: Property = Property {
     name: "updates and suspicions are freed",
     meaning: "Once faults end, no member keeps an update or a suspicion forever, even if some \
         member stays down.",
@@ -55,12 +55,12 @@ pub(super) const REVIVED: &str = "a member believed dead is believed alive again
 pub(super) const RUNS_AND_BELIEVED_DEAD: &str = "a running member is believed dead";
 
 /// Adds the properties of SWIM, and the `sometimes` properties that show that they are not vacuous.
-pub(super) fn with_properties(mut world: Model, setting: Setting, make: Make<'_, Swim>) -> Model {
+pub(super) fn with_properties(mut model: Model, setting: Setting, make: Make<'_, Swim>) -> Model {
     for name in [FRESH, REFUTES, NO_REVIVAL, ASKED, INDEPENDENT] {
-        world = world.always(observed(name), move |seen| !seen.ghost.violations.of(name));
+        model = model.always(observed(name), move |seen| !seen.ghost.violations.of(name));
     }
     let is_dead = |status| status == Status::Dead;
-    let world = world
+    let model = model
         .always(observed(ANSWERS), |seen| {
             nobody_waits(seen.clients) && !seen.ghost.violations.of(ANSWERS)
         })
@@ -71,8 +71,8 @@ pub(super) fn with_properties(mut world: Model, setting: Setting, make: Make<'_,
         })
         .sometimes(observed(REVIVED), |seen| seen.ghost.revived);
     match setting.crash {
-        Crash::EmptyDisk => recovers(world, RELAY, setting, make, is_relayed),
-        Crash::Stop => recovers(world, COMPLETENESS, setting, make, all_know_the_stopped)
+        Crash::EmptyDisk => recovers(model, RELAY, setting, make, is_relayed),
+        Crash::Stop => recovers(model, COMPLETENESS, setting, make, all_know_the_stopped)
             .sometimes(
                 "a crashed member is believed dead by all others",
                 |snapshot| {
@@ -80,7 +80,7 @@ pub(super) fn with_properties(mut world: Model, setting: Setting, make: Make<'_,
                         && all_know_the_stopped(snapshot)
                 },
             ),
-        Crash::Restart => recovers(world, CONVERGE, setting, make, all_views_agree).sometimes(
+        Crash::Restart => recovers(model, CONVERGE, setting, make, all_views_agree).sometimes(
             RUNS_AND_BELIEVED_DEAD,
             move |snapshot| {
                 let running: Vec<NodeId> = snapshot.running().map(|(id, _)| id).collect();
@@ -93,14 +93,14 @@ pub(super) fn with_properties(mut world: Model, setting: Setting, make: Make<'_,
 }
 
 /// Adds the progress property `name`: from every reachable state, a fair run without further faults
-/// reaches `goal`. At the start of that run, all messages in flight are lost, and in most worlds
+/// reaches `goal`. At the start of that run, all messages in flight are lost, and in most models
 /// one member may fail permanently. Members then probe without bound.
 ///
 /// Such a run depends only on the states of the members, so it is evaluated once for each
 /// combination of those states.
 fn recovers(
-    world: Model,
-    name: Promise,
+    model: Model,
+    name: Property,
     setting: Setting,
     make: Make<'_, Swim>,
     goal: fn(&Snapshot<'_, Member, History>) -> bool,
@@ -112,13 +112,13 @@ fn recovers(
         ..setting
     };
     // The first member must not fail if another member joins through it. No member may fail in the
-    // world with the lost disk, where a member with a broken link needs its helper.
+    // model with the lost disk, where a member with a broken link needs its helper.
     let may_fail = setting
         .all()
         .difference(NodeSet::first(usize::from(setting.joins)));
     let failures = usize::from(setting.crash != Crash::EmptyDisk);
-    world
-        .quiet_suffix_machines(unbounded.machines(make))
+    model
+        .fair_suffix_machines(unbounded.machines(make))
         .recovers_with(name, setting.timers_max, goal, |suffix| {
             suffix
                 .without_history()
@@ -129,11 +129,11 @@ fn recovers(
 }
 
 /// Adds the property [`IN_TIME`], which is required from the states in which no member has left.
-pub(super) fn detects_in_time(world: Model) -> Model {
-    let all = NodeSet::first(world.len());
-    let swim = world.machines().next().expect("a member").machine();
+pub(super) fn detects_in_time(model: Model) -> Model {
+    let all = NodeSet::first(model.len());
+    let swim = model.machines().next().expect("a member").machine();
     let bound = Duration::from_millis(swim.detection_ms_max(all.len() as u64 - 1));
-    world.recovers_with(IN_TIME, bound, all_know_the_stopped, |suffix| {
+    model.recovers_with(IN_TIME, bound, all_know_the_stopped, |suffix| {
         let suffix = suffix.without_history().without_calls();
         suffix.without_messages().despite(1, all).when(|state| {
             let mut members = state.running();
@@ -143,8 +143,8 @@ pub(super) fn detects_in_time(world: Model) -> Model {
 }
 
 /// Adds [`RIGHT`] and [`FREED`].
-pub(super) fn with_lasting_cuts(world: Model) -> Model {
-    let all = NodeSet::first(world.len());
+pub(super) fn with_permanent_partitions(model: Model) -> Model {
+    let all = NodeSet::first(model.len());
     let within = Duration::from_secs(5);
     let is_freed = |snapshot: &Snapshot<'_, Member, History>| {
         let running: NodeSet = snapshot.running().map(|(id, _)| id).collect();
@@ -158,12 +158,12 @@ pub(super) fn with_lasting_cuts(world: Model) -> Model {
                 && known.all(|state| state.status != Status::Suspect)
         })
     };
-    world
-        .tolerates_cuts(
+    model
+        .tolerates_partitions(
             RIGHT,
             within,
-            Cut::partial(all),
-            move |snapshot, cut| views_follow_the_cut(snapshot, cut.with_majority(all)),
+            Partition::partial(all),
+            move |snapshot, partition| views_follow_the_partition(snapshot, partition.with_majority(all)),
             // The goal says who is alive, so no further value has to stay the same.
             |suffix, _| {
                 let period = Duration::from_secs(4);
@@ -177,7 +177,7 @@ pub(super) fn with_lasting_cuts(world: Model) -> Model {
 }
 
 /// The goal of [`RIGHT`]: each connected member believes exactly the connected members alive.
-fn views_follow_the_cut(snapshot: &Snapshot<'_, Member, History>, connected: NodeSet) -> bool {
+fn views_follow_the_partition(snapshot: &Snapshot<'_, Member, History>, connected: NodeSet) -> bool {
     let mut members = snapshot.running().filter(|(id, _)| connected.contains(*id));
     members.all(|(_, member)| {
         let mut states = member.volatile.view.iter();

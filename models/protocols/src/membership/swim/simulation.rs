@@ -6,7 +6,7 @@ use quorate_checker::refinement::Oracle;
 use quorate_protocols::membership::swim::{Call, Event, Status, Swim};
 use quorate_protocols::values::group::Group;
 use quorate_simulation::{
-    Attempt, Bug, Member, Promises, Requests, Rng, Simulation, SystemUnderTest, Tolerance, ms,
+    Attempt, Bug, Member, Properties, Requests, Rng, Simulation, SystemUnderTest, Tolerance, ms,
 };
 
 use super::Bug as Seeded;
@@ -68,19 +68,19 @@ impl SystemUnderTest for SimulatedSwim {
         members.ids().iter().map(member).collect()
     }
 
-    fn promises(&self, swim: &Swim) -> Promises {
+    fn properties(&self, swim: &Swim) -> Properties {
         let period = ms(swim.period_ms.into());
         let others = swim.members.ids().len().saturating_sub(1);
         let detection = ms(swim.detection_ms_max(others as u64));
         let others = u32::try_from(others).unwrap_or(u32::MAX);
         // In a tour, a member exchanges views with each other one. The delays grow with the group.
         let tour = others * period * (swim.announce_periods + others);
-        Promises {
+        Properties {
             // In a period, a link carries at most a ping, an answer and a view.
             idle_interval: Some(period / 3),
             // With partial views, a member that does not ping the dead one may have to be told.
             repair: Some(detection + swim.neighbours_max.map_or(Duration::ZERO, |_| tour)),
-            ..Promises::new(detection + 2 * tour, period)
+            ..Properties::new(detection + 2 * tour, period)
         }
     }
 

@@ -13,7 +13,7 @@ use crate::common::prelude::*;
 
 /// Ties [`Causal`] to [`SPECIFICATION`].
 pub(super) fn refinement<M: Called>() -> Refinement<Replica<M>> {
-    Refinement::new(&SPECIFICATION, |step| [Replica::new(step)]).among_other_worlds()
+    Refinement::new(&SPECIFICATION, |step| [Replica::new(step)]).among_other_models()
 }
 
 /// A machine that is or wraps a [`Causal`], and shows which calls it has not answered yet.
@@ -30,7 +30,7 @@ impl Called for Causal {
 }
 
 impl Called for Member {
-    /// In a world, a call may also wait outside the store, for the token of its session.
+    /// In a model, a call may also wait outside the store, for the token of its session.
     fn waiting(volatile: &Self::Volatile) -> impl Iterator<Item = &Call> {
         volatile.store.waiting.iter().chain(&volatile.early)
     }

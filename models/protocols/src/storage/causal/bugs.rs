@@ -5,14 +5,14 @@
     reason = "each seeded bug changes one thing and leaves the rest alone"
 )]
 
-use quorate_checker::variant::Modification;
+use quorate_checker::variant::Mutation;
 use quorate_machine::{Input, Machine as _, Map, NodeId, Outbox, Output, State};
 use quorate_protocols::storage::causal::{
     Call, Causal, Durable, Event, Message, Timer, Update, Version,
 };
 use quorate_protocols::values::clock::Stamp;
 
-/// A seeded bug. The checks in `mod.rs`, `served.rs` and `simulation.rs` describe each one.
+/// A seeded bug. The checks in `mod.rs`, `deployed.rs` and `simulation.rs` describe each one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Bug {
     MergedFirst,
@@ -38,7 +38,7 @@ pub(super) enum Bug {
 /// later.
 const LATER: NodeId = NodeId(2);
 
-impl Modification<Causal> for Bug {
+impl Mutation<Causal> for Bug {
     fn modify_input(
         &self,
         correct: &Causal,
@@ -88,7 +88,7 @@ impl Modification<Causal> for Bug {
                 }
                 (Self::ReceiptTicks, Output::Event(Event::Delivered(_))) => {
                     let ticked = state.durable.clock.tick(correct.me);
-                    assert!(ticked.is_ok(), "a world is too small to exhaust a clock");
+                    assert!(ticked.is_ok(), "a model is too small to exhaust a clock");
                 }
                 (Self::ArrivalWins, Output::Event(Event::Delivered(update))) => {
                     let Update { key, version } = update.clone();

@@ -142,7 +142,7 @@ impl Ghost<Member> for History {
 }
 
 impl History {
-    fn require(&mut self, property: Promise, holds: bool) {
+    fn require(&mut self, property: Property, holds: bool) {
         self.violations.note(!holds, property);
     }
 

@@ -1,6 +1,6 @@
 //! A node of the causal store, with clients that carry their tokens from node to node.
 //!
-//! A token is the vector clock of the updates that a client has seen. The scripts of a world are
+//! A token is the vector clock of the updates that a client has seen. The scripts of a model are
 //! fixed, so their calls cannot carry the tokens of earlier answers. Instead the token is a
 //! message: the node that answers sends it to all nodes, and the next call of the session begins at
 //! its node when the token arrives there. A session whose token is lost ends.

@@ -1,6 +1,6 @@
 //! The model of the causal store, [`quorate_protocols::storage::causal`].
 //!
-//! There are two kinds of worlds. In the first, clients only put, and the broadcast among the nodes
+//! There are two kinds of models. In the first, clients only put, and the broadcast among the nodes
 //! is checked. In the second, clients carry their tokens from node to node, and the guarantees of
 //! their sessions are checked.
 //!
@@ -9,7 +9,7 @@
 //! *token* is the vector clock of the updates that the client has seen.
 
 use quorate_checker::refinement::REFINES;
-use quorate_checker::world::Draw;
+use quorate_checker::model::Draw;
 use quorate_protocols::storage::causal::{Call, Causal, Timer};
 use quorate_protocols::values::clock::Vector;
 
@@ -18,10 +18,10 @@ mod bugs;
 mod history;
 mod member;
 mod obsolete;
-pub(crate) mod picture;
+pub(crate) mod state_view;
 mod properties;
 mod script;
-mod served;
+mod deployed;
 mod simulation;
 
 pub use abstraction::SPECIFICATION;
@@ -41,79 +41,79 @@ use crate::common::prelude::*;
 use script::Op::{Get, Put};
 use script::{Op, Script};
 
-pub const NO_DUPLICATION: Promise = Promise {
+pub const NO_DUPLICATION: Property = Property {
     name: "no duplication",
     meaning: "No node delivers an update twice.",
 };
-pub const NO_CREATION: Promise = Promise {
+pub const NO_CREATION: Property = Property {
     name: "no creation",
     meaning: "Every delivered update was sent, and no two updates have the same dot (origin and \
         counter).",
 };
-pub const CAUSAL_DELIVERY: Promise = Promise {
+pub const CAUSAL_DELIVERY: Property = Property {
     name: "causal delivery",
     meaning: "No node delivers an update before its causes.",
 };
-pub const BOUNDED: Promise = Promise {
+pub const BOUNDED: Property = Property {
     name: "bounded hold-back queue",
     meaning: "The hold-back queue is bounded, and holds no update that was already delivered.",
 };
-pub const NO_NEEDLESS_DELAY: Promise = Promise {
+pub const NO_NEEDLESS_DELAY: Property = Property {
     name: "no needless delay",
     meaning: "No node holds back an update whose causes it has delivered.",
 };
-pub const FORGOTTEN: Promise = Promise {
+pub const FORGOTTEN: Property = Property {
     name: "only stable updates are truncated",
     meaning: "A log forgets only updates that all members have delivered.",
 };
-pub const DELIVERY: Promise = Promise {
+pub const DELIVERY: Property = Property {
     name: "everything is delivered everywhere",
     meaning: "Once faults end, all nodes deliver all updates, and then all logs are empty.",
 };
-pub const SURVIVORS: Promise = Promise {
+pub const SURVIVORS: Property = Property {
     name: "survivors deliver the same updates",
     meaning: "Once faults end, the nodes that are up deliver the same updates, even if another \
         stays down.",
 };
-pub const CALLS_RETURN: Promise = Promise {
+pub const CALLS_RETURN: Property = Property {
     name: "calls return",
     meaning: "Once faults end, no call waits.",
 };
-pub const READ_YOUR_WRITES: Promise = Promise {
+pub const READ_YOUR_WRITES: Property = Property {
     name: "read your writes",
     meaning: "A get sees all earlier puts of its session.",
 };
-pub const MONOTONIC_READS: Promise = Promise {
+pub const MONOTONIC_READS: Property = Property {
     name: "monotonic reads",
     meaning: "A get sees all puts that earlier gets of its session saw.",
 };
-pub const MONOTONIC_WRITES: Promise = Promise {
+pub const MONOTONIC_WRITES: Property = Property {
     name: "monotonic writes",
     meaning: "A node delivers a put after the earlier puts of its session.",
 };
-pub const WRITES_FOLLOW_READS: Promise = Promise {
+pub const WRITES_FOLLOW_READS: Property = Property {
     name: "writes follow reads",
     meaning: "A node delivers a put after the puts that its session had read.",
 };
-pub const CONVERGENT: Promise = Promise {
+pub const CONVERGENT: Property = Property {
     name: "causal convergence",
     meaning: "The histories of clients are causally consistent, with one order of concurrent \
         puts.",
 };
-const SERVES: Promise = Promise {
-    name: "serves while a cut lasts",
-    meaning: "While a cut lasts, members that a path still connects deliver the same updates, \
+const SERVES: Property = Property {
+    name: "serves while a partition lasts",
+    meaning: "While a partition lasts, members that a path still connects deliver the same updates, \
         and a new one.",
 };
-const FREED: Promise = Promise {
+const FREED: Property = Property {
     name: "logs are freed",
-    meaning: "While a cut lasts, all logs still become empty.",
+    meaning: "While a partition lasts, all logs still become empty.",
     // This requires that a path of working links joins any two members.
 };
 
 const LYING_DISK: &str = "a disk loses acknowledged writes";
 
-type Model = World<Member, History>;
+type Model = ClusterModel<Member, History>;
 
 #[derive(Clone, Copy)]
 struct Cluster {
@@ -190,8 +190,8 @@ fn any_call(draw: &mut Draw) -> Call {
     }
 }
 
-/// A world with two properties: refinement, and [`SURVIVORS`].
-fn world(name: &str, cluster: Cluster, clients: &[Script], make: Make<'_, Causal>) -> Model {
+/// A model with two properties: refinement, and [`SURVIVORS`].
+fn model(name: &str, cluster: Cluster, clients: &[Script], make: Make<'_, Causal>) -> Model {
     let scripts = scripts(clients);
     let sessions: Vec<Vec<u64>> = scripts
         .iter()
@@ -208,17 +208,17 @@ fn world(name: &str, cluster: Cluster, clients: &[Script], make: Make<'_, Causal
         sessions: sessions.clone(),
     };
     let machines = members.iter().map(member).collect();
-    let world = World::new(name, machines, History::default()).picture(picture::draw);
-    with_survivors(scripts.into_iter().fold(world, Model::client)).refines(refinement::<Member>())
+    let model = ClusterModel::new(name, machines, History::default()).state_view(state_view::draw);
+    with_survivors(scripts.into_iter().fold(model, Model::client)).refines(refinement::<Member>())
 }
 
 fn broadcasts(name: &str, cluster: Cluster, clients: &[Script], make: Make<'_, Causal>) -> Model {
-    with_broadcast_properties(world(name, cluster, clients, make), cluster.held_max)
+    with_broadcast_properties(model(name, cluster, clients, make), cluster.held_max)
         .random_calls(any_call)
 }
 
 fn sessions(name: &str, cluster: Cluster, clients: &[Script], make: Make<'_, Causal>) -> Model {
-    with_session_properties(world(name, cluster, clients, make))
+    with_session_properties(model(name, cluster, clients, make))
 }
 
 fn correct(name: &str, cluster: Cluster, clients: &[Script]) -> Model {
@@ -226,20 +226,20 @@ fn correct(name: &str, cluster: Cluster, clients: &[Script]) -> Model {
         .drop_obsolete(obsolete_at_sender, obsolete_at_receiver)
 }
 
-/// A world of the correct machine with the session properties. Obsolete messages are dropped.
+/// A model of the correct machine with the session properties. Obsolete messages are dropped.
 fn correct_sessions(name: &str, cluster: Cluster, clients: &[Script]) -> Model {
     sessions(name, cluster, clients, &Variant::correct)
         .drop_obsolete(obsolete_at_sender, obsolete_at_receiver)
 }
 
-/// The causal store, its worlds and its seeded bugs.
+/// The causal store, its models and its seeded bugs.
 pub fn protocol() -> Suite {
-    let worlds = [broadcast_worlds(), session_worlds(), served::worlds()];
-    let bugs = [broadcast_bugs(), session_bugs(), weakened(), served::bugs()];
+    let models = [broadcast_models(), session_models(), deployed::models()];
+    let bugs = [broadcast_bugs(), session_bugs(), weakened(), deployed::bugs()];
     Suite {
         name: "causal",
         summary: "the causal store: no effect is seen before its cause, and no node blocks another",
-        worlds: worlds.into_iter().flatten().collect(),
+        models: models.into_iter().flatten().collect(),
         bugs: bugs.into_iter().flatten().collect(),
         soundness_checks: soundness_checks(),
     }
@@ -250,7 +250,7 @@ pub fn protocol() -> Suite {
 /// updates, and those messages are already in the network.
 const RESENT: TransitionKind = kind!(fire Timer::Push);
 
-fn broadcast_worlds() -> Vec<Check> {
+fn broadcast_models() -> Vec<Check> {
     let mut all = plain_broadcasts();
     all.extend(broadcasts_with_faults_or_limits());
     all
@@ -264,18 +264,18 @@ fn plain_broadcasts() -> Vec<Check> {
                 TWO,
                 &[&[Put("x", "A"), Put("x", "B")], &[Put("x", "C")]],
             ))
-            .describe("two nodes, one cut; one client puts twice to a key, another once")
-            .cuts(Cut::all(2), 1)
+            .describe("two nodes, one partition; one client puts twice to a key, another once")
+            .partitions(Partition::all(2), 1)
             .never(RESENT)
         })
         .cross_checked(),
         Check::holds(|| {
-            let mut world = correct("dependent-puts", THREE, &[]);
+            let mut model = correct("dependent-puts", THREE, &[]);
             let puts = scripts(&[&[Put("x", "A")], &[Put("y", "B")]]);
             for (node, calls) in THREE.all().iter().zip(puts) {
-                world = world.client_at(node, calls);
+                model = model.client_at(node, calls);
             }
-            with_answers(world)
+            with_answers(model)
                 .describe("three nodes; n0 and n1 each get a put, which may depend on the other")
         }),
         Check::holds_by_subsumption(|| {
@@ -289,12 +289,12 @@ fn plain_broadcasts() -> Vec<Check> {
         })
         .deep(),
         Check::holds_by_subsumption(|| {
-            let world = correct(
+            let model = correct(
                 "series-and-answers",
                 THREE,
                 &[&[Put("x", "A"), Put("y", "B")], &[Put("z", "C")]],
             );
-            with_series(with_answers(world))
+            with_series(with_answers(model))
                 .describe("three nodes; one client puts twice, another once")
                 .symmetric(THREE.all())
         })
@@ -328,42 +328,42 @@ fn broadcasts_with_faults_or_limits() -> Vec<Check> {
     ]
 }
 
-fn session_worlds() -> Vec<Check> {
+fn session_models() -> Vec<Check> {
     vec![
         Check::holds_by_subsumption(|| {
-            let world = correct_sessions(
+            let model = correct_sessions(
                 "put-and-get",
                 THREE_TOKENS,
                 &[&[Put("x", "A"), Get("x")], &[Put("x", "B")]],
             );
-            with_premise(world, READ_YOUR_WRITES)
+            with_premise(model, READ_YOUR_WRITES)
                 .describe("three nodes; a client puts and gets, another puts to the same key")
         }),
         Check::holds(|| {
-            let world = correct_sessions(
+            let model = correct_sessions(
                 "get-and-get",
                 THREE_TOKENS,
                 &[&[Put("x", "A")], &[Get("x"), Get("x")]],
             );
-            with_premise(world, MONOTONIC_READS)
+            with_premise(model, MONOTONIC_READS)
                 .describe("three nodes; a client puts, another gets twice")
                 .symmetric(THREE.all())
         })
         .cross_checked(),
         Check::holds(|| {
-            let world = correct_sessions(
+            let model = correct_sessions(
                 "get-and-put",
                 THREE_TOKENS,
                 &[&[Put("x", "A")], &[Get("x"), Put("y", "B")]],
             );
-            with_premise(world, WRITES_FOLLOW_READS)
+            with_premise(model, WRITES_FOLLOW_READS)
                 .describe("three nodes; a client puts, another gets the value and puts")
                 .symmetric(THREE.all())
         }),
     ]
 }
 
-/// A world with a seeded bug. It keeps obsolete messages, since the reduction is justified only for
+/// A model with a seeded bug. It keeps obsolete messages, since the reduction is justified only for
 /// the correct machine.
 fn buggy(bug: Bug, cluster: Cluster, clients: &[Script]) -> Model {
     broadcasts(&name_of(bug), cluster, clients, &with(bug))
@@ -466,7 +466,7 @@ fn session_bugs() -> Vec<Check> {
     ]
 }
 
-/// Worlds in which the correct machine fails, because one of its assumptions does not hold.
+/// Models in which the correct machine fails, because one of its assumptions does not hold.
 fn weakened() -> Vec<Check> {
     let no_token = |name: &str, clients: &[Script]| sessions(name, TWO, clients, &Variant::correct);
     vec![
@@ -520,8 +520,8 @@ fn soundness_checks() -> Vec<SoundnessCheck> {
         SoundnessCheck::obsolete("obsolete with a crash", || {
             correct("", TWO, &[&[Put("x", "A")], &[Put("y", "B")]]).crashes(TWO.all(), 1)
         }),
-        SoundnessCheck::obsolete("obsolete with a cut", || {
-            correct("", TWO, &[&[Put("x", "A")], &[Put("y", "B")]]).cuts(Cut::all(2), 1)
+        SoundnessCheck::obsolete("obsolete with a partition", || {
+            correct("", TWO, &[&[Put("x", "A")], &[Put("y", "B")]]).partitions(Partition::all(2), 1)
         }),
         SoundnessCheck::obsolete("obsolete with tokens", || {
             correct_sessions(
@@ -531,8 +531,8 @@ fn soundness_checks() -> Vec<SoundnessCheck> {
             )
         }),
         SoundnessCheck::obsolete("obsolete with a lying disk", || {
-            let world = correct("", TWO, &[&[Put("x", "A")]]).crashes(TWO.all(), 1);
-            world
+            let model = correct("", TWO, &[&[Put("x", "A")]]).crashes(TWO.all(), 1);
+            model
                 .disk(DiskModel::Lying)
                 .outside_specification(LYING_DISK)
         })
@@ -541,9 +541,9 @@ fn soundness_checks() -> Vec<SoundnessCheck> {
             correct("", THREE, &[&[Put("x", "A")]]).symmetric(THREE.all())
         }),
         SoundnessCheck::symmetric("symmetric nodes with a crash", || {
-            let world =
+            let model =
                 correct("", TWO, &[&[Put("x", "A")], &[Put("y", "B")]]).crashes(TWO.all(), 1);
-            world.symmetric(TWO.all())
+            model.symmetric(TWO.all())
         }),
         SoundnessCheck::symmetric("symmetric nodes with tokens", || {
             correct_sessions(

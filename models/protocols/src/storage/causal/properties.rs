@@ -18,9 +18,9 @@ use crate::common::prelude::*;
 const ROUNDS: u32 = 6;
 
 /// Adds the properties of the broadcast among the nodes.
-pub(super) fn with_broadcast_properties(world: Model, held_max: usize) -> Model {
-    let world = with_observed(world, [NO_DUPLICATION, NO_CREATION, CAUSAL_DELIVERY]);
-    world
+pub(super) fn with_broadcast_properties(model: Model, held_max: usize) -> Model {
+    let model = with_observed(model, [NO_DUPLICATION, NO_CREATION, CAUSAL_DELIVERY]);
+    model
         .always(of_nodes(BOUNDED), move |nodes| {
             nodes.iter().filter_map(|node| node.up()).all(|state| {
                 let store = &state.volatile.store;
@@ -49,9 +49,9 @@ pub(super) fn with_broadcast_properties(world: Model, held_max: usize) -> Model 
 }
 
 /// Adds the properties that clients see.
-pub(super) fn with_session_properties(world: Model) -> Model {
-    let world = with_observed(
-        world,
+pub(super) fn with_session_properties(model: Model) -> Model {
+    let model = with_observed(
+        model,
         [
             READ_YOUR_WRITES,
             MONOTONIC_READS,
@@ -60,7 +60,7 @@ pub(super) fn with_session_properties(world: Model) -> Model {
             CONVERGENT,
         ],
     );
-    world
+    model
         .recovers(CALLS_RETURN, ROUNDS, |snapshot| {
             stores(snapshot).all(|store| store.waiting.is_empty())
         })
@@ -69,20 +69,20 @@ pub(super) fn with_session_properties(world: Model) -> Model {
         })
 }
 
-fn with_observed<const N: usize>(mut world: Model, properties: [Promise; N]) -> Model {
+fn with_observed<const N: usize>(mut model: Model, properties: [Property; N]) -> Model {
     for property in properties {
-        world = world.always(observed(property), move |seen| {
+        model = model.always(observed(property), move |seen| {
             !seen.ghost.violations.of(property)
         });
     }
-    world
+    model
 }
 
 /// Adds `SURVIVORS`: once faults end, the nodes deliver the same updates, even if all but two of
 /// them stay down.
-pub(super) fn with_survivors(world: Model) -> Model {
-    let all = NodeSet::first(world.len());
-    world.recovers_with(
+pub(super) fn with_survivors(model: Model) -> Model {
+    let all = NodeSet::first(model.len());
+    model.recovers_with(
         SURVIVORS,
         ROUNDS,
         |snapshot| {
@@ -98,19 +98,19 @@ pub(super) fn with_survivors(world: Model) -> Model {
     )
 }
 
-/// Adds [`SERVES`] and [`FREED`], under every cut of one node or one link.
-pub(super) fn under_cuts(world: Model) -> Model {
-    let all = NodeSet::first(world.len());
-    let cuts = Cut::partial(all);
-    let mut with_paths = cuts.clone();
-    with_paths.retain(|cut| joined(cut, all) == all);
-    let agree = move |snapshot: &Snapshot<'_, Member, History>, cut: &Cut| {
-        let joined = joined(cut, all);
+/// Adds [`SERVES`] and [`FREED`], under every partition of one node or one link.
+pub(super) fn under_partitions(model: Model) -> Model {
+    let all = NodeSet::first(model.len());
+    let partitions = Partition::partial(all);
+    let mut with_paths = partitions.clone();
+    with_paths.retain(|partition| joined(partition, all) == all);
+    let agree = move |snapshot: &Snapshot<'_, Member, History>, partition: &Partition| {
+        let joined = joined(partition, all);
         let nodes = snapshot.running().filter(|(id, _)| joined.contains(*id));
         let clocks: Vec<&Vector> = nodes.map(|(_, state)| &state.durable.clock).collect();
         clocks.windows(2).all(|pair| pair[0] == pair[1])
     };
-    let is_freed = |snapshot: &Snapshot<'_, Member, History>, _: &Cut| {
+    let is_freed = |snapshot: &Snapshot<'_, Member, History>, _: &Partition| {
         snapshot
             .durable_states()
             .all(|(_, durable)| durable.log.is_empty())
@@ -122,14 +122,14 @@ pub(super) fn under_cuts(world: Model) -> Model {
         key: "new".to_owned(),
         value: "N".to_owned(),
     };
-    world
-        .tolerates_cuts(
+    model
+        .tolerates_partitions(
             SERVES,
             Duration::from_secs(1),
-            cuts,
+            partitions,
             agree,
-            |suffix, cut| {
-                let joined = joined(cut, all);
+            |suffix, partition| {
+                let joined = joined(partition, all);
                 let writer = joined.iter().take(1).collect();
                 suffix
                     .without_history()
@@ -142,7 +142,7 @@ pub(super) fn under_cuts(world: Model) -> Model {
                     })
             },
         )
-        .tolerates_cuts(
+        .tolerates_partitions(
             FREED,
             Duration::from_secs(3),
             with_paths,
@@ -153,24 +153,24 @@ pub(super) fn under_cuts(world: Model) -> Model {
 
 /// Requires a reachable state in which a node has delivered an *answer*: an update from a second
 /// node that depends on an update from a third.
-pub(super) fn with_answers(world: Model) -> Model {
-    world.sometimes(
+pub(super) fn with_answers(model: Model) -> Model {
+    model.sometimes(
         observed("an answer is delivered where neither was made"),
         |seen| seen.ghost.has_delivered_answer(),
     )
 }
 
-/// Requires that the world reaches two concurrent updates of one key.
-pub(super) fn with_conflicts(world: Model) -> Model {
-    world.sometimes(
+/// Requires that the model reaches two concurrent updates of one key.
+pub(super) fn with_conflicts(model: Model) -> Model {
+    model.sometimes(
         observed("somebody has two puts that did not know of each other"),
         |seen| seen.ghost.has_conflict(),
     )
 }
 
-/// Requires that the world reaches the delivery of two updates of one node at another node.
-pub(super) fn with_series(world: Model) -> Model {
-    world.sometimes(
+/// Requires that the model reaches the delivery of two updates of one node at another node.
+pub(super) fn with_series(model: Model) -> Model {
+    model.sometimes(
         observed("two updates of one node are delivered elsewhere"),
         |seen| seen.ghost.has_delivered_series(),
     )
@@ -178,7 +178,7 @@ pub(super) fn with_series(world: Model) -> Model {
 
 /// Requires that some session makes the two operations to which a guarantee applies, so that the
 /// guarantee is not vacuous.
-pub(super) fn with_premise(world: Model, guarantee: Promise) -> Model {
+pub(super) fn with_premise(model: Model, guarantee: Property) -> Model {
     type Is = fn(&Operation<String, String>) -> bool;
     let (what, first, second): (_, Is, Is) = match guarantee {
         READ_YOUR_WRITES => ("a session puts and then gets", is_put, is_get),
@@ -186,7 +186,7 @@ pub(super) fn with_premise(world: Model, guarantee: Promise) -> Model {
         MONOTONIC_WRITES => ("a session puts twice", is_put, is_put),
         _ => ("a session gets something and puts", has_got, is_put),
     };
-    world.sometimes(observed(what), move |seen| {
+    model.sometimes(observed(what), move |seen| {
         seen.ghost.some_session(|done| {
             let at = done.iter().position(first);
             at.is_some_and(|at| done[at + 1..].iter().any(second))

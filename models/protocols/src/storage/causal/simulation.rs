@@ -6,7 +6,7 @@ use quorate_checker::refinement::Oracle;
 use quorate_protocols::storage::causal::{Call, Causal, Event, Timeouts};
 use quorate_protocols::values::clock::Vector;
 use quorate_simulation::{
-    Attempt, Bug, Collection, Observer, Promises, Rng, Simulation, SystemUnderTest, Tolerance, ms,
+    Attempt, Bug, Collection, Observer, Properties, Rng, Simulation, SystemUnderTest, Tolerance, ms,
 };
 
 use super::Bug as Seeded;
@@ -49,7 +49,7 @@ impl SystemUnderTest for SimulatedCausal {
         members.iter().map(member).collect()
     }
 
-    fn promises(&self, causal: &Causal) -> Promises {
+    fn properties(&self, causal: &Causal) -> Properties {
         let timeouts = &causal.timeouts;
         let count = u32::try_from(causal.members.len()).unwrap_or(u32::MAX);
         // A timeout is up to twice its setting.
@@ -58,7 +58,7 @@ impl SystemUnderTest for SimulatedCausal {
         let give_up = 2 * ms(timeouts.give_up_ms.into());
         // Without room to hold updates back, a push may deliver only those of one more member.
         let spread = 2 * count * push;
-        Promises {
+        Properties {
             deadline: Some(give_up),
             repair: Some(spread),
             collection: Some(Collection {
@@ -66,7 +66,7 @@ impl SystemUnderTest for SimulatedCausal {
                 frees_deleted_keys: false,
                 survives_a_broken_link: true,
             }),
-            ..Promises::new(give_up + spread + inquiry, push)
+            ..Properties::new(give_up + spread + inquiry, push)
         }
     }
 
@@ -88,7 +88,7 @@ impl SystemUnderTest for SimulatedCausal {
 
     fn tolerance(&self, cluster: &Simulation<Causal>) -> Tolerance {
         match cluster.live() {
-            members if members.len() >= 3 => Tolerance::Cut(members),
+            members if members.len() >= 3 => Tolerance::Partition(members),
             _ => Tolerance::Nothing,
         }
     }

@@ -31,7 +31,7 @@ use instances::{Ended, active};
 /// The oracle for the steps of a [`Database`], or of the `Rebalance` that is served, with agreed
 /// writes. It checks a node only until that node learns of a change of the ring.
 pub fn refinement<M: HasDatabase>() -> Refinement<KeyAbstraction<M>> {
-    Refinement::new(&SPECIFICATION, instances::of_step).among_other_worlds()
+    Refinement::new(&SPECIFICATION, instances::of_step).among_other_models()
 }
 
 /// A [`Database`], or a machine that contains one. Each method returns the database's part, if
@@ -436,7 +436,7 @@ impl OneKey {
 
     /// True if the answer is missing from the decided version, or from all versions of the step,
     /// and a record that may have had it has expired there. The specification knows only the
-    /// records of versions, so such a repeated answer is left to the worlds' property "a command
+    /// records of versions, so such a repeated answer is left to the models' property "a command
     /// has one result".
     fn is_from_expired_record(&self, ended: &Ended, since: u64, answer: Value) -> bool {
         let has_expired = |versions: &[Version]| {

@@ -65,7 +65,7 @@ pub(super) enum Bug {
     CommitForgetsBallot,
 }
 
-impl Modification<Database> for Bug {
+impl Mutation<Database> for Bug {
     fn boot(
         &self,
         correct: &dyn Fn(&mut Durable, &mut Outbox<Database>) -> Volatile,
@@ -366,7 +366,7 @@ fn answer_before_repair(
 #[derive(Clone, Copy, Debug)]
 pub(super) struct CoordinatorNotRepaired;
 
-impl Modification<Database> for CoordinatorNotRepaired {
+impl Mutation<Database> for CoordinatorNotRepaired {
     fn modify_input(
         &self,
         correct: &Database,

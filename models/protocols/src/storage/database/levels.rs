@@ -1,4 +1,4 @@
-//! The world in which each call chooses its own consistency level, as in Cassandra.
+//! The model in which each call chooses its own consistency level, as in Cassandra.
 //!
 //! With N replicas, a read that waits for R of them meets a write that has waited for W if
 //! R + W > N. Nothing is promised for lower levels, and the playground lets a person see that.
@@ -9,7 +9,7 @@ use super::obsolete::{obsolete_at_receiver, obsolete_at_sender};
 use super::{Bug, Cluster, KEY, Model, NO_READ_REPAIR, answered_call, clients};
 use crate::common::prelude::*;
 
-const OVERLAP: Promise = Promise {
+const OVERLAP: Property = Property {
     name: "levels that overlap are fresh",
     meaning: "A read returns nothing older than a write that returned before it began, if the two \
         together have waited for more replicas than there are.",
@@ -96,7 +96,7 @@ fn write(call_id: CallId, level: Level) -> Call {
     Call::put(call_id, call_id, KEY, &call_id.to_string(), level)
 }
 
-fn world(name: &str, make: Make<'_, Database>) -> Model<History> {
+fn model(name: &str, make: Make<'_, Database>) -> Model<History> {
     clients(name, CLUSTER, &[], History::default(), make)
         .client([
             write(1, Level::Quorum),
@@ -113,10 +113,10 @@ fn world(name: &str, make: Make<'_, Database>) -> Model<History> {
         })
 }
 
-pub(super) fn worlds() -> Vec<Check> {
+pub(super) fn models() -> Vec<Check> {
     vec![
         Check::holds(|| {
-            world("levels", &Variant::correct)
+            model("levels", &Variant::correct)
                 .drop_obsolete(obsolete_at_sender, obsolete_at_receiver)
                 // A retry only repeats messages that are already in the network.
                 .never(kind!(fire quorate_protocols::storage::database::Timer::Retry))
@@ -130,7 +130,7 @@ pub(super) fn worlds() -> Vec<Check> {
 
 pub(super) fn bugs() -> Vec<Check> {
     vec![Check::violates(OVERLAP, || {
-        world(
+        model(
             &name_of(Bug::FirstAnswerSuffices),
             &with(Bug::FirstAnswerSuffices),
         )

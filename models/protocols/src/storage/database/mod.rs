@@ -1,11 +1,11 @@
 //! Model of [`quorate_protocols::storage::database`].
 //!
-//! This file has the worlds of reads and writes at consistency levels. Further worlds are in the
+//! This file has the models of reads and writes at consistency levels. Further models are in the
 //! modules `levels`, `repair`, `transactions` and `request_ids`.
 
 use quorate_checker::bounds::Bound;
 use quorate_checker::refinement::REFINES;
-use quorate_checker::world::Draw;
+use quorate_checker::model::Draw;
 use quorate_protocols::storage::database::{
     Call, Conflicts, Database, Durable, Event, Hints, Level, Limits, Placement, Promises,
     QuorumMode, ReadRepair, Timeouts, Timer, Tombstones, Turns,
@@ -19,7 +19,7 @@ mod bugs;
 mod history;
 mod levels;
 pub(crate) mod obsolete;
-pub(crate) mod picture;
+pub(crate) mod state_view;
 pub(crate) mod properties;
 mod repair;
 mod request_ids;
@@ -34,7 +34,7 @@ pub(crate) use history::History;
 use obsolete::{obsolete_at_receiver, obsolete_at_sender};
 use properties::{
     CALLS_RETURN, MONOTONIC, NEWER_WINS, ONE_VERSION, PLACEMENT, REGULAR, RETURN_ON_FAIR_RUNS,
-    RETURN_ONCE, SERVED, SERVES_UNDER_CUTS, VISIBLE, is_visible, only_replicas_have_it,
+    RETURN_ONCE, SERVED, SERVES_UNDER_PARTITIONS, VISIBLE, is_visible, only_replicas_have_it,
     stamps_kept, stamps_sent,
 };
 
@@ -42,7 +42,7 @@ use crate::common::prelude::*;
 use script::Op::{Delete, Read, SetClockBack, SuspectFirst, Write, WriteBothKeys};
 use script::Script;
 
-/// The key of most worlds.
+/// The key of most models.
 pub(crate) const KEY: &str = "x";
 
 /// The maximum number of timers that may fire between the last fault and the goal of a progress
@@ -160,7 +160,7 @@ impl Cluster {
                 anti_entropy: self.anti_entropy.then_some(TREE),
                 tombstones: self.tombstones,
                 promises: Promises::Kept,
-                // Turns only delay messages, so these worlds have every order that turns allow.
+                // Turns only delay messages, so these models have every order that turns allow.
                 turns: Turns::Off,
                 retries_max: self.retries_max,
                 clients_max: self.clients_max,
@@ -171,7 +171,7 @@ impl Cluster {
         self.nodes().iter().map(machine).collect()
     }
 
-    /// The machines of a world, with a bound on their collections if they collect tombstones.
+    /// The machines of a model, with a bound on their collections if they collect tombstones.
     fn variants(self, make: Make<'_, Database>) -> Vec<Variant<Database>> {
         self.machines(|database| match self.tombstones {
             Tombstones::Collected => make(database).within(Attempts(self.collections_max)),
@@ -291,7 +291,7 @@ fn answered_call(event: &Event) -> CallId {
     call_id
 }
 
-type Model<G = History> = World<Variant<Database>, G>;
+type Model<G = History> = ClusterModel<Variant<Database>, G>;
 
 /// The id and the clock reading of the call that is made once faults end, to check that the cluster
 /// serves again. The value is larger than any that a script uses.
@@ -318,14 +318,14 @@ pub(crate) fn is_served(event: &Event) -> bool {
 
 /// Adds *new calls are served*: once faults end, the calls in progress return, and then `call`
 /// succeeds.
-fn serving<G: Ghost<Variant<Database>>>(world: Model<G>, cluster: Cluster, call: Call) -> Model<G> {
+fn serving<G: Ghost<Variant<Database>>>(model: Model<G>, cluster: Cluster, call: Call) -> Model<G> {
     // A call at ALL may wait for a node that stays down.
     let may_wait = cluster.write == Level::All || cluster.read == Level::All;
-    let world = match cluster.retries_max {
-        Some(retries) => world.bounded_by(&retries_bound(retries)),
-        None => world,
+    let model = match cluster.retries_max {
+        Some(retries) => model.bounded_by(&retries_bound(retries)),
+        None => model,
     };
-    world.recovers_with(
+    model.recovers_with(
         SERVED,
         ROUNDS,
         move |snapshot| {
@@ -345,7 +345,7 @@ fn serving<G: Ghost<Variant<Database>>>(world: Model<G>, cluster: Cluster, call:
     )
 }
 
-/// A world with a client for each script in `ops`. Its only property is that a new write succeeds
+/// A model with a client for each script in `ops`. Its only property is that a new write succeeds
 /// once faults end.
 fn clients<G: Ghost<Variant<Database>>>(
     name: &str,
@@ -354,35 +354,35 @@ fn clients<G: Ghost<Variant<Database>>>(
     ghost: G,
     make: Make<'_, Database>,
 ) -> Model<G> {
-    let world = World::new(name, cluster.variants(make), ghost).picture(picture::draw);
-    let world = match (cluster.conflicts, cluster.quorum_mode) {
-        (Conflicts::Agreement, _) => world.refines(refinement::<Database>()),
+    let model = ClusterModel::new(name, cluster.variants(make), ghost).state_view(state_view::draw);
+    let model = match (cluster.conflicts, cluster.quorum_mode) {
+        (Conflicts::Agreement, _) => model.refines(refinement::<Database>()),
         (Conflicts::LastWriterWins, QuorumMode::Strict) => {
-            world.refines(quorums::refinement::<Database>())
+            model.refines(quorums::refinement::<Database>())
         }
         (Conflicts::LastWriterWins, QuorumMode::Sloppy) => {
-            world.outside_specification("a hint counts towards the quorum of a write")
+            model.outside_specification("a hint counts towards the quorum of a write")
         }
         (Conflicts::Siblings, _) => {
-            world.outside_specification("concurrent writes stay as siblings, and have no stamps")
+            model.outside_specification("concurrent writes stay as siblings, and have no stamps")
         }
     };
     let scripts = (0..).map(NodeId).zip(scripts(ops, cluster));
-    let world = scripts.fold(world, |world, (own, script)| match cluster.contacts {
-        Contacts::Any => world.client(script),
-        Contacts::Own => world.client_at(own, script),
+    let model = scripts.fold(model, |model, (own, script)| match cluster.contacts {
+        Contacts::Any => model.client(script),
+        Contacts::Own => model.client_at(own, script),
     });
-    serving(world.contacts(cluster.contacts()), cluster, new_write())
+    serving(model.contacts(cluster.contacts()), cluster, new_write())
 }
 
-/// A world of reads and writes.
-fn world(name: &str, cluster: Cluster, ops: &[Script], make: Make<'_, Database>) -> Model {
-    let world = clients(name, cluster, ops, History::default(), make)
+/// A model of reads and writes.
+fn model(name: &str, cluster: Cluster, ops: &[Script], make: Make<'_, Database>) -> Model {
+    let model = clients(name, cluster, ops, History::default(), make)
         .random_calls(move |draw| any_call(draw, cluster.read, cluster.write));
     let names = [REGULAR, MONOTONIC, RETURN_ONCE].into_iter();
     names
-        .fold(world, |world, property| {
-            world.always(observed(property), move |seen| {
+        .fold(model, |model, property| {
+            model.always(observed(property), move |seen| {
                 !seen.ghost.violations.of(property)
             })
         })
@@ -404,53 +404,53 @@ fn world(name: &str, cluster: Cluster, ops: &[Script], make: Make<'_, Database>)
         )
 }
 
-/// A world of the correct machine.
+/// A model of the correct machine.
 fn correct(name: &str, cluster: Cluster, ops: &[Script]) -> Model {
-    let world = world(name, cluster, ops, &Variant::correct)
+    let model = model(name, cluster, ops, &Variant::correct)
         .drop_obsolete(obsolete_at_sender, obsolete_at_receiver)
         // A retry only repeats messages that are already in the network, so retries matter only to
         // *calls return*.
         .never(kind!(fire Timer::Retry));
     match cluster.read_repair {
-        ReadRepair::Blocking => world,
-        ReadRepair::Off => world.except(MONOTONIC),
+        ReadRepair::Blocking => model,
+        ReadRepair::Off => model.except(MONOTONIC),
     }
 }
 
-/// The time in which a cluster must serve again after a cut has begun.
-pub(crate) const UNDER_A_CUT: Duration = Duration::from_secs(5);
+/// The time in which a cluster must serve again after a partition has begun.
+pub(crate) const UNDER_A_PARTITION: Duration = Duration::from_secs(5);
 
-/// Returns one node that reaches a majority despite the cut. A node at an end of the broken link is
-/// preferred, because the cut affects it most.
-pub(crate) fn worst_placed(cut: &Cut, nodes: NodeSet) -> NodeSet {
-    let able = cut.with_majority(nodes);
-    let affected = able.difference(cut.well_connected(nodes));
+/// Returns one node that reaches a majority despite the partition. A node at an end of the broken link is
+/// preferred, because the partition affects it most.
+pub(crate) fn worst_placed(partition: &Partition, nodes: NodeSet) -> NodeSet {
+    let able = partition.with_majority(nodes);
+    let affected = able.difference(partition.well_connected(nodes));
     affected.iter().chain(able).take(1).collect()
 }
 
-/// A world of three replicas, in which clients make a write and a read at the first two. A cut may
-/// begin at any point, and a new write must succeed while the cut lasts.
-fn under_cuts(name: &str, make: Make<'_, Database>) -> Model {
+/// A model of three replicas, in which clients make a write and a read at the first two. A partition may
+/// begin at any point, and a new write must succeed while the partition lasts.
+fn under_partitions(name: &str, make: Make<'_, Database>) -> Model {
     let cluster = Cluster {
         coordinators: 0,
         ..QUORUM
     };
     let replicas = cluster.replicas();
-    world(name, cluster, &[&[Write("A")], &[Read]], make)
+    model(name, cluster, &[&[Write("A")], &[Read]], make)
         .drop_obsolete(obsolete_at_sender, obsolete_at_receiver)
         .contacts(NodeSet::first(2))
-        .tolerates_cuts(
-            SERVES_UNDER_CUTS,
-            UNDER_A_CUT,
-            Cut::partial(replicas),
-            move |snapshot, cut| {
-                let able = cut.with_majority(replicas);
+        .tolerates_partitions(
+            SERVES_UNDER_PARTITIONS,
+            UNDER_A_PARTITION,
+            Partition::partial(replicas),
+            move |snapshot, partition| {
+                let able = partition.with_majority(replicas);
                 let mut running = snapshot.running().filter(|(node, _)| able.contains(*node));
                 running.all(|(_, state)| state.volatile.pending.is_empty())
             },
-            move |suffix, cut| {
+            move |suffix, partition| {
                 let call = new_write();
-                let contact = worst_placed(cut, replicas);
+                let contact = worst_placed(partition, replicas);
                 suffix
                     .without_history()
                     .then_serves(contact, call, is_served)
@@ -458,20 +458,20 @@ fn under_cuts(name: &str, make: Make<'_, Database>) -> Model {
         )
 }
 
-/// A world with a seeded bug. The world keeps obsolete messages, since they may matter to the buggy
+/// A model with a seeded bug. The model keeps obsolete messages, since they may matter to the buggy
 /// machine.
 fn buggy(cluster: Cluster, ops: &[Script], bug: Bug) -> Model {
-    world(&name_of(bug), cluster, ops, &with(bug))
+    model(&name_of(bug), cluster, ops, &with(bug))
 }
 
-/// The database, its worlds and its seeded bugs.
+/// The database, its models and its seeded bugs.
 pub fn protocol() -> Suite {
-    let worlds = [
-        worlds(),
-        levels::worlds(),
-        repair::worlds(),
-        transactions::worlds(),
-        request_ids::worlds(),
+    let models = [
+        models(),
+        levels::models(),
+        repair::models(),
+        transactions::models(),
+        request_ids::models(),
     ];
     let bugs = [
         bugs(),
@@ -490,7 +490,7 @@ pub fn protocol() -> Suite {
     Suite {
         name: "database",
         summary: "Dynamo and Cassandra: quorums, repair, hints, tombstones, transactions",
-        worlds: worlds.into_iter().flatten().collect(),
+        models: models.into_iter().flatten().collect(),
         bugs: bugs.into_iter().flatten().collect(),
         soundness_checks: soundness_checks.into_iter().flatten().collect(),
     }
@@ -498,7 +498,7 @@ pub fn protocol() -> Suite {
 }
 
 #[expect(clippy::too_many_lines, reason = "a list of checks")]
-fn worlds() -> Vec<Check> {
+fn models() -> Vec<Check> {
     vec![
         Check::holds_by_subsumption(|| {
             correct(
@@ -525,9 +525,9 @@ fn worlds() -> Vec<Check> {
         })
         .cross_checked(),
         Check::holds(|| {
-            under_cuts("lasting-cuts", &Variant::correct)
+            under_partitions("permanent-partitions", &Variant::correct)
                 .never(kind!(fire Timer::Retry))
-                .describe("a cut begins during a write and a read, and a write follows")
+                .describe("a partition begins during a write and a read, and a write follows")
         }),
         Check::holds_by_subsumption(|| {
             correct("crash", QUORUM, &[&[Write("A")], &[Read, Read]])
@@ -571,7 +571,7 @@ fn worlds() -> Vec<Check> {
                 retries_max: Some(1),
                 ..ONE_COORDINATOR
             };
-            world(
+            model(
                 "timeout",
                 impatient,
                 &[&[Write("A")], &[Read]],
@@ -659,7 +659,7 @@ fn bugs() -> Vec<Check> {
                 coordinators: 0,
                 ..QUORUM
             };
-            world(
+            model(
                 "coordinator-not-repaired",
                 replicas,
                 &[&[Write("A")], &[Read]],
@@ -676,9 +676,9 @@ fn bugs() -> Vec<Check> {
                 )
                 .eventually(of_clients(RETURN_ON_FAIR_RUNS), nobody_waits)
         }),
-        Check::violates(SERVES_UNDER_CUTS, || {
-            under_cuts("writes-wait-for-all", &with(Bug::WritesWaitForAll))
-                .only(&[SERVES_UNDER_CUTS.name, REFINES.name])
+        Check::violates(SERVES_UNDER_PARTITIONS, || {
+            under_partitions("writes-wait-for-all", &with(Bug::WritesWaitForAll))
+                .only(&[SERVES_UNDER_PARTITIONS.name, REFINES.name])
                 .describe("a write at QUORUM waits for all replicas")
         }),
         Check::violates(CALLS_RETURN, || {
@@ -688,9 +688,9 @@ fn bugs() -> Vec<Check> {
     ]
 }
 
-/// Worlds in which the correct machine fails, because an assumption or a feature is removed.
+/// Models in which the correct machine fails, because an assumption or a feature is removed.
 fn weakened() -> Vec<Check> {
-    let weak = |name, cluster, ops: &[Script]| world(name, cluster, ops, &Variant::correct);
+    let weak = |name, cluster, ops: &[Script]| model(name, cluster, ops, &Variant::correct);
     vec![
         Check::violates(MONOTONIC, move || {
             weak(
@@ -743,7 +743,7 @@ fn weakened() -> Vec<Check> {
     ]
 }
 
-/// Checks, in small worlds, that the reductions used above (dropping obsolete messages, and
+/// Checks, in small models, that the reductions used above (dropping obsolete messages, and
 /// symmetry) are sound. A stamp names its writer and breaks ties by node id, so nodes that clients
 /// call are not symmetric.
 fn soundness_checks() -> Vec<SoundnessCheck> {

@@ -1,5 +1,5 @@
 //! Obsolete messages of the database: see
-//! [`World::drop_obsolete`](quorate_checker::world::World::drop_obsolete).
+//! [`ClusterModel::drop_obsolete`](quorate_checker::model::ClusterModel::drop_obsolete).
 
 use quorate_protocols::storage::database::{
     Cell, Database, Durable, Key, Message, OperationId, Phase, Read, Repair, Reply, Stamp, Task,
@@ -248,7 +248,7 @@ impl<'a> Replica<'a> {
 }
 
 /// True if storing `cell` will never change anything: the disk has this cell or a newer one, or has
-/// collected a tombstone that may have deleted it. The worlds that drop messages have one key.
+/// collected a tombstone that may have deleted it. The models that drop messages have one key.
 fn covers(durable: &Durable, key: &str, cell: &Cell, as_of: Option<Stamp>) -> bool {
     let swept = durable.fences.values().filter_map(|it| it.swept).max();
     // A tombstone that has outlasted its own collection elsewhere may be stored a second time.

@@ -5,108 +5,108 @@ use quorate_protocols::storage::database::{Cell, Database, Durable, Message, Sta
 use super::{Cluster, History, KEY};
 use crate::common::prelude::*;
 
-pub(crate) const REGULAR: Promise = Promise {
+pub(crate) const REGULAR: Property = Property {
     name: "regular",
     meaning: "A read returns nothing older than any write that returned before the read began.",
 };
-pub(crate) const MONOTONIC: Promise = Promise {
+pub(crate) const MONOTONIC: Property = Property {
     name: "reads do not go back",
     meaning: "A read returns nothing older than an earlier read returned.",
 };
-pub(crate) const VISIBLE: Promise = Promise {
+pub(crate) const VISIBLE: Property = Property {
     name: "acknowledged writes are visible",
     meaning: "Every read quorum includes a replica that has the newest acknowledged write, or a \
         newer write.",
 };
-pub(super) const ONE_VERSION: Promise = Promise {
+pub(super) const ONE_VERSION: Property = Property {
     name: "a write is one version",
     meaning: "A write has one stamp, on every disk and in every message.",
 };
-pub(super) const PLACEMENT: Promise = Promise {
+pub(super) const PLACEMENT: Property = Property {
     name: "only replicas have a key",
     meaning: "No node stores a key of which it is not a replica.",
 };
-pub(crate) const RETURN_ONCE: Promise = Promise {
+pub(crate) const RETURN_ONCE: Property = Property {
     name: "calls return at most once",
     meaning: "No call is answered twice.",
 };
-pub(super) const CALLS_RETURN: Promise = Promise {
+pub(super) const CALLS_RETURN: Property = Property {
     name: "calls return",
     meaning: "Once faults end, every call returns.",
 };
-pub(super) const RETURN_ON_FAIR_RUNS: Promise = Promise {
+pub(super) const RETURN_ON_FAIR_RUNS: Property = Property {
     name: "calls return on every fair run",
     meaning: "On every fair run, every call returns.",
 };
-pub(crate) const SERVED: Promise = Promise {
+pub(crate) const SERVED: Property = Property {
     name: "new calls are served",
     meaning: "Once faults end a new call succeeds, even if a minority of the replicas fails \
         permanently.",
 };
-pub(crate) const SERVES_UNDER_CUTS: Promise = Promise {
-    name: "serves while a cut lasts",
-    meaning: "While a cut lasts, every node that reaches a majority ends its calls and serves a \
+pub(crate) const SERVES_UNDER_PARTITIONS: Property = Property {
+    name: "serves while a partition lasts",
+    meaning: "While a partition lasts, every node that reaches a majority ends its calls and serves a \
         new one.",
 };
-pub(crate) const CONVERGE: Promise = Promise {
+pub(crate) const CONVERGE: Property = Property {
     name: "replicas converge",
     meaning: "Once faults end, all replicas become equal.",
 };
-pub(crate) const HINTED: Promise = Promise {
+pub(crate) const HINTED: Property = Property {
     name: "begun writes arrive",
     meaning: "Once faults end, every write that began reaches all replicas.",
 };
-pub(super) const WHOLE: Promise = Promise {
+pub(super) const WHOLE: Property = Property {
     name: "batches are whole in the end",
     meaning: "Once faults end, either all writes of a batch are at their replicas, or none of \
         them is.",
 };
-pub(super) const CONCURRENT_STAY: Promise = Promise {
+pub(super) const CONCURRENT_STAY: Property = Property {
     name: "concurrent writes are kept",
     meaning: "If two writes are concurrent, the values of both are kept.",
 };
-pub(crate) const DELETED_STAYS: Promise = Promise {
+pub(crate) const DELETED_STAYS: Property = Property {
     name: "deleted keys stay deleted",
     meaning: "A read returns no value that was deleted before the read began.",
 };
-pub(super) const SWEPT_STAYS: Promise = Promise {
+pub(super) const SWEPT_STAYS: Property = Property {
     name: "no resurrection at a replica",
     meaning: "Once a replica has collected a tombstone, it never stores a value that the \
         tombstone had deleted.",
 };
-pub(super) const NEWER_WINS: Promise = Promise {
+pub(super) const NEWER_WINS: Property = Property {
     name: "later writes win",
     meaning: "A write supersedes every write that returned before it began.",
     // The database does not guarantee this, because that would need synchronized clocks.
 };
 
-pub(crate) const LINEARIZABLE: Promise = Promise {
+pub(crate) const LINEARIZABLE: Property = Property {
     name: "linearizable",
     meaning: "Transactions take effect at one moment between call and return.",
 };
-pub(crate) const SETTLED: Promise = Promise {
+pub(crate) const SETTLED: Property = Property {
     name: "strictly linearizable",
     meaning: "A transaction that timed out is either seen by every later transaction, or never \
         takes effect.",
     // A transaction is later if it begins after the timeout.
 };
-pub(super) const ONCE: Promise = Promise {
+pub(super) const ONCE: Property = Property {
     name: "a command has one result",
     meaning: "A command and its retries all get the same reply, unless its request id has \
         expired.",
     // If the id has expired, the reply says so.
 };
-pub(super) const ONE_MOMENT: Promise = Promise {
+pub(super) const ONE_MOMENT: Property = Property {
     name: "a command takes effect at one moment",
     meaning: "The completion records (stored replies) of all replicas agree on when a command \
         took effect.",
 };
-pub(super) const NEW: Promise = Promise {
+pub(super) const NEW: Property = Property {
     name: "fresh request ids do not expire",
     meaning: "A request id that is used for the first time is never refused as expired.",
     // That holds for an id of any age at a replica that has stored every version of the key.
 };
-pub(super) const GONE_STAYS: Promise = Promise {
+pub(super) const GONE_STAYS: Property = Property {
     name: "collected proposals are not resumed",
     meaning: "No replica accepts a proposal of a value that is older than the tombstone that it \
         has collected.",
@@ -203,7 +203,7 @@ pub(super) fn has_half_a_batch(snapshot: &View<'_>) -> bool {
     has(0, KEY) != has(1, "y")
 }
 
-/// True if no replica has a value that is older than its collection. The world has only one key.
+/// True if no replica has a value that is older than its collection. The model has only one key.
 pub(super) fn nothing_comes_back(nodes: &[&NodeState<Variant<Database>>]) -> bool {
     let mut disks = nodes.iter().filter_map(|node| node.durable());
     disks.all(|durable| {

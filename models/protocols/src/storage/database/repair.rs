@@ -15,7 +15,7 @@ use super::properties::{
 use super::script::Op::{Delete, Read, Write, WriteBothKeys};
 use super::script::Script;
 use super::{
-    Cluster, History, KEY, LEVEL_ONE, Model, NO_READ_REPAIR, ROUNDS, SLOPPY, clients, world,
+    Cluster, History, KEY, LEVEL_ONE, Model, NO_READ_REPAIR, ROUNDS, SLOPPY, clients, model,
 };
 use crate::common::prelude::*;
 
@@ -54,7 +54,7 @@ const COLLECTED_ALONE: Cluster = Cluster {
     ..COLLECTED
 };
 
-/// A world in which replicas must converge.
+/// A model in which replicas must converge.
 fn repairing(name: &str, cluster: Cluster, ops: &[Script], make: Make<'_, Database>) -> Model {
     clients(name, cluster, ops, History::default(), make)
         .always_one_value(ONE_VERSION, stamps_kept, stamps_sent)
@@ -74,7 +74,7 @@ fn repairing(name: &str, cluster: Cluster, ops: &[Script], make: Make<'_, Databa
         )
 }
 
-/// A world in which hints alone must bring every write to all replicas. A hint is a write that its
+/// A model in which hints alone must bring every write to all replicas. A hint is a write that its
 /// coordinator keeps for the replicas that missed it. No hint expires until faults end.
 fn hinted(name: &str, ops: &[Script], make: Make<'_, Database>) -> Model {
     clients(name, HINTS, ops, History::default(), make)
@@ -84,7 +84,7 @@ fn hinted(name: &str, ops: &[Script], make: Make<'_, Database>) -> Model {
         .recovers(HINTED, ROUNDS, move |snapshot| {
             nobody_waits(snapshot.clients) && have_newest(snapshot, HINTS)
         })
-        .fires_only_in_quiet_suffix("the expiry of hints", |timer| *timer == Timer::Expire)
+        .fires_only_in_fair_suffix("the expiry of hints", |timer| *timer == Timer::Expire)
         .sometimes("a hint is all that is left of a call", |snapshot| {
             snapshot.running().any(|(_, state)| {
                 state.volatile.pending.is_empty() && !state.durable.hints.is_empty()
@@ -92,7 +92,7 @@ fn hinted(name: &str, ops: &[Script], make: Make<'_, Database>) -> Model {
         })
 }
 
-/// A world with one batch over two keys, and one crash. Each key has one replica, and the client
+/// A model with one batch over two keys, and one crash. Each key has one replica, and the client
 /// calls a third node.
 fn batches(name: &str, make: Make<'_, Database>) -> Model {
     let member = |node, key: &str| {
@@ -142,7 +142,7 @@ fn batches(name: &str, make: Make<'_, Database>) -> Model {
     .never(kind!(fire Timer::Deliver))
 }
 
-/// A world of two concurrent writes.
+/// A model of two concurrent writes.
 fn concurrent(name: &str, conflicts: Conflicts) -> Model {
     let cluster = Cluster {
         conflicts,
@@ -166,7 +166,7 @@ fn concurrent(name: &str, conflicts: Conflicts) -> Model {
                 .durable_states()
                 .all(|(_, durable)| shows_both(durable))
     })
-    .fires_only_in_quiet_suffix("all", |_| true)
+    .fires_only_in_fair_suffix("all", |_| true)
     .sometimes(
         "a replica has one of two writes that returned",
         move |snapshot| {
@@ -180,9 +180,9 @@ fn concurrent(name: &str, conflicts: Conflicts) -> Model {
     )
 }
 
-/// A world with deletes, which checks that a deleted value never comes back.
+/// A model with deletes, which checks that a deleted value never comes back.
 fn deleting(name: &str, cluster: Cluster, ops: &[Script], make: Make<'_, Database>) -> Model {
-    world(name, cluster, ops, make)
+    model(name, cluster, ops, make)
         .except(MONOTONIC)
         .except("a read finds a write")
         .except("a read finds a write that has not returned")
@@ -193,20 +193,20 @@ fn deleting(name: &str, cluster: Cluster, ops: &[Script], make: Make<'_, Databas
         .sometimes("a tombstone is gone", has_collected)
 }
 
-/// A world of replicas that collect tombstones. Clients call one of them.
+/// A model of replicas that collect tombstones. Clients call one of them.
 fn collecting(name: &str, cluster: Cluster, ops: &[Script]) -> Model {
     deleting(name, cluster, ops, &Variant::correct)
         .contacts(NodeSet::first(1))
         .drop_obsolete(obsolete_at_sender, obsolete_at_receiver)
 }
 
-pub(super) fn worlds() -> Vec<Check> {
-    let mut all = repair_worlds();
-    all.extend(cell_worlds());
+pub(super) fn models() -> Vec<Check> {
+    let mut all = repair_models();
+    all.extend(cell_models());
     all
 }
 
-fn repair_worlds() -> Vec<Check> {
+fn repair_models() -> Vec<Check> {
     vec![
         Check::holds(|| {
             repairing(
@@ -217,7 +217,7 @@ fn repair_worlds() -> Vec<Check> {
             )
             .describe("two writes at level ONE, one crash of any node, and anti-entropy alone")
             .drop_obsolete(obsolete_at_sender, obsolete_at_receiver)
-            .fires_only_in_quiet_suffix("all", |_| true)
+            .fires_only_in_fair_suffix("all", |_| true)
             .crashes(ANTI_ENTROPY.nodes(), 1)
             .never(kind!(deliver Message::Compare))
             .never(kind!(deliver Message::Entries))
@@ -244,14 +244,14 @@ fn repair_worlds() -> Vec<Check> {
             )
             .describe("two writes with sloppy quorums, and then hints and anti-entropy")
             .drop_obsolete(obsolete_at_sender, obsolete_at_receiver)
-            .fires_only_in_quiet_suffix("all but retries", |timer| {
+            .fires_only_in_fair_suffix("all but retries", |timer| {
                 !matches!(timer, Timer::Retry(_))
             })
         }),
     ]
 }
 
-fn cell_worlds() -> Vec<Check> {
+fn cell_models() -> Vec<Check> {
     let tombstones = |name, cluster, ops: Script| {
         // A retry only repeats messages that are already in the network.
         collecting(name, cluster, &[ops]).never(kind!(fire Timer::Retry))
@@ -374,12 +374,12 @@ pub(super) fn bugs() -> Vec<Check> {
                 &Variant::correct,
             )
             .describe("there are neither hints nor repair")
-            .fires_only_in_quiet_suffix("all", |_| true)
+            .fires_only_in_fair_suffix("all", |_| true)
         }),
         Check::violates(CONVERGE, || {
             repairing("hints-alone", HINTS, &[&[Write("A")]], &Variant::correct)
                 .describe("hints alone repair, and they expire")
-                .fires_only_in_quiet_suffix("all but the expiry of hints", |timer| {
+                .fires_only_in_fair_suffix("all but the expiry of hints", |timer| {
                     *timer != Timer::Expire
                 })
         }),

@@ -45,7 +45,7 @@ const ALMOST_FULL: HybridTime = HybridTime {
 #[derive(Debug)]
 struct FullCounter;
 
-impl Modification<Database> for FullCounter {
+impl Mutation<Database> for FullCounter {
     fn boot(
         &self,
         correct: &dyn Fn(&mut Durable, &mut Outbox<Database>) -> Volatile,
@@ -169,11 +169,11 @@ fn increment() -> kv::Operation {
     kv::Operation::Increment { key, by: 1 }
 }
 
-type Model = World<Variant<Database>, History>;
+type Model = ClusterModel<Variant<Database>, History>;
 
-/// A world whose clients call the separate coordinators or, if there are none, the first two
+/// A model whose clients call the separate coordinators or, if there are none, the first two
 /// replicas.
-fn world(
+fn model(
     name: &str,
     cluster: Cluster,
     clients: &[CommandScript],
@@ -187,15 +187,15 @@ fn world(
         0 => NodeSet::first(2),
         _ => cluster.contacts(),
     };
-    let world =
-        World::new(name, cluster.variants(make), History::default()).picture(super::picture::draw);
+    let model =
+        ClusterModel::new(name, cluster.variants(make), History::default()).state_view(super::state_view::draw);
     let new_call = Call::Transact {
         call_id: NEW_CALL,
         now: NEW_CALL,
         request_id: None,
         operation: increment(),
     };
-    serving(scripts.fold(world, World::client), cluster, new_call)
+    serving(scripts.fold(model, ClusterModel::client), cluster, new_call)
         .contacts(contacts)
         .refines(refinement::<Database>())
         .always(observed(LINEARIZABLE), |seen| seen.ghost.calls.linearizable)
@@ -206,11 +206,11 @@ fn world(
 }
 
 fn correct(name: &str, cluster: Cluster, clients: &[CommandScript]) -> Model {
-    world(name, cluster, clients, &Variant::correct)
+    model(name, cluster, clients, &Variant::correct)
 }
 
 fn buggy(cluster: Cluster, clients: &[CommandScript], bug: Bug) -> Model {
-    world(&name_of(bug), cluster, clients, &with(bug))
+    model(&name_of(bug), cluster, clients, &with(bug))
 }
 
 /// True if the completion records of all replicas agree on when each command took effect.
@@ -252,8 +252,8 @@ fn is_superseded(durable: &Durable, version: &Version) -> bool {
 }
 
 /// Adds a `sometimes` property: this many commands share a ballot that has made a version.
-fn sees_sharing(world: Model, count: usize) -> Model {
-    world.sometimes("commands share a ballot", move |snapshot| {
+fn sees_sharing(model: Model, count: usize) -> Model {
+    model.sometimes("commands share a ballot", move |snapshot| {
         let mut tasks = snapshot
             .running()
             .flat_map(|(_, it)| it.volatile.pending.values());
@@ -306,7 +306,7 @@ const RETRYING: Cluster = Cluster {
     ..TWO
 };
 
-/// A world in which commands queue at one coordinator. Clients call the first of two replicas,
+/// A model in which commands queue at one coordinator. Clients call the first of two replicas,
 /// which remember this many clients. Commands are retried without limit.
 fn queued(
     name: &str,
@@ -319,13 +319,13 @@ fn queued(
         clients_max,
         ..TWO
     };
-    world(name, cluster, clients, make)
+    model(name, cluster, clients, make)
         .contacts(NodeSet::first(1))
         .always(observed(NEW), |seen| !seen.ghost.calls.forgotten)
         .recovers(of_clients(CALLS_RETURN), ROUNDS, nobody_waits)
 }
 
-/// A world whose clients call a coordinator that is no replica. The two replicas remember one
+/// A model whose clients call a coordinator that is no replica. The two replicas remember one
 /// client, and the first may crash. Commands are retried without limit.
 fn recalling(name: &str, clients: &[CommandScript], make: Make<'_, Database>) -> Model {
     let cluster = Cluster {
@@ -333,13 +333,13 @@ fn recalling(name: &str, clients: &[CommandScript], make: Make<'_, Database>) ->
         retries_max: None,
         ..FORGETTING
     };
-    world(name, cluster, clients, make)
+    model(name, cluster, clients, make)
         .crashes(NodeSet::first(1), 1)
         .always(observed(NEW), |seen| !seen.ghost.calls.forgotten)
         .recovers(of_clients(CALLS_RETURN), ROUNDS, nobody_waits)
 }
 
-/// A world in which a client increments twice, while the counters of all clocks are almost full.
+/// A model in which a client increments twice, while the counters of all clocks are almost full.
 fn full_counter() -> Model {
     let patient = Cluster {
         retries_max: None,
@@ -347,19 +347,19 @@ fn full_counter() -> Model {
     };
     let words = "at the start, the counter of each clock is almost full";
     let make = |database| Variant::correct(database).bounded(words, FullCounter);
-    world("counter-full", patient, &[&[Increment, Increment]], &make).contacts(NodeSet::first(1))
+    model("counter-full", patient, &[&[Increment, Increment]], &make).contacts(NodeSet::first(1))
 }
 
-fn sees_retry(world: Model) -> Model {
-    world.sometimes(observed(RETRIED), |seen| seen.ghost.calls.has_retried())
+fn sees_retry(model: Model) -> Model {
+    model.sometimes(observed(RETRIED), |seen| seen.ghost.calls.has_retried())
 }
 
-fn sees_forgotten(world: Model) -> Model {
-    world.sometimes(observed(FORGOTTEN), |seen| seen.ghost.calls.forgotten)
+fn sees_forgotten(model: Model) -> Model {
+    model.sometimes(observed(FORGOTTEN), |seen| seen.ghost.calls.forgotten)
 }
 
 #[expect(clippy::too_many_lines, reason = "a list of checks")]
-pub(super) fn worlds() -> Vec<Check> {
+pub(super) fn models() -> Vec<Check> {
     vec![
         Check::holds(|| {
             let clients: &[CommandScript] = &[&[BareIncrement], &[BareIncrement], &[Get]];

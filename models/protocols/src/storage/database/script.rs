@@ -20,7 +20,7 @@ pub(crate) enum Op {
     SetClockBack,
 }
 
-/// The operations of one client in the worlds of request ids, in order.
+/// The operations of one client in the models of request ids, in order.
 pub(crate) type CommandScript = &'static [CommandOp];
 
 /// One operation of a [`CommandScript`].
@@ -44,7 +44,7 @@ pub(crate) enum CommandOp {
     SetClockBack,
 }
 
-/// The operations of one client in the worlds of transactions, in order.
+/// The operations of one client in the models of transactions, in order.
 pub(crate) type TransactionScript = &'static [TransactionOp];
 
 /// One operation of a [`TransactionScript`].

@@ -254,9 +254,9 @@ pub(crate) fn new_transaction() -> Call {
     }
 }
 
-type Model = World<Variant<Database>, History>;
+type Model = ClusterModel<Variant<Database>, History>;
 
-fn world(
+fn model(
     name: &str,
     cluster: Cluster,
     clients: &[TransactionScript],
@@ -264,10 +264,10 @@ fn world(
 ) -> Model {
     let mut call_ids = 0;
     let scripts = clients.iter().map(|ops| script(ops, &mut call_ids));
-    let world =
-        World::new(name, cluster.machines(make), History::default()).picture(super::picture::draw);
+    let model =
+        ClusterModel::new(name, cluster.machines(make), History::default()).state_view(super::state_view::draw);
     serving(
-        scripts.fold(world, World::client),
+        scripts.fold(model, ClusterModel::client),
         cluster,
         new_transaction(),
     )
@@ -281,9 +281,9 @@ fn world(
     })
 }
 
-/// A world of the correct machine. Clients call two of the replicas.
+/// A model of the correct machine. Clients call two of the replicas.
 fn correct(name: &str, cluster: Cluster, clients: &[TransactionScript]) -> Model {
-    world(name, cluster, clients, &Variant::correct)
+    model(name, cluster, clients, &Variant::correct)
         .drop_obsolete(obsolete_at_sender, obsolete_at_receiver)
         .contacts(NodeSet::first(2))
         .sometimes(observed("what never returned is seen"), |seen| {
@@ -291,9 +291,9 @@ fn correct(name: &str, cluster: Cluster, clients: &[TransactionScript]) -> Model
         })
 }
 
-/// A world with a seeded bug and one ballot for each transaction. Clients call two of the replicas.
+/// A model with a seeded bug and one ballot for each transaction. Clients call two of the replicas.
 fn buggy(clients: &[TransactionScript], bug: Bug) -> Model {
-    world(&name_of(bug), ONE_BALLOT, clients, &with(bug))
+    model(&name_of(bug), ONE_BALLOT, clients, &with(bug))
         .contacts(NodeSet::first(2))
         .drop_obsolete(obsolete_at_sender, move |sent, to| {
             let is_ballot = matches!(
@@ -305,7 +305,7 @@ fn buggy(clients: &[TransactionScript], bug: Bug) -> Model {
         })
 }
 
-pub(super) fn worlds() -> Vec<Check> {
+pub(super) fn models() -> Vec<Check> {
     vec![
         Check::holds(|| {
             correct(
@@ -386,7 +386,7 @@ pub(super) fn soundness_checks() -> Vec<SoundnessCheck> {
             replicas: 2,
             ..ONE_BALLOT
         };
-        world(
+        model(
             "",
             two,
             &[&[SetIfAbsent("A")], &[SerialRead]],

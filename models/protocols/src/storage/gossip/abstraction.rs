@@ -24,7 +24,7 @@ pub(super) fn refinement() -> Refinement<OneKey> {
         let keys = keys(step).into_iter().map(Some).chain([None]);
         keys.map(|key| OneKey::new(key, step)).collect::<Vec<_>>()
     })
-    .among_other_worlds()
+    .among_other_models()
 }
 
 /// One key, during one step of one node.

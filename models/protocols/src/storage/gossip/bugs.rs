@@ -5,7 +5,7 @@
     reason = "each seeded bug changes one thing and leaves the rest alone"
 )]
 
-use quorate_checker::variant::Modification;
+use quorate_checker::variant::Mutation;
 use quorate_machine::{Input, Machine as _, NodeId, Outbox, Output, State};
 use quorate_protocols::storage::gossip::{
     Batch, Cell, Durable, Event, Gossip, Index, Message, Timer, Value, Volatile,
@@ -39,7 +39,7 @@ pub(super) enum Bug {
     TrustsTallies,
 }
 
-impl Modification<Gossip> for Bug {
+impl Mutation<Gossip> for Bug {
     fn boot(
         &self,
         correct: &dyn Fn(&mut Durable, &mut Outbox<Gossip>) -> Volatile,

@@ -5,7 +5,7 @@
 use std::fmt;
 
 use quorate_checker::ghost::Ghost;
-use quorate_checker::property::Promise;
+use quorate_checker::property::Property;
 use quorate_checker::property::Violations;
 use quorate_machine::{CallId, Machine, Map, NodeId};
 use quorate_protocols::storage::gossip::{
@@ -17,16 +17,16 @@ use super::KEY;
 
 // The properties that the ghost checks as it observes events.
 
-pub(super) const CLIENT_NOT_BACK: Promise = Promise {
+pub(super) const CLIENT_NOT_BACK: Property = Property {
     name: "reads of a client do not go back",
     meaning: "A client never gets an older value than before, whichever nodes it calls.",
     // Gossip does not keep this promise.
 };
-pub(super) const EFFECTS_WIN: Promise = Promise {
+pub(super) const EFFECTS_WIN: Property = Property {
     name: "effects win",
     meaning: "A write supersedes whatever its client had read or written at its node.",
 };
-pub(super) const NOT_BACK: Promise = Promise {
+pub(super) const NOT_BACK: Property = Property {
     name: "answers do not go back",
     meaning: "A node never answers with an older value than before.",
 };
@@ -67,7 +67,7 @@ impl History {
     }
 
     /// True if the property is violated, as far as events show.
-    pub(super) fn violates(&self, property: Promise) -> bool {
+    pub(super) fn violates(&self, property: Property) -> bool {
         self.violations.of(property)
     }
 

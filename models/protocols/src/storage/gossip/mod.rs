@@ -1,11 +1,11 @@
-//! Worlds, properties and seeded bugs of [`quorate_protocols::storage::gossip`].
+//! Models, properties and seeded bugs of [`quorate_protocols::storage::gossip`].
 //!
 //! A write is *pushed* along a spanning tree that is rooted at the node that made it, and a node
 //! *bypasses* a child that does not acknowledge. Nodes also compare digests in periodic *exchanges*
 //! (anti-entropy). A node with a *partial view* exchanges mostly with a few members, and now and
 //! then *visits* any other.
 //!
-//! A *quiet suffix* is the fair run without further faults that the checker starts from each
+//! A *fair suffix* is the fair run without further faults that the checker starts from each
 //! reachable state, to check progress.
 
 use quorate_machine::{CallId, NodeId, NodeSet, State};
@@ -14,22 +14,22 @@ use quorate_protocols::storage::gossip::{
 };
 use quorate_protocols::values::clock::Vector;
 
-use quorate_checker::action::Cut;
+use quorate_checker::action::Partition;
 use quorate_checker::bounds::Bound;
 use quorate_checker::check::{Check, SoundnessCheck, Suite};
 use quorate_checker::refinement::REFINES;
 use quorate_checker::scope::of_nodes;
 use quorate_checker::variant::{Make, Variant};
-use quorate_checker::world::{DiskModel, Draw, World};
+use quorate_checker::model::{DiskModel, Draw, ClusterModel};
 
 mod abstraction;
 mod bugs;
 mod history;
 mod obsolete;
-pub(crate) mod picture;
+pub(crate) mod state_view;
 mod properties;
 mod script;
-mod served;
+mod deployed;
 mod simulation;
 
 pub use abstraction::SPECIFICATION;
@@ -48,17 +48,17 @@ use script::{Op, Script};
 /// The key that the history observes.
 const KEY: &str = "x";
 
-/// The maximum number of timers that fire in a quiet suffix of up to three nodes: a few for each
+/// The maximum number of timers that fire in a fair suffix of up to three nodes: a few for each
 /// pair of nodes.
 ///
-/// Larger worlds use multiples of this number. Four nodes have twice as many pairs as three. Six
+/// Larger models use multiples of this number. Four nodes have twice as many pairs as three. Six
 /// nodes have partial views, where visiting all five other nodes takes as long as forty exchanges
 /// of each node.
 const ROUNDS: u32 = 30;
 
-type Model = World<Variant<Gossip>, History>;
+type Model = ClusterModel<Variant<Gossip>, History>;
 
-/// The settings of a world.
+/// The settings of a model.
 #[derive(Clone, Copy, Debug)]
 struct Setting {
     nodes: usize,
@@ -70,7 +70,7 @@ struct Setting {
     retries_max: u8,
     /// True if views are partial, and a node bypasses only one child.
     is_partial: bool,
-    /// True if the first node can begin an exchange with the second before the quiet suffix.
+    /// True if the first node can begin an exchange with the second before the fair suffix.
     meets: fn(NodeId, NodeId) -> bool,
 }
 
@@ -94,7 +94,7 @@ impl Setting {
     }
 }
 
-/// Restricts the exchanges of one node, to keep the world small. The node loses the digests of
+/// Restricts the exchanges of one node, to keep the model small. The node loses the digests of
 /// exchanges that [`Setting::meets`] does not allow, and begins no exchange if it may meet no other
 /// node.
 #[derive(Debug)]
@@ -149,7 +149,7 @@ const SMALL_BATCHES: Setting = Setting {
     batch_max: 1,
     ..SIBLINGS
 };
-/// Three nodes that push and pull. Before the quiet suffix, they begin exchanges only with the
+/// Three nodes that push and pull. Before the fair suffix, they begin exchanges only with the
 /// first node.
 const STAR: Setting = Setting {
     nodes: 3,
@@ -219,8 +219,8 @@ fn any_call(draw: &mut Draw, ops: &[Op]) -> Call {
     call
 }
 
-/// A world with all properties.
-fn world(setting: Setting, scripts: &[Script], make: Make<'_, Gossip>) -> Model {
+/// A model with all properties.
+fn model(setting: Setting, scripts: &[Script], make: Make<'_, Gossip>) -> Model {
     let conflicts = setting.conflicts;
     let all = NodeSet::first(setting.nodes);
     let all_meet = all
@@ -235,7 +235,7 @@ fn world(setting: Setting, scripts: &[Script], make: Make<'_, Gossip>) -> Model 
         }
     };
     let machines = all.iter().map(machine).collect();
-    let mut world = World::new("", machines, History::new(conflicts)).picture(picture::draw);
+    let mut model = ClusterModel::new("", machines, History::new(conflicts)).state_view(state_view::draw);
     let mut call_ids = 0..;
     for script in scripts {
         let calls: Vec<Call> = script
@@ -244,23 +244,23 @@ fn world(setting: Setting, scripts: &[Script], make: Make<'_, Gossip>) -> Model 
             .zip(call_ids.by_ref())
             .map(|(op, id)| call(op, id))
             .collect();
-        world = world.client(calls);
+        model = model.client(calls);
     }
     // With siblings, a write does not name a tombstone that was collected before it. The history
     // knows of no collections, and would take that for a violation of "effects win".
     if conflicts == Conflicts::LastWriterWins {
         let ops = [vec![Put("A"), Get, Delete], scripts.concat()].concat();
-        world = world.random_calls(move |draw| any_call(draw, &ops));
+        model = model.random_calls(move |draw| any_call(draw, &ops));
     }
-    properties::all(world, conflicts, scripts)
+    properties::all(model, conflicts, scripts)
 }
 
-/// A world of the correct machine. To save states, it drops obsolete messages: those that can no
+/// A model of the correct machine. To save states, it drops obsolete messages: those that can no
 /// longer have any effect.
 fn correct(setting: Setting, scripts: &[Script], crashes: u32) -> Model {
     let nodes = setting.nodes;
     let gossip = setting.machine(NodeId(0));
-    world(setting, scripts, &Variant::correct)
+    model(setting, scripts, &Variant::correct)
         .crashes(NodeSet::first(nodes), crashes)
         .drop_obsolete(obsolete_at_sender, move |sent, to| {
             Receiver(setting, sent.to).is_lost(sent.from, sent.message)
@@ -269,39 +269,39 @@ fn correct(setting: Setting, scripts: &[Script], crashes: u32) -> Model {
         .except(CLIENT_NOT_BACK)
 }
 
-/// A world with a seeded bug. No message is dropped, because a message that is obsolete for the
+/// A model with a seeded bug. No message is dropped, because a message that is obsolete for the
 /// correct machine may still affect the buggy one.
 fn buggy(bug: Bug, setting: Setting, scripts: &[Script]) -> Model {
-    world(setting, scripts, &|correct| Variant::buggy(correct, bug))
+    model(setting, scripts, &|correct| Variant::buggy(correct, bug))
 }
 
 /// Restricts clients to the first node.
-fn one_contact(world: Model) -> Model {
-    world.contacts(NodeSet::first(1))
+fn one_contact(model: Model) -> Model {
+    model.contacts(NodeSet::first(1))
 }
 
-/// Postpones anti-entropy until the quiet suffix, so that writes first travel only along the trees.
-fn late_exchanges(world: Model) -> Model {
-    world.fires_only_in_quiet_suffix("exchanges, visits and polls", |timer| {
+/// Postpones anti-entropy until the fair suffix, so that writes first travel only along the trees.
+fn late_exchanges(model: Model) -> Model {
+    model.fires_only_in_fair_suffix("exchanges, visits and polls", |timer| {
         matches!(timer, Timer::Gossip(_) | Timer::Visit(_) | Timer::Overdue)
     })
 }
 
-/// A world with partial views, in which a client calls the first node.
-fn partial(world: Model) -> Model {
-    late_exchanges(one_contact(world)).always(of_nodes(BOUNDED_VIEWS), |nodes| {
+/// A model with partial views, in which a client calls the first node.
+fn partial(model: Model) -> Model {
+    late_exchanges(one_contact(model)).always(of_nodes(BOUNDED_VIEWS), |nodes| {
         let mut states = nodes.iter().filter_map(|node| node.up());
         states.all(|state| state.volatile.bypassed.len() <= 1)
     })
 }
 
-/// Gossip, its worlds and its seeded bugs.
+/// Gossip, its models and its seeded bugs.
 pub fn protocol() -> Suite {
     Suite {
         name: "gossip",
         summary: "gossip: every node answers at once, and all converge",
-        worlds: worlds().into_iter().chain(served::worlds()).collect(),
-        bugs: [bugs(), served::bugs(), weakened()]
+        models: models().into_iter().chain(deployed::models()).collect(),
+        bugs: [bugs(), deployed::bugs(), weakened()]
             .into_iter()
             .flatten()
             .collect(),
@@ -311,12 +311,12 @@ pub fn protocol() -> Suite {
 }
 
 #[expect(clippy::too_many_lines, reason = "a list of checks")]
-fn worlds() -> Vec<Check> {
+fn models() -> Vec<Check> {
     vec![
         Check::holds(|| {
             one_contact(correct(THREE, &[&[Put("A")]], 0))
-                .cuts(vec![Cut::Isolate(NodeId(0))], 1)
-                .named("three-cut")
+                .partitions(vec![Partition::Isolate(NodeId(0))], 1)
+                .named("three-partition")
                 .describe("three nodes that push, the first isolated once; a client puts there")
         }),
         Check::holds(|| {
@@ -397,9 +397,9 @@ fn worlds() -> Vec<Check> {
         }),
         Check::holds(|| {
             late_exchanges(correct(TREE_AND_EXCHANGE, &[&[Put("A")]], 0))
-                .cuts(Cut::all(4), 1)
-                .named("tree-cut")
-                .describe("four nodes in a tree, any one cut; a put at any node")
+                .partitions(Partition::all(4), 1)
+                .named("tree-partition")
+                .describe("four nodes in a tree, any one partition; a put at any node")
         }),
         Check::holds(|| {
             let setting = Setting {
@@ -548,25 +548,25 @@ fn bugs() -> Vec<Check> {
 
 const TWO_NODES: NodeSet = NodeSet::first(2);
 
-/// Worlds in which the correct machine fails, because one of its assumptions does not hold, or
+/// Models in which the correct machine fails, because one of its assumptions does not hold, or
 /// because the property is one that it does not guarantee.
 fn weakened() -> Vec<Check> {
     vec![
         Check::violates(CONVERGENCE, || {
-            world(TREE, &[&[Put("A")]], &Variant::correct)
+            model(TREE, &[&[Put("A")]], &Variant::correct)
                 .named("tree-alone")
-                .compared_with(world(TREE_AND_EXCHANGE, &[], &Variant::correct))
+                .compared_with(model(TREE_AND_EXCHANGE, &[], &Variant::correct))
                 .describe(
                     "eager push without anti-entropy: nothing reveals the loss of a last write",
                 )
         }),
         Check::violates(CLIENT_NOT_BACK, || {
-            world(TWO, &[&[Put("A"), Get]], &Variant::correct)
+            model(TWO, &[&[Put("A"), Get]], &Variant::correct)
                 .named("moving-client")
                 .describe("a client writes at one node and reads at another")
         }),
         Check::violates(NOT_BACK, || {
-            world(TWO, &[&[Put("A"), Get]], &Variant::correct)
+            model(TWO, &[&[Put("A"), Get]], &Variant::correct)
                 .crashes(TWO_NODES, 1)
                 .disk(DiskModel::Lying)
                 .outside_specification("a disk loses acknowledged writes")
@@ -580,7 +580,7 @@ fn soundness_checks() -> Vec<SoundnessCheck> {
     vec![
         SoundnessCheck::obsolete("obsolete put and delete", || {
             correct(TWO, &[&[Put("A"), Delete]], 0)
-                .fires_only_in_quiet_suffix("sweeps", |timer| *timer == Timer::Sweep)
+                .fires_only_in_fair_suffix("sweeps", |timer| *timer == Timer::Sweep)
         }),
         SoundnessCheck::obsolete("obsolete sweeps", || {
             one_contact(correct(TWO, &[&[Delete]], 0))
@@ -602,8 +602,8 @@ fn soundness_checks() -> Vec<SoundnessCheck> {
         // A node with this bug can learn from any answer, however late, so this test of the rules
         // for obsolete messages must fail.
         SoundnessCheck::obsolete("late copies are obsolete", || {
-            let world = one_contact(buggy(Bug::TakesLateCopies, TWO, &[&[Delete]])).except(REFINES);
-            world.drop_obsolete(obsolete_at_sender, |sent, to| {
+            let model = one_contact(buggy(Bug::TakesLateCopies, TWO, &[&[Delete]])).except(REFINES);
+            model.drop_obsolete(obsolete_at_sender, |sent, to| {
                 obsolete_at_receiver(sent, to, &TWO.machine(sent.to), 0)
             })
         })

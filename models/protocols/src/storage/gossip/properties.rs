@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use quorate_checker::action::Cut;
-use quorate_checker::property::Promise;
+use quorate_checker::action::Partition;
+use quorate_checker::property::Property;
 use quorate_checker::scope::observed;
 use quorate_checker::state::{NodeState, Snapshot, nobody_waits};
 use quorate_checker::variant::Variant;
@@ -20,50 +20,50 @@ use super::script::Script;
 use super::{KEY, Model, ROUNDS, call};
 use crate::common::prelude::joined;
 
-pub(super) const SAME_STATE: Promise = Promise {
+pub(super) const SAME_STATE: Property = Property {
     name: "same writes, same state",
     meaning: "The answers of a node are a function of the writes that it has received.",
 };
-pub(super) const NOTHING_LOST: Promise = Promise {
+pub(super) const NOTHING_LOST: Property = Property {
     name: "nothing is lost",
     meaning: "A node returns every write that it has received, unless it is superseded.",
 };
-pub(super) const NO_RESURRECTION: Promise = Promise {
+pub(super) const NO_RESURRECTION: Property = Property {
     name: "no resurrection",
     meaning: "A node never returns a value that a write which it has received supersedes or \
         deletes.",
 };
-pub(super) const AT_ONCE: Promise = Promise {
+pub(super) const AT_ONCE: Property = Property {
     name: "answers at once",
     meaning: "A node answers each call at once, without waiting for another node.",
 };
-pub(super) const CONVERGENCE: Promise = Promise {
+pub(super) const CONVERGENCE: Property = Property {
     name: "convergence",
     meaning: "Once faults end, all nodes have seen the same writes and store the same values, \
         without tombstones.",
 };
 
-pub(super) const REPAIRS: Promise = Promise {
+pub(super) const REPAIRS: Property = Property {
     name: "the tree repairs itself",
     meaning: "Even without anti-entropy, a new write and its node's earlier writes reach all \
         running nodes.",
 };
 
-pub(super) const BOUNDED_VIEWS: Promise = Promise {
+pub(super) const BOUNDED_VIEWS: Property = Property {
     name: "views are bounded",
     meaning: "A node bypasses no more unresponsive children in the push trees than its limit \
         allows.",
     // This holds for a node that knows only a partial view of the members.
 };
 
-pub(super) const SERVES: Promise = Promise {
-    name: "serves while a cut lasts",
-    meaning: "While a cut lasts, members that a path still connects agree.",
+pub(super) const SERVES: Property = Property {
+    name: "serves while a partition lasts",
+    meaning: "While a partition lasts, members that a path still connects agree.",
     // A new write at one of them reaches the others.
 };
-pub(super) const FREED: Promise = Promise {
+pub(super) const FREED: Property = Property {
     name: "tombstones are freed",
-    meaning: "While a cut lasts that leaves a path between any two members, all members drop \
+    meaning: "While a partition lasts that leaves a path between any two members, all members drop \
         their tombstones.",
     // They also drop the tallies in which they tracked who has seen the deletes.
 };
@@ -85,18 +85,18 @@ fn timers_to_recover(nodes: usize, is_partial: bool) -> u32 {
 
 /// Adds all properties. The properties of gets and deletes are added only if `scripts` has such
 /// calls.
-pub(super) fn all(world: Model, conflicts: Conflicts, scripts: &[Script]) -> Model {
+pub(super) fn all(model: Model, conflicts: Conflicts, scripts: &[Script]) -> Model {
     let has = |op| scripts.iter().any(|script| script.contains(&op));
-    let all = NodeSet::first(world.len());
-    let is_partial = world.machines().any(|it| it.machine().is_partial);
+    let all = NodeSet::first(model.len());
+    let is_partial = model.machines().any(|it| it.machine().is_partial);
     // All nodes but two may fail, unless there are too many such sets to try.
     let failures = if all.len() <= 6 {
         all.len().saturating_sub(2)
     } else {
         1
     };
-    let timers = timers_to_recover(world.len(), is_partial);
-    let world = world
+    let timers = timers_to_recover(model.len(), is_partial);
+    let model = model
         .refines(refinement())
         .always(SAME_STATE, |state| {
             all_disks(state, |one| {
@@ -117,7 +117,7 @@ pub(super) fn all(world: Model, conflicts: Conflicts, scripts: &[Script]) -> Mod
             !seen.ghost.violates(EFFECTS_WIN)
         })
         .always(observed(AT_ONCE), |seen| nobody_waits(seen.clients));
-    let mut world = recovers(world, timers, failures, all)
+    let mut model = recovers(model, timers, failures, all)
         .always(NO_RESURRECTION, |state| {
             all_disks(state, |durable| {
                 let expected = state.ghost.expected(durable);
@@ -133,14 +133,14 @@ pub(super) fn all(world: Model, conflicts: Conflicts, scripts: &[Script]) -> Mod
             })
         });
     if has(Get) {
-        world = world
+        model = model
             .always(observed(NOT_BACK), |seen| !seen.ghost.violates(NOT_BACK))
             .always(observed(CLIENT_NOT_BACK), |seen| {
                 !seen.ghost.violates(CLIENT_NOT_BACK)
             });
     }
     if has(Delete) {
-        world = world.sometimes(COLLECTED, |state| {
+        model = model.sometimes(COLLECTED, |state| {
             let deletes: Vec<Dot> = state
                 .ghost
                 .writes
@@ -155,18 +155,18 @@ pub(super) fn all(world: Model, conflicts: Conflicts, scripts: &[Script]) -> Mod
         });
     }
     if conflicts == Conflicts::Siblings {
-        world = world.sometimes(COEXIST, |state| {
+        model = model.sometimes(COEXIST, |state| {
             let mut disks = state.durable_states();
             disks.any(|(_, durable)| values(durable).len() > 1)
         });
     }
-    world
+    model
 }
 
 /// Adds the property [`CONVERGENCE`]. Once faults end, the nodes must converge before more than
 /// `timers` timers have fired, even if `failures` of the nodes in `may_fail` stay down.
-pub(super) fn recovers(world: Model, timers: u32, failures: usize, may_fail: NodeSet) -> Model {
-    let gossip = world.machines().next().expect("a node").machine().clone();
+pub(super) fn recovers(model: Model, timers: u32, failures: usize, may_fail: NodeSet) -> Model {
+    let gossip = model.machines().next().expect("a node").machine().clone();
     let goal = move |state: &State<'_>| {
         if state.running().count() < state.nodes().len() {
             return survivors_agree(state);
@@ -176,21 +176,21 @@ pub(super) fn recovers(world: Model, timers: u32, failures: usize, may_fail: Nod
         returns_all(state)
             && (gossip.exchange.is_none() || is_equal_and_clean(state, gossip.conflicts))
     };
-    world.recovers_with(CONVERGENCE, timers, goal, |suffix| {
+    model.recovers_with(CONVERGENCE, timers, goal, |suffix| {
         suffix.despite_if_any(failures, may_fail)
     })
 }
 
 /// Replaces [`CONVERGENCE`] with [`REPAIRS`], which must hold even if nodes other than the first
 /// stay down.
-pub(super) fn repairs(world: Model) -> Model {
+pub(super) fn repairs(model: Model) -> Model {
     let first = NodeSet::first(1);
-    let count = world.len();
+    let count = model.len();
     let agree = |nodes: &[&NodeState<Variant<Gossip>>]| {
         let mut disks = nodes.iter().filter_map(|node| Some(&node.up()?.durable));
         disks.all(|durable| Some(durable) == nodes[0].durable() && values(durable) == ["N"])
     };
-    world.except(CONVERGENCE).recovers_with(
+    model.except(CONVERGENCE).recovers_with(
         REPAIRS,
         ROUNDS,
         |_| true,
@@ -202,32 +202,32 @@ pub(super) fn repairs(world: Model) -> Model {
     )
 }
 
-/// Adds the properties [`SERVES`] and [`FREED`], under every cut of one link or one node, and every
+/// Adds the properties [`SERVES`] and [`FREED`], under every partition of one link or one node, and every
 /// partition whose sides are joined only by one bridging node.
-pub(super) fn under_cuts(world: Model, serves_within: Duration, freed_within: Duration) -> Model {
-    let all = NodeSet::first(world.len());
-    let mut cuts = Cut::partial(all);
+pub(super) fn under_partitions(model: Model, serves_within: Duration, freed_within: Duration) -> Model {
+    let all = NodeSet::first(model.len());
+    let mut partitions = Partition::partial(all);
     // With three nodes, a bridge is the same as one cut link, which is in the list already.
     if all.len() > 3 {
-        let splits = Cut::all(all.len() as u64).into_iter();
-        cuts.extend(splits.filter(|cut| matches!(cut, Cut::Bridge { .. })));
+        let splits = Partition::all(all.len() as u64).into_iter();
+        partitions.extend(splits.filter(|partition| matches!(partition, Partition::Bridge { .. })));
     }
-    let mut with_paths = cuts.clone();
-    with_paths.retain(|cut| joined(cut, all) == all);
-    let agree = move |state: &State<'_>, cut: &Cut| {
-        let joined = joined(cut, all);
+    let mut with_paths = partitions.clone();
+    with_paths.retain(|partition| joined(partition, all) == all);
+    let agree = move |state: &State<'_>, partition: &Partition| {
+        let joined = joined(partition, all);
         let nodes = state.running().filter(|(id, _)| joined.contains(*id));
         let returned: Vec<_> = nodes.map(|(_, node)| values(&node.durable)).collect();
         returned.windows(2).all(|pair| pair[0] == pair[1])
     };
-    let is_clean = |state: &State<'_>, _: &Cut| {
+    let is_clean = |state: &State<'_>, _: &Partition| {
         let mut sweeps = state.running().map(|(_, node)| &node.volatile.sweep);
         is_equal_and_clean(state, Conflicts::Siblings)
             && sweeps.all(|sweep| !sweep.is_overdue && sweep.tally.entries() == 0)
     };
-    world
-        .tolerates_cuts(SERVES, serves_within, cuts, agree, |suffix, cut| {
-            let joined = joined(cut, all);
+    model
+        .tolerates_partitions(SERVES, serves_within, partitions, agree, |suffix, partition| {
+            let joined = joined(partition, all);
             let writer = joined.iter().take(1).collect();
             suffix
                 .without_history()
@@ -237,7 +237,7 @@ pub(super) fn under_cuts(world: Model, serves_within: Duration, freed_within: Du
                     disks.all(|durable| durable.is_some_and(|durable| durable.values("9") == ["9"]))
                 })
         })
-        .tolerates_cuts(FREED, freed_within, with_paths, is_clean, |suffix, _| {
+        .tolerates_partitions(FREED, freed_within, with_paths, is_clean, |suffix, _| {
             suffix.without_history()
         })
 }

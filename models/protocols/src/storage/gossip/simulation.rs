@@ -9,7 +9,7 @@ use quorate_protocols::storage::gossip::{
 use quorate_protocols::values::clock::Version;
 use quorate_protocols::values::group::Group;
 use quorate_simulation::{
-    Attempt, Bug, Collection, Member, Observer, Promises, Rng, Simulation, SystemUnderTest,
+    Attempt, Bug, Collection, Member, Observer, Properties, Rng, Simulation, SystemUnderTest,
     Tolerance, ms,
 };
 
@@ -76,7 +76,7 @@ impl SystemUnderTest for SimulatedGossip {
         members.ids().iter().map(member).collect()
     }
 
-    fn promises(&self, gossip: &Gossip) -> Promises {
+    fn properties(&self, gossip: &Gossip) -> Properties {
         let count = u32::try_from(gossip.members.ids().len()).unwrap_or(u32::MAX);
         let interval = ms(gossip.timeouts.gossip_ms.into());
         // In a tour, a member exchanges digests with each other one. A visit may take twice as
@@ -84,7 +84,7 @@ impl SystemUnderTest for SimulatedGossip {
         let tour = 2 * count * ms(gossip.timeouts.visit_ms.into());
         // One tour spreads the writes, and two more the knowledge that all have them.
         let collection = 3 * tour + ms(gossip.timeouts.overdue_partial_ms.into());
-        Promises {
+        Properties {
             // An exchange between equal members is one message, and a visit is one more.
             idle_interval: Some(interval / 2),
             repair: Some(2 * tour),
@@ -95,7 +95,7 @@ impl SystemUnderTest for SimulatedGossip {
             }),
             // No call waits.
             deadline: Some(ms(1)),
-            ..Promises::new(collection, interval)
+            ..Properties::new(collection, interval)
         }
     }
 
@@ -126,7 +126,7 @@ impl SystemUnderTest for SimulatedGossip {
 
     fn tolerance(&self, cluster: &Simulation<Gossip>) -> Tolerance {
         match cluster.live() {
-            members if members.len() >= 3 => Tolerance::Cut(members),
+            members if members.len() >= 3 => Tolerance::Partition(members),
             _ => Tolerance::Nothing,
         }
     }
@@ -157,7 +157,7 @@ impl SystemUnderTest for SimulatedGossip {
         !matches!(message, Message::Delta(update, _) if update.cells.len() > gossip.batch_max)
     }
 
-    fn broken_promise(gossip: &Gossip, _: &Durable, state: &State<Gossip>) -> Option<&'static str> {
+    fn violated_property(gossip: &Gossip, _: &Durable, state: &State<Gossip>) -> Option<&'static str> {
         let is_bounded = state.volatile.bypassed.len() <= gossip.bypassed_max
             && state.volatile.sweep.tally.entries() <= 2 * gossip.members.ids().len();
         (!is_bounded).then_some("a member keeps little about its peers")

@@ -5,7 +5,7 @@ use quorate_checker::engine::{Options, Stop, Verdict, ignore_progress, search};
 
 use super::bugs::Bug;
 pub use super::bugs::{Ablation, Rule};
-use super::worlds::{WRITE_AND_READ_TWICE, buggy};
+use super::models::{WRITE_AND_READ_TWICE, buggy};
 use super::{Change, MONOTONIC, Model, REGULAR, Scenario, scenario};
 use crate::storage::database::History;
 
@@ -21,7 +21,7 @@ pub struct Effect {
     pub states: usize,
 }
 
-/// The effects of all ablations, beginning with the one that leaves out nothing. In each world a
+/// The effects of all ablations, beginning with the one that leaves out nothing. In each model a
 /// node joins `factor` members, while a client writes once and reads twice, calling either of two
 /// nodes.
 ///
@@ -32,9 +32,9 @@ pub fn effects(factor: u32) -> impl Iterator<Item = Effect> {
     let mut traces: Vec<(u8, Vec<Action>)> = Vec::new();
     (0..=Ablation::EVERYTHING.0).map(move |number| {
         let without = Ablation(number);
-        let world = world(factor, without);
+        let model = model(factor, without);
         let smaller = traces.iter().filter(|(less, _)| less & number == *less);
-        let replayed = smaller.filter_map(|(_, trace)| Some((replay(&world, trace)?, trace.len())));
+        let replayed = smaller.filter_map(|(_, trace)| Some((replay(&model, trace)?, trace.len())));
         if let Some((violated, states)) = replayed.min() {
             return Effect {
                 without,
@@ -42,7 +42,7 @@ pub fn effects(factor: u32) -> impl Iterator<Item = Effect> {
                 states,
             };
         }
-        let (effect, trace) = search_all(&world, without);
+        let (effect, trace) = search_all(&model, without);
         traces.extend(trace.map(|trace| (number, trace)));
         effect
     })
@@ -50,10 +50,10 @@ pub fn effects(factor: u32) -> impl Iterator<Item = Effect> {
 
 /// The effect of one ablation.
 pub fn effect(factor: u32, without: Ablation) -> Effect {
-    search_all(&world(factor, without), without).0
+    search_all(&model(factor, without), without).0
 }
 
-fn world(factor: u32, without: Ablation) -> Model<History> {
+fn model(factor: u32, without: Ablation) -> Model<History> {
     let join = Scenario {
         factor,
         ..scenario(Change::Join, WRITE_AND_READ_TWICE)
@@ -63,24 +63,24 @@ fn world(factor: u32, without: Ablation) -> Model<History> {
 
 /// Replays a trace. Returns the first property that it violates, and the number of steps until
 /// then.
-fn replay(world: &Model<History>, trace: &[Action]) -> Option<(&'static str, usize)> {
-    let mut state = world.initial();
+fn replay(model: &Model<History>, trace: &[Action]) -> Option<(&'static str, usize)> {
+    let mut state = model.initial();
     for (steps, action) in (1..).zip(trace) {
-        state = world.apply(&state, action)?;
-        let mut properties = world.properties().iter();
-        if let Some(violated) = properties.find(|property| !world.satisfies(property, &state)) {
+        state = model.apply(&state, action)?;
+        let mut properties = model.properties().iter();
+        if let Some(violated) = properties.find(|property| !model.satisfies(property, &state)) {
             return Some((violated.name, steps));
         }
     }
     None
 }
 
-fn search_all(world: &Model<History>, without: Ablation) -> (Effect, Option<Vec<Action>>) {
+fn search_all(model: &Model<History>, without: Ablation) -> (Effect, Option<Vec<Action>>) {
     let options = Options {
         stop: Stop::AtViolation,
         ..Options::default()
     };
-    let found = search(world, options, &mut ignore_progress);
+    let found = search(model, options, &mut ignore_progress);
     let violated = match found.verdict {
         Verdict::Refuted { property } => Some((property, found.trace.as_ref().map_or(0, Vec::len))),
         Verdict::Exhausted => None,

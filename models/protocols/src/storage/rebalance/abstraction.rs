@@ -11,13 +11,13 @@ use quorate_prover::{Abstraction, Refinement, Specification};
 use crate::storage::database::abstraction::{instances, quorums};
 use crate::storage::database::{HasDatabase, KeyAbstraction, QUORUMS, SPECIFICATION};
 
-/// The oracle for the steps of the served database with agreed writes. It checks a node only until
+/// The oracle for the steps of the full database with agreed writes. It checks a node only until
 /// that node learns of a change of the ring.
 pub fn refinement() -> Refinement<KeyAbstraction<Rebalance>> {
     crate::storage::database::refinement()
 }
 
-/// The oracle for a world that fills the disks at the first boot. It takes for granted that earlier
+/// The oracle for a model that fills the disks at the first boot. It takes for granted that earlier
 /// calls could have left those disks.
 pub(super) fn refinement_after_first_boot(conflicts: Conflicts) -> Arc<dyn Oracle<Rebalance>> {
     if conflicts == Conflicts::Agreement {
@@ -40,7 +40,7 @@ fn after_first_boot<A: Abstraction<Machine = Rebalance>>(
         0 => Vec::new(),
         _ => instances(step),
     })
-    .among_other_worlds()
+    .among_other_models()
 }
 
 impl HasDatabase for Rebalance {

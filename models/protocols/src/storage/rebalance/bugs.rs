@@ -109,7 +109,7 @@ pub(super) enum Bug {
     NoRetries,
 }
 
-impl Modification<Rebalance> for Bug {
+impl Mutation<Rebalance> for Bug {
     fn modify_input(
         &self,
         correct: &Rebalance,

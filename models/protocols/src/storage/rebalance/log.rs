@@ -1,4 +1,4 @@
-//! Worlds of the replicated log, and of aborted changes. Node 3 joins, and clients call node 1.
+//! Models of the replicated log, and of aborted changes. Node 3 joins, and clients call node 1.
 //!
 //! A change has three steps: it is announced, reads *switch* to the new ring, and the ring is
 //! settled. Until the switch, proposing the opposite change aborts it. The members choose each step
@@ -16,24 +16,24 @@ use super::script::Op::{Read, Write};
 use super::script::Script;
 use super::{
     Change, ENDS, FIRST_CHANGE, Model, OVER, ROUNDS, SERVED, Scenario, changing, is_quiet,
-    scenario, worlds,
+    scenario, models,
 };
 use crate::common::prelude::*;
 use crate::storage::database::History;
 
-const AGREE: Promise = Promise {
+const AGREE: Property = Property {
     name: "nodes learn the same steps",
     meaning: "No two nodes learn different steps after the same stage.",
 };
-const TRUE: Promise = Promise {
+const TRUE: Property = Property {
     name: "answers to changes are true",
     meaning: "A call is acknowledged if and only if its change is chosen.",
 };
-const CAN_CHANGE: Promise = Promise {
+const CAN_CHANGE: Property = Property {
     name: "the ring can change",
     meaning: "Once faults end a node can join, even if a member fails permanently.",
 };
-const CAN_ABORT: Promise = Promise {
+const CAN_ABORT: Property = Property {
     name: "a change can be aborted",
     meaning: "Once faults end the join of a dead node can be aborted, even if a member fails \
         permanently.",
@@ -43,7 +43,7 @@ const MEMBERS: NodeSet = NodeSet::first(3);
 const CALLED: NodeId = NodeId(1);
 const SPARE: NodeId = NodeId(3);
 
-/// The run after which the worlds of `race` begin. At its end all nodes know of the join. Node 3
+/// The run after which the models of `race` begin. At its end all nodes know of the join. Node 3
 /// has its keys and proposes the switch, while node 1 proposes to abort.
 const RACE: &[PrefixStep<Message, Timer>] = &[
     client_calls(0, N1),
@@ -102,7 +102,7 @@ impl Bound<Rebalance> for ReadyIsLost {
 #[derive(Debug)]
 struct Dead;
 
-impl Modification<Rebalance> for Dead {
+impl Mutation<Rebalance> for Dead {
     fn boot(
         &self,
         _: &dyn Fn(&mut Durable, &mut Outbox<Rebalance>) -> Volatile,
@@ -130,9 +130,9 @@ fn replicated(change: Change, clients: &'static [Script]) -> Scenario {
     }
 }
 
-/// A world in which node 1 may begin `ballots` ballots in each stage, and every other node one
+/// A model in which node 1 may begin `ballots` ballots in each stage, and every other node one
 /// ballot.
-fn world(
+fn model(
     name: &str,
     scenario: Scenario,
     ballots: u64,
@@ -142,29 +142,29 @@ fn world(
         let is_called = machine.database.me == CALLED;
         make(machine).within(Ballots(if is_called { ballots } else { 1 }))
     };
-    let world = if matches!(scenario.clients, [[]]) {
+    let model = if matches!(scenario.clients, [[]]) {
         changing(name, scenario, vec![Vec::new()], History::default(), &make)
     } else {
-        worlds::world(name, scenario, &make)
+        models::model(name, scenario, &make)
             .never(kind!(fire Timer::Database, database::Timer::Deliver))
     };
     logged(can_propose(
-        scenario.reduce(world),
+        scenario.reduce(model),
         CAN_CHANGE,
         scenario.proposals()[0],
     ))
 }
 
 /// Adds the properties of the replicated log.
-pub(super) fn logged<G: Ghost<Variant<Database>>>(world: Model<G>) -> Model<G> {
-    let calls = world.clients().flat_map(|(_, calls)| calls);
+pub(super) fn logged<G: Ghost<Variant<Database>>>(model: Model<G>) -> Model<G> {
+    let calls = model.clients().flat_map(|(_, calls)| calls);
     let proposals: BTreeMap<CallId, Proposal> = calls
         .filter_map(|call| match call {
             Call::Change { call_id, proposal } => Some((*call_id, *proposal)),
             Call::Database(_) => None,
         })
         .collect();
-    world
+    model
         .always(of_nodes(AGREE), agree)
         .always(TRUE, move |state| {
             let mut answers = state.ghost.answers.iter();
@@ -189,13 +189,13 @@ fn agree(nodes: &[&NodeState<Variant<Rebalance>>]) -> bool {
 
 /// Adds the property `name`: once faults end, `proposal` leads to a settled ring, even if one
 /// member stays down. That ring must contain node 3 exactly if the proposal is a join.
-fn can_propose(world: Model<History>, name: Promise, proposal: Proposal) -> Model<History> {
+fn can_propose(model: Model<History>, name: Property, proposal: Proposal) -> Model<History> {
     let joins = matches!(proposal, Proposal::Join { .. });
     let is_wanted = move |view: &View| {
         view.stage().step == Step::Settled && view.members().contains(SPARE) == joins
     };
     let call_id = 2 * FIRST_CHANGE;
-    world.recovers_with(name, ROUNDS, is_quiet, |suffix| {
+    model.recovers_with(name, ROUNDS, is_quiet, |suffix| {
         suffix
             .without_history()
             .without_calls()
@@ -208,7 +208,7 @@ fn can_propose(world: Model<History>, name: Promise, proposal: Proposal) -> Mode
     })
 }
 
-/// A world in which the switch competes with an abort, and node 0 crashes up to `crashes` times.
+/// A model in which the switch competes with an abort, and node 0 crashes up to `crashes` times.
 fn race(name: &str, ballots: u64, crashes: u32, make: Make<'_, Rebalance>) -> Model<History> {
     let scenario = Scenario {
         can_crash: NodeSet::first(1),
@@ -221,7 +221,7 @@ fn race(name: &str, ballots: u64, crashes: u32, make: Make<'_, Rebalance>) -> Mo
             .get(&(FIRST_CHANGE + 1))
             .is_some_and(|answer| answer.is_chosen == is_chosen)
     };
-    world(name, scenario, ballots, &|machine| {
+    model(name, scenario, ballots, &|machine| {
         make(machine).within(ReadyIsLost)
     })
     .begins_after(
@@ -248,23 +248,23 @@ fn dead_spare(name: &str, make: Make<'_, Rebalance>) -> Model<History> {
             make(machine)
         }
     };
-    let world = world(
+    let model = model(
         name,
         replicated(Change::JoinAndLeave, &[&[Write, Read]]),
         1,
         &make,
     );
     // These properties need node 3, or the abort that only an operator asks for.
-    let world = [ENDS.name, OVER, SERVED.name, CAN_CHANGE.name]
+    let model = [ENDS.name, OVER, SERVED.name, CAN_CHANGE.name]
         .into_iter()
-        .fold(world, Model::except);
-    can_propose(world, CAN_ABORT, Proposal::Leave { node: SPARE })
+        .fold(model, Model::except);
+    can_propose(model, CAN_ABORT, Proposal::Leave { node: SPARE })
 }
 
-pub(super) fn worlds() -> Vec<Check> {
+pub(super) fn models() -> Vec<Check> {
     vec![
         Check::holds_by_subsumption(|| {
-            world(
+            model(
                 "replicated",
                 replicated(Change::Join, &[&[Write, Read]]),
                 1,
@@ -293,7 +293,7 @@ pub(super) fn worlds() -> Vec<Check> {
             let scenario = scenario(Change::JoinAndLeave, &[&[Write, Read]]).at(CALLED.0);
             let make = |machine| Variant::correct(machine).within(ReadyIsLost);
             scenario
-                .reduce(worlds::world("aborted", scenario, &make))
+                .reduce(models::model("aborted", scenario, &make))
                 .random_calls(move |draw| scenario.any_call(draw))
                 .except(OVER)
                 .never(kind!(deliver Message::Ready))
@@ -301,7 +301,7 @@ pub(super) fn worlds() -> Vec<Check> {
                     "a node streams its keys, and its join is aborted; a client writes and reads",
                 )
         })
-        // A person may abort a change, and the ghosts of most other worlds would object.
+        // A person may abort a change, and the ghosts of most other models would object.
         .for_playground(),
     ]
 }
@@ -313,7 +313,7 @@ pub(super) fn bugs() -> Vec<Check> {
                 log: Some(Log::Node(NodeId(0))),
                 ..replicated(Change::Join, &[&[]])
             };
-            world("single-log", single, 1, &Variant::correct)
+            model("single-log", single, 1, &Variant::correct)
                 .describe("the first member alone orders the steps")
         }),
         Check::violates(CAN_ABORT, || {
@@ -337,7 +337,7 @@ pub(super) fn soundness_check() -> SoundnessCheck {
             factor: 2,
             ..replicated(Change::JoinAndLeave, &[&[]])
         };
-        world("", two, 1, &|machine| {
+        model("", two, 1, &|machine| {
             Variant::correct(machine).within(ReadyIsLost)
         })
     })

@@ -6,11 +6,11 @@
 //!
 //! There is one key, and the ring change moves that key. One of the first three nodes stops
 //! replicating the key, the joining node starts to, and the other replicas keep it. [`ablation`]
-//! tries leaving out each subset of the rules of a change. In most worlds a single node stands in
-//! for the log of steps. The worlds in `log` use the replicated log that is deployed. The worlds in
+//! tries leaving out each subset of the rules of a change. In most models a single node stands in
+//! for the log of steps. The models in `log` use the replicated log that is deployed. The models in
 //! `served` have the settings of a deployment, and several keys.
 
-use quorate_checker::world::Draw;
+use quorate_checker::model::Draw;
 use quorate_protocols::storage::database::{
     self, Conflicts, Database, Hints, Level, Limits, Placement, Promises, QuorumMode, ReadRepair,
     Tombstones,
@@ -44,13 +44,13 @@ mod bugs;
 mod history;
 mod log;
 mod obsolete;
-pub(crate) mod picture;
+pub(crate) mod state_view;
 mod ring_change;
 mod script;
-mod served;
+mod deployed;
 mod simulation;
 mod transactions;
-mod worlds;
+mod models;
 
 pub use abstraction::refinement;
 use bugs::Bug;
@@ -58,25 +58,25 @@ use history::History;
 use obsolete::Droppable;
 pub use ring_change::RING_CHANGE;
 use script::Script;
-pub use served::Regression;
+pub use deployed::Regression;
 pub use simulation::{SimulatedDatabase, SimulatedLastWriteWins};
 
-const IN_ORDER: Promise = Promise {
+const IN_ORDER: Property = Property {
     name: "steps are learned in order",
     meaning: "Every node learns the steps in their order, even across crashes.",
 };
-const ENDS: Promise = Promise {
+const ENDS: Property = Property {
     name: "a change ends",
     meaning: "Once faults end, the ring settles everywhere, and no node keeps a key that it does \
         not replicate.",
 };
-const CALLS_RETURN: Promise = Promise {
+const CALLS_RETURN: Property = Property {
     name: "calls return",
     meaning: "Once faults end, every call at a live node returns.",
 };
 
-/// A world of ring changes. `G` is the history variable that records the calls to the database.
-type Model<G> = World<Variant<Rebalance>, History<G>>;
+/// A model of ring changes. `G` is the history variable that records the calls to the database.
+type Model<G> = ClusterModel<Variant<Rebalance>, History<G>>;
 
 /// The initial stage of all nodes.
 const FIRST: Stage = Stage {
@@ -304,22 +304,22 @@ impl Scenario {
         self.nodes().iter().map(machine).collect()
     }
 
-    /// Drops obsolete messages in a world of the correct machine.
-    fn reduce<G: Ghost<Variant<Database>>>(self, world: Model<G>) -> Model<G> {
+    /// Drops obsolete messages in a model of the correct machine.
+    fn reduce<G: Ghost<Variant<Database>>>(self, model: Model<G>) -> Model<G> {
         let droppable = Droppable::with_crashes(self.crashes);
         // Polls and retries only repeat messages that are already in the network.
-        let world = droppable
-            .drop_from(world, true)
+        let model = droppable
+            .drop_from(model, true)
             .never(kind!(deliver Message::Poll));
         match self.retries_max {
-            None => world.never(kind!(fire Timer::Database, database::Timer::Retry)),
+            None => model.never(kind!(fire Timer::Database, database::Timer::Retry)),
             // With limited retries the retry timer has an effect: it ends the call.
-            Some(_) => world,
+            Some(_) => model,
         }
     }
 
-    /// Drops obsolete messages in a world with a seeded bug.
-    fn reduce_bug<G: Ghost<Variant<Database>>>(self, world: Model<G>, bug: Bug) -> Model<G> {
+    /// Drops obsolete messages in a model with a seeded bug.
+    fn reduce_bug<G: Ghost<Variant<Database>>>(self, model: Model<G>, bug: Bug) -> Model<G> {
         let droppable = match bug {
             Bug::OlderStep => Droppable::Database,
             Bug::Without(_)
@@ -336,11 +336,11 @@ impl Scenario {
             | Bug::NoPolls
             | Bug::NoRetries => Droppable::with_crashes(self.crashes),
         };
-        droppable.drop_from(world, false)
+        droppable.drop_from(model, false)
     }
 }
 
-/// A world in which the ring changes while clients make these calls. Each change after the first
+/// A model in which the ring changes while clients make these calls. Each change after the first
 /// has a client of its own, since a change may be refused until the previous change has ended.
 fn changing<G: Ghost<Variant<Database>>>(
     name: &str,
@@ -352,14 +352,14 @@ fn changing<G: Ghost<Variant<Database>>>(
     let may_abort = scenario.change == Change::JoinAndLeave;
     let history = History::new(scenario.nodes().len(), may_abort, ghost);
     let new_call = new_call(scenario.conflicts);
-    let mut world = World::new(name, scenario.machines(make), history)
-        .picture(picture::of_keys([KEY.into()].into()))
+    let mut model = ClusterModel::new(name, scenario.machines(make), history)
+        .state_view(state_view::of_keys([KEY.into()].into()))
         .refines(ring_change::refinement(vec![KEY.into()]))
         .contacts(scenario.contacts)
         .crashes(scenario.can_crash, scenario.crashes)
         // A poll only asks for messages that may arrive anyway, so polls are left out until faults
         // end.
-        .fires_only_in_quiet_suffix("polls", |timer| *timer == Timer::Poll);
+        .fires_only_in_fair_suffix("polls", |timer| *timer == Timer::Poll);
     let mut changes = scenario
         .proposals()
         .into_iter()
@@ -374,16 +374,16 @@ fn changing<G: Ghost<Variant<Database>>>(
     }
     let scripts = scripts.into_iter().chain(changes.map(|it| vec![it]));
     for (client, script) in scripts.enumerate() {
-        world = match scenario.first_contact.filter(|_| client == 0) {
-            Some(contact) => world.client_at(NodeSet::from_iter([contact]), script),
-            None => world.client(script),
+        model = match scenario.first_contact.filter(|_| client == 0) {
+            Some(contact) => model.client_at(NodeSet::from_iter([contact]), script),
+            None => model.client(script),
         };
     }
     if let Some(retries) = scenario.retries_max {
-        world = world.bounded_by(&crate::storage::database::retries_bound(retries));
+        model = model.bounded_by(&crate::storage::database::retries_bound(retries));
     }
     let last = scenario.last();
-    world
+    model
         .always(observed(IN_ORDER), |seen| {
             !seen.ghost.violations.of(IN_ORDER)
         })
@@ -469,32 +469,32 @@ fn only_replicas_have_it<G: Ghost<Variant<Database>>>(
     })
 }
 
-/// Ring changes, their worlds and their seeded bugs.
+/// Ring changes, their models and their seeded bugs.
 pub fn protocol() -> Suite {
     let bugs = [
-        worlds::bugs(),
+        models::bugs(),
         transactions::bugs(),
         log::bugs(),
-        served::bugs(),
+        deployed::bugs(),
     ];
     Suite {
         name: "rebalance",
         summary: "ring changes: a node joins or leaves the database, and nothing is lost",
-        worlds: [
-            worlds::worlds(),
-            transactions::worlds(),
-            log::worlds(),
-            served::worlds(),
+        models: [
+            models::models(),
+            transactions::models(),
+            log::models(),
+            deployed::models(),
         ]
         .into_iter()
         .flatten()
         .collect(),
         bugs: bugs.into_iter().flatten().collect(),
         soundness_checks: vec![
-            worlds::soundness_check(),
+            models::soundness_check(),
             transactions::soundness_check(),
             log::soundness_check(),
-            served::soundness_check(),
+            deployed::soundness_check(),
         ],
     }
     .narrated(include_str!("narrations.md"))

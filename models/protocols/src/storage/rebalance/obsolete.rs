@@ -1,5 +1,5 @@
 //! Obsolete messages of a ring change: see
-//! [`World::drop_obsolete`](quorate_checker::world::World::drop_obsolete).
+//! [`ClusterModel::drop_obsolete`](quorate_checker::model::ClusterModel::drop_obsolete).
 //!
 //! A node's *stage* is the ring's epoch together with the last step of a ring change that the node
 //! has learned. A *pending* replica is a node that gains keys, and streams them from the old
@@ -14,7 +14,7 @@ use crate::storage::database::obsolete::Replica;
 
 type RebalanceNode = NodeState<Variant<Rebalance>>;
 
-/// The kinds of messages that can become obsolete. They depend on the world's faults and its seeded
+/// The kinds of messages that can become obsolete. They depend on the model's faults and its seeded
 /// bug.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Droppable {
@@ -28,7 +28,7 @@ pub(super) enum Droppable {
 }
 
 impl Droppable {
-    /// The droppable messages of a world with the given number of crashes.
+    /// The droppable messages of a model with the given number of crashes.
     pub(super) fn with_crashes(crashes: u32) -> Self {
         match crashes {
             0 => Self::All,
@@ -52,14 +52,14 @@ impl Droppable {
         least <= self
     }
 
-    /// Makes the world drop these messages once they are obsolete. `is_fenced` is false for worlds
+    /// Makes the model drop these messages once they are obsolete. `is_fenced` is false for models
     /// with seeded bugs, some of which do not reject messages of earlier stages.
     pub(super) fn drop_from<G: Ghost<Variant<Database>>>(
         self,
-        world: Model<G>,
+        model: Model<G>,
         is_fenced: bool,
     ) -> Model<G> {
-        world.drop_obsolete(
+        model.drop_obsolete(
             move |sent, from| self.contains(sent.message) && obsolete_at_sender(sent, from),
             move |sent, to| obsolete_at_receiver(sent, to, is_fenced),
         )

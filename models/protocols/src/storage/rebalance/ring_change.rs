@@ -57,7 +57,7 @@ pub(super) fn refinement(keys: Vec<Key>) -> Refinement<OneField> {
         };
         names.into_iter().flat_map(fields).collect()
     })
-    .among_other_worlds()
+    .among_other_models()
 }
 
 /// A stamp that a replica keeps for a key, and that only grows.
@@ -69,7 +69,7 @@ enum Field {
 }
 
 impl Field {
-    fn of(self, cell: Option<&Cell>, promise: Option<&Promise>) -> Value {
+    fn of(self, cell: Option<&Cell>, promise: Option<&Property>) -> Value {
         stamp(match self {
             Self::Promised => promise.map(|it| it.promised),
             Self::Accepted => promise

@@ -1,4 +1,4 @@
-//! The served database in a [simulation](quorate_simulation), with changes of its ring. There is
+//! The full database in a [simulation](quorate_simulation), with changes of its ring. There is
 //! one system for each way to write a key.
 
 use std::sync::Arc;
@@ -13,7 +13,7 @@ use quorate_protocols::storage::rebalance::{
 use quorate_protocols::values::kv::{Operation, Reply};
 use quorate_protocols::values::merkle::keyed::Shape;
 use quorate_simulation::{
-    Attempt, Bug, Collection, Member, Observer, Promises, Retries, Rng, Simulation,
+    Attempt, Bug, Collection, Member, Observer, Properties, Retries, Rng, Simulation,
     SystemUnderTest, Tolerance, ms,
 };
 
@@ -26,11 +26,11 @@ use crate::storage::database::abstraction::quorums;
 
 const RETRIES_MAX: u32 = 12;
 
-/// The served database with agreed writes, as a system under test.
+/// The full database with agreed writes, as a system under test.
 #[derive(Clone, Copy, Debug)]
 pub struct SimulatedDatabase;
 
-/// The served database in which the last write wins, as a system under test.
+/// The full database in which the last write wins, as a system under test.
 #[derive(Clone, Copy, Debug)]
 pub struct SimulatedLastWriteWins;
 
@@ -55,10 +55,10 @@ impl SystemUnderTest for SimulatedDatabase {
         any_machines(rng, members, Rebalance::with_agreement)
     }
 
-    fn promises(&self, machine: &Rebalance) -> Promises {
-        Promises {
+    fn properties(&self, machine: &Rebalance) -> Properties {
+        Properties {
             retries: Retries::AtAnyNode,
-            ..promises(machine)
+            ..properties(machine)
         }
     }
 
@@ -160,7 +160,7 @@ impl SystemUnderTest for SimulatedLastWriteWins {
         any_machines(rng, members, |machine| machine)
     }
 
-    fn promises(&self, machine: &Rebalance) -> Promises {
+    fn properties(&self, machine: &Rebalance) -> Properties {
         promises(machine)
     }
 
@@ -318,14 +318,14 @@ fn any_machines(
     all.iter().map(member).collect()
 }
 
-fn promises(machine: &Rebalance) -> Promises {
+fn properties(machine: &Rebalance) -> Properties {
     let timeouts = &machine.database.timeouts;
     let retry = ms(timeouts.retry_ms.into());
     // A timeout is up to twice its setting.
     let all_retries = 2 * retry * (RETRIES_MAX + 1);
     let poll = ms(machine.timeouts.poll_ms.into());
     let compare = ms(timeouts.compare_ms.into());
-    Promises {
+    Properties {
         // With tiny limits, replicas converge by a few keys in each comparison.
         recovery: 20 * 2 * compare,
         // Without turns, a coordinator whose clock is behind waits for its timer once.
@@ -362,7 +362,7 @@ fn any_change(rng: &mut Rng, member: &Member<Rebalance>, call_id: CallId) -> Opt
 
 fn tolerance(cluster: &Simulation<Rebalance>) -> Tolerance {
     match cluster.members.values().next().map(view) {
-        Some(view) if view.next().factor() >= 3 => Tolerance::Cut(cluster.live()),
+        Some(view) if view.next().factor() >= 3 => Tolerance::Partition(cluster.live()),
         Some(_) | None => Tolerance::Nothing,
     }
 }
@@ -407,7 +407,7 @@ fn unfinished(cluster: &Simulation<Rebalance>) -> Option<String> {
 #[derive(Clone, Copy, Debug)]
 struct RanksByStamp;
 
-impl Modification<Rebalance> for RanksByStamp {
+impl Mutation<Rebalance> for RanksByStamp {
     fn modifies_outputs(&self) -> bool {
         false
     }

@@ -1,8 +1,8 @@
-//! Worlds of transactions during ring changes: node 3 joins, node 1 loses the key, and node 2 has
+//! Models of transactions during ring changes: node 3 joins, node 1 loses the key, and node 2 has
 //! the log.
 //!
 //! The *change* is the join of node 3. A *proposal* is the value that a transaction proposes by
-//! Paxos. The lists of steps are fixed runs, from which the worlds begin.
+//! Paxos. The lists of steps are fixed runs, from which the models begin.
 
 use quorate_checker::prefix::{
     N0, N1, N2, N3, Pattern, PrefixStep, client_calls, deliver, fire, pattern,
@@ -23,7 +23,7 @@ use crate::storage::database::transactions::{self, History};
 const ANNOUNCEMENT: Pattern<Message> =
     pattern!(Message::Learn { stage, .. } if stage.step == Step::Announced);
 
-/// The transactions of two clients, the node that each client calls, and the steps before the world
+/// The transactions of two clients, the node that each client calls, and the steps before the model
 /// begins.
 #[derive(Clone, Copy)]
 struct Contention {
@@ -183,18 +183,18 @@ impl Contention {
     fn correct(self, name: &str) -> Model<History> {
         correct(name, self.scenario(), self.clients)
             .begins_after(self.beginning, &self.prefix.concat())
-            // The change was already requested in the fixed run from which the world begins.
+            // The change was already requested in the fixed run from which the model begins.
             .never(kind!(call Call::Change))
     }
 
     fn buggy(self, name: &str, bug: Bug) -> Model<History> {
         let scenario = self.scenario();
-        let world = scenario.reduce_bug(world(name, scenario, self.clients, &with(bug)), bug);
-        world.begins_after(self.beginning, &self.prefix.concat())
+        let model = scenario.reduce_bug(model(name, scenario, self.clients, &with(bug)), bug);
+        model.begins_after(self.beginning, &self.prefix.concat())
     }
 }
 
-fn world(
+fn model(
     name: &str,
     scenario: Scenario,
     clients: &[TransactionScript],
@@ -216,15 +216,15 @@ fn world(
 }
 
 fn correct(name: &str, scenario: Scenario, clients: &[TransactionScript]) -> Model<History> {
-    let world = world(name, scenario, clients, &Variant::correct);
+    let model = model(name, scenario, clients, &Variant::correct);
     // The timer that delivers hints would only resend handed-over values that are already in the
     // network.
     scenario
-        .reduce(world)
+        .reduce(model)
         .never(kind!(fire Timer::Database, database::Timer::Deliver))
 }
 
-pub(super) fn worlds() -> Vec<Check> {
+pub(super) fn models() -> Vec<Check> {
     vec![
         Check::holds_by_subsumption(|| {
             CHOSEN_BEFORE
@@ -284,6 +284,6 @@ pub(super) fn soundness_check() -> SoundnessCheck {
             ..scenario(Change::Join, &[])
         };
         let make = |machine| Variant::correct(machine).within(ReadyIsLost);
-        join.reduce(world("", join.at(0), &[&[SetIfAbsent("A")]], &make))
+        join.reduce(model("", join.at(0), &[&[SetIfAbsent("A")]], &make))
     })
 }

@@ -15,12 +15,12 @@ use crate::common::prelude::*;
 /// Ties processes with Lamport or hybrid clocks to [`LAMPORT`].
 pub(super) fn of_scalars<R: Rules<Clock: Scalar<R::Stamp>>>() -> Refinement<Scalars<R>> {
     Refinement::new(&LAMPORT, |_: &Step<'_, Process<R>>| [Scalars(PhantomData)])
-        .among_other_worlds()
+        .among_other_models()
 }
 
 /// Ties processes with vector clocks to [`VECTOR_CLOCK`].
 pub(super) fn of_vectors<R: Rules<Clock = Vector, Stamp = Vector>>() -> Refinement<Vectors<R>> {
-    Refinement::new(&VECTOR_CLOCK, |step| [Vectors::new(step)]).among_other_worlds()
+    Refinement::new(&VECTOR_CLOCK, |step| [Vectors::new(step)]).among_other_models()
 }
 
 /// A clock whose times are totally ordered, and whose timestamps have the type `S`.

@@ -6,13 +6,13 @@
 //! published TLA+ specification, so that state counts can be compared with TLC's.
 
 use quorate_checker::ghost::NoGhost;
-use quorate_checker::world::Byzantine;
+use quorate_checker::model::Byzantine;
 use quorate_protocols::values::clock::{Hybrid, HybridTime, Lamport, Stamp, Vector};
 
 mod abstraction;
 mod bugs;
 mod history;
-mod picture;
+mod state_view;
 mod siblings;
 mod timestamping;
 mod tla_abstraction;
@@ -21,7 +21,7 @@ pub use abstraction::{LAMPORT, VECTOR_CLOCK};
 use abstraction::{of_scalars, of_vectors};
 use bugs::{Bug, Buggy, SiblingsBug};
 use history::History;
-use picture::DrawnClock;
+use state_view::DrawnClock;
 use siblings::{Dotted, Replica, Versioning, nothing_is_kept, nothing_is_lost};
 use timestamping::{
     Bounds, Durable, EventId, HybridRules, LamportRules, Message, Process, Rules, VectorRules,
@@ -30,43 +30,43 @@ use tla_abstraction::{Abstraction, AreOrdered};
 
 use crate::common::prelude::*;
 
-pub const CLOCK_CONDITION: Promise = Promise {
+pub const CLOCK_CONDITION: Property = Property {
     name: "clock condition",
     meaning: "If one event happened before another, it has the smaller timestamp.",
 };
-pub const STRONG_CLOCK_CONDITION: Promise = Promise {
+pub const STRONG_CLOCK_CONDITION: Property = Property {
     name: "strong clock condition",
     meaning: "Two timestamps are ordered, equal or concurrent exactly as their events are.",
     // They are equal if and only if they belong to the same event.
 };
-pub const UNIQUE: Promise = Promise {
+pub const UNIQUE: Property = Property {
     name: "no two events share a stamp",
     meaning: "No two events have the same timestamp, so timestamps order all events totally.",
 };
-pub const NOTHING_LOST: Promise = Promise {
+pub const NOTHING_LOST: Property = Property {
     name: "nothing concurrent is lost",
     meaning: "A replica keeps every write that it knows and that no other known write \
         overwrites.",
 };
-pub const NOTHING_KEPT: Promise = Promise {
+pub const NOTHING_KEPT: Property = Property {
     name: "nothing overwritten is kept",
     meaning: "A replica keeps no write that another known write overwrites.",
 };
-pub const BOUNDED: Promise = Promise {
+pub const BOUNDED: Property = Property {
     name: "bounded by the physical clocks",
     meaning: "No hybrid clock is ahead of the fastest physical one.",
 };
-pub const COUNTED: Promise = Promise {
+pub const COUNTED: Property = Property {
     name: "the counter is bounded by causes",
     meaning: "A hybrid timestamp's counter is at most the number of its causes with the same \
         physical part.",
 };
-pub const WITHIN_DRIFT: Promise = Promise {
+pub const WITHIN_DRIFT: Property = Property {
     name: "within the drift",
     meaning: "No hybrid clock is ahead of its physical one by more than the allowed drift.",
 };
 
-type Processes<R> = World<Process<R>, History<R>>;
+type Processes<R> = ClusterModel<Process<R>, History<R>>;
 
 /// Bounds for `nodes` nodes with `events_max` events each, and physical clocks that stop at
 /// `now_max`.
@@ -88,7 +88,7 @@ const fn with_volatile_clock(bounds: Bounds) -> Bounds {
     }
 }
 
-/// A world with the clock condition, which every kind of clock must satisfy.
+/// A model with the clock condition, which every kind of clock must satisfy.
 fn processes<R: Rules<Clock: DrawnClock>>(name: &str, bounds: Bounds, rules: &R) -> Processes<R> {
     let process = |me| Process {
         me,
@@ -96,8 +96,8 @@ fn processes<R: Rules<Clock: DrawnClock>>(name: &str, bounds: Bounds, rules: &R)
         rules: rules.clone(),
     };
     let machines = NodeSet::first(bounds.nodes).iter().map(process);
-    let world = World::new(name, machines.collect(), History::new(rules.clone()))
-        .picture(picture::of_process)
+    let model = ClusterModel::new(name, machines.collect(), History::new(rules.clone()))
+        .state_view(state_view::of_process)
         .bounded_by(&format!(
             "each node has at most {} events, and physical clocks stop at {}",
             bounds.events_max, bounds.now_max
@@ -109,9 +109,9 @@ fn processes<R: Rules<Clock: DrawnClock>>(name: &str, bounds: Bounds, rules: &R)
             seen.ghost.has_chain_through(2)
         });
     if bounds.nodes < 3 {
-        return world;
+        return model;
     }
-    world.sometimes(observed("an event has causes at three nodes"), |seen| {
+    model.sometimes(observed("an event has causes at three nodes"), |seen| {
         seen.ghost.has_chain_through(3)
     })
 }
@@ -139,7 +139,7 @@ fn vector<R: Rules<Clock = Vector, Stamp = Vector>>(
     strong(name, bounds, &rules).refines(of_vectors::<R>())
 }
 
-/// A world with the strong clock condition, which only vector clocks satisfy.
+/// A model with the strong clock condition, which only vector clocks satisfy.
 fn strong<R: Rules<Clock: DrawnClock>>(name: &str, bounds: Bounds, rules: &R) -> Processes<R> {
     processes(name, bounds, rules)
         .always(observed(STRONG_CLOCK_CONDITION), |seen| {
@@ -175,7 +175,7 @@ fn durable<'a, R: Rules>(
 }
 
 /// The maximum amount by which a received timestamp may be ahead of the receiver's physical clock,
-/// in the worlds that have such a limit.
+/// in the models that have such a limit.
 const DRIFT_MAX: u64 = 1;
 
 const ANY_DRIFT: HybridRules = HybridRules {
@@ -226,15 +226,15 @@ fn faulty_clock(name: &str, rules: HybridRules) -> Processes<HybridRules> {
         })
 }
 
-/// The world of the TLA+ specification of hybrid clocks.
-fn abstraction(name: &str, machine: Abstraction) -> World<Abstraction, AreOrdered> {
+/// The model of the TLA+ specification of hybrid clocks.
+fn abstraction(name: &str, machine: Abstraction) -> ClusterModel<Abstraction, AreOrdered> {
     let Abstraction {
         processes,
         stop,
         skew,
     } = machine;
-    World::new(name, vec![machine], AreOrdered(true))
-        .picture(picture::of_abstraction)
+    ClusterModel::new(name, vec![machine], AreOrdered(true))
+        .state_view(state_view::of_abstraction)
         .outside_specification("one node plays all processes, and no message is sent")
         .describe(&format!(
             "hybrid clocks as specified for TLC: N = {processes}, STOP = {stop}, EPS = {skew}"
@@ -266,13 +266,13 @@ fn abstraction(name: &str, machine: Abstraction) -> World<Abstraction, AreOrdere
         })
 }
 
-/// A world of `count` replicas of one key, which accept `writes_max` writes each from clients.
+/// A model of `count` replicas of one key, which accept `writes_max` writes each from clients.
 fn replicas<V: Versioning>(
     name: &str,
     count: usize,
     writes_max: u64,
     versioning: V,
-) -> World<Replica<V>, NoGhost> {
+) -> ClusterModel<Replica<V>, NoGhost> {
     let nodes = NodeSet::first(count);
     let replica = |me| Replica {
         me,
@@ -280,8 +280,8 @@ fn replicas<V: Versioning>(
         writes_max,
         versioning: versioning.clone(),
     };
-    World::new(name, nodes.iter().map(replica).collect(), NoGhost)
-        .picture(picture::of_replica)
+    ClusterModel::new(name, nodes.iter().map(replica).collect(), NoGhost)
+        .state_view(state_view::of_replica)
         .outside_specification("the values are dotted versions, which stamp no events")
         .bounded_by(&format!(
             "each replica accepts writes up to number {writes_max}"
@@ -304,13 +304,13 @@ fn replicas<V: Versioning>(
         })
 }
 
-/// Logical clocks, their worlds and their seeded bugs.
+/// Logical clocks, their models and their seeded bugs.
 pub fn protocol() -> Suite {
-    let worlds = [
-        lamport_worlds(),
-        vector_worlds(),
-        hybrid_worlds(),
-        siblings_worlds(),
+    let models = [
+        lamport_models(),
+        vector_models(),
+        hybrid_models(),
+        siblings_models(),
     ];
     let bugs = [
         lamport_bugs(),
@@ -321,14 +321,14 @@ pub fn protocol() -> Suite {
     Suite {
         name: "clock",
         summary: "logical clocks: Lamport clocks, vector clocks, hybrid clocks and dotted versions",
-        worlds: worlds.into_iter().flatten().collect(),
+        models: models.into_iter().flatten().collect(),
         bugs: bugs.into_iter().flatten().collect(),
         soundness_checks: Vec::new(),
     }
     .narrated(include_str!("narrations.md"))
 }
 
-fn lamport_worlds() -> Vec<Check> {
+fn lamport_models() -> Vec<Check> {
     vec![
         Check::holds(|| {
             lamport("lamport", bounds(3, 3, 0), LamportRules)
@@ -343,7 +343,7 @@ fn lamport_worlds() -> Vec<Check> {
     ]
 }
 
-fn vector_worlds() -> Vec<Check> {
+fn vector_models() -> Vec<Check> {
     vec![
         Check::holds(|| {
             vector("vector", bounds(3, 3, 0), VectorRules)
@@ -363,7 +363,7 @@ fn vector_worlds() -> Vec<Check> {
     ]
 }
 
-fn hybrid_worlds() -> Vec<Check> {
+fn hybrid_models() -> Vec<Check> {
     vec![
         Check::holds(|| {
             hybrid("hybrid", bounds(3, 2, 1), ANY_DRIFT).describe(
@@ -431,7 +431,7 @@ fn hybrid_worlds() -> Vec<Check> {
     ]
 }
 
-fn siblings_worlds() -> Vec<Check> {
+fn siblings_models() -> Vec<Check> {
     vec![
         Check::holds(|| {
             replicas("siblings-one", 1, 5, Dotted).describe("siblings: one replica, five writes")

@@ -114,7 +114,7 @@ impl Rules for HybridRules {
     }
 }
 
-/// The size of a world.
+/// The size of a model.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(super) struct Bounds {
     pub(super) nodes: usize,

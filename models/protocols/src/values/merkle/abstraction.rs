@@ -25,7 +25,7 @@ pub(super) fn of_followers(entries: Vec<String>) -> Refinement<Following> {
             },
         }]
     })
-    .among_other_worlds()
+    .among_other_models()
 }
 
 /// Ties the readers to [`SPECIFICATION`].
@@ -36,7 +36,7 @@ pub(super) fn of_readers() -> Refinement<Reading> {
             byzantine: step.byzantine,
         })]
     })
-    .among_other_worlds()
+    .among_other_models()
 }
 
 /// The abstraction of a log, or of a client that follows it.

@@ -1,6 +1,6 @@
 //! Logs and clients that send whatever they can forge.
 
-use quorate_checker::world::Byzantine;
+use quorate_checker::model::Byzantine;
 use quorate_protocols::values::merkle::{Head, Inclusion};
 
 use super::LETTERS;

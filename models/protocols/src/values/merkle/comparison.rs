@@ -2,7 +2,7 @@
 //!
 //! This is the use of Merkle trees in Dynamo (DeCandia et al., §4.7). Equal digests prove that all
 //! leaves below them are equal, so a replica asks only for the children of those that differ. The
-//! protocol `sync` does the same with keys that come and go, and also repairs what it finds.
+//! protocol `merkle_sync` does the same with keys that come and go, and also repairs what it finds.
 
 use quorate_machine::protocol::Answer;
 use quorate_protocols::values::merkle::Hasher;

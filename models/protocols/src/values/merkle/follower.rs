@@ -14,7 +14,7 @@ use crate::common::prelude::*;
 
 pub(super) const LOG: NodeId = NodeId(0);
 
-/// A node of a world: the log, or a client that follows it.
+/// A node of a model: the log, or a client that follows it.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Follower {
     /// The role of the node.

@@ -17,7 +17,7 @@ mod byzantine;
 mod comparison;
 pub mod follower;
 mod history;
-mod picture;
+mod state_view;
 mod reader;
 pub mod specification;
 pub mod symbolic_hash;
@@ -34,59 +34,59 @@ use symbolic_hash::Term;
 
 use crate::common::prelude::*;
 
-pub const APPEND_ONLY: Promise = Promise {
+pub const APPEND_ONLY: Property = Property {
     name: "accepted heads are append-only",
     meaning: "Each head that a client accepts extends the list of the head that it accepted \
         before.",
 };
-pub const AGREEMENT: Promise = Promise {
+pub const AGREEMENT: Property = Property {
     name: "clients that agree share a history",
     meaning: "If two clients found their heads consistent, one's list is a prefix of the \
         other's.",
 };
-pub const FORK_FOUND: Promise = Promise {
+pub const FORK_FOUND: Property = Property {
     name: "a fork is found",
     meaning: "Once two clients have compared heads from different branches, one of them stops \
         trusting the log.",
     // That client accuses the log, or waits for a consistency proof that does not exist.
 };
-pub const NEVER_ACCUSED: Promise = Promise {
+pub const NEVER_ACCUSED: Property = Property {
     name: "an honest log is never accused",
     meaning: "No client accuses a log that only appends.",
 };
-pub const CATCHES_UP: Promise = Promise {
+pub const CATCHES_UP: Property = Property {
     name: "clients catch up",
     meaning: "Every client reaches the last head of the log.",
 };
-const UNDER_CUTS: Promise = Promise {
-    name: "clients catch up while a cut lasts",
-    meaning: "While a cut lasts, every client that still hears the log catches up with its \
+const UNDER_PARTITIONS: Property = Property {
+    name: "clients catch up while a partition lasts",
+    meaning: "While a partition lasts, every client that still hears the log catches up with its \
         latest head.",
 };
-pub const ONE_LIST: Promise = Promise {
+pub const ONE_LIST: Property = Property {
     name: "a root has one list of entries",
     meaning: "No two lists share a root.",
 };
-pub const IN_PLACE: Promise = Promise {
+pub const IN_PLACE: Property = Property {
     name: "inclusion proofs are sound",
     meaning: "An entry that a client accepts for an index is at that index in the head's list.",
 };
-pub const ONE_FORM: Promise = Promise {
+pub const ONE_FORM: Property = Property {
     name: "a proof has one form",
     meaning: "The only inclusion proof that is accepted is the one that the log computes.",
 };
-pub const EXACT: Promise = Promise {
+pub const EXACT: Property = Property {
     name: "a comparison finds the leaves that differ",
     meaning: "Of the leaves that nobody writes meanwhile, a comparison names exactly those in \
         which the two replicas differ.",
 };
-const COMPARISONS_END: Promise = Promise {
+const COMPARISONS_END: Property = Property {
     name: "comparisons end",
     meaning: "Once faults end, every comparison in progress gets its result.",
 };
 
-type Followers = World<Follower, Followed>;
-type Readers = World<Reader, Read>;
+type Followers = ClusterModel<Follower, Followed>;
+type Readers = ClusterModel<Reader, Read>;
 
 /// The entries of logs that fork.
 const LETTERS: [&str; 2] = ["a", "b"];
@@ -95,7 +95,7 @@ fn nodes_of(clients: usize) -> NodeSet {
     NodeSet::first(clients + 1).difference([LOG].into_iter().collect())
 }
 
-/// A world of a log that appends `entries`, and of `clients` clients that follow it.
+/// A model of a log that appends `entries`, and of `clients` clients that follow it.
 fn followers(name: &str, entries: &[&str], clients: usize, rules: FollowerRules) -> Followers {
     let clients = nodes_of(clients);
     let entries: Vec<String> = entries.iter().map(|entry| (*entry).into()).collect();
@@ -109,8 +109,8 @@ fn followers(name: &str, entries: &[&str], clients: usize, rules: FollowerRules)
     });
     let roles = [Role::Log { entries, clients }].into_iter().chain(roles);
     let machines = roles.map(|role| Follower { role, rules });
-    World::new(name, machines.collect(), Followed::default())
-        .picture(picture::of_follower)
+    ClusterModel::new(name, machines.collect(), Followed::default())
+        .state_view(state_view::of_follower)
         .refines(refinement)
         .always(observed(APPEND_ONLY), |seen| {
             !seen.ghost.violations.of(APPEND_ONLY)
@@ -126,7 +126,7 @@ fn followers(name: &str, entries: &[&str], clients: usize, rules: FollowerRules)
         })
 }
 
-/// A world whose log only appends, and so must never be accused.
+/// A model whose log only appends, and so must never be accused.
 fn honest(name: &str, clients: usize, entries: &[&str], rules: FollowerRules) -> Followers {
     let size = entries.len() as u64;
     followers(name, entries, clients, rules)
@@ -150,22 +150,22 @@ fn honest(name: &str, clients: usize, entries: &[&str], rules: FollowerRules) ->
         })
 }
 
-/// A world of two clients and a log that appends two entries. Progress is checked under each
-/// lasting cut.
-fn under_cuts(name: &str, rules: FollowerRules) -> Followers {
-    honest(name, 2, &["a", "b"], rules).tolerates_cuts(
-        UNDER_CUTS,
+/// A model of two clients and a log that appends two entries. Progress is checked under each
+/// permanent partition.
+fn under_partitions(name: &str, rules: FollowerRules) -> Followers {
+    honest(name, 2, &["a", "b"], rules).tolerates_partitions(
+        UNDER_PARTITIONS,
         20,
-        Cut::partial(NodeSet::first(3)),
-        |snapshot, cut| {
-            let mut hearing = snapshot.running().filter(|(id, _)| !cut.blocks(LOG, *id));
+        Partition::partial(NodeSet::first(3)),
+        |snapshot, partition| {
+            let mut hearing = snapshot.running().filter(|(id, _)| !partition.blocks(LOG, *id));
             hearing.all(|(_, state)| state.durable.head.size == 2)
         },
         |suffix, _| suffix.without_history(),
     )
 }
 
-/// A world whose log is Byzantine, and shows each client any list of at most `size_max` entries.
+/// A model whose log is Byzantine, and shows each client any list of at most `size_max` entries.
 fn forking(name: &str, size_max: usize, clients: usize, rules: FollowerRules) -> Followers {
     // The fork must be found within one timer for each client, at which the client sends its head
     // to the others.
@@ -206,7 +206,7 @@ fn has_hidden_fork(snapshot: &Snapshot<'_, Follower, Followed>) -> bool {
     })
 }
 
-/// A world of a log that only appends, a correct client, and a Byzantine client that tries to make
+/// A model of a log that only appends, a correct client, and a Byzantine client that tries to make
 /// the correct one accuse the log.
 fn accused(name: &str, forged_max: usize) -> Followers {
     let sends = match forged_max {
@@ -218,7 +218,7 @@ fn accused(name: &str, forged_max: usize) -> Followers {
         .bounded_by(&format!("the Byzantine client sends {sends}"))
 }
 
-/// A world of a client that reads twice from a Byzantine log, which may give any answer.
+/// A model of a client that reads twice from a Byzantine log, which may give any answer.
 fn reading(name: &str, letters: &[&'static str], size_max: usize, tree: Tree) -> Readers {
     let log = LyingLog::new(tree, letters, size_max, false);
     reading_from(log, name, letters, size_max, tree)
@@ -244,8 +244,8 @@ fn reading_from(
         has_read_entry: false,
         violations: Violations::default(),
     };
-    let mut world = World::new(name, vec![reader.clone(), reader], read)
-        .picture(picture::of_reader)
+    let mut model = ClusterModel::new(name, vec![reader.clone(), reader], read)
+        .state_view(state_view::of_reader)
         .refines(abstraction::of_readers())
         .byzantine([LOG].into_iter().collect(), log)
         .bounded_by(&format!(
@@ -253,11 +253,11 @@ fn reading_from(
              entries out of {letters:?}, with one defect in a proof"
         ));
     for property in [IN_PLACE, ONE_FORM, ONE_LIST] {
-        world = world.always(observed(property), move |seen| {
+        model = model.always(observed(property), move |seen| {
             !seen.ghost.violations.of(property)
         });
     }
-    world
+    model
         .sometimes(observed("an entry is read"), |seen| {
             seen.ghost.has_read_entry
         })
@@ -266,9 +266,9 @@ fn reading_from(
         })
 }
 
-/// A world of two replicas that differ in one leaf at first. One client compares their trees twice,
+/// A model of two replicas that differ in one leaf at first. One client compares their trees twice,
 /// while another writes a further leaf.
-fn comparing(name: &str, descent: Descent) -> World<Replica, Compared> {
+fn comparing(name: &str, descent: Descent) -> ClusterModel<Replica, Compared> {
     const FIRST_LETTERS: [&str; 2] = ["abcd", "abxd"];
     let replicas = [1, 0]
         .into_iter()
@@ -278,8 +278,8 @@ fn comparing(name: &str, descent: Descent) -> World<Replica, Compared> {
             first_letters,
             descent,
         });
-    World::new(name, replicas.collect(), Compared::new(FIRST_LETTERS))
-        .picture(picture::of_replica)
+    ClusterModel::new(name, replicas.collect(), Compared::new(FIRST_LETTERS))
+        .state_view(state_view::of_replica)
         .outside_specification(
             "replicas compare their trees, and nobody proves anything to a client",
         )
@@ -315,20 +315,20 @@ fn comparing(name: &str, descent: Descent) -> World<Replica, Compared> {
         })
 }
 
-/// Merkle trees, their worlds and their seeded bugs.
+/// Merkle trees, their models and their seeded bugs.
 pub fn protocol() -> Suite {
     let bugs = [follower_bugs(), reader_bugs(), comparison_bugs()];
     Suite {
         name: "merkle",
         summary: "Merkle trees: a log that only grows, and proofs for those who know its root",
-        worlds: worlds(),
+        models: models(),
         bugs: bugs.into_iter().flatten().collect(),
         soundness_checks: Vec::new(),
     }
     .narrated(include_str!("narrations.md"))
 }
 
-fn worlds() -> Vec<Check> {
+fn models() -> Vec<Check> {
     const CORRECT: FollowerRules = FollowerRules::Correct;
     vec![
         Check::holds(|| {
@@ -336,8 +336,8 @@ fn worlds() -> Vec<Check> {
                 .describe("a log that appends four entries, and two clients that compare its heads")
         }),
         Check::holds(|| {
-            under_cuts("follow-cut", CORRECT)
-                .describe("a log that appends two entries, two clients, and a cut that lasts")
+            under_partitions("follow-partition", CORRECT)
+                .describe("a log that appends two entries, two clients, and a partition that lasts")
         }),
         Check::holds(|| {
             honest("follow-three", 3, &["a", "b", "c"], CORRECT)
@@ -398,8 +398,8 @@ fn follower_bugs() -> Vec<Check> {
         forking(name, 2, 2, rules).compared_with(forking(name, 2, 2, FollowerRules::Correct))
     };
     let honest = |name: &str, rules| {
-        let world = |rules| honest(name, 2, &["a", "b"], rules);
-        world(rules).compared_with(world(FollowerRules::Correct))
+        let model = |rules| honest(name, 2, &["a", "b"], rules);
+        model(rules).compared_with(model(FollowerRules::Correct))
     };
     vec![
         Check::violates(APPEND_ONLY, move || {
@@ -450,13 +450,13 @@ fn follower_bugs() -> Vec<Check> {
             forked("no-gossip", FollowerRules::NoGossip)
                 .describe("clients do not compare their heads")
         }),
-        Check::violates(UNDER_CUTS, || {
-            under_cuts(
-                "equal-needs-a-proof-under-a-cut",
+        Check::violates(UNDER_PARTITIONS, || {
+            under_partitions(
+                "equal-needs-a-proof-under-a-partition",
                 FollowerRules::EqualNeedsAProof,
             )
             .except(CATCHES_UP)
-            .compared_with(under_cuts("", FollowerRules::Correct))
+            .compared_with(under_partitions("", FollowerRules::Correct))
             .describe("a client that hears the log waits for a proof that two equal heads agree")
         }),
         Check::violates(CATCHES_UP, move || {

@@ -1,7 +1,7 @@
 // Steps through Raft's Figure 8.
-const logs = () => all(".pictures .picture").map(it => it.querySelector("[data-c]")?.firstChild.data ?? "-").join();
-expect(text("#title") === "raft/figure-8-counted", "the world is named");
-expect(scrollY === 0 && text(".story h1").startsWith("Figure 8"), "the page opens at the drawing");
+const logs = () => all(".state_views .state_view").map(it => it.querySelector("[data-c]")?.firstChild.data ?? "-").join();
+expect(text("#title") === "raft/figure-8-counted", "the model is named");
+expect(scrollY === 0 && text(".counterexample h1").startsWith("Figure 8"), "the page opens at the drawing");
 expect(texts(".header a").join() === "Stateright Explorer,Save", "no link seems to be quorate's, and leads to stateright");
 expect(all(".violation").length === 1 && text(".violated") === "", "which has one verdict");
 expect(text(".step.mistake").includes("u = term(n)"), "and the rule that is broken");

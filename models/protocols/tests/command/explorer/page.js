@@ -10,7 +10,7 @@ async function settled() {
     expect(polls < 20000, `the page of ${location} never shows its path`);
     await new Promise(resolve => setTimeout(resolve, 10));
     const path = location.hash.slice("#/steps".length).split("?")[0];
-    const isShown = app.farthestStep().path === path && document.querySelector("#story .run");
+    const isShown = app.farthestStep().path === path && document.querySelector("#counterexample .run");
     if (isShown && !document.querySelector("[aria-busy=true]")) return;
   }
 }

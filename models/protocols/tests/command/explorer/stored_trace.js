@@ -1,5 +1,5 @@
 // Returns the blank parts of the page, and whether it shows the violation of `property`.
-const parts = ["#title", ".story h1", ".violation p", ".lanes", ".pictures h3", "#properties", "#choices"];
+const parts = ["#title", ".counterexample h1", ".violation p", ".lanes", ".state_views h3", "#properties", "#choices"];
 const blank = parts.filter(part => !text(part).trim());
 const states = all(".panel .state").filter(it => it.textContent.trim());
 if (states.length === 0) blank.push("every state");

@@ -15,7 +15,7 @@ let [ahead, behind] = ["n2", "n0"];
 for (let round = 0; round < 4; round += 1) {
   await prepare(ahead);
   await deliver("Accept", behind, "n1");
-  expect(all("#n1 .picture :is(b, i)").length === 0, `n1 accepts nothing: ${text("#n1 .picture")}`);
+  expect(all("#n1 .state_view :is(b, i)").length === 0, `n1 accepts nothing: ${text("#n1 .state_view")}`);
   // The proposer that was preempted hears of the higher number, and tries again above it.
   await deliver("Prepare", ahead, behind);
   await tell(behind, "Fire Retry");

@@ -17,8 +17,8 @@ const [one, other] = nodes.filter(it => it !== first);
 const link = `#link-${one[1]}-${other[1]}`;
 await click(link);
 await click("#play", "Play");
-await until("the cut stops a message", () => text("#sentence").includes("the link is cut"));
-expect(!leader(), "nobody is elected across the cut");
+await until("the partition stops a message", () => text("#sentence").includes("the link is partition"));
+expect(!leader(), "nobody is elected across the partition");
 await click(link);
 await until("another leader is elected", leader);
 

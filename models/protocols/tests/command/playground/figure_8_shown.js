@@ -25,7 +25,7 @@ expect(log("n0") === "[t1]", `the bug commits the entry: ${log("n0")}`);
 
 // Any move takes over, and to undo it returns to the show.
 await tell("n2", "Crash");
-expect(document.querySelector("#story").hidden, "the viewer has taken over");
+expect(document.querySelector("#counterexample").hidden, "the viewer has taken over");
 await click("#undo");
 expect(text("#told .mistake") !== "", "the show is back");
 

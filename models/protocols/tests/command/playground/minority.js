@@ -1,5 +1,5 @@
 // Lets a cluster of three settle, cuts n2 off, and heals the links again.
-const status = node => all(`#${node} .picture p :is(b, i)`)[0].firstChild.textContent;
+const status = node => all(`#${node} .state_view p :is(b, i)`)[0].firstChild.textContent;
 const statuses = () => ["n0", "n1", "n2"].map(status).join();
 
 const speed = document.querySelector("#speed");

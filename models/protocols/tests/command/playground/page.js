@@ -5,10 +5,10 @@ const text = selector =>
     .map(it => it.textContent)
     .join("|");
 const violated = () => all("#properties .violated").map(it => it.textContent);
-const caption = node => text(`#${node} .picture em`);
+const caption = node => text(`#${node} .state_view em`);
 // The terms of a Raft node's entries. Those that it knows to be committed are in brackets.
 const log = node =>
-  all(`#${node} .picture :is(b, i)`)
+  all(`#${node} .state_view :is(b, i)`)
     .map(it => (it.matches("b") ? `[${it.lastChild.textContent}]` : it.lastChild.textContent))
     .join(" ");
 const save = async () => (await fetch(document.querySelector("#save").href)).text();

@@ -1,5 +1,5 @@
 // Crashes one of three nodes, which the others then suspect.
-const suspects = (node, peer) => text(`#${node} .picture p`).includes(`suspects${peer}`);
+const suspects = (node, peer) => text(`#${node} .state_view p`).includes(`suspects${peer}`);
 
 const speed = document.querySelector("#speed");
 speed.value = speed.max;

@@ -1,6 +1,6 @@
 // Compares two trees that differ in their third leaf.
 const marked = (node, note) =>
-  all(`#${node} .picture b`)
+  all(`#${node} .state_view b`)
     .filter(it => it.lastChild.textContent === note)
     .map(it => it.firstChild.textContent)
     .join(" ");

@@ -22,7 +22,7 @@
 //! **The new primary need not be trusted.** The *new view* message contains V, and each backup
 //! derives O from it again. A backup refuses the view if O differs, if a signature is invalid, or
 //! if a certificate does not prove what it claims. A Byzantine primary tries each of these in
-//! `pbft/served-n2-view-change-byzantine-n1`.
+//! `pbft/deployed-n2-view-change-byzantine-n1`.
 //!
 //! **A view eventually succeeds** (§4.5.2). The timeout doubles with each view that executes
 //! nothing. A replica follows f + 1 others into a later view without waiting for its timer, because

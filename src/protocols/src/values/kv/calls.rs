@@ -2,7 +2,7 @@
 //!
 //! Each store has calls and events that suit its protocol, while all clients speak of an
 //! [`Operation`] and its [`Reply`]. A store translates between the two once, beside those types.
-//! The server and the simulation use that translation, and so do some worlds, so a mistake in it is
+//! The server and the simulation use that translation, and so do some models, so a mistake in it is
 //! a mistake that the checks can find.
 //!
 //! Gossip and the cache have no [`IntoReply`]. Their simulations check the siblings or the age of a
@@ -14,7 +14,7 @@ use super::{Operation, Reply};
 
 /// The calls of a store that executes key-value operations, or some of them.
 ///
-/// The shortest example is the `Call` of `crate::storage::register`.
+/// The shortest example is the `Call` of `crate::storage::quorum_register`.
 pub trait FromOperation: Sized {
     /// Everything else that the client puts into a call, such as a request id or a session token.
     type Context;

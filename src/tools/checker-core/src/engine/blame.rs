@@ -1,13 +1,13 @@
-//! Finds the worst fault of a world in which progress fails.
+//! Finds the worst fault of a model in which progress fails.
 //!
-//! A *quiet suffix* is the fair run, once faults end, that checks a `recovers` property. It also
+//! A *fair suffix* is the fair run, once faults end, that checks a `recovers` property. It also
 //! fails if one of its steps violates a safety property, and a search counts either failure against
-//! the `recovers` property. That keeps the search of a correct world cheap. A quiet suffix also
+//! the `recovers` property. That keeps the search of a correct model cheap. A fair suffix also
 //! looks far ahead, so a search meets a lack of progress many levels before it would meet a worse
 //! fault. This module finds out afterwards what went wrong:
 //!
-//! 1. The world is searched again for safety alone. If that finds a violation, it is the result.
-//! 2. If the trace ends in a state whose quiet suffix violates a safety property, the verdict names
+//! 1. The model is searched again for safety alone. If that finds a violation, it is the result.
+//! 2. If the trace ends in a state whose fair suffix violates a safety property, the verdict names
 //!    that property.
 
 use crate::engine::outcome::{Finding, Options, Outcome, Stop, Verdict, Watch};
@@ -16,7 +16,7 @@ use crate::engine::symmetry_images::{Images, class, swaps};
 use crate::engine::workers::Workers;
 use crate::error::SearchError;
 use crate::properties::property::Kind;
-use crate::worlds::any_world::{AnyWorld, INVARIANTS, NO_PANIC};
+use crate::models::dyn_model::{DynModel, INVARIANTS, NO_PANIC};
 
 /// The number of states in which a violation of safety is sought, before a lack of progress is
 /// reported. Without a limit, a user would wait for a whole search although a fault is known.
@@ -25,15 +25,15 @@ const SAFETY_STATES_MAX: usize = 500_000;
 /// retries, and then has an endless chain of ever larger states.
 const SAFETY_DEPTH_MAX: usize = 200;
 
-/// Checks a world in the way that `options` asks for.
+/// Checks a model in the way that `options` asks for.
 pub(super) fn run(
-    world: &AnyWorld,
+    model: &DynModel,
     options: Options,
     workers: &Workers,
     watch: &mut Watch<'_>,
 ) -> Result<Outcome, SearchError> {
-    let mut outcome = stages::run(world, options, workers, watch)?;
-    if options.blames_quiet_suffixes {
+    let mut outcome = stages::run(model, options, workers, watch)?;
+    if options.blames_fair_suffixes {
         return Ok(outcome);
     }
     // The checkpoint belongs to the first search.
@@ -42,20 +42,20 @@ pub(super) fn run(
         ..workers.clone()
     };
     let mut elapsed = outcome.elapsed;
-    let mut search = |world: &AnyWorld, options| {
-        stages::run(world, options, &workers, watch).inspect(|it| elapsed += it.elapsed)
+    let mut search = |model: &DynModel, options| {
+        stages::run(model, options, &workers, watch).inspect(|it| elapsed += it.elapsed)
     };
-    if world.checks_quiet_suffixes() && outcome.findings.iter().any(is_failed_quiet_suffix) {
-        explain_failed_quiet_suffix(&mut outcome, world, options, &mut search)?;
+    if model.checks_fair_suffixes() && outcome.findings.iter().any(is_failed_fair_suffix) {
+        explain_failed_fair_suffix(&mut outcome, model, options, &mut search)?;
     } else if violated(&outcome).is_none() && outcome.waiting == 0 {
-        for copy in world.with_each_spare_quiet_suffix() {
+        for copy in model.with_each_spare_fair_suffix() {
             if adopt_violation(&mut outcome, &copy, &search(&copy, with_trace(options))?) {
                 break;
             }
         }
     }
     if violated(&outcome).is_some_and(|at| outcome.findings[at].kind != Kind::Always) {
-        prefer_safety(&mut outcome, world, options, &mut search)?;
+        prefer_safety(&mut outcome, model, options, &mut search)?;
     }
     outcome.trace.take_if(|_| options.without_trace);
     outcome.elapsed = elapsed;
@@ -70,42 +70,42 @@ fn with_trace(options: Options) -> Options {
 }
 
 /// Corrects an outcome that blames a `recovers` property, if safety is what fails. `search` runs a
-/// world again, and is called twice at most.
-fn explain_failed_quiet_suffix(
+/// model again, and is called twice at most.
+fn explain_failed_fair_suffix(
     outcome: &mut Outcome,
-    world: &AnyWorld,
+    model: &DynModel,
     options: Options,
-    search: &mut impl FnMut(&AnyWorld, Options) -> Result<Outcome, SearchError>,
+    search: &mut impl FnMut(&DynModel, Options) -> Result<Outcome, SearchError>,
 ) -> Result<(), SearchError> {
     let violations = outcome.findings.iter().filter(|it| is_violation(it));
     let is_lack_of_progress = violations.count() == 1
         && outcome.trace.is_some()
-        && unsafe_quiet_suffix(world, outcome).is_none();
+        && unsafe_fair_suffix(model, outcome).is_none();
     if is_lack_of_progress {
         return Ok(());
     }
-    let direct = search(&world.clone().without_safety_in_quiet_suffixes(), options)?;
+    let direct = search(&model.clone().without_safety_in_fair_suffixes(), options)?;
     if violated(&direct).is_some() {
         *outcome = direct;
     } else if options.without_trace {
-        // Only a trace shows which property the quiet suffix violates.
-        adopt_violation(outcome, world, &search(world, with_trace(options))?);
-    } else if let Some(property) = unsafe_quiet_suffix(world, outcome) {
+        // Only a trace shows which property the fair suffix violates.
+        adopt_violation(outcome, model, &search(model, with_trace(options))?);
+    } else if let Some(property) = unsafe_fair_suffix(model, outcome) {
         refute_alone(outcome, property);
     }
     Ok(())
 }
 
 /// Lets the verdict of an outcome that blames progress name a safety property instead, if one is
-/// violated in a state of the search, or else in the failing quiet suffix.
+/// violated in a state of the search, or else in the failing fair suffix.
 fn prefer_safety(
     outcome: &mut Outcome,
-    world: &AnyWorld,
+    model: &DynModel,
     options: Options,
-    search: &mut impl FnMut(&AnyWorld, Options) -> Result<Outcome, SearchError>,
+    search: &mut impl FnMut(&DynModel, Options) -> Result<Outcome, SearchError>,
 ) -> Result<(), SearchError> {
     let mut safety = outcome.findings.iter().filter(|it| it.kind == Kind::Always);
-    // The world of a seeded bug has only the property that it must violate.
+    // The model of a seeded bug has only the property that it must violate.
     if safety.clone().next().is_none() {
         return Ok(());
     }
@@ -117,12 +117,12 @@ fn prefer_safety(
         depth_max: is_limited.then_some(SAFETY_DEPTH_MAX),
         ..options
     };
-    let in_quiet_suffix = unsafe_quiet_suffix(world, outcome);
+    let in_fair_suffix = unsafe_fair_suffix(model, outcome);
     // Nothing happens after a node has failed, so that is no lack of progress of its own.
-    if in_quiet_suffix.is_some_and(|it| it == NO_PANIC || it == INVARIANTS) {
-        clear_quiet_suffixes(outcome);
+    if in_fair_suffix.is_some_and(|it| it == NO_PANIC || it == INVARIANTS) {
+        clear_fair_suffixes(outcome);
     }
-    let found = search(&world.clone().without_progress(), options)?;
+    let found = search(&model.clone().without_liveness(), options)?;
     if let Some(at) = violated(&found) {
         let Finding {
             property, steps, ..
@@ -130,7 +130,7 @@ fn prefer_safety(
         outcome.trace = found.trace;
         outcome.is_trace_shortest = found.is_trace_shortest;
         refute(outcome, property, steps);
-    } else if let Some(property) = in_quiet_suffix {
+    } else if let Some(property) = in_fair_suffix {
         refute(outcome, property, outcome.trace.as_ref().map(Vec::len));
     }
     Ok(())
@@ -140,30 +140,30 @@ fn is_violation(finding: &Finding) -> bool {
     finding.kind != Kind::Sometimes && finding.steps.is_some()
 }
 
-fn is_failed_quiet_suffix(finding: &Finding) -> bool {
+fn is_failed_fair_suffix(finding: &Finding) -> bool {
     matches!(finding.kind, Kind::Recovers { .. }) && finding.steps.is_some()
 }
 
-/// The safety property that is violated by the failing quiet suffix at the end of the outcome's
-/// trace. Returns `None` if there is no such quiet suffix, or if it merely misses its goal.
-fn unsafe_quiet_suffix(world: &AnyWorld, outcome: &Outcome) -> Option<&'static str> {
-    let refuted = &world.properties()[violated(outcome)?];
+/// The safety property that is violated by the failing fair suffix at the end of the outcome's
+/// trace. Returns `None` if there is no such fair suffix, or if it merely misses its goal.
+fn unsafe_fair_suffix(model: &DynModel, outcome: &Outcome) -> Option<&'static str> {
+    let refuted = &model.properties()[violated(outcome)?];
     let mut trace = outcome.trace.as_ref()?.iter();
-    let end = trace.try_fold(world.initial(), |state, action| world.apply(&state, action))?;
+    let end = trace.try_fold(model.initial(), |state, action| model.apply(&state, action))?;
     // The search has taken all permutations of symmetric nodes, the images of a state, for one. A
-    // quiet suffix breaks ties by node id, so it may fail from only some of them.
-    let swaps = swaps(world.len(), &world.symmetric);
-    let images = class(&mut Images::all(world, &swaps), &end);
+    // fair suffix breaks ties by node id, so it may fail from only some of them.
+    let swaps = swaps(model.len(), &model.symmetric);
+    let images = class(&mut Images::all(model, &swaps), &end);
     let blamed = images
         .iter()
-        .filter_map(|it| world.violated_by(refuted, it));
+        .filter_map(|it| model.violated_by(refuted, it));
     blamed.filter(|name| *name != refuted.name).min()
 }
 
-/// If the trace of `found`, a search of `world`, ends with a quiet suffix that violates safety,
+/// If the trace of `found`, a search of `model`, ends with a fair suffix that violates safety,
 /// makes that violation the result of `outcome`, and returns true.
-fn adopt_violation(outcome: &mut Outcome, world: &AnyWorld, found: &Outcome) -> bool {
-    let Some(property) = unsafe_quiet_suffix(world, found) else {
+fn adopt_violation(outcome: &mut Outcome, model: &DynModel, found: &Outcome) -> bool {
+    let Some(property) = unsafe_fair_suffix(model, found) else {
         return false;
     };
     outcome.trace.clone_from(&found.trace);
@@ -172,16 +172,16 @@ fn adopt_violation(outcome: &mut Outcome, world: &AnyWorld, found: &Outcome) -> 
     true
 }
 
-/// As [`refute`], for a world in which no quiet suffix is known to miss its goal.
+/// As [`refute`], for a model in which no fair suffix is known to miss its goal.
 fn refute_alone(outcome: &mut Outcome, property: &'static str) {
-    clear_quiet_suffixes(outcome);
+    clear_fair_suffixes(outcome);
     refute(outcome, property, outcome.trace.as_ref().map(Vec::len));
 }
 
 /// Withdraws the findings that `recovers` properties are violated.
-fn clear_quiet_suffixes(outcome: &mut Outcome) {
+fn clear_fair_suffixes(outcome: &mut Outcome) {
     let findings = outcome.findings.iter_mut();
-    for finding in findings.filter(|it| is_failed_quiet_suffix(it)) {
+    for finding in findings.filter(|it| is_failed_fair_suffix(it)) {
         finding.steps = None;
     }
 }

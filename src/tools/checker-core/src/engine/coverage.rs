@@ -18,7 +18,7 @@ use crate::states::transition_kind::TransitionKind;
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, schemars::JsonSchema)]
 pub struct TransitionCount {
     /// The kind, such as `deliver Query`, `fire Retry`, `call Put`, `crash`, `restart`,
-    /// `restart, writes lost`, `cut`, `heal`, `reset` or `forge`.
+    /// `restart, writes lost`, `partition`, `heal`, `reset` or `forge`.
     pub kind: String,
     /// Number of transitions.
     pub times: u64,
@@ -30,7 +30,7 @@ impl fmt::Display for TransitionCount {
     }
 }
 
-/// Whether each filter and attacker of a world has had an effect so far. Each is known by the
+/// Whether each filter and attacker of a model has had an effect so far. Each is known by the
 /// clause with which the verdict says that it had none.
 #[derive(Clone, Default, Serialize, Deserialize)]
 pub(crate) struct Influence(BTreeMap<String, bool>);
@@ -79,17 +79,17 @@ pub(super) fn by_kind(times: BTreeMap<String, u64>) -> Vec<TransitionCount> {
 impl Space<'_> {
     /// Notes which filters have withheld something from this worker's search.
     pub(crate) fn note_filters(&self, influence: &mut Influence) {
-        let world = self.interner.world;
+        let model = self.interner.model;
         for (words, has_withheld) in &self.interner.filters {
             let clause = format!("the bound {words:?} never withholds an input");
             influence.note(clause, *has_withheld);
         }
-        if let Some(late) = &world.late {
+        if let Some(late) = &model.late {
             let mut timers = (0..short(self.nodes.len())).flat_map(|node| self.timers(node));
             let clause = format!("the held-back timers, {:?}, are never set", late.words);
             influence.note(clause, timers.any(|timer| !timer.may_fire));
         }
-        if let Some(assumption) = &world.assumption {
+        if let Some(assumption) = &model.assumption {
             let excludes = (0..short(self.environments.len())).any(|it| self.is_excluded(it));
             let clause = format!("the assumption {:?} excludes no step", assumption.words);
             influence.note(clause, excludes);
@@ -98,12 +98,12 @@ impl Space<'_> {
 
     /// Notes which Byzantine nodes have changed a state, and which cuts lie in a message's way.
     pub(crate) fn note_attackers(&self, influence: &mut Influence) {
-        let world = self.interner.world;
+        let model = self.interner.model;
         // The search visits one state of each symmetry class, so what it sees at one node happens
         // at all the nodes that are interchangeable with it.
         let alike = |place: usize| -> NodeSet {
             let node = NodeId(place as u64);
-            let kind = world.symmetric.iter().find(|kind| kind.contains(node));
+            let kind = model.symmetric.iter().find(|kind| kind.contains(node));
             kind.copied().unwrap_or(node.into())
         };
         let mut heard = NodeSet::EMPTY;
@@ -112,28 +112,28 @@ impl Space<'_> {
                 heard = heard.union(alike(self.ends(envelope).0));
             }
         }
-        if !world.never.contains(&TransitionKind::FORGE) {
-            for node in world.faults.byzantine {
+        if !model.never.contains(&TransitionKind::FORGE) {
+            for node in model.faults.byzantine {
                 influence.note(unheard(node), heard.contains(node));
             }
         }
-        if world.has_notices() {
+        if model.has_notices() {
             let mut envelopes = (0..short(self.envelopes.len())).map(|it| self.envelopes.get(it));
             let clause = "no connection ever breaks, so no node gets a notice".to_owned();
             influence.note(clause, envelopes.any(|it| it.notice.is_some()));
         }
-        if world.faults.cut_budget == 0 {
+        if model.faults.partition_budget == 0 {
             return;
         }
         let sent =
             (0..short(self.envelopes.len())).filter(|it| self.envelopes.get(*it).notice.is_none());
         let links: BTreeSet<(usize, usize)> = sent.map(|it| self.ends(it)).collect();
-        for cut in &world.faults.cuts {
+        for partition in &model.faults.partitions {
             let blocks = |&(from, to): &(usize, usize)| {
-                let blocks_from = |from| alike(to).iter().any(|to| cut.blocks(from, to));
+                let blocks_from = |from| alike(to).iter().any(|to| partition.blocks(from, to));
                 from != to && alike(from).iter().any(blocks_from)
             };
-            let clause = format!("the cut in which {cut} never blocks a message");
+            let clause = format!("the partition in which {partition} never blocks a message");
             influence.note(clause, links.iter().any(blocks));
         }
     }
@@ -142,7 +142,7 @@ impl Space<'_> {
     /// the state.
     pub(crate) fn coverage(&self) -> Vec<TransitionCount> {
         let mut times = BTreeMap::new();
-        let [cuts, heals] = self.cuts_and_healings;
+        let [partitions, heals] = self.partitions_and_healings;
         let rules = &self.rules;
         if rules.crashes > 0 && !rules.can_crash.is_empty() {
             times.insert(TransitionKind::CRASH.name().to_owned(), 0);
@@ -151,8 +151,8 @@ impl Space<'_> {
                 times.insert(TransitionKind::RESTART_WRITES_LOST.name().to_owned(), 0);
             }
         }
-        if rules.cut_budget > 0 && !rules.cuts.is_empty() {
-            times.insert(TransitionKind::CUT.name().to_owned(), cuts);
+        if rules.partition_budget > 0 && !rules.partitions.is_empty() {
+            times.insert(TransitionKind::PARTITION.name().to_owned(), partitions);
             times.insert(TransitionKind::HEAL.name().to_owned(), heals);
         }
         if rules.network.resets() > 0 || self.resets > 0 {

@@ -1,7 +1,7 @@
 //! The options of a search, and its results.
 //!
 //! A search *by subsumption* skips a state if another one has the same [core](crate::subsumption)
-//! and more messages. The states that remain are *maximal*. A *quiet suffix* is the fair run, once
+//! and more messages. The states that remain are *maximal*. A *fair suffix* is the fair run, once
 //! faults end, that checks a `recovers` property.
 
 use std::collections::BTreeSet;
@@ -15,9 +15,9 @@ use crate::engine::coverage::{self, Influence, TransitionCount};
 use crate::engine::space::Sizes;
 use crate::engine::storage::numbers::bits;
 use crate::engine::storage::table::BITS;
-use crate::properties::property::{Kind, Property};
+use crate::properties::property::{Kind, DynProperty};
 use crate::states::action::Action;
-use crate::worlds::AnyWorld;
+use crate::models::DynModel;
 
 /// The condition under which a search stops early.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -33,7 +33,7 @@ pub enum Stop {
 }
 
 /// Whether to [search by subsumption](crate::subsumption), which skips a state if
-/// another one differs from it only by having more messages. A world with an [`Obstacle`] is never
+/// another one differs from it only by having more messages. A model with an [`Obstacle`] is never
 /// searched that way.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Subsumption {
@@ -42,14 +42,14 @@ pub enum Subsumption {
     Never,
     /// Visit every state if there are at most [`SMALL`], and otherwise search by subsumption.
     IfLarge,
-    /// Search by subsumption, however small the world is.
+    /// Search by subsumption, however small the model is.
     Always,
     /// Search by subsumption with a seeded bug, for tests of the
     /// [oracle](crate::subsumption::compare).
     WithBug(SubsumptionBug),
 }
 
-/// [`Subsumption::IfLarge`] visits every state of a world that has at most this many.
+/// [`Subsumption::IfLarge`] visits every state of a model that has at most this many.
 pub const SMALL: usize = 100_000;
 
 /// The largest number of permutations of symmetric nodes for which subsumption is used. Six
@@ -64,23 +64,23 @@ pub enum SubsumptionBug {
     /// The environment is left out of the core.
     IgnoresEnvironment,
     /// The messages to Byzantine nodes are left out of the core.
-    TrustsForgers,
+    TrustsAdversaries,
     /// A property that reads the messages does not count as an obstacle.
     TrustsProperties,
     /// Of the permutations that lead to a canonical core, only one is applied to the messages.
     TriesOnePermutation,
 }
 
-/// The reason why a world cannot be searched by subsumption.
+/// The reason why a model cannot be searched by subsumption.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Obstacle {
     /// The search is [exact](Options::exact).
     Exact,
-    /// The world fuses invisible steps with later ones (`World::fuse_invisible_steps`).
+    /// The model fuses invisible steps with later ones (`ClusterModel::fuse_invisible_steps`).
     Fused,
-    /// The world has more than 720 permutations of its symmetric nodes.
+    /// The model has more than 720 permutations of its symmetric nodes.
     Permutations,
-    /// The world has this `eventually` property.
+    /// The model has this `eventually` property.
     Eventually(&'static str),
     /// The property with this name has read the messages of a state. For a `recovers` property, its
     /// `when` condition has read them.
@@ -89,22 +89,22 @@ pub enum Obstacle {
     Boundary,
     /// The network delivers in order, so a message on a link holds up later ones.
     OrderedLinks,
-    /// The network delivers at most once, and the world declares no capacity for its links.
+    /// The network delivers at most once, and the model declares no capacity for its links.
     NoLinkCapacity,
 }
 
 impl Obstacle {
-    /// The obstacle that the network of `world` poses, if any. Subsumption is unsound if more
+    /// The obstacle that the network of `model` poses, if any. Subsumption is unsound if more
     /// messages in flight can disable a step.
     ///
     /// A network that delivers at most once is no obstacle if its links have a capacity: an extra
     /// copy of a message need never arrive, and a full link prevents no step. Copies are numbered
     /// from 0, so a state with fewer copies has a subset of the envelopes.
-    pub fn of_network(world: &AnyWorld) -> Option<Self> {
-        if world.faults.network.is_ordered() {
+    pub fn of_network(model: &DynModel) -> Option<Self> {
+        if model.faults.network.is_ordered() {
             return Some(Self::OrderedLinks);
         }
-        world.queue_boundary().map(|_| Self::NoLinkCapacity)
+        model.queue_boundary().map(|_| Self::NoLinkCapacity)
     }
 }
 
@@ -121,12 +121,12 @@ impl fmt::Display for Obstacle {
             Self::Property(property) => write!(f, "{property:?} reads the messages"),
             Self::Boundary => f.write_str("the boundary reads the messages"),
             Self::OrderedLinks => f.write_str("a message on an ordered link holds up later ones"),
-            Self::NoLinkCapacity => f.write_str("the world declares no `.link_capacity(..)`"),
+            Self::NoLinkCapacity => f.write_str("the model declares no `.link_capacity(..)`"),
         }
     }
 }
 
-/// The size of a world that was searched by subsumption. Both numbers are up to symmetry. If the
+/// The size of a model that was searched by subsumption. Both numbers are up to symmetry. If the
 /// search was complete, they depend neither on its order nor on the number of workers.
 #[derive(
     Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, schemars::JsonSchema,
@@ -150,7 +150,7 @@ pub struct Options {
     /// Keep whole state vectors instead of fingerprints, so that no two states are confused.
     pub exact: bool,
     /// Stop after finding about this number of states, including those that subsumption skips. If
-    /// states are left unexpanded and no violation was found, the verdict is BOUNDED.
+    /// states are left unexpanded and no violation was found, the verdict is INCONCLUSIVE.
     pub states_max: Option<usize>,
     /// Stop in the same way after about this number of levels, or of rounds with subsumption.
     pub depth_max: Option<usize>,
@@ -167,13 +167,13 @@ pub struct Options {
     /// The other steps get a cheaper test, in which they are computed twice. With 5,000 samples or
     /// more, all of them get it, and with fewer, a proportional share does.
     pub samples: usize,
-    /// In a symmetric world, evaluate each property in the images of each state too, and fail if it
+    /// In a symmetric model, evaluate each property in the images of each state too, and fail if it
     /// has another value there. Each worker stops doing so after about this number of images.
     pub audited_images: usize,
-    /// Count every failing quiet suffix against its `recovers` property, even one that fails by
-    /// violating safety. The findings are then those of [`AnyWorld::satisfies`], and can be
+    /// Count every failing fair suffix against its `recovers` property, even one that fails by
+    /// violating safety. The findings are then those of [`DynModel::satisfies`], and can be
     /// compared with an oracle's.
-    pub blames_quiet_suffixes: bool,
+    pub blames_fair_suffixes: bool,
 }
 
 /// The progress of a search.
@@ -197,7 +197,7 @@ pub struct Progress {
 /// A violation whose trace is still being looked for.
 ///
 /// The property is not named, because the verdict may name another. The search for a shortest
-/// trace may meet another violation first. And a quiet suffix that violates safety counts against
+/// trace may meet another violation first. And a fair suffix that violates safety counts against
 /// its progress property, until a later search finds the safety property to blame.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Violation {
@@ -212,14 +212,14 @@ pub type Watch<'a> = dyn FnMut(&Progress) -> ControlFlow<()> + Send + 'a;
 /// no states.
 ///
 /// After a search by subsumption, the counts in `subsumed` and the set of properties with an
-/// example or a counterexample depend only on the world. The other numbers measure the work done,
-/// and vary with the order of the search. There is one exception: if a quiet suffix fails only from
+/// example or a counterexample depend only on the model. The other numbers measure the work done,
+/// and vary with the order of the search. There is one exception: if a fair suffix fails only from
 /// states that are not maximal, the order determines whether that failure is found.
 #[derive(Debug)]
 pub struct Outcome {
-    /// The size of the world, if it was searched by subsumption.
+    /// The size of the model, if it was searched by subsumption.
     pub subsumed: Option<Subsumed>,
-    /// The reason why the world cannot be searched by subsumption, if one is known.
+    /// The reason why the model cannot be searched by subsumption, if one is known.
     pub obstacle: Option<Obstacle>,
     /// The distinct states that the search found.
     pub unique: usize,
@@ -236,7 +236,7 @@ pub struct Outcome {
     pub elapsed: Duration,
     /// Numbers of distinct nodes, messages, environments and steps.
     pub sizes: Sizes,
-    /// Transitions by kind of event, including the kinds that never changed a state. In a world
+    /// Transitions by kind of event, including the kinds that never changed a state. In a model
     /// that fuses invisible steps, each worker counts such a step when it computes it, not in every
     /// state.
     pub coverage: Vec<TransitionCount>,
@@ -244,17 +244,17 @@ pub struct Outcome {
     pub without_effect: Vec<String>,
     /// The progress properties whose goals were met from the start in all those states.
     pub always_met: Vec<&'static str>,
-    /// The ids to which messages were sent, although the world has no node with such an id.
+    /// The ids to which messages were sent, although the model has no node with such an id.
     pub unknown_receivers: BTreeSet<u64>,
     /// Size of the set of visited states, in bytes.
     pub bytes: usize,
-    /// Findings for each property, in the world's order.
+    /// Findings for each property, in the model's order.
     pub findings: Vec<Finding>,
     /// Whether a property was refuted and, if none was, whether all states were explored.
     pub verdict: Verdict,
     /// A path to a violation, if there is one and the search for the path was not stopped.
     pub trace: Option<Vec<Action>>,
-    /// False if the world is too large to find a shortest trace, so that `trace` is a longer one.
+    /// False if the model is too large to find a shortest trace, so that `trace` is a longer one.
     pub is_trace_shortest: bool,
 }
 
@@ -274,7 +274,7 @@ pub struct Finding {
 /// The verdict of a search.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Verdict {
-    /// Every state of the world was explored, and every property holds.
+    /// Every state of the model was explored, and every property holds.
     Exhausted,
     /// Every property holds in the states that were explored.
     Bounded {
@@ -316,10 +316,10 @@ impl Verdict {
 impl fmt::Display for Verdict {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Exhausted => f.pad("EXHAUSTED"),
-            Self::Bounded { .. } => f.pad("BOUNDED"),
-            Self::Sampled { .. } => f.pad("SAMPLED"),
-            Self::Refuted { .. } => f.pad("REFUTED"),
+            Self::Exhausted => f.pad("PASS"),
+            Self::Bounded { .. } => f.pad("INCONCLUSIVE"),
+            Self::Sampled { .. } => f.pad("PASS (random runs)"),
+            Self::Refuted { .. } => f.pad("VIOLATION"),
         }
     }
 }
@@ -416,7 +416,7 @@ impl Tally {
     }
 
     /// The level of the first violation, and the index of its property.
-    pub(crate) fn violation(&self, properties: &[Property]) -> Option<(usize, usize)> {
+    pub(crate) fn violation(&self, properties: &[DynProperty]) -> Option<(usize, usize)> {
         let violable = (0..properties.len()).filter(|at| properties[*at].kind != Kind::Sometimes);
         violable
             .filter_map(|at| Some((self.decided[at]?, at)))
@@ -424,7 +424,7 @@ impl Tally {
     }
 
     /// The obstacle to subsumption that the states so far have revealed, if there is one.
-    pub(crate) fn obstacle(&self, properties: &[Property]) -> Option<Obstacle> {
+    pub(crate) fn obstacle(&self, properties: &[DynProperty]) -> Option<Obstacle> {
         if self.boundary_read_messages {
             return Some(Obstacle::Boundary);
         }
@@ -442,7 +442,7 @@ impl Tally {
     /// The outcome, without a trace.
     pub(crate) fn outcome(
         self,
-        properties: &[Property],
+        properties: &[DynProperty],
         elapsed: Duration,
         bytes: usize,
     ) -> Outcome {

@@ -18,11 +18,11 @@ use crate::nodes::node::Effect;
 use crate::properties::property::Kind;
 use crate::runs::run::Run;
 use crate::states::action::Action;
-use crate::states::state::WorldState;
+use crate::states::state::ModelState;
 use crate::states::transition_kind::{TransitionKind, kind_of};
 use crate::steps::inspector::Inspector;
-use crate::steps::quiet_suffix::asks_for_something;
-use crate::worlds::AnyWorld;
+use crate::steps::fair_suffix::asks_for_something;
+use crate::models::DynModel;
 
 /// Once the first steps are inspected, one step in this many is, in whole runs.
 const STEPS_PER_INSPECTED: usize = 32;
@@ -31,13 +31,13 @@ const INSPECTED_MAX: usize = 100_000;
 /// Of the first inspected steps, one in this many gets the expensive tests.
 const INSPECTED_PER_THOROUGH: usize = 25;
 
-/// The evidence of the random runs of one world so far.
+/// The evidence of the random runs of one model so far.
 pub struct Sample<'w> {
-    world: &'w AnyWorld,
+    model: &'w DynModel,
     started: Instant,
     runs: u64,
     steps: usize,
-    /// Absent in the world of a seeded bug, which may break the rules on purpose.
+    /// Absent in the model of a seeded bug, which may break the rules on purpose.
     inspector: Option<Inspector<'w>>,
     inspected: usize,
     /// The number of steps at the beginning that are all inspected.
@@ -54,42 +54,42 @@ pub struct Sample<'w> {
 }
 
 impl<'w> Sample<'w> {
-    /// An empty sample of an [enlarged](AnyWorld::enlarged) world. The rules are tested on the runs
+    /// An empty sample of an [enlarged](DynModel::simulation_model) model. The rules are tested on the runs
     /// that have the first `inspected` steps, and on a share of the later ones.
     ///
     /// Call this and [`Sample::add`] within [`guarded`](crate::nodes::panics::guarded), which
     /// returns the error of a broken rule.
-    pub fn new(world: &'w AnyWorld, inspected: usize) -> Self {
+    pub fn new(model: &'w DynModel, inspected: usize) -> Self {
         let thorough = inspected.div_ceil(INSPECTED_PER_THOROUGH);
         let mut faults = Vec::new();
-        if world.faults.crashes > 0 {
+        if model.faults.crashes > 0 {
             faults.extend([TransitionKind::CRASH, TransitionKind::RESTART]);
         }
-        if !world.faults.byzantine.is_empty() {
+        if !model.faults.byzantine.is_empty() {
             faults.push(TransitionKind::FORGE);
         }
-        let goals = world
+        let goals = model
             .properties()
             .iter()
             .filter(|it| matches!(it.kind, Kind::Recovers { .. }))
             .map(|it| it.name);
         Self {
-            world,
+            model,
             started: Instant::now(),
             runs: 0,
             steps: 0,
-            inspector: (!world.expects_violation).then(|| Inspector::new(world, thorough)),
+            inspector: (!model.expects_violation).then(|| Inspector::new(model, thorough)),
             inspected: 0,
             inspected_first: inspected,
             times: faults.iter().map(|it| (it.name().to_owned(), 0)).collect(),
             heard: NodeSet::EMPTY,
-            always_met: goals.filter(|name| !world.is_built_in(name)).collect(),
+            always_met: goals.filter(|name| !model.is_built_in(name)).collect(),
             reached: BTreeSet::new(),
             unknown_receivers: BTreeSet::new(),
         }
     }
 
-    /// Adds a finished run of the sample's world.
+    /// Adds a finished run of the sample's model.
     pub fn add(&mut self, run: &Run) {
         let share = (self.steps / STEPS_PER_INSPECTED).min(INSPECTED_MAX);
         // A broken rule may be the cause of a violation, and then the violation would mislead.
@@ -110,55 +110,55 @@ impl<'w> Sample<'w> {
 
     /// Takes the steps of a run again, to look at each of its states.
     fn replay(&mut self, run: &Run, is_inspected: bool) {
-        let world = run.world();
-        let mut state = world.initial();
-        self.test_goals(world, &state);
+        let model = run.model();
+        let mut state = model.initial();
+        self.test_goals(model, &state);
         for action in &run.path {
             if is_inspected {
-                self.inspect(world, &state, action);
+                self.inspect(model, &state, action);
             }
-            state = world.apply(&state, action).unwrap_or(state);
-            self.test_goals(world, &state);
+            state = model.apply(&state, action).unwrap_or(state);
+            self.test_goals(model, &state);
         }
     }
 
     /// Notes the goals that are false in this state.
-    fn test_goals(&mut self, world: &AnyWorld, state: &WorldState) {
+    fn test_goals(&mut self, model: &DynModel, state: &ModelState) {
         if !state.environment.is_running() {
             return;
         }
         self.always_met.retain(|name| {
-            let mut goals = world.properties().iter().filter(|it| it.name == *name);
-            !goals.any(|goal| asks_for_something(world, state, goal))
+            let mut goals = model.properties().iter().filter(|it| it.name == *name);
+            !goals.any(|goal| asks_for_something(model, state, goal))
         });
     }
 
     /// Tests the rules on one step.
-    fn inspect(&mut self, world: &AnyWorld, state: &WorldState, action: &Action) {
+    fn inspect(&mut self, model: &DynModel, state: &ModelState, action: &Action) {
         self.inspected += 1;
         let Some(inspector) = &mut self.inspector else {
             return;
         };
         inspector.inspect_ghost(&state.environment.ghost);
-        if let Some((id, input)) = world.input(state, action)
+        if let Some((id, input)) = model.input(state, action)
             && let Some(node) = state.node(id)
             && let Some(effect) = inspector.step(id, node, &input, action.outcomes())
         {
-            self.note_offers(world, state, &effect);
+            self.note_offers(model, state, &effect);
         }
     }
 
     /// Notes the kinds of the inputs that a step offers to later ones.
-    fn note_offers(&mut self, world: &AnyWorld, state: &WorldState, effect: &Effect) {
+    fn note_offers(&mut self, model: &DynModel, state: &ModelState, effect: &Effect) {
         for sent in &effect.sent {
             if state.node(sent.to).is_none() {
                 self.unknown_receivers.insert(sent.to.0);
-            } else if !world.faults.byzantine.contains(sent.to) {
+            } else if !model.faults.byzantine.contains(sent.to) {
                 let kind = kind_of("deliver", &sent.message);
                 self.times.entry(kind).or_default();
             }
         }
-        for timer in effect.timers.iter().filter(|it| world.may_fire(it)) {
+        for timer in effect.timers.iter().filter(|it| model.may_fire(it)) {
             self.times.entry(kind_of("fire", timer)).or_default();
         }
     }
@@ -172,15 +172,15 @@ impl<'w> Sample<'w> {
             let to_example = self.reached.contains(name).then_some(0);
             to_violation.map(Vec::len).or(to_example)
         };
-        let properties = self.world.properties().iter();
+        let properties = self.model.properties().iter();
         let findings = properties.map(|it| Finding {
             property: it.name,
             kind: it.kind,
             steps: steps_to(it.name),
         });
         let mut without_effect = Vec::new();
-        if !self.world.never.contains(&TransitionKind::FORGE) {
-            let silent = self.world.faults.byzantine.difference(self.heard);
+        if !self.model.never.contains(&TransitionKind::FORGE) {
+            let silent = self.model.faults.byzantine.difference(self.heard);
             without_effect.extend(silent.iter().map(unheard));
         }
         Outcome {
@@ -223,7 +223,7 @@ fn kind(action: &Action) -> String {
         Action::Crash(_) => TransitionKind::CRASH,
         Action::Restart { lost: 0, .. } => TransitionKind::RESTART,
         Action::Restart { .. } => TransitionKind::RESTART_WRITES_LOST,
-        Action::Cut(_) => TransitionKind::CUT,
+        Action::Partition(_) => TransitionKind::PARTITION,
         Action::Heal | Action::LiftBounds => TransitionKind::HEAL,
         Action::Reset { .. } | Action::Disconnect(..) => TransitionKind::RESET,
     };

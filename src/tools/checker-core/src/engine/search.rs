@@ -28,7 +28,7 @@ use crate::engine::outcome::{Options, Subsumption, SubsumptionBug, Tally};
 use crate::engine::properties::evaluator::Evaluator;
 use crate::engine::search::antichains::Standing;
 use crate::engine::search::backlog::Backlog;
-use crate::engine::search::process_ownership::Partition;
+use crate::engine::search::process_ownership::Shard;
 use crate::engine::search::subsumer::Subsumer;
 use crate::engine::space::Space;
 use crate::engine::space::symmetry::Symmetry;
@@ -40,7 +40,7 @@ use crate::engine::storage::table::Table;
 use crate::engine::successors::Successors;
 use crate::error::SearchError;
 use crate::steps::inspector::Inspector;
-use crate::worlds::AnyWorld;
+use crate::models::DynModel;
 
 pub(crate) struct Search<'w> {
     pub(crate) space: Space<'w>,
@@ -50,7 +50,7 @@ pub(crate) struct Search<'w> {
     pub(crate) table: Arc<Table>,
     /// Replaces `table` in an exact search: the visited states in full, and their indices by key.
     pub(crate) exact: Option<(StateVectors, HashTable<u32>)>,
-    /// Caches whether a state is within the world's boundary, by the state's key.
+    /// Caches whether a state is within the model's boundary, by the state's key.
     within: Cache<bool, 7>,
     successors: Successors,
     /// States that wait to be looked up.
@@ -70,11 +70,11 @@ pub(crate) struct Search<'w> {
     /// The rank of the states of this round.
     rank: u32,
     /// The division of the states among processes, while several search together.
-    pub(crate) partition: Option<Partition>,
+    pub(crate) shard: Option<Shard>,
 }
 
 /// Creates an empty buffer of successors. The filter of recent duplicates is off in an exact
-/// search, which trusts no fingerprint, and in a world with a boundary, where every transition that
+/// search, which trusts no fingerprint, and in a model with a boundary, where every transition that
 /// is cut off must be counted.
 fn successors(is_exact: bool, space: &Space<'_>) -> Successors {
     if is_exact || space.rules.has_boundary {
@@ -87,15 +87,15 @@ fn successors(is_exact: bool, space: &Space<'_>) -> Successors {
 impl<'w> Search<'w> {
     /// Creates the search of one worker, without any states. `threads` workers share the memory
     /// that `options` allows. If `options` asks for subsumption, the caller must have checked that
-    /// the world has no fused steps, no `eventually` property and not too many permutations.
-    pub(crate) fn new(world: &'w AnyWorld, options: Options, threads: usize) -> Self {
-        let mut space = Space::new(world);
-        if !world.expects_violation {
-            space.interner.inspector = Some(Inspector::new(world, options.samples));
+    /// the model has no fused steps, no `eventually` property and not too many permutations.
+    pub(crate) fn new(model: &'w DynModel, options: Options, threads: usize) -> Self {
+        let mut space = Space::new(model);
+        if !model.expects_violation {
+            space.interner.inspector = Some(Inspector::new(model, options.samples));
         }
         space.is_exact = options.exact;
-        let mut symmetry = Symmetry::new(world.len(), &world.symmetric);
-        space.orbits = symmetry.orbits(world.permutations());
+        let mut symmetry = Symmetry::new(model.len(), &model.symmetric);
+        space.orbits = symmetry.orbits(model.permutations());
         // Each worker holds two levels at a time: the current one and the next.
         let room = options.memory.unwrap_or(256_000_000) / threads / 2;
         let subsumer = match options.subsumption {
@@ -109,9 +109,9 @@ impl<'w> Search<'w> {
             subsumer,
             backlog: Backlog::new(room),
             rank: 0,
-            partition: None,
+            shard: None,
             symmetry,
-            evaluator: Evaluator::new(world, &options),
+            evaluator: Evaluator::new(model, &options),
             table: Arc::default(),
             exact: options.exact.then(Default::default),
             within: Cache::default(),
@@ -121,7 +121,7 @@ impl<'w> Search<'w> {
             next: Level::new(room),
             expanded: None,
             room,
-            tally: Tally::new(world.properties().len()),
+            tally: Tally::new(model.properties().len()),
             space,
         }
     }
@@ -150,8 +150,8 @@ impl<'w> Search<'w> {
         let keeps = has_keys && self.exact.is_none() && !self.space.rules.has_boundary;
         let successors = &self.successors;
         let batch = &mut self.batch;
-        if keeps && let Some(partition) = &mut self.partition {
-            return partition.propose(&self.table, &successors.keys, |at, numbers| {
+        if keeps && let Some(shard) = &mut self.shard {
+            return shard.propose(&self.table, &successors.keys, |at, numbers| {
                 successors.build(at, self.space.node_count, &sources, numbers);
             });
         }
@@ -211,7 +211,7 @@ impl<'w> Search<'w> {
             .zip(sources)
             .filter(|(at, _)| grew.binary_search(at).is_err());
         self.evaluate(&saturated.map(|(_, vector)| *vector).collect::<Vec<_>>());
-        if self.partition.is_some() {
+        if self.shard.is_some() {
             let mut all = StateVectors::default();
             for (at, key) in self.successors.keys.iter().enumerate() {
                 all.push(&[], *key);
@@ -235,16 +235,16 @@ impl<'w> Search<'w> {
     /// owners. The choice of the owner ignores the messages to Byzantine nodes. That is harmless,
     /// because states with the same core still have the same owner.
     fn distribute(&mut self, vectors: &StateVectors) {
-        let Some(partition) = &mut self.partition else {
+        let Some(shard) = &mut self.shard else {
             return;
         };
         let mut own = Vec::new();
         for (vector, key) in (0..vectors.len()).map(|at| vectors.get(at)) {
-            let owner = partition.owner_of_core(self.symmetry.class_of_core(&self.space, vector));
-            if owner == partition.process {
+            let owner = shard.owner_of_core(self.symmetry.class_of_core(&self.space, vector));
+            if owner == shard.process {
                 own.push((vector, key));
             } else {
-                partition.offer(owner, key, vector);
+                shard.offer(owner, key, vector);
             }
         }
         let keys: Vec<Fingerprint> = own.iter().map(|(_, key)| *key).collect();
@@ -274,11 +274,11 @@ impl<'w> Search<'w> {
 
     /// Takes the states outside the boundary out of the batch.
     fn cut_off(&mut self) {
-        if self.space.interner.world.queue_boundary().is_some() {
+        if self.space.interner.model.queue_boundary().is_some() {
             let outside = self.batch.extract(|vector, _| self.space.overflows(vector));
             self.tally.cut_off += outside.len();
         }
-        let Some(boundary) = &self.space.interner.world.boundary else {
+        let Some(boundary) = &self.space.interner.model.boundary else {
             return;
         };
         let outside = self.batch.extract(|vector, key| {
@@ -295,12 +295,12 @@ impl<'w> Search<'w> {
 
     /// Looks the batch up, keeps its new states, and empties it.
     pub(crate) fn visit(&mut self) {
-        if let Some(partition) = &mut self.partition {
+        if let Some(shard) = &mut self.shard {
             let vectors = std::mem::take(&mut self.batch);
             if self.subsumer.is_some() {
                 return self.distribute(&vectors);
             }
-            return partition.propose(&self.table, &vectors.fingerprints, |at, numbers| {
+            return shard.propose(&self.table, &vectors.fingerprints, |at, numbers| {
                 numbers.extend_from_slice(vectors.get(at).0);
             });
         }
@@ -349,13 +349,13 @@ impl<'w> Search<'w> {
         }
     }
 
-    /// The effects that the world's filters and attackers have had at this worker.
+    /// The effects that the model's filters and attackers have had at this worker.
     pub(crate) fn influence(&self) -> Influence {
         let mut influence = Influence::default();
-        let world = self.space.interner.world;
+        let model = self.space.interner.model;
         self.space.note_filters(&mut influence);
         self.space.note_attackers(&mut influence);
-        if let Some(words) = &world.boundary_words {
+        if let Some(words) = &model.boundary_words {
             let clause = format!("the boundary {words:?} cuts nothing off");
             influence.note(clause, self.tally.cut_off > 0);
         }
@@ -364,7 +364,7 @@ impl<'w> Search<'w> {
 
     /// The properties whose goals have always been met at this worker, a bit for each.
     pub(crate) fn always_met(&self) -> u64 {
-        self.evaluator.always_met(self.space.interner.world)
+        self.evaluator.always_met(self.space.interner.model)
     }
 
     fn evaluate(&mut self, vectors: &[&StateVector]) {

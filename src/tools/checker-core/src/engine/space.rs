@@ -1,10 +1,10 @@
-//! The state space of a world, with each part of a state represented by a number.
+//! The state space of a model, with each part of a state represented by a number.
 //!
 //! A state has three kinds of *parts*: nodes (each with its timers and unflushed writes), messages,
 //! and one *environment* (the clients, the history variables or *ghost*, and the adversary's
 //! faults). Parts are interned: there are few distinct ones, however many states there are. A state
 //! is a [`StateVector`] of their numbers. In this file, `node` is the number of a node's state, and
-//! `place` is the node's index in the world.
+//! `place` is the node's index in the model.
 //!
 //! A step depends only on the node and its input, so it is computed once for each such pair. The
 //! fingerprint of a state is the sum of the fingerprints of its parts, so a successor's fingerprint
@@ -15,7 +15,7 @@
 //! Numbers may differ from run to run. Fingerprints depend on content alone and are the same in
 //! every run, thread and process.
 //!
-//! A *quiet suffix* is the fair run, once faults end, that checks a `recovers` property. Quiet
+//! A *fair suffix* is the fair run, once faults end, that checks a `recovers` property. Fair
 //! suffixes run in a `Space` of their own.
 //!
 //! # Submodules
@@ -53,7 +53,7 @@ use crate::properties::property::NewCall;
 use crate::states::state::{Adversary, Client, Notice, Parts, nobody_waits};
 use crate::values::permutation::Permutation;
 use crate::values::value::fingerprint;
-use crate::worlds::AnyWorld;
+use crate::models::DynModel;
 
 /// A state vector and its fingerprint.
 pub(crate) type Fingerprinted = (Vec<u32>, Fingerprint);
@@ -135,11 +135,11 @@ pub(crate) enum Origin {
     /// The part is the environment that follows this environment after the call, crash or reset
     /// with this key.
     AfterAction(u32, u32),
-    /// The part is the environment that follows this environment when a cut begins or heals.
-    AfterCut(u32),
+    /// The part is the environment that follows this environment when a partition begins or heals.
+    AfterPartition(u32),
 }
 
-/// The facts about a step that searches and quiet suffixes read often.
+/// The facts about a step that searches and fair suffixes read often.
 #[derive(Clone, Copy)]
 pub(crate) struct StepEntry {
     /// The node after the step.
@@ -167,13 +167,13 @@ pub(crate) struct EnvironmentEntry {
     /// of the call.
     pub(crate) calls: Box<[(u32, u32)]>,
     /// A hash of everything in this environment that decides which steps nodes can take: `calls`,
-    /// whether crashes and cuts remain in the budget, and the current cut.
+    /// whether crashes and partitions remain in the budget, and the current cut.
     pub(crate) offers: u64,
     /// The bit set of the properties that read only the environment, and for which this environment
     /// is a counterexample (or an example, for a `sometimes`).
     decides: u64,
-    /// The environments after each cut, or after healing, once they are needed.
-    pub(crate) cuts: Option<Box<[u32]>>,
+    /// The environments after each partition, or after healing, once they are needed.
+    pub(crate) partitions: Option<Box<[u32]>>,
 }
 
 /// The known parts of one kind, by number.
@@ -221,7 +221,7 @@ impl<T> Entries<T> {
     }
 }
 
-/// The parts and the steps of a world that one worker has found so far.
+/// The parts and the steps of a model that one worker has found so far.
 pub(crate) struct Space<'w> {
     pub(crate) interner: Interner<'w>,
     pub(crate) rules: Rules,
@@ -238,7 +238,7 @@ pub(crate) struct Space<'w> {
     /// The number of the first call of each script.
     script_starts: Vec<u32>,
     /// Maps a node and an input to their step, perhaps marked with [`STUTTERS`], or to [`NONE`] if
-    /// the step is impossible. In a quiet suffix an [idle](IDLE) delivery is recorded as
+    /// the step is impossible. In a fair suffix an [idle](IDLE) delivery is recorded as
     /// impossible, which saves its entry in `stepped`.
     steps: Memo,
     /// Maps a step that is marked with [`CHOOSES`] to the end of the range of its alternatives.
@@ -268,7 +268,7 @@ pub(crate) struct Space<'w> {
     forgeries_by_view: WordMap<u32>,
     /// True in an exact search, which never identifies a set of messages by its fingerprint.
     pub(crate) is_exact: bool,
-    pub(crate) cuts_and_healings: [u64; 2],
+    pub(crate) partitions_and_healings: [u64; 2],
     /// The number of transitions in which a link was reset.
     pub(crate) resets: u64,
     pub(crate) fusion: Fusion,
@@ -291,7 +291,7 @@ pub(crate) struct Forgeries {
     pub(crate) inboxes: Box<[u64]>,
 }
 
-/// Numbers of distinct parts of the states of a world, and of distinct steps.
+/// Numbers of distinct parts of the states of a model, and of distinct steps.
 ///
 /// Each worker computes only the parts that it needs. With several workers, each count is the
 /// largest among the workers.
@@ -327,8 +327,8 @@ impl Sizes {
 }
 
 impl<'w> Space<'w> {
-    pub(crate) fn new(world: &'w AnyWorld) -> Self {
-        let interner = Interner::new(world);
+    pub(crate) fn new(model: &'w DynModel) -> Self {
+        let interner = Interner::new(model);
         let rules = interner.rules();
         let mut script_starts = Vec::new();
         let mut calls = 0;
@@ -364,7 +364,7 @@ impl<'w> Space<'w> {
             forgeries: Interned::default(),
             forgeries_by_view: WordMap::default(),
             is_exact: false,
-            cuts_and_healings: [0; 2],
+            partitions_and_healings: [0; 2],
             resets: 0,
             fusion: Fusion::default(),
             orbits: None,
@@ -438,22 +438,22 @@ impl<'w> Space<'w> {
         let calls: Box<[_]> = numbered.chain(retries).collect();
         let Adversary {
             crashes,
-            cuts,
-            cut,
+            partitions,
+            partition,
             unstarted,
             ..
         } = facts.adversary;
         EnvironmentEntry {
             // Cached moves are keyed by this hash, so it must cover all that `find_steps` reads
-            // from the environment. `cuts > 0` decides whether steps are fused.
-            offers: fingerprint(&(&calls, crashes > 0, cuts > 0, cut, unstarted > 0)),
+            // from the environment. `partitions > 0` decides whether steps are fused.
+            offers: fingerprint(&(&calls, crashes > 0, partitions > 0, partition, unstarted > 0)),
             calls,
             clients: self.clients.put(fingerprint(&facts.clients), facts.clients),
             adversary: facts.adversary,
             has_failed: facts.has_failed,
             is_excluded: facts.is_excluded,
             decides: facts.decides,
-            cuts: None,
+            partitions: None,
         }
     }
 
@@ -573,11 +573,11 @@ impl<'w> Space<'w> {
 
     // Properties.
 
-    /// True if the boundary of the world contains this state.
+    /// True if the boundary of the model contains this state.
     pub(crate) fn is_within_boundary(&self, vector: &StateVector) -> bool {
         let boundary = self
             .interner
-            .world
+            .model
             .boundary
             .as_ref()
             .filter(|_| !self.is_starting(vector));
@@ -633,7 +633,7 @@ impl<'w> Space<'w> {
             let moved = self
                 .interner
                 .number_envelope(content.at_position(position))
-                .expect("a message to a node of this world");
+                .expect("a message to a node of this model");
             self.register(Origin::Moved(envelope));
             self.moved.insert(envelope, position, moved)
         })
@@ -645,12 +645,12 @@ impl<'w> Space<'w> {
         self.notices.get(link, kind as u32).unwrap_or_else(|| {
             let notice = self
                 .interner
-                .world
+                .model
                 .notice(NodeId(from as u64), NodeId(to as u64), kind);
             let notice = notice.and_then(|notice| self.interner.number_envelope(notice));
             self.register(Origin::Notice);
             self.notices
-                .insert(link, kind as u32, notice.expect("the world has notices"))
+                .insert(link, kind as u32, notice.expect("the model has notices"))
         })
     }
 
@@ -662,7 +662,7 @@ impl<'w> Space<'w> {
             .contains(NodeId(self.receiver(envelope) as u64))
     }
 
-    /// True if the world assumes that this environment is unreachable.
+    /// True if the model assumes that this environment is unreachable.
     pub(crate) fn is_excluded(&self, environment: u32) -> bool {
         self.environments.get(environment).is_excluded
     }
@@ -685,7 +685,7 @@ impl<'w> Space<'w> {
     // Steps.
 
     /// The step of a node on an input, unless it is impossible. If the step makes random choices,
-    /// this is the one with their first outcomes. Crashes and the steps of quiet suffixes have only
+    /// this is the one with their first outcomes. Crashes and the steps of fair suffixes have only
     /// one.
     #[inline]
     pub(crate) fn step(&mut self, node: u32, input: Input) -> Option<u32> {
@@ -732,7 +732,7 @@ impl<'w> Space<'w> {
     #[inline]
     pub(crate) fn busy_delivery(&mut self, node: u32, envelope: u32) -> Option<u32> {
         let step = self.marked_step(node, Input::Message(envelope));
-        // Setting a timer again changes no state, but restarts the timer's delay in a quiet suffix.
+        // Setting a timer again changes no state, but restarts the timer's delay in a fair suffix.
         // NONE has the IDLE bit set, so an impossible step is rejected too.
         (step & IDLE == 0).then_some(step & !STUTTERS)
     }
@@ -772,7 +772,7 @@ impl<'w> Space<'w> {
         let stutters =
             effects.after == node && effects.sent.is_empty() && effects.observation == NONE;
         let marks = match (stutters, effects.timers.is_empty(), input) {
-            (true, true, Input::Message(_)) if self.interner.world.is_quiet_suffix => return NONE,
+            (true, true, Input::Message(_)) if self.interner.model.is_fair_suffix => return NONE,
             (true, true, _) => STUTTERS | IDLE,
             (true, false, _) => STUTTERS,
             (false, ..) => 0,
@@ -878,7 +878,7 @@ impl<'w> Space<'w> {
         self.effects(step)[0]
     }
 
-    // Clients, for quiet suffixes.
+    // Clients, for fair suffixes.
 
     /// The number under which the state of an environment's clients is interned.
     pub(crate) fn clients_of(&self, environment: u32) -> u32 {
@@ -901,7 +901,7 @@ impl<'w> Space<'w> {
         self.clients.put(fingerprint(&next), next)
     }
 
-    /// The number of `new_call` at the node at `place`. A quiet suffix makes that call after it has
+    /// The number of `new_call` at the node at `place`. A fair suffix makes that call after it has
     /// reached its goal.
     pub(crate) fn new_call_number(&self, new_call: &NewCall, place: usize) -> u32 {
         self.rules.scripts.iter().sum::<u32>() + short(new_call.at(NodeId(place as u64)))
@@ -909,7 +909,7 @@ impl<'w> Space<'w> {
 
     /// The number of the call with this index in a [rerun](crate::steps::rerun).
     pub(crate) fn rerun_number(&self, call: usize) -> u32 {
-        self.rules.scripts.iter().sum::<u32>() + short(self.interner.world.new_calls.len() + call)
+        self.rules.scripts.iter().sum::<u32>() + short(self.interner.model.new_calls.len() + call)
     }
 
     /// The clients after a node crashed.
@@ -989,7 +989,7 @@ impl<'w> Space<'w> {
         self.after_action.insert(environment, action, after)
     }
 
-    /// The environment after the new client of a quiet suffix has made the call with this number at
+    /// The environment after the new client of a fair suffix has made the call with this number at
     /// the node at `place`.
     pub(crate) fn after_new_call(&mut self, environment: u32, call: u32, place: usize) -> u32 {
         let key = Self::action(Some(call), place);
@@ -1002,7 +1002,7 @@ impl<'w> Space<'w> {
             })
     }
 
-    /// The environment after a crash in a quiet suffix, which is not charged to the budget of
+    /// The environment after a crash in a fair suffix, which is not charged to the budget of
     /// crashes.
     pub(crate) fn after_failure(&mut self, environment: u32, place: usize) -> u32 {
         let after = self.interner.after_failure(environment, place);
@@ -1010,7 +1010,7 @@ impl<'w> Space<'w> {
         after
     }
 
-    /// Copies a part of the `searched` space into this space, in which quiet suffixes run, and
+    /// Copies a part of the `searched` space into this space, in which fair suffixes run, and
     /// returns its number here. The nodes in the part are renamed by `permutation`. For a node,
     /// `hash` is the content hash after renaming.
     pub(crate) fn import(
@@ -1028,14 +1028,14 @@ impl<'w> Space<'w> {
         number
     }
 
-    /// The environments after each possible cut, or after the cut heals.
-    pub(crate) fn cuts(&mut self, environment: u32) -> Box<[u32]> {
-        if let Some(known) = &self.environments.get(environment).cuts {
+    /// The environments after each possible cut, or after the partition heals.
+    pub(crate) fn partitions(&mut self, environment: u32) -> Box<[u32]> {
+        if let Some(known) = &self.environments.get(environment).partitions {
             return known.clone();
         }
-        let next = self.interner.cuts(environment);
-        self.register(Origin::AfterCut(environment));
-        self.environments.get_mut(environment).cuts = Some(next.clone());
+        let next = self.interner.partitions(environment);
+        self.register(Origin::AfterPartition(environment));
+        self.environments.get_mut(environment).partitions = Some(next.clone());
         next
     }
 

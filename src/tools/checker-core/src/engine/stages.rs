@@ -1,7 +1,7 @@
 //! The searches that make up one check: of all states, by subsumption, and for a trace.
 //!
 //! A search by subsumption skips each state for which another state differs only by having more
-//! messages. An *obstacle* is a feature of the world that rules out such a search.
+//! messages. An *obstacle* is a feature of the model that rules out such a search.
 
 use std::ops::ControlFlow;
 use std::time::Instant;
@@ -18,15 +18,15 @@ use crate::engine::workers::{self, Workers};
 use crate::error::SearchError;
 use crate::properties::property::Kind;
 use crate::states::action::Action;
-use crate::worlds::AnyWorld;
+use crate::models::DynModel;
 
 /// The maximum number of states that a breadth-first search may visit to find a shortest trace to a
 /// violation that a search by subsumption has found.
 const TRACE_STATES_MAX: usize = 3_000_000;
 
-/// Checks a world in the way that `options` asks for.
+/// Checks a model in the way that `options` asks for.
 pub(crate) fn run(
-    world: &AnyWorld,
+    model: &DynModel,
     options: Options,
     workers: &Workers,
     watch: &mut Watch<'_>,
@@ -34,7 +34,7 @@ pub(crate) fn run(
     let started = Instant::now();
     workers.threads_for(options)?;
     let mut stages = Stages {
-        world,
+        model,
         options,
         workers,
         watch,
@@ -47,7 +47,7 @@ pub(crate) fn run(
 }
 
 struct Stages<'a, 'b> {
-    world: &'a AnyWorld,
+    model: &'a DynModel,
     options: Options,
     workers: &'a Workers,
     watch: &'a mut Watch<'b>,
@@ -69,7 +69,7 @@ impl Stages<'_, '_> {
         if self.options.subsumption == Subsumption::IfLarge {
             let outcome = self.first_states(SMALL + 1, self.options.stop)?;
             // The point at which a limited search stops varies between runs. To keep the choice
-            // deterministic, a world above the limit counts as large even if its search finished.
+            // deterministic, a model above the limit counts as large even if its search finished.
             let is_small = outcome.waiting == 0 && outcome.unique <= SMALL;
             let is_limited = self.options.states_max.is_some_and(|most| most <= SMALL);
             if is_small || is_limited || self.was_stopped || self.is_settled(&outcome) {
@@ -84,7 +84,7 @@ impl Stages<'_, '_> {
             let all = self.all_states_because(outcome.obstacle)?;
             return Ok(unless_refutation_is_lost(all, outcome));
         }
-        // The first search has the shortest trace, and may have found a failing quiet suffix from a
+        // The first search has the shortest trace, and may have found a failing fair suffix from a
         // state that subsumption skips.
         if let Some(first) = first.filter(|first| violated(first).is_some()) {
             return Ok(with_violations_of(first, outcome));
@@ -102,15 +102,15 @@ impl Stages<'_, '_> {
 
     /// The obstacle to subsumption that is known before the search begins, if there is one.
     fn known_obstacle(&self) -> Option<Obstacle> {
-        let world = self.world;
-        let mut properties = world.properties().iter();
+        let model = self.model;
+        let mut properties = model.properties().iter();
         if let Some(property) = properties.find(|it| it.kind == Kind::Eventually) {
             return Some(Obstacle::Eventually(property.name));
         }
         let obstacles = [
-            (world.is_fused(), Obstacle::Fused),
+            (model.is_fused(), Obstacle::Fused),
             (
-                world.permutations() > PERMUTATIONS_MAX,
+                model.permutations() > PERMUTATIONS_MAX,
                 Obstacle::Permutations,
             ),
             (self.options.exact, Obstacle::Exact),
@@ -118,11 +118,11 @@ impl Stages<'_, '_> {
         obstacles
             .into_iter()
             .find_map(|(applies, obstacle)| applies.then_some(obstacle))
-            .or_else(|| Obstacle::of_network(world))
+            .or_else(|| Obstacle::of_network(model))
     }
 
     fn all_states_because(&mut self, obstacle: Option<Obstacle>) -> Result<Outcome, SearchError> {
-        let mut outcome = breadth_first(self.world, self.options, self.workers, self.watch, false)?;
+        let mut outcome = breadth_first(self.model, self.options, self.workers, self.watch, false)?;
         outcome.obstacle = obstacle.or(outcome.obstacle);
         Ok(outcome)
     }
@@ -144,13 +144,13 @@ impl Stages<'_, '_> {
             self.was_stopped |= flow.is_break();
             flow
         };
-        breadth_first(self.world, options, &workers, &mut watch, self.has_trace)
+        breadth_first(self.model, options, &workers, &mut watch, self.has_trace)
     }
 
     fn by_subsumption(&mut self) -> Result<Outcome, SearchError> {
         let started = Instant::now();
-        let (tally, search) = workers::run(self.world, self.options, self.workers, self.watch)?;
-        Ok(tally.outcome(self.world.properties(), started.elapsed(), search.bytes()))
+        let (tally, search) = workers::run(self.model, self.options, self.workers, self.watch)?;
+        Ok(tally.outcome(self.model.properties(), started.elapsed(), search.bytes()))
     }
 
     /// Adds a trace to the outcome of a search by subsumption that found a violation of the
@@ -158,9 +158,9 @@ impl Stages<'_, '_> {
     /// search gets that one. A breadth-first search then looks for a shortest one, within
     /// `TRACE_STATES_MAX` states.
     fn add_trace(&mut self, mut outcome: Outcome, property: usize) -> Result<Outcome, SearchError> {
-        let world = self.world;
+        let model = self.model;
         let _ = announce(self.watch, &outcome, false);
-        let mut search = Search::new(world, self.options, 1);
+        let mut search = Search::new(model, self.options, 1);
         let Some(path) = search.long_trace(property, self.watch)? else {
             if search.tally.is_halted {
                 return Ok(outcome);
@@ -182,7 +182,7 @@ impl Stages<'_, '_> {
             return Ok(with_violations_of(first, outcome));
         }
         outcome.findings[property].steps = Some(path.len());
-        outcome.trace = Some(actions(world, &path));
+        outcome.trace = Some(actions(model, &path));
         outcome.is_trace_shortest = false;
         Ok(outcome)
     }
@@ -234,7 +234,7 @@ pub(super) fn violated(outcome: &Outcome) -> Option<usize> {
 /// Visits every state level by level, whatever `options` says about subsumption. If the caller
 /// `has_trace` already, `watch` may also stop the search for a better one.
 fn breadth_first(
-    world: &AnyWorld,
+    model: &DynModel,
     mut options: Options,
     workers: &Workers,
     watch: &mut Watch<'_>,
@@ -242,13 +242,13 @@ fn breadth_first(
 ) -> Result<Outcome, SearchError> {
     options.subsumption = Subsumption::Never;
     let started = Instant::now();
-    let properties = world.properties();
-    let (mut tally, mut search) = workers::run(world, options, workers, watch)?;
+    let properties = model.properties();
+    let (mut tally, mut search) = workers::run(model, options, workers, watch)?;
     let mut lassos = vec![None; properties.len()];
     for (at, property) in properties.iter().enumerate() {
         let is_over = options.stop != Stop::Never && tally.violation(properties).is_some();
         if property.kind == Kind::Eventually && tally.waiting == 0 && !is_over {
-            lassos[at] = cycles::lasso(&mut Space::new(world), at);
+            lassos[at] = cycles::lasso(&mut Space::new(model), at);
             tally.decided[at] = lassos[at].as_ref().map(Vec::len);
         }
     }
@@ -272,22 +272,22 @@ fn breadth_first(
         if was_stopped {
             return Ok(outcome);
         }
-        let path = path.unwrap_or_else(|| not_replayable(world));
+        let path = path.unwrap_or_else(|| not_replayable(model));
         outcome.findings[at].steps = Some(path.len());
-        outcome.trace = Some(actions(world, &path));
+        outcome.trace = Some(actions(model, &path));
     }
     Ok(outcome)
 }
 
 /// Converts a path of indices into actions. Each index selects among the actions that are enabled
 /// after the previous ones.
-pub(crate) fn actions(world: &AnyWorld, path: &[usize]) -> Vec<Action> {
-    let mut state = world.initial();
+pub(crate) fn actions(model: &DynModel, path: &[usize]) -> Vec<Action> {
+    let mut state = model.initial();
     let mut actions = Vec::with_capacity(path.len());
     for at in path {
-        let action = world.actions(&state).swap_remove(*at);
-        let next = world.apply(&state, &action);
-        state = next.unwrap_or_else(|| not_replayable(world));
+        let action = model.actions(&state).swap_remove(*at);
+        let next = model.apply(&state, &action);
+        state = next.unwrap_or_else(|| not_replayable(model));
         actions.push(action);
     }
     actions

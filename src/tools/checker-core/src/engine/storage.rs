@@ -1,4 +1,4 @@
-//! The engine's containers. None of them knows what a world is.
+//! The engine's containers. None of them knows what a model is.
 //!
 //! Begin with [`numbers`], which defines state vectors and fingerprints.
 //!

@@ -10,7 +10,7 @@
 //!
 //! - [`moves`] lists the steps that one node can take.
 //! - [`expansion`] applies those steps to a state, and [`queues`] does so on a network with queues.
-//! - [`fusion`] defers invisible steps, in a world that asks for it.
+//! - [`fusion`] defers invisible steps, in a model that asks for it.
 
 mod expansion;
 mod fusion;

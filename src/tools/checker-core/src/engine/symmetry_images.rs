@@ -4,33 +4,33 @@ use std::collections::{HashMap, HashSet};
 
 use quorate_machine::{NodeId, NodeSet};
 
-use crate::nodes::node::{AnyNode, Effect};
+use crate::nodes::node::{DynNode, Effect};
 use crate::states::action::Action;
-use crate::states::ghost::AnyGhost;
-use crate::states::state::{AnyEnvelope, Client, Environment, Failure, WorldState};
+use crate::states::ghost::DynGhost;
+use crate::states::state::{AnyEnvelope, Client, Environment, Failure, ModelState};
 use crate::states::symmetry_signature::{Permute, Signature};
 use crate::values::permutation::Permutation;
-use crate::values::value::{AnyValue, Shared, fingerprint};
-use crate::worlds::AnyWorld;
+use crate::values::value::{DynValue, Shared, fingerprint};
+use crate::models::DynModel;
 
 impl Permutation {
-    /// Permutes the nodes of the cut with index `cut`, and returns the index of the resulting cut.
-    fn cut(&self, world: &AnyWorld, cut: usize) -> usize {
-        let cuts = &world.faults.cuts;
-        let image = self.find_cut(cuts, &cuts[cut]);
-        image.expect("a valid world lists every permutation of each cut")
+    /// Permutes the nodes of the partition with index `partition`, and returns the index of the resulting cut.
+    fn partition(&self, model: &DynModel, partition: usize) -> usize {
+        let partitions = &model.faults.partitions;
+        let image = self.find_partition(partitions, &partitions[partition]);
+        image.expect("a valid model lists every permutation of each partition")
     }
 
     /// Permutes the nodes in an environment. `ghost` holds the environment's history variables,
     /// which the caller has already permuted.
     pub(crate) fn environment(
         &self,
-        world: &AnyWorld,
+        model: &DynModel,
         environment: &Environment,
-        ghost: AnyGhost,
+        ghost: DynGhost,
     ) -> Environment {
         let mut adversary = environment.adversary;
-        adversary.cut = adversary.cut.map(|cut| self.cut(world, cut));
+        adversary.partition = adversary.partition.map(|partition| self.partition(model, partition));
         let clients = environment.clients.iter().map(|client| Client {
             waiting: client.waiting.map(|node| self.node(node)),
             ..*client
@@ -55,13 +55,13 @@ impl Permutation {
     }
 }
 
-impl AnyWorld {
+impl DynModel {
     fn permuter(&self) -> &dyn Permute {
         let permute = self.permute.as_ref();
         &**permute.expect("some nodes were declared symmetric")
     }
 
-    pub(crate) fn permuted_node(&self, permutation: &Permutation, node: &AnyNode) -> AnyNode {
+    pub(crate) fn permuted_node(&self, permutation: &Permutation, node: &DynNode) -> DynNode {
         self.permuter().node(permutation, node)
     }
 
@@ -79,7 +79,7 @@ impl AnyWorld {
         })
     }
 
-    pub(crate) fn permuted_timer(&self, permutation: &Permutation, timer: &AnyValue) -> AnyValue {
+    pub(crate) fn permuted_timer(&self, permutation: &Permutation, timer: &DynValue) -> DynValue {
         self.permuter().timer(permutation, timer)
     }
 
@@ -104,7 +104,7 @@ impl AnyWorld {
         &self,
         signature: &Signature<'_>,
         place: NodeId,
-        node: &AnyNode,
+        node: &DynNode,
     ) -> u64 {
         self.permuter().node_signature(signature, place, node)
     }
@@ -127,19 +127,19 @@ impl AnyWorld {
 /// The images of states under one permutation. Each part that several states share is permuted
 /// once.
 pub(crate) struct Images<'a> {
-    pub(crate) world: &'a AnyWorld,
+    pub(crate) model: &'a DynModel,
     pub(crate) permutation: &'a Permutation,
-    nodes: HashMap<AnyNode, AnyNode>,
+    nodes: HashMap<DynNode, DynNode>,
     envelopes: HashMap<Shared<AnyEnvelope>, Shared<AnyEnvelope>>,
-    ghosts: HashMap<AnyGhost, AnyGhost>,
+    ghosts: HashMap<DynGhost, DynGhost>,
 }
 
 impl<'a> Images<'a> {
     /// Creates an empty cache of images for each of the `permutations`.
-    pub(crate) fn all(world: &'a AnyWorld, permutations: &'a [Permutation]) -> Vec<Self> {
+    pub(crate) fn all(model: &'a DynModel, permutations: &'a [Permutation]) -> Vec<Self> {
         let permutations = permutations.iter();
         let images = permutations.map(|permutation| Self {
-            world,
+            model,
             permutation,
             nodes: HashMap::new(),
             envelopes: HashMap::new(),
@@ -148,16 +148,16 @@ impl<'a> Images<'a> {
         images.collect()
     }
 
-    pub(crate) fn state(&mut self, state: &WorldState) -> WorldState {
-        let world = self.world;
+    pub(crate) fn state(&mut self, state: &ModelState) -> ModelState {
+        let model = self.model;
         let permutation = self.permutation;
         let mut nodes = state.nodes.clone();
         for (id, node) in (0..).map(NodeId).zip(&state.nodes) {
-            let place = usize::try_from(permutation.node(id).0).expect("a node of this world");
+            let place = usize::try_from(permutation.node(id).0).expect("a node of this model");
             let image = self
                 .nodes
                 .entry(node.clone())
-                .or_insert_with(|| world.permuted_node(permutation, node));
+                .or_insert_with(|| model.permuted_node(permutation, node));
             nodes[place] = image.clone();
         }
         let mut envelopes: Vec<_> = state
@@ -170,19 +170,19 @@ impl<'a> Images<'a> {
             .ghosts
             .entry(state.environment.ghost.clone())
             .or_insert_with(|| state.environment.ghost.permuted(permutation));
-        WorldState {
+        ModelState {
             nodes,
             network: Shared::new(envelopes),
-            environment: permutation.environment(world, &state.environment, ghost.clone()),
+            environment: permutation.environment(model, &state.environment, ghost.clone()),
         }
     }
 
     fn envelope(&mut self, envelope: &Shared<AnyEnvelope>) -> Shared<AnyEnvelope> {
-        let world = self.world;
+        let model = self.model;
         let permutation = self.permutation;
         self.envelopes
             .entry(envelope.clone())
-            .or_insert_with(|| world.permuted_envelope(permutation, envelope))
+            .or_insert_with(|| model.permuted_envelope(permutation, envelope))
             .clone()
     }
 
@@ -206,14 +206,14 @@ impl<'a> Images<'a> {
             Action::Deliver(envelope) => Action::Deliver(self.envelope(envelope)),
             Action::Fire { node, timer } => Action::Fire {
                 node: permutation.node(*node),
-                timer: self.world.permuted_timer(permutation, timer),
+                timer: self.model.permuted_timer(permutation, timer),
             },
             Action::Crash(node) => Action::Crash(permutation.node(*node)),
             Action::Restart { node, lost } => Action::Restart {
                 node: permutation.node(*node),
                 lost: *lost,
             },
-            Action::Cut(cut) => Action::Cut(permutation.cut(self.world, *cut)),
+            Action::Partition(partition) => Action::Partition(permutation.partition(self.model, *partition)),
             Action::Heal => Action::Heal,
             Action::Reset { from, to, kept } => Action::Reset {
                 from: permutation.node(*from),
@@ -244,7 +244,7 @@ pub(crate) fn swaps(count: usize, kinds: &[NodeSet]) -> Vec<Permutation> {
 }
 
 /// The symmetry class of `state`: the state itself and all its images.
-pub(crate) fn class(images: &mut [Images<'_>], state: &WorldState) -> HashSet<WorldState> {
+pub(crate) fn class(images: &mut [Images<'_>], state: &ModelState) -> HashSet<ModelState> {
     let mut class = HashSet::from([state.clone()]);
     let mut waiting = vec![state.clone()];
     while let Some(last) = waiting.pop() {

@@ -46,7 +46,7 @@ use crate::engine::coverage;
 use crate::engine::outcome::{Options, Progress, Stop, Subsumed, Tally, Watch};
 use crate::engine::search::Search;
 use crate::engine::search::antichains::Antichains;
-use crate::engine::search::process_ownership::Partition;
+use crate::engine::search::process_ownership::Shard;
 use crate::engine::storage::table::{Key, Table, fingerprints_of};
 use crate::engine::workers::checkpoint::{Checkpoint, Kept};
 use crate::engine::workers::exchange::{Decoder, Encoder, Parcel};
@@ -55,7 +55,7 @@ use crate::engine::workers::processes::{Greeting, Processes};
 use crate::error::{CheckError, SearchError};
 use crate::nodes::panics::{guarded, raise};
 use crate::nodes::watchdog::resident_megabytes;
-use crate::worlds::AnyWorld;
+use crate::models::DynModel;
 
 /// The maximum number of chunks that a worker hands to an idle worker at a time.
 const CHUNKS_MAX: usize = 128;
@@ -87,8 +87,8 @@ pub struct Workers {
     /// number of threads. A search by subsumption writes its whole state there when it is stopped,
     /// and otherwise at most once a second, spending at most a tenth of its time on checkpoints.
     ///
-    /// A checkpoint of another build or world is refused. The checker cannot compare settings that
-    /// are stored inside machines, so put those in the name of the world.
+    /// A checkpoint of another build or model is refused. The checker cannot compare settings that
+    /// are stored inside machines, so put those in the name of the model.
     pub checkpoint: Option<PathBuf>,
 }
 
@@ -188,9 +188,9 @@ impl Team {
         watch: &mut Watch<'_>,
     ) -> Result<Tally, SearchError> {
         let peers = (0..self.len()).map(|_| Peer::default()).collect();
-        search.partition = self.processes.as_ref().map(|all| {
+        search.shard = self.processes.as_ref().map(|all| {
             let logs_keys = self.checkpoint.is_some() && self.antichains.is_none();
-            Partition::new(all.hosts.process(), all.hosts.addresses().len(), logs_keys)
+            Shard::new(all.hosts.process(), all.hosts.addresses().len(), logs_keys)
         });
         let mut worker = Worker {
             team: self,
@@ -210,14 +210,14 @@ impl Team {
             resume_unwind(panic)
         });
         // A search for a trace may follow, which this worker makes alone.
-        search.partition = None;
+        search.shard = None;
         result.inspect_err(|reason| self.broadcast(me, &Message::Failed(reason.clone())))
     }
 
     /// Runs a worker other than the first.
-    fn help(&self, me: usize, world: &AnyWorld, inbox: Receiver<(usize, Message)>) {
+    fn help(&self, me: usize, model: &DynModel, inbox: Receiver<(usize, Message)>) {
         let done = guarded(|| {
-            let mut search = Search::new(world, self.options, self.inboxes.len());
+            let mut search = Search::new(model, self.options, self.inboxes.len());
             search.table = Arc::clone(&self.table);
             if let Some((subsumer, shared)) = search.subsumer.as_mut().zip(self.antichains.as_ref())
             {
@@ -232,13 +232,13 @@ impl Team {
     }
 }
 
-/// Searches a world. Returns the tally of all workers, and the search of this process's first
+/// Searches a model. Returns the tally of all workers, and the search of this process's first
 /// worker.
 ///
 /// If any worker of this process aborts through `raise`, its error is raised again on the calling
 /// thread.
 pub(crate) fn run<'w>(
-    world: &'w AnyWorld,
+    model: &'w DynModel,
     options: Options,
     workers: &Workers,
     watch: &mut Watch<'_>,
@@ -249,7 +249,7 @@ pub(crate) fn run<'w>(
     if let Some(processes) = &workers.processes {
         processes.attach(&inboxes)?;
     }
-    let mut search = Search::new(world, options, threads);
+    let mut search = Search::new(model, options, threads);
     let subsumer = search.subsumer.as_ref();
     let team = &Team {
         options,
@@ -259,7 +259,7 @@ pub(crate) fn run<'w>(
         checkpoint: workers
             .checkpoint
             .as_ref()
-            .map(|folder| Checkpoint::open(folder, world, subsumer.is_some(), hosts))
+            .map(|folder| Checkpoint::open(folder, model, subsumer.is_some(), hosts))
             .transpose()?,
         table: Arc::clone(&search.table),
         antichains: subsumer.map(|subsumer| Arc::clone(&subsumer.antichains)),
@@ -280,7 +280,7 @@ pub(crate) fn run<'w>(
     let tally = std::thread::scope(|scope| {
         let inbox = receivers.remove(0);
         for (me, inbox) in (team.first + 1..).zip(receivers) {
-            let help = move || team.help(me, world, inbox);
+            let help = move || team.help(me, model, inbox);
             let started = std::thread::Builder::new().spawn_scoped(scope, help);
             if let Err(error) = started {
                 let reason = error.to_string();
@@ -338,7 +338,7 @@ impl Worker<'_, '_> {
         if all.depth == 0 {
             self.save()?;
         }
-        let properties = self.search.space.interner.world.properties();
+        let properties = self.search.space.interner.model.properties();
         // This condition reads only the joint tally, so all workers leave after the same level. A
         // worker that left alone would keep the others waiting at the next barrier.
         while all.waiting > 0
@@ -409,7 +409,7 @@ impl Worker<'_, '_> {
             return Ok(vec![kept]);
         };
         if self.me == team.first {
-            let world = self.search.space.interner.world;
+            let model = self.search.space.interner.model;
             let options = Options {
                 // Processes may have different amounts of memory, which changes no result.
                 memory: None,
@@ -419,7 +419,7 @@ impl Worker<'_, '_> {
                 build: checkpoint::build()?,
                 hosts: processes.hosts.addresses().to_vec(),
                 threads: team.inboxes.len(),
-                world: (world.name().to_owned(), checkpoint::hash_of(world)),
+                model: (model.name().to_owned(), checkpoint::hash_of(model)),
                 options: format!("{options:?} {}", team.checkpoint.is_some()),
                 kept,
                 run: RandomState::new().hash_one(0),
@@ -497,7 +497,7 @@ impl Worker<'_, '_> {
     /// Sends the full batches to other processes, and waits if too many are unanswered. If `ends`
     /// says that the level is ending, sends all batches and waits for all answers.
     fn send_batches(&mut self, ends: bool) -> Result<(), SearchError> {
-        let Some(partition) = &mut self.search.partition else {
+        let Some(shard) = &mut self.search.shard else {
             return Ok(());
         };
         if self.memory_due <= Instant::now() {
@@ -505,13 +505,13 @@ impl Worker<'_, '_> {
             self.team.megabytes.store(resident_megabytes(), Relaxed);
         }
         let threads = self.team.inboxes.len();
-        let mut queries = partition.take_queries(ends).into_iter();
+        let mut queries = shard.take_queries(ends).into_iter();
         // Each worker deals with one worker of each process, which keeps batches large.
         for to in (self.me % threads..self.peers.len()).step_by(threads) {
             let peer = &mut self.peers[to];
             let message = if let Some(keys) = queries.next().filter(|keys| !keys.is_empty()) {
                 Message::Query(keys)
-            } else if let Some(offer) = partition.take_offer(to / threads, ends) {
+            } else if let Some(offer) = shard.take_offer(to / threads, ends) {
                 let space = &mut self.search.space;
                 let encoder = peer.encoder.get_or_insert_with(|| Encoder::new(space));
                 Message::Offer(offer.keys, encoder.pack(space, offer.states))
@@ -531,7 +531,7 @@ impl Worker<'_, '_> {
     /// Keeps the new states of the batches whose queries are all answered.
     fn keep_answered(&mut self) {
         let search = &mut *self.search;
-        while let Some(batch) = search.partition.as_mut().and_then(Partition::take_answered) {
+        while let Some(batch) = search.shard.as_mut().and_then(Shard::take_answered) {
             for new in batch.new_states().chunks(EVALUATED_TOGETHER) {
                 search.keep(&batch.vectors, new);
             }
@@ -656,20 +656,20 @@ impl Worker<'_, '_> {
         let peer = &mut self.peers[from];
         match message {
             Message::Query(keys) => {
-                let partition = search
-                    .partition
+                let shard = search
+                    .shard
                     .as_mut()
                     .ok_or(SearchError::UnexpectedMessage)?;
-                let new = partition.insert(&search.table, &fingerprints_of(&keys));
+                let new = shard.insert(&search.table, &fingerprints_of(&keys));
                 self.team.send(self.me, from, Message::New(new));
             }
             Message::New(new) => {
-                let partition = search
-                    .partition
+                let shard = search
+                    .shard
                     .as_mut()
                     .ok_or(SearchError::UnexpectedMessage)?;
                 let process = from / self.team.inboxes.len();
-                partition
+                shard
                     .note_answer(process, &new)
                     .ok_or(SearchError::UnexpectedMessage)?;
                 peer.open = peer

@@ -1,4 +1,4 @@
-//! The faults that a world allows, and their numbers.
+//! The faults that a model allows, and their numbers.
 
 use quorate_machine::NodeSet;
 
@@ -6,36 +6,36 @@ use crate::faults::byzantine::{Derivation, Forge};
 use crate::faults::network::Network;
 use crate::faults::tampering::Tampering;
 use crate::nodes::node::DiskModel;
-use crate::states::action::Cut;
-use crate::values::value::AnyValue;
+use crate::states::action::Partition;
+use crate::values::value::DynValue;
 #[cfg(doc)]
-use crate::worlds::World;
+use crate::models::ClusterModel;
 
-/// The faults of a world.
+/// The faults of a model.
 #[derive(Clone)]
 pub struct Faults {
     /// The kind of network.
     pub network: Network,
-    /// The capacity of [`World::link_capacity`].
+    /// The capacity of [`ClusterModel::link_capacity`].
     pub link_capacity: Option<u32>,
-    /// The message of [`World::notices_broken_connections`].
-    pub(crate) notice: Option<AnyValue>,
+    /// The message of [`ClusterModel::notices_broken_connections`].
+    pub(crate) notice: Option<DynValue>,
     pub(crate) can_crash: NodeSet,
     /// The number of crashes in a run, over all nodes.
     pub crashes: u32,
     /// The behaviour of a disk at a restart.
     pub disk: DiskModel,
-    /// The cuts that may happen.
-    pub cuts: Vec<Cut>,
-    /// The number of cuts in a run.
-    pub cut_budget: u32,
+    /// The partitions that may happen.
+    pub partitions: Vec<Partition>,
+    /// The number of partitions in a run.
+    pub partition_budget: u32,
     /// The nodes that the adversary controls.
     pub byzantine: NodeSet,
     pub(crate) forge: Option<Forge>,
     pub(crate) derivation: Option<Derivation>,
-    /// The number of messages that [`World::byzantine_any_of`] was given.
+    /// The number of messages that [`ClusterModel::byzantine_any_of`] was given.
     pub(crate) listed_forgeries: Option<usize>,
-    /// The means to damage messages in a random run, if the forger permits that.
+    /// The means to damage messages in a random run, if the adversary permits that.
     pub(crate) tampering: Option<Tampering>,
     /// True if the nodes sign with symbolic keys.
     pub(crate) has_signatures: bool,
@@ -50,8 +50,8 @@ impl Faults {
         can_crash: NodeSet::EMPTY,
         crashes: 0,
         disk: DiskModel::Honest,
-        cuts: Vec::new(),
-        cut_budget: 0,
+        partitions: Vec::new(),
+        partition_budget: 0,
         byzantine: NodeSet::EMPTY,
         forge: None,
         derivation: None,
@@ -61,13 +61,13 @@ impl Faults {
     };
 }
 
-/// The numbers of faults in a world.
+/// The numbers of faults in a model.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct FaultBudget {
     /// The most crashes in one run.
     pub crashes: u32,
     /// The most partitions in one run.
-    pub cuts: u32,
+    pub partitions: u32,
     /// The number of Byzantine nodes.
     pub byzantine: usize,
 }

@@ -1,13 +1,13 @@
-//! Byzantine nodes: the interface through which a world lists the messages that they can forge.
+//! Byzantine nodes: the interface through which a model lists the messages that they can forge.
 
 use std::sync::Arc;
 
 use quorate_machine::{Machine, NodeId, NodeSet};
 
 use crate::states::state::{AnyEnvelope, Envelope};
-use crate::values::value::AnyValue;
+use crate::values::value::DynValue;
 #[cfg(doc)]
-use crate::worlds::World;
+use crate::models::ClusterModel;
 
 /// The messages that a Byzantine node can forge, given the protocol's message types and signatures.
 ///
@@ -28,7 +28,7 @@ pub trait Byzantine<M: Machine>: Send + Sync {
     ) -> Vec<(NodeId, M::Message)>;
 }
 
-/// The forger of [`World::byzantine_any_of`].
+/// The adversary of [`ClusterModel::byzantine_any_of`].
 pub(crate) struct AnyOf<T> {
     pub(crate) receivers: NodeSet,
     pub(crate) messages: Vec<T>,
@@ -51,24 +51,24 @@ impl<M: Machine> Byzantine<M> for AnyOf<M::Message> {
 
 /// A [`Byzantine`] with its types erased.
 pub(crate) type Forge =
-    Arc<dyn Fn(NodeId, &[&AnyEnvelope]) -> Vec<(NodeId, AnyValue)> + Send + Sync>;
+    Arc<dyn Fn(NodeId, &[&AnyEnvelope]) -> Vec<(NodeId, DynValue)> + Send + Sync>;
 
-pub(crate) fn erase_forger<M: Machine>(forger: impl Byzantine<M> + 'static) -> Forge {
+pub(crate) fn erase_adversary<M: Machine>(adversary: impl Byzantine<M> + 'static) -> Forge {
     Arc::new(move |me, seen| {
-        forger
+        adversary
             .forge(me, &mut seen.iter().map(|envelope| envelope.typed()))
             .into_iter()
-            .map(|(to, message)| (to, AnyValue::new(message)))
+            .map(|(to, message)| (to, DynValue::new(message)))
             .collect()
     })
 }
 
-/// The way in which [`World::byzantine_from`] has made a world's forger.
+/// The way in which [`ClusterModel::byzantine_from`] has made a model's adversary.
 #[derive(Clone)]
 pub(crate) struct Derivation {
-    /// The forger's entry in the world's premises.
+    /// The adversary's entry in the model's premises.
     pub(crate) premise: String,
-    /// Given other Byzantine nodes and all nodes of another cluster, makes its forger and premise.
+    /// Given other Byzantine nodes and all nodes of another cluster, makes its adversary and premise.
     pub(crate) again:
         Arc<dyn Fn(NodeSet, NodeSet) -> Result<(Forge, String), String> + Send + Sync>,
 }

@@ -29,7 +29,7 @@ use crate::faults::tampering::Tampering;
 use crate::values::permutation::{Content, content, node_id, node_set};
 use crate::values::rng::Rng;
 use crate::values::symbolic_keys::{Symbolic, in_form};
-use crate::values::value::{AnyValue, fingerprint};
+use crate::values::value::{DynValue, fingerprint};
 
 /// The most values that the copies of one message have together. A copy costs time in proportion
 /// to its size, so a large message gets fewer of them.
@@ -172,10 +172,10 @@ pub(crate) struct Sender {
 pub(crate) fn damaged_copies(
     tampering: &Tampering,
     sender: Sender,
-    message: &AnyValue,
-    known: &[AnyValue],
+    message: &DynValue,
+    known: &[DynValue],
     rng: &mut Rng,
-) -> Vec<AnyValue> {
+) -> Vec<DynValue> {
     let tree = tampering.tree(message);
     let others: Vec<Content> = known.iter().map(|it| tampering.tree(it)).collect();
     let mut by_kind: BTreeMap<u64, Vec<&Content>> = BTreeMap::new();
@@ -385,7 +385,7 @@ fn moved(number: Number, step: i8) -> Number {
 }
 
 /// The message of an edited tree, with valid signatures. Returns `None` if the tree is no message.
-fn signed_message(tampering: &Tampering, sender: Sender, mut tree: Content) -> Option<AnyValue> {
+fn signed_message(tampering: &Tampering, sender: Sender, mut tree: Content) -> Option<DynValue> {
     for _ in 0..SIGNINGS_MAX {
         sort_maps(&mut tree);
         // A signature covers the message as its receiver decodes it, with each set in order.

@@ -23,17 +23,17 @@ use crate::states::state::Envelope;
 use crate::values::permutation::{Content, content};
 use crate::values::symbolic_keys::Symbolic;
 
-/// The number of results that a forger keeps, which is enough for one of each worker.
+/// The number of results that an adversary keeps, which is enough for one of each worker.
 const RECENT_MAX: usize = 64;
 
-/// The forger of [`World::byzantine_from`](crate::world::World::byzantine_from).
+/// The adversary of [`ClusterModel::byzantine_from`](crate::model::ClusterModel::byzantine_from).
 pub(crate) struct Derived<M> {
     byzantine: NodeSet,
     receivers: NodeSet,
     pub(crate) shape: Shape,
     domains: Domains<M>,
     /// The latest lists of received messages, each with what can be sent after it. The search asks
-    /// for each list many times in a row, to test that a forger is deterministic.
+    /// for each list many times in a row, to test that an adversary is deterministic.
     recent: Mutex<VecDeque<(Vec<M>, Vec<(NodeId, M)>)>>,
 }
 
@@ -80,7 +80,7 @@ impl<M: Value> Derived<M> {
         signed.retain(|value| is_genuine(&Symbolic(NodeId(0)), value));
         let messages = self
             .messages(&signed)
-            .unwrap_or_else(|why| raise(CheckError::InvalidWorld(why)));
+            .unwrap_or_else(|why| raise(CheckError::InvalidModel(why)));
         let mut forged = Vec::new();
         for to in self.receivers {
             let allowed = messages.iter().filter(|it| self.domains.allows(to, it));

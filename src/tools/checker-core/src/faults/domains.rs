@@ -12,19 +12,19 @@ use crate::faults::message_tree::{STATEMENT, decode, decode_exactly};
 use crate::faults::tampering::IsUnsigned;
 use crate::values::permutation::{Content, content};
 
-/// The largest world in which a `NodeSet` ranges over all sets of nodes by default.
+/// The largest model in which a `NodeSet` ranges over all sets of nodes by default.
 const ALL_SETS_NODES_MAX: usize = 8;
 
-/// The values from which [`World::byzantine_from`](crate::world::World::byzantine_from) builds
+/// The values from which [`ClusterModel::byzantine_from`](crate::model::ClusterModel::byzantine_from) builds
 /// messages of the type `M`. Each bound applies to a type, wherever that occurs in a message.
 ///
 /// | type | values, unless [`Domains::values`] lists them |
 /// |---|---|
 /// | a number, a character, text | none: they must be listed, or those of a type around them |
 /// | `bool` | both |
-/// | `NodeId`; `NodeSet` in a world of up to 8 nodes | the members, and all sets of them |
+/// | `NodeId`; `NodeSet` in a model of up to 8 nodes | the members, and all sets of them |
 /// | a struct, an enum, a tuple, an `Option` | all combinations of the values of its parts |
-/// | a list, a set, a map | all with at most as many elements as the world has nodes |
+/// | a list, a set, a map | all with at most as many elements as the model has nodes |
 /// | `Signed<T>` | each `T` signed once by each Byzantine node, and those that were received |
 ///
 /// Types are built from the inside out, so where nested certificates give too many messages, narrow
@@ -196,7 +196,7 @@ impl Bounds {
         self.listed.insert(type_name::<T>(), listed);
     }
 
-    /// Adds the defaults for a world of the nodes `all`, and returns the shape of the message `M`.
+    /// Adds the defaults for a model of the nodes `all`, and returns the shape of the message `M`.
     /// Fails if a bound is missing, or would have no effect.
     pub(super) fn complete_for<M: Value>(&mut self, all: NodeSet) -> Result<Shape, String> {
         let mut named: Vec<TypeName> = self.listed.keys().copied().collect();

@@ -1,4 +1,4 @@
-//! The kinds of network that a world can have.
+//! The kinds of network that a model can have.
 
 use std::fmt;
 
@@ -6,7 +6,7 @@ use serde::Serialize;
 
 use crate::states::state::AnyEnvelope;
 
-/// The faults that a world's messages may suffer. Every network may delay them for any time.
+/// The faults that a model's messages may suffer. Every network may delay them for any time.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize, schemars::JsonSchema)]
 #[serde(tag = "kind", rename_all = "snake_case")]
 pub enum Network {

@@ -1,6 +1,6 @@
 //! The messages that a Byzantine node of a `Protocol` can send in a random run.
 //!
-//! A search must list what a Byzantine node sends, so a world bounds that list. A random run need
+//! A search must list what a Byzantine node sends, so a model bounds that list. A random run need
 //! not list anything. There the node can send **any** message in which each signature is its own or
 //! one that it has received. [`damage`](crate::faults::damage) makes such messages.
 
@@ -9,7 +9,7 @@ use std::sync::Arc;
 use quorate_machine::Value;
 
 use crate::values::permutation::{Content, content};
-use crate::values::value::AnyValue;
+use crate::values::value::DynValue;
 
 /// True for a statement that the Byzantine nodes are assumed not to sign.
 pub(super) type IsUnsigned = Arc<dyn Fn(&Content) -> bool + Send + Sync>;
@@ -17,13 +17,13 @@ pub(super) type IsUnsigned = Arc<dyn Fn(&Content) -> bool + Send + Sync>;
 /// The means to take a protocol's messages apart, and to put them together again.
 #[derive(Clone)]
 pub(crate) struct Tampering {
-    tree: fn(&AnyValue) -> Content,
-    decode: fn(&[u8]) -> Option<AnyValue>,
-    /// The conditions of [`Domains::never_signs`](crate::world::Domains::never_signs).
+    tree: fn(&DynValue) -> Content,
+    decode: fn(&[u8]) -> Option<DynValue>,
+    /// The conditions of [`Domains::never_signs`](crate::model::Domains::never_signs).
     pub(crate) unsigned: Vec<IsUnsigned>,
     /// The forged messages of one run. A replay finds each step among the listed actions, so the
-    /// world of a saved run lists these beside the messages of its forger.
-    pub(crate) listed: Vec<AnyValue>,
+    /// model of a saved run lists these beside the messages of its adversary.
+    pub(crate) listed: Vec<DynValue>,
 }
 
 impl Tampering {
@@ -31,17 +31,17 @@ impl Tampering {
     pub(crate) fn of<M: Value>() -> Self {
         Self {
             tree: |message| content(message.typed::<M>()),
-            decode: |bytes| postcard::from_bytes::<M>(bytes).ok().map(AnyValue::new),
+            decode: |bytes| postcard::from_bytes::<M>(bytes).ok().map(DynValue::new),
             unsigned: Vec::new(),
             listed: Vec::new(),
         }
     }
 
-    pub(crate) fn tree(&self, message: &AnyValue) -> Content {
+    pub(crate) fn tree(&self, message: &DynValue) -> Content {
         (self.tree)(message)
     }
 
-    pub(crate) fn decode(&self, bytes: &[u8]) -> Option<AnyValue> {
+    pub(crate) fn decode(&self, bytes: &[u8]) -> Option<DynValue> {
         (self.decode)(bytes)
     }
 }

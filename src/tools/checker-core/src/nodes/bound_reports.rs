@@ -5,7 +5,7 @@ use std::cell::RefCell;
 use std::collections::BTreeMap;
 
 #[cfg(doc)]
-use crate::worlds::AnyWorld;
+use crate::models::DynModel;
 
 thread_local! {
     /// While this is `Some`, each filter of inputs reports here.
@@ -44,7 +44,7 @@ thread_local! {
     pub(crate) static ANNOUNCED: RefCell<Option<Vec<String>>> = const { RefCell::new(None) };
 }
 
-/// Tells [`AnyWorld::bounds`] about a bound of the machine that is booting. A bounded machine may
+/// Tells [`DynModel::bounds`] about a bound of the machine that is booting. A bounded machine may
 /// be nested in a wrapper of any type, where the checker cannot look for it. But it must be booted.
 pub(crate) fn announce(words: &str) {
     ANNOUNCED.with_borrow_mut(|announced| {

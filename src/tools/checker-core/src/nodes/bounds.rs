@@ -1,10 +1,10 @@
 //! Bounds that are enforced inside a machine: a timer does not fire if it would take the node out
-//! of the world's bounds, such as a highest term.
+//! of the model's bounds, such as a highest term.
 //!
-//! A world's boundary (`World::within`) could exclude the same states, but the verdict would then
-//! be BOUNDED, which says that the search was incomplete. A bounded machine never takes those
-//! transitions, so its search is complete, and ends as EXHAUSTED. The bounds are lifted in
-//! [quiet suffixes](crate::quiet_suffix), the runs that check progress once faults end.
+//! A model's boundary (`ClusterModel::within`) could exclude the same states, but the verdict would then
+//! be INCONCLUSIVE, which says that the search was incomplete. A bounded machine never takes those
+//! transitions, so its search is complete, and ends as PASS. The bounds are lifted in
+//! [fair suffixes](crate::fair_suffix), the runs that check progress once faults end.
 
 use std::fmt::Debug;
 
@@ -12,7 +12,7 @@ use quorate_machine::{Input, Machine, NodeId, Outbox, State};
 
 use crate::nodes::bound_reports::note_filter;
 use crate::nodes::suspension::LIFTED;
-use crate::nodes::variant::{Modification, Variant};
+use crate::nodes::variant::{Mutation, Variant};
 
 /// Limits that make a machine finite. Within the limits, the bounded machine has the same states
 /// and transitions as the original.
@@ -63,7 +63,7 @@ struct Bounded<B> {
     words: String,
 }
 
-impl<M: Machine, B: Bound<M>> Modification<M> for Bounded<B> {
+impl<M: Machine, B: Bound<M>> Mutation<M> for Bounded<B> {
     fn modifies_outputs(&self) -> bool {
         false
     }

@@ -1,18 +1,18 @@
 //! Machines with clocks, for protocols whose guarantees rest on time.
 //!
-//! In an ordinary [`World`](crate::world::World) any timer that is set may fire at any time. Here a
+//! In an ordinary [`ClusterModel`](crate::model::ClusterModel) any timer that is set may fire at any time. Here a
 //! clock ticks whenever the search lets it, and a *timed* timer fires after a number of ticks. The
 //! state holds only the ticks that are left until each timer fires, in a [`Countdown`], and no
 //! absolute time. So the state space stays finite, although time never ends.
 //!
 //! There are two ways to give machines a clock:
 //!
-//! - [`Timed`] gives one node a clock of its own, and leaves the world's network and faults as they
+//! - [`Timed`] gives one node a clock of its own, and leaves the model's network and faults as they
 //!   are. This suits leases, which assume only that the drift between clocks is bounded.
 //! - [`TimedCluster`] runs several machines under a common clock, with the network and the faults
 //!   of a [`SystemModel`]. This suits protocols that also assume a bound on the delay of messages,
 //!   such as failure detectors. With
-//!   [`World::with_members`](crate::world::World::with_members), its diagrams and its playground
+//!   [`ClusterModel::with_members`](crate::model::ClusterModel::with_members), its diagrams and its playground
 //!   show each member as a node.
 
 mod cluster;
@@ -56,7 +56,7 @@ pub trait Timing<M: Machine>: Clone + fmt::Debug + Eq + Hash + Send + Sync + 'st
 ///
 /// The clock ticks only while some timer is counting down, and waits while a timer must fire. The
 /// clocks of different nodes run at any relative speed. A bound on their drift is an assumption of
-/// the world, whose ghost (history variable) can measure the drift from the [`TimedEvent`]s.
+/// the model, whose ghost (history variable) can measure the drift from the [`TimedEvent`]s.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Timed<M, C> {
     /// The wrapped machine, which sets its timers as usual and does not see the ticks.

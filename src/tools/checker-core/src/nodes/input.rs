@@ -6,7 +6,7 @@ use std::hash::{Hash, Hasher};
 use quorate_machine::{Coins, NodeId};
 use serde::{Deserialize, Serialize};
 
-use crate::values::value::{AnyValue, Shared};
+use crate::values::value::{DynValue, Shared};
 
 /// A message in flight, with its type erased. Envelopes are ordered by receiver, then by sender,
 /// then by position, then by message.
@@ -20,13 +20,13 @@ pub struct AnyEnvelope {
     /// copies on a network that delivers at most once. Always 0 on the default network.
     pub position: u32,
     /// A value of the machine's `Message` type.
-    pub message: AnyValue,
+    pub message: DynValue,
     /// The kind of notice, if the network itself reports a broken connection by this envelope.
     /// `None` for all that a node sends, whatever its content.
     pub notice: Option<Notice>,
 }
 
-/// A notice of a [broken connection](crate::world::World::notices_broken_connections) that has yet
+/// A notice of a [broken connection](crate::model::ClusterModel::notices_broken_connections) that has yet
 /// to arrive.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum Notice {
@@ -40,7 +40,7 @@ impl Hash for AnyEnvelope {
     fn hash<H: Hasher>(&self, state: &mut H) {
         (self.to, self.from, &self.message).hash(state);
         // The search breaks ties between equally short traces by hashes. The other fields are
-        // hashed only if they are set, so that the stored traces of worlds without queues do not
+        // hashed only if they are set, so that the stored traces of models without queues do not
         // depend on them.
         if self.position != 0 || self.notice.is_some() {
             self.position.hash(state);
@@ -65,7 +65,7 @@ pub struct Envelope<'a, T> {
 
 impl AnyEnvelope {
     /// A message as a node sends it, before it has a position in a queue.
-    pub(crate) fn sent(from: NodeId, to: NodeId, message: AnyValue) -> Shared<Self> {
+    pub(crate) fn sent(from: NodeId, to: NodeId, message: DynValue) -> Shared<Self> {
         Shared::new(Self {
             to,
             from,
@@ -117,20 +117,20 @@ pub enum NodeInput<'a> {
         lost: usize,
     },
     /// The application calls.
-    Call(&'a AnyValue),
+    Call(&'a DynValue),
     /// A message arrives.
     Message(&'a Shared<AnyEnvelope>),
     /// A timer fires.
-    Timer(&'a AnyValue),
+    Timer(&'a DynValue),
 }
 
 /// A node and its input, for error messages. Prints as a clause that can follow "when", such as "n0
 /// starts".
 pub(crate) enum Cause {
     Boot(NodeId),
-    Call(NodeId, AnyValue),
+    Call(NodeId, DynValue),
     Message(Shared<AnyEnvelope>),
-    Timer(NodeId, AnyValue),
+    Timer(NodeId, DynValue),
 }
 
 impl Cause {
@@ -169,8 +169,8 @@ pub(crate) enum Outcomes<'a> {
     Fair,
 }
 
-/// The number of steps in which a node has chosen during a [quiet suffix](crate::quiet_suffix),
-/// modulo 256. Outside a quiet suffix it is 0.
+/// The number of steps in which a node has chosen during a [fair suffix](crate::fair_suffix),
+/// modulo 256. Outside a fair suffix it is 0.
 ///
 /// The turn seeds the node's next choices. A seed that depended on the node's state alone would be
 /// unfair: a node that gossips to a random peer would pick the same one forever.

@@ -22,9 +22,9 @@ use crate::nodes::watchdog::{Code, Running};
 use crate::values::round_trip::{
     Encoding, JournalFault, decode, encoding, replay_journal, round_trip,
 };
-use crate::values::value::{AnyValue, Hashed, Shared, fingerprint};
+use crate::values::value::{DynValue, Hashed, Shared, fingerprint};
 
-/// The state of one node of a world.
+/// The state of one node of a model.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum NodeState<M: Machine> {
     /// The node runs.
@@ -36,7 +36,7 @@ pub enum NodeState<M: Machine> {
         /// Earlier durable states, oldest first. A disk that loses writes may revert to any of them
         /// in a crash. Empty if disks are honest.
         unflushed: Vec<M::Durable>,
-        /// The seed of the node's next random choices in a quiet suffix.
+        /// The seed of the node's next random choices in a fair suffix.
         turn: Turn,
     },
     /// The node has crashed.
@@ -89,7 +89,7 @@ impl<M: Machine> NodeState<M> {
 
 /// A [`NodeState`] with its machine type erased, and with its content hash.
 #[derive(Clone)]
-pub struct AnyNode(Arc<dyn ErasedNode>);
+pub struct DynNode(Arc<dyn ErasedNode>);
 
 /// Whether a node is up, down or Byzantine.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -106,17 +106,17 @@ trait ErasedNode: Any + Send + Sync {
     fn fingerprint(&self) -> u64;
     fn equals(&self, other: &dyn Any) -> bool;
     fn status(&self) -> Status;
-    fn timers(&self) -> Vec<AnyValue>;
-    fn crashed(&self) -> Option<AnyNode>;
+    fn timers(&self) -> Vec<DynValue>;
+    fn crashed(&self) -> Option<DynNode>;
     fn print(&self) -> Printed;
     fn parts(&self) -> [&dyn Debug; 2];
     fn durable_fingerprint(&self) -> u64;
-    fn equal_parts(&self, other: &AnyNode) -> [bool; 2];
+    fn equal_parts(&self, other: &DynNode) -> [bool; 2];
     fn encodings(&self) -> [Encoding; 2];
-    fn with_part(&self, part: usize, bytes: &[u8]) -> Option<AnyNode>;
+    fn with_part(&self, part: usize, bytes: &[u8]) -> Option<DynNode>;
     fn round_trip_durable(&self) -> Result<(), String>;
     fn round_trip_volatile(&self) -> Result<(), String>;
-    fn replay_journal(&self, since: Option<(&AnyNode, usize)>) -> Result<(), JournalFault>;
+    fn replay_journal(&self, since: Option<(&DynNode, usize)>) -> Result<(), JournalFault>;
 }
 
 impl<M: Machine> ErasedNode for Hashed<NodeState<M>> {
@@ -139,19 +139,19 @@ impl<M: Machine> ErasedNode for Hashed<NodeState<M>> {
         }
     }
 
-    fn timers(&self) -> Vec<AnyValue> {
+    fn timers(&self) -> Vec<DynValue> {
         let timers = self.value.timers().iter();
-        timers.cloned().map(AnyValue::new).collect()
+        timers.cloned().map(DynValue::new).collect()
     }
 
-    fn crashed(&self) -> Option<AnyNode> {
+    fn crashed(&self) -> Option<DynNode> {
         let NodeState::Up {
             state, unflushed, ..
         } = &self.value
         else {
             return None;
         };
-        Some(AnyNode::new(NodeState::<M>::Down {
+        Some(DynNode::new(NodeState::<M>::Down {
             durable: state.durable.clone(),
             unflushed: unflushed.clone(),
         }))
@@ -183,7 +183,7 @@ impl<M: Machine> ErasedNode for Hashed<NodeState<M>> {
         fingerprint(&self.value.durable())
     }
 
-    fn equal_parts(&self, other: &AnyNode) -> [bool; 2] {
+    fn equal_parts(&self, other: &DynNode) -> [bool; 2] {
         let one = &self.value;
         let other = other.typed::<M>();
         let states = one.up().zip(other.up());
@@ -201,7 +201,7 @@ impl<M: Machine> ErasedNode for Hashed<NodeState<M>> {
         ]
     }
 
-    fn with_part(&self, part: usize, bytes: &[u8]) -> Option<AnyNode> {
+    fn with_part(&self, part: usize, bytes: &[u8]) -> Option<DynNode> {
         let mut node = self.value.clone();
         match &mut node {
             NodeState::Up { state, .. } if part == 0 => state.durable = decode(bytes)?,
@@ -209,7 +209,7 @@ impl<M: Machine> ErasedNode for Hashed<NodeState<M>> {
             NodeState::Down { durable, .. } if part == 0 => *durable = decode(bytes)?,
             NodeState::Down { .. } | NodeState::Byzantine => return None,
         }
-        Some(AnyNode::new(node))
+        Some(DynNode::new(node))
     }
 
     fn round_trip_durable(&self) -> Result<(), String> {
@@ -224,7 +224,7 @@ impl<M: Machine> ErasedNode for Hashed<NodeState<M>> {
             .map_or(Ok(()), |state| round_trip(&state.volatile).map(drop))
     }
 
-    fn replay_journal(&self, since: Option<(&AnyNode, usize)>) -> Result<(), JournalFault> {
+    fn replay_journal(&self, since: Option<(&DynNode, usize)>) -> Result<(), JournalFault> {
         let old = since.and_then(|(node, lost)| node.typed::<M>().durable_without(lost));
         match (old, self.value.durable()) {
             (Some(old), Some(new)) => replay_journal(old, new),
@@ -244,11 +244,11 @@ fn printed(status: quorate_drawing::Status, parts: &[&dyn Debug]) -> Printed {
         unflushed: parts.next().filter(|list| list != "[]"),
         volatile: parts.next(),
         timers: parts.next(),
-        picture: None,
+        state_view: None,
     }
 }
 
-impl AnyNode {
+impl DynNode {
     /// Erases the machine type of a node.
     pub fn new<M: Machine>(node: NodeState<M>) -> Self {
         Self(Arc::new(Hashed::new(node)))
@@ -262,7 +262,7 @@ impl AnyNode {
 
     /// Downcasts the node. Panics unless its machine has the type `M`.
     pub(crate) fn typed<M: Machine>(&self) -> &NodeState<M> {
-        self.get().expect("the nodes of a world have one machine")
+        self.get().expect("the nodes of a model have one machine")
     }
 
     /// The content hash.
@@ -280,7 +280,7 @@ impl AnyNode {
     }
 
     /// The timers that are set, sorted.
-    pub(crate) fn timers(&self) -> Vec<AnyValue> {
+    pub(crate) fn timers(&self) -> Vec<DynValue> {
         self.0.timers()
     }
 
@@ -327,7 +327,7 @@ impl AnyNode {
 
 /// Methods for the [inspector](crate::steps::inspector). A part that the node lacks, such as the
 /// volatile state of a crashed node, counts as empty.
-impl AnyNode {
+impl DynNode {
     pub(crate) fn is_same_allocation(&self, other: &Self) -> bool {
         Arc::ptr_eq(&self.0, &other.0)
     }
@@ -369,22 +369,22 @@ impl AnyNode {
     }
 }
 
-impl PartialEq for AnyNode {
+impl PartialEq for DynNode {
     fn eq(&self, other: &Self) -> bool {
         Arc::ptr_eq(&self.0, &other.0)
             || (self.fingerprint() == other.fingerprint() && self.0.equals(&*other.0))
     }
 }
 
-impl Eq for AnyNode {}
+impl Eq for DynNode {}
 
-impl Hash for AnyNode {
+impl Hash for DynNode {
     fn hash<H: Hasher>(&self, state: &mut H) {
         state.write_u64(self.fingerprint());
     }
 }
 
-impl Debug for AnyNode {
+impl Debug for DynNode {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "node {:016x}", self.fingerprint())
     }
@@ -418,7 +418,7 @@ impl Hash for Failure {
     }
 }
 
-/// A kind of failure. Every world detects the first two, whatever properties its author has added.
+/// A kind of failure. Every model detects the first two, whatever properties its author has added.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum FailureKind {
     /// A handler panicked, with this message.
@@ -451,13 +451,13 @@ pub(crate) enum Detail {
 #[derive(PartialEq)]
 pub struct Effect {
     /// The node after the step.
-    pub after: AnyNode,
+    pub after: DynNode,
     /// The messages that the node sent, in order.
     pub sent: Vec<Shared<AnyEnvelope>>,
     /// The timers that the node set, including those that were already set.
-    pub(crate) timers: Vec<AnyValue>,
+    pub(crate) timers: Vec<DynValue>,
     /// The events that the node emitted, in order.
-    pub events: Vec<AnyValue>,
+    pub events: Vec<DynValue>,
     /// The failure of the node in this step.
     pub failure: Option<Shared<Failure>>,
     /// The random choices that the node made, in order.
@@ -471,25 +471,25 @@ pub(crate) trait AnyMachine: Any + Send + Sync {
     /// The machine as `Debug` prints it.
     fn settings(&self) -> String;
     /// A node with an empty disk that has not booted.
-    fn unbooted(&self) -> AnyNode;
+    fn unbooted(&self) -> DynNode;
     /// A Byzantine node in place of this one.
-    fn byzantine(&self) -> AnyNode;
+    fn byzantine(&self) -> DynNode;
     /// The effect of an input, or `None` if the node cannot take it: for example, a message to a
     /// node that is down, or a timer that is not set.
     fn step(
         &self,
         disk: DiskModel,
         me: NodeId,
-        before: &AnyNode,
+        before: &DynNode,
         input: &NodeInput<'_>,
         outcomes: Outcomes<'_>,
         detail: Detail,
     ) -> Option<Effect>;
     /// Evaluates [`Machine::still_holds`]. Returns true if the node is not up both before and
     /// after.
-    fn still_holds(&self, before: &AnyNode, after: &AnyNode) -> bool;
+    fn still_holds(&self, before: &DynNode, after: &DynNode) -> bool;
     /// The range of delays of a timer: see [`Machine::delay`].
-    fn delay(&self, timer: &AnyValue) -> Range<Duration>;
+    fn delay(&self, timer: &DynValue) -> Range<Duration>;
 }
 
 impl<M: Machine> AnyMachine for M {
@@ -501,22 +501,22 @@ impl<M: Machine> AnyMachine for M {
         format!("{self:?}")
     }
 
-    fn unbooted(&self) -> AnyNode {
-        AnyNode::new(NodeState::<M>::Down {
+    fn unbooted(&self) -> DynNode {
+        DynNode::new(NodeState::<M>::Down {
             durable: M::Durable::default(),
             unflushed: Vec::new(),
         })
     }
 
-    fn byzantine(&self) -> AnyNode {
-        AnyNode::new(NodeState::<M>::Byzantine)
+    fn byzantine(&self) -> DynNode {
+        DynNode::new(NodeState::<M>::Byzantine)
     }
 
     fn step(
         &self,
         disk: DiskModel,
         me: NodeId,
-        before: &AnyNode,
+        before: &DynNode,
         input: &NodeInput<'_>,
         outcomes: Outcomes<'_>,
         detail: Detail,
@@ -535,12 +535,12 @@ impl<M: Machine> AnyMachine for M {
         Some(effect)
     }
 
-    fn still_holds(&self, before: &AnyNode, after: &AnyNode) -> bool {
+    fn still_holds(&self, before: &DynNode, after: &DynNode) -> bool {
         let states = before.typed::<M>().up().zip(after.typed::<M>().up());
         states.is_none_or(|(before, after)| Machine::still_holds(self, &before.durable, after))
     }
 
-    fn delay(&self, timer: &AnyValue) -> Range<Duration> {
+    fn delay(&self, timer: &DynValue) -> Range<Duration> {
         let _running = Running::new(Code::Delay);
         Machine::delay(self, timer.typed())
     }
@@ -562,7 +562,7 @@ fn compute<M: Machine>(
     machine: &M,
     disk: DiskModel,
     me: NodeId,
-    before: &AnyNode,
+    before: &DynNode,
     input: &NodeInput<'_>,
     tossing: &Tossing,
     detail: Detail,
@@ -641,7 +641,7 @@ fn collect<M: Machine>(
     for output in outputs {
         match output {
             Output::Send { to, message } => {
-                sent.push(AnyEnvelope::sent(me, to, AnyValue::new(message)));
+                sent.push(AnyEnvelope::sent(me, to, DynValue::new(message)));
             }
             Output::SetTimer(timer) => {
                 if let Err(place) = timers.binary_search(&timer) {
@@ -655,12 +655,12 @@ fn collect<M: Machine>(
                 }
                 set.retain(|other| *other != timer);
             }
-            Output::Event(event) => events.push(AnyValue::new(event)),
+            Output::Event(event) => events.push(DynValue::new(event)),
         }
     }
     let holds = quietly(&mut || machine.holds(&state)).unwrap_or(false);
     Effect {
-        after: AnyNode::new(NodeState::Up {
+        after: DynNode::new(NodeState::Up {
             state,
             timers,
             unflushed,
@@ -668,7 +668,7 @@ fn collect<M: Machine>(
         }),
         choices: Vec::new(),
         sent,
-        timers: set.into_iter().map(AnyValue::new).collect(),
+        timers: set.into_iter().map(DynValue::new).collect(),
         events,
         failure: (!holds).then(|| {
             Shared::new(Failure {
@@ -700,7 +700,7 @@ impl Effect {
     }
 
     /// The effect of a step that ends in `after`, and has no outputs.
-    pub(crate) fn none(after: &AnyNode) -> Self {
+    pub(crate) fn none(after: &DynNode) -> Self {
         Self {
             after: after.clone(),
             sent: Vec::new(),
@@ -717,7 +717,7 @@ impl Effect {
     }
 
     /// The effect of a step whose handler has panicked.
-    fn panicked(before: &AnyNode, me: NodeId, panic: Panic) -> Self {
+    fn panicked(before: &DynNode, me: NodeId, panic: Panic) -> Self {
         Self {
             failure: Some(Shared::new(Failure {
                 node: me,
@@ -732,7 +732,7 @@ impl Effect {
 /// Runs a handler of the machine.
 ///
 /// This is [`quorate_machine::step`] without computing the changes for the journal, which the
-/// search does not need: a write in a world never fails. The inspector tests those changes
+/// search does not need: a write in a model never fails. The inspector tests those changes
 /// separately, once for each distinct pair of old and new durable state.
 fn attempt<M: Machine>(
     machine: &M,

@@ -12,8 +12,8 @@ use std::time::Duration;
 use quorate_machine::NodeId;
 
 use crate::nodes::input::{NodeInput, Outcomes};
-use crate::nodes::node::{AnyMachine, AnyNode, Detail, DiskModel, Effect};
-use crate::values::value::AnyValue;
+use crate::nodes::node::{AnyMachine, DynNode, Detail, DiskModel, Effect};
+use crate::values::value::DynValue;
 
 thread_local! {
     pub(super) static CORRECT: Cell<bool> = const { Cell::new(false) };
@@ -76,11 +76,11 @@ impl AnyMachine for Without {
         self.machine.settings()
     }
 
-    fn unbooted(&self) -> AnyNode {
+    fn unbooted(&self) -> DynNode {
         self.machine.unbooted()
     }
 
-    fn byzantine(&self) -> AnyNode {
+    fn byzantine(&self) -> DynNode {
         self.machine.byzantine()
     }
 
@@ -88,24 +88,24 @@ impl AnyMachine for Without {
         &self,
         disk: DiskModel,
         me: NodeId,
-        before: &AnyNode,
+        before: &DynNode,
         input: &NodeInput<'_>,
         outcomes: Outcomes<'_>,
         detail: Detail,
     ) -> Option<Effect> {
         let disk = match self.part {
-            // A world with lying disks lifts its bounds only once faults have ended.
+            // A model with lying disks lifts its bounds only once faults have ended.
             Part::Bounds => DiskModel::Honest,
             Part::SeededBugs => disk,
         };
         self.run(|| self.machine.step(disk, me, before, input, outcomes, detail))
     }
 
-    fn still_holds(&self, before: &AnyNode, after: &AnyNode) -> bool {
+    fn still_holds(&self, before: &DynNode, after: &DynNode) -> bool {
         self.machine.still_holds(before, after)
     }
 
-    fn delay(&self, timer: &AnyValue) -> Range<Duration> {
+    fn delay(&self, timer: &DynValue) -> Range<Duration> {
         self.run(|| self.machine.delay(timer))
     }
 }

@@ -1,9 +1,9 @@
 //! Variants of a machine: with a seeded bug, which some property must catch, or with bounds.
 //!
-//! A [`Modification`] changes what goes into the correct machine, or what comes out of it. The
+//! A [`Mutation`] changes what goes into the correct machine, or what comes out of it. The
 //! variant has the same types of calls, messages, timers, events and states as the correct machine,
-//! so that the same worlds, ghosts and properties apply. Bounds use the same mechanism: they are
-//! modifications that ignore a timer which would take the node out of a world's bounds.
+//! so that the same models, ghosts and properties apply. Bounds use the same mechanism: they are
+//! mutations that ignore a timer which would take the node out of a model's bounds.
 
 use std::fmt;
 use std::hash::{Hash, Hasher};
@@ -19,9 +19,9 @@ use crate::nodes::bound_reports::announce;
 use crate::nodes::suspension::as_correct;
 use crate::nodes::suspension::{CORRECT, HAS_MENDED, LIFTED};
 
-/// A modification of a machine, given as hooks around its handlers. By default, each hook changes
+/// A mutation of a machine, given as hooks around its handlers. By default, each hook changes
 /// nothing.
-pub trait Modification<M: Machine>: fmt::Debug + Send + Sync + 'static {
+pub trait Mutation<M: Machine>: fmt::Debug + Send + Sync + 'static {
     /// Boots the node. `correct` does what the correct machine does.
     fn boot(
         &self,
@@ -32,7 +32,7 @@ pub trait Modification<M: Machine>: fmt::Debug + Send + Sync + 'static {
         correct(durable, out)
     }
 
-    /// Changes an input before the correct machine gets it. Returns `None` if the modification has
+    /// Changes an input before the correct machine gets it. Returns `None` if the mutation has
     /// handled the input itself, or ignores it.
     fn modify_input(
         &self,
@@ -58,27 +58,27 @@ pub trait Modification<M: Machine>: fmt::Debug + Send + Sync + 'static {
         outputs
     }
 
-    /// Whether [`Modification::modify_output`] may change anything. Returning false skips that
+    /// Whether [`Mutation::modify_output`] may change anything. Returning false skips that
     /// hook, and saves a copy of the state in every step.
     fn modifies_outputs(&self) -> bool {
         true
     }
 
-    /// Whether the bug acts on messages that the correct machine ignores. A world with such a bug
+    /// Whether the bug acts on messages that the correct machine ignores. A model with such a bug
     /// does not drop messages as obsolete.
     fn reads_obsolete_messages(&self) -> bool {
         false
     }
 
-    /// The delay of a timer: see [`Machine::delay`]. If a machine has several modifications, the
+    /// The delay of a timer: see [`Machine::delay`]. If a machine has several mutations, the
     /// outermost one that changes the delay decides.
     fn delay(&self, correct: &M, timer: &M::Timer) -> Range<Duration> {
         correct.delay(timer)
     }
 
     /// Overrides the local invariant, `Machine::holds`. The default is `None`, whose meaning
-    /// depends on the kind of modification. For a bound, the invariant of the correct machine
-    /// applies. For a bug, the invariant is switched off, so that the world's own properties must
+    /// depends on the kind of mutation. For a bound, the invariant of the correct machine
+    /// applies. For a bug, the invariant is switched off, so that the model's own properties must
     /// catch the bug.
     fn holds(&self, correct: &M, state: &State<M>) -> Option<bool> {
         let _ = (correct, state);
@@ -87,21 +87,21 @@ pub trait Modification<M: Machine>: fmt::Debug + Send + Sync + 'static {
 }
 
 /// A correct machine or one with a seeded bug, with or without bounds. All of these have one type,
-/// so that the same code can build their worlds.
+/// so that the same code can build their models.
 #[derive(Clone)]
 pub struct Variant<M: Machine> {
     correct: M,
     layers: Vec<Layer<M>>,
 }
 
-/// One modification of a machine. In a list of layers, the last one is the outermost.
+/// One mutation of a machine. In a list of layers, the last one is the outermost.
 #[derive(Clone)]
 enum Layer<M: Machine> {
-    Bug(Arc<dyn Modification<M>>),
+    Bug(Arc<dyn Mutation<M>>),
     /// A bound, with its description.
-    Bound(Arc<dyn Modification<M>>, Arc<str>),
+    Bound(Arc<dyn Mutation<M>>, Arc<str>),
     /// A bound that does nothing while bounds are lifted, with its description.
-    Liftable(Arc<dyn Modification<M>>, Arc<str>),
+    Liftable(Arc<dyn Mutation<M>>, Arc<str>),
 }
 
 impl<M: Machine> Variant<M> {
@@ -114,12 +114,12 @@ impl<M: Machine> Variant<M> {
     }
 
     /// Wraps the correct machine, and seeds `bug` into it.
-    pub fn buggy(machine: M, bug: impl Modification<M>) -> Self {
+    pub fn buggy(machine: M, bug: impl Mutation<M>) -> Self {
         Self::correct(machine).with_bug(bug)
     }
 
     /// Wraps the correct machine, and seeds `bug` into it if there is one.
-    pub fn with(machine: M, bug: Option<Arc<dyn Modification<M>>>) -> Self {
+    pub fn with(machine: M, bug: Option<Arc<dyn Mutation<M>>>) -> Self {
         Self {
             correct: machine,
             layers: bug.map(Layer::Bug).into_iter().collect(),
@@ -127,7 +127,7 @@ impl<M: Machine> Variant<M> {
     }
 
     /// Adds a bug as the innermost layer, so that existing bounds apply to the buggy machine too.
-    pub(crate) fn with_bug(mut self, bug: impl Modification<M>) -> Self {
+    pub(crate) fn with_bug(mut self, bug: impl Mutation<M>) -> Self {
         self.layers.insert(0, Layer::Bug(Arc::new(bug)));
         self
     }
@@ -136,14 +136,14 @@ impl<M: Machine> Variant<M> {
     /// compares the buggy machine with the correct machine. `words` says, as a clause for the
     /// verdict, which inputs the bound withholds or what it puts on the disk.
     #[must_use]
-    pub fn bounded(mut self, words: &str, bound: impl Modification<M>) -> Self {
+    pub fn bounded(mut self, words: &str, bound: impl Mutation<M>) -> Self {
         self.layers
             .push(Layer::Bound(Arc::new(bound), words.into()));
         self
     }
 
-    /// As [`Variant::bounded`], for a bound that a quiet suffix or a simulation lifts.
-    pub(super) fn liftable(mut self, words: &str, bound: impl Modification<M>) -> Self {
+    /// As [`Variant::bounded`], for a bound that a fair suffix or a simulation lifts.
+    pub(super) fn liftable(mut self, words: &str, bound: impl Mutation<M>) -> Self {
         self.layers
             .push(Layer::Liftable(Arc::new(bound), words.into()));
         self
@@ -162,8 +162,8 @@ impl<M: Machine> Variant<M> {
         &self.correct
     }
 
-    /// The modifications in force, the outermost last. Within [`as_correct`], bugs are left out.
-    fn active(&self) -> Vec<&dyn Modification<M>> {
+    /// The mutations in force, the outermost last. Within [`as_correct`], bugs are left out.
+    fn active(&self) -> Vec<&dyn Mutation<M>> {
         let is_correct = CORRECT.get();
         let layers = self.layers.iter().filter_map(|layer| match layer {
             Layer::Bug(_) if is_correct => {
@@ -201,22 +201,22 @@ impl<M: Machine> Variant<M> {
     }
 }
 
-/// Handles an input as the correct machine would with one modification. Unlike a [`Variant`], this
+/// Handles an input as the correct machine would with one mutation. Unlike a [`Variant`], this
 /// keeps the machine's own type, which a served member needs.
 pub fn handle_modified<M: Machine>(
     correct: &M,
-    modification: &dyn Modification<M>,
+    mutation: &dyn Mutation<M>,
     state: &mut State<M>,
     input: Input<M>,
     out: &mut Outbox<M>,
 ) {
-    run(correct, &[modification], state, input, out);
+    run(correct, &[mutation], state, input, out);
 }
 
 /// Handles an input by passing it through `layers`, outermost first, to the correct machine.
 fn run<M: Machine>(
     correct: &M,
-    layers: &[&dyn Modification<M>],
+    layers: &[&dyn Mutation<M>],
     state: &mut State<M>,
     input: Input<M>,
     out: &mut Outbox<M>,
@@ -242,7 +242,7 @@ fn run<M: Machine>(
 /// Boots the correct machine through `layers`, outermost first.
 fn start<M: Machine>(
     correct: &M,
-    layers: &[&dyn Modification<M>],
+    layers: &[&dyn Mutation<M>],
     durable: &mut M::Durable,
     out: &mut Outbox<M>,
 ) -> M::Volatile {
@@ -347,7 +347,7 @@ fn unwrapped<M: Machine>(state: &State<Variant<M>>) -> State<M> {
 }
 
 impl<M: Machine> Layer<M> {
-    fn change(&self) -> &Arc<dyn Modification<M>> {
+    fn change(&self) -> &Arc<dyn Mutation<M>> {
         let (Self::Bug(change) | Self::Bound(change, _) | Self::Liftable(change, _)) = self;
         change
     }
@@ -382,6 +382,6 @@ impl<M: Machine> Hash for Variant<M> {
     }
 }
 
-/// A function that wraps a correct machine for a world: either [`Variant::correct`], or a function
+/// A function that wraps a correct machine for a model: either [`Variant::correct`], or a function
 /// that seeds a bug.
 pub type Make<'a, M> = &'a (dyn Fn(M) -> Variant<M> + Sync);

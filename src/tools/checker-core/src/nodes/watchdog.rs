@@ -44,7 +44,7 @@ pub(crate) enum Code {
     Handler = 1,
     Property,
     Ghost,
-    Forger,
+    Adversary,
     Delay,
     Encoding,
 }
@@ -56,7 +56,7 @@ const SUBJECTS: [(Code, &str); 5] = [
         "A property, or the function given to `linearizable`,",
     ),
     (Code::Ghost, "A method of the ghost"),
-    (Code::Forger, "The forger of a Byzantine node"),
+    (Code::Adversary, "The adversary of a Byzantine node"),
     (Code::Delay, "The method `delay`"),
     (Code::Encoding, "The encoding or the decoding of a value"),
 ];

@@ -1,4 +1,4 @@
-//! The brute-force oracle: a plain breadth-first search that counts the states of a small world
+//! The brute-force oracle: a plain breadth-first search that counts the states of a small model
 //! without the engine's optimizations. Tests compare the counts of the engine, which is the
 //! optimized search, with these.
 
@@ -11,8 +11,8 @@ use crate::engine::Outcome;
 use crate::engine::symmetry_images::{Images, class, swaps};
 use crate::properties::property::Kind;
 use crate::states::action::Action;
-use crate::states::state::WorldState;
-use crate::worlds::AnyWorld;
+use crate::states::state::ModelState;
+use crate::models::DynModel;
 
 /// The counts of a search.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -24,37 +24,37 @@ pub struct Counts {
     pub generated: usize,
     /// The number of transitions that lead outside the boundary.
     pub cut_off: usize,
-    /// For each property, in the world's order, the length of a shortest path to a counterexample
+    /// For each property, in the model's order, the length of a shortest path to a counterexample
     /// (for a `sometimes` property, to an example). `None` if there is no such path.
     pub decided: Vec<Option<usize>>,
 }
 
-/// Explores a world breadth first, and counts its states. States are compared by full equality, and
+/// Explores a model breadth first, and counts its states. States are compared by full equality, and
 /// steps are not cached by their hashes, so a hash collision cannot affect the result. If the
 /// engine or stateright counts fewer states, that search has silently lost some.
-pub fn count(world: impl Into<AnyWorld>) -> Counts {
-    let world = world.into().without_memo();
-    let swaps = swaps(world.len(), &world.symmetric);
+pub fn count(model: impl Into<DynModel>) -> Counts {
+    let model = model.into().without_memo();
+    let swaps = swaps(model.len(), &model.symmetric);
     let mut visited = Visited {
-        world: &world,
-        images: Images::all(&world, &swaps),
+        model: &model,
+        images: Images::all(&model, &swaps),
         seen: States::default(),
         counts: Counts {
             unique: 0,
             generated: 0,
             cut_off: 0,
-            decided: vec![None; world.properties().len()],
+            decided: vec![None; model.properties().len()],
         },
     };
     let mut steps = 0;
     let mut level = Vec::new();
-    level.extend(visited.add(world.initial(), steps));
+    level.extend(visited.add(model.initial(), steps));
     while !level.is_empty() {
         steps += 1;
         let mut next_level = Vec::new();
         for last in level {
-            world.each_action(&last, |action| {
-                let next = world.apply(&last, &action);
+            model.each_action(&last, |action| {
+                let next = model.apply(&last, &action);
                 next_level.extend(next.and_then(|next| visited.add(next, steps)));
             });
         }
@@ -65,14 +65,14 @@ pub fn count(world: impl Into<AnyWorld>) -> Counts {
 
 /// The number of reachable states, without symmetry, or `None` if there are more than `limit`.
 ///
-/// Tests use this to choose random worlds that are small enough. If the engine chose them, a defect
-/// that inflates its counts would rule out the very worlds that show the defect.
-pub fn states_up_to(world: &AnyWorld, limit: usize) -> Option<usize> {
-    let mut seen = States::from_iter([world.initial()]);
-    let mut waiting = VecDeque::from([world.initial()]);
+/// Tests use this to choose random models that are small enough. If the engine chose them, a defect
+/// that inflates its counts would rule out the very models that show the defect.
+pub fn states_up_to(model: &DynModel, limit: usize) -> Option<usize> {
+    let mut seen = States::from_iter([model.initial()]);
+    let mut waiting = VecDeque::from([model.initial()]);
     while let Some(last) = waiting.pop_front() {
-        for (_, next) in successors(world, &last) {
-            if world.is_within_boundary(&next) && seen.insert(next.clone()) {
+        for (_, next) in successors(model, &last) {
+            if model.is_within_boundary(&next) && seen.insert(next.clone()) {
                 waiting.push_back(next);
             }
         }
@@ -84,7 +84,7 @@ pub fn states_up_to(world: &AnyWorld, limit: usize) -> Option<usize> {
 }
 
 /// States, compared by full equality.
-pub type States = HashSet<WorldState, FixedState>;
+pub type States = HashSet<ModelState, FixedState>;
 
 /// Calls `each` once for every reachable state, with the actions that change the state and the
 /// states that they lead to. Returns all reachable states.
@@ -93,16 +93,16 @@ pub type States = HashSet<WorldState, FixedState>;
 ///
 /// Stops at the first error that `each` returns, and returns that error.
 pub fn visit<E>(
-    world: &AnyWorld,
-    mut each: impl FnMut(&WorldState, &[(Action, WorldState)]) -> Result<(), E>,
+    model: &DynModel,
+    mut each: impl FnMut(&ModelState, &[(Action, ModelState)]) -> Result<(), E>,
 ) -> Result<States, E> {
-    let mut seen = States::from_iter([world.initial()]);
-    let mut waiting = vec![world.initial()];
+    let mut seen = States::from_iter([model.initial()]);
+    let mut waiting = vec![model.initial()];
     while let Some(last) = waiting.pop() {
-        let successors = successors(world, &last);
+        let successors = successors(model, &last);
         each(&last, &successors)?;
         for (_, next) in successors {
-            if world.is_within_boundary(&next) && seen.insert(next.clone()) {
+            if model.is_within_boundary(&next) && seen.insert(next.clone()) {
                 waiting.push(next);
             }
         }
@@ -111,10 +111,10 @@ pub fn visit<E>(
 }
 
 /// The actions that change the state `last`, each with the state that it leads to.
-pub fn successors(world: &AnyWorld, last: &WorldState) -> Vec<(Action, WorldState)> {
+pub fn successors(model: &DynModel, last: &ModelState) -> Vec<(Action, ModelState)> {
     let mut successors = Vec::new();
-    world.each_action(last, |action| {
-        if let Some(next) = world.apply(last, &action) {
+    model.each_action(last, |action| {
+        if let Some(next) = model.apply(last, &action) {
             successors.push((action, next));
         }
     });
@@ -122,7 +122,7 @@ pub fn successors(world: &AnyWorld, last: &WorldState) -> Vec<(Action, WorldStat
 }
 
 /// The search must have had the option
-/// [`blames_quiet_suffixes`](crate::engine::Options::blames_quiet_suffixes), or `decided` may
+/// [`blames_fair_suffixes`](crate::engine::Options::blames_fair_suffixes), or `decided` may
 /// differ from that of [`count`].
 impl From<&Outcome> for Counts {
     fn from(outcome: &Outcome) -> Self {
@@ -137,7 +137,7 @@ impl From<&Outcome> for Counts {
 }
 
 struct Visited<'a> {
-    world: &'a AnyWorld,
+    model: &'a DynModel,
     images: Vec<Images<'a>>,
     seen: States,
     counts: Counts,
@@ -146,8 +146,8 @@ struct Visited<'a> {
 impl Visited<'_> {
     /// Counts a state that was reached after `steps` steps. Returns the state if it is new and
     /// within the boundary.
-    fn add(&mut self, state: WorldState, steps: usize) -> Option<WorldState> {
-        if !self.world.is_within_boundary(&state) {
+    fn add(&mut self, state: ModelState, steps: usize) -> Option<ModelState> {
+        if !self.model.is_within_boundary(&state) {
             self.counts.cut_off += 1;
             return None;
         }
@@ -159,10 +159,10 @@ impl Visited<'_> {
         // Mark every permutation of the state by symmetric nodes as seen, so that all of them
         // together count as one state.
         self.seen.extend(class(&mut self.images, &state));
-        let properties = self.world.properties().iter();
+        let properties = self.model.properties().iter();
         for (property, decided) in properties.zip(&mut self.counts.decided) {
             let decides = property.kind == Kind::Sometimes;
-            if decided.is_none() && self.world.satisfies(property, &state) == decides {
+            if decided.is_none() && self.model.satisfies(property, &state) == decides {
                 *decided = Some(steps);
             }
         }

@@ -19,8 +19,8 @@ thread_local! {
 /// # use quorate_checker::prelude::*;
 /// use quorate_checker::explanation::explain;
 ///
-/// # fn example<P: Protocol<Durable = u32>>(world: WorldOf<P>) -> WorldOf<P> {
-/// world.always("no money is lost", |state| {
+/// # fn example<P: Protocol<Durable = u32>>(model: ModelOf<P>) -> ModelOf<P> {
+/// model.always("no money is lost", |state| {
 ///     let sum: u32 = state.durable_states().map(|(_, balance)| balance).sum();
 ///     explain(|| format!("The balances add up to {sum}."));
 ///     sum == 300

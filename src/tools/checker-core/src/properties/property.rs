@@ -1,11 +1,11 @@
-//! The kinds of properties, and the options of quiet suffixes.
+//! The kinds of properties, and the options of fair suffixes.
 //!
-//! A *quiet suffix* is the run by which a progress property is checked: from a reachable state,
+//! A *fair suffix* is the run by which a progress property is checked: from a reachable state,
 //! faults end, and the nodes run under one fair schedule until they reach the property's goal. The
-//! *ghost* is the world's history variable. The *environment* is the part of a state outside the
+//! *ghost* is the model's history variable. The *environment* is the part of a state outside the
 //! nodes and the messages: the clients, the ghost and the remaining budget of faults.
 
-pub(crate) mod any_property;
+pub(crate) mod dyn_property;
 
 use std::fmt;
 use std::hash::Hash;
@@ -16,13 +16,13 @@ use std::time::Duration;
 use quorate_machine::{Machine, NodeId, NodeSet};
 
 use crate::nodes::node::NodeState;
-pub use crate::properties::promise::{Promise, Violations};
-pub(crate) use crate::properties::property::any_property::{
-    Condition, NewCall, Pairs, Plan, Property, Scope, Steadiness, precondition_of,
+pub use crate::properties::named::{Property, Violations};
+pub(crate) use crate::properties::property::dyn_property::{
+    Condition, NewCall, Pairs, Plan, DynProperty, Scope, Steadiness, precondition_of,
 };
 use crate::states::ghost::Ghost;
 use crate::states::state::Snapshot;
-use crate::values::value::{AnyValue, fingerprint};
+use crate::values::value::{DynValue, fingerprint};
 
 /// The kind of a property.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -33,7 +33,7 @@ pub enum Kind {
     /// hold vacuously.
     Sometimes,
     /// Liveness that is checked state by state: from every reachable state, once all faults end,
-    /// the goal is reached in time. See [`crate::quiet_suffix`].
+    /// the goal is reached in time. See [`crate::fair_suffix`].
     Recovers {
         /// The time, or the number of timers, within which the goal must be reached.
         within: Within,
@@ -43,23 +43,23 @@ pub enum Kind {
     ///
     /// Weak fairness means that an action which stays possible is not postponed forever. It applies
     /// to the delivery of a message that would change something, a timer that is set, a restart, a
-    /// client's next call and the healing of a cut. Further faults may or may not happen.
+    /// client's next call and the healing of a partition. Further faults may or may not happen.
     Eventually,
 }
 
-/// The limit within which a quiet suffix must reach its goal. A `u32` converts to `Timers`, and a
+/// The limit within which a fair suffix must reach its goal. A `u32` converts to `Timers`, and a
 /// `Duration` converts to `Time`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Within {
     /// At most this many timers fire.
     Timers(u32),
     /// At most this much time passes, measured by the delays of the timers that fire. Each timer
-    /// counts as at least 1/100,000 of the bound, so that every quiet suffix ends.
+    /// counts as at least 1/100,000 of the bound, so that every fair suffix ends.
     Time(Duration),
 }
 
 impl Within {
-    /// The total cost that a quiet suffix may spend: a number of timers, or a time in nanoseconds.
+    /// The total cost that a fair suffix may spend: a number of timers, or a time in nanoseconds.
     pub(crate) fn budget(self) -> u64 {
         match self {
             Self::Timers(count) => count.into(),
@@ -68,7 +68,7 @@ impl Within {
     }
 
     /// The cost of a timer that fires `waited` after the previous timer. The cost is never 0, so
-    /// that every quiet suffix ends.
+    /// that every fair suffix ends.
     pub(crate) fn cost(self, waited: Duration) -> u64 {
         match self {
             Self::Timers(_) => 1,
@@ -107,31 +107,31 @@ impl fmt::Display for Within {
     }
 }
 
-/// The options of a [quiet suffix](crate::quiet_suffix), for
-/// [`World::recovers_with`](crate::world::World::recovers_with).
+/// The options of a [fair suffix](crate::fair_suffix), for
+/// [`ClusterModel::recovers_with`](crate::model::ClusterModel::recovers_with).
 #[must_use]
-pub struct QuietSuffix<M, G> {
+pub struct FairSuffix<M, G> {
     pub(crate) plan: Plan,
-    /// The calls that the world's quiet suffixes make after reaching their goals, without
+    /// The calls that the model's fair suffixes make after reaching their goals, without
     /// duplicates.
-    pub(crate) new_calls: Vec<AnyValue>,
+    pub(crate) new_calls: Vec<DynValue>,
     pub(crate) types: PhantomData<fn(M, G)>,
 }
 
-impl<M: Machine, G: Ghost<M>> QuietSuffix<M, G> {
+impl<M: Machine, G: Ghost<M>> FairSuffix<M, G> {
     /// Requires the goal to be reached even if up to `count` of `nodes` fail permanently. Those
-    /// nodes crash in the state from which the quiet suffix starts, regardless of the budget of
+    /// nodes crash in the state from which the fair suffix starts, regardless of the budget of
     /// crashes, and all messages in flight are lost. On ordered links, only the messages from and
     /// to the failed nodes are lost.
     ///
     /// A second call adds alternatives: its nodes do not fail together with those of the first. The
-    /// world is refused if `count` is 0 or `nodes` is empty, since no node would fail.
+    /// model is refused if `count` is 0 or `nodes` is empty, since no node would fail.
     ///
     /// ```
     /// # use quorate_checker::prelude::*;
-    /// # fn example<P: Protocol<Durable = Option<u8>>>(world: WorldOf<P>) -> WorldOf<P> {
+    /// # fn example<P: Protocol<Durable = Option<u8>>>(model: ModelOf<P>) -> ModelOf<P> {
     /// // n0 coordinates and must stay up. Any two of the other four nodes may fail.
-    /// world.recovers_with(
+    /// model.recovers_with(
     ///     "the running nodes decide",
     ///     Duration::from_secs(5),
     ///     |state| state.running().all(|(_, node)| node.durable.is_some()),
@@ -143,13 +143,13 @@ impl<M: Machine, G: Ghost<M>> QuietSuffix<M, G> {
         if count == 0 || nodes.is_empty() {
             self.plan.mistake = Some(
                 "has a `.despite(..)` that lets no node fail: let at least one, or use \
-                 `.despite_if_any(..)` if this world is too small for that",
+                 `.despite_if_any(..)` if this model is too small for that",
             );
         }
         self.despite_if_any(count, nodes)
     }
 
-    /// As [`QuietSuffix::despite`], but asks for nothing if `count` is 0 or `nodes` is empty. This
+    /// As [`FairSuffix::despite`], but asks for nothing if `count` is 0 or `nodes` is empty. This
     /// suits a function that builds clusters of several sizes, of which the smallest tolerate no
     /// failure. The verdict's bounds say how many nodes were down.
     pub fn despite_if_any(mut self, count: usize, nodes: NodeSet) -> Self {
@@ -161,15 +161,15 @@ impl<M: Machine, G: Ghost<M>> QuietSuffix<M, G> {
     /// `value` does not change. For example, with the term as the value, the property fails for a
     /// cluster that keeps electing new leaders, although it has a leader from time to time.
     ///
-    /// The period does not count towards the bound of the quiet suffix. It is finite, so choose one
+    /// The period does not count towards the bound of the fair suffix. It is finite, so choose one
     /// that is several times the longest timeout of the protocol.
     ///
     /// ```
     /// # use quorate_checker::prelude::*;
-    /// # fn example<P>(world: WorldOf<P>) -> WorldOf<P>
+    /// # fn example<P>(model: ModelOf<P>) -> ModelOf<P>
     /// # where P: Protocol<Durable = u64, Volatile = bool> {
     /// // The durable state is the term, and the volatile state says whether the node leads.
-    /// world.recovers_with(
+    /// model.recovers_with(
     ///     "a stable leader is elected",
     ///     Duration::from_secs(5),
     ///     |state| state.running().any(|(_, node)| node.volatile),
@@ -200,13 +200,13 @@ impl<M: Machine, G: Ghost<M>> QuietSuffix<M, G> {
     /// such as "every call returns" can be met without serving anybody.
     ///
     /// The call is made at one running node of `contacts` after another, until a node emits an
-    /// event for which `serves` is true. The quiet suffix's bound starts afresh for this call. The
+    /// event for which `serves` is true. The fair suffix's bound starts afresh for this call. The
     /// ghost records neither the call nor its events, so only `serves` judges the reply. To have it
     /// judged by the properties of the history, use
-    /// [`World::serves_despite`](crate::world::World::serves_despite).
+    /// [`ClusterModel::serves_despite`](crate::model::ClusterModel::serves_despite).
     ///
     /// This method and [`then_reaches`](Self::then_reaches) may be used several times. Each call is
-    /// then tried in a quiet suffix of its own, so that the calls do not see each other, and all
+    /// then tried in a fair suffix of its own, so that the calls do not see each other, and all
     /// must succeed. Use that to require that each of several nodes serves.
     ///
     /// ```
@@ -215,10 +215,10 @@ impl<M: Machine, G: Ghost<M>> QuietSuffix<M, G> {
     /// use quorate_checker::state::nobody_waits;
     /// use quorate_machine::protocol::{Answer, Numbered};
     ///
-    /// # fn example<P: Protocol<Call = Call>>(world: WorldOf<P>) -> WorldOf<P> {
+    /// # fn example<P: Protocol<Call = Call>>(model: ModelOf<P>) -> ModelOf<P> {
     /// // Scripted calls are numbered from 1, so this id differs from all of theirs.
     /// const NEW_CALL: CallId = 1_000;
-    /// world.recovers_with(
+    /// model.recovers_with(
     ///     "a new read is served",
     ///     Duration::from_secs(5),
     ///     |state| nobody_waits(state.clients),
@@ -245,7 +245,7 @@ impl<M: Machine, G: Ghost<M>> QuietSuffix<M, G> {
         )
     }
 
-    /// As [`QuietSuffix::then_serves`], but the call is made at every running node of `contacts`,
+    /// As [`FairSuffix::then_serves`], but the call is made at every running node of `contacts`,
     /// and succeeds when `goal` is true of the nodes.
     ///
     /// ```
@@ -254,8 +254,8 @@ impl<M: Machine, G: Ghost<M>> QuietSuffix<M, G> {
     /// use quorate_checker::state::nobody_waits;
     /// use quorate_machine::protocol::Numbered;
     ///
-    /// # fn example<P: Protocol<Call = Call, Durable = u8>>(world: WorldOf<P>) -> WorldOf<P> {
-    /// world.recovers_with(
+    /// # fn example<P: Protocol<Call = Call, Durable = u8>>(model: ModelOf<P>) -> ModelOf<P> {
+    /// model.recovers_with(
     ///     "a new write reaches every disk",
     ///     Duration::from_secs(5),
     ///     |state| nobody_waits(state.clients),
@@ -282,7 +282,7 @@ impl<M: Machine, G: Ghost<M>> QuietSuffix<M, G> {
         )
     }
 
-    /// As [`QuietSuffix::then_serves`], but the ghost records the calls and their events, so that
+    /// As [`FairSuffix::then_serves`], but the ghost records the calls and their events, so that
     /// the properties of the history judge them. `call_at` makes the call for each contact, with an
     /// id that no other call has.
     pub(crate) fn then_serves_on_record(
@@ -307,7 +307,7 @@ impl<M: Machine, G: Ghost<M>> QuietSuffix<M, G> {
 
     /// The index of a call in `new_calls`, to which it is added if it is not there yet.
     fn index_of(&mut self, call: M::Call) -> usize {
-        let call = AnyValue::new(call);
+        let call = DynValue::new(call);
         let known = self.new_calls.iter().position(|other| *other == call);
         known.unwrap_or_else(|| {
             self.new_calls.push(call);
@@ -319,7 +319,7 @@ impl<M: Machine, G: Ghost<M>> QuietSuffix<M, G> {
         mut self,
         contacts: NodeSet,
         call: M::Call,
-        serves: Arc<dyn Fn(&AnyValue) -> bool + Send + Sync>,
+        serves: Arc<dyn Fn(&DynValue) -> bool + Send + Sync>,
         until: Option<Condition>,
     ) -> Self {
         let new_call = NewCall {
@@ -337,13 +337,13 @@ impl<M: Machine, G: Ghost<M>> QuietSuffix<M, G> {
         self
     }
 
-    /// Requires progress only from states in which `condition` is true. The world also gets a
-    /// `sometimes` property that such a state exists, and under lasting cuts one for each cut.
+    /// Requires progress only from states in which `condition` is true. The model also gets a
+    /// `sometimes` property that such a state exists, and under permanent partitions one for each partition.
     ///
     /// ```
     /// # use quorate_checker::prelude::*;
-    /// # fn example<P: Protocol<Durable = Option<u8>>>(world: WorldOf<P>) -> WorldOf<P> {
-    /// world.recovers_with(
+    /// # fn example<P: Protocol<Durable = Option<u8>>>(model: ModelOf<P>) -> ModelOf<P> {
+    /// model.recovers_with(
     ///     "once one node has decided, all nodes decide",
     ///     Duration::from_secs(5),
     ///     |state| state.durable_states().all(|(_, durable)| durable.is_some()),
@@ -365,13 +365,13 @@ impl<M: Machine, G: Ghost<M>> QuietSuffix<M, G> {
     }
 
     /// Declares that the goal does not read the ghost. The ghost is then not updated during the
-    /// quiet suffix, which is much cheaper, unless a safety property must be checked along it.
+    /// fair suffix, which is much cheaper, unless a safety property must be checked along it.
     ///
     /// ```
     /// # use quorate_checker::prelude::*;
-    /// # fn example<P: Protocol<Durable = Option<u8>>>(world: WorldOf<P>) -> WorldOf<P> {
+    /// # fn example<P: Protocol<Durable = Option<u8>>>(model: ModelOf<P>) -> ModelOf<P> {
     /// // The goal reads only the durable states, and not `state.ghost`.
-    /// world.recovers_with(
+    /// model.recovers_with(
     ///     "all nodes decide",
     ///     Duration::from_secs(5),
     ///     |state| state.durable_states().all(|(_, durable)| durable.is_some()),
@@ -384,15 +384,15 @@ impl<M: Machine, G: Ghost<M>> QuietSuffix<M, G> {
         self
     }
 
-    /// Stops the clients: they make no further scripted calls during the quiet suffix.
+    /// Stops the clients: they make no further scripted calls during the fair suffix.
     pub fn without_calls(mut self) -> Self {
         self.plan.has_calls = false;
         self
     }
 
-    /// Tries only the quiet suffix in which the messages in flight are lost. By default, a second
-    /// quiet suffix is tried in which they arrive. Leaving it out is much cheaper and hardly
-    /// weaker: the state after their arrival is also a reachable state, so a quiet suffix starts
+    /// Tries only the fair suffix in which the messages in flight are lost. By default, a second
+    /// fair suffix is tried in which they arrive. Leaving it out is much cheaper and hardly
+    /// weaker: the state after their arrival is also a reachable state, so a fair suffix starts
     /// from there anyway.
     ///
     /// This has no effect on [ordered links](crate::Network::Ordered), where the messages arrive.
@@ -401,15 +401,15 @@ impl<M: Machine, G: Ghost<M>> QuietSuffix<M, G> {
         self
     }
 
-    /// Crashes and restarts every node first, so that the quiet suffix depends only on the disks.
-    /// This suits a world whose machines, to keep the search small, omit volatile state and timers
+    /// Crashes and restarts every node first, so that the fair suffix depends only on the disks.
+    /// This suits a model whose machines, to keep the search small, omit volatile state and timers
     /// that only progress needs.
     ///
     /// ```
     /// # use quorate_checker::prelude::*;
-    /// # fn example<P: Protocol<Volatile = bool>>(world: WorldOf<P>) -> WorldOf<P> {
+    /// # fn example<P: Protocol<Volatile = bool>>(model: ModelOf<P>) -> ModelOf<P> {
     /// // The volatile state says whether the node leads.
-    /// world.recovers_with(
+    /// model.recovers_with(
     ///     "a leader is elected after all nodes restart",
     ///     Duration::from_secs(5),
     ///     |state| state.running().any(|(_, node)| node.volatile),

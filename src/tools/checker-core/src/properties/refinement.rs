@@ -2,13 +2,13 @@
 //!
 //! The checker knows no language of specifications. It hands each [`Step`] to an [`Oracle`], such
 //! as the `Refinement` of the crate `quorate-prover`. A step is checked alone, without the run that
-//! led to it. So refinement adds no states to a world, and all reductions still apply.
+//! led to it. So refinement adds no states to a model, and all reductions still apply.
 //!
-//! A check of the world also asks the oracle before the search, for the proof of the specification,
+//! A check of the model also asks the oracle before the search, for the proof of the specification,
 //! and after the search, for a [`Conclusion`] from all steps together.
 //!
-//! The oracle sees a node as the world does, outside all of its wrappers and seeded bugs. The steps
-//! of [quiet suffixes](crate::quiet_suffix) are checked too.
+//! The oracle sees a node as the model does, outside all of its wrappers and seeded bugs. The steps
+//! of [fair suffixes](crate::fair_suffix) are checked too.
 
 use std::sync::Arc;
 
@@ -18,12 +18,12 @@ use quorate_machine::{Machine, NodeId, NodeSet};
 use crate::error::CheckError;
 use crate::nodes::clocks::{Timed, TimedEvent, Timing};
 use crate::nodes::variant::Variant;
-use crate::properties::promise::Promise;
+use crate::properties::named::Property;
 #[cfg(doc)]
-use crate::worlds::World;
+use crate::models::ClusterModel;
 
-/// The property that [`World::refines`] adds.
-pub const REFINES: Promise = Promise {
+/// The property that [`ClusterModel::refines`] adds.
+pub const REFINES: Property = Property {
     name: "each step refines the specification",
     meaning: "The code does only what its specification allows.",
 };
@@ -87,7 +87,7 @@ pub trait Oracle<M: Machine>: Send + Sync + 'static {
         Ok(Vec::new())
     }
 
-    /// Proves the specification, and returns an oracle for one check of one world. That oracle
+    /// Proves the specification, and returns an oracle for one check of one model. That oracle
     /// gives the same verdicts, and remembers what it needs to [conclude](Oracle::conclude). By
     /// default there is none, and the verdict says that nothing is proved.
     ///
@@ -115,16 +115,16 @@ pub struct Conclusion {
     /// The name of the specification.
     pub specification: String,
     /// The names of the proved promises that say something about these steps.
-    pub promises: Vec<String>,
+    pub properties: Vec<String>,
     /// The parts of the specification that no step has reached.
     pub unreached: Vec<Part>,
-    /// True if other worlds are to reach those parts, so that they do not fail this one.
-    pub is_among_other_worlds: bool,
+    /// True if other models are to reach those parts, so that they do not fail this one.
+    pub is_among_other_models: bool,
     /// The parts of the abstraction that were taken on trust, each as a phrase.
     pub trusted: Vec<String>,
 }
 
-/// A part of a specification that a world has to reach, by its name.
+/// A part of a specification that a model has to reach, by its name.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Part {
     /// An action, which some step must need.
@@ -172,7 +172,7 @@ impl<M: Machine> Oracle<M> for Arc<dyn Oracle<M>> {
     }
 }
 
-/// A machine that is the machine `M`, or wraps it. One [`Oracle`] of `M` then serves the worlds of
+/// A machine that is the machine `M`, or wraps it. One [`Oracle`] of `M` then serves the models of
 /// all its wrappers. Each method returns the part that belongs to `M`, if there is one.
 #[expect(missing_docs, reason = "the trait's description covers its methods")]
 pub trait Contains<M: Machine>: Machine {

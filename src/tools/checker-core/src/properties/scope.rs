@@ -1,6 +1,6 @@
 //! The part of a state that a property reads.
 //!
-//! [`World::always`], [`World::sometimes`], [`World::recovers`] and [`World::eventually`] take a
+//! [`ClusterModel::always`], [`ClusterModel::sometimes`], [`ClusterModel::recovers`] and [`ClusterModel::eventually`] take a
 //! name and a condition. The form of the name decides what the condition gets:
 //!
 //! | name | the condition gets |
@@ -10,30 +10,30 @@
 //! | [`of_nodes("name")`](of_nodes) | the state of each node |
 //! | [`of_clients("name")`](of_clients) | the progress of each client |
 //!
-//! A [`Promise`] can stand wherever a name does, and gives the property its meaning too.
+//! A [`Property`] can stand wherever a name does, and gives the property its meaning too.
 //!
 //! A plain name is always right. A narrower scope can make the check cheaper, because the search
 //! need not evaluate a condition again while the part that it reads stays the same. Some reductions
-//! also [need a narrow scope](World::fuse_invisible_steps). A condition cannot read beyond its
+//! also [need a narrow scope](ClusterModel::fuse_invisible_steps). A condition cannot read beyond its
 //! scope, since it gets nothing else.
 
 use quorate_machine::Machine;
 
 use crate::nodes::node::NodeState;
-use crate::properties::promise::Promise;
+use crate::properties::named::Property;
 use crate::properties::property::Condition;
-use crate::properties::property::any_property::NamedCondition;
+use crate::properties::property::dyn_property::NamedCondition;
 use crate::states::ghost::Ghost;
 use crate::states::state::{Client, Observed, Snapshot};
 #[cfg(doc)]
-use crate::worlds::World;
+use crate::models::ClusterModel;
 
 /// Names a property that reads only the ghost, the clients and the remaining faults.
 ///
 /// ```
 /// # use quorate_checker::prelude::*;
-/// # fn example<P: Protocol<Reply = u64>>(world: WorldOf<P>) -> WorldOf<P> {
-/// world.always(observed("no id is issued twice"), |state| {
+/// # fn example<P: Protocol<Reply = u64>>(model: ModelOf<P>) -> ModelOf<P> {
+/// model.always(observed("no id is issued twice"), |state| {
 ///     let operations = state.ghost.operations();
 ///     let mut issued = BTreeSet::new();
 ///     operations.iter().filter_map(|one| one.reply).all(|id| issued.insert(*id))
@@ -45,60 +45,60 @@ use crate::worlds::World;
 ///
 /// ```compile_fail,E0599
 /// # use quorate_checker::prelude::*;
-/// # fn example<P: Protocol>(world: WorldOf<P>) -> WorldOf<P> {
-/// world.always(observed("a node runs"), |state| state.running().count() > 0)
+/// # fn example<P: Protocol>(model: ModelOf<P>) -> ModelOf<P> {
+/// model.always(observed("a node runs"), |state| state.running().count() > 0)
 /// # }
 /// ```
-pub fn observed(promise: impl Into<Promise>) -> OfObserved {
-    OfObserved(promise.into())
+pub fn observed(property: impl Into<Property>) -> OfObserved {
+    OfObserved(property.into())
 }
 
 /// Names a property that reads only the nodes.
 ///
 /// ```
 /// # use quorate_checker::prelude::*;
-/// # fn example<P: Protocol<Volatile = bool>>(world: WorldOf<P>) -> WorldOf<P> {
+/// # fn example<P: Protocol<Volatile = bool>>(model: ModelOf<P>) -> ModelOf<P> {
 /// // The volatile state says whether the node holds the lock.
-/// world.always(of_nodes("mutual exclusion"), |nodes| {
+/// model.always(of_nodes("mutual exclusion"), |nodes| {
 ///     let running = nodes.iter().filter_map(|node| node.up());
 ///     running.filter(|state| state.volatile).count() <= 1
 /// })
 /// # }
 /// ```
-pub fn of_nodes(promise: impl Into<Promise>) -> OfNodes {
-    OfNodes(promise.into())
+pub fn of_nodes(property: impl Into<Property>) -> OfNodes {
+    OfNodes(property.into())
 }
 
 /// Names a property that reads only the clients.
 ///
 /// ```
 /// # use quorate_checker::prelude::*;
-/// # fn example<P: Protocol>(world: WorldOf<P>) -> WorldOf<P> {
-/// world.recovers(of_clients("client 0 is answered"), Duration::from_secs(1), |clients| {
+/// # fn example<P: Protocol>(model: ModelOf<P>) -> ModelOf<P> {
+/// model.recovers(of_clients("client 0 is answered"), Duration::from_secs(1), |clients| {
 ///     clients[0].waiting.is_none()
 /// })
 /// # }
 /// ```
-pub fn of_clients(promise: impl Into<Promise>) -> OfClients {
-    OfClients(promise.into())
+pub fn of_clients(property: impl Into<Property>) -> OfClients {
+    OfClients(property.into())
 }
 
 /// The result of [`observed`].
 #[derive(Clone, Copy, Debug)]
-pub struct OfObserved(Promise);
+pub struct OfObserved(Property);
 
 /// The result of [`of_nodes`].
 #[derive(Clone, Copy, Debug)]
-pub struct OfNodes(Promise);
+pub struct OfNodes(Property);
 
 /// The result of [`of_clients`].
 #[derive(Clone, Copy, Debug)]
-pub struct OfClients(Promise);
+pub struct OfClients(Property);
 
 /// The name of a property, whose type decides [which part of a state](self) the property reads.
 #[diagnostic::on_unimplemented(
     message = "`{Self}` is not the name of a property",
-    note = "give a `&'static str` or a `Promise`, or `observed(..)`, `of_nodes(..)` or \
+    note = "give a `&'static str` or a `Property`, or `observed(..)`, `of_nodes(..)` or \
         `of_clients(..)` of one"
 )]
 pub trait Name<M: Machine, G: Ghost<M>> {
@@ -112,7 +112,7 @@ pub trait Name<M: Machine, G: Ghost<M>> {
     ) -> NamedCondition;
 }
 
-impl<M: Machine, G: Ghost<M>> Name<M, G> for Promise {
+impl<M: Machine, G: Ghost<M>> Name<M, G> for Property {
     type View<'a> = Snapshot<'a, M, G>;
 
     fn with_condition(
@@ -120,7 +120,7 @@ impl<M: Machine, G: Ghost<M>> Name<M, G> for Promise {
         condition: impl Fn(&Self::View<'_>) -> bool + Send + Sync + 'static,
     ) -> NamedCondition {
         NamedCondition {
-            promise: self,
+            property: self,
             condition: Condition::whole(condition),
         }
     }
@@ -134,7 +134,7 @@ impl<M: Machine, G: Ghost<M>> Name<M, G> for &'static str {
         condition: impl Fn(&Self::View<'_>) -> bool + Send + Sync + 'static,
     ) -> NamedCondition {
         NamedCondition {
-            promise: self.into(),
+            property: self.into(),
             condition: Condition::whole(condition),
         }
     }
@@ -148,7 +148,7 @@ impl<M: Machine, G: Ghost<M>> Name<M, G> for OfObserved {
         condition: impl Fn(&Self::View<'_>) -> bool + Send + Sync + 'static,
     ) -> NamedCondition {
         NamedCondition {
-            promise: self.0,
+            property: self.0,
             condition: Condition::observed::<M, G>(condition),
         }
     }
@@ -162,7 +162,7 @@ impl<M: Machine, G: Ghost<M>> Name<M, G> for OfNodes {
         condition: impl Fn(&Self::View<'_>) -> bool + Send + Sync + 'static,
     ) -> NamedCondition {
         NamedCondition {
-            promise: self.0,
+            property: self.0,
             condition: Condition::nodes(condition),
         }
     }
@@ -176,7 +176,7 @@ impl<M: Machine, G: Ghost<M>> Name<M, G> for OfClients {
         condition: impl Fn(&Self::View<'_>) -> bool + Send + Sync + 'static,
     ) -> NamedCondition {
         NamedCondition {
-            promise: self.0,
+            property: self.0,
             condition: Condition::clients(condition),
         }
     }

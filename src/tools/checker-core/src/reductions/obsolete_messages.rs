@@ -1,23 +1,23 @@
 //! The reduction that drops obsolete messages, and its soundness check.
 //!
-//! The network of a world keeps every message, so the answer to a request that was settled long ago
+//! The network of a model keeps every message, so the answer to a request that was settled long ago
 //! stays in the state forever. States that differ only in such answers multiply the size of the
 //! search. A message is *obsolete* if delivering it changes nothing, now or in any later state.
 //!
-//! A world may drop obsolete messages
-//! ([`World::drop_obsolete`](crate::world::World::drop_obsolete)). That is sound if the messages
-//! that the world declares obsolete really are. This module checks that exhaustively, in the same
-//! world with every message kept, and so suits only small worlds.
-//! [`check_dropped`](crate::engine::check_dropped) does the same for worlds of millions of states.
+//! A model may drop obsolete messages
+//! ([`ClusterModel::drop_obsolete`](crate::model::ClusterModel::drop_obsolete)). That is sound if the messages
+//! that the model declares obsolete really are. This module checks that exhaustively, in the same
+//! model with every message kept, and so suits only small models.
+//! [`check_dropped`](crate::engine::check_dropped) does the same for models of millions of states.
 
 use std::convert::Infallible;
 
 use crate::error::SoundnessError;
 use crate::oracles::brute_force::{States, visit};
 use crate::states::action::Action;
-use crate::states::state::WorldState;
+use crate::states::state::ModelState;
 use crate::values::value::Shared;
-use crate::worlds::AnyWorld;
+use crate::models::DynModel;
 
 /// The number of cases in which each condition of soundness was checked.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -33,19 +33,19 @@ pub struct Checked {
     pub reduced: usize,
 }
 
-/// Checks the soundness of [`World::drop_obsolete`](crate::world::World::drop_obsolete), in every
-/// state of the world with every message kept.
+/// Checks the soundness of [`ClusterModel::drop_obsolete`](crate::model::ClusterModel::drop_obsolete), in every
+/// state of the model with every message kept.
 ///
 /// # Errors
 ///
 /// Describes the condition that fails, with the state or the counts that show it.
-pub fn check_soundness<W: Into<AnyWorld>>(make: impl Fn() -> W) -> Result<Checked, SoundnessError> {
+pub fn check_soundness<W: Into<DynModel>>(make: impl Fn() -> W) -> Result<Checked, SoundnessError> {
     check(&make().into(), &make().into().with_obsolete()).map_err(SoundnessError::Refuted)
 }
 
-fn check(reduced: &AnyWorld, world: &AnyWorld) -> Result<Checked, String> {
+fn check(reduced: &DynModel, model: &DynModel) -> Result<Checked, String> {
     let mut done = Checked::default();
-    let seen = visit(world, |last, successors| {
+    let seen = visit(model, |last, successors| {
         let obsolete: Vec<_> = last
             .network
             .iter()
@@ -55,10 +55,10 @@ fn check(reduced: &AnyWorld, world: &AnyWorld) -> Result<Checked, String> {
         for envelope in &obsolete {
             done.inert += 1;
             let delivery = Action::Deliver(envelope.clone());
-            let mut delivered = world
+            let mut delivered = model
                 .branches(last, delivery)
                 .into_iter()
-                .filter_map(|action| world.apply(last, &action));
+                .filter_map(|action| model.apply(last, &action));
             if delivered.any(|next| relevant(reduced, &next) != relevant(reduced, last)) {
                 return Err(format!(
                     "{envelope:?} was called obsolete, and changed {last:?}"
@@ -84,7 +84,7 @@ fn check(reduced: &AnyWorld, world: &AnyWorld) -> Result<Checked, String> {
         Ok(done)
     } else {
         Err(format!(
-            "{} states differ in more than obsolete messages, but the reduced world has {}",
+            "{} states differ in more than obsolete messages, but the reduced model has {}",
             expected.len(),
             found.len()
         ))
@@ -92,12 +92,12 @@ fn check(reduced: &AnyWorld, world: &AnyWorld) -> Result<Checked, String> {
 }
 
 /// The state without its obsolete messages.
-fn relevant(reduced: &AnyWorld, state: &WorldState) -> WorldState {
+fn relevant(reduced: &DynModel, state: &ModelState) -> ModelState {
     let kept = state
         .network
         .iter()
         .filter(|envelope| !reduced.is_obsolete(state, envelope));
-    WorldState {
+    ModelState {
         network: Shared::new(kept.cloned().collect()),
         ..state.clone()
     }

@@ -1,6 +1,6 @@
 //! The search by subsumption: why it is sound, and an oracle that tests it.
 //!
-//! The network of a world is a set of messages that only grows, and no message has to be delivered.
+//! The network of a model is a set of messages that only grows, and no message has to be delivered.
 //! So a state with more messages can do all that a state with fewer can, and the search expands
 //! only the larger one. This is the antichain method for a monotone system (De Wulf, Doyen,
 //! Henzinger and Raskin, "Antichains: a new algorithm for checking universality of finite
@@ -29,7 +29,7 @@
 //! - **Byzantine nodes forge the same messages.** The function that forges messages sees only the
 //!   messages to its node. Those are a part of the core, so the function need not be monotone.
 //! - **The step is the same.** A handler sees one node and one input. So the new core, the messages
-//!   that are sent and whether the world's assumption allows the step are all the same.
+//!   that are sent and whether the model's assumption allows the step are all the same.
 //! - **Rules for obsolete messages are monotone by their type.** Such a rule sees one message and
 //!   one node, so it drops a message from both states or from neither. That holds for a wrong rule,
 //!   too.
@@ -47,20 +47,20 @@
 //! # What is checked
 //!
 //! - A property that does not read the messages is checked exactly, as is a boundary that does not.
-//! - So is [`always_one_value`](crate::world::World::always_one_value), which more messages can
+//! - So is [`always_one_value`](crate::model::ClusterModel::always_one_value), which more messages can
 //!   only violate.
-//! - A [quiet suffix](crate::quiet_suffix) is the fair run, once faults end, that checks a
+//! - A [fair suffix](crate::fair_suffix) is the fair run, once faults end, that checks a
 //!   `recovers` property. One in which the messages in flight are lost depends on the core alone,
-//!   and is checked exactly. That includes every quiet suffix in which nodes fail permanently.
-//! - **A quiet suffix in which the messages arrive is checked from fewer states**: from every
+//!   and is checked exactly. That includes every fair suffix in which nodes fail permanently.
+//! - **A fair suffix in which the messages arrive is checked from fewer states**: from every
 //!   maximal state, and from the others that the search happens to expand. More messages may help a
-//!   quiet suffix as well as harm it, so one that fails only if *some* of the messages arrive can
-//!   be missed. Because of this gap, a check visits every state if the world has at most
+//!   fair suffix as well as harm it, so one that fails only if *some* of the messages arrive can
+//!   be missed. Because of this gap, a check visits every state if the model has at most
 //!   [`SMALL`](crate::engine::SMALL) states, unless its expected counts come from a search by
 //!   subsumption.
 //! - **The [coverage](crate::engine::TransitionCount) may lack a step that only sends.** Such a
 //!   step counts only in a state that lacks one of its messages, and the search may skip all those
-//!   states. So [`World::never`](crate::world::World::never) is checked exactly only for steps that
+//!   states. So [`ClusterModel::never`](crate::model::ClusterModel::never) is checked exactly only for steps that
 //!   change a node or emit an event.
 //!
 //! # Where it is not used
@@ -87,9 +87,9 @@ use crate::engine::{
 };
 use crate::error::CheckError;
 use crate::properties::property::{Condition, Kind, Scope};
-use crate::states::state::{Parts, WorldState};
+use crate::states::state::{Parts, ModelState};
 use crate::values::value::Shared;
-use crate::worlds::AnyWorld;
+use crate::models::DynModel;
 
 /// The reason why [`compare`] does not confirm a search by subsumption.
 #[derive(Debug, thiserror::Error)]
@@ -118,30 +118,30 @@ pub enum CompareError {
 /// The reference search visits every state without symmetry, and finds the maximal states by their
 /// definition. The two searches must reach the same nodes and environments, count the same numbers
 /// of cores and of maximal states, and decide the same properties. There is one exception: a
-/// quiet suffix in which messages arrive may fail in the reference search alone, provided that it
+/// fair suffix in which messages arrive may fail in the reference search alone, provided that it
 /// succeeds from every maximal state.
 ///
-/// Returns the counts on which the searches agree, or `None` if the world cannot be searched by
+/// Returns the counts on which the searches agree, or `None` if the model cannot be searched by
 /// subsumption.
 ///
 /// # Errors
 ///
 /// The first difference, or the reason why a search has no result.
 pub fn compare(
-    world: &AnyWorld,
+    model: &DynModel,
     how: Subsumption,
     threads: usize,
 ) -> Result<Option<Subsumed>, CompareError> {
-    let (outcome, met) = search_and_list(world, Scope::WithoutMessages, how, threads)?;
+    let (outcome, met) = search_and_list(model, Scope::WithoutMessages, how, threads)?;
     let Some(subsumed) = outcome.subsumed else {
         return Ok(None);
     };
-    let unreduced = world.clone().without_symmetry().only(&[]);
+    let unreduced = model.clone().without_symmetry().only(&[]);
     let (_, states) = search_and_list(&unreduced, Scope::Whole, Subsumption::Never, 1)?;
 
-    let swaps = swaps(world.len(), &world.symmetric);
-    let mut images = Images::all(world, &swaps);
-    let mut classes = |states: &mut dyn Iterator<Item = &WorldState>| {
+    let swaps = swaps(model.len(), &model.symmetric);
+    let mut images = Images::all(model, &swaps);
+    let mut classes = |states: &mut dyn Iterator<Item = &ModelState>| {
         let mut all = HashSet::new();
         let mut count = 0;
         for state in states {
@@ -154,11 +154,11 @@ pub fn compare(
     };
     // The reference search ran without symmetry, so compare with all images of the states in `met`.
     let (found, _) = classes(&mut met.iter());
-    let antichains = antichains(world, states);
+    let antichains = antichains(model, states);
     let expected: HashSet<_> = antichains
         .keys()
         .cloned()
-        .map(WorldState::without_messages)
+        .map(ModelState::without_messages)
         .collect();
     if let Some(core) = expected.symmetric_difference(&found).next() {
         return Err(CompareError::Core(format!("{core:?}")));
@@ -173,15 +173,15 @@ pub fn compare(
             found: subsumed,
         });
     }
-    compare_findings(world, &outcome, &antichains)?;
+    compare_findings(model, &outcome, &antichains)?;
     Ok(Some(subsumed))
 }
 
 /// The maximal states of each core.
-type Antichains = HashMap<WorldState, Vec<WorldState>>;
+type Antichains = HashMap<ModelState, Vec<ModelState>>;
 
-fn antichains(world: &AnyWorld, states: Vec<WorldState>) -> Antichains {
-    let subsumes = |larger: &WorldState, smaller: &WorldState| {
+fn antichains(model: &DynModel, states: Vec<ModelState>) -> Antichains {
+    let subsumes = |larger: &ModelState, smaller: &ModelState| {
         smaller
             .network
             .iter()
@@ -190,8 +190,8 @@ fn antichains(world: &AnyWorld, states: Vec<WorldState>) -> Antichains {
     let mut antichains = Antichains::new();
     for state in states {
         let messages = state.network.iter();
-        let known = messages.filter(|sent| world.faults.byzantine.contains(sent.to));
-        let core = WorldState {
+        let known = messages.filter(|sent| model.faults.byzantine.contains(sent.to));
+        let core = ModelState {
             network: Shared::new(known.cloned().collect()),
             ..state.clone()
         };
@@ -207,20 +207,20 @@ fn antichains(world: &AnyWorld, states: Vec<WorldState>) -> Antichains {
 /// Requires a search by subsumption to have decided the same properties as the search of all
 /// states.
 fn compare_findings(
-    world: &AnyWorld,
+    model: &DynModel,
     outcome: &Outcome,
     antichains: &Antichains,
 ) -> Result<(), CompareError> {
-    let reference = run(world, Subsumption::Never, 1)?;
+    let reference = run(model, Subsumption::Never, 1)?;
     let findings = reference.findings.iter().zip(&outcome.findings);
-    for (property, (expected, found)) in world.properties().iter().zip(findings) {
+    for (property, (expected, found)) in model.properties().iter().zip(findings) {
         let is_expected = expected.steps.is_some();
         let is_found = found.steps.is_some();
         let may_be_missed = || {
             let mut maximal = antichains.values().flatten();
             matches!(property.kind, Kind::Recovers { .. })
                 && property.plan.delivers
-                && maximal.all(|state| world.satisfies(property, state))
+                && maximal.all(|state| model.satisfies(property, state))
         };
         if is_expected != is_found && (is_found || !may_be_missed()) {
             return Err(CompareError::Property(property.name));
@@ -229,28 +229,28 @@ fn compare_findings(
     Ok(())
 }
 
-fn run(world: &AnyWorld, subsumption: Subsumption, threads: usize) -> Result<Outcome, CheckError> {
+fn run(model: &DynModel, subsumption: Subsumption, threads: usize) -> Result<Outcome, CheckError> {
     let options = Options {
         subsumption,
         without_trace: true,
-        blames_quiet_suffixes: true,
+        blames_fair_suffixes: true,
         ..Options::default()
     };
     let workers = Workers {
         threads,
         ..Workers::default()
     };
-    search_with(world, options, &workers, &mut ignore_progress)
+    search_with(model, options, &workers, &mut ignore_progress)
 }
 
-/// Searches a world with an extra property that records each state in which it is evaluated. The
+/// Searches a model with an extra property that records each state in which it is evaluated. The
 /// recorded states include their messages only if `scope` is the whole state.
 fn search_and_list(
-    world: &AnyWorld,
+    model: &DynModel,
     scope: Scope,
     subsumption: Subsumption,
     threads: usize,
-) -> Result<(Outcome, Vec<WorldState>), CheckError> {
+) -> Result<(Outcome, Vec<ModelState>), CheckError> {
     let list = Arc::new(Mutex::new(Vec::new()));
     let shared = Arc::clone(&list);
     let note = move |parts: &Parts<'_>| {
@@ -265,17 +265,17 @@ fn search_and_list(
             .push(state);
         true
     };
-    let mut world = world.clone();
-    world.add_property(
+    let mut model = model.clone();
+    model.add_property(
         "is listed",
         Kind::Always,
         Condition::Of(scope, Arc::new(note)),
     );
-    // Otherwise the list would also get the states of quiet suffixes.
-    world.only_within_bounds.push("is listed");
-    let outcome = run(&world, subsumption, threads)?;
+    // Otherwise the list would also get the states of fair suffixes.
+    model.only_within_bounds.push("is listed");
+    let outcome = run(&model, subsumption, threads)?;
     let mut list = list.lock().unwrap_or_else(PoisonError::into_inner);
-    list.extend(starting_states(&world).into_iter().map(|state| {
+    list.extend(starting_states(&model).into_iter().map(|state| {
         if scope == Scope::Whole {
             state
         } else {
@@ -287,14 +287,14 @@ fn search_and_list(
 
 /// The states in which some node has yet to boot for the first time. No property is evaluated in
 /// them, so none can list them.
-fn starting_states(world: &AnyWorld) -> HashSet<WorldState> {
+fn starting_states(model: &DynModel) -> HashSet<ModelState> {
     let mut found = HashSet::new();
-    let mut waiting = vec![world.initial()];
+    let mut waiting = vec![model.initial()];
     while let Some(state) = waiting.pop() {
-        let is_searched = state.environment.is_starting() && world.is_within_boundary(&state);
+        let is_searched = state.environment.is_starting() && model.is_within_boundary(&state);
         if is_searched && found.insert(state.clone()) {
-            let actions = world.actions(&state).into_iter();
-            waiting.extend(actions.filter_map(|action| world.apply(&state, &action)));
+            let actions = model.actions(&state).into_iter();
+            waiting.extend(actions.filter_map(|action| model.apply(&state, &action)));
         }
     }
     found

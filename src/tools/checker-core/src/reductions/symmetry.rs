@@ -1,10 +1,10 @@
 //! Symmetry reduction: states that differ only by a renaming of interchangeable nodes count as one.
 //!
-//! If a world treats some nodes alike, renaming those nodes in a state gives an equivalent state,
-//! called its *image*. It is enough to visit one state of each equivalence class. A world declares
-//! its interchangeable nodes with [`World::symmetric`](crate::world::World::symmetric). The
+//! If a model treats some nodes alike, renaming those nodes in a state gives an equivalent state,
+//! called its *image*. It is enough to visit one state of each equivalence class. A model declares
+//! its interchangeable nodes with [`ClusterModel::symmetric`](crate::model::ClusterModel::symmetric). The
 //! reduction is sound if renaming commutes with every action, which [`check_soundness`] checks
-//! exhaustively, in the same world without the reduction.
+//! exhaustively, in the same model without the reduction.
 //!
 //! The idea is Ip and Dill's, *Better Verification Through Symmetry* (CHDL 1993), with node ids in
 //! the role of their *scalarsets*.
@@ -20,9 +20,9 @@ use crate::error::SoundnessError;
 use crate::oracles::brute_force::{successors, visit};
 use crate::properties::property::Kind;
 use crate::states::action::Action;
-use crate::states::state::WorldState;
+use crate::states::state::ModelState;
 pub use crate::values::permutation::Permutation;
-use crate::worlds::AnyWorld;
+use crate::models::DynModel;
 
 /// The number of cases in which each condition of soundness was checked.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -38,8 +38,8 @@ pub struct Checked {
     pub reduced: usize,
 }
 
-/// Checks the soundness of [`World::symmetric`](crate::world::World::symmetric) in every state of
-/// the world without the reduction: swapping two symmetric nodes commutes with every action, and
+/// Checks the soundness of [`ClusterModel::symmetric`](crate::model::ClusterModel::symmetric) in every state of
+/// the model without the reduction: swapping two symmetric nodes commutes with every action, and
 /// changes the value of no property. Swaps of neighbours are enough, since all permutations are
 /// made of them.
 ///
@@ -52,16 +52,16 @@ pub struct Checked {
 /// # Errors
 ///
 /// Describes the condition that fails, with the state or the counts that show it.
-pub fn check_soundness<W: Into<AnyWorld>>(make: impl Fn() -> W) -> Result<Checked, SoundnessError> {
+pub fn check_soundness<W: Into<DynModel>>(make: impl Fn() -> W) -> Result<Checked, SoundnessError> {
     check(&make().into(), &make().into().without_symmetry()).map_err(SoundnessError::Refuted)
 }
 
-fn check(reduced: &AnyWorld, world: &AnyWorld) -> Result<Checked, String> {
-    let swaps = swaps(world.len(), &reduced.symmetric);
-    let mut images = Images::all(world, &swaps);
+fn check(reduced: &DynModel, model: &DynModel) -> Result<Checked, String> {
+    let swaps = swaps(model.len(), &reduced.symmetric);
+    let mut images = Images::all(model, &swaps);
     let mut done = Checked::default();
-    begins_alike(world, &mut images)?;
-    let seen = visit::<String>(world, |state, successors| {
+    begins_alike(model, &mut images)?;
+    let seen = visit::<String>(model, |state, successors| {
         for image in &mut images {
             commutes(image, state, successors, &mut done)?;
         }
@@ -80,14 +80,14 @@ fn check(reduced: &AnyWorld, world: &AnyWorld) -> Result<Checked, String> {
         Ok(done)
     } else {
         Err(format!(
-            "{} states are no permutations of each other, but the reduced world has {found}",
+            "{} states are no permutations of each other, but the reduced model has {found}",
             done.reduced
         ))
     }
 }
 
-fn begins_alike(world: &AnyWorld, images: &mut [Images<'_>]) -> Result<(), String> {
-    let initial = world.initial();
+fn begins_alike(model: &DynModel, images: &mut [Images<'_>]) -> Result<(), String> {
+    let initial = model.initial();
     let is_alike = images
         .iter_mut()
         .all(|image| image.state(&initial) == initial);
@@ -100,15 +100,15 @@ fn begins_alike(world: &AnyWorld, images: &mut [Images<'_>]) -> Result<(), Strin
 /// neither the value of a property nor that of the boundary.
 fn commutes(
     images: &mut Images<'_>,
-    state: &WorldState,
-    transitions: &[(Action, WorldState)],
+    state: &ModelState,
+    transitions: &[(Action, ModelState)],
     done: &mut Checked,
 ) -> Result<(), String> {
-    let world = images.world;
+    let model = images.model;
     let image = images.state(state);
-    let found = successors(world, &image);
+    let found = successors(model, &image);
     // Several outcomes of a choice may lead to one state, and their number need not be symmetric.
-    let distinct = |transitions: &[(Action, WorldState)]| {
+    let distinct = |transitions: &[(Action, ModelState)]| {
         let plain = transitions
             .iter()
             .map(|(action, next)| (action.plain(), next));
@@ -136,11 +136,11 @@ fn commutes(
         }
         done.permuted += 1;
     }
-    for property in world.properties() {
+    for property in model.properties() {
         symmetry_audit::compare(images, property, state, &image)?;
         done.evaluated += 1;
     }
-    if world.is_within_boundary(state) != world.is_within_boundary(&image) {
+    if model.is_within_boundary(state) != model.is_within_boundary(&image) {
         return Err(format!(
             "{state:?} is on one side of the boundary, and its image on the other"
         ));
@@ -148,9 +148,9 @@ fn commutes(
     Ok(())
 }
 
-impl AnyWorld {
+impl DynModel {
     /// Checks the same conditions as [`check_soundness`] in `states` states of random walks. This
-    /// works in a world of any size.
+    /// works in a model of any size.
     ///
     /// # Errors
     ///
@@ -175,7 +175,7 @@ impl AnyWorld {
     }
 
     /// Renames the nodes in `path` so that it is a counterexample to the property named `property`.
-    /// A quiet suffix breaks ties by node id, so it may fail from only some states of an
+    /// A fair suffix breaks ties by node id, so it may fail from only some states of an
     /// equivalence class. For a `sometimes` or `eventually` property, returns `path` unchanged.
     pub fn violating_path(&self, property: &str, path: &[Action]) -> Vec<Action> {
         let mut properties = self.properties().iter();
@@ -205,12 +205,12 @@ impl AnyWorld {
 /// be enough: the outcome of a choice may be an index into a list of nodes, and a renamed forgery
 /// may be one that no Byzantine node would send. Returns `None` if the nodes are not symmetric.
 fn image_of_path(images: &mut Images<'_>, path: &[Action]) -> Option<Vec<Action>> {
-    let world = images.world;
-    let mut state = world.initial();
+    let model = images.model;
+    let mut state = model.initial();
     let mut image = Vec::new();
     for action in path {
-        let mut candidates = successors(world, &images.state(&state));
-        state = world.apply(&state, action)?;
+        let mut candidates = successors(model, &images.state(&state));
+        state = model.apply(&state, action)?;
         let next = images.state(&state);
         candidates.retain(|(_, after)| *after == next);
         let renamed = images.action(action);

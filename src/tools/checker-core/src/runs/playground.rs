@@ -1,6 +1,6 @@
-//! The playground of a world: the same nodes and clients, with faults and calls at will.
+//! The playground of a model: the same nodes and clients, with faults and calls at will.
 //!
-//! A world is as small as its search needs it to be. A person who plays with it needs no such
+//! A model is as small as its search needs it to be. A person who plays with it needs no such
 //! bounds. A playground is never searched.
 
 use std::sync::Arc;
@@ -8,28 +8,28 @@ use std::sync::Arc;
 use quorate_machine::NodeSet;
 
 use crate::faults::network::Network;
-use crate::nodes::node::{AnyMachine, AnyNode, DiskModel};
+use crate::nodes::node::{AnyMachine, DynNode, DiskModel};
 use crate::nodes::suspension::{Part, as_correct, without};
-use crate::properties::property::{Condition, Kind, Property};
-use crate::states::action::Cut;
-use crate::states::state::WorldState;
-use crate::values::value::AnyValue;
-use crate::worlds::AnyWorld;
-use crate::worlds::playground_calls::Menu;
+use crate::properties::property::{Condition, Kind, DynProperty};
+use crate::states::action::Partition;
+use crate::states::state::ModelState;
+use crate::values::value::DynValue;
+use crate::models::DynModel;
+use crate::models::playground_calls::Menu;
 
-/// More crashes, cuts and resets than anybody will click.
+/// More crashes, partitions and resets than anybody will click.
 const FAULTS: u8 = 100;
 
 /// The ways in which the playground of a seeded bug may differ from the usual one. Its name lists
 /// them, so that a saved path can be replayed.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Switches {
-    /// Keeps the world's own machines, and not those of its quiet suffixes. Some bounds also add
+    /// Keeps the model's own machines, and not those of its fair suffixes. Some bounds also add
     /// steps, such as a timeout at any time, and a counterexample may take them. Its fair
     /// schedule then begins by lifting the bounds.
     pub has_own_machines: bool,
-    /// Switches the [seeded code](AnyWorld::has_seeded_code) off. A prefix that the playground
-    /// keeps may need the bug, and then the world has no initial state.
+    /// Switches the [seeded code](DynModel::has_seeded_code) off. A prefix that the playground
+    /// keeps may need the bug, and then the model has no initial state.
     pub is_mended: bool,
 }
 
@@ -37,10 +37,10 @@ impl Switches {
     const OWN_MACHINES: &str = "+own-machines";
     const MENDED: &str = "+without-bug";
 
-    /// The name of the world from which the playground with this name is made. Returns `None` for
-    /// the name of any other world.
-    pub(super) fn world_of_playground(name: &str) -> Option<&str> {
-        let name = name.strip_suffix(AnyWorld::PLAYGROUND)?;
+    /// The name of the model from which the playground with this name is made. Returns `None` for
+    /// the name of any other model.
+    pub(super) fn model_of_playground(name: &str) -> Option<&str> {
+        let name = name.strip_suffix(DynModel::PLAYGROUND)?;
         Some(
             name.trim_end_matches(Self::OWN_MACHINES)
                 .trim_end_matches(Self::MENDED),
@@ -56,18 +56,18 @@ impl Switches {
     }
 }
 
-impl AnyWorld {
-    /// The end of the name of a playground, after the name of its world.
+impl DynModel {
+    /// The end of the name of a playground, after the name of its model.
     pub const PLAYGROUND: &str = "+playground";
 
     /// Lets every correct node crash, and every node or link be cut off, again and again. Lifts the
-    /// world's bounds too, lets a refused call be retried any number of times, and admits
-    /// [new clients](crate::worlds::playground_calls).
+    /// model's bounds too, lets a refused call be retried any number of times, and admits
+    /// [new clients](crate::models::playground_calls).
     ///
-    /// The playground begins when the nodes boot, and not after the world's prefix, unless a safety
-    /// property is false until then. The world's promises may still rely on that prefix.
+    /// The playground begins when the nodes boot, and not after the model's prefix, unless a safety
+    /// property is false until then. The model's promises may still rely on that prefix.
     ///
-    /// The playground of a timed cluster has its [members](crate::world::World::with_members) as
+    /// The playground of a timed cluster has its [members](crate::model::ClusterModel::with_members) as
     /// its nodes.
     #[must_use]
     pub fn playground(self) -> Self {
@@ -88,12 +88,12 @@ impl AnyWorld {
         if self.is_safe_at_boot() {
             self.prefix.clear();
         }
-        let has_whole_machines = match self.quiet_suffix_machines {
+        let has_whole_machines = match self.fair_suffix_machines {
             None => self.can_lift_bounds(),
             Some(_) => !switches.has_own_machines && self.whole_machines().is_some(),
         };
-        // If only one of the two worlds had its bounds lifted, they would differ in correct steps.
-        let keeps_settings = has_whole_machines || self.quiet_suffix_machines.is_none();
+        // If only one of the two models had its bounds lifted, they would differ in correct steps.
+        let keeps_settings = has_whole_machines || self.fair_suffix_machines.is_none();
         let original = self.original_like_this();
         self.original = original
             .filter(|_| keeps_settings && !switches.is_mended)
@@ -106,28 +106,28 @@ impl AnyWorld {
         } else {
             self.use_whole_machines();
         }
-        let world = self.changing();
-        world.name += Self::PLAYGROUND;
-        world.allow_faults_at_will();
-        world.lift_bounds();
-        world.faults.link_capacity = None;
-        let bounded = &world.only_within_bounds;
-        world.set_aside.retain(|it| !bounded.contains(&it.name));
-        world.is_enlarged = true;
-        world.is_playground = true;
-        world.late = None;
+        let model = self.changing();
+        model.name += Self::PLAYGROUND;
+        model.allow_faults_at_will();
+        model.lift_bounds();
+        model.faults.link_capacity = None;
+        let bounded = &model.only_within_bounds;
+        model.set_aside.retain(|it| !bounded.contains(&it.name));
+        model.is_simulation = true;
+        model.is_playground = true;
+        model.late = None;
         if !has_whole_machines {
-            let mut lifted = world.clone();
+            let mut lifted = model.clone();
             lifted
                 .machines
-                .clone_from(&world.for_quiet_suffixes().machines);
-            world.changing().lifted = Some(Arc::new(lifted));
+                .clone_from(&model.for_fair_suffixes().machines);
+            model.changing().lifted = Some(Arc::new(lifted));
         }
         self
     }
 
-    /// The world [with which this one is compared](AnyWorld::compare_with), with this one's prefix
-    /// and disks. Both worlds must choose their machines in the same way, or correct steps would be
+    /// The model [with which this one is compared](DynModel::compare_with), with this one's prefix
+    /// and disks. Both models must choose their machines in the same way, or correct steps would be
     /// marked as mistakes.
     pub(super) fn original_like_this(&self) -> Option<Self> {
         let mut original = Self::clone(self.original.as_ref()?);
@@ -136,9 +136,9 @@ impl AnyWorld {
         Some(original)
     }
 
-    /// The world whose machines take the steps from `state`: see
+    /// The model whose machines take the steps from `state`: see
     /// [`Action::LiftBounds`](crate::action::Action::LiftBounds).
-    pub(crate) fn with_machines_of(&self, state: &WorldState) -> &Self {
+    pub(crate) fn with_machines_of(&self, state: &ModelState) -> &Self {
         self.lifted
             .as_deref()
             .filter(|_| state.environment.adversary.has_lifted_bounds)
@@ -148,8 +148,8 @@ impl AnyWorld {
     fn mend(&mut self) {
         self.name += Switches::MENDED;
         self.summary = format!("without the bug, which was: {}", self.summary);
-        let for_quiet_suffixes = self.quiet_suffix_machines.iter_mut().flatten();
-        for machine in self.machines.iter_mut().chain(for_quiet_suffixes) {
+        let for_fair_suffixes = self.fair_suffix_machines.iter_mut().flatten();
+        for machine in self.machines.iter_mut().chain(for_fair_suffixes) {
             *machine = without(Part::SeededBugs, machine);
         }
         // Some properties probe a node: they give inputs to a machine of their own.
@@ -161,43 +161,43 @@ impl AnyWorld {
         }
     }
 
-    /// True if the world's quiet suffixes have machines of their own, which a playground prefers.
+    /// True if the model's fair suffixes have machines of their own, which a playground prefers.
     pub fn has_other_machines(&self) -> bool {
-        self.quiet_suffix_machines.is_some()
+        self.fair_suffix_machines.is_some()
     }
 
-    /// True if the world [begins after](crate::world::World::begins_after) given steps.
+    /// True if the model [begins after](crate::model::ClusterModel::begins_after) given steps.
     pub fn has_prefix(&self) -> bool {
         !self.prefix.is_empty()
     }
 
     /// True if the event ends a call, so that a playground shows it as a reply.
-    pub fn is_answer(&self, event: &AnyValue) -> bool {
+    pub fn is_answer(&self, event: &DynValue) -> bool {
         self.ghost.finished(event).is_some()
     }
 
     fn is_safe_at_boot(&self) -> bool {
         let booted = self.booted();
         let is_kept =
-            |it: &&Property| it.kind == Kind::Always && !self.only_within_bounds.contains(&it.name);
+            |it: &&DynProperty| it.kind == Kind::Always && !self.only_within_bounds.contains(&it.name);
         let mut safety = self.properties.iter().filter(is_kept);
         safety.all(|it| self.satisfies(it, &booted))
     }
 
-    /// The machines of the quiet suffixes, which lack even the bounds that cannot be lifted.
-    /// Returns `None` if there are none, or if they cannot replace the world's own.
+    /// The machines of the fair suffixes, which lack even the bounds that cannot be lifted.
+    /// Returns `None` if there are none, or if they cannot replace the model's own.
     fn whole_machines(&self) -> Option<Vec<Arc<dyn AnyMachine>>> {
         let mut whole = self.clone();
-        whole.machines = self.quiet_suffix_machines.clone()?;
+        whole.machines = self.fair_suffix_machines.clone()?;
         // Some bounds put something on the first disk, and the properties may rely on that.
-        let disks = |world: &Self| -> Vec<u64> {
-            let nodes = world.booted().nodes;
-            nodes.iter().map(AnyNode::durable_fingerprint).collect()
+        let disks = |model: &Self| -> Vec<u64> {
+            let nodes = model.booted().nodes;
+            nodes.iter().map(DynNode::durable_fingerprint).collect()
         };
         (self.can_lift_bounds() && disks(&whole) == disks(self)).then_some(whole.machines)
     }
 
-    /// Puts the machines of the quiet suffixes in place of the world's own, if that is possible.
+    /// Puts the machines of the fair suffixes in place of the model's own, if that is possible.
     pub(super) fn use_whole_machines(&mut self) {
         if let Some(machines) = self.whole_machines() {
             self.changing().machines = machines;
@@ -205,7 +205,7 @@ impl AnyWorld {
         }
     }
 
-    /// Ceases to name the bounds that the machines of the quiet suffixes do not have.
+    /// Ceases to name the bounds that the machines of the fair suffixes do not have.
     pub(super) fn drop_bounds_of_settings(&mut self) {
         let lifted = &self.bounds_of_settings;
         self.declared_bounds.retain(|it| !lifted.contains(it));
@@ -214,25 +214,25 @@ impl AnyWorld {
     fn allow_faults_at_will(&mut self) {
         self.faults.can_crash = self.correct_nodes();
         self.faults.crashes = FAULTS.into();
-        self.faults.cut_budget = FAULTS.into();
+        self.faults.partition_budget = FAULTS.into();
         if self.faults.network.is_ordered() {
             self.faults.network = Network::Ordered { resets: FAULTS };
         }
-        for cut in Cut::partial(NodeSet::first(self.len())) {
-            let is_plain = matches!(cut, Cut::Isolate(_) | Cut::Link(..));
-            if is_plain && !self.faults.cuts.contains(&cut) {
-                self.faults.cuts.push(cut);
+        for partition in Partition::partial(NodeSet::first(self.len())) {
+            let is_plain = matches!(partition, Partition::Isolate(_) | Partition::Link(..));
+            if is_plain && !self.faults.partitions.contains(&partition) {
+                self.faults.partitions.push(partition);
             }
         }
     }
 
-    /// False if the world has a prefix, whose steps may rely on the bounds inside its machines, or
+    /// False if the model has a prefix, whose steps may rely on the bounds inside its machines, or
     /// lying disks, which a machine without bounds does not have.
     fn can_lift_bounds(&self) -> bool {
         self.prefix.is_empty() && self.faults.disk == DiskModel::Honest
     }
 
-    /// Lifts the world's boundary, and [if it can](Self::can_lift_bounds), its other bounds.
+    /// Lifts the model's boundary, and [if it can](Self::can_lift_bounds), its other bounds.
     pub(super) fn lift_bounds(&mut self) {
         self.boundary = None;
         self.boundary_words = None;

@@ -1,4 +1,4 @@
-//! One run of a world, whose steps somebody else chooses: a simulation, a playground, or the
+//! One run of a model, whose steps somebody else chooses: a simulation, a playground, or the
 //! shrinking of a path.
 //!
 //! A search asks for every action of a state, and for every outcome of its coins. In a long run of
@@ -14,21 +14,21 @@ use std::time::Duration;
 
 use quorate_machine::NodeId;
 
-use crate::properties::property::{Condition, Kind, Property, Scope};
+use crate::properties::property::{Condition, Kind, DynProperty, Scope};
 use crate::runs::run::attacker::{Attacker, Intercepted};
 pub use crate::runs::run::shrinking::{Shrunk, shrink};
 use crate::states::action::Action;
-use crate::states::state::{AnyEnvelope, AnyNode, WorldState};
+use crate::states::state::{AnyEnvelope, DynNode, ModelState};
 use crate::steps::choices::CHOICES_MAX;
 use crate::values::rng::Rng;
-use crate::values::value::{AnyValue, Shared};
-use crate::worlds::AnyWorld;
+use crate::values::value::{DynValue, Shared};
+use crate::models::DynModel;
 
-/// A path from the initial state of a world. Safety is checked after each step, and the run ends at
+/// A path from the initial state of a model. Safety is checked after each step, and the run ends at
 /// the first violation.
 pub struct Run {
-    world: AnyWorld,
-    state: WorldState,
+    model: DynModel,
+    state: ModelState,
     /// The actions that have changed the state.
     pub path: Vec<Action>,
     /// The property that is violated, if one is.
@@ -37,7 +37,7 @@ pub struct Run {
     pub reached: Vec<&'static str>,
     /// True once a handler has tossed coins in [`Run::take_at_random`].
     has_coins: bool,
-    /// True once a timer has fired that the world [excludes](AnyWorld::excludes).
+    /// True once a timer has fired that the model [excludes](DynModel::excludes).
     has_excluded_timeout: bool,
     /// The machines of the Byzantine nodes, if they run any: see [`Run::attacked`].
     attacker: Option<Attacker>,
@@ -49,12 +49,12 @@ pub struct Outputs {
     /// The messages, each with its receiver.
     pub sent: Vec<Shared<AnyEnvelope>>,
     /// Values of the machine's `Timer` type.
-    pub timers: Vec<AnyValue>,
+    pub timers: Vec<DynValue>,
 }
 
 /// True if the property reads only the clients, the ghost and the failure. Most steps change none
 /// of those, and such a property may be as slow as linearizability.
-fn is_of_environment(property: &Property) -> bool {
+fn is_of_environment(property: &DynProperty) -> bool {
     matches!(
         property.condition,
         Condition::Clients(_) | Condition::Of(Scope::Observed, _)
@@ -62,11 +62,11 @@ fn is_of_environment(property: &Property) -> bool {
 }
 
 impl Run {
-    /// Begins a run in the initial state of `world`.
-    pub fn new(world: AnyWorld) -> Self {
+    /// Begins a run in the initial state of `model`.
+    pub fn new(model: DynModel) -> Self {
         let mut run = Self {
-            state: world.initial(),
-            world,
+            state: model.initial(),
+            model,
             path: Vec::new(),
             violated: None,
             reached: Vec::new(),
@@ -82,11 +82,11 @@ impl Run {
     /// and [damage its messages](attacker). To whoever chooses the steps, they then look like other
     /// nodes: they have timers, and messages are delivered to them and from them. Those steps must
     /// be taken with [`Run::take_at_random`].
-    pub fn attacked(world: AnyWorld, rng: Rng) -> Self {
-        let attacker = world.tampering().map(|_| Attacker::new(&world, rng));
+    pub fn attacked(model: DynModel, rng: Rng) -> Self {
+        let attacker = model.tampering().map(|_| Attacker::new(&model, rng));
         Self {
             attacker,
-            ..Self::new(world)
+            ..Self::new(model)
         }
     }
 
@@ -97,21 +97,21 @@ impl Run {
         all.cloned().collect()
     }
 
-    /// Goes on from another state of the world, even one that violates a property. The path begins
+    /// Goes on from another state of the model, even one that violates a property. The path begins
     /// anew.
-    pub fn resume(&mut self, state: WorldState) {
+    pub fn resume(&mut self, state: ModelState) {
         self.state = state;
         self.path.clear();
         self.violated = None;
     }
 
-    /// The world, with the calls that have been drawn so far.
-    pub fn world(&self) -> &AnyWorld {
-        &self.world
+    /// The model, with the calls that have been drawn so far.
+    pub fn model(&self) -> &DynModel {
+        &self.model
     }
 
     /// The state after the last step.
-    pub fn state(&self) -> &WorldState {
+    pub fn state(&self) -> &ModelState {
         &self.state
     }
 
@@ -120,8 +120,8 @@ impl Run {
         let mut actions = Vec::new();
         if self.violated.is_none() {
             let mut keep = |action| actions.extend(is_wanted(&action).then_some(action));
-            self.world.offer(&self.state, &mut keep);
-            self.world.offer_breaks(&self.state, &mut keep);
+            self.model.offer(&self.state, &mut keep);
+            self.model.offer_breaks(&self.state, &mut keep);
             for (node, timer) in self.attacker.iter().flat_map(Attacker::timers) {
                 keep(Action::Fire { node, timer });
             }
@@ -132,13 +132,13 @@ impl Run {
     /// True if the run has not ended, and the action is possible with some outcomes of its coins.
     pub fn is_possible(&self, action: &Action) -> bool {
         let is_of_attacker = self.attacker.iter().any(|it| it.is_concerned(action));
-        self.violated.is_none() && (is_of_attacker || self.world.is_offered(&self.state, action))
+        self.violated.is_none() && (is_of_attacker || self.model.is_offered(&self.state, action))
     }
 
-    /// The ways to make the [drawn](crate::worlds::random_calls) call with this `number` now: one
+    /// The ways to make the [drawn](crate::models::random_calls) call with this `number` now: one
     /// for each node that its client may call. There are none while that client waits.
     pub fn drawn_calls(&self, number: u32) -> Vec<Action> {
-        let mut calls = self.world.drawn_calls(&self.state, number);
+        let mut calls = self.model.drawn_calls(&self.state, number);
         calls.retain(|_| self.violated.is_none());
         calls
     }
@@ -150,11 +150,11 @@ impl Run {
             return Outputs::default();
         }
         let steps = self.path.len();
-        self.world.draw_call(seed, number);
+        self.model.draw_call(seed, number);
         let outputs = self.take_at_random(action, rng);
         // A full link or an assumption may have held the call back.
         if self.path.len() == steps {
-            self.world.forget_call(number);
+            self.model.forget_call(number);
         }
         outputs
     }
@@ -162,43 +162,43 @@ impl Run {
     /// The messages that the Byzantine nodes can send now. There may be many thousands.
     pub fn forgeries(&self) -> Vec<Action> {
         let mut actions = Vec::new();
-        self.world
+        self.model
             .offer_forgeries(&self.state, &mut |action| actions.push(action));
         actions
     }
 
     /// True if the action would change the state, given the first outcome of each of its coins.
     pub fn has_effect(&self, action: &Action) -> bool {
-        self.world.apply(&self.state, action).is_some()
+        self.model.apply(&self.state, action).is_some()
     }
 
     /// True if the action is a call that its node would refuse at once.
     pub fn is_refused(&self, action: &Action) -> bool {
-        let events = self.world.events(&self.state, action);
-        events.iter().any(|(_, it)| self.world.ghost.is_refusal(it))
+        let events = self.model.events(&self.state, action);
+        events.iter().any(|(_, it)| self.model.ghost.is_refusal(it))
     }
 
     /// The timers that are set at a node.
-    pub fn timers(&self, node: NodeId) -> Vec<AnyValue> {
+    pub fn timers(&self, node: NodeId) -> Vec<DynValue> {
         let of_attacker = self.attacker.iter().flat_map(Attacker::timers);
-        let mut timers = self.state.node(node).map_or(Vec::new(), AnyNode::timers);
+        let mut timers = self.state.node(node).map_or(Vec::new(), DynNode::timers);
         timers.extend(of_attacker.filter_map(|(id, timer)| (id == node).then_some(timer)));
         timers
     }
 
     /// The range of delays of a node's timer.
-    pub fn delay(&self, node: NodeId, timer: &AnyValue) -> Range<Duration> {
-        let machine = self.world.machine(node);
+    pub fn delay(&self, node: NodeId, timer: &DynValue) -> Range<Duration> {
+        let machine = self.model.machine(node);
         machine.map_or(Duration::ZERO..Duration::ZERO, |it| it.delay(timer))
     }
 
     /// Takes a possible action. If its handler tosses coins, `choose` gets the number of their
     /// outcomes together, and returns a number below it.
     ///
-    /// A step that only repeats messages changes no state of a world. It is not added to the path,
+    /// A step that only repeats messages changes no state of a model. It is not added to the path,
     /// but its outputs are returned.
     pub fn take(&mut self, action: Action, choose: &mut dyn FnMut(usize) -> usize) -> Outputs {
-        let mut branches = self.world.branches(&self.state, action);
+        let mut branches = self.model.branches(&self.state, action);
         let action = match branches.len() {
             0 => return Outputs::default(),
             1 => branches.swap_remove(0),
@@ -211,7 +211,7 @@ impl Run {
     /// need not run once for each outcome.
     pub fn take_at_random(&mut self, action: Action, rng: &mut Rng) -> Outputs {
         let intercepted = match &mut self.attacker {
-            Some(attacker) => attacker.intercept(&self.world, &self.state, action),
+            Some(attacker) => attacker.intercept(&self.model, &self.state, action),
             None => Intercepted::Step(action),
         };
         let action = match intercepted {
@@ -219,7 +219,7 @@ impl Run {
             Intercepted::Outside(outputs) => return outputs,
         };
         if !self.has_coins {
-            let effect = self.world.effect(&self.state, &action);
+            let effect = self.model.effect(&self.state, &action);
             self.has_coins = effect.is_some_and(|(_, effect)| !effect.choices.is_empty());
         }
         if !self.has_coins {
@@ -231,19 +231,19 @@ impl Run {
     }
 
     fn perform(&mut self, action: Action) -> Outputs {
-        let effect = self.world.effect(&self.state, &action);
+        let effect = self.model.effect(&self.state, &action);
         let sent = effect.as_ref().map_or(&[][..], |(_, effect)| &effect.sent);
         let aside = self
-            .world
+            .model
             .set_aside_messages(&mut self.state, &action, sent);
-        let next = self.world.apply(&self.state, &action);
+        let next = self.model.apply(&self.state, &action);
         let last = next.map(|next| std::mem::replace(&mut self.state, next));
         self.state.put_back_messages(aside);
         if let Some(last) = last {
             let outcomes = effect.as_ref().map(|(_, effect)| effect.outcomes());
             let plain = action.plain().clone();
             if let Action::Fire { timer, .. } = &plain {
-                self.has_excluded_timeout |= self.world.excludes(timer);
+                self.has_excluded_timeout |= self.model.excludes(timer);
             }
             self.path
                 .push(plain.choosing(&outcomes.unwrap_or_default()));
@@ -260,7 +260,7 @@ impl Run {
             return;
         }
         let parts = LazyCell::new(|| self.state.parts());
-        let properties = self.world.properties().iter();
+        let properties = self.model.properties().iter();
         for property in properties.filter(|it| has_environment_changed || !is_of_environment(it)) {
             let holds = || property.condition.holds(&parts);
             match property.kind {
@@ -276,19 +276,19 @@ impl Run {
         }
     }
 
-    /// Checks the `recovers` properties in the present state. Each takes a whole quiet suffix.
+    /// Checks the `recovers` properties in the present state. Each takes a whole fair suffix.
     ///
-    /// The author of a world has chosen its goals and deadlines for the runs without the timeouts
-    /// that it [excludes](AnyWorld::excludes). After such a timeout, only the built-in promises
+    /// The author of a model has chosen its goals and deadlines for the runs without the timeouts
+    /// that it [excludes](DynModel::excludes). After such a timeout, only the built-in properties
     /// are still checked.
-    pub fn check_progress(&mut self) {
-        let is_promised = |it: &&Property| {
+    pub fn check_liveness(&mut self) {
+        let is_promised = |it: &&DynProperty| {
             matches!(it.kind, Kind::Recovers { .. })
-                && (!self.has_excluded_timeout || self.world.is_built_in(it.name))
+                && (!self.has_excluded_timeout || self.model.is_built_in(it.name))
         };
         if self.violated.is_none() {
-            let mut progress = self.world.properties().iter().filter(is_promised);
-            self.violated = progress.find_map(|it| self.world.violated_by(it, &self.state));
+            let mut progress = self.model.properties().iter().filter(is_promised);
+            self.violated = progress.find_map(|it| self.model.violated_by(it, &self.state));
         }
     }
 }

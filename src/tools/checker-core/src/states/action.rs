@@ -1,12 +1,12 @@
-//! Actions: the single steps of a world.
+//! Actions: the single steps of a model.
 
 use quorate_machine::NodeId;
 
 use crate::nodes::input::{AnyEnvelope, Notice};
-pub use crate::states::network_cut::Cut;
-use crate::values::value::{AnyValue, Shared};
+pub use crate::states::network_partition::Partition;
+use crate::values::value::{DynValue, Shared};
 
-/// One step of a world. The adversary chooses among those that are possible.
+/// One step of a model. The adversary chooses among those that are possible.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum Action {
     /// A client makes its next call.
@@ -28,7 +28,7 @@ pub enum Action {
         /// The node that the client calls.
         node: NodeId,
         /// A value of the machine's `Call` type.
-        call: AnyValue,
+        call: DynValue,
     },
     /// A message is delivered. On the default network the message remains in flight, so it can be
     /// delivered again.
@@ -38,7 +38,7 @@ pub enum Action {
         /// The node that set the timer.
         node: NodeId,
         /// A value of the machine's `Timer` type.
-        timer: AnyValue,
+        timer: DynValue,
     },
     /// A node crashes.
     Crash(NodeId),
@@ -49,9 +49,9 @@ pub enum Action {
         /// The number of acknowledged writes that the disk has lost.
         lost: usize,
     },
-    /// A partition begins. The number is an index into the world's list of cuts.
-    Cut(usize),
-    /// The cut heals.
+    /// A partition begins. The number is an index into the model's list of partitions.
+    Partition(usize),
+    /// The partition heals.
     Heal,
     /// A Byzantine node sends a message, which arrives at once.
     Forge(Shared<AnyEnvelope>),
@@ -65,10 +65,10 @@ pub enum Action {
         /// reached the receiver's buffer.
         kept: u32,
     },
-    /// The connection between two nodes breaks, in a world that
-    /// [notices that](crate::world::World::notices_broken_connections). The lower id comes first.
+    /// The connection between two nodes breaks, in a model that
+    /// [notices that](crate::model::ClusterModel::notices_broken_connections). The lower id comes first.
     Disconnect(NodeId, NodeId),
-    /// From now on, the nodes run the machines of the world's quiet suffixes. This happens only in
+    /// From now on, the nodes run the machines of the model's fair suffixes. This happens only in
     /// a playground that could not begin with those.
     LiftBounds,
     /// An action whose handler calls [`choose`](quorate_machine::Outbox::choose).
@@ -82,7 +82,7 @@ pub enum Action {
 
 impl Action {
     /// The arrival of a message that is the first on its link, or that a Byzantine node has forged.
-    pub fn arrival(from: NodeId, to: NodeId, message: AnyValue, is_forged: bool) -> Self {
+    pub fn arrival(from: NodeId, to: NodeId, message: DynValue, is_forged: bool) -> Self {
         let envelope = AnyEnvelope::sent(from, to, message);
         if is_forged {
             Self::Forge(envelope)
@@ -139,7 +139,7 @@ impl Action {
             | Self::Restart { node, .. }
             | Self::Crash(node) => Some(*node),
             Self::Deliver(envelope) | Self::Forge(envelope) => Some(envelope.to),
-            Self::Cut(_)
+            Self::Partition(_)
             | Self::Heal
             | Self::Reset { .. }
             | Self::Disconnect(..)
@@ -150,9 +150,9 @@ impl Action {
 }
 
 impl Action {
-    /// Describes the action in a sentence without a full stop. `cuts` is the world's list of cuts,
-    /// into which [`Action::Cut`] is an index.
-    pub fn sentence(&self, cuts: &[Cut]) -> String {
+    /// Describes the action in a sentence without a full stop. `partitions` is the model's list of partitions,
+    /// into which [`Action::Partition`] is an index.
+    pub fn sentence(&self, partitions: &[Partition]) -> String {
         match self {
             Self::Call { client, node } => format!("client {client} calls {node}"),
             Self::Retry { client, node } => format!("client {client} retries at {node}"),
@@ -177,12 +177,12 @@ impl Action {
             Self::Restart { node, lost } => {
                 format!("{node} restarts; its disk has lost the last {lost} writes it acknowledged")
             }
-            Self::Cut(cut) => match cuts.get(*cut) {
-                Some(cut) => format!("the network is cut: {cut}"),
-                None => format!("the network is cut in way {cut}"),
+            Self::Partition(partition) => match partitions.get(*partition) {
+                Some(partition) => format!("the network is partitioned: {partition}"),
+                None => format!("the network is partitioned in way {partition}"),
             },
             Self::Heal => "the network heals".into(),
-            Self::LiftBounds => "the bounds of the world are lifted".into(),
+            Self::LiftBounds => "the bounds of the model are lifted".into(),
             Self::Reset { from, to, kept: 0 } => format!("the link from {from} to {to} is reset"),
             Self::Reset { from, to, kept } => {
                 format!("the link from {from} to {to} is reset, but keeps {kept} of its messages")
@@ -193,7 +193,7 @@ impl Action {
             Self::Disconnect(one, other) => {
                 format!("the connection between {one} and {other} breaks")
             }
-            Self::Choosing { action, .. } => action.sentence(cuts) + &self.choosing_clause(),
+            Self::Choosing { action, .. } => action.sentence(partitions) + &self.choosing_clause(),
         }
     }
 }

@@ -1,24 +1,24 @@
 //! Ghosts: history variables, in which properties remember what has happened in a run.
 //!
 //! Properties are stated over the events that nodes *emitted*, never over the memory of a node that
-//! may have crashed. But a history is part of the world's state, and each distinct history
-//! multiplies the states of a world. So each protocol folds its events into the smallest value that
+//! may have crashed. But a history is part of the model's state, and each distinct history
+//! multiplies the states of a model. So each protocol folds its events into the smallest value that
 //! its properties need, and that value is the protocol's ghost.
 
-pub(crate) mod any_ghost;
+pub(crate) mod dyn_ghost;
 
 use std::fmt::{self, Debug};
 use std::hash::Hash;
 
 use quorate_machine::{CallId, Machine, NodeId};
 
-pub(crate) use crate::states::ghost::any_ghost::AnyGhost;
+pub(crate) use crate::states::ghost::dyn_ghost::DynGhost;
 use crate::values::permutation::Permutation;
 
 /// A history variable. It is updated with each call, event and crash, in the order in which they
 /// happen.
 pub trait Ghost<M: Machine>: Clone + Debug + Eq + Hash + Send + Sync + 'static {
-    /// An optional function that tells whether a call has had a reply. If it is given, the world
+    /// An optional function that tells whether a call has had a reply. If it is given, the model
     /// gets a `sometimes` property for each of its first 32 calls: that the call gets a reply.
     const HAS_REPLY: Option<fn(&Self, CallId) -> bool> = None;
 
@@ -29,7 +29,7 @@ pub trait Ghost<M: Machine>: Clone + Debug + Eq + Hash + Send + Sync + 'static {
     }
 
     /// The id by which an event will answer `call`, or `None` if the client does not wait. The
-    /// default asks the machine. Override it for a world whose clients are more or less patient.
+    /// default asks the machine. Override it for a model whose clients are more or less patient.
     fn call_id(call: &M::Call) -> Option<CallId> {
         M::call_id(call)
     }
@@ -40,7 +40,7 @@ pub trait Ghost<M: Machine>: Clone + Debug + Eq + Hash + Send + Sync + 'static {
     }
 
     /// True if `event` refuses a call. In the search, the client then either retries the call,
-    /// once, or goes on to its next call. In a [quiet suffix](crate::quiet_suffix), the run
+    /// once, or goes on to its next call. In a [fair suffix](crate::fair_suffix), the run
     /// that checks progress once faults end, the client retries until the call is accepted.
     fn is_refusal(event: &M::Event) -> bool {
         let _ = event;
@@ -71,7 +71,7 @@ pub trait Ghost<M: Machine>: Clone + Debug + Eq + Hash + Send + Sync + 'static {
     }
 }
 
-/// The ghost of worlds whose properties need no history. Their clients wait for no answers.
+/// The ghost of models whose properties need no history. Their clients wait for no answers.
 #[derive(Clone, Copy, Default, PartialEq, Eq, Hash)]
 pub struct NoGhost;
 

@@ -1,6 +1,6 @@
-//! The state of a world, and the parts of it that properties look at.
+//! The state of a model, and the parts of it that properties look at.
 //!
-//! The search holds a [`WorldState`], whose types are erased. Properties are written over
+//! The search holds a [`ModelState`], whose types are erased. Properties are written over
 //! [`Snapshot`] and [`Observed`], which are typed views of it. The smaller the [part of a
 //! state](crate::scope) that a property reads, the less often the property is evaluated.
 
@@ -14,9 +14,9 @@ use std::ops::Deref;
 use quorate_machine::{CallId, Machine, NodeId, State};
 
 pub use crate::nodes::input::{AnyEnvelope, Envelope, Notice, Turn};
-pub(crate) use crate::nodes::node::AnyNode;
+pub(crate) use crate::nodes::node::DynNode;
 pub use crate::nodes::node::{Failure, FailureKind, NodeState};
-use crate::states::ghost::{AnyGhost, Ghost};
+use crate::states::ghost::{DynGhost, Ghost};
 pub(crate) use crate::states::state::parts::Parts;
 use crate::values::value::Shared;
 
@@ -85,9 +85,9 @@ pub struct Adversary {
     /// Crashes that may still happen.
     pub crashes: u32,
     /// Cuts that may still happen.
-    pub cuts: u32,
-    /// The cut in force, as an index into the world's list of cuts.
-    pub cut: Option<usize>,
+    pub partitions: u32,
+    /// The partition in force, as an index into the model's list of partitions.
+    pub partition: Option<usize>,
     /// Resets of working links that may still happen, if the links are ordered.
     pub resets: u8,
     /// The number of nodes that have yet to boot for the first time, because the adversary decides
@@ -101,9 +101,9 @@ pub struct Adversary {
 
 impl Hash for Adversary {
     fn hash<H: Hasher>(&self, state: &mut H) {
-        (self.crashes, self.cuts, self.cut).hash(state);
+        (self.crashes, self.partitions, self.partition).hash(state);
         // The search breaks ties between equally short traces by hashes. The other fields are
-        // hashed only if they are nonzero, so that the stored traces of most worlds do not depend
+        // hashed only if they are nonzero, so that the stored traces of most models do not depend
         // on them.
         if self.resets != 0 {
             self.resets.hash(state);
@@ -122,8 +122,8 @@ impl Adversary {
     /// Ends all faults.
     pub(crate) fn retire(&mut self) {
         self.crashes = 0;
-        self.cuts = 0;
-        self.cut = None;
+        self.partitions = 0;
+        self.partition = None;
         self.resets = 0;
     }
 }
@@ -135,7 +135,7 @@ pub struct Environment {
     /// The clients, in the order of their scripts.
     pub clients: Box<[Client]>,
     /// The history variable.
-    pub ghost: AnyGhost,
+    pub ghost: DynGhost,
     /// The remaining faults.
     pub adversary: Adversary,
     /// The panic or the violated local invariant that ended the run, if any.
@@ -154,20 +154,20 @@ impl Environment {
     }
 }
 
-/// The state of a whole world.
+/// The state of a whole model.
 #[derive(Clone, PartialEq, Eq, Hash)]
-pub struct WorldState {
+pub struct ModelState {
     /// The nodes; node *i* is `NodeId(i)`.
-    pub nodes: Box<[AnyNode]>,
+    pub nodes: Box<[DynNode]>,
     /// The messages, sorted.
     pub network: Messages,
     /// The clients, the ghost and the remaining faults.
     pub environment: Environment,
 }
 
-impl WorldState {
+impl ModelState {
     /// The node of this id, if there is one.
-    pub fn node(&self, id: NodeId) -> Option<&AnyNode> {
+    pub fn node(&self, id: NodeId) -> Option<&DynNode> {
         usize::try_from(id.0).ok().and_then(|i| self.nodes.get(i))
     }
 
@@ -189,7 +189,7 @@ impl WorldState {
         self.network = Shared::new(kept.cloned().collect());
     }
 
-    /// Adds the messages that were [set aside](crate::tooling::AnyWorld::set_aside_messages) again.
+    /// Adds the messages that were [set aside](crate::tooling::DynModel::set_aside_messages) again.
     pub(crate) fn put_back_messages(&mut self, mut aside: Vec<Shared<AnyEnvelope>>) {
         if aside.is_empty() {
             return;
@@ -205,7 +205,7 @@ impl WorldState {
     }
 }
 
-impl fmt::Debug for WorldState {
+impl fmt::Debug for ModelState {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         for (id, node) in (0..).map(NodeId).zip(&self.nodes) {
             node.write(id, f)?;
@@ -216,8 +216,8 @@ impl fmt::Debug for WorldState {
             adversary:
                 Adversary {
                     crashes,
-                    cuts,
-                    cut,
+                    partitions,
+                    partition,
                     resets,
                     unstarted: _,
                     new_calls: _,
@@ -237,12 +237,12 @@ impl fmt::Debug for WorldState {
                 None => writeln!(f, "client {index} is idle; calls finished: {}", client.next)?,
             }
         }
-        write!(f, "faults left: {crashes} crashes, {cuts} cuts")?;
+        write!(f, "faults left: {crashes} crashes, {partitions} cuts")?;
         if *resets > 0 {
             write!(f, ", {resets} resets")?;
         }
-        match cut {
-            Some(cut) => writeln!(f, "; cut {cut} in force")?,
+        match partition {
+            Some(partition) => writeln!(f, "; cut {partition} in force")?,
             None => writeln!(f)?,
         }
         if let Some(failure) = failure {
@@ -344,12 +344,12 @@ impl<'a, M: Machine, G: Ghost<M>> Snapshot<'a, M, G> {
         self.parts.messages().iter().map(|sent| sent.typed())
     }
 
-    /// Copies the state, for example to continue from it in another world.
-    pub fn to_state(&self) -> WorldState {
+    /// Copies the state, for example to continue from it in another model.
+    pub fn to_state(&self) -> ModelState {
         self.parts.to_state()
     }
 }
 
-/// The first id of the calls that quiet suffixes add. It is far above the ids of scripted calls,
+/// The first id of the calls that fair suffixes add. It is far above the ids of scripted calls,
 /// which count from 1.
 pub(crate) const NEW_CALL: CallId = 1_000_000;

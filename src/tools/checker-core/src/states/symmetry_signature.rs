@@ -8,19 +8,19 @@ use std::marker::PhantomData;
 use quorate_machine::{Machine, NodeId, NodeSet, State, Value};
 use serde_content::{Data, Number};
 
-use crate::nodes::node::{AnyNode, NodeState};
+use crate::nodes::node::{DynNode, NodeState};
 use crate::states::state::Environment;
 use crate::values::permutation::{Content, Permutation, bits, content, node_id, node_set};
-use crate::values::value::{AnyValue, fingerprint};
+use crate::values::value::{DynValue, fingerprint};
 
 /// Permutes the type-erased values of a machine. An implementation knows the machine's types.
 pub(crate) trait Permute: Send + Sync {
-    fn node(&self, permutation: &Permutation, node: &AnyNode) -> AnyNode;
-    fn message(&self, permutation: &Permutation, message: &AnyValue) -> AnyValue;
-    fn timer(&self, permutation: &Permutation, timer: &AnyValue) -> AnyValue;
-    fn event(&self, permutation: &Permutation, event: &AnyValue) -> AnyValue;
-    fn node_signature(&self, signature: &Signature<'_>, place: NodeId, node: &AnyNode) -> u64;
-    fn message_signature(&self, signature: &Signature<'_>, message: &AnyValue) -> u64;
+    fn node(&self, permutation: &Permutation, node: &DynNode) -> DynNode;
+    fn message(&self, permutation: &Permutation, message: &DynValue) -> DynValue;
+    fn timer(&self, permutation: &Permutation, timer: &DynValue) -> DynValue;
+    fn event(&self, permutation: &Permutation, event: &DynValue) -> DynValue;
+    fn node_signature(&self, signature: &Signature<'_>, place: NodeId, node: &DynNode) -> u64;
+    fn message_signature(&self, signature: &Signature<'_>, message: &DynValue) -> u64;
 }
 
 /// The implementation of [`Permute`] for the machine `M`.
@@ -33,12 +33,12 @@ impl<M> Default for Typed<M> {
 }
 
 impl<M: Machine> Permute for Typed<M> {
-    fn node(&self, permutation: &Permutation, node: &AnyNode) -> AnyNode {
+    fn node(&self, permutation: &Permutation, node: &DynNode) -> DynNode {
         let disks = |disks: &[M::Durable]| {
             let disks = disks.iter();
             disks.map(|disk| permutation.value(disk)).collect()
         };
-        AnyNode::new(match node.typed::<M>() {
+        DynNode::new(match node.typed::<M>() {
             NodeState::Up {
                 state,
                 timers,
@@ -70,23 +70,23 @@ impl<M: Machine> Permute for Typed<M> {
         })
     }
 
-    fn message(&self, permutation: &Permutation, message: &AnyValue) -> AnyValue {
-        AnyValue::new(permutation.value::<M::Message>(message.typed()))
+    fn message(&self, permutation: &Permutation, message: &DynValue) -> DynValue {
+        DynValue::new(permutation.value::<M::Message>(message.typed()))
     }
 
-    fn timer(&self, permutation: &Permutation, timer: &AnyValue) -> AnyValue {
-        AnyValue::new(permutation.value::<M::Timer>(timer.typed()))
+    fn timer(&self, permutation: &Permutation, timer: &DynValue) -> DynValue {
+        DynValue::new(permutation.value::<M::Timer>(timer.typed()))
     }
 
-    fn event(&self, permutation: &Permutation, event: &AnyValue) -> AnyValue {
-        AnyValue::new(permutation.value::<M::Event>(event.typed()))
+    fn event(&self, permutation: &Permutation, event: &DynValue) -> DynValue {
+        DynValue::new(permutation.value::<M::Event>(event.typed()))
     }
 
-    fn node_signature(&self, signature: &Signature<'_>, place: NodeId, node: &AnyNode) -> u64 {
+    fn node_signature(&self, signature: &Signature<'_>, place: NodeId, node: &DynNode) -> u64 {
         signature.of_node::<M>(place, node.typed())
     }
 
-    fn message_signature(&self, signature: &Signature<'_>, message: &AnyValue) -> u64 {
+    fn message_signature(&self, signature: &Signature<'_>, message: &DynValue) -> u64 {
         signature.of::<M::Message>(message.typed())
     }
 }

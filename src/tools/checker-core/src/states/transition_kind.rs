@@ -1,12 +1,12 @@
 //! The kinds of transitions, by which a search counts its coverage.
 
-use crate::values::value::{AnyValue, variant};
+use crate::values::value::{DynValue, variant};
 
-/// Builds a [`TransitionKind`](crate::world::TransitionKind) from `call`, `deliver` or `fire` and
+/// Builds a [`TransitionKind`](crate::model::TransitionKind) from `call`, `deliver` or `fire` and
 /// the path of a variant. The compiler checks that the variant exists, and so follows a rename.
 ///
 /// ```
-/// use quorate_checker::world::{TransitionKind, kind};
+/// use quorate_checker::model::{TransitionKind, kind};
 ///
 /// mod raft {
 ///     pub enum Timer { Election, Heartbeat }
@@ -30,7 +30,7 @@ use crate::values::value::{AnyValue, variant};
 /// A variant that does not exist is an error:
 ///
 /// ```compile_fail,E0432
-/// use quorate_checker::world::{TransitionKind, kind};
+/// use quorate_checker::model::{TransitionKind, kind};
 ///
 /// enum Message<T> { Vote { term: T } }
 ///
@@ -38,7 +38,7 @@ use crate::values::value::{AnyValue, variant};
 /// ```
 ///
 /// A path must name the enum itself, not a type alias. The compiler does not check that the enum
-/// belongs to the world's machine.
+/// belongs to the model's machine.
 #[doc(hidden)]
 #[macro_export]
 macro_rules! __kind {
@@ -51,7 +51,7 @@ macro_rules! __kind {
             #[allow(unused_imports)]
             use $($segment)::+ as _;
         )*
-        $crate::world::TransitionKind::__unchecked(
+        $crate::model::TransitionKind::__unchecked(
             ::core::concat!($verb $(, " ", $crate::__kind!(@last $($segment)+))*),
         )
     }};
@@ -59,8 +59,8 @@ macro_rules! __kind {
     (@last $first:ident $($rest:ident)+) => { $crate::__kind!(@last $($rest)+) };
 }
 
-/// A kind of transition, for [`World::never`](crate::world::World::never). Faults are constants,
-/// and [`kind!`](crate::world::kind) builds the kinds of calls, messages and timers.
+/// A kind of transition, for [`ClusterModel::never`](crate::model::ClusterModel::never). Faults are constants,
+/// and [`kind!`](crate::model::kind) builds the kinds of calls, messages and timers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct TransitionKind(&'static str);
 
@@ -72,7 +72,7 @@ impl TransitionKind {
     /// A node restarts from a disk that has lost acknowledged writes.
     pub const RESTART_WRITES_LOST: Self = Self("restart, writes lost");
     /// A partition begins.
-    pub const CUT: Self = Self("cut");
+    pub const PARTITION: Self = Self("partition");
     /// A partition heals.
     pub const HEAL: Self = Self("heal");
     /// An ordered link is reset.
@@ -80,7 +80,7 @@ impl TransitionKind {
     /// A Byzantine node sends a message.
     pub const FORGE: Self = Self("forge");
 
-    /// Wraps a name that [`kind!`](crate::world::kind) has checked.
+    /// Wraps a name that [`kind!`](crate::model::kind) has checked.
     #[doc(hidden)]
     pub const fn __unchecked(name: &'static str) -> Self {
         Self(name)
@@ -98,7 +98,7 @@ impl TransitionKind {
 
 /// The name of an action in the coverage, such as `deliver Vote`. If `value` has no name, as with a
 /// tuple, the result is the verb alone.
-pub(crate) fn kind_of(verb: &str, value: &AnyValue) -> String {
+pub(crate) fn kind_of(verb: &str, value: &DynValue) -> String {
     format!("{verb} {}", variant(value)).trim_end().to_owned()
 }
 
@@ -107,7 +107,7 @@ const FAULTS: [(TransitionKind, &str); 7] = [
     (TransitionKind::CRASH, "CRASH"),
     (TransitionKind::RESTART, "RESTART"),
     (TransitionKind::RESTART_WRITES_LOST, "RESTART_WRITES_LOST"),
-    (TransitionKind::CUT, "CUT"),
+    (TransitionKind::PARTITION, "PARTITION"),
     (TransitionKind::HEAL, "HEAL"),
     (TransitionKind::RESET, "RESET"),
     (TransitionKind::FORGE, "FORGE"),

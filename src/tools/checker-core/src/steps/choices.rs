@@ -8,8 +8,8 @@
 //!
 //! - **The initial state.** A node whose first boot makes a choice is still down in the initial
 //!   state. Until all such nodes have started, nothing else happens and no property is evaluated.
-//!   So the world in effect has one initial state for each combination of outcomes.
-//! - **A [quiet suffix](crate::quiet_suffix)** is a single run, in which the outcomes are
+//!   So the model in effect has one initial state for each combination of outcomes.
+//! - **A [fair suffix](crate::fair_suffix)** is a single run, in which the outcomes are
 //!   pseudo-random. The verdict says so.
 
 use std::borrow::Borrow;
@@ -21,7 +21,7 @@ use crate::error::CheckError;
 use crate::nodes::input::{Cause, NodeInput};
 use crate::nodes::node::Effect;
 use crate::nodes::panics::raise;
-use crate::worlds::AnyWorld;
+use crate::models::DynModel;
 
 /// The most lists of outcomes of one step.
 const OUTCOMES_MAX: usize = 1024;
@@ -38,7 +38,7 @@ pub(crate) fn each_effect<E: Borrow<Effect>>(
 ) -> Vec<E> {
     let refuse = |limit: String| -> ! {
         let cause = Cause::new(node, input);
-        raise(CheckError::InvalidWorld(format!("when {cause}, {limit}")))
+        raise(CheckError::InvalidModel(format!("when {cause}, {limit}")))
     };
     let mut effects = Vec::new();
     let mut open = Vec::new();
@@ -71,8 +71,8 @@ pub(crate) fn each_effect<E: Borrow<Effect>>(
     }
 }
 
-impl AnyWorld {
-    /// True if some step of this world, or of a copy of it, has made a choice so far.
+impl DynModel {
+    /// True if some step of this model, or of a copy of it, has made a choice so far.
     pub fn has_chosen(&self) -> bool {
         self.has_chosen.load(Ordering::Relaxed)
     }

@@ -1,5 +1,5 @@
 //! Connections that break, and the notice of that at both ends: see
-//! [`World::notices_broken_connections`](crate::world::World::notices_broken_connections).
+//! [`ClusterModel::notices_broken_connections`](crate::model::ClusterModel::notices_broken_connections).
 //!
 //! A *notice* begins as an entry in the queue of an ordered link, where it marks the end of a
 //! connection. The messages ahead of it were sent on that connection, and those behind it on a
@@ -19,13 +19,13 @@
 use quorate_machine::{NodeId, NodeSet};
 
 use crate::states::action::Action;
-use crate::states::state::{AnyEnvelope, AnyNode, Notice, WorldState};
+use crate::states::state::{AnyEnvelope, DynNode, Notice, ModelState};
 use crate::values::value::Shared;
-use crate::worlds::AnyWorld;
+use crate::models::DynModel;
 
 /// The notices that stand ahead of `envelope` in the queue of its link.
 pub(crate) fn notices_ahead<'a>(
-    state: &'a WorldState,
+    state: &'a ModelState,
     envelope: &'a AnyEnvelope,
 ) -> impl Iterator<Item = &'a Shared<AnyEnvelope>> {
     state.network.iter().filter(|it| {
@@ -33,13 +33,13 @@ pub(crate) fn notices_ahead<'a>(
     })
 }
 
-impl AnyWorld {
+impl DynModel {
     /// True if the nodes are told of broken connections.
     pub(crate) fn has_notices(&self) -> bool {
         self.faults.notice.is_some()
     }
 
-    /// The notice for `to` that its connection to `from` has broken, if the world has notices.
+    /// The notice for `to` that its connection to `from` has broken, if the model has notices.
     pub(crate) fn notice(
         &self,
         from: NodeId,
@@ -67,10 +67,10 @@ impl AnyWorld {
         self.has_notices() && in_flight.into_iter().any(is_pending)
     }
 
-    /// True if `envelope` may be the next to arrive on its link, unless a cut blocks it. Besides
+    /// True if `envelope` may be the next to arrive on its link, unless a partition blocks it. Besides
     /// the head of a queue, that is so for the first notice, and for the first message of each
     /// later connection. The messages ahead of these are then lost.
-    pub(crate) fn is_next(state: &WorldState, envelope: &AnyEnvelope) -> bool {
+    pub(crate) fn is_next(state: &ModelState, envelope: &AnyEnvelope) -> bool {
         if envelope.position == 0 {
             return true;
         }
@@ -89,9 +89,9 @@ impl AnyWorld {
 
     /// Breaks the connection between two nodes. An end that runs will get a notice, and an end that
     /// is down loses the messages to it.
-    pub(crate) fn break_connection(&self, state: &mut WorldState, one: NodeId, other: NodeId) {
+    pub(crate) fn break_connection(&self, state: &mut ModelState, one: NodeId, other: NodeId) {
         for (from, to) in [(one, other), (other, one)] {
-            if !state.node(to).is_some_and(AnyNode::is_up) {
+            if !state.node(to).is_some_and(DynNode::is_up) {
                 state.lose_messages(|sent| sent.link() == (from, to));
             } else if let Some(notice) = self.notice(from, to, Notice::Queued) {
                 let mut messages = state.network.to_vec();
@@ -104,13 +104,13 @@ impl AnyWorld {
 
     /// True if the newest message from `from` to `to` cannot arrive now, so that its connection
     /// may time out.
-    fn is_stuck(&self, state: &WorldState, from: NodeId, to: NodeId) -> bool {
+    fn is_stuck(&self, state: &ModelState, from: NodeId, to: NodeId) -> bool {
         let newest = state.network.iter().rfind(|it| it.is_queued_on((from, to)));
         newest.is_some_and(|sent| sent.notice.is_none()) && self.is_broken(state, from, to)
     }
 
     /// Calls `visit` with a break of each connection.
-    pub(crate) fn offer_disconnections(&self, last: &WorldState, visit: &mut dyn FnMut(Action)) {
+    pub(crate) fn offer_disconnections(&self, last: &ModelState, visit: &mut dyn FnMut(Action)) {
         let nodes = self.correct_nodes();
         for one in nodes {
             for other in nodes.iter().filter(|other| one < *other) {
@@ -125,13 +125,13 @@ impl AnyWorld {
     /// or if no budget is left.
     pub(crate) fn disconnect(
         &self,
-        last: &WorldState,
+        last: &ModelState,
         one: NodeId,
         other: NodeId,
-    ) -> Option<WorldState> {
+    ) -> Option<ModelState> {
         let mut next = last.clone();
         if !self.is_stuck(last, one, other) && !self.is_stuck(last, other, one) {
-            let is_up = |node| last.node(node).is_some_and(AnyNode::is_up);
+            let is_up = |node| last.node(node).is_some_and(DynNode::is_up);
             let resets = &mut next.environment.adversary.resets;
             *resets = resets
                 .checked_sub(1)

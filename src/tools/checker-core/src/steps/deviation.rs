@@ -1,9 +1,9 @@
 //! Compares a step with the one that a correct node would take in its place.
 //!
-//! The correct node is the first of these that the world has:
+//! The correct node is the first of these that the model has:
 //!
-//! 1. the same node without its seeded [`Modification`](crate::variant::Modification);
-//! 2. the node of the [original](crate::world::World::compared_with), which has other settings;
+//! 1. the same node without its seeded [`Mutation`](crate::variant::Mutation);
+//! 2. the node of the [original](crate::model::ClusterModel::compared_with), which has other settings;
 //! 3. if a violation is expected, the same node with a disk that loses no writes.
 
 use quorate_drawing::{Change, Node, changes};
@@ -12,14 +12,14 @@ use quorate_machine::NodeId;
 use crate::nodes::input::NodeInput;
 use crate::nodes::node::{AnyMachine, Effect};
 use crate::nodes::suspension::{HAS_MENDED, as_correct, as_unbounded};
-use crate::states::state::WorldState;
-use crate::worlds::AnyWorld;
+use crate::states::state::ModelState;
+use crate::models::DynModel;
 
 /// All that a node does in one step.
 pub struct Conduct {
     /// The next state of the node, its messages and its events.
     pub effect: Effect,
-    /// As [`AnyWorld::started_timers`].
+    /// As [`DynModel::started_timers`].
     pub timers: Vec<String>,
 }
 
@@ -35,18 +35,18 @@ impl Conduct {
     }
 }
 
-impl AnyWorld {
-    /// The step of a correct node, if that differs from the step of this world's node.
+impl DynModel {
+    /// The step of a correct node, if that differs from the step of this model's node.
     pub fn deviation(
         &self,
-        last: &WorldState,
+        last: &ModelState,
         node: NodeId,
         input: &NodeInput<'_>,
         outcomes: &[usize],
     ) -> Option<Conduct> {
-        let conduct = |world: &Self, input: &NodeInput<'_>| {
-            let effect = world.recompute(last, node, input, outcomes)?;
-            let timers = world.started_timers(node, &effect);
+        let conduct = |model: &Self, input: &NodeInput<'_>| {
+            let effect = model.recompute(last, node, input, outcomes)?;
+            let timers = model.started_timers(node, &effect);
             Some(Conduct { effect, timers })
         };
         let actual = conduct(self, input)?;
@@ -55,7 +55,7 @@ impl AnyWorld {
         let correct = if HAS_MENDED.get() {
             mended
         } else if let Some(original) = self.comparable_original() {
-            // The two worlds may have different bounds, and a bound is no mistake.
+            // The two models may have different bounds, and a bound is no mistake.
             let is_withheld = actual.differs_from(&as_unbounded(|| conduct(self, input))?);
             as_unbounded(|| conduct(original, input)).filter(|_| !is_withheld)
         } else if self.expects_violation && matches!(input, NodeInput::Boot { lost: 1.. }) {
@@ -66,12 +66,12 @@ impl AnyWorld {
         correct.filter(|correct| actual.differs_from(correct))
     }
 
-    /// The timers that a step sets or restarts, each with its delay. Empty outside a quiet suffix
+    /// The timers that a step sets or restarts, each with its delay. Empty outside a fair suffix
     /// and a timed cluster, since a search lets any timer fire at any time.
     pub fn started_timers(&self, node: NodeId, effect: &Effect) -> Vec<String> {
         let Some(machine) = self
             .machine(node)
-            .filter(|_| self.is_quiet_suffix || self.is_timed)
+            .filter(|_| self.is_fair_suffix || self.is_timed)
         else {
             return Vec::new();
         };
@@ -115,8 +115,8 @@ impl AnyWorld {
 
     fn comparable_original(&self) -> Option<&Self> {
         let original = self.original.as_deref()?;
-        Some(if self.is_quiet_suffix {
-            original.for_quiet_suffixes()
+        Some(if self.is_fair_suffix {
+            original.for_fair_suffixes()
         } else {
             original
         })

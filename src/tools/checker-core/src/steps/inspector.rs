@@ -1,4 +1,4 @@
-//! Tests, while a world is searched, the [rules](Rule) that the verdict rests on.
+//! Tests, while a model is searched, the [rules](Rule) that the verdict rests on.
 //!
 //! The search computes each distinct step of a node once, and tells states apart by their hashes.
 //! Deployed nodes also encode their messages and replay their journals, which the search does not
@@ -30,17 +30,17 @@ use quorate_machine::NodeId;
 
 use crate::error::Rule;
 use crate::nodes::input::{AnyEnvelope, Cause, NodeInput, Outcomes};
-use crate::nodes::node::{AnyNode, Detail, Effect};
+use crate::nodes::node::{DynNode, Detail, Effect};
 use crate::nodes::panics::{quietly, raise};
 use crate::nodes::watchdog::{Code, Running};
-use crate::states::ghost::AnyGhost;
+use crate::states::ghost::DynGhost;
 use crate::states::symmetry_signature::Signature;
 use crate::steps::choices::each_effect;
 use crate::steps::narration::outputs;
 use crate::values::permutation::Permutation;
 use crate::values::round_trip::{JournalFault, differing_field};
-use crate::values::value::{AnyValue, Shared, fingerprint};
-use crate::worlds::AnyWorld;
+use crate::values::value::{DynValue, Shared, fingerprint};
+use crate::models::DynModel;
 
 /// The number of times that a sampled step is computed again. A step that picks one of two results
 /// at random goes unnoticed with a chance of one in a million.
@@ -104,7 +104,7 @@ fn creates_hash_table(run: impl FnOnce()) -> bool {
 
 /// The first node state that was seen with a given hash.
 struct Known {
-    node: AnyNode,
+    node: DynNode,
     /// The content hash of its durable state.
     durable: u64,
 }
@@ -112,13 +112,13 @@ struct Known {
 /// The distinct values of one type that steps have produced.
 #[derive(Default)]
 struct Values {
-    by_hash: HashMap<u64, AnyValue, FixedState>,
-    by_order: BTreeSet<AnyValue>,
+    by_hash: HashMap<u64, DynValue, FixedState>,
+    by_order: BTreeSet<DynValue>,
 }
 
 /// Computes the steps of one search, and [raises](raise) an error at the first broken rule.
 pub(crate) struct Inspector<'w> {
-    world: &'w AnyWorld,
+    model: &'w DynModel,
     steps: Sampler,
     /// The steps that are not sampled, but create a hash table.
     hashing_steps: Sampler,
@@ -126,7 +126,7 @@ pub(crate) struct Inspector<'w> {
     forgeries: Sampler,
     folds: Sampler,
     volatile_states: Sampler,
-    /// Every pair of nodes that the world declares interchangeable.
+    /// Every pair of nodes that the model declares interchangeable.
     swaps: Vec<[NodeId; 2]>,
     nodes: HashMap<u64, Known, FixedState>,
     /// The hashes of the durable states whose encoding has been tested.
@@ -136,14 +136,14 @@ pub(crate) struct Inspector<'w> {
     messages: Values,
     timers: Values,
     events: Values,
-    ghosts: HashMap<u64, AnyGhost, FixedState>,
+    ghosts: HashMap<u64, DynGhost, FixedState>,
 }
 
 /// The step that is being inspected, for error messages.
 #[derive(Clone, Copy)]
 struct At<'a> {
     id: NodeId,
-    before: &'a AnyNode,
+    before: &'a DynNode,
     input: &'a NodeInput<'a>,
     /// The outcomes of the step's first random choices.
     outcomes: &'a [usize],
@@ -175,7 +175,7 @@ impl Values {
     /// Inspects a value that a step produced. If an earlier value has the same hash, the two must
     /// be equal; with `is_thorough`, their encodings must be equal too. Returns true if the value
     /// is new.
-    fn inspect(&mut self, at: At<'_>, what: &str, value: &AnyValue, is_thorough: bool) -> bool {
+    fn inspect(&mut self, at: At<'_>, what: &str, value: &DynValue, is_thorough: bool) -> bool {
         let hash = fingerprint(value);
         if let Some(known) = self.by_hash.get(&hash) {
             if known != value || is_thorough && known.encoding() != value.encoding() {
@@ -198,20 +198,20 @@ impl Values {
 impl<'w> Inspector<'w> {
     /// Creates an inspector that samples the first `samples` steps, and immediately inspects the
     /// steps that lead to the initial state.
-    pub(crate) fn new(world: &'w AnyWorld, samples: usize) -> Self {
+    pub(crate) fn new(model: &'w DynModel, samples: usize) -> Self {
         let sampler = Sampler {
             first: samples,
             seen: 0,
         };
         let mut inspector = Self {
-            world,
+            model,
             steps: sampler,
             hashing_steps: sampler,
             can_count_hash_tables: can_count_hash_tables(),
             forgeries: sampler,
             folds: sampler,
             volatile_states: sampler,
-            swaps: world.symmetric_pairs(),
+            swaps: model.symmetric_pairs(),
             nodes: HashMap::default(),
             durable_states: HashSet::default(),
             writes: HashSet::default(),
@@ -225,18 +225,18 @@ impl<'w> Inspector<'w> {
     }
 
     fn inspect_beginning(&mut self) {
-        let world = self.world;
-        for (id, node) in (0..).map(NodeId).zip(&world.unbooted().nodes) {
+        let model = self.model;
+        for (id, node) in (0..).map(NodeId).zip(&model.unbooted().nodes) {
             self.step(id, node, &NodeInput::Boot { lost: 0 }, &[]);
         }
-        let mut state = world.booted();
-        for action in world.begin().1 {
-            if let Some((id, input)) = world.input(&state, &action)
+        let mut state = model.booted();
+        for action in model.begin().1 {
+            if let Some((id, input)) = model.input(&state, &action)
                 && let Some(node) = state.node(id)
             {
                 self.step(id, node, &input, action.outcomes());
             }
-            state = world.apply(&state, &action).unwrap_or(state);
+            state = model.apply(&state, &action).unwrap_or(state);
         }
     }
 
@@ -245,7 +245,7 @@ impl<'w> Inspector<'w> {
     pub(crate) fn step(
         &mut self,
         id: NodeId,
-        before: &AnyNode,
+        before: &DynNode,
         input: &NodeInput<'_>,
         outcomes: &[usize],
     ) -> Option<Effect> {
@@ -279,7 +279,7 @@ impl<'w> Inspector<'w> {
                 .messages
                 .inspect(at, "a message", &sent.message, is_thorough);
             if is_new
-                && let Some(encoding) = self.world.named_encoding
+                && let Some(encoding) = self.model.named_encoding
                 && let Err(error) = (encoding.of_message)(&sent.message)
             {
                 at.fail_to_encode("a message", &format!("{:?}: {error}", sent.message));
@@ -309,10 +309,10 @@ impl<'w> Inspector<'w> {
     /// True if the step creates a `HashMap` or a `HashSet` of the standard library, whose order of
     /// iteration is random. One repetition would miss a choice between two orders half the time.
     fn creates_hash_table(&self, at: At<'_>) -> bool {
-        let Some(machine) = self.world.machine(at.id) else {
+        let Some(machine) = self.model.machine(at.id) else {
             return false;
         };
-        let disk = self.world.faults.disk;
+        let disk = self.model.faults.disk;
         let outcomes = Outcomes::Given(at.outcomes);
         creates_hash_table(|| {
             machine.step(disk, at.id, at.before, at.input, outcomes, Detail::Quick);
@@ -320,16 +320,16 @@ impl<'w> Inspector<'w> {
     }
 
     fn compute(&self, at: At<'_>, detail: Detail) -> Option<Effect> {
-        self.world
+        self.model
             .step(at.id, at.before, at.input, at.outcomes, detail)
     }
 
     /// Detects a field that `Hash` or `Eq` wrongly ignores. If the node `after` a step has the same
     /// hash as an earlier node, or equals the node before the step, their encodings must be equal
     /// too.
-    fn compare_encodings(&self, at: At<'_>, after: &AnyNode) {
+    fn compare_encodings(&self, at: At<'_>, after: &DynNode) {
         let encodings = after.encodings();
-        let compare = |by: &str, other: &AnyNode, is_equal: [bool; 2]| {
+        let compare = |by: &str, other: &DynNode, is_equal: [bool; 2]| {
             let others = other.encodings();
             for part in 0..2 {
                 if is_equal[part] && others[part] != encodings[part] {
@@ -346,7 +346,7 @@ impl<'w> Inspector<'w> {
 
     /// Inspects the node after a step, and the journal of the step. Returns the first copy of this
     /// node state that the search produced.
-    fn inspect_node(&mut self, at: At<'_>, after: &AnyNode) -> AnyNode {
+    fn inspect_node(&mut self, at: At<'_>, after: &DynNode) -> DynNode {
         let (node, durable) = match self.nodes.get(&after.fingerprint()) {
             Some(known) if known.node == *after => (known.node.clone(), known.durable),
             Some(known) => at.fail_to_distinguish("`Hash`", &known.node.parts(), &after.parts()),
@@ -368,13 +368,13 @@ impl<'w> Inspector<'w> {
 
     /// Inspects the durable and the volatile part of a node state that has not occurred before, and
     /// remembers the state. Returns the hash of its durable part.
-    fn add_node(&mut self, at: At<'_>, node: &AnyNode) -> u64 {
+    fn add_node(&mut self, at: At<'_>, node: &DynNode) -> u64 {
         let durable = node.durable_fingerprint();
         if self.durable_states.insert(durable) {
             if let Err(evidence) = node.round_trip_durable() {
                 at.fail_to_encode("the durable state", &evidence);
             }
-            if let Some(encoding) = self.world.named_encoding
+            if let Some(encoding) = self.model.named_encoding
                 && let Err(error) = (encoding.of_durable_state)(node)
             {
                 let [durable, _] = node.parts();
@@ -414,7 +414,7 @@ impl<'w> Inspector<'w> {
     }
 
     fn inspect_invariant(&self, at: At<'_>, effect: &Effect) {
-        let machine = self.world.machine(at.id);
+        let machine = self.model.machine(at.id);
         if effect.failure.is_none()
             && machine.is_some_and(|machine| !machine.still_holds(at.before, &effect.after))
         {
@@ -433,24 +433,24 @@ impl<'w> Inspector<'w> {
 
     /// Takes the step again with two nodes swapped everywhere, and compares the results.
     fn inspect_symmetry(&self, at: At<'_>, effect: &Effect, [one, other]: [NodeId; 2]) {
-        let world = self.world;
-        let swap = Permutation::swap(world.len(), one, other);
+        let model = self.model;
+        let swap = Permutation::swap(model.len(), one, other);
         let (envelope, timer);
         let input = match *at.input {
             NodeInput::Boot { lost } => NodeInput::Boot { lost },
             NodeInput::Call(call) => NodeInput::Call(call),
             NodeInput::Message(sent) => {
-                envelope = world.permuted_envelope(&swap, sent);
+                envelope = model.permuted_envelope(&swap, sent);
                 NodeInput::Message(&envelope)
             }
             NodeInput::Timer(fired) => {
-                timer = world.permuted_timer(&swap, fired);
+                timer = model.permuted_timer(&swap, fired);
                 NodeInput::Timer(&timer)
             }
         };
         let swapped = At {
             id: swap.node(at.id),
-            before: &world.permuted_node(&swap, at.before),
+            before: &model.permuted_node(&swap, at.before),
             input: &input,
             outcomes: &[],
         };
@@ -464,9 +464,9 @@ impl<'w> Inspector<'w> {
                 Detail::Quick,
             )
         });
-        let expected = world.permuted_effect(&swap, effect);
+        let expected = model.permuted_effect(&swap, effect);
         let is_image = |found: &Effect| {
-            found.is_equivalent(&expected) && world.queues_alike(&found.sent, &expected.sent)
+            found.is_equivalent(&expected) && model.queues_alike(&found.sent, &expected.sent)
         };
         if let Some(first) = found.first().filter(|_| !found.iter().any(is_image)) {
             let unordered = |effect: &Effect| {
@@ -474,10 +474,10 @@ impl<'w> Inspector<'w> {
                 let sent: BTreeSet<u64> = effect
                     .sent
                     .iter()
-                    .map(|it| world.envelope_signature(signature, it))
+                    .map(|it| model.envelope_signature(signature, it))
                     .collect();
                 (
-                    world.node_signature(signature, swapped.id, &effect.after),
+                    model.node_signature(signature, swapped.id, &effect.after),
                     sent,
                 )
             };
@@ -504,23 +504,23 @@ impl<'w> Inspector<'w> {
     /// Returns the messages that the Byzantine node `id` can forge after it has received `seen`. On
     /// a sample of the calls, also tests that the list is deterministic, and inspects its messages.
     pub(crate) fn forge(&mut self, id: NodeId, seen: &[&AnyEnvelope]) -> Vec<Shared<AnyEnvelope>> {
-        let forged = self.world.forge(id, seen);
+        let forged = self.model.forge(id, seen);
         if !self.forgeries.takes_next() {
             return forged;
         }
-        if (0..REPEATS).any(|_| self.world.forge(id, seen) != forged) {
+        if (0..REPEATS).any(|_| self.model.forge(id, seen) != forged) {
             raise(Rule::Deterministic.broken(format!(
-                "the forger of {id} is not deterministic: after {} received messages it returns \
+                "the adversary of {id} is not deterministic: after {} received messages it returns \
                  different messages, or the same ones in a different order.",
                 seen.len()
             )));
         }
         // If `Eq` or `Hash` confused two forged messages, the search would try only one of them.
-        let forger = self.world.machines[0].byzantine();
+        let adversary = self.model.machines[0].byzantine();
         for sent in &forged {
             let at = At {
                 id: sent.to,
-                before: &forger,
+                before: &adversary,
                 input: &NodeInput::Message(sent),
                 outcomes: &[],
             };
@@ -532,7 +532,7 @@ impl<'w> Inspector<'w> {
 
     /// Checks that a ghost (history variable) equals any earlier ghost with the same hash. Ghosts
     /// have no encoding, so their `Debug` texts are compared instead.
-    pub(crate) fn inspect_ghost(&mut self, ghost: &AnyGhost) {
+    pub(crate) fn inspect_ghost(&mut self, ghost: &DynGhost) {
         if !self.folds.takes_next() {
             return;
         }

@@ -5,29 +5,29 @@ use quorate_machine::NodeId;
 use crate::nodes::input::NodeInput;
 use crate::nodes::node::Effect;
 use crate::states::action::Action;
-use crate::states::state::{AnyEnvelope, Failure, FailureKind, WorldState};
+use crate::states::state::{AnyEnvelope, Failure, FailureKind, ModelState};
 use crate::steps::connections::notices_ahead;
 use crate::values::value::Shared;
-use crate::worlds::AnyWorld;
-use crate::worlds::bounds_in_words::counted;
+use crate::models::DynModel;
+use crate::models::describe_bounds::counted;
 
 /// Describes an action that is taken in the state `last`. Unlike [`Action::sentence`], this prints
 /// a call with its arguments.
-pub fn sentence_in(world: &AnyWorld, last: &WorldState, action: &Action) -> String {
+pub fn sentence_in(model: &DynModel, last: &ModelState, action: &Action) -> String {
     if let Action::Call { client, node } = action.plain()
         && let Some(at) = last.environment.clients.get(*client)
-        && let Some(call) = world.call(*client, *at)
+        && let Some(call) = model.call(*client, *at)
     {
         return format!("client {client} calls {node}: {call:?}") + &action.choosing_clause();
     }
     if let Action::Retry { .. } = action.plain()
-        && let Some((_, NodeInput::Call(call))) = world.input(last, action)
+        && let Some((_, NodeInput::Call(call))) = model.input(last, action)
     {
         let sentence = action.plain().sentence(&[]);
         return format!("{sentence}: {call:?}") + &action.choosing_clause();
     }
     if let Action::Fire { timer, .. } = action.plain()
-        && world.has_members()
+        && model.has_members()
     {
         return format!("the cluster takes a step: {timer:?}") + &action.choosing_clause();
     }
@@ -46,18 +46,18 @@ pub fn sentence_in(world: &AnyWorld, last: &WorldState, action: &Action) -> Stri
         return format!("{to} receives from {from}, ahead of {notices}: {message:?}")
             + &action.choosing_clause();
     }
-    action.sentence(&world.faults.cuts)
+    action.sentence(&model.faults.partitions)
 }
 
 /// Describes the messages that an action makes the network lose, and the notices of broken
 /// connections that it causes. The default network keeps every message, so it loses none in a step.
 pub fn network_changes(
-    world: &AnyWorld,
-    last: &WorldState,
+    model: &DynModel,
+    last: &ModelState,
     action: &Action,
-    next: &WorldState,
+    next: &ModelState,
 ) -> Vec<String> {
-    if !world.faults.network.has_queues() {
+    if !model.faults.network.has_queues() {
         return Vec::new();
     }
     let is_lost = |sent: &&Shared<AnyEnvelope>| {
@@ -66,13 +66,13 @@ pub fn network_changes(
                 && sent.link() == received.link()
                 && sent.position < received.position
         } else {
-            world.input(last, action).is_none() && !next.network.contains(sent)
+            model.input(last, action).is_none() && !next.network.contains(sent)
         }
     };
     let is_new_notice = |sent: &&Shared<AnyEnvelope>| {
         // A delivery only moves notices within their queue.
         sent.ends_connection()
-            && world.input(last, action).is_none()
+            && model.input(last, action).is_none()
             && !last.network.contains(sent)
     };
     let notices = next

@@ -16,20 +16,20 @@ use quorate_machine::NodeId;
 use crate::faults::network::Network;
 use crate::nodes::input::NodeInput;
 use crate::states::action::Action;
-use crate::states::state::{AnyEnvelope, AnyNode, Messages, Notice, WorldState};
+use crate::states::state::{AnyEnvelope, DynNode, Messages, Notice, ModelState};
 use crate::values::value::Shared;
-use crate::worlds::AnyWorld;
+use crate::models::DynModel;
 
-impl AnyWorld {
-    /// The network: see [`World::network`](crate::world::World::network).
+impl DynModel {
+    /// The network: see [`ClusterModel::network`](crate::model::ClusterModel::network).
     pub fn chosen_network(&self) -> Network {
         self.faults.network
     }
 
-    /// The longest queue that is searched, if the world has queues and declares no capacity.
+    /// The longest queue that is searched, if the model has queues and declares no capacity.
     ///
-    /// The world's author has not asked for this limit, so a search that exceeds it gets the
-    /// verdict BOUNDED (incomplete). The limit is small because a single timer that resends
+    /// The model's author has not asked for this limit, so a search that exceeds it gets the
+    /// verdict INCONCLUSIVE (incomplete). The limit is small because a single timer that resends
     /// messages is enough to produce every combination of queue lengths.
     pub fn queue_boundary(&self) -> Option<u32> {
         match (self.faults.network, self.faults.link_capacity) {
@@ -60,7 +60,7 @@ impl AnyWorld {
     /// True if `action` must wait because it would send on an ordered link that is full. A link
     /// with room for one message accepts all messages of a step. Otherwise a step that sends more
     /// messages than the capacity could never be taken. Notices of broken connections need no room.
-    pub(crate) fn waits_for_room(&self, last: &WorldState, action: &Action) -> bool {
+    pub(crate) fn waits_for_room(&self, last: &ModelState, action: &Action) -> bool {
         let (Network::Ordered { .. }, Some(capacity)) =
             (self.faults.network, self.faults.link_capacity)
         else {
@@ -158,10 +158,10 @@ impl AnyWorld {
     /// the receiver ignores the message, since the queue advances.
     pub(crate) fn dequeue(
         &self,
-        last: &WorldState,
+        last: &ModelState,
         first: &Shared<AnyEnvelope>,
         outcomes: &[usize],
-    ) -> Option<WorldState> {
+    ) -> Option<ModelState> {
         if !Self::is_next(last, first) || !last.node(first.to)?.is_up() {
             return None;
         }
@@ -177,7 +177,7 @@ impl AnyWorld {
     /// thousands. Unless links are ordered, a message affects only its own copies.
     pub(crate) fn set_aside_messages(
         &self,
-        state: &mut WorldState,
+        state: &mut ModelState,
         action: &Action,
         sent: &[Shared<AnyEnvelope>],
     ) -> Vec<Shared<AnyEnvelope>> {
@@ -205,16 +205,16 @@ impl AnyWorld {
     }
 
     /// True if a link is cut or has a crashed node at an end, so that a reset costs no budget.
-    pub(super) fn is_broken(&self, state: &WorldState, from: NodeId, to: NodeId) -> bool {
-        let is_up = |node| state.node(node).is_some_and(AnyNode::is_up);
-        let cut = state.environment.adversary.cut;
-        let cut = cut.and_then(|cut| self.faults.cuts.get(cut));
-        !is_up(from) || !is_up(to) || cut.is_some_and(|cut| cut.blocks(from, to))
+    pub(super) fn is_broken(&self, state: &ModelState, from: NodeId, to: NodeId) -> bool {
+        let is_up = |node| state.node(node).is_some_and(DynNode::is_up);
+        let partition = state.environment.adversary.partition;
+        let partition = partition.and_then(|partition| self.faults.partitions.get(partition));
+        !is_up(from) || !is_up(to) || partition.is_some_and(|partition| partition.blocks(from, to))
     }
 
     /// Calls `visit` with each possible reset of an ordered link. A reset loses one message and all
     /// newer ones on its link, so there is at most one reset for each message in flight.
-    pub(crate) fn offer_resets(&self, last: &WorldState, visit: &mut dyn FnMut(Action)) {
+    pub(crate) fn offer_resets(&self, last: &ModelState, visit: &mut dyn FnMut(Action)) {
         for envelope in last.network.iter() {
             let (from, to) = envelope.link();
             if from == to || self.faults.byzantine.contains(to) {
@@ -223,7 +223,7 @@ impl AnyWorld {
             // The messages that survive a reset are those in the receiver's buffer, and a node
             // that is down has no buffer.
             let kept = envelope.position;
-            let is_possible = kept == 0 || last.node(to).is_some_and(AnyNode::is_up);
+            let is_possible = kept == 0 || last.node(to).is_some_and(DynNode::is_up);
             let has_budget = last.environment.adversary.resets > 0;
             if is_possible && (has_budget || self.is_broken(last, from, to)) {
                 visit(Action::Reset { from, to, kept });
@@ -234,11 +234,11 @@ impl AnyWorld {
     /// The state after [`Action::Reset`]. Returns `None` if nothing is lost or no budget is left.
     pub(crate) fn reset(
         &self,
-        last: &WorldState,
+        last: &ModelState,
         from: NodeId,
         to: NodeId,
         kept: u32,
-    ) -> Option<WorldState> {
+    ) -> Option<ModelState> {
         let mut next = last.clone();
         if !self.is_broken(last, from, to) {
             let resets = &mut next.environment.adversary.resets;

@@ -8,30 +8,30 @@ use crate::faults::message_tree::{
 };
 use crate::faults::tampering::Tampering;
 use crate::states::action::Action;
-use crate::states::state::{AnyEnvelope, AnyNode, WorldState};
+use crate::states::state::{AnyEnvelope, DynNode, ModelState};
 use crate::states::transition_kind::TransitionKind;
 use crate::values::permutation::Content;
-use crate::values::value::{AnyValue, fingerprint};
-use crate::worlds::AnyWorld;
+use crate::values::value::{DynValue, fingerprint};
+use crate::models::DynModel;
 
-impl AnyWorld {
-    /// The means to damage messages, if the Byzantine nodes of this world do so. They do in an
-    /// enlarged world, unless it declares that they send nothing of consequence.
+impl DynModel {
+    /// The means to damage messages, if the Byzantine nodes of this model do so. They do in a
+    /// simulation model, unless it declares that they send nothing of consequence.
     pub(crate) fn tampering(&self) -> Option<&Tampering> {
         let is_silent = self.never.contains(&TransitionKind::FORGE);
-        let tampers = self.is_enlarged && !self.is_playground && !is_silent;
+        let tampers = self.is_simulation && !self.is_playground && !is_silent;
         self.faults.tampering.as_ref().filter(|_| tampers)
     }
 
-    /// True if the world [tampers](Self::tampering), and a Byzantine node can send this message
+    /// True if the model [tampers](Self::tampering), and a Byzantine node can send this message
     /// now.
-    pub(crate) fn can_forge(&self, state: &WorldState, forged: &AnyEnvelope) -> bool {
+    pub(crate) fn can_forge(&self, state: &ModelState, forged: &AnyEnvelope) -> bool {
         let Some(tampering) = self.tampering() else {
             return false;
         };
         let byzantine = self.faults.byzantine;
         let mut is_possible = byzantine.contains(forged.from)
-            && state.node(forged.to).is_some_and(AnyNode::is_up)
+            && state.node(forged.to).is_some_and(DynNode::is_up)
             && state.environment.is_running()
             && !self.is_cut_off(state, forged);
         let tree = tampering.tree(&forged.message);
@@ -50,7 +50,7 @@ impl AnyWorld {
     }
 
     /// True if a message with this signature has been sent to some Byzantine node.
-    fn has_received(&self, tampering: &Tampering, state: &WorldState, signature: u64) -> bool {
+    fn has_received(&self, tampering: &Tampering, state: &ModelState, signature: u64) -> bool {
         let network = state.network.iter();
         let mut received = network.filter(|sent| self.faults.byzantine.contains(sent.to));
         received.any(|sent| {
@@ -67,7 +67,7 @@ impl AnyWorld {
     }
 
     /// The [listed](Self::with_forgeries_of) messages that a Byzantine node can send now.
-    pub(crate) fn listed_forgeries(&self, state: &WorldState) -> Vec<Action> {
+    pub(crate) fn listed_forgeries(&self, state: &ModelState) -> Vec<Action> {
         let mut actions = Vec::new();
         for message in self.tampering().iter().flat_map(|it| &it.listed) {
             for from in self.faults.byzantine {
@@ -80,7 +80,7 @@ impl AnyWorld {
         actions
     }
 
-    /// Lists the forged messages of a random run among the world's actions, so that the Explorer
+    /// Lists the forged messages of a random run among the model's actions, so that the Explorer
     /// and a replay can take the steps of that run.
     #[must_use]
     pub fn with_forgeries_of(self, path: &[Action]) -> Self {
@@ -88,13 +88,13 @@ impl AnyWorld {
     }
 
     /// The forged messages of a random run as bytes, for the file in which the run is saved. There
-    /// are none if the world's forger lists all that its Byzantine nodes can send.
+    /// are none if the model's adversary lists all that its Byzantine nodes can send.
     pub fn encode_forgeries(&self, path: &[Action]) -> Vec<Vec<u8>> {
         let messages = self.tampering().map(|_| forged_messages(path));
-        messages.iter().flatten().map(AnyValue::encode).collect()
+        messages.iter().flatten().map(DynValue::encode).collect()
     }
 
-    /// As [`AnyWorld::with_forgeries_of`], for the result of [`AnyWorld::encode_forgeries`]. Bytes
+    /// As [`DynModel::with_forgeries_of`], for the result of [`DynModel::encode_forgeries`]. Bytes
     /// that are no longer a message are left out, and the replay then says which step it lacks.
     #[must_use]
     pub fn with_encoded_forgeries(self, encoded: &[Vec<u8>]) -> Self {
@@ -103,7 +103,7 @@ impl AnyWorld {
         self.listing(messages)
     }
 
-    fn listing(mut self, messages: Vec<AnyValue>) -> Self {
+    fn listing(mut self, messages: Vec<DynValue>) -> Self {
         if let Some(tampering) = &mut self.faults.tampering {
             tampering.listed = messages;
         }
@@ -121,7 +121,7 @@ fn identity(signature: &Content) -> u64 {
 }
 
 /// The distinct messages that Byzantine nodes send on a path.
-fn forged_messages(path: &[Action]) -> Vec<AnyValue> {
+fn forged_messages(path: &[Action]) -> Vec<DynValue> {
     let mut messages = Vec::new();
     for action in path {
         if let Action::Forge(forged) = action.plain()

@@ -1,4 +1,4 @@
-//! The last phase of the quiet suffix of [`World::tolerates`](crate::world::World::tolerates): a
+//! The last phase of the fair suffix of [`ClusterModel::tolerates`](crate::model::ClusterModel::tolerates): a
 //! new client makes all scripted calls once more, one at a time, and needs a real reply to each.
 //!
 //! Without this phase, a protocol that gives up on every call would tolerate any failure. The calls
@@ -7,7 +7,7 @@
 
 use quorate_machine::{NodeId, NodeSet};
 
-use crate::worlds::AnyWorld;
+use crate::models::DynModel;
 
 /// The progress of the new client.
 #[derive(Clone, Copy, Default, PartialEq, Eq, Hash)]
@@ -24,11 +24,11 @@ pub(crate) struct Rerun {
 impl Rerun {
     /// The first call that still needs a reply, with the `running` nodes that its client may call.
     /// A call whose contacts are all down is left out.
-    fn pending(self, world: &AnyWorld, running: NodeSet) -> Option<(u32, NodeSet)> {
-        let contacts = (0..world.scripts.len()).flat_map(|client| {
+    fn pending(self, model: &DynModel, running: NodeSet) -> Option<(u32, NodeSet)> {
+        let contacts = (0..model.scripts.len()).flat_map(|client| {
             std::iter::repeat_n(
-                world.contacts_of(client).intersection(running),
-                world.calls_per_round(client),
+                model.contacts_of(client).intersection(running),
+                model.calls_per_round(client),
             )
         });
         (0..)
@@ -37,8 +37,8 @@ impl Rerun {
     }
 
     /// Makes the next attempt, if one is due. Returns the index of the call, and its node.
-    pub(crate) fn call(&mut self, world: &AnyWorld, running: NodeSet) -> Option<(usize, NodeId)> {
-        let (call, contacts) = self.pending(world, running)?;
+    pub(crate) fn call(&mut self, model: &DynModel, running: NodeSet) -> Option<(usize, NodeId)> {
+        let (call, contacts) = self.pending(model, running)?;
         // A client that has just tried all its contacts waits until a timer fires.
         if self.is_waiting || usize::from(self.recent) >= contacts.len() {
             return None;
@@ -64,8 +64,8 @@ impl Rerun {
     }
 
     /// True if every call that can be made has had a reply.
-    pub(crate) fn is_done(self, world: &AnyWorld, running: NodeSet) -> bool {
-        self.pending(world, running).is_none()
+    pub(crate) fn is_done(self, model: &DynModel, running: NodeSet) -> bool {
+        self.pending(model, running).is_none()
     }
 
     /// The progress as one number, for hashes.

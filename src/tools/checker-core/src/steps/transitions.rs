@@ -1,9 +1,9 @@
-//! The transitions of a world: its initial state, the actions possible in a state, and their
+//! The transitions of a model: its initial state, the actions possible in a state, and their
 //! effects.
 //!
 //! The *environment* is the part of a state outside the nodes and the messages: the clients, the
-//! ghost (history variable), and the remaining budget of faults. A world's *prefix* is the fixed
-//! sequence of actions that leads to its initial state: see `World::begins_after`.
+//! ghost (history variable), and the remaining budget of faults. A model's *prefix* is the fixed
+//! sequence of actions that leads to its initial state: see `ClusterModel::begins_after`.
 
 use std::sync::Arc;
 
@@ -15,31 +15,31 @@ use crate::nodes::node::{Detail, Effect, Status};
 use crate::nodes::panics::raise;
 use crate::states::action::Action;
 use crate::states::state::{
-    Adversary, AnyEnvelope, AnyNode, Attempt, Client, Environment, Failure, NEW_CALL, WorldState,
+    Adversary, AnyEnvelope, DynNode, Attempt, Client, Environment, Failure, NEW_CALL, ModelState,
 };
 use crate::steps::choices::each_effect;
-use crate::values::value::{AnyValue, Shared};
-use crate::worlds::AnyWorld;
-use crate::worlds::builder::reductions::IsObsolete;
-use crate::worlds::step_cache::{At, End};
+use crate::values::value::{DynValue, Shared};
+use crate::models::DynModel;
+use crate::models::builder::reductions::IsObsolete;
+use crate::models::step_cache::{At, End};
 
-impl AnyWorld {
+impl DynModel {
     /// The initial state.
     ///
     /// # Panics
     ///
-    /// If a step of the world's prefix does not match exactly one possible action, or changes
-    /// nothing, or if the world's assumption is false from the start.
-    pub fn initial(&self) -> WorldState {
+    /// If a step of the model's prefix does not match exactly one possible action, or changes
+    /// nothing, or if the model's assumption is false from the start.
+    pub fn initial(&self) -> ModelState {
         self.begin().0
     }
 
     /// The initial state, with the actions of the prefix that led to it.
-    pub fn begin(&self) -> (WorldState, Vec<Action>) {
+    pub fn begin(&self) -> (ModelState, Vec<Action>) {
         let mut state = self.booted();
         let mut prefix = Vec::new();
         let refuse = |mistake: String| -> ! {
-            raise(CheckError::InvalidWorld(format!(
+            raise(CheckError::InvalidModel(format!(
                 "in {}, {mistake}",
                 self.name
             )))
@@ -48,7 +48,7 @@ impl AnyWorld {
             refuse("the condition of `.assuming(..)` is false from the start: correct it".into());
         }
         for (number, step) in (1..).zip(&self.prefix) {
-            // Nothing happens after a failure, so the world begins with it.
+            // Nothing happens after a failure, so the model begins with it.
             if state.environment.failure.is_some() {
                 break;
             }
@@ -58,7 +58,7 @@ impl AnyWorld {
                 ))
             };
             let list = |actions: &[Action]| -> String {
-                let sentences = actions.iter().map(|it| it.sentence(&self.faults.cuts));
+                let sentences = actions.iter().map(|it| it.sentence(&self.faults.partitions));
                 sentences.map(|it| format!("\n  - {it}")).collect()
             };
             let mut found = self.actions(&state);
@@ -89,7 +89,7 @@ impl AnyWorld {
 
     /// The state in which the nodes have booted, and nothing else has happened. A node whose boot
     /// makes [choices](crate::steps::choices) is still down, because it has several ways to start.
-    pub fn booted(&self) -> WorldState {
+    pub fn booted(&self) -> ModelState {
         let mut state = self.unbooted();
         for id in (0..self.machines.len() as u64).map(NodeId) {
             let boot = NodeInput::Boot { lost: 0 };
@@ -107,7 +107,7 @@ impl AnyWorld {
     }
 
     /// The state before any node has booted.
-    pub fn unbooted(&self) -> WorldState {
+    pub fn unbooted(&self) -> ModelState {
         let nodes = (0..).map(NodeId).zip(&self.machines).map(|(id, machine)| {
             if self.faults.byzantine.contains(id) {
                 machine.byzantine()
@@ -115,7 +115,7 @@ impl AnyWorld {
                 machine.unbooted()
             }
         });
-        WorldState {
+        ModelState {
             nodes: nodes.collect(),
             network: Shared::new(Vec::new()),
             environment: Environment {
@@ -123,8 +123,8 @@ impl AnyWorld {
                 ghost: self.ghost.clone(),
                 adversary: Adversary {
                     crashes: self.faults.crashes,
-                    cuts: self.faults.cut_budget,
-                    cut: None,
+                    partitions: self.faults.partition_budget,
+                    partition: None,
                     resets: self.faults.network.resets(),
                     unstarted: 0,
                     new_calls: 0,
@@ -136,14 +136,14 @@ impl AnyWorld {
     }
 
     /// The state after `action`. Returns `None` if the action changes nothing, cannot happen, or
-    /// would violate the world's assumption.
-    pub fn apply(&self, last: &WorldState, action: &Action) -> Option<WorldState> {
+    /// would violate the model's assumption.
+    pub fn apply(&self, last: &ModelState, action: &Action) -> Option<ModelState> {
         self.follow(last, action)
             .filter(|next| self.is_assumed(&next.environment.ghost))
     }
 
-    /// As [`AnyWorld::apply`], but ignores the world's assumption.
-    pub fn follow(&self, last: &WorldState, action: &Action) -> Option<WorldState> {
+    /// As [`DynModel::apply`], but ignores the model's assumption.
+    pub fn follow(&self, last: &ModelState, action: &Action) -> Option<ModelState> {
         if last.environment.failure.is_some() || self.waits_for_room(last, action) {
             return None;
         }
@@ -151,7 +151,7 @@ impl AnyWorld {
     }
 
     /// The state after an action whose handler's choices have these `outcomes`.
-    fn take(&self, last: &WorldState, action: &Action, outcomes: &[usize]) -> Option<WorldState> {
+    fn take(&self, last: &ModelState, action: &Action, outcomes: &[usize]) -> Option<ModelState> {
         let happen = |node, input| self.happen(last, node, &input, outcomes);
         match action {
             Action::Choosing { action, outcomes } => self.take(last, action, outcomes),
@@ -178,11 +178,11 @@ impl AnyWorld {
                 Some(next)
             }
             Action::Disconnect(one, other) => self.disconnect(last, *one, *other),
-            Action::Cut(cut) => {
+            Action::Partition(partition) => {
                 let mut next = last.clone();
                 let adversary = &mut next.environment.adversary;
-                adversary.cuts = adversary.cuts.checked_sub(1)?;
-                adversary.cut = Some(*cut);
+                adversary.partitions = adversary.partitions.checked_sub(1)?;
+                adversary.partition = Some(*partition);
                 Some(next)
             }
             Action::Reset { from, to, kept } => self.reset(last, *from, *to, *kept),
@@ -193,7 +193,7 @@ impl AnyWorld {
             }
             Action::Heal => {
                 let mut next = last.clone();
-                next.environment.adversary.cut = None;
+                next.environment.adversary.partition = None;
                 Some(next)
             }
         }
@@ -201,11 +201,11 @@ impl AnyWorld {
 
     fn make_call(
         &self,
-        last: &WorldState,
+        last: &ModelState,
         client: usize,
         node: NodeId,
         outcomes: &[usize],
-    ) -> Option<WorldState> {
+    ) -> Option<ModelState> {
         let call = self.call(client, *last.environment.clients.get(client)?)?;
         let mut next = last.clone();
         self.on_call(&mut next.environment, client, node);
@@ -225,16 +225,16 @@ impl AnyWorld {
         }
     }
 
-    /// Updates the ghost when the new client of a quiet suffix calls. That client has the index
+    /// Updates the ghost when the new client of a fair suffix calls. That client has the index
     /// after those of the scripted ones.
-    pub(crate) fn on_new_call(&self, next: &mut Environment, node: NodeId, call: &AnyValue) {
+    pub(crate) fn on_new_call(&self, next: &mut Environment, node: NodeId, call: &DynValue) {
         next.ghost = self
             .memo
             .on_call(&next.ghost, self.scripts.len(), node, call);
     }
 
     /// True if an event answers a call of that new client, even by a refusal.
-    pub(crate) fn answers_new_call(&self, event: &AnyValue) -> bool {
+    pub(crate) fn answers_new_call(&self, event: &DynValue) -> bool {
         self.ghost.finished(event) >= Some(NEW_CALL)
     }
 
@@ -253,7 +253,7 @@ impl AnyWorld {
         }
     }
 
-    fn crash(&self, last: &WorldState, node: NodeId) -> Option<WorldState> {
+    fn crash(&self, last: &ModelState, node: NodeId) -> Option<ModelState> {
         let crashed = last.node(node)?.crashed()?;
         let mut next = last.clone();
         next.nodes[usize::try_from(node.0).ok()?] = crashed;
@@ -289,7 +289,7 @@ impl AnyWorld {
 
     /// Drops the messages that have become obsolete because the state of the node `changed` has
     /// changed. An obsolete message can never have an effect again.
-    fn drop_obsolete(&self, next: &mut WorldState, changed: NodeId) {
+    fn drop_obsolete(&self, next: &mut ModelState, changed: NodeId) {
         if self.obsolete.is_none() {
             return;
         }
@@ -302,8 +302,8 @@ impl AnyWorld {
         }
     }
 
-    /// True if the world drops this message in this state.
-    pub(crate) fn is_obsolete(&self, state: &WorldState, envelope: &Shared<AnyEnvelope>) -> bool {
+    /// True if the model drops this message in this state.
+    pub(crate) fn is_obsolete(&self, state: &ModelState, envelope: &Shared<AnyEnvelope>) -> bool {
         let (Some(obsolete), Some(from), Some(to)) = (
             &self.obsolete,
             state.node(envelope.from),
@@ -322,13 +322,13 @@ impl AnyWorld {
     /// Returns `None` if nothing changes.
     pub(crate) fn happen(
         &self,
-        last: &WorldState,
+        last: &ModelState,
         node: NodeId,
         input: &NodeInput<'_>,
         outcomes: &[usize],
-    ) -> Option<WorldState> {
+    ) -> Option<ModelState> {
         let at = self.at(last, node, outcomes)?;
-        let effect = at.world.memo.busy_effect(at, input)?;
+        let effect = at.model.memo.busy_effect(at, input)?;
         let before = last.node(node)?;
         let Effect {
             after,
@@ -367,12 +367,12 @@ impl AnyWorld {
 
     fn at<'a>(
         &'a self,
-        state: &'a WorldState,
+        state: &'a ModelState,
         id: NodeId,
         outcomes: &'a [usize],
     ) -> Option<At<'a>> {
         Some(At {
-            world: self.with_machines_of(state),
+            model: self.with_machines_of(state),
             id,
             node: state.node(id)?,
             outcomes,
@@ -380,9 +380,9 @@ impl AnyWorld {
     }
 
     /// True if the node makes a random choice when it takes the input.
-    fn chooses(&self, state: &WorldState, node: NodeId, input: &NodeInput<'_>) -> bool {
+    fn chooses(&self, state: &ModelState, node: NodeId, input: &NodeInput<'_>) -> bool {
         let at = self.at(state, node, &[]);
-        at.is_some_and(|at| at.world.memo.chooses(at, input))
+        at.is_some_and(|at| at.model.memo.chooses(at, input))
     }
 
     /// Updates the environment when a node emits events.
@@ -390,7 +390,7 @@ impl AnyWorld {
         &self,
         next: &mut Environment,
         node: NodeId,
-        events: &[AnyValue],
+        events: &[DynValue],
         failure: Option<&Shared<Failure>>,
     ) {
         next.failure = failure.cloned();
@@ -401,7 +401,7 @@ impl AnyWorld {
     }
 
     /// Updates the client whose call this event answers.
-    pub(crate) fn finish(&self, clients: &mut [Client], node: NodeId, event: &AnyValue) {
+    pub(crate) fn finish(&self, clients: &mut [Client], node: NodeId, event: &DynValue) {
         let Some(call_id) = self.ghost.finished(event) else {
             return;
         };
@@ -411,11 +411,11 @@ impl AnyWorld {
             if client.waiting == Some(node) && is_it {
                 client.waiting = None;
                 let is_refused = self.ghost.is_refusal(event);
-                // In a quiet suffix, a refused call is always retried, so the client stays at that
+                // In a fair suffix, a refused call is always retried, so the client stays at that
                 // call.
-                client.next += u32::from(!(self.is_quiet_suffix && is_refused));
+                client.next += u32::from(!(self.is_fair_suffix && is_refused));
                 let may_retry = is_refused
-                    && !self.is_quiet_suffix
+                    && !self.is_fair_suffix
                     && (client.attempt == Attempt::First || self.is_playground);
                 client.attempt = if may_retry {
                     Attempt::Refused
@@ -427,7 +427,7 @@ impl AnyWorld {
     }
 
     /// The events that nodes emit when `action` happens in `last`.
-    pub fn events(&self, last: &WorldState, action: &Action) -> Vec<(NodeId, AnyValue)> {
+    pub fn events(&self, last: &ModelState, action: &Action) -> Vec<(NodeId, DynValue)> {
         let effect = self.effect(last, action);
         let events = effect.map(|(node, effect)| {
             let events = effect.events.iter().cloned();
@@ -438,7 +438,7 @@ impl AnyWorld {
 
     /// The node at which `action` happens in `last`, and the effect there. Returns `None` if the
     /// action runs no handler.
-    pub fn effect(&self, last: &WorldState, action: &Action) -> Option<(NodeId, Arc<Effect>)> {
+    pub fn effect(&self, last: &ModelState, action: &Action) -> Option<(NodeId, Arc<Effect>)> {
         let (node, input) = self.input(last, action)?;
         Some((node, self.effect_of(last, node, &input, action.outcomes())?))
     }
@@ -446,19 +446,19 @@ impl AnyWorld {
     /// The effect of an input on a node, if it can happen there.
     pub fn effect_of(
         &self,
-        last: &WorldState,
+        last: &ModelState,
         node: NodeId,
         input: &NodeInput<'_>,
         outcomes: &[usize],
     ) -> Option<Arc<Effect>> {
         let at = self.at(last, node, outcomes)?;
-        at.world.memo.effect(at, input)
+        at.model.memo.effect(at, input)
     }
 
     /// The input that an action gives to a node, if it gives one.
     pub fn input<'a>(
         &'a self,
-        last: &WorldState,
+        last: &ModelState,
         action: &'a Action,
     ) -> Option<(NodeId, NodeInput<'a>)> {
         Some(match action {
@@ -478,7 +478,7 @@ impl AnyWorld {
             Action::Restart { node, lost } => (*node, NodeInput::Boot { lost: *lost }),
             Action::Choosing { action, .. } => return self.input(last, action),
             Action::Crash(_)
-            | Action::Cut(_)
+            | Action::Partition(_)
             | Action::Heal
             | Action::LiftBounds
             | Action::Reset { .. }
@@ -489,7 +489,7 @@ impl AnyWorld {
     /// The effect of an input on a node, computed without the memo table.
     pub fn recompute(
         &self,
-        last: &WorldState,
+        last: &ModelState,
         node: NodeId,
         input: &NodeInput<'_>,
         outcomes: &[usize],
@@ -499,22 +499,22 @@ impl AnyWorld {
     }
 
     /// Calls `visit` with every action that is possible in `last`, in a fixed order. Some actions
-    /// may change nothing, in which case [`AnyWorld::apply`] returns `None`.
-    pub fn each_action(&self, last: &WorldState, mut visit: impl FnMut(Action)) {
+    /// may change nothing, in which case [`DynModel::apply`] returns `None`.
+    pub fn each_action(&self, last: &ModelState, mut visit: impl FnMut(Action)) {
         let mut branch = |action| self.branch(last, action, &mut visit);
         self.offer(last, &mut branch);
         self.offer_forgeries(last, &mut branch);
         self.offer_breaks(last, &mut branch);
     }
 
-    /// True if the action is among [`AnyWorld::actions`]. No other action's handler is run.
-    pub fn is_possible(&self, last: &WorldState, action: &Action) -> bool {
+    /// True if the action is among [`DynModel::actions`]. No other action's handler is run.
+    pub fn is_possible(&self, last: &ModelState, action: &Action) -> bool {
         let plain = action.plain();
         self.is_offered(last, plain) && self.branches(last, plain.clone()).contains(action)
     }
 
     /// True if an action, which has no outcomes of choices, is possible with some outcomes.
-    pub(crate) fn is_offered(&self, last: &WorldState, action: &Action) -> bool {
+    pub(crate) fn is_offered(&self, last: &ModelState, action: &Action) -> bool {
         let mut is_offered = false;
         let mut compare = |other| is_offered |= other == *action;
         if let Action::Forge(forged) = action {
@@ -541,7 +541,7 @@ impl AnyWorld {
 
     /// Calls `visit` with the action, or, if its handler makes choices, once for each list of their
     /// outcomes.
-    fn branch(&self, last: &WorldState, action: Action, visit: &mut dyn FnMut(Action)) {
+    fn branch(&self, last: &ModelState, action: Action, visit: &mut dyn FnMut(Action)) {
         let input = self.input(last, &action);
         let Some((node, input)) = input.filter(|(node, input)| self.chooses(last, *node, input))
         else {
@@ -557,21 +557,21 @@ impl AnyWorld {
     }
 
     /// The action itself or, if its handler makes choices, one for each list of their outcomes.
-    pub fn branches(&self, last: &WorldState, action: Action) -> Vec<Action> {
+    pub fn branches(&self, last: &ModelState, action: Action) -> Vec<Action> {
         let mut actions = Vec::new();
         self.branch(last, action, &mut |action| actions.push(action));
         actions
     }
 
     /// Every possible action, in a fixed order.
-    pub fn actions(&self, last: &WorldState) -> Vec<Action> {
+    pub fn actions(&self, last: &ModelState) -> Vec<Action> {
         let mut actions = Vec::new();
         self.each_action(last, |action| actions.push(action));
         actions
     }
 
     /// Offers the possible actions, except forgeries and breaks of links.
-    pub(crate) fn offer(&self, last: &WorldState, visit: &mut dyn FnMut(Action)) {
+    pub(crate) fn offer(&self, last: &ModelState, visit: &mut dyn FnMut(Action)) {
         let environment = &last.environment;
         if environment.failure.is_some() {
             return;
@@ -615,22 +615,22 @@ impl AnyWorld {
     }
 
     /// True if a message that is in flight can arrive now.
-    fn can_arrive(&self, last: &WorldState, envelope: &AnyEnvelope) -> bool {
-        // A notice comes from the receiver's own end of the connection, so no cut blocks it.
+    fn can_arrive(&self, last: &ModelState, envelope: &AnyEnvelope) -> bool {
+        // A notice comes from the receiver's own end of the connection, so no partition blocks it.
         (!self.is_cut_off(last, envelope) || envelope.notice.is_some())
             && Self::is_next(last, envelope)
-            && last.node(envelope.to).is_some_and(AnyNode::is_up)
+            && last.node(envelope.to).is_some_and(DynNode::is_up)
     }
 
-    /// True if a cut is in force that blocks the message.
-    pub(crate) fn is_cut_off(&self, last: &WorldState, envelope: &AnyEnvelope) -> bool {
-        let cut = last.environment.adversary.cut;
-        cut.and_then(|cut| self.faults.cuts.get(cut))
-            .is_some_and(|cut| cut.blocks(envelope.from, envelope.to))
+    /// True if a partition is in force that blocks the message.
+    pub(crate) fn is_cut_off(&self, last: &ModelState, envelope: &AnyEnvelope) -> bool {
+        let partition = last.environment.adversary.partition;
+        partition.and_then(|partition| self.faults.partitions.get(partition))
+            .is_some_and(|partition| partition.blocks(envelope.from, envelope.to))
     }
 
     /// Offers the resets and the broken connections of ordered links.
-    pub(crate) fn offer_breaks(&self, last: &WorldState, visit: &mut dyn FnMut(Action)) {
+    pub(crate) fn offer_breaks(&self, last: &ModelState, visit: &mut dyn FnMut(Action)) {
         if !last.environment.is_running() {
             return;
         }
@@ -641,7 +641,7 @@ impl AnyWorld {
         }
     }
 
-    fn offer_faults(&self, last: &WorldState, visit: &mut dyn FnMut(Action)) {
+    fn offer_faults(&self, last: &ModelState, visit: &mut dyn FnMut(Action)) {
         let adversary = last.environment.adversary;
         for (node, content) in (0..).map(NodeId).zip(&last.nodes) {
             match content.status() {
@@ -658,16 +658,16 @@ impl AnyWorld {
                 Status::Byzantine => {}
             }
         }
-        match adversary.cut {
+        match adversary.partition {
             Some(_) => visit(Action::Heal),
-            None if adversary.cuts > 0 => {
-                (0..self.faults.cuts.len()).for_each(|cut| visit(Action::Cut(cut)));
+            None if adversary.partitions > 0 => {
+                (0..self.faults.partitions.len()).for_each(|partition| visit(Action::Partition(partition)));
             }
             None => {}
         }
     }
 
-    pub(crate) fn offer_forgeries(&self, last: &WorldState, visit: &mut dyn FnMut(Action)) {
+    pub(crate) fn offer_forgeries(&self, last: &ModelState, visit: &mut dyn FnMut(Action)) {
         if !last.environment.is_running() {
             return;
         }

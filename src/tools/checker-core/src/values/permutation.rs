@@ -6,14 +6,14 @@
 //! permutations.
 //!
 //! In return, a protocol must not store a node id as a bare number, or use a sorted list of ids as
-//! a set. The `audit` command, which tests a world's symmetry, detects such mistakes.
+//! a set. The `audit` command, which tests a model's symmetry, detects such mistakes.
 
 use quorate_machine::{NodeId, NodeSet, Value};
 use serde_content::{Data, Number, Serializer};
 
 pub(crate) type Content = serde_content::Value<'static>;
 
-/// A permutation of the nodes of a world.
+/// A permutation of the nodes of a model.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Permutation(Vec<NodeId>);
 

@@ -120,7 +120,7 @@ impl<T: fmt::Debug> fmt::Debug for Shared<T> {
 /// A type-erased call, message, timer or event. It is compared, hashed and printed as the value
 /// that it holds.
 #[derive(Clone)]
-pub struct AnyValue(Arc<dyn Erased>);
+pub struct DynValue(Arc<dyn Erased>);
 
 trait Erased: Any + fmt::Debug + Send + Sync {
     fn compare(&self, other: &dyn Any) -> Ordering;
@@ -132,7 +132,7 @@ trait Erased: Any + fmt::Debug + Send + Sync {
 impl<T: quorate_machine::Value> Erased for T {
     fn compare(&self, other: &dyn Any) -> Ordering {
         let other = other.downcast_ref();
-        self.cmp(other.expect("values of one world have one type each"))
+        self.cmp(other.expect("values of one model have one type each"))
     }
 
     fn hash_into(&self, mut hasher: &mut dyn Hasher) {
@@ -151,7 +151,7 @@ impl<T: quorate_machine::Value> Erased for T {
 /// A search tests this before it encodes a value. In a simulation, this panic is the test.
 const ENCODABLE: &str = "plain data can be encoded";
 
-impl AnyValue {
+impl DynValue {
     /// Erases the type of a value.
     pub fn new(value: impl quorate_machine::Value) -> Self {
         Self(Arc::new(value))
@@ -164,7 +164,7 @@ impl AnyValue {
 
     /// Downcasts the value. Panics unless it has the type `T`.
     pub fn typed<T: 'static>(&self) -> &T {
-        self.get().expect("values of one world have one type each")
+        self.get().expect("values of one model have one type each")
     }
 
     /// The encoding of the value on the wire.
@@ -182,21 +182,21 @@ impl AnyValue {
     }
 }
 
-impl PartialEq for AnyValue {
+impl PartialEq for DynValue {
     fn eq(&self, other: &Self) -> bool {
         self.cmp(other) == Ordering::Equal
     }
 }
 
-impl Eq for AnyValue {}
+impl Eq for DynValue {}
 
-impl PartialOrd for AnyValue {
+impl PartialOrd for DynValue {
     fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
         Some(self.cmp(other))
     }
 }
 
-impl Ord for AnyValue {
+impl Ord for DynValue {
     fn cmp(&self, other: &Self) -> Ordering {
         if Arc::ptr_eq(&self.0, &other.0) {
             return Ordering::Equal;
@@ -205,13 +205,13 @@ impl Ord for AnyValue {
     }
 }
 
-impl Hash for AnyValue {
+impl Hash for DynValue {
     fn hash<H: Hasher>(&self, state: &mut H) {
         self.0.hash_into(state);
     }
 }
 
-impl fmt::Debug for AnyValue {
+impl fmt::Debug for DynValue {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         self.0.fmt(f)
     }

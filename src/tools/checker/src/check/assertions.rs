@@ -1,61 +1,61 @@
-//! Checks a world inside a `#[test]`.
+//! Checks a model inside a `#[test]`.
 
-use quorate_checker_core::tooling::{AnyWorld, Enlargement};
+use quorate_checker_core::tooling::{DynModel, Scaling};
 use quorate_drawing::{Counterexample, text};
 
 use crate::check::{Check, Report, Sampling, Settings};
 use crate::engine::ignore_progress;
 use crate::error::CheckError;
-use crate::property::Promise;
+use crate::property::Property;
 use crate::traces::saved_trace::{self, Ending};
 
 const SIMULATED_SEEDS: u64 = 200;
 
-/// The methods by which a `#[test]` checks a [`World`](crate::world::World). The prelude has this
+/// The methods by which a `#[test]` checks a [`ClusterModel`](crate::model::ClusterModel). The prelude has this
 /// trait.
 pub trait Assertions {
-    /// Searches every state of the world, and fails the test unless every property holds.
+    /// Searches every state of the model, and fails the test unless every property holds.
     ///
     /// ```
     /// # use quorate_checker::prelude::*;
-    /// # fn example<P: Protocol>(world: WorldOf<P>) {
-    /// world.crashes(0..3, 1).assert_holds();
+    /// # fn example<P: Protocol>(model: ModelOf<P>) {
+    /// model.crashes(0..3, 1).assert_holds();
     /// # }
     /// ```
     ///
     /// # Panics
     ///
     /// With the trace, if a property is violated. Also if the search leaves states out, if the
-    /// world is invalid, or if the protocol breaks a [rule](crate::error::Rule) such as
+    /// model is invalid, or if the protocol breaks a [rule](crate::error::Rule) such as
     /// determinism.
     #[track_caller]
     fn assert_holds(&self);
 
-    /// Fails the test unless some state of the world, or of a quiet suffix, violates the property
+    /// Fails the test unless some state of the model, or of a fair suffix, violates the property
     /// with this name. Use this with a seeded bug, to show that the property can fail.
     ///
     /// # Panics
     ///
-    /// If the property holds, or if the world is invalid.
+    /// If the property holds, or if the model is invalid.
     #[track_caller]
-    fn assert_violates(&self, property: impl Into<Promise>);
+    fn assert_violates(&self, property: impl Into<Property>);
 
-    /// [Simulates](Check::simulate) the world with so many nodes, and with up to so many rounds of
+    /// [Simulates](Check::simulate) the model with so many nodes, and with up to so many rounds of
     /// its calls and crashes. Fails the test unless 200 runs keep the properties, except those that
     /// the printed bounds name. This reaches what is too large to search, and proves nothing.
     ///
     /// ```
     /// # use quorate_checker::prelude::*;
-    /// # fn example<P: Protocol>(world: WorldOf<P>) {
+    /// # fn example<P: Protocol>(model: ModelOf<P>) {
     /// // Nine nodes, and eight rounds.
-    /// world.assert_holds_in_simulation(9, 8);
+    /// model.assert_holds_in_simulation(9, 8);
     /// # }
     /// ```
     ///
     /// # Panics
     ///
     /// With the shrunk trace, if a property is violated. Also if nothing happens in the runs, if
-    /// the protocol breaks a rule, or if the world is invalid or cannot have that many nodes.
+    /// the protocol breaks a rule, or if the model is invalid or cannot have that many nodes.
     #[track_caller]
     fn assert_holds_in_simulation(&self, nodes: usize, rounds: usize);
 
@@ -66,8 +66,8 @@ pub trait Assertions {
     /// ```
     /// # use quorate_checker::prelude::*;
     /// # macro_rules! include_str { ($file:literal) => { "" } }
-    /// # fn example<P: Protocol>(world: WorldOf<P>) {
-    /// world.assert_replay_passes(include_str!("lost-write.txt"));
+    /// # fn example<P: Protocol>(model: ModelOf<P>) {
+    /// model.assert_replay_passes(include_str!("lost-write.txt"));
     /// # }
     /// ```
     ///
@@ -76,12 +76,12 @@ pub trait Assertions {
     ///
     /// # Panics
     ///
-    /// With the trace, if a property is violated. Also if `text` is no trace of this world: if it
+    /// With the trace, if a property is violated. Also if `text` is no trace of this model: if it
     /// names an unknown property, or if not even its first step is possible.
     #[track_caller]
     fn assert_replay_passes(&self, text: &str);
 
-    /// Searches the world, and returns the report whether or not its properties hold. A test should
+    /// Searches the model, and returns the report whether or not its properties hold. A test should
     /// call [`Assertions::assert_holds`] instead, unless it examines the report.
     ///
     /// # Errors
@@ -90,25 +90,25 @@ pub trait Assertions {
     fn report(&self) -> Result<Report, CheckError>;
 }
 
-impl Assertions for AnyWorld {
+impl Assertions for DynModel {
     fn assert_holds(&self) {
-        let world = self.clone();
-        let report = passed(self, run(self, &Check::holds(move || world.clone())));
+        let model = self.clone();
+        let report = passed(self, run(self, &Check::holds(move || model.clone())));
         print_verdict(&report, &format!("{} states", report.unique));
     }
 
-    fn assert_violates(&self, property: impl Into<Promise>) {
+    fn assert_violates(&self, property: impl Into<Property>) {
         let property = property.into().name;
-        let world = self.clone();
-        let check = Check::violates(property, move || world.clone());
+        let model = self.clone();
+        let check = Check::violates(property, move || model.clone());
         let report = passed(self, run(self, &check));
-        let story = report.counterexample.as_ref().map(text::story);
-        println!("{}", story.unwrap_or_default());
+        let counterexample = report.counterexample.as_ref().map(text::counterexample);
+        println!("{}", counterexample.unwrap_or_default());
         report.notes().for_each(|note| println!("note: {note}"));
     }
 
     fn assert_holds_in_simulation(&self, nodes: usize, rounds: usize) {
-        let size = Enlargement {
+        let size = Scaling {
             nodes: Some(nodes),
             byzantine: None,
             rounds: Some(rounds),
@@ -117,8 +117,8 @@ impl Assertions for AnyWorld {
             size,
             ..Sampling::of(0..SIMULATED_SEEDS)
         };
-        let world = self.clone();
-        let check = Check::holds(move || world.clone());
+        let model = self.clone();
+        let check = Check::holds(move || model.clone());
         let report = passed(self, check.simulate(self.name(), &sampling));
         print_verdict(&report, &format!("{SIMULATED_SEEDS} runs"));
     }
@@ -132,34 +132,34 @@ impl Assertions for AnyWorld {
         match replayed.ending {
             Ending::Fails => panic!("{name}: {replayed}\n\n{}", told(&replayed.run)),
             Ending::Differs { step: 1, .. } => {
-                panic!("{name}: {replayed} So it tests nothing: is it a trace of this world?")
+                panic!("{name}: {replayed} So it tests nothing: is it a trace of this model?")
             }
             Ending::Passes | Ending::Differs { .. } => println!("{name}: {replayed}"),
         }
     }
 
     fn report(&self) -> Result<Report, CheckError> {
-        let world = self.clone();
-        run(self, &Check::holds(move || world.clone()))
+        let model = self.clone();
+        run(self, &Check::holds(move || model.clone()))
     }
 }
 
-/// The story of a run, and then all its steps, since a test saves no file with them.
+/// The counterexample of a run, and then all its steps, since a test saves no file with them.
 fn told(run: &Counterexample) -> String {
-    let story = text::story(run);
+    let counterexample = text::counterexample(run);
     format!(
-        "{story}\nAll steps, as a file for `replay`:\n\n{}",
+        "{counterexample}\nAll steps, as a file for `replay`:\n\n{}",
         text::page(run)
     )
 }
 
-fn run(world: &AnyWorld, check: &Check) -> Result<Report, CheckError> {
-    check.run(world.name(), &Settings::default(), &mut ignore_progress)
+fn run(model: &DynModel, check: &Check) -> Result<Report, CheckError> {
+    check.run(model.name(), &Settings::default(), &mut ignore_progress)
 }
 
 /// Prints a verdict with its limits, which the test harness shows with `--nocapture`.
 fn print_verdict(report: &Report, size: &str) {
-    println!("{}: {}, {size}", report.world, report.verdict);
+    println!("{}: {}, {size}", report.model, report.verdict);
     println!("bounds: {}", report.bounds.join("; "));
     for specification in &report.refines {
         println!("refines: {specification}");
@@ -171,8 +171,8 @@ fn print_verdict(report: &Report, size: &str) {
 }
 
 #[track_caller]
-fn passed(world: &AnyWorld, report: Result<Report, CheckError>) -> Report {
-    let name = world.name();
+fn passed(model: &DynModel, report: Result<Report, CheckError>) -> Report {
+    let name = model.name();
     let report = match report {
         Ok(report) => report,
         Err(error) => panic!("{name} has no verdict: {error}"),

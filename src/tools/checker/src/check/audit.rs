@@ -1,8 +1,8 @@
-//! Audits the reductions that a world declares, and lists the assumptions on which the world's
+//! Audits the reductions that a model declares, and lists the assumptions on which the model's
 //! verdict depends. To *audit* a reduction is to test, in some or all states, the conditions that
 //! make it sound.
 
-use quorate_checker_core::tooling::{AnyWorld, Condition, Property, guarded};
+use quorate_checker_core::tooling::{DynModel, Condition, DynProperty, guarded};
 
 use crate::check::{Check, Expected, Size};
 use crate::engine::{Options, Stop, Workers, check_dropped, ignore_progress, search_with};
@@ -26,15 +26,15 @@ impl Check {
     /// The dropping of obsolete messages is audited in up to `states_max` states, and symmetry in
     /// `states_max / 100` states. In addition, `states_max / 100` steps are
     /// [sampled](Options::samples) and tested in depth, during a search of up to `states_max / 10`
-    /// states. Returns one line for each assumption behind this world's verdict, which says how far
+    /// states. Returns one line for each assumption behind this model's verdict, which says how far
     /// the assumption was tested.
     ///
     /// # Errors
     ///
     /// The rule that is broken, with the step or the state that shows it.
     pub fn audit(&self, states_max: usize) -> Result<Vec<String>, CheckError> {
-        let world = self.world();
-        world.validate()?;
+        let model = self.model();
+        model.validate()?;
         let budget = Budget {
             dropped: states_max,
             symmetric: states_max.div_ceil(100),
@@ -48,84 +48,84 @@ impl Check {
             ..Options::default()
         };
         // Properties are slow to evaluate, and matter here only for the audit of symmetry.
-        let audited = if world.is_symmetric() {
-            world.clone().without_progress()
+        let audited = if model.is_symmetric() {
+            model.clone().without_liveness()
         } else {
-            world.clone().only(&[])
+            model.clone().only(&[])
         };
         search_with(&audited, options, &Workers::default(), &mut ignore_progress)?;
         let subsumes = matches!(self.expected, Expected::Holds(Size::Subsumed(_)));
-        premises(&world, budget, subsumes)
+        premises(&model, budget, subsumes)
     }
 }
 
-/// Audits the reductions of a world. Returns a description of each assumption behind its verdict.
+/// Audits the reductions of a model. Returns a description of each assumption behind its verdict.
 pub(super) fn premises(
-    world: &AnyWorld,
+    model: &DynModel,
     budget: Budget,
     subsumes: bool,
 ) -> Result<Vec<String>, CheckError> {
-    let mut premises = guarded(|| audit_reductions(world, budget))??;
-    premises.extend(world.describe_network());
-    if world.is_fused() {
+    let mut premises = guarded(|| audit_reductions(model, budget))??;
+    premises.extend(model.describe_network());
+    if model.is_fused() {
         premises
             .push("steps that send nothing can be merged with the next (not tested)".to_owned());
     }
-    let delivers = |it: &Property| matches!(it.kind, Kind::Recovers { .. }) && it.plan.delivers;
-    if subsumes && world.properties().iter().any(delivers) {
+    let delivers = |it: &DynProperty| matches!(it.kind, Kind::Recovers { .. }) && it.plan.delivers;
+    if subsumes && model.properties().iter().any(delivers) {
         premises.push(
             "progress with the old messages still arriving is checked only from the counted states"
                 .to_owned(),
         );
     }
-    let recovers = |it: &Property| matches!(it.kind, Kind::Recovers { .. });
-    if world.has_chosen() && world.properties().iter().any(recovers) {
+    let recovers = |it: &DynProperty| matches!(it.kind, Kind::Recovers { .. });
+    if model.has_chosen() && model.properties().iter().any(recovers) {
         premises.push(
-            "quiet suffixes follow one pseudo-random sequence of outcomes of `choose`".to_owned(),
+            "fair suffixes follow one pseudo-random sequence of outcomes of `choose`".to_owned(),
         );
     }
-    for property in world.properties().iter().filter(|it| recovers(it)) {
-        let ignores_history = |case: &Property| {
-            !world.for_quiet_suffixes().tracks_history(&case.plan)
+    for property in model.properties().iter().filter(|it| recovers(it)) {
+        let ignores_history = |case: &DynProperty| {
+            !model.for_fair_suffixes().tracks_history(&case.plan)
                 && !matches!(case.condition, Condition::Clients(_))
         };
-        if property.quiet_suffixes().iter().any(ignores_history) {
+        if property.fair_suffixes().iter().any(ignores_history) {
             premises.push(format!(
                 "the goal of {:?} does not read the ghost (not tested)",
                 property.name
             ));
         }
     }
-    let is_eventual = |it: &Property| it.kind == Kind::Eventually;
-    if world.has_chosen() && world.properties().iter().any(is_eventual) {
+    let is_eventual = |it: &DynProperty| it.kind == Kind::Eventually;
+    if model.has_chosen() && model.properties().iter().any(is_eventual) {
         premises.push(
             "in a fair run, an outcome of `choose` that changes nothing is not repeated forever"
                 .to_owned(),
         );
     }
-    if let Some(reason) = world.broken_assumption() {
+    if let Some(reason) = model.broken_assumption() {
         premises.push(format!("no proved specification, since {reason}"));
     }
-    premises.extend(world.premises.iter().cloned());
+    premises.extend(model.premises.iter().cloned());
     Ok(premises)
 }
 
-fn audit_reductions(world: &AnyWorld, budget: Budget) -> Result<Vec<String>, CheckError> {
+fn audit_reductions(model: &DynModel, budget: Budget) -> Result<Vec<String>, CheckError> {
     let mut audited = Vec::new();
-    if world.is_symmetric() {
-        world
+    if model.is_symmetric() {
+        model
             .check_symmetry_on_walks(budget.symmetric)
             .map_err(|evidence| {
                 Rule::Symmetric.broken(format!("the nodes are not symmetric: {evidence}"))
             })?;
-        let kinds: Vec<String> = world.symmetric.iter().map(ToString::to_string).collect();
+        let kinds: Vec<String> = model.symmetric.iter().map(ToString::to_string).collect();
         let kinds = kinds.join(" and ");
         audited.push(format!("{kinds} are interchangeable (tested on samples)"));
     }
-    if world.drops_obsolete() {
+    if model.drops_obsolete() {
         let broken = |evidence| Rule::Obsolete.broken(evidence);
         let premise =
-            if check_dropped(world, budget.dropped).map_err(|error| broken(error.to_string()))? {
+            if check_dropped(model, budget.dropped).map_err(|error| broken(error.to_string()))? {
                 "the messages that the search drops no longer matter (tested in every state)"
             } else {
                 "the messages that the search drops no longer matter (tested on samples)"

@@ -6,21 +6,21 @@ use crate::brute_force;
 use crate::check::{Check, Compared, Expected, Report, Settings, Size};
 use crate::engine::{Subsumed, Subsumption, ignore_progress};
 use crate::error::CheckError;
-use crate::world::NO_PANIC;
+use crate::model::NO_PANIC;
 
 /// The measured result of a check. It is the same in every run, so a change in it shows that the
-/// protocol or its world has changed, and a world cannot shrink unnoticed.
+/// protocol or its model has changed, and a model cannot shrink unnoticed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(untagged, deny_unknown_fields)]
 pub enum Counts {
-    /// The size of a world of [`Check::holds`].
+    /// The size of a model of [`Check::holds`].
     States {
         /// Distinct states.
         states: usize,
         /// The number of transitions, plus one for the initial state.
         transitions: usize,
     },
-    /// The size of a world of [`Check::holds_by_subsumption`].
+    /// The size of a model of [`Check::holds_by_subsumption`].
     Subsumed {
         /// Distinct states, if their messages are left out.
         cores: usize,
@@ -41,9 +41,9 @@ impl Check {
     ///
     /// ```
     /// # use quorate_checker::check::{Check, Counts};
-    /// # use quorate_checker::tooling::AnyWorld;
-    /// # fn example(world: fn() -> AnyWorld) -> Check {
-    /// Check::violates("agreement", world).pinned(Counts::Trace { steps: 9 })
+    /// # use quorate_checker::tooling::DynModel;
+    /// # fn example(model: fn() -> DynModel) -> Check {
+    /// Check::violates("agreement", model).pinned(Counts::Trace { steps: 9 })
     /// # }
     /// ```
     #[must_use]
@@ -120,14 +120,14 @@ impl Check {
         protocol: &str,
         settings: &Settings,
     ) -> Result<(Report, Counts), CheckError> {
-        let world = self.world();
-        world.validate()?;
-        let world = world.for_check()?;
+        let model = self.model();
+        model.validate()?;
+        let model = model.for_check()?;
         let mut settings = settings.clone();
         settings.options.subsumption = self.counting_search();
         let (mut report, _) = self.search(
             protocol,
-            &world,
+            &model,
             Compared::Nothing,
             &settings,
             &mut ignore_progress,
@@ -147,7 +147,7 @@ impl Check {
         };
         if self.subsumes && report.cores.is_none() && report.mismatch.is_none() {
             report.mismatch =
-                Some("this world cannot be searched by subsumption: use `Check::holds`".to_owned());
+                Some("this model cannot be searched by subsumption: use `Check::holds`".to_owned());
         }
         Ok((report, counts))
     }
@@ -173,7 +173,7 @@ impl Check {
             return Err(RecountError::NotPinned);
         };
         // Properties change no count, and some take longer than the search.
-        let counts = brute_force::count(self.world().only(&[NO_PANIC.name]));
+        let counts = brute_force::count(self.model().only(&[NO_PANIC.name]));
         let found = Size::States {
             unique: counts.unique,
             generated: counts.generated,
@@ -190,7 +190,7 @@ impl Check {
 pub enum RecountError {
     /// The check records no count of all states: it is a seeded bug, it is unpinned, or its counts
     /// come from a search by subsumption.
-    #[error("only a world whose states are pinned can be counted again")]
+    #[error("only a model whose states are pinned can be counted again")]
     NotPinned,
     /// The brute-force search finds different counts.
     #[error("brute force finds {found:?}, not {pinned:?}")]

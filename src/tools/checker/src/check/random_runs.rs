@@ -1,4 +1,4 @@
-//! Random runs of a check's world: [`Check::simulate`], and the runs that join a large search.
+//! Random runs of a check's model: [`Check::simulate`], and the runs that join a large search.
 //!
 //! Runs differ from a search only in how they find their steps. The proof, the rules, the notes and
 //! the bounds of their verdict come from the same code.
@@ -6,8 +6,8 @@
 use std::ops::Range;
 use std::time::{Duration, Instant};
 
-use quorate_checker_core::tooling::{AnyWorld, Enlargement, SAMPLES, Sample, guarded};
-use quorate_simulation::{Enlarged, Failure, Plan as _};
+use quorate_checker_core::tooling::{DynModel, Scaling, SAMPLES, Sample, guarded};
+use quorate_simulation::{SimulationModel, Failure, Plan as _};
 use serde::Serialize;
 
 use crate::check::{Check, Compared, Expected, Report, SAMPLES_MIN};
@@ -34,8 +34,8 @@ const RUNS_AT_ONCE: u64 = 100;
 /// The settings of [`Check::simulate`].
 #[derive(Clone, Debug)]
 pub struct Sampling {
-    /// The size to which the world is enlarged.
-    pub size: Enlargement,
+    /// The size to which the model is enlarged.
+    pub size: Scaling,
     /// The seeds, of which each draws one run.
     pub seeds: Range<u64>,
     /// The time after which no further run begins.
@@ -50,10 +50,10 @@ pub struct Sampling {
 }
 
 impl Sampling {
-    /// The settings for these seeds, without a limit of time, at the world's own size.
+    /// The settings for these seeds, without a limit of time, at the model's own size.
     pub fn of(seeds: Range<u64>) -> Self {
         Self {
-            size: Enlargement::default(),
+            size: Scaling::default(),
             seeds,
             time: None,
             keeps_going: false,
@@ -82,8 +82,8 @@ pub struct FailingRun {
 }
 
 impl Check {
-    /// Takes random runs of an enlarged copy of the world, and judges them as [`Check::run`] judges
-    /// a search. If no property is violated, the verdict is SAMPLED, which proves nothing.
+    /// Takes random runs of an enlarged copy of the model, and judges them as [`Check::run`] judges
+    /// a search. If no property is violated, the verdict is PASS (random runs), which proves nothing.
     ///
     /// Pinned counts are ignored. What never happens in fifty runs or more fails the check, if it
     /// would fail a search. The exception is a `sometimes` property, which may only be rare,
@@ -91,33 +91,33 @@ impl Check {
     ///
     /// # Errors
     ///
-    /// As [`Check::run`]. Also if the world cannot have the size that is asked for, or if the check
-    /// expects a violation of a property that the enlarged world lacks.
+    /// As [`Check::run`]. Also if the model cannot have the size that is asked for, or if the check
+    /// expects a violation of a property that the simulation model lacks.
     pub fn simulate(&self, protocol: &str, sampling: &Sampling) -> Result<Report, CheckError> {
-        let world = self.world();
-        let plan = Enlarged::new(&world, sampling.size)?;
+        let model = self.model();
+        let plan = SimulationModel::new(&model, sampling.size)?;
         if let Expected::Violates { property, .. } = self.expected
-            && plan.world().properties().is_empty()
+            && plan.model().properties().is_empty()
         {
-            return Err(CheckError::InvalidWorld(format!(
+            return Err(CheckError::InvalidModel(format!(
                 "no random run of {} can violate {property:?}, which is about endless runs or \
                  holds only within the bounds: use `check`",
-                world.name()
+                model.name()
             )));
         }
         let (mut sample, mut runs) = guarded(|| take_runs(&plan, sampling))?;
         let Some(&first) = runs.failing.first() else {
-            let mut report = self.judge_runs(protocol, plan.world(), sample.outcome(None))?;
+            let mut report = self.judge_runs(protocol, plan.model(), sample.outcome(None))?;
             report.runs = Some(runs);
             return Ok(report);
         };
-        let is_safety = |run: &FailingRun| is_safety(plan.world(), run.property);
+        let is_safety = |run: &FailingRun| is_safety(plan.model(), run.property);
         let mut worst = plan.clone();
         if let Some(at) = runs.failing.iter().position(is_safety) {
             runs.failing[..=at].rotate_right(1);
-        } else if !world.expects_violation {
+        } else if !model.expects_violation {
             // A check of progress ends its run, and looks far ahead. So it may hide a worse fault.
-            let safety = Enlarged::new(&world.without_progress(), sampling.size)?;
+            let safety = SimulationModel::new(&model.without_liveness(), sampling.size)?;
             let mut seeds = first.seed..first.seed.saturating_add(SAFETY_RUNS);
             if let Some(unsafe_run) = guarded(|| seeds.find_map(|seed| failing(&safety, seed)))? {
                 guarded(|| safety.with_run(unsafe_run.seed, |run| sample.add(run)))?;
@@ -132,7 +132,7 @@ impl Check {
     fn refute(
         &self,
         protocol: &str,
-        plan: &Enlarged,
+        plan: &SimulationModel,
         sample: Sample<'_>,
         runs: Runs,
     ) -> Result<Report, CheckError> {
@@ -146,7 +146,7 @@ impl Check {
         // Shrinking may trade the property for one whose name begins alike.
         let property = path.violated.unwrap_or(property);
         let outcome = sample.outcome(Some((property, path.actions)));
-        let mut report = self.judge_runs(protocol, &path.world, outcome)?;
+        let mut report = self.judge_runs(protocol, &path.model, outcome)?;
         report.runs = Some(runs);
         Ok(report)
     }
@@ -154,13 +154,13 @@ impl Check {
     fn judge_runs(
         &self,
         protocol: &str,
-        world: &AnyWorld,
+        model: &DynModel,
         outcome: Outcome,
     ) -> Result<Report, CheckError> {
         let workers = Workers::default();
         self.judge(
             protocol,
-            world,
+            model,
             outcome,
             Compared::Nothing,
             SAMPLES_MIN,
@@ -169,20 +169,20 @@ impl Check {
     }
 }
 
-pub(super) fn is_safety(world: &AnyWorld, name: &str) -> bool {
-    let mut properties = world.properties().iter();
+pub(super) fn is_safety(model: &DynModel, name: &str) -> bool {
+    let mut properties = model.properties().iter();
     properties.any(|it| it.name == name && it.kind == Kind::Always)
 }
 
 /// Runs one seed, and returns it if it fails.
-fn failing(plan: &Enlarged, seed: u64) -> Option<FailingRun> {
+fn failing(plan: &SimulationModel, seed: u64) -> Option<FailingRun> {
     let property = plan.with_run(seed, |run| run.violated)?;
     Some(FailingRun { seed, property })
 }
 
-fn take_runs<'a>(plan: &'a Enlarged, sampling: &Sampling) -> (Sample<'a>, Runs) {
+fn take_runs<'a>(plan: &'a SimulationModel, sampling: &Sampling) -> (Sample<'a>, Runs) {
     let started = Instant::now();
-    let mut sample = Sample::new(plan.world(), sampling.inspected);
+    let mut sample = Sample::new(plan.model(), sampling.inspected);
     let mut runs = Runs::default();
     for seed in sampling.seeds.clone() {
         let violated = plan.with_run(seed, |run| {
@@ -203,26 +203,26 @@ fn take_runs<'a>(plan: &'a Enlarged, sampling: &Sampling) -> (Sample<'a>, Runs) 
     (sample, runs)
 }
 
-/// The random runs that join a search of a world whose size nobody knows yet.
+/// The random runs that join a search of a model whose size nobody knows yet.
 ///
 /// A search finds a violation only after all shorter paths, which may be too many. A random run
 /// gets as deep at once. The number of runs depends on the number of states and not on the clock,
 /// so a busy machine gives the same verdict.
 pub(super) struct Companion<'a> {
-    world: &'a AnyWorld,
+    model: &'a DynModel,
     /// The test that draws the runs, from when the first is due.
-    plan: Option<Enlarged>,
+    plan: Option<SimulationModel>,
     steps: usize,
     runs: Runs,
-    /// The error that has ended the runs. It may have its cause beyond the world's bounds, so it
+    /// The error that has ended the runs. It may have its cause beyond the model's bounds, so it
     /// does not end the search.
     error: Option<CheckError>,
 }
 
 impl<'a> Companion<'a> {
-    pub(super) fn new(world: &'a AnyWorld) -> Self {
+    pub(super) fn new(model: &'a DynModel) -> Self {
         Self {
-            world,
+            model,
             plan: None,
             steps: 0,
             runs: Runs::default(),
@@ -246,11 +246,11 @@ impl<'a> Companion<'a> {
             plan
         } else {
             // The search itself finds a lack of progress early, unless that is all it looks for.
-            let mut world = self.world.clone();
-            if !world.expects_violation {
-                world = world.without_progress();
+            let mut model = self.model.clone();
+            if !model.expects_violation {
+                model = model.without_liveness();
             }
-            let plan = Enlarged::new(&world, Enlargement::default())?;
+            let plan = SimulationModel::new(&model, Scaling::default())?;
             self.plan.insert(plan)
         };
         let first = self.runs.count;
@@ -286,14 +286,14 @@ impl<'a> Companion<'a> {
             return Ok(None);
         };
         let sample = guarded(|| {
-            let mut sample = Sample::new(plan.world(), SAMPLES);
+            let mut sample = Sample::new(plan.model(), SAMPLES);
             plan.with_run(failing.seed, |run| sample.add(run));
             sample
         })?;
         let mut report = check.refute(protocol, plan, sample, self.runs.clone())?;
         report.note_beyond_bounds(
             "a random run found this, which may have more calls, crashes and timeouts than the \
-             world",
+             model",
             "the property is promised within those bounds alone",
         );
         Ok(Some(report))

@@ -1,9 +1,9 @@
-//! Runs a check: chooses the options of its search, and looks beyond the world's bounds until its
+//! Runs a check: chooses the options of its search, and looks beyond the model's bounds until its
 //! counts are pinned.
 
 use std::ops::ControlFlow;
 
-use quorate_checker_core::tooling::{AnyWorld, SAMPLES};
+use quorate_checker_core::tooling::{DynModel, SAMPLES};
 
 use crate::check::random_runs::{Companion, is_safety};
 use crate::check::{Check, Compared, Expected, Report, SAMPLES_MIN, Size};
@@ -13,7 +13,7 @@ use crate::engine::{
 };
 use crate::error::{CheckError, Rule};
 
-/// For each sampled step, a world with pinned counts audits the symmetry of its properties in this
+/// For each sampled step, a model with pinned counts audits the symmetry of its properties in this
 /// many [images](Options::audited_images). An image costs far less than a sample.
 const IMAGES_PER_SAMPLE: usize = 40;
 
@@ -32,11 +32,11 @@ pub struct Settings {
 
 impl Settings {
     /// Returns the settings for one of several checks that run in one command. `checks` is the
-    /// number of worlds with pinned counts among them.
+    /// number of models with pinned counts among them.
     ///
-    /// Those worlds share one budget of [sampled steps](Options::samples), which are tested for
-    /// mistakes such as nondeterminism. So a world is tested more thoroughly when it is checked
-    /// alone. A world whose counts are not pinned always has the whole budget.
+    /// Those models share one budget of [sampled steps](Options::samples), which are tested for
+    /// mistakes such as nondeterminism. So a model is tested more thoroughly when it is checked
+    /// alone. A model whose counts are not pinned always has the whole budget.
     pub fn one_of(checks: usize) -> Self {
         Self {
             options: Options {
@@ -57,17 +57,17 @@ impl Default for Settings {
 }
 
 impl Check {
-    /// Searches the world, and compares the result with the expected one. `protocol` is the name
+    /// Searches the model, and compares the result with the expected one. `protocol` is the name
     /// that traces print.
     ///
-    /// Until its counts are pinned, a check also looks beyond its world, and says so if it finds a
+    /// Until its counts are pinned, a check also looks beyond its model, and says so if it finds a
     /// violation there. A search of more than 200,000 states is joined by
-    /// [random runs](Check::simulate). And if a world holds, its first 100,000 states are searched
+    /// [random runs](Check::simulate). And if a model holds, its first 100,000 states are searched
     /// again with descending ids of calls, since a deployment promises no order of those.
     ///
     /// # Errors
     ///
-    /// If the world is not [valid](AnyWorld::validate), if the protocol breaks a
+    /// If the model is not [valid](DynModel::validate), if the protocol breaks a
     /// [rule](crate::error::Rule) that the verdict depends on, such as determinism or the proof
     /// of its specification, or if [`search_with`] fails.
     pub fn run(
@@ -76,13 +76,13 @@ impl Check {
         settings: &Settings,
         watch: &mut Watch<'_>,
     ) -> Result<Report, CheckError> {
-        let world = self.world();
-        world.validate()?;
+        let model = self.model();
+        model.validate()?;
         // One of several processes must not end a search on its own.
         if self.counts().is_some() || settings.workers.processes.is_some() {
-            return self.run_within_bounds(protocol, &world, settings, watch);
+            return self.run_within_bounds(protocol, &model, settings, watch);
         }
-        let mut companion = Companion::new(&world);
+        let mut companion = Companion::new(&model);
         let mut joined = |progress: &Progress| {
             watch(progress)?;
             let is_over = progress.violation.is_none()
@@ -94,33 +94,33 @@ impl Check {
                 ControlFlow::Continue(())
             }
         };
-        let mut report = self.run_within_bounds(protocol, &world, settings, &mut joined)?;
+        let mut report = self.run_within_bounds(protocol, &model, settings, &mut joined)?;
         report.without_effect.extend(companion.note());
         let is_unsafe = report.counterexample.is_some()
-            && report.refuted.is_some_and(|it| is_safety(&world, it));
+            && report.refuted.is_some_and(|it| is_safety(&model, it));
         let beyond = if is_unsafe {
             None
         } else if let Some(of_runs) = companion.report(self, protocol)? {
             Some(of_runs)
-        } else if report.mismatch.is_none() && !world.expects_violation {
-            self.with_descending_ids(protocol, &world, &mut report, settings, watch)?
+        } else if report.mismatch.is_none() && !model.expects_violation {
+            self.with_descending_ids(protocol, &model, &mut report, settings, watch)?
         } else {
             None
         };
         Ok(beyond.unwrap_or(report))
     }
 
-    /// Searches the first states of the world's copy in which the ids of calls descend. Returns the
+    /// Searches the first states of the model's copy in which the ids of calls descend. Returns the
     /// report if it has a counterexample. If the search is stopped, the `first` report fails.
     fn with_descending_ids(
         &self,
         protocol: &str,
-        world: &AnyWorld,
+        model: &DynModel,
         first: &mut Report,
         settings: &Settings,
         watch: &mut Watch<'_>,
     ) -> Result<Option<Report>, CheckError> {
-        let Some(copy) = world.with_descending_ids() else {
+        let Some(copy) = model.with_descending_ids() else {
             return Ok(None);
         };
         // The first search has tested the rules. It may have found that symmetry cannot be used.
@@ -153,25 +153,25 @@ impl Check {
         Ok(Some(report))
     }
 
-    /// Searches `world`, which is this check's validated world.
+    /// Searches `model`, which is this check's validated model.
     fn run_within_bounds(
         &self,
         protocol: &str,
-        world: &AnyWorld,
+        model: &DynModel,
         settings: &Settings,
         watch: &mut Watch<'_>,
     ) -> Result<Report, CheckError> {
-        let world = world.for_check()?;
-        match self.search(protocol, &world, Compared::All, settings, watch) {
+        let model = model.for_check()?;
+        match self.search(protocol, &model, Compared::All, settings, watch) {
             // Such nodes may well be interchangeable, as when they gossip to a random entry of a
             // list of peers. Only the reduction cannot see that, and the verdict does not need it.
             Err(CheckError::Broken {
                 rule: rule @ Rule::UnorderedIds,
                 ..
             }) if self.expected == Expected::Unpinned => {
-                let world = self.world().without_symmetry().for_check()?;
+                let model = self.model().without_symmetry().for_check()?;
                 let (mut report, _) =
-                    self.search(protocol, &world, Compared::All, settings, watch)?;
+                    self.search(protocol, &model, Compared::All, settings, watch)?;
                 let note = format!("`.symmetric(..)` is ignored. {}", rule.advice());
                 report.without_effect.push(note);
                 Ok(report)
@@ -180,12 +180,12 @@ impl Check {
         }
     }
 
-    /// Searches `world`, which is this check's validated world, possibly without some reductions.
-    /// The world must come from [`AnyWorld::for_check`].
+    /// Searches `model`, which is this check's validated model, possibly without some reductions.
+    /// The model must come from [`DynModel::for_check`].
     pub(super) fn search(
         &self,
         protocol: &str,
-        world: &AnyWorld,
+        model: &DynModel,
         compared: Compared,
         settings: &Settings,
         watch: &mut Watch<'_>,
@@ -208,9 +208,9 @@ impl Check {
         }
         let mut workers = settings.workers.clone();
         if let Some(folder) = &mut workers.checkpoint {
-            folder.push(format!("{protocol}.{}", world.name()).replace(['/', '\\'], "-"));
+            folder.push(format!("{protocol}.{}", model.name()).replace(['/', '\\'], "-"));
         }
-        let outcome = search_with(world, options, &workers, watch)?;
+        let outcome = search_with(model, options, &workers, watch)?;
         let verdict = outcome.verdict.clone();
         let no_subsumption = no_subsumption(&outcome, settings.options.subsumption);
         // The settings may ask for another search than the one whose counts are pinned.
@@ -229,13 +229,13 @@ impl Check {
         };
         let mut report = self.judge(
             protocol,
-            world,
+            model,
             outcome,
             compared,
             options.samples,
             &workers,
         )?;
-        report.no_subsumption = no_subsumption.filter(|_| !world.expects_violation);
+        report.no_subsumption = no_subsumption.filter(|_| !model.expects_violation);
         if options.exact {
             report.collision = 0.0;
         }
@@ -262,7 +262,7 @@ impl Check {
     }
 }
 
-/// The reason why every state of a large world was visited, although the settings allow
+/// The reason why every state of a large model was visited, although the settings allow
 /// subsumption.
 pub(super) fn no_subsumption(outcome: &Outcome, allowed: Subsumption) -> Option<String> {
     if allowed == Subsumption::Never || outcome.subsumed.is_some() || outcome.unique <= SMALL {

@@ -1,7 +1,7 @@
 //! Repeats a check with stateright's own search, and compares the result with that of quorate's own
 //! search, which is called *the engine* here.
 
-use quorate_checker_core::tooling::{AnyWorld, guarded};
+use quorate_checker_core::tooling::{DynModel, guarded};
 
 use crate::action::Action;
 use crate::check::{Check, Compared, Engine, Expected, Report, Settings};
@@ -19,19 +19,19 @@ pub enum Confirmation {
     Replayed,
 }
 
-/// The same world without the reductions that only the engine has. Obsolete messages are still
-/// dropped: the dropping is part of the world's transitions, so stateright gets that reduction too.
-fn unreduced(world: AnyWorld) -> AnyWorld {
-    world.without_symmetry().without_fusion()
+/// The same model without the reductions that only the engine has. Obsolete messages are still
+/// dropped: the dropping is part of the model's transitions, so stateright gets that reduction too.
+fn unreduced(model: DynModel) -> DynModel {
+    model.without_symmetry().without_fusion()
 }
 
 impl Check {
     /// Runs the check with stateright's breadth-first search, on the threads of `settings`.
     ///
-    /// The engine searches the same world first, without symmetry, fusion and subsumption. The
+    /// The engine searches the same model first, without symmetry, fusion and subsumption. The
     /// extra search adds about a tenth to the time, and provides what stateright lacks: the tests
     /// of the [rules](crate::error::Rule), `eventually` properties, and a shortest trace. The
-    /// report has a mismatch unless both searches agree on the verdict and, for a world that holds,
+    /// report has a mismatch unless both searches agree on the verdict and, for a model that holds,
     /// on the counts.
     ///
     /// # Errors
@@ -43,25 +43,25 @@ impl Check {
         settings: &Settings,
         watch: &mut Watch<'_>,
     ) -> Result<Report, CheckError> {
-        let world = self.world();
-        world.validate()?;
-        // Without these reductions, the world has more states than are pinned.
-        let compared = if world.is_symmetric() || world.is_fused() {
+        let model = self.model();
+        model.validate()?;
+        // Without these reductions, the model has more states than are pinned.
+        let compared = if model.is_symmetric() || model.is_fused() {
             Compared::Steps
         } else {
             Compared::All
         };
-        let world = unreduced(world).for_check()?;
+        let model = unreduced(model).for_check()?;
         let mut settings = settings.clone();
         settings.options.subsumption = Subsumption::Never;
-        let (mut report, ours) = self.search(protocol, &world, compared, &settings, watch)?;
-        let is_eventually = |name| kind_of(&world, name) == Some(Kind::Eventually);
+        let (mut report, ours) = self.search(protocol, &model, compared, &settings, watch)?;
+        let is_eventually = |name| kind_of(&model, name) == Some(Kind::Eventually);
         let was_interrupted = matches!(ours, Verdict::Bounded { waiting: 1.., .. });
         if was_interrupted || report.refuted.is_some_and(is_eventually) {
             return Ok(report);
         }
         let threads = settings.workers.threads;
-        let theirs = guarded(|| reference::search(world.clone(), threads, None, watch))?;
+        let theirs = guarded(|| reference::search(model.clone(), threads, None, watch))?;
         report.engine = Engine::Stateright;
         report.seconds = theirs.seconds;
         let disagreement = disagreement(&ours, &report, &theirs);
@@ -86,18 +86,18 @@ impl Check {
         let Expected::Violates { property, .. } = self.expected else {
             return None;
         };
-        let world = unreduced(self.world());
+        let model = unreduced(self.model());
         let budget = Some(transitions_max);
-        let found = reference::search(world.clone(), 1, budget, &mut ignore_progress);
+        let found = reference::search(model.clone(), 1, budget, &mut ignore_progress);
         if found.verdict == (Verdict::Refuted { property }) {
             return Some(Confirmation::Searched);
         }
-        reference::is_counterexample(world, property, trace).then_some(Confirmation::Replayed)
+        reference::is_counterexample(model, property, trace).then_some(Confirmation::Replayed)
     }
 }
 
-fn kind_of(world: &AnyWorld, property: &str) -> Option<Kind> {
-    let mut properties = world.properties().iter();
+fn kind_of(model: &DynModel, property: &str) -> Option<Kind> {
+    let mut properties = model.properties().iter();
     properties.find(|it| it.name == property).map(|it| it.kind)
 }
 

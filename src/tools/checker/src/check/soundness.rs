@@ -1,9 +1,9 @@
-//! Checks that the reductions of a protocol are sound, each in some small world.
+//! Checks that the reductions of a protocol are sound, each in some small model.
 
 use std::error::Error;
 use std::fmt;
 
-use quorate_checker_core::tooling::AnyWorld;
+use quorate_checker_core::tooling::DynModel;
 
 #[cfg(doc)]
 use crate::check::Check;
@@ -11,8 +11,8 @@ use crate::engine::check_dropped;
 use crate::error::SoundnessError;
 use crate::{fusion, obsolete_messages, symmetry};
 
-/// A check that a reduction, or another shortcut of a model, is sound in some small world. It runs
-/// a function, and does not search the world for violations.
+/// A check that a reduction, or another shortcut of a model, is sound in some small model. It runs
+/// a function, and does not search the model for violations.
 pub struct SoundnessCheck {
     /// The name, unique within a protocol.
     pub name: &'static str,
@@ -53,12 +53,12 @@ impl SoundnessCheck {
     }
 
     /// Checks by [`obsolete_messages::check_soundness`] that dropping obsolete messages is sound in
-    /// this world.
+    /// this model.
     ///
-    /// Large worlds rely on the cheaper [audit](Check::audit) instead, so this also requires the
+    /// Large models rely on the cheaper [audit](Check::audit) instead, so this also requires the
     /// audit to agree with that check. The audit is stricter in one case: it fails if a dropped
     /// message would have let a Byzantine node forge some message, even one that has no effect.
-    pub fn obsolete<W: Into<AnyWorld>>(
+    pub fn obsolete<W: Into<DynModel>>(
         name: &'static str,
         make: impl Fn() -> W + Send + Sync + 'static,
     ) -> Self {
@@ -76,8 +76,8 @@ impl SoundnessCheck {
         })
     }
 
-    /// Checks by [`symmetry::check_soundness`] that the symmetry reduction is sound in this world.
-    pub fn symmetric<W: Into<AnyWorld>>(
+    /// Checks by [`symmetry::check_soundness`] that the symmetry reduction is sound in this model.
+    pub fn symmetric<W: Into<DynModel>>(
         name: &'static str,
         make: impl Fn() -> W + Send + Sync + 'static,
     ) -> Self {
@@ -87,8 +87,8 @@ impl SoundnessCheck {
         })
     }
 
-    /// Checks by [`fusion::check_soundness`] that fusing invisible steps is sound in this world.
-    pub fn fused<W: Into<AnyWorld>>(
+    /// Checks by [`fusion::check_soundness`] that fusing invisible steps is sound in this model.
+    pub fn fused<W: Into<DynModel>>(
         name: &'static str,
         make: impl Fn() -> W + Send + Sync + 'static,
     ) -> Self {

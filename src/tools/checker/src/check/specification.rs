@@ -1,6 +1,6 @@
-//! The part of a verdict that speaks of the world's [specifications](crate::refinement).
+//! The part of a verdict that speaks of the model's [specifications](crate::refinement).
 
-use quorate_checker_core::tooling::{AnyWorld, guarded};
+use quorate_checker_core::tooling::{DynModel, guarded};
 
 use crate::check::Report;
 use crate::engine::{Verdict, Workers};
@@ -9,32 +9,32 @@ use crate::refinement::{Conclusion, Part};
 
 /// Judges all steps of a search or of random runs together, and adds the result to its report.
 pub(super) fn conclude(
-    world: &AnyWorld,
+    model: &DynModel,
     verdict: &Verdict,
     workers: &Workers,
     report: &mut Report,
 ) -> Result<(), CheckError> {
-    let conclusions = guarded(|| world.conclude())??;
+    let conclusions = guarded(|| model.conclude())??;
     // Other processes, or a run before the checkpoint, may have taken the missing actions.
     let has_seen_all = workers.processes.is_none() && workers.checkpoint.is_none();
-    report.refines = describe(world, &conclusions, has_seen_all);
+    report.refines = describe(model, &conclusions, has_seen_all);
     if has_seen_all && report.mismatch.is_none() {
         report.mismatch = match verdict {
             Verdict::Exhausted => {
-                undeclared(world, &conclusions).or_else(|| wrongly_declared(world, &conclusions))
+                undeclared(model, &conclusions).or_else(|| wrongly_declared(model, &conclusions))
             }
-            // An enlarged world may reach what its original never does.
-            Verdict::Sampled { .. } => undeclared(world, &conclusions),
+            // A simulation model may reach what its original never does.
+            Verdict::Sampled { .. } => undeclared(model, &conclusions),
             Verdict::Bounded { .. } | Verdict::Refuted { .. } => None,
         };
     }
     Ok(())
 }
 
-/// Describes each specification that the world refines, with the limits of that claim.
-fn describe(world: &AnyWorld, conclusions: &[Conclusion], has_seen_all: bool) -> Vec<String> {
+/// Describes each specification that the model refines, with the limits of that claim.
+fn describe(model: &DynModel, conclusions: &[Conclusion], has_seen_all: bool) -> Vec<String> {
     if conclusions.is_empty() {
-        let name = world.refined_specification();
+        let name = model.refined_specification();
         return Vec::from_iter(name.map(|name| format!("{name}, whose oracle shows no proof")));
     }
     let describe = |conclusion: &Conclusion| {
@@ -59,14 +59,14 @@ fn describe(world: &AnyWorld, conclusions: &[Conclusion], has_seen_all: bool) ->
     conclusions.iter().map(describe).collect()
 }
 
-/// Names the proved promises that apply to the world. To call only the specification proved would
-/// suggest that the world's own properties are, although its promises may be others.
+/// Names the proved promises that apply to the model. To call only the specification proved would
+/// suggest that the model's own properties are, although its properties may be others.
 fn theorems(conclusion: &Conclusion) -> String {
-    if conclusion.promises.is_empty() {
-        return "none of its promises applies, since no step does what they speak of".to_owned();
+    if conclusion.properties.is_empty() {
+        return "none of its properties applies, since no step does what they speak of".to_owned();
     }
     let names: Vec<String> = conclusion
-        .promises
+        .properties
         .iter()
         .map(|name| format!("`{name}`"))
         .collect();
@@ -76,18 +76,18 @@ fn theorems(conclusion: &Conclusion) -> String {
     )
 }
 
-/// Describes the parts that no step has reached, unless the world
-/// [declares](crate::world::World::never_reaches) them all.
-fn undeclared(world: &AnyWorld, conclusions: &[Conclusion]) -> Option<String> {
-    let declared = world.declared_unreached();
+/// Describes the parts that no step has reached, unless the model
+/// [declares](crate::model::ClusterModel::never_reaches) them all.
+fn undeclared(model: &DynModel, conclusions: &[Conclusion]) -> Option<String> {
+    let declared = model.declared_unreached();
     let is_undeclared = |part: &&Part| declared.iter().all(|name| name != part.name());
-    for conclusion in conclusions.iter().filter(|it| !it.is_among_other_worlds) {
+    for conclusion in conclusions.iter().filter(|it| !it.is_among_other_models) {
         let missing: Vec<&Part> = conclusion.unreached.iter().filter(is_undeclared).collect();
         if !missing.is_empty() {
             let clauses: Vec<String> = missing.iter().map(|part| clause(part)).collect();
             let names: Vec<&str> = missing.iter().map(|part| part.name()).collect();
             return Some(format!(
-                "{}.spec says too little about this world, since {}: map what the abstraction \
+                "{}.spec says too little about this model, since {}: map what the abstraction \
                  leaves out, or add the clients or faults that lead there, or declare \
                  `.never_reaches(&{names:?})`",
                 conclusion.specification,
@@ -98,14 +98,14 @@ fn undeclared(world: &AnyWorld, conclusions: &[Conclusion]) -> Option<String> {
     None
 }
 
-/// Describes a part that is reached although the world declares that it is not, if there is one.
-fn wrongly_declared(world: &AnyWorld, conclusions: &[Conclusion]) -> Option<String> {
-    let declared = world.declared_unreached();
+/// Describes a part that is reached although the model declares that it is not, if there is one.
+fn wrongly_declared(model: &DynModel, conclusions: &[Conclusion]) -> Option<String> {
+    let declared = model.declared_unreached();
     let unreached = || conclusions.iter().flat_map(|it| &it.unreached);
     let is_wrong = |name: &&String| unreached().all(|part| part.name() != *name);
     declared.iter().find(is_wrong).map(|name| {
         format!(
-            "remove {name:?} from `.never_reaches(..)`: the world reaches it, or it is no action, \
+            "remove {name:?} from `.never_reaches(..)`: the model reaches it, or it is no action, \
              axiom or promised fact of the specification"
         )
     })

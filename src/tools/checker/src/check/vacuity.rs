@@ -1,17 +1,17 @@
 //! Finds the signs that a verdict is empty: a kind of action, a goal or a fault that never had an
 //! effect.
 
-use quorate_checker_core::tooling::{AnyWorld, expression_for};
+use quorate_checker_core::tooling::{DynModel, expression_for};
 
 use crate::calls::REPLIES;
 use crate::check::{Check, Expected};
 use crate::engine::{Outcome, TransitionCount, Verdict};
 use crate::property::Kind;
-use crate::world::TransitionKind;
+use crate::model::TransitionKind;
 
 impl Check {
     /// Lists what never had an effect in a complete search, or in random runs.
-    pub(super) fn without_effect(&self, world: &AnyWorld, outcome: &Outcome) -> Vec<String> {
+    pub(super) fn without_effect(&self, model: &DynModel, outcome: &Outcome) -> Vec<String> {
         let is_sampled = matches!(outcome.verdict, Verdict::Sampled { .. });
         if outcome.verdict != Verdict::Exhausted && !is_sampled {
             return Vec::new();
@@ -19,7 +19,7 @@ impl Check {
         // With pinned counts, such a kind of action is either declared or a mismatch.
         let is_unknown = self.expected == Expected::Unpinned || is_sampled;
         let is_idle = |it: &&TransitionCount| {
-            it.times == 0 && is_unknown && !(is_sampled && is_declared(world, &it.kind))
+            it.times == 0 && is_unknown && !(is_sampled && is_declared(model, &it.kind))
         };
         let kinds = outcome
             .coverage
@@ -38,7 +38,7 @@ impl Check {
 
     /// Describes why a verdict that the properties hold may be vacuous, such as a kind of action
     /// that never changed a state. Returns `None` if there is no such sign.
-    pub(super) fn vacuity(&self, world: &AnyWorld, outcome: &Outcome) -> Option<String> {
+    pub(super) fn vacuity(&self, model: &DynModel, outcome: &Outcome) -> Option<String> {
         let is_exhausted = match outcome.verdict {
             Verdict::Exhausted => true,
             Verdict::Sampled { .. } => false,
@@ -55,10 +55,10 @@ impl Check {
             ));
         }
         if is_exhausted && self.expected != Expected::Unpinned {
-            return uncovered(world, outcome);
+            return uncovered(model, outcome);
         }
-        // An enlarged world may do what its original never does.
-        let is_surprise = |it: &&TransitionCount| it.times > 0 && is_declared(world, &it.kind);
+        // A simulation model may do what its original never does.
+        let is_surprise = |it: &&TransitionCount| it.times > 0 && is_declared(model, &it.kind);
         if let Some(count) = outcome.coverage.iter().find(is_surprise)
             && is_exhausted
         {
@@ -76,9 +76,9 @@ impl Check {
         }
         let mut kinds = outcome.coverage.iter();
         let forge = TransitionKind::FORGE.name();
-        if !is_declared(world, forge) && kinds.any(|it| it.times == 0 && it.kind == forge) {
+        if !is_declared(model, forge) && kinds.any(|it| it.times == 0 && it.kind == forge) {
             return Some(
-                "no message of a Byzantine node ever changes a state: give the forger more to \
+                "no message of a Byzantine node ever changes a state: give the adversary more to \
                  send, or declare `.never(TransitionKind::FORGE)` if all are rightly ignored"
                     .to_owned(),
             );
@@ -88,7 +88,7 @@ impl Check {
                 TransitionKind::CRASH,
                 TransitionKind::RESTART,
                 TransitionKind::RESTART_WRITES_LOST,
-                TransitionKind::CUT,
+                TransitionKind::PARTITION,
                 TransitionKind::HEAL,
                 TransitionKind::RESET,
             ]
@@ -106,14 +106,14 @@ impl Check {
 }
 
 /// Describes the surprises in the coverage of a complete search, if there are any. A kind of action
-/// is expected to change some state, unless [`World::never`](crate::world::World::never) declares
+/// is expected to change some state, unless [`ClusterModel::never`](crate::model::ClusterModel::never) declares
 /// that it never does. A deviation in either direction is reported.
-fn uncovered(world: &AnyWorld, outcome: &Outcome) -> Option<String> {
+fn uncovered(model: &DynModel, outcome: &Outcome) -> Option<String> {
     let wrong: Vec<String> = outcome
         .coverage
         .iter()
         .filter_map(|TransitionCount { kind, times }| {
-            let (surprise, remedy) = match (*times, is_declared(world, kind)) {
+            let (surprise, remedy) = match (*times, is_declared(model, kind)) {
                 (0, false) => ("never changed anything".to_owned(), "add"),
                 (0, true) | (_, false) => return None,
                 (times, true) => (format!("happened {times} times"), "remove"),
@@ -127,9 +127,9 @@ fn uncovered(world: &AnyWorld, outcome: &Outcome) -> Option<String> {
     (!wrong.is_empty()).then(|| wrong.join(", "))
 }
 
-/// True if the world [declares](crate::world::World::never) that a kind of action never happens.
-fn is_declared(world: &AnyWorld, kind: &str) -> bool {
-    world.never.iter().any(|never| never.name() == kind)
+/// True if the model [declares](crate::model::ClusterModel::never) that a kind of action never happens.
+fn is_declared(model: &DynModel, kind: &str) -> bool {
+    model.never.iter().any(|never| never.name() == kind)
 }
 
 /// The `sometimes` properties without an example.

@@ -1,7 +1,7 @@
 //! Turns the outcome of a search or of random runs into a report, and compares it with the expected
 //! result.
 
-use quorate_checker_core::tooling::{AnyWorld, guarded, shrink};
+use quorate_checker_core::tooling::{DynModel, guarded, shrink};
 
 use crate::action::Action;
 use crate::check::RUNS_MIN;
@@ -14,15 +14,15 @@ use crate::property::Kind;
 use crate::traces::counterexample::Counterexample;
 use crate::traces::order::with_mistakes_early;
 use crate::traces::trace::{Source, Trace};
-use crate::world::NO_PANIC;
+use crate::model::NO_PANIC;
 
 impl Check {
-    /// Gives the verdict on the outcome of a search or of random runs. The audits of the world's
+    /// Gives the verdict on the outcome of a search or of random runs. The audits of the model's
     /// reductions grow with `samples`.
     pub(super) fn judge(
         &self,
         protocol: &str,
-        world: &AnyWorld,
+        model: &DynModel,
         outcome: Outcome,
         compared: Compared,
         samples: usize,
@@ -34,19 +34,19 @@ impl Check {
             dropped: samples * 4,
             symmetric: samples.div_ceil(25),
         };
-        let may_hold = outcome.trace.is_none() && !world.expects_violation;
+        let may_hold = outcome.trace.is_none() && !model.expects_violation;
         let premises = if may_hold {
-            audit::premises(world, budget, outcome.subsumed.is_some())?
+            audit::premises(model, budget, outcome.subsumed.is_some())?
         } else {
             Vec::new()
         };
         let verdict = outcome.verdict.clone();
-        let mut report = guarded(|| self.report(protocol, world, outcome, compared))?;
+        let mut report = guarded(|| self.report(protocol, model, outcome, compared))?;
         report.premises = premises;
         // This follows the audit of symmetry, whose walks show the oracle both ends of messages
         // that the search has sent under some names of nodes and received under others.
-        if may_hold && world.refined_specification().is_some() {
-            specification::conclude(world, &verdict, workers, &mut report)?;
+        if may_hold && model.refined_specification().is_some() {
+            specification::conclude(model, &verdict, workers, &mut report)?;
         }
         // Such runs can fail only for what has not happened, and that may yet come.
         let is_short = matches!(verdict, Verdict::Sampled { runs } if runs < RUNS_MIN);
@@ -63,11 +63,12 @@ impl Check {
     fn report(
         &self,
         protocol: &str,
-        world: &AnyWorld,
+        model: &DynModel,
         outcome: Outcome,
         compared: Compared,
     ) -> Report {
-        let violation = counterexample(world, &outcome).as_ref();
+        let found = counterexample(model, &outcome);
+let violation = found.as_ref();
         let source = source_of(&outcome);
         let steps = violation.map(|(_, path)| path.len());
         let refuted = match outcome.verdict {
@@ -80,7 +81,7 @@ impl Check {
         // Random runs count no states.
         let is_complete = outcome.unique > 0 && outcome.waiting == 0 && outcome.cut_off == 0;
         let trace =
-            violation.map(|(property, path)| Trace::new(protocol, world, property, path, source));
+            violation.map(|(property, path)| Trace::new(protocol, model, property, path, source));
         let (trace, counterexample) = trace.map(|it| (it.text, it.data)).unzip();
         let mut mismatch = self.mismatch(&outcome, steps, compared);
         if mismatch.is_none() && compared != Compared::Nothing {
@@ -95,18 +96,18 @@ impl Check {
         if let (Some(mismatch), Verdict::Bounded { cut_off: 1.., .. }) =
             (&mut mismatch, &outcome.verdict)
         {
-            mismatch.extend(queue_advice(world));
+            mismatch.extend(queue_advice(model));
         }
         if let (Some(mismatch), Some(counterexample)) = (&mut mismatch, &counterexample) {
-            *mismatch += &describe_failure(world, refuted, counterexample);
+            *mismatch += &describe_failure(model, refuted, counterexample);
         }
         Report {
             protocol: protocol.into(),
-            world: world.name().into(),
+            model: model.name().into(),
             expected: self.expected,
             engine: Engine::Quorate,
-            network: world.faults.network,
-            link_capacity: world.faults.link_capacity,
+            network: model.faults.network,
+            link_capacity: model.faults.link_capacity,
             cores: outcome.subsumed.map(|subsumed| subsumed.cores),
             runs: None,
             unique: Size::of(&outcome).states(),
@@ -116,22 +117,22 @@ impl Check {
             cut_off: outcome.cut_off,
             seconds: outcome.elapsed.as_secs_f64(),
             collision: collision(outcome.unique, outcome.sizes.hashed()),
-            properties: world.properties().len(),
-            is_built_in_only: !world.expects_violation && !world.has_own_promise(),
-            without_effect: self.without_effect(world, &outcome),
+            properties: model.properties().len(),
+            is_built_in_only: !model.expects_violation && !model.has_own_property(),
+            without_effect: self.without_effect(model, &outcome),
             verdict: outcome.verdict.to_string(),
             beyond_bounds: None,
             refuted,
             violated: others.iter().map(|finding| finding.property).collect(),
             unreached: unreached(&outcome).filter(|_| is_complete).collect(),
-            bounds: world.bounds(),
-            is_scenario: is_complete && world.is_scenario(Size::of(&outcome).states()),
+            bounds: model.bounds(),
+            is_scenario: is_complete && model.is_scenario(Size::of(&outcome).states()),
             premises: Vec::new(),
             refines: Vec::new(),
             trace,
             counterexample,
             path: violation.map(|(_, path)| path.clone()).unwrap_or_default(),
-            mismatch: mismatch.or_else(|| self.vacuity(world, &outcome)),
+            mismatch: mismatch.or_else(|| self.vacuity(model, &outcome)),
             coverage: outcome.coverage,
             unknown_receivers: outcome.unknown_receivers.into_iter().collect(),
         }
@@ -200,41 +201,41 @@ fn source_of(outcome: &Outcome) -> Source {
 }
 
 /// The property that a search found violated, and the path to the violation.
-fn counterexample(world: &AnyWorld, outcome: &Outcome) -> Option<(&'static str, Vec<Action>)> {
+fn counterexample(model: &DynModel, outcome: &Outcome) -> Option<(&'static str, Vec<Action>)> {
     let Verdict::Refuted { property } = outcome.verdict else {
         return None;
     };
-    let path = world.violating_path(property, outcome.trace.as_ref()?);
+    let path = model.violating_path(property, outcome.trace.as_ref()?);
     if outcome.is_trace_shortest {
-        Some((property, with_mistakes_early(world, path)))
+        Some((property, with_mistakes_early(model, path)))
     } else {
-        Some((property, shrink(world, property, path)))
+        Some((property, shrink(model, property, path)))
     }
 }
 
-/// Returns advice to append to the message about a BOUNDED verdict, if the world has the default
+/// Returns advice to append to the message about a INCONCLUSIVE verdict, if the model has the default
 /// limit on the length of message queues. That limit may be the cause of the verdict.
-fn queue_advice(world: &AnyWorld) -> Option<String> {
-    let queue = world.faults.network.describe_queue(world.queue_boundary()?);
+fn queue_advice(model: &DynModel) -> Option<String> {
+    let queue = model.faults.network.describe_queue(model.queue_boundary()?);
     Some(format!(
         "; links are searched up to {queue}, unless `.link_capacity(..)` makes a capacity part of \
-         the world"
+         the model"
     ))
 }
 
 /// The words that a mismatch gets if its counterexample ends with a panic, a violated invariant or
-/// a quiet suffix that violates safety.
+/// a fair suffix that violates safety.
 fn describe_failure(
-    world: &AnyWorld,
+    model: &DynModel,
     refuted: Option<&str>,
     counterexample: &Counterexample,
 ) -> String {
     let mut words = String::new();
-    let suffix = counterexample.quiet_suffix.as_ref();
+    let suffix = counterexample.fair_suffix.as_ref();
     if let Some(failure) = suffix.and_then(|it| it.failure.as_ref()) {
-        let mut properties = world.properties().iter();
+        let mut properties = model.properties().iter();
         if properties.any(|it| Some(it.name) == refuted && it.kind == Kind::Always) {
-            words += " in a quiet suffix";
+            words += " in a fair suffix";
             if refuted == Some(NO_PANIC.name) {
                 words += &format!(", where {failure}");
             }

@@ -1,11 +1,11 @@
 //! Finds the traces that the command `trace` prints: a path that violates a property, a path that
 //! reaches a `sometimes` property, or a run in which all calls return.
 //!
-//! A passing verdict does not show that anything useful happens in a world. These traces do.
+//! A passing verdict does not show that anything useful happens in a model. These traces do.
 
 use std::sync::Arc;
 
-use quorate_checker_core::tooling::{AnyWorld, Condition, Parts, Scope, guarded};
+use quorate_checker_core::tooling::{DynModel, Condition, Parts, Scope, guarded};
 
 use crate::action::Action;
 use crate::brute_force;
@@ -17,9 +17,9 @@ use crate::traces::trace::{Source, Trace};
 
 /// The counterexample of a check.
 pub(crate) struct Violation {
-    /// The world of the path. That is a copy of the check's own if a random run has found the path,
+    /// The model of the path. That is a copy of the check's own if a random run has found the path,
     /// or the search with descending ids.
-    pub(crate) world: AnyWorld,
+    pub(crate) model: DynModel,
     pub(crate) property: &'static str,
     pub(crate) path: Vec<Action>,
     pub(crate) trace: Trace,
@@ -29,17 +29,17 @@ const ALL_RETURN: &str = "all calls return";
 const MOST_HOLD: &str = "the most `sometimes` properties hold at once";
 const AT_REST: &str = "nothing more can happen";
 
-/// The most states that are searched to choose a successful run, so that a deep world gets its
+/// The most states that are searched to choose a successful run, so that a deep model gets its
 /// trace quickly.
 const STATES_MAX: usize = 1_000_000;
 
 impl Check {
-    /// Finds a shortest counterexample or, if the world has none, a shortest run in which all calls
+    /// Finds a shortest counterexample or, if the model has none, a shortest run in which all calls
     /// return without a crash. Among such runs, it chooses one that ends with the most `sometimes`
     /// properties true. Returns `None` if the first million states contain no such run.
     ///
     /// If a violation lies too deep for a breadth-first search, the trace may not be a shortest
-    /// one, and its text says so. A [deep](Check::deep) world that is known to hold is not searched
+    /// one, and its text says so. A [deep](Check::deep) model that is known to hold is not searched
     /// for a counterexample.
     ///
     /// # Errors
@@ -65,14 +65,14 @@ impl Check {
             if let Some(violation) = violation {
                 return Ok(Some(violation.trace));
             }
-            // A good run would suggest that the world has no counterexample.
+            // A good run would suggest that the model has no counterexample.
             if was_stopped {
                 return Ok(None);
             }
         }
-        let world = self.world();
-        world.validate()?;
-        guarded(|| good_run(protocol, &world))
+        let model = self.model();
+        model.validate()?;
+        guarded(|| good_run(protocol, &model))
     }
 
     /// The counterexample that the command `check` finds, if there is one. `trace`, `explore` and
@@ -90,9 +90,9 @@ impl Check {
         else {
             return Ok(None);
         };
-        let copy = guarded(|| self.world().copy_named(&report.world))??;
+        let copy = guarded(|| self.model().copy_named(&report.model))??;
         Ok(Some(Violation {
-            world: copy.with_forgeries_of(&report.path),
+            model: copy.with_forgeries_of(&report.path),
             property,
             path: report.path,
             trace: Trace { text, data },
@@ -105,15 +105,15 @@ impl Check {
     ///
     /// # Errors
     ///
-    /// As [`Check::run`]; or the world has no property of this name.
+    /// As [`Check::run`]; or the model has no property of this name.
     pub fn trace_to(&self, protocol: &str, property: &str) -> Result<Option<Trace>, CheckError> {
-        let world = self.whole_world().only(&[property]);
-        world.validate()?;
+        let model = self.whole_model().only(&[property]);
+        model.validate()?;
         guarded(|| {
-            let path = world.violating_path(property, &example(&world, property)?);
+            let path = model.violating_path(property, &example(&model, property)?);
             Some(Trace::new(
                 protocol,
-                &world,
+                &model,
                 property,
                 &path,
                 Source::Property,
@@ -122,49 +122,49 @@ impl Check {
     }
 }
 
-fn good_run(protocol: &str, world: &AnyWorld) -> Option<Trace> {
-    let properties = world.properties().iter();
+fn good_run(protocol: &str, model: &DynModel) -> Option<Trace> {
+    let properties = model.properties().iter();
     let wishes: Vec<Condition> = properties
         .filter(|property| property.kind == Kind::Sometimes)
         .map(|property| property.condition.clone())
         .collect();
-    let has_calls = world.scripts.iter().any(|script| !script.is_empty());
+    let has_calls = model.scripts.iter().any(|script| !script.is_empty());
     let (name, goal) = if has_calls {
-        (ALL_RETURN, best_goal(world, &wishes)?)
+        (ALL_RETURN, best_goal(model, &wishes)?)
     } else if wishes.is_empty() {
-        let whole = world.clone();
+        let whole = model.clone();
         let is_at_rest =
             move |parts: &Parts<'_>| brute_force::successors(&whole, &parts.to_state()).is_empty();
         (AT_REST, Condition::Of(Scope::Whole, Arc::new(is_at_rest)))
     } else {
-        (MOST_HOLD, best_goal(world, &wishes)?)
+        (MOST_HOLD, best_goal(model, &wishes)?)
     };
-    let mut world = with_goals(world, name, vec![goal]);
+    let mut model = with_goals(model, name, vec![goal]);
     if name == AT_REST {
-        world = world.without_fusion();
+        model = model.without_fusion();
     }
-    let path = example(&world, name)?;
-    Some(Trace::new(protocol, &world, name, &path, Source::Search))
+    let path = example(&model, name)?;
+    Some(Trace::new(protocol, &model, name, &path, Source::Search))
 }
 
 /// Returns the strongest reachable goal of the form "all calls have returned, and at least *n* of
 /// the `wishes` are true". The `wishes` are the conditions of the `sometimes` properties.
-fn best_goal(world: &AnyWorld, wishes: &[Condition]) -> Option<Condition> {
+fn best_goal(model: &DynModel, wishes: &[Condition]) -> Option<Condition> {
     let counts = 0..=wishes.len().min(63);
-    let mut goals: Vec<Condition> = counts.map(|count| goal(world, wishes, count)).collect();
+    let mut goals: Vec<Condition> = counts.map(|count| goal(model, wishes, count)).collect();
     let options = Options {
         states_max: Some(STATES_MAX),
         ..Options::default()
     };
-    let all = with_goals(world, ALL_RETURN, goals.clone());
+    let all = with_goals(model, ALL_RETURN, goals.clone());
     let findings = search(&all, options, &mut ignore_progress).findings;
     let best = findings.iter().rposition(|it| it.steps.is_some())?;
     Some(goals.swap_remove(best))
 }
 
-fn goal(world: &AnyWorld, wishes: &[Condition], count: usize) -> Condition {
-    let lengths: Vec<usize> = world.scripts.iter().map(Vec::len).collect();
-    let crashes = world.initial().environment.adversary.crashes;
+fn goal(model: &DynModel, wishes: &[Condition], count: usize) -> Condition {
+    let lengths: Vec<usize> = model.scripts.iter().map(Vec::len).collect();
+    let crashes = model.initial().environment.adversary.crashes;
     let is_observed = |wish: &Condition| matches!(wish, Condition::Of(Scope::Observed, _));
     let scope = if wishes.iter().all(is_observed) {
         Scope::Observed
@@ -183,12 +183,12 @@ fn goal(world: &AnyWorld, wishes: &[Condition], count: usize) -> Condition {
     Condition::Of(scope, Arc::new(is_reached))
 }
 
-/// Returns a copy of `world` whose only properties are the `goals`, each as a `sometimes` property
+/// Returns a copy of `model` whose only properties are the `goals`, each as a `sometimes` property
 /// called `name`.
-fn with_goals(world: &AnyWorld, name: &'static str, goals: Vec<Condition>) -> AnyWorld {
-    let mut world = world.clone().only(&[]);
+fn with_goals(model: &DynModel, name: &'static str, goals: Vec<Condition>) -> DynModel {
+    let mut model = model.clone().only(&[]);
     for goal in goals {
-        world.add_property(name, Kind::Sometimes, goal);
+        model.add_property(name, Kind::Sometimes, goal);
     }
-    world
+    model
 }

@@ -12,7 +12,7 @@ use crate::cli::selection::Selection;
 use crate::cli::simulate::Simulate;
 use crate::traces::origin::quoted;
 
-/// Checks distributed protocols in every reachable state of finite worlds, and shows how seeded
+/// Checks distributed protocols in every reachable state of finite models, and shows how seeded
 /// bugs violate them.
 #[derive(Parser)]
 #[command(version)]
@@ -23,7 +23,7 @@ pub(super) struct Arguments {
 
 #[derive(Subcommand)]
 pub(super) enum Command {
-    /// List the protocols, or the properties of one protocol, its worlds with their bounds, and its
+    /// List the protocols, or the properties of one protocol, its models with their bounds, and its
     /// seeded bugs. Searches nothing.
     List {
         /// The protocol to describe. A program with one protocol needs none [default: list the
@@ -33,16 +33,16 @@ pub(super) enum Command {
         #[arg(long, value_enum, default_value_t = Format::Text)]
         format: Format,
     },
-    /// Search each world exhaustively, the smallest first, and compare the result with the expected
+    /// Search each model exhaustively, the smallest first, and compare the result with the expected
     /// one.
     Check(CheckArguments),
     /// Print a counterexample, which is a shortest one unless the output says otherwise. For a
-    /// world whose properties hold, print a run in which all calls return.
+    /// model whose properties hold, print a run in which all calls return.
     Trace {
         /// The name of a protocol, as `list` prints it; or a saved counterexample, FILE.txt.
         protocol: String,
-        /// The world or the seeded bug [default: the first world]
-        world: Option<String>,
+        /// The model or the seeded bug [default: the first model]
+        model: Option<String>,
         /// Print a trace that violates this property or, for a `sometimes` property, that reaches
         /// it.
         #[arg(long, value_name = "NAME")]
@@ -52,19 +52,19 @@ pub(super) enum Command {
         #[arg(long, conflicts_with = "property")]
         fault_free: bool,
         /// The output format.
-        #[arg(long, value_enum, default_value_t = TraceFormat::Story)]
+        #[arg(long, value_enum, default_value_t = TraceFormat::Diagram)]
         format: TraceFormat,
     },
     /// Write a static site on which you can step through each trace.
-    Atlas {
-        /// The output folder. Must be new, be empty, or hold an earlier atlas.
+    Gallery {
+        /// The output folder. Must be new, be empty, or hold an earlier gallery.
         #[arg(long, value_name = "DIR")]
         out: PathBuf,
     },
     /// Print the JSON Schema of the output of --format json.
     Schema,
-    /// Open the counterexample of a world or seeded bug in stateright's Explorer. A world that
-    /// holds, or a protocol alone, opens as a playground, with calls, crashes and cuts at will. In
+    /// Open the counterexample of a model or seeded bug in stateright's Explorer. A model that
+    /// holds, or a protocol alone, opens as a playground, with calls, crashes and partitions at will. In
     /// place of the protocol you can name a saved counterexample, FILE.txt.
     Explore {
         #[command(flatten)]
@@ -77,9 +77,9 @@ pub(super) enum Command {
     /// properties and refine the specification, and the cluster must recover. A failing run is
     /// shrunk and printed. Finds bugs, and proves nothing.
     Simulate(Simulate),
-    /// Count the states of each world with and without its reductions. A world marked * is checked
+    /// Count the states of each model with and without its reductions. A model marked * is checked
     /// by subsumption, which keeps only the states with the largest sets of messages. For such a
-    /// world, the gains of symmetry and of dropping obsolete messages are measured in those states.
+    /// model, the gains of symmetry and of dropping obsolete messages are measured in those states.
     Reductions {
         #[command(flatten)]
         selection: Selection,
@@ -109,13 +109,13 @@ pub(super) struct ReplayArguments {
     pub(super) files: Vec<PathBuf>,
 }
 
-/// One world or seeded bug.
+/// One model or seeded bug.
 #[derive(Args)]
 pub(super) struct Target {
     /// The name of a protocol, as `list` prints it.
     pub(super) protocol: String,
-    /// The world or the seeded bug [default: the first world]
-    pub(super) world: Option<String>,
+    /// The model or the seeded bug [default: the first model]
+    pub(super) model: Option<String>,
 }
 
 #[derive(Parser)]
@@ -123,21 +123,21 @@ pub(super) struct Target {
 pub(super) struct CheckArguments {
     #[command(flatten)]
     pub(super) selection: Selection,
-    /// Check the deep worlds too, which take minutes each.
+    /// Check the deep models too, which take minutes each.
     #[arg(long)]
     pub(super) deep: bool,
     /// Continue the search after a violation, and name every property that is violated.
     #[arg(long)]
     pub(super) keep_going: bool,
-    /// Visit every state of a large world. By default a state is skipped if its messages are a
+    /// Visit every state of a large model. By default a state is skipped if its messages are a
     /// subset of those of an otherwise equal state.
     #[arg(long)]
     pub(super) no_subsumption: bool,
     /// Keep whole states instead of their fingerprints, which rules out hash collisions. One thread
-    /// searches each world.
+    /// searches each model.
     #[arg(long)]
     pub(super) exact: bool,
-    /// The number of threads. Small worlds get a thread each, and a large world gets all threads
+    /// The number of threads. Small models get a thread each, and a large model gets all threads
     /// [default: one for each core]
     #[arg(long, value_parser = clap::value_parser!(u16).range(1..=1024))]
     pub(super) workers: Option<u16>,
@@ -154,7 +154,7 @@ pub(super) struct CheckArguments {
     #[arg(long, requires = "hosts")]
     pub(super) process: Option<usize>,
     /// Stop after finding about this many states, including those that subsumption skips. The
-    /// verdict is then BOUNDED.
+    /// verdict is then INCONCLUSIVE.
     #[arg(long)]
     pub(super) states: Option<usize>,
     /// Megabytes of memory for states that wait to be expanded. Further states spill to files in
@@ -168,7 +168,7 @@ pub(super) struct CheckArguments {
     /// Needs a Git checkout without uncommitted changes, apart from that file.
     #[arg(long, value_name = "FILE", conflicts_with = "engine")]
     pub(super) record: Option<PathBuf>,
-    /// Save each counterexample in this folder, as PROTOCOL/WORLD.txt [default:
+    /// Save each counterexample in this folder, as PROTOCOL/MODEL.txt [default:
     /// target/counterexamples]
     #[arg(long, value_name = "DIR")]
     pub(super) save: Option<PathBuf>,
@@ -195,10 +195,10 @@ pub(super) enum Format {
 #[derive(Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub(super) enum TraceFormat {
     /// The steps that matter, on one screen.
-    Story,
+    Diagram,
     /// Every step with all its effects. Saved as FILE.txt, this text can be replayed.
     Steps,
-    /// The same diagram as a picture.
+    /// The same diagram as a state view.
     Svg,
     /// One JSON value, as the command `schema` describes it.
     Json,
@@ -209,13 +209,13 @@ fn with_examples(parser: clap::Command, program: &str, registry: &[Suite]) -> cl
     let Some(first) = registry.first() else {
         return parser;
     };
-    let check = first.bugs.first().or(first.worlds.first());
+    let check = first.bugs.first().or(first.models.first());
     let check = quoted(&check.map(Check::name).unwrap_or_default());
     parser.mut_subcommands(|command| {
         let name = command.get_name().to_owned();
         let protocol = quoted(first.name);
         let rest = match name.as_str() {
-            "atlas" | "schema" => return command,
+            "gallery" | "schema" => return command,
             "trace" | "explore" => format!(" {check}"),
             "simulate" => " --nodes 9".to_owned(),
             _ => String::new(),
@@ -224,26 +224,26 @@ fn with_examples(parser: clap::Command, program: &str, registry: &[Suite]) -> cl
     })
 }
 
-/// The id of the hidden options `--world` and `--bug`.
+/// The id of the hidden options `--model` and `--bug`.
 const NAMING_OPTION: &str = "naming-option";
 
-/// Lets each command that takes a world parse `--world` and `--bug`, so that
+/// Lets each command that takes a model parse `--model` and `--bug`, so that
 /// [`refuse_naming_options`] can show the right form. clap would only call them unexpected.
 fn with_naming_options(parser: clap::Command) -> clap::Command {
     parser.mut_subcommands(|command| {
-        if command.get_positionals().all(|it| it.get_id() != "world") {
+        if command.get_positionals().all(|it| it.get_id() != "model") {
             return command;
         }
         command.arg(
             Arg::new(NAMING_OPTION)
-                .long("world")
+                .long("model")
                 .alias("bug")
                 .hide(true),
         )
     })
 }
 
-/// Fails if the command line names a world with `--world` or `--bug`.
+/// Fails if the command line names a model with `--model` or `--bug`.
 pub(super) fn refuse_naming_options(
     matches: &ArgMatches,
     program: &str,
@@ -253,16 +253,16 @@ pub(super) fn refuse_naming_options(
         return Ok(());
     };
     let value = |id| matches.try_get_one::<String>(id).ok().flatten();
-    let Some(world) = value(NAMING_OPTION) else {
+    let Some(model) = value(NAMING_OPTION) else {
         return Ok(());
     };
     let mut words = vec![program.to_owned(), command.to_owned()];
     if registry.len() > 1 {
         words.push(value("protocol").map_or("PROTOCOL".to_owned(), |it| quoted(it)));
     }
-    words.push(quoted(world));
+    words.push(quoted(model));
     Err(format!(
-        "a world or a seeded bug is named without --world or --bug:\n\n    {}",
+        "a model or a seeded bug is named without --model or --bug:\n\n    {}",
         words.join(" ")
     ))
 }

@@ -11,16 +11,16 @@ pub(super) fn audit(
     states_max: usize,
 ) -> Result<ExitCode, String> {
     let mut code = ExitCode::SUCCESS;
-    let is_world = |check: &Check| !matches!(check.expected, Expected::Violates { .. });
-    for (protocol, checks) in selection.checks(registry, is_world)? {
+    let is_model = |check: &Check| !matches!(check.expected, Expected::Violates { .. });
+    for (protocol, checks) in selection.checks(registry, is_model)? {
         for check in checks {
-            check.world().validate()?;
+            check.model().validate()?;
             let done = match check.audit(states_max) {
                 Ok(premises) if premises.is_empty() => "no rule is broken".to_owned(),
                 Ok(premises) => format!("no rule is broken; rests on {}", premises.join("; ")),
                 Err(refutation) => {
                     code = ExitCode::FAILURE;
-                    format!("REFUTED: {refutation}")
+                    format!("VIOLATION: {refutation}")
                 }
             };
             println!(

@@ -1,4 +1,4 @@
-//! The command `check`: searches worlds, and compares each result with the expected one.
+//! The command `check`: searches models, and compares each result with the expected one.
 
 pub(crate) mod hosts;
 mod lanes;
@@ -38,8 +38,8 @@ pub(super) fn check(registry: &[Suite], arguments: &CheckArguments) -> Result<Ex
     let is_text = arguments.format == Format::Text;
     let mut totals = Totals::default();
     let mut reports = Vec::new();
-    // When several threads search one world, each thread computes the same steps of nodes for
-    // itself. Sharing a world among threads therefore pays only if the threads would otherwise be
+    // When several threads search one model, each thread computes the same steps of nodes for
+    // itself. Sharing a model among threads therefore pays only if the threads would otherwise be
     // idle, or if memory is short.
     let states = |(_, check): &Job<'_>| match check.expected {
         Expected::Holds(size) => size.states(),
@@ -71,7 +71,7 @@ pub(super) fn check(registry: &[Suite], arguments: &CheckArguments) -> Result<Ex
                     let file = save(
                         arguments.save.as_deref(),
                         protocol.name,
-                        &report.world,
+                        &report.model,
                         trace,
                     );
                     if let Some(file) = file.filter(|_| is_text && report.mismatch.is_some()) {
@@ -113,7 +113,7 @@ fn jobs<'a>(registry: &'a [Suite], arguments: &CheckArguments) -> Result<Vec<Job
     Ok(cheapest_first(protocols))
 }
 
-fn settings(arguments: &CheckArguments, pinned_worlds: usize) -> Result<Settings, String> {
+fn settings(arguments: &CheckArguments, pinned_models: usize) -> Result<Settings, String> {
     let mut settings = Settings {
         keeps_going: arguments.keep_going,
         options: Options {
@@ -127,7 +127,7 @@ fn settings(arguments: &CheckArguments, pinned_worlds: usize) -> Result<Settings
             memory: arguments
                 .memory
                 .map(|megabytes| megabytes.saturating_mul(1_000_000)),
-            ..Settings::one_of(pinned_worlds).options
+            ..Settings::one_of(pinned_models).options
         },
         workers: Workers {
             threads: arguments.workers.map_or_else(

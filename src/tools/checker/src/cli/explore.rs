@@ -11,7 +11,7 @@ use crate::presentation::explorer::{Explorer, Playground, Session};
 
 /// Serves the counterexample of a check, if it has one, and the playground. Unless the user has
 /// named the check, or the program has only one protocol, nothing is searched, and the playground
-/// chooses its first world itself.
+/// chooses its first model itself.
 pub(super) fn explore(
     (protocol, check): (&Suite, &Check),
     is_named: bool,
@@ -37,15 +37,15 @@ pub(super) fn explore(
             playground.remember(check, &violation);
         }
         let Violation {
-            world,
+            model,
             property,
             path,
             ..
         } = violation;
-        let session = Session::new(protocol.name, world, &path, Some(property));
+        let session = Session::new(protocol.name, model, &path, Some(property));
         return serve(listener, session, playground.as_ref());
     }
-    let session = Session::new(protocol.name, check.world().playground(), &[], None);
+    let session = Session::new(protocol.name, check.model().playground(), &[], None);
     let title = protocol.title();
     serve_after(listener, session, playground.as_ref(), |address| {
         format!("{title}\nhttp://{address}/play (Ctrl-C to stop)")
@@ -62,10 +62,10 @@ pub(super) fn of_file(
     let ((protocol, check), replayed) = saved_traces::open(registry, file)?;
     saved_traces::warn_of_changes(&replayed);
     let run = &replayed.run;
-    let copy = check.world().copy_named(&run.world)?;
-    let world = copy.with_forgeries_of(&replayed.path);
+    let copy = check.model().copy_named(&run.model)?;
+    let model = copy.with_forgeries_of(&replayed.path);
     let property = run.property.as_ref().map(|it| it.name.as_str());
-    let session = Session::new(&run.protocol, world, &replayed.path, property);
+    let session = Session::new(&run.protocol, model, &replayed.path, property);
     let playground = Playground::new(protocol, Some(check), traces, address.ip());
     serve(listener, session, playground.as_ref())
 }

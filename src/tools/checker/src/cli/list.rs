@@ -1,4 +1,4 @@
-//! The command `list`: the protocols, or the properties, worlds and seeded bugs of one. It reads
+//! The command `list`: the protocols, or the properties, models and seeded bugs of one. It reads
 //! their declarations, and searches nothing.
 
 use std::collections::BTreeMap;
@@ -32,7 +32,7 @@ pub(super) fn list(
     } else if let [protocol] = protocols[..] {
         print_wrapped("", &protocol.title());
         print_properties(protocol);
-        print_worlds(protocol);
+        print_models(protocol);
         print_bugs(protocol, traces);
     } else {
         for protocol in protocols {
@@ -54,18 +54,18 @@ fn print_entry(name: &str, paragraphs: &[&str]) {
 #[derive(Default)]
 struct ListedProperty {
     meaning: &'static str,
-    /// The number of worlds that check the property, without the deep ones.
-    worlds: usize,
+    /// The number of models that check the property, without the deep ones.
+    models: usize,
     /// The names of the seeded bugs that violate the property.
     bugs: Vec<String>,
 }
 
 impl ListedProperty {
     fn evidence(&self) -> String {
-        let checked = match self.worlds {
-            0 => "No world checks it by default.".to_owned(),
-            1 => "Checked in 1 world.".to_owned(),
-            count => format!("Checked in {count} worlds."),
+        let checked = match self.models {
+            0 => "No model checks it by default.".to_owned(),
+            1 => "Checked in 1 model.".to_owned(),
+            count => format!("Checked in {count} models."),
         };
         if self.bugs.is_empty() {
             format!("{checked} It has no seeded bug.")
@@ -79,12 +79,12 @@ fn print_properties(protocol: &Suite) {
     let mut safety: BTreeMap<&str, ListedProperty> = BTreeMap::new();
     let mut progress = BTreeMap::new();
     for check in protocol.checks() {
-        let world = check.world();
-        for property in world.properties() {
+        let model = check.model();
+        for property in model.properties() {
             let of_kind = match property.kind {
                 Kind::Always => &mut safety,
                 Kind::Recovers { .. } | Kind::Eventually => &mut progress,
-                // Such a property tests the world, and promises nothing of the protocol.
+                // Such a property tests the model, and promises nothing of the protocol.
                 Kind::Sometimes => continue,
             };
             let listed = of_kind.entry(property.name).or_default();
@@ -92,9 +92,9 @@ fn print_properties(protocol: &Suite) {
                 listed.meaning = property.meaning;
             }
             match (check.expected, check.depth) {
-                // The world of a seeded bug has only the property that the bug violates.
-                (Expected::Violates { .. }, _) => listed.bugs.push(world.name().to_owned()),
-                (Expected::Unpinned | Expected::Holds(_), Depth::Default) => listed.worlds += 1,
+                // The model of a seeded bug has only the property that the bug violates.
+                (Expected::Violates { .. }, _) => listed.bugs.push(model.name().to_owned()),
+                (Expected::Unpinned | Expected::Holds(_), Depth::Default) => listed.models += 1,
                 (Expected::Unpinned | Expected::Holds(_), Depth::Deep) => {}
             }
         }
@@ -109,36 +109,36 @@ fn print_properties(protocol: &Suite) {
     }
 }
 
-fn print_worlds(protocol: &Suite) {
-    let mut worlds: Vec<&Check> = Vec::new();
+fn print_models(protocol: &Suite) {
+    let mut models: Vec<&Check> = Vec::new();
     let mut scenarios = Vec::new();
     let mut deep = Vec::new();
-    for check in &protocol.worlds {
+    for check in &protocol.models {
         match check.depth {
             Depth::Default if check.is_scenario() => scenarios.push(check),
-            Depth::Default => worlds.push(check),
+            Depth::Default => models.push(check),
             Depth::Deep => deep.push(check),
         }
     }
     for (title, checks) in [
-        ("Worlds", worlds),
+        ("Models", models),
         ("Scenarios: scripts with a little branching", scenarios),
-        ("Deep worlds: checked only by name, or with --deep", deep),
+        ("Deep models: checked only by name, or with --deep", deep),
     ] {
         if !checks.is_empty() {
             println!("\n{title}");
         }
         for check in checks {
-            let world = check.world();
+            let model = check.model();
             let name = match (check.expected, check.depth) {
                 (Expected::Holds(size), Depth::Default) => {
-                    format!("{} ({})", world.name(), size_in_words(size))
+                    format!("{} ({})", model.name(), size_in_words(size))
                 }
-                // Ordinary test runs do not confirm the size of a deep world.
-                _ => world.name().to_owned(),
+                // Ordinary test runs do not confirm the size of a deep model.
+                _ => model.name().to_owned(),
             };
-            let bounds = format!("Bounds: {}.", world.bounds().join("; "));
-            print_entry(&name, &[world.summary(), &bounds]);
+            let bounds = format!("Bounds: {}.", model.bounds().join("; "));
+            print_entry(&name, &[model.summary(), &bounds]);
         }
     }
 }
@@ -158,13 +158,13 @@ fn print_bugs(protocol: &Suite, traces: Option<&Path>) {
             Some(1) => " in 1 step".to_owned(),
             Some(count) => format!(" in {count} steps"),
         };
-        let world = bug.world();
+        let model = bug.model();
         let name = match bug.depth {
-            Depth::Default => world.name().to_owned(),
-            Depth::Deep => format!("{} (deep)", world.name()),
+            Depth::Default => model.name().to_owned(),
+            Depth::Deep => format!("{} (deep)", model.name()),
         };
         let violation = format!("Violates \"{property}\"{length}.");
-        print_entry(&name, &[world.summary(), &violation]);
+        print_entry(&name, &[model.summary(), &violation]);
     }
 
     let example = first.name();

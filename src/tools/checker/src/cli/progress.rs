@@ -48,7 +48,7 @@ fn style(template: &str) -> ProgressStyle {
 pub(super) struct Display<'a> {
     /// The bar that all searches of the command share, so that any code that prints can suspend it.
     bar: &'a ProgressBar,
-    world: String,
+    model: String,
     /// The number of states that the check expects, if it is known.
     total: Option<usize>,
     /// The time since the start of the search at which the next update is due.
@@ -61,7 +61,7 @@ pub(super) struct Display<'a> {
 }
 
 impl<'a> Display<'a> {
-    pub(super) fn new(bar: &'a ProgressBar, world: String, expected: Expected) -> Self {
+    pub(super) fn new(bar: &'a ProgressBar, model: String, expected: Expected) -> Self {
         let total = match expected {
             Expected::Holds(Size::States { unique, .. }) => Some(unique),
             // A search by subsumption finds more states than it keeps.
@@ -71,7 +71,7 @@ impl<'a> Display<'a> {
         };
         Self {
             bar,
-            world,
+            model,
             total,
             due: Duration::ZERO,
             last: None,
@@ -98,8 +98,8 @@ impl<'a> Display<'a> {
         } else {
             "Looking for a trace"
         };
-        let Self { world, bar, .. } = self;
-        bar.suspend(|| eprintln!("    {world}: a property is violated. {next}."));
+        let Self { model, bar, .. } = self;
+        bar.suspend(|| eprintln!("    {model}: a property is violated. {next}."));
     }
 
     pub(super) fn update(&mut self, progress: &Progress) {
@@ -129,11 +129,11 @@ impl<'a> Display<'a> {
         if self.bar.is_hidden() {
             self.due = now + now.min(PAUSE_MAX);
             let share = total.map(|total| format!(", {}%", progress.unique * 100 / total.max(1)));
-            eprintln!("    {}: {figures}{}", self.world, share.unwrap_or_default());
+            eprintln!("    {}: {figures}{}", self.model, share.unwrap_or_default());
             return;
         }
         self.due = now + REFRESH;
-        self.bar.set_prefix(self.world.clone());
+        self.bar.set_prefix(self.model.clone());
         self.bar.set_message(figures);
         self.bar.set_style(style(match total {
             Some(_) => "    {prefix} [{bar:20}] {eta} left, {wide_msg}",

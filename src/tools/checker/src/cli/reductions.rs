@@ -1,4 +1,4 @@
-//! The command `reductions`: a table of what each reduction saves in each world.
+//! The command `reductions`: a table of what each reduction saves in each model.
 
 use std::process::ExitCode;
 
@@ -26,20 +26,20 @@ pub(super) fn reductions(
         ];
         print_reductions(titles.map(String::from));
         for check in checks {
-            check.world().validate()?;
+            check.model().validate()?;
             print_reductions(cells(&check.reductions(states_max)));
         }
     }
     Ok(ExitCode::SUCCESS)
 }
 
-fn print_reductions([world, states, maximal, symmetry, obsolete, neither, fused]: [String; 7]) {
+fn print_reductions([model, states, maximal, symmetry, obsolete, neither, fused]: [String; 7]) {
     println!(
-        "{world:34} {states:>9} {maximal:>9} {symmetry:>11} {obsolete:>13} {neither:>8} {fused:>11}"
+        "{model:34} {states:>9} {maximal:>9} {symmetry:>11} {obsolete:>13} {neither:>8} {fused:>11}"
     );
 }
 
-/// The row of a world in the table of reductions.
+/// The row of a model in the table of reductions.
 fn cells(counts: &Reductions) -> [String; 7] {
     let number = |count| match count {
         Count::Exactly(count) => count.to_string(),
@@ -50,7 +50,7 @@ fn cells(counts: &Reductions) -> [String; 7] {
         Some(_) | None => ("", counts.reduced),
     };
     [
-        format!("{}{mark}", counts.world),
+        format!("{}{mark}", counts.model),
         number(counts.reduced),
         counts.maximal.map(number).unwrap_or_default(),
         factor(counts.without_symmetry, own),

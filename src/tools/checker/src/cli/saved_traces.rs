@@ -27,25 +27,25 @@ pub(crate) enum OpenError {
         /// The error of the operating system, or that the file is not UTF-8.
         error: io::Error,
     },
-    /// The first line names a world that is not in the registry.
+    /// The first line names a model that is not in the registry.
     #[error(
-        "{} is a run of {world}, which this program does not have: open it with the program \
-         that saved it, or, if the world was renamed, write its name from `list` into the first \
+        "{} is a run of {model}, which this program does not have: open it with the program \
+         that saved it, or, if the model was renamed, write its name from `list` into the first \
          line",
         path.display()
     )]
-    UnknownWorld {
+    UnknownModel {
         /// The file.
         path: PathBuf,
-        /// The name in the file, as `PROTOCOL/WORLD`.
-        world: String,
+        /// The name in the file, as `PROTOCOL/MODEL`.
+        model: String,
     },
-    /// The text is no trace, or does not fit its world.
+    /// The text is no trace, or does not fit its model.
     #[error("{}: {error}", path.display())]
     Replay {
         /// The file.
         path: PathBuf,
-        /// The defect of the text or of the world.
+        /// The defect of the text or of the model.
         error: ReplayError,
     },
 }
@@ -62,18 +62,18 @@ pub(crate) fn is_trace(argument: &Path) -> bool {
     argument.extension().is_some_and(|it| it == "txt")
 }
 
-/// Writes a trace to `PROTOCOL/WORLD.txt` in `folder`, and returns that path. A failure is only
+/// Writes a trace to `PROTOCOL/MODEL.txt` in `folder`, and returns that path. A failure is only
 /// reported, since the verdict is worth having without the file.
 pub(super) fn save(
     folder: Option<&Path>,
     protocol: &str,
-    world: &str,
+    model: &str,
     trace: &str,
 ) -> Option<PathBuf> {
     let target = std::env::var_os("CARGO_TARGET_DIR").unwrap_or_else(|| "target".into());
     let usual = Path::new(&target).join("counterexamples");
     let folder = folder.unwrap_or(&usual).join(file_name(protocol));
-    let file = folder.join(file_name(world) + ".txt");
+    let file = folder.join(file_name(model) + ".txt");
     let written = fs::create_dir_all(&folder).and_then(|()| fs::write(&file, trace));
     let complain = |error: &_| eprintln!("{}: cannot save {}: {error}", program(), file.display());
     written.inspect_err(complain).ok().map(|()| file)
@@ -88,7 +88,7 @@ pub(super) fn print_next_commands(file: &Path) {
     println!("    {program} replay {file}");
 }
 
-/// Reads a saved counterexample, and takes its steps in the world that its first line names.
+/// Reads a saved counterexample, and takes its steps in the model that its first line names.
 pub(super) fn open<'a>(
     registry: &'a [Suite],
     file: &Path,
@@ -117,11 +117,11 @@ pub(super) fn open<'a>(
         Some((protocol, check))
     };
     let found = registry.iter().find_map(named);
-    let (protocol, check) = found.ok_or_else(|| OpenError::UnknownWorld {
+    let (protocol, check) = found.ok_or_else(|| OpenError::UnknownModel {
         path: file.to_owned(),
-        world: title.to_owned(),
+        model: title.to_owned(),
     })?;
-    let replayed = saved_trace::replay(protocol.name, &check.world(), &text).map_err(unfit)?;
+    let replayed = saved_trace::replay(protocol.name, &check.model(), &text).map_err(unfit)?;
     Ok(((protocol, check), replayed))
 }
 
@@ -136,7 +136,7 @@ pub(super) fn warn_of_changes(replayed: &Replayed) {
 ///
 /// # Errors
 ///
-/// If a file cannot be read, or is no trace of a world in the registry.
+/// If a file cannot be read, or is no trace of a model in the registry.
 pub(crate) fn replay_traces(registry: &[Suite], files: &[PathBuf]) -> Result<ExitCode, OpenError> {
     let mut endings = Vec::new();
     for file in files {

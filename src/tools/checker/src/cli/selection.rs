@@ -18,9 +18,9 @@ pub enum UnknownName {
         /// Up to three similar names, the most similar first.
         nearest: Vec<String>,
     },
-    /// The protocol has no world or seeded bug with the name.
+    /// The protocol has no model or seeded bug with the name.
     #[error(
-        "{protocol} has no world or seeded bug called {name:?}; the nearest are {}",
+        "{protocol} has no model or seeded bug called {name:?}; the nearest are {}",
         nearest.join(", ")
     )]
     Check {
@@ -31,15 +31,15 @@ pub enum UnknownName {
         /// Up to three similar names, the most similar first.
         nearest: Vec<String>,
     },
-    /// The name is that of a copy of a world, such as an enlarged one, which is never searched.
+    /// The name is that of a copy of a model, such as an enlarged one, which is never searched.
     #[error(
-        "{name:?} is a copy of the world {original:?}: name that world, or to see a run of the \
+        "{name:?} is a copy of the model {original:?}: name that model, or to see a run of the \
          copy, give `trace`, `explore` or `replay` the file in which the run was saved"
     )]
     Copy {
         /// The name that was asked for.
         name: String,
-        /// The world from which the copy was made.
+        /// The model from which the copy was made.
         original: String,
     },
 }
@@ -47,16 +47,16 @@ pub enum UnknownName {
 /// The reason why [`select`] returns no check.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum SelectError {
-    /// The registry has no such protocol, world or seeded bug.
+    /// The registry has no such protocol, model or seeded bug.
     #[error(transparent)]
     Unknown(#[from] UnknownName),
-    /// The protocol has neither worlds nor seeded bugs.
-    #[error("{protocol} has no worlds")]
-    NoWorlds {
+    /// The protocol has neither models nor seeded bugs.
+    #[error("{protocol} has no models")]
+    NoModels {
         /// The name of the protocol.
         protocol: &'static str,
     },
-    /// The world of the check is not [valid](crate::tooling::AnyWorld::validate).
+    /// The model of the check is not [valid](crate::tooling::DynModel::validate).
     #[error(transparent)]
     Invalid(#[from] CheckError),
 }
@@ -125,14 +125,14 @@ pub fn find_check<'a>(protocol: &'a Suite, name: &str) -> Result<&'a Check, Unkn
         })
 }
 
-/// All protocols, one protocol, or one of its worlds and seeded bugs.
+/// All protocols, one protocol, or one of its models and seeded bugs.
 #[derive(Args)]
 pub(super) struct Selection {
     /// The name of a protocol, as `list` prints it. A program with one protocol needs none
     /// [default: all protocols]
     protocol: Option<String>,
-    /// Only this world or seeded bug.
-    world: Option<String>,
+    /// Only this model or seeded bug.
+    model: Option<String>,
 }
 
 impl Selection {
@@ -142,15 +142,15 @@ impl Selection {
         registry: &'a [Suite],
         is_wanted: impl Fn(&Check) -> bool,
     ) -> Result<Vec<(&'a Suite, Vec<&'a Check>)>, UnknownName> {
-        let (protocol, world) = match &self.protocol {
+        let (protocol, model) = match &self.protocol {
             Some(first) => {
-                let (protocol, world) = names(registry, first, self.world.clone());
-                (Some(protocol), world)
+                let (protocol, model) = names(registry, first, self.model.clone());
+                (Some(protocol), model)
             }
             None => (None, None),
         };
         let with_checks = |protocol: &'a Suite| {
-            let checks = match &world {
+            let checks = match &model {
                 Some(name) => vec![find_check(protocol, name)?],
                 None => protocol.checks().filter(|it| is_wanted(it)).collect(),
             };
@@ -164,7 +164,7 @@ impl Selection {
 /// The names of the protocol and of the check, given the one or two names of a command line.
 ///
 /// In a program with one protocol, a single name is that of a check, unless only the protocol has
-/// it. Such a protocol is often named after its first world, and the name then means that world.
+/// it. Such a protocol is often named after its first model, and the name then means that model.
 pub(super) fn names<'a>(
     registry: &[Suite],
     first: &'a str,
@@ -183,7 +183,7 @@ pub(super) fn names<'a>(
 ///
 /// # Errors
 ///
-/// If there is no such check, or its world is not valid.
+/// If there is no such check, or its model is not valid.
 pub fn select<'a>(
     registry: &'a [Suite],
     protocol: &str,
@@ -193,11 +193,11 @@ pub fn select<'a>(
     let protocol = find(registry, protocol)?;
     let check = match name {
         Some(name) => find_check(protocol, &name)?,
-        None => protocol.checks().next().ok_or(SelectError::NoWorlds {
+        None => protocol.checks().next().ok_or(SelectError::NoModels {
             protocol: protocol.name,
         })?,
     };
-    check.world().validate()?;
+    check.model().validate()?;
     Ok((protocol, check))
 }
 
@@ -215,7 +215,7 @@ pub(super) fn require_distinct_names(protocol: &Suite) -> Result<(), String> {
     let mut all = protocol.checks().map(Check::name);
     match all.find(|name| !names.insert(name.clone())) {
         Some(name) => Err(format!(
-            "{} has two worlds called {name:?}: give one another name, with `.named(..)`",
+            "{} has two models called {name:?}: give one another name, with `.named(..)`",
             protocol.name
         )),
         None => Ok(()),

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use clap::Args;
 use clap::builder::RangedU64ValueParser;
-use quorate_checker_core::tooling::Enlargement;
+use quorate_checker_core::tooling::Scaling;
 use quorate_drawing::text;
 use quorate_simulation::{Failure, Options, Simulated, Tally};
 
@@ -27,25 +27,25 @@ pub(super) struct Simulate {
     /// The name of a protocol. A program with one protocol needs none [default: the protocols that
     /// have a simulation of their own, or else all]
     protocol: Option<String>,
-    /// A world to enlarge, or a seeded bug [default: the protocol's own simulation, or else a few
-    /// worlds with different promises and faults]
-    world: Option<String>,
-    /// The number of members; PBFT gets at least four [default: that of the world, or one that each
+    /// A model to enlarge, or a seeded bug [default: the protocol's own simulation, or else a few
+    /// models with different promises and faults]
+    model: Option<String>,
+    /// The number of members; PBFT gets at least four [default: that of the model, or one that each
     /// seed draws]
     #[arg(long, value_parser = RangedU64ValueParser::<usize>::new().range(1..=64))]
     nodes: Option<usize>,
-    /// The number of Byzantine nodes in a world that has some [default: their share in the world,
+    /// The number of Byzantine nodes in a model that has some [default: their share in the model,
     /// so that 1 of 4 become 2 of 7]
     #[arg(long)]
     byzantine: Option<usize>,
-    /// The most times that a world's clients make their calls, and that its crashes happen
+    /// The most times that a model's clients make their calls, and that its crashes happen
     /// [default: 8, if the calls can be repeated]
     #[arg(long)]
     rounds: Option<usize>,
     /// Begin no further run of a protocol after this many seconds.
     #[arg(long, default_value_t = 10)]
     seconds: u64,
-    /// Stop after this many runs of a protocol, or of each world [default: no limit]
+    /// Stop after this many runs of a protocol, or of each model [default: no limit]
     #[arg(long, value_parser = clap::value_parser!(u64).range(1..))]
     seeds: Option<u64>,
     /// The first seed.
@@ -64,9 +64,9 @@ pub(super) struct Simulate {
 enum Chosen<'a> {
     /// The protocol has a simulation of its own, with clusters and clients that each seed draws.
     SystemUnderTest(&'a dyn Simulated),
-    /// The world or the seeded bug that the user has named is enlarged.
+    /// The model or the seeded bug that the user has named is enlarged.
     Named(&'a Suite, &'a Check),
-    /// Some of the protocol's worlds are enlarged.
+    /// Some of the protocol's models are enlarged.
     Protocol(&'a Suite),
 }
 
@@ -85,7 +85,7 @@ impl Simulate {
         for one in chosen {
             is_all_well &= match one {
                 Chosen::SystemUnderTest(system) => self.run_system(system)?,
-                Chosen::Named(protocol, check) => self.run_worlds(registry, protocol, &[check])?,
+                Chosen::Named(protocol, check) => self.run_models(registry, protocol, &[check])?,
                 Chosen::Protocol(protocol) => self.run_protocol(registry, protocol)?,
             };
         }
@@ -104,7 +104,7 @@ impl Simulate {
     /// True if the system has the seeded bug that is named, or if nothing is named.
     fn suits(&self, system: &dyn Simulated) -> bool {
         let has = |bug: &String| system.bug_names().iter().any(|(name, _)| name == bug);
-        self.world.as_ref().is_none_or(has)
+        self.model.as_ref().is_none_or(has)
     }
 
     fn choose<'a>(
@@ -118,7 +118,7 @@ impl Simulate {
             if self.rounds.is_some() || self.byzantine.is_some() {
                 return Err(format!(
                     "{name} draws its own calls and faults: leave out --rounds and --byzantine, or \
-                     name a world"
+                     name a model"
                 ));
             }
             if self.nodes.is_some_and(|nodes| nodes > SYSTEM_MEMBERS_MAX) {
@@ -128,22 +128,22 @@ impl Simulate {
             }
             return Ok(Chosen::SystemUnderTest(system));
         }
-        let (protocol, check) = select(registry, name, self.world.clone()).map_err(|error| {
+        let (protocol, check) = select(registry, name, self.model.clone()).map_err(|error| {
             // `list` does not print the seeded bugs that only a simulation has.
             let bugs = system.into_iter().flat_map(Simulated::bug_names);
             let lines = bugs.map(|(bug, about)| format!("\nIts simulation has {bug}: {about}"));
             format!("{error}{}", lines.collect::<String>())
         })?;
         let first = self.protocol.as_deref();
-        let world = first.and_then(|first| names(registry, first, self.world.clone()).1);
-        if world.is_some() || protocol.worlds.is_empty() {
+        let model = first.and_then(|first| names(registry, first, self.model.clone()).1);
+        if model.is_some() || protocol.models.is_empty() {
             return Ok(Chosen::Named(protocol, check));
         }
         Ok(Chosen::Protocol(protocol))
     }
 
-    fn size(&self) -> Enlargement {
-        Enlargement {
+    fn size(&self) -> Scaling {
+        Scaling {
             nodes: self.nodes,
             byzantine: self.byzantine,
             rounds: self.rounds,
@@ -154,12 +154,12 @@ impl Simulate {
         self.from..self.from.saturating_add(self.seeds.unwrap_or(u64::MAX))
     }
 
-    /// Simulates the worlds that [stand for a protocol](Suite::worlds_to_simulate), and names the
+    /// Simulates the models that [stand for a protocol](Suite::models_to_simulate), and names the
     /// others. Returns true if each verdict is the expected one.
     fn run_protocol(&self, registry: &[Suite], protocol: &Suite) -> Result<bool, String> {
-        let checks = protocol.worlds_to_simulate(self.size());
-        let is_all_well = self.run_worlds(registry, protocol, &checks)?;
-        let mut others: Vec<String> = protocol.worlds.iter().map(Check::name).collect();
+        let checks = protocol.models_to_simulate(self.size());
+        let is_all_well = self.run_models(registry, protocol, &checks)?;
+        let mut others: Vec<String> = protocol.models.iter().map(Check::name).collect();
         others.retain(|name| checks.iter().all(|check| check.name() != *name));
         if is_all_well && !others.is_empty() {
             print_wrapped("    not simulated, unless named: ", &others.join(", "));
@@ -167,9 +167,9 @@ impl Simulate {
         Ok(is_all_well)
     }
 
-    /// Simulates some worlds, which share the time, up to the first unexpected verdict. Returns
+    /// Simulates some models, which share the time, up to the first unexpected verdict. Returns
     /// true if there is none.
-    fn run_worlds(
+    fn run_models(
         &self,
         registry: &[Suite],
         protocol: &Suite,
@@ -179,15 +179,15 @@ impl Simulate {
         let time = Duration::from_secs(self.seconds) / count;
         println!("{}\n", protocol.title());
         for check in checks {
-            if !self.run_world(registry, protocol, check, time)? {
+            if !self.run_model(registry, protocol, check, time)? {
                 return Ok(false);
             }
         }
         Ok(true)
     }
 
-    /// Simulates a world, and prints its verdict. Returns true if that is the expected one.
-    fn run_world(
+    /// Simulates a model, and prints its verdict. Returns true if that is the expected one.
+    fn run_model(
         &self,
         registry: &[Suite],
         protocol: &Suite,
@@ -209,12 +209,12 @@ impl Simulate {
             coverage: report.refuted.is_none(),
         };
         print_row(check, &report, shown);
-        // `check` has many seeded bugs and tells none of their stories, but here one was asked for.
+        // `check` has many seeded bugs and tells none of their counterexamples, but here one was asked for.
         if let (Expected::Violates { .. }, Some(run)) = (report.expected, &report.counterexample) {
-            print!("\n{}", text::story(run));
+            print!("\n{}", text::counterexample(run));
         }
         let trace = report.trace.as_ref();
-        if let Some(file) = trace.and_then(|it| save(None, protocol.name, &report.world, it)) {
+        if let Some(file) = trace.and_then(|it| save(None, protocol.name, &report.model, it)) {
             print_next_commands(&file);
             if let Some(address) = self.explore {
                 explore::of_file(registry, &file, None, address)?;
@@ -232,9 +232,9 @@ impl Simulate {
             .map_err(|error| format!("{name} has no verdict: {error}"))?;
         let plan = system.plan(Options {
             members: self.nodes,
-            bug: self.world.as_deref(),
+            bug: self.model.as_deref(),
         });
-        let is_bug = self.world.is_some();
+        let is_bug = self.model.is_some();
         let started = Instant::now();
         let mut tally = Tally::default();
         let mut runs = 0;
@@ -245,7 +245,7 @@ impl Simulate {
                 Ok(more) => tally.add(&more),
                 Err(failure) if self.keep_going => {
                     failures += 1;
-                    println!("{name}: seed {seed} violates {}", failure.promise());
+                    println!("{name}: seed {seed} violates {}", failure.property());
                 }
                 Err(failure) => {
                     let time = started.elapsed();
@@ -262,7 +262,7 @@ impl Simulate {
         let size = format!("{}, in {seconds:.1} s", count_runs(runs));
         let print_verdict = |verdict: &str| print_wrapped(&format!("{name}: "), verdict);
         if failures > 0 {
-            print_verdict(&format!("REFUTED: {failures} of {size}"));
+            print_verdict(&format!("VIOLATION: {failures} of {size}"));
             return Ok(is_bug);
         } else if is_bug {
             print_verdict(&not_caught(&size));
@@ -307,7 +307,7 @@ impl Simulate {
             return Ok(());
         };
         if let Some(path) = failure.path {
-            let session = Session::new(protocol, path.world, &path.actions, path.violated);
+            let session = Session::new(protocol, path.model, &path.actions, path.violated);
             serve(listen(address)?, session, None)?;
         }
         Ok(())

@@ -1,4 +1,4 @@
-//! The command `trace`: a counterexample, or a run of a world whose properties hold.
+//! The command `trace`: a counterexample, or a run of a model whose properties hold.
 
 use std::path::Path;
 use std::process::ExitCode;
@@ -26,10 +26,10 @@ pub(super) fn of_file(
 }
 
 pub(super) fn fault_free((protocol, check): (&Suite, &Check), format: TraceFormat) -> ExitCode {
-    let world = check.world();
-    let (path, violated) = good_run::run(&world);
+    let model = check.model();
+    let (path, violated) = good_run::run(&model);
     print(
-        &describe(protocol.name, &world, violated, &path, Source::Given),
+        &describe(protocol.name, &model, violated, &path, Source::Given),
         format,
     );
     ExitCode::SUCCESS
@@ -68,8 +68,8 @@ pub(super) fn trace(
 
 fn print(run: &Counterexample, format: TraceFormat) {
     match format {
-        TraceFormat::Story => {
-            print!("{}", text::story(run));
+        TraceFormat::Diagram => {
+            print!("{}", text::counterexample(run));
             println!("\nFor every step with all its effects, add `--format steps`.");
         }
         TraceFormat::Steps => print!("{}", text::page(run)),

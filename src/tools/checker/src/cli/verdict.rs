@@ -18,8 +18,8 @@ pub(super) struct Shown {
 /// Totals of the checks that ran.
 #[derive(Default)]
 pub(super) struct Totals {
-    worlds: usize,
-    /// The number of worlds that have only the built-in promises.
+    models: usize,
+    /// The number of models that have only the built-in properties.
     built_in_only: usize,
     bugs: usize,
     /// The names of the checks whose result is not the expected one.
@@ -30,14 +30,14 @@ pub(super) struct Totals {
 impl Totals {
     pub(super) fn add(&mut self, report: &Report) {
         match report.expected {
-            Expected::Unpinned | Expected::Holds { .. } => self.worlds += 1,
+            Expected::Unpinned | Expected::Holds { .. } => self.models += 1,
             Expected::Violates { .. } => self.bugs += 1,
         }
         self.built_in_only += usize::from(report.is_built_in_only);
         self.by_stateright += usize::from(report.engine == Engine::Stateright);
         if report.mismatch.is_some() {
             self.failed
-                .push(format!("{}/{}", report.protocol, report.world));
+                .push(format!("{}/{}", report.protocol, report.model));
         }
     }
 
@@ -49,27 +49,27 @@ impl Totals {
                  can be resumed."
             );
         }
-        let all = self.worlds + self.bugs;
+        let all = self.models + self.bugs;
         if !self.failed.is_empty() {
             let count = self.failed.len();
             let names = self.failed.join(", ");
             print_wrapped(
                 "",
-                &format!("Checks that FAILED: {count} of {all} ({names})."),
+                &format!("Checks that ERROR: {count} of {all} ({names})."),
             );
             return;
         }
-        if self.worlds > 0 {
-            let holds = if self.built_in_only == self.worlds {
-                "The built-in promises hold"
+        if self.models > 0 {
+            let holds = if self.built_in_only == self.models {
+                "The built-in properties hold"
             } else {
                 "Every property holds"
             };
-            println!("Worlds: {}. {holds}, within the bounds.", self.worlds);
+            println!("Models: {}. {holds}, within the bounds.", self.models);
         }
         if self.built_in_only > 0 {
             println!(
-                "Worlds in which only built-in promises were checked: {}.",
+                "Models in which only built-in properties were checked: {}.",
                 self.built_in_only
             );
         }
@@ -83,7 +83,7 @@ impl Totals {
                 self.by_stateright
             );
         }
-        if self.worlds > 0 && !has_details {
+        if self.models > 0 && !has_details {
             println!("--details adds what a verdict assumes, and the figures of its search.");
         }
     }
@@ -94,7 +94,7 @@ pub(super) fn print_heading(protocol: &Suite, expected: Expected, last: &mut (&s
     let title = match expected {
         Expected::Violates { .. } => "Seeded bugs: each must be caught",
         Expected::Unpinned | Expected::Holds { .. } => {
-            "Worlds: every property must hold in every state"
+            "Models: every property must hold in every state"
         }
     };
     if last.0 != protocol.name {
@@ -108,21 +108,21 @@ pub(super) fn print_heading(protocol: &Suite, expected: Expected, last: &mut (&s
 
 pub(super) fn print_row(check: &Check, report: &Report, shown: Shown) {
     let is_bug = matches!(report.expected, Expected::Violates { .. });
-    let is_refuted = report.verdict == "REFUTED";
-    // The first line of a world that fails says why, so that nobody takes it for a success.
+    let is_refuted = report.verdict == "VIOLATION";
+    // The first line of a model that fails says why, so that nobody takes it for a success.
     let failure = report.mismatch.as_deref().filter(|_| !is_bug);
     let verdict = match failure {
-        Some(why) if is_refuted => format!("REFUTED: {why}"),
-        Some(why) if report.verdict == "BOUNDED" => format!("BOUNDED: {why}"),
+        Some(why) if is_refuted => format!("VIOLATION: {why}"),
+        Some(why) if report.verdict == "INCONCLUSIVE" => format!("INCONCLUSIVE: {why}"),
         Some(why) => failed(why),
         None => verdict(report),
     };
     if report.runs.is_some() || report.beyond_bounds.is_some() {
         // The name of a copy says how it was made, and is too long to share a line.
-        println!("    {}", report.world);
+        println!("    {}", report.model);
         print_wrapped("      ", &verdict);
     } else {
-        print_wrapped(&format!("    {:24} ", report.world), &verdict);
+        print_wrapped(&format!("    {:24} ", report.model), &verdict);
     }
     for FailingRun { seed, property } in report.runs.iter().flat_map(|it| &it.failing) {
         println!("      seed {seed} violates {property:?}");
@@ -145,7 +145,7 @@ pub(super) fn print_row(check: &Check, report: &Report, shown: Shown) {
         }
         print_further_failures(report);
         if let Some(run) = &report.counterexample {
-            print!("\n{}", quorate_drawing::text::story(run));
+            print!("\n{}", quorate_drawing::text::counterexample(run));
         }
     }
     if report.mismatch.is_none() {
@@ -156,7 +156,7 @@ pub(super) fn print_row(check: &Check, report: &Report, shown: Shown) {
     // A wrong receiver may also be the cause of a mismatch, so this note is printed in either case.
     if report.expected == Expected::Unpinned {
         for receiver in &report.unknown_receivers {
-            println!("      note: messages to n{receiver} are lost, as the world has no such node");
+            println!("      note: messages to n{receiver} are lost, as the model has no such node");
         }
     }
     if shown.coverage {
@@ -165,7 +165,7 @@ pub(super) fn print_row(check: &Check, report: &Report, shown: Shown) {
     }
 }
 
-/// The verdict of a seeded bug, or of a world whose check passes.
+/// The verdict of a seeded bug, or of a model whose check passes.
 fn verdict(report: &Report) -> String {
     let size = size(report);
     match (report.expected, &report.counterexample) {
@@ -180,22 +180,22 @@ fn verdict(report: &Report) -> String {
         (Expected::Violates { .. }, None) => not_caught(&size),
         (Expected::Unpinned | Expected::Holds { .. }, _) if report.runs.is_some() => sampled(&size),
         (Expected::Unpinned | Expected::Holds { .. }, _) if report.cores.is_some() => {
-            format!("EXHAUSTED: every property holds in {size}, which cover all others")
+            format!("PASS: every property holds in {size}, which cover all others")
         }
         (Expected::Unpinned | Expected::Holds { .. }, _) => {
-            format!("EXHAUSTED: every property holds in all {size}")
+            format!("PASS: every property holds in all {size}")
         }
     }
 }
 
 /// The verdict of a check that has found no violation, and fails for another reason.
 pub(super) fn failed(why: &str) -> String {
-    format!("FAILED: {why}")
+    format!("ERROR: {why}")
 }
 
 /// The verdict of random runs of this `size` that have found no violation.
 pub(super) fn sampled(size: &str) -> String {
-    format!("SAMPLED: no violation in {size}")
+    format!("PASS (random runs): no violation in {size}")
 }
 
 /// The verdict of a seeded bug that states or runs of this `size` have not shown.
@@ -231,7 +231,7 @@ fn print_bounds(check: &Check, report: &Report) {
     };
     // A report has a kinder network among its premises, but the capacity of its links is a bound.
     let mut bounds = report.bounds.clone();
-    bounds.extend(check.world().describe_network());
+    bounds.extend(check.model().describe_network());
     print!("{}", wrap(label, "        ", &bounds.join("; "), 100));
 }
 
@@ -251,7 +251,7 @@ fn print_details(report: &Report) {
         report.seconds
     );
     if let Some(cores) = report.cores.filter(|_| report.counterexample.is_none()) {
-        let so_far = if report.verdict == "EXHAUSTED" {
+        let so_far = if report.verdict == "PASS" {
             ""
         } else {
             " so far"
@@ -279,8 +279,8 @@ fn print_further_failures(report: &Report) {
     let is_further = |property: &&&str| Some(**property) != report.refuted;
     for property in report.violated.iter().filter(is_further) {
         println!("      also violated: {property:?}");
-        let command = command(&report.protocol, &report.world, property, Source::Property);
-        // `trace` does not know the copies of a world.
+        let command = command(&report.protocol, &report.model, property, Source::Property);
+        // `trace` does not know the copies of a model.
         let command = command.filter(|_| report.beyond_bounds.is_none());
         command.inspect(|command| println!("        {command}"));
     }

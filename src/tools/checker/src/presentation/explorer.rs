@@ -1,4 +1,4 @@
-//! Serves stateright's Explorer for a world, with a drawing of the path.
+//! Serves stateright's Explorer for a model, with a drawing of the path.
 //!
 //! The Explorer of stateright 0.31 names a model after its Rust type. It evaluates no property in
 //! the states that it shows, and calls every state safe that is off the path of its own discovery.
@@ -11,7 +11,7 @@
 //!
 //! | address | answer |
 //! |---|---|
-//! | `/.drawing/PATH` | the same drawing as in the atlas |
+//! | `/.drawing/PATH` | the same drawing as in the gallery |
 //! | `/.properties/PATH` | the verdict on every property in the last state |
 //! | `/.choices/PATH` | the next steps that change something, by node |
 //! | `/.trace/PATH` | the path as the text of a saved counterexample |
@@ -70,10 +70,10 @@ impl Explorer {
         // stateright takes an address and does not tell which port it got, so a free one is found
         // first.
         let backend = TcpListener::bind((Ipv4Addr::LOCALHOST, 0))?.local_addr()?;
-        // stateright would blame progress for a quiet suffix that violates safety.
-        let world = session.world.clone().without_safety_in_quiet_suffixes();
+        // stateright would blame progress for a fair suffix that violates safety.
+        let model = session.model.clone().without_safety_in_fair_suffixes();
         Builder::new().spawn(move || {
-            let model = Reference::new(world).with_step_text(effects);
+            let model = Reference::new(model).with_step_text(effects);
             model.checker().serve(backend);
         })?;
         for _ in 0..5_000 {
@@ -149,7 +149,7 @@ impl Explorer {
                 )
             })),
         };
-        answer.unwrap_or_else(|| failure(404, "this world has no such path"))
+        answer.unwrap_or_else(|| failure(404, "this model has no such path"))
     }
 
     fn forward(&self, method: &str, url: &str) -> io::Result<Answer> {

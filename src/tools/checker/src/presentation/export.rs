@@ -1,5 +1,5 @@
-//! Exports a list of protocols, with their worlds and counterexamples, as JSON, from which
-//! `quorate-atlas` generates its pages.
+//! Exports a list of protocols, with their models and counterexamples, as JSON, from which
+//! `quorate-gallery` generates its pages.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -45,22 +45,22 @@ pub fn schema() -> String {
     )
 }
 
-/// A protocol, with its worlds and its seeded bugs.
+/// A protocol, with its models and its seeded bugs.
 #[derive(Serialize, JsonSchema)]
 pub(crate) struct Listed {
     /// The name that commands take.
     name: &'static str,
     /// A description in one sentence.
     summary: &'static str,
-    /// The worlds in which every property is expected to hold.
-    worlds: Vec<ListedWorld>,
+    /// The models in which every property is expected to hold.
+    models: Vec<ListedModel>,
     /// The seeded bugs.
-    bugs: Vec<ListedWorld>,
+    bugs: Vec<ListedModel>,
 }
 
 /// A finite model and its expected result. Nothing is searched to list it.
 #[derive(Serialize, JsonSchema)]
-struct ListedWorld {
+struct ListedModel {
     /// The name, which is unique within the protocol.
     name: String,
     /// A description in one sentence, or empty.
@@ -71,17 +71,17 @@ struct ListedWorld {
     clients: Vec<Vec<String>>,
     /// The network, which decides what may happen to messages.
     network: Network,
-    /// The capacity of a link, if the world declares one. On ordered links it counts messages. On a
+    /// The capacity of a link, if the model declares one. On ordered links it counts messages. On a
     /// network that delivers at most once, it counts the copies of each distinct message.
     link_capacity: Option<u32>,
     /// The most crashes in a run.
     crashes: u32,
     /// The most partitions in a run. Messages can suffer the faults of `network` even without a
     /// partition.
-    cuts: u32,
+    partitions: u32,
     /// The number of Byzantine nodes.
     byzantine: usize,
-    /// Every bound of the world, each as a clause. Empty for a seeded bug, since a counterexample
+    /// Every bound of the model, each as a clause. Empty for a seeded bug, since a counterexample
     /// is a real run whatever the bounds.
     bounds: Vec<String>,
     /// True if a fixed beginning or withheld inputs leave fewer than 1,000 states: a script with a
@@ -89,7 +89,7 @@ struct ListedWorld {
     scenario: bool,
     /// The properties; for a seeded bug, only the one that it violates.
     properties: Vec<quorate_drawing::Property>,
-    /// True if `check` skips the world unless it is named or `--deep` is given.
+    /// True if `check` skips the model unless it is named or `--deep` is given.
     deep: bool,
     /// The result that `check` expects.
     expected: Expected,
@@ -108,32 +108,32 @@ struct Place {
 
 impl Listed {
     pub(crate) fn new(protocol: &Suite) -> Self {
-        let list = |checks: &[Check]| checks.iter().map(ListedWorld::new).collect();
+        let list = |checks: &[Check]| checks.iter().map(ListedModel::new).collect();
         Self {
             name: protocol.name,
             summary: protocol.summary,
-            worlds: list(&protocol.worlds),
+            models: list(&protocol.models),
             bugs: list(&protocol.bugs),
         }
     }
 }
 
-impl ListedWorld {
+impl ListedModel {
     fn new(check: &Check) -> Self {
-        let world = check.world();
+        let model = check.model();
         let print = |calls: &Vec<_>| calls.iter().map(|call| format!("{call:?}")).collect();
-        let properties = world.properties().iter();
+        let properties = model.properties().iter();
         Self {
-            nodes: world.len(),
-            clients: world.scripts.iter().map(print).collect(),
-            network: world.faults.network,
-            link_capacity: world.faults.link_capacity,
-            crashes: world.faults.crashes,
-            cuts: world.faults.cut_budget,
-            byzantine: world.faults.byzantine.len(),
+            nodes: model.len(),
+            clients: model.scripts.iter().map(print).collect(),
+            network: model.faults.network,
+            link_capacity: model.faults.link_capacity,
+            crashes: model.faults.crashes,
+            partitions: model.faults.partition_budget,
+            byzantine: model.faults.byzantine.len(),
             properties: properties.map(named).collect(),
             bounds: match check.expected {
-                Expected::Unpinned | Expected::Holds(_) => world.bounds(),
+                Expected::Unpinned | Expected::Holds(_) => model.bounds(),
                 Expected::Violates { .. } => Vec::new(),
             },
             scenario: check.is_scenario(),
@@ -143,13 +143,13 @@ impl ListedWorld {
                 file: it.file(),
                 line: it.line(),
             }),
-            name: world.name().to_owned(),
-            summary: world.summary().to_owned(),
+            name: model.name().to_owned(),
+            summary: model.summary().to_owned(),
         }
     }
 }
 
-/// The reason why the atlas (the static site of traces), or its JSON, was not written.
+/// The reason why the gallery (the static site of traces), or its JSON, was not written.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum ExportError {
@@ -158,8 +158,8 @@ pub enum ExportError {
     FolderInUse(PathBuf),
     /// The folder with the stored traces of quorate's own protocols is missing.
     #[error(
-        "the atlas needs quorate's sources and stored traces, but {} does not exist: \
-         run `cargo model atlas` in a clone of quorate",
+        "the gallery needs quorate's sources and stored traces, but {} does not exist: \
+         run `cargo model gallery` in a clone of quorate",
         .0.display()
     )]
     NoCheckout(PathBuf),
@@ -185,7 +185,7 @@ pub enum ExportError {
     /// The program that renders the pages could not be started.
     #[error(
         "cannot run {command}: {error}; in a clone of quorate, \
-         `cargo install --path src/tools/drawing --features atlas` installs it"
+         `cargo install --path src/tools/drawing --features gallery` installs it"
     )]
     NoRenderer {
         /// The command line.
@@ -198,9 +198,9 @@ pub enum ExportError {
     RendererFailed,
 }
 
-/// Writes `schema.json`, `list.json` and each counterexample as `PROTOCOL/WORLD.json` into the
-/// folder `out`. If the folder `kept` has a stored trace `PROTOCOL/WORLD.txt` for a seeded bug,
-/// that trace is replayed. Other seeded bugs, and worlds whose checks record no counts yet, are
+/// Writes `schema.json`, `list.json` and each counterexample as `PROTOCOL/MODEL.json` into the
+/// folder `out`. If the folder `kept` has a stored trace `PROTOCOL/MODEL.txt` for a seeded bug,
+/// that trace is replayed. Other seeded bugs, and models whose checks record no counts yet, are
 /// searched for a counterexample.
 ///
 /// # Errors
@@ -249,11 +249,11 @@ fn find(
         Expected::Holds { .. } => return Ok(None),
         Expected::Unpinned => None,
         Expected::Violates { property, .. } => kept.and_then(|text| {
-            let world = check.world();
-            let path = saved_trace::parse(protocol, &world, property, &text)?;
+            let model = check.model();
+            let path = saved_trace::parse(protocol, &model, property, &text)?;
             Some(describe(
                 protocol,
-                &world,
+                &model,
                 Some(property),
                 &path,
                 Source::Search,
@@ -270,7 +270,7 @@ fn find(
         .filter(|_| check.expected != Expected::Unpinned)
     {
         Some(mismatch) => Err(ExportError::Mismatch {
-            check: format!("{protocol}/{}", report.world),
+            check: format!("{protocol}/{}", report.model),
             mismatch,
         }),
         None => Ok(report.counterexample),
@@ -292,7 +292,7 @@ fn write(file: &Path, text: &str) -> Result<(), ExportError> {
         })
 }
 
-/// Runs `command`, which starts `quorate-atlas`, and waits for it to finish.
+/// Runs `command`, which starts `quorate-gallery`, and waits for it to finish.
 ///
 /// # Errors
 ///

@@ -1,7 +1,7 @@
 //! Helps to explain why a search does not end, by finding the fields that keep growing during a
 //! long random walk, and the input that makes them grow.
 //!
-//! A finite world has no such field, since every long walk in it ends or repeats a state. The
+//! A finite model has no such field, since every long walk in it ends or repeats a state. The
 //! fields are read from the `Debug` text of nodes and messages, so that a protocol has nothing to
 //! implement.
 
@@ -9,10 +9,10 @@ use std::collections::BTreeMap;
 use std::fmt;
 
 use fastrand::Rng;
-use quorate_checker_core::tooling::AnyWorld;
+use quorate_checker_core::tooling::DynModel;
 
 use crate::action::Action;
-use crate::state::WorldState;
+use crate::state::ModelState;
 use crate::value::{fingerprint, variant};
 
 /// The number of ways in which a walk delays messages. Each is tried twice: with faults that end at
@@ -30,7 +30,7 @@ const TEXT_BYTES_MAX: usize = 1 << 22;
 /// messages.
 type Sizes = BTreeMap<String, u128>;
 
-/// A sign that a world has no end.
+/// A sign that a model has no end.
 #[derive(Debug)]
 pub(crate) struct Growth {
     /// The fields of nodes that seem to grow without bound, such as `durable.term`. If there are
@@ -83,7 +83,7 @@ impl fmt::Display for Growth {
             ),
             Repeated::Notice => (
                 "a node gets the notice of a broken connection".to_owned(),
-                "While a cut lasts or a node is down, each resend may break the connection again. \
+                "While a partition lasts or a node is down, each resend may break the connection again. \
                  Leave the state the same after each",
             ),
         };
@@ -97,26 +97,26 @@ impl fmt::Display for Growth {
 }
 
 /// Looks for fields that grow without bound. Returns `None` if a few random walks find none, which
-/// does not prove that the world is finite.
-pub(crate) fn growth(world: &AnyWorld) -> Option<Growth> {
-    (0..2 * DELAYS).find_map(|seed| walk(world, seed))
+/// does not prove that the model is finite.
+pub(crate) fn growth(model: &DynModel) -> Option<Growth> {
+    (0..2 * DELAYS).find_map(|seed| walk(model, seed))
 }
 
 /// Takes one walk, and finds the fields that grew from each sample to the next. Returns `None` if
 /// there are none, or if the walk ends early.
-fn walk(world: &AnyWorld, seed: u64) -> Option<Growth> {
+fn walk(model: &DynModel, seed: u64) -> Option<Growth> {
     let mut rng = Rng::with_seed(seed);
-    let mut state = world.initial();
+    let mut state = model.initial();
     let mut growing: Option<Sizes> = None;
     let mut last_steps = Vec::new();
     for step in 1..=SAMPLES * STEPS {
-        let mut actions = world.actions(&state);
+        let mut actions = model.actions(&state);
         rng.shuffle(&mut actions);
         actions.sort_by_cached_key(|action| reluctance(seed, action.plain()));
         let mut successors = actions
             .iter()
-            .filter_map(|action| Some((action, world.apply(&state, action)?)));
-        let (action, next) = successors.find(|(_, next)| world.is_within_boundary(next))?;
+            .filter_map(|action| Some((action, model.apply(&state, action)?)));
+        let (action, next) = successors.find(|(_, next)| model.is_within_boundary(next))?;
         let before = std::mem::replace(&mut state, next);
         if step > (SAMPLES - 1) * STEPS
             && let Some(input) = Repeated::of(action.plain())
@@ -141,7 +141,7 @@ fn walk(world: &AnyWorld, seed: u64) -> Option<Growth> {
 
 /// Ranks an action in the walk with this seed. A walk takes one of those that rank lowest.
 fn reluctance(seed: u64, action: &Action) -> u8 {
-    // A connection breaks again and again only while a cut lasts or a node is down.
+    // A connection breaks again and again only while a partition lasts or a node is down.
     let faults_last = seed >= DELAYS;
     if faults_last && matches!(action, Action::Heal | Action::Restart { .. }) {
         return 2;
@@ -176,11 +176,11 @@ fn innermost(sizes: &Sizes) -> Vec<String> {
 
 /// The kind of input whose steps enlarge the `fields` most often. Each step comes with the states
 /// before and after it.
-fn cause(fields: &[String], steps: Vec<(Repeated, [WorldState; 2])>) -> Option<Repeated> {
+fn cause(fields: &[String], steps: Vec<(Repeated, [ModelState; 2])>) -> Option<Repeated> {
     if fields.is_empty() {
         return None;
     }
-    let size = |state: WorldState| -> u128 {
+    let size = |state: ModelState| -> u128 {
         let sizes = sizes(&state);
         fields.iter().filter_map(|field| sizes.get(field)).sum()
     };
@@ -192,7 +192,7 @@ fn cause(fields: &[String], steps: Vec<(Repeated, [WorldState; 2])>) -> Option<R
     most.map(|(input, _)| input)
 }
 
-fn sizes(state: &WorldState) -> Sizes {
+fn sizes(state: &ModelState) -> Sizes {
     let mut sizes = Sizes::new();
     for line in format!("{:?}", state.clone().without_messages()).lines() {
         // A line looks like `n0 durable   Stored { term: 1 }`. Only the first line of each node
@@ -253,12 +253,12 @@ mod tests {
 
     use super::growth;
     use crate::Network;
-    use crate::action::Cut;
-    use crate::calls::WorldOf;
+    use crate::action::Partition;
+    use crate::calls::ModelOf;
     use crate::check::{Check, Engine, Settings};
     use crate::engine::ignore_progress;
     use crate::prefix::{N0, N1};
-    use crate::world::World;
+    use crate::model::ClusterModel;
 
     state! {
         /// n1 sends a request to n0 every 100 ms. n0 becomes ready 2 s after it starts.
@@ -321,27 +321,27 @@ mod tests {
         }
     }
 
-    fn world(echo: Echo) -> WorldOf<Echo> {
-        World::of("echo", 2, echo)
+    fn model(echo: Echo) -> ModelOf<Echo> {
+        ClusterModel::of("echo", 2, echo)
             .client_at(N1, [(), ()])
             .crashes(0..2, 1)
     }
 
     #[test]
     fn a_field_that_only_grows_is_named_and_can_be_bounded() {
-        let retries = growth(&world(Echo::CountsRetries)).unwrap();
+        let retries = growth(&model(Echo::CountsRetries)).unwrap();
         assert_eq!(retries.fields, ["volatile.retries"]);
         assert!(retries.to_string().contains("timer"), "{retries}");
-        let requests = growth(&world(Echo::KeepsRequests)).unwrap();
+        let requests = growth(&model(Echo::KeepsRequests)).unwrap();
         assert_eq!(requests.fields, ["volatile.requests"]);
         assert!(!requests.to_string().contains("timer"), "{requests}");
-        let bounded = world(Echo::CountsRetries)
+        let bounded = model(Echo::CountsRetries)
             .timers_fire_if("three retries", |state, _| state.volatile.retries < 3);
         assert!(growth(&bounded).is_none());
         let check = Check::holds(move || bounded.clone());
         let settings = Settings::default();
         let ours = check.run("echo", &settings, &mut ignore_progress).unwrap();
-        assert_eq!(ours.verdict, "EXHAUSTED");
+        assert_eq!(ours.verdict, "PASS");
         let theirs = check
             .run_by_stateright("echo", &settings, &mut ignore_progress)
             .unwrap();
@@ -379,12 +379,12 @@ mod tests {
 
     #[test]
     fn an_endless_resend_after_each_notice_is_blamed_on_the_notice() {
-        let world = || {
-            World::of("persistent", 2, Persistent)
+        let model = || {
+            ClusterModel::of("persistent", 2, Persistent)
                 .network(Network::Ordered { resets: 0 })
                 .notices_broken_connections(Message::Broken)
         };
-        for endless in [world().cuts(Cut::all(2), 1), world().crashes(N1, 1)] {
+        for endless in [model().partitions(Partition::all(2), 1), model().crashes(N1, 1)] {
             let warning = growth(&endless).unwrap().to_string();
             assert!(
                 warning.contains("notice of a broken connection"),

@@ -1,6 +1,6 @@
-//! The file that `check --record` writes: the last successful run of each world.
+//! The file that `check --record` writes: the last successful run of each model.
 //!
-//! For a world that is too large to be searched in every test run, this record is the only
+//! For a model that is too large to be searched in every test run, this record is the only
 //! evidence. So each run names a commit, which must hold the code that was searched.
 
 use std::io::{self, Write as _};
@@ -18,9 +18,9 @@ use crate::error::CheckError;
 pub struct Run {
     /// The name of the protocol.
     pub protocol: String,
-    /// The name of the world or of the seeded bug.
-    pub world: String,
-    /// EXHAUSTED for a world, REFUTED for a seeded bug.
+    /// The name of the model or of the seeded bug.
+    pub model: String,
+    /// PASS for a model, VIOLATION for a seeded bug.
     pub verdict: String,
     /// The Git commit of the current folder when the command began, as an abbreviated hash.
     pub commit: String,
@@ -116,32 +116,32 @@ impl Recorder {
         Ok(recorder)
     }
 
-    /// Records the `result` of checking a world. A run with the expected result replaces the
-    /// world's earlier run. If the world is unexpectedly refuted, or has a mistake that prevents a
+    /// Records the `result` of checking a model. A run with the expected result replaces the
+    /// model's earlier run. If the model is unexpectedly refuted, or has a mistake that prevents a
     /// verdict, the earlier run is removed. A search that was merely stopped changes nothing.
     pub(crate) fn add(
         &self,
         protocol: &str,
-        world: &str,
+        model: &str,
         result: &Result<Report, CheckError>,
     ) -> Result<(), RecordError> {
         let run = match result {
-            Ok(report) if report.mismatch.is_none() => Some(self.run(world, report)),
+            Ok(report) if report.mismatch.is_none() => Some(self.run(model, report)),
             Ok(Report { refuted: None, .. }) | Err(CheckError::Search(_)) => return Ok(()),
             Ok(_) | Err(_) => None,
         };
         self.update(|runs| {
-            runs.retain(|other| other.protocol != protocol || other.world != world);
+            runs.retain(|other| other.protocol != protocol || other.model != model);
             runs.extend(run);
-            runs.sort_by_key(|run| (run.protocol.clone(), run.world.clone()));
+            runs.sort_by_key(|run| (run.protocol.clone(), run.model.clone()));
         })
     }
 
-    fn run(&self, world: &str, report: &Report) -> Run {
+    fn run(&self, model: &str, report: &Report) -> Run {
         let now = humantime::format_rfc3339_seconds(SystemTime::now()).to_string();
         Run {
             protocol: report.protocol.clone(),
-            world: world.to_owned(),
+            model: model.to_owned(),
             verdict: report.verdict.clone(),
             commit: self.commit.clone(),
             date: now.chars().take_while(|letter| *letter != 'T').collect(),

@@ -1,19 +1,19 @@
-//! A run in which nothing goes wrong, for a picture of how a protocol is meant to work.
+//! A run in which nothing goes wrong, for a state view of how a protocol is meant to work.
 //!
 //! The shortest run in which all calls return is seldom that one, since it loses every message that
-//! it can do without, and may well end with a timeout. Nor is it a quiet suffix, in which all
-//! clients call at once, bounds are lifted, and the run ends as soon as some goal is met. A picture
-//! needs one call at a time, and a path that the world itself allows.
+//! it can do without, and may well end with a timeout. Nor is it a fair suffix, in which all
+//! clients call at once, bounds are lifted, and the run ends as soon as some goal is met. A state view
+//! needs one call at a time, and a path that the model itself allows.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
-use quorate_checker_core::tooling::{AnyWorld, Run};
+use quorate_checker_core::tooling::{DynModel, Run};
 use quorate_machine::NodeId;
 
 use crate::action::Action;
 use crate::state::{AnyEnvelope, nobody_waits};
-use crate::value::{AnyValue, Shared};
+use crate::value::{DynValue, Shared};
 
 /// The most steps of the run, which a protocol whose messages cause each other would never end.
 const STEPS_MAX: usize = 300;
@@ -24,11 +24,11 @@ const LAST_TIMERS: usize = 6;
 /// timer fires only when nothing else can happen. It ends at the last change of a node's state,
 /// or at a violation of safety, to which a seeded bug may lead even without a fault. Returns
 /// the path, and the property that is violated, if one is.
-pub(crate) fn run(world: &AnyWorld) -> (Vec<Action>, Option<&'static str>) {
-    let (initial, prefix) = world.begin();
+pub(crate) fn run(model: &DynModel) -> (Vec<Action>, Option<&'static str>) {
+    let (initial, prefix) = model.begin();
     // The default network keeps the messages that have arrived in the prefix.
     let has_arrived = |sent: &Shared<AnyEnvelope>| {
-        !world.faults.network.has_queues() && prefix.contains(&Action::Deliver(sent.clone()))
+        !model.faults.network.has_queues() && prefix.contains(&Action::Deliver(sent.clone()))
     };
     let sent = initial.network.iter();
     let mut schedule = Schedule {
@@ -36,7 +36,7 @@ pub(crate) fn run(world: &AnyWorld) -> (Vec<Action>, Option<&'static str>) {
         due: BTreeMap::new(),
         now: Duration::ZERO,
         steps: 0,
-        run: Run::new(world.clone()),
+        run: Run::new(model.clone()),
     };
     let mut last_timers = 0;
     let mut length = 0;
@@ -66,7 +66,7 @@ struct Schedule {
     /// The messages that have not arrived, the oldest first.
     in_flight: VecDeque<Shared<AnyEnvelope>>,
     /// The time at which each timer fires. One that is missing was set when the run began.
-    due: BTreeMap<(NodeId, AnyValue), Duration>,
+    due: BTreeMap<(NodeId, DynValue), Duration>,
     now: Duration,
     steps: usize,
 }
@@ -100,7 +100,7 @@ impl Schedule {
     /// The delivery of a skipped message, if it lets the waiting call return.
     ///
     /// [`Self::delivery`] skips a message that cannot arrive when its turn comes, for example
-    /// because the world withholds a vote until its receiver waits for one. Without this second
+    /// because the model withholds a vote until its receiver waits for one. Without this second
     /// chance, a call that needs such a message would have to wait for a timer.
     fn awaited(&self) -> Option<Action> {
         let state = self.run.state();
@@ -109,7 +109,7 @@ impl Schedule {
         }
         let deliveries = self.run.possible(|it| matches!(it, Action::Deliver(_)));
         deliveries.into_iter().find(|delivery| {
-            let next = self.run.world().apply(state, delivery);
+            let next = self.run.model().apply(state, delivery);
             !self.run.path.contains(delivery)
                 && next.is_some_and(|next| nobody_waits(&next.environment.clients))
         })
@@ -119,7 +119,7 @@ impl Schedule {
     /// it does not lead, neither changes nor sends anything. Nor does one that answers a read by
     /// itself, so only the first call waits for the timers that may bring a leader about.
     fn call(&self) -> Option<Action> {
-        let world = self.run.world();
+        let model = self.run.model();
         let state = self.run.state();
         if !nobody_waits(&state.environment.clients) {
             return None;
@@ -133,7 +133,7 @@ impl Schedule {
         let first = client % calls.len();
         calls.rotate_left(first);
         let is_taken_up = |call: &&Action| {
-            let next = world.apply(state, call);
+            let next = model.apply(state, call);
             next.is_some_and(|next| next.nodes != state.nodes || next.network != state.network)
         };
         let has_begun = state

@@ -1,19 +1,19 @@
-//! Takes the steps of a timed cluster again in the world of its
-//! [members](crate::world::World::with_members), where each member is a node.
+//! Takes the steps of a timed cluster again in the model of its
+//! [members](crate::model::ClusterModel::with_members), where each member is a node.
 
-use quorate_checker_core::tooling::{AnyWorld, Happening, Log, NodeInput, Run};
+use quorate_checker_core::tooling::{DynModel, Happening, Log, NodeInput, Run};
 use quorate_machine::NodeId;
 
 use crate::action::Action;
-use crate::state::WorldState;
+use crate::state::ModelState;
 
 /// A run of a timed cluster, as the steps of its members.
 pub(crate) struct MemberRun {
     /// The playground of the members, in which any of them may crash or be called.
-    pub(crate) world: AnyWorld,
+    pub(crate) model: DynModel,
     pub(crate) steps: Vec<MemberStep>,
     /// The state after the last step.
-    pub(crate) last: WorldState,
+    pub(crate) last: ModelState,
 }
 
 /// One of the things that happen in a step of the cluster.
@@ -23,7 +23,7 @@ pub(crate) struct MemberStep {
     /// The id of the cluster's step, and a further number if several things happen in that step.
     pub(crate) id: String,
     pub(crate) kind: Move,
-    pub(crate) before: WorldState,
+    pub(crate) before: ModelState,
     /// The place of the step that has sent the message which arrives here.
     pub(crate) sent_in: Option<usize>,
     /// The receivers of this step's messages that are down, or whose links are cut.
@@ -36,13 +36,13 @@ pub(crate) enum Move {
     /// The clock ticks for the n-th time.
     Tick(u64),
     /// From now on just these links are cut, each given by its sender and its receiver.
-    Cut(Vec<(NodeId, NodeId)>),
+    Partition(Vec<(NodeId, NodeId)>),
 }
 
 impl MemberRun {
-    /// The run of the members along a `path` of their cluster's world, and along the quiet `suffix`
-    /// that follows it. Returns `None` if the world shows no members, or if they toss coins.
-    pub(crate) fn of(cluster: &AnyWorld, path: &[Action], suffix: Option<&Log>) -> Option<Self> {
+    /// The run of the members along a `path` of their cluster's model, and along the quiet `suffix`
+    /// that follows it. Returns `None` if the model shows no members, or if they toss coins.
+    pub(crate) fn of(cluster: &DynModel, path: &[Action], suffix: Option<&Log>) -> Option<Self> {
         if !cluster.has_members() {
             return None;
         }
@@ -50,7 +50,7 @@ impl MemberRun {
             run: Run::new(cluster.clone().playground()),
             steps: Vec::new(),
             ticks: 0,
-            cut: Vec::new(),
+            partition: Vec::new(),
             in_flight: Vec::new(),
         };
         let sent_at_boot = follower.run.first_messages().into_iter();
@@ -71,7 +71,7 @@ impl MemberRun {
                 state = cluster.apply(&state, action).unwrap_or(state);
             }
         }
-        let unbounded = cluster.for_quiet_suffixes();
+        let unbounded = cluster.for_fair_suffixes();
         for (number, taken) in (1..).zip(suffix.iter().flat_map(|log| &log.steps)) {
             let (_, input) = taken.input(unbounded)?;
             follower.follow(
@@ -80,7 +80,7 @@ impl MemberRun {
             )?;
         }
         Some(Self {
-            world: follower.run.world().clone(),
+            model: follower.run.model().clone(),
             last: follower.run.state().clone(),
             steps: follower.steps,
         })
@@ -88,13 +88,13 @@ impl MemberRun {
 }
 
 impl Move {
-    /// The sentence of a tick or of a cut. An action has none here, since its world words it.
+    /// The sentence of a tick or of a partition. An action has none here, since its model words it.
     pub(crate) fn sentence(&self) -> Option<String> {
         let links = match self {
             Self::Action(_) => return None,
             Self::Tick(count) => return Some(format!("tick {count}")),
-            Self::Cut(links) if links.is_empty() => return Some("the network heals".to_owned()),
-            Self::Cut(links) => links,
+            Self::Partition(links) if links.is_empty() => return Some("the network heals".to_owned()),
+            Self::Partition(links) => links,
         };
         let names = links.iter().filter_map(|&(from, to)| {
             if links.contains(&(to, from)) {
@@ -104,7 +104,7 @@ impl Move {
             }
         });
         Some(format!(
-            "the network is cut {}",
+            "the network is partitioned {}",
             names.collect::<Vec<_>>().join(", and ")
         ))
     }
@@ -114,7 +114,7 @@ struct Follower {
     run: Run,
     steps: Vec<MemberStep>,
     ticks: u64,
-    cut: Vec<(NodeId, NodeId)>,
+    partition: Vec<(NodeId, NodeId)>,
     /// The deliveries that are still to come, the oldest first, each with the place of the step
     /// that has sent its message.
     in_flight: Vec<(Action, Option<usize>)>,
@@ -122,7 +122,7 @@ struct Follower {
 
 impl Follower {
     /// Takes all that happens in one step of the cluster. Returns `None` if some of it cannot
-    /// happen in the world of the members.
+    /// happen in the model of the members.
     fn follow(&mut self, cluster_id: &str, happenings: Vec<Happening>) -> Option<()> {
         let first = self.steps.len();
         for happening in happenings {
@@ -132,7 +132,7 @@ impl Follower {
                     self.add(Move::Tick(self.ticks));
                 }
                 Happening::Call(node, call) => {
-                    let call = self.run.world().with_next_id(self.run.state(), &call)?;
+                    let call = self.run.model().with_next_id(self.run.state(), &call)?;
                     self.take(Action::NewCall { node, call })?;
                 }
                 Happening::Timer(node, timer) => self.take(Action::Fire { node, timer })?,
@@ -143,14 +143,14 @@ impl Follower {
                     self.take(Action::Crash(node))?;
                     self.take(Action::Restart { node, lost: 0 })?;
                 }
-                Happening::Faults { running, cut } => {
+                Happening::Faults { running, partition } => {
                     let up: Vec<NodeId> = self.run.state().running().collect();
                     for node in up.into_iter().filter(|node| !running.contains(*node)) {
                         self.take(Action::Crash(node))?;
                     }
-                    if cut != self.cut {
-                        self.cut.clone_from(&cut);
-                        self.add(Move::Cut(cut));
+                    if partition != self.partition {
+                        self.partition.clone_from(&partition);
+                        self.add(Move::Partition(partition));
                     }
                 }
             }
@@ -198,7 +198,7 @@ impl Follower {
         self.add(Move::Action(action.clone())).sent_in = sent_in;
         for sent in self.run.take(action, &mut |_| 0).sent {
             let is_up = self.run.state().running().any(|node| node == sent.to);
-            if is_up && !self.cut.contains(&(sent.from, sent.to)) {
+            if is_up && !self.partition.contains(&(sent.from, sent.to)) {
                 self.in_flight.push((Action::Deliver(sent), Some(place)));
             } else {
                 self.steps[place].lost_to.push(sent.to);

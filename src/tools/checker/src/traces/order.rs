@@ -4,26 +4,26 @@
 //! may let the old leader commit its entry last, when the entry has already been overwritten. That
 //! is a real run, but the paper's point is that the entry is committed and *then* lost.
 
-use quorate_checker_core::tooling::AnyWorld;
+use quorate_checker_core::tooling::DynModel;
 
 use crate::action::Action;
 use crate::property::Kind;
-use crate::state::WorldState;
+use crate::state::ModelState;
 
 /// In a shortest counterexample to safety, lets each message to which the seeded bug reacts arrive
 /// as early as leads to the same last state. Returns any other path as it is.
-pub fn with_mistakes_early(world: &AnyWorld, mut path: Vec<Action>) -> Vec<Action> {
-    let end = end_of(world, &path);
-    let is_unsafe = |state: &WorldState| {
-        let mut properties = world.properties().iter();
-        properties.any(|it| it.kind == Kind::Always && !world.satisfies(it, state))
+pub fn with_mistakes_early(model: &DynModel, mut path: Vec<Action>) -> Vec<Action> {
+    let end = end_of(model, &path);
+    let is_unsafe = |state: &ModelState| {
+        let mut properties = model.properties().iter();
+        properties.any(|it| it.kind == Kind::Always && !model.satisfies(it, state))
     };
     if !end.as_ref().is_some_and(is_unsafe) {
         return path;
     }
     for place in 0..path.len() {
-        let before = end_of(world, &path[..place]);
-        if before.is_some_and(|state| is_mistaken_delivery(world, &state, &path[place])) {
+        let before = end_of(model, &path[..place]);
+        if before.is_some_and(|state| is_mistaken_delivery(model, &state, &path[place])) {
             let orders = (0..place).map(|earlier| {
                 let mut order = path.clone();
                 order[earlier..=place].rotate_right(1);
@@ -31,9 +31,9 @@ pub fn with_mistakes_early(world: &AnyWorld, mut path: Vec<Action>) -> Vec<Actio
             });
             // The step may lead to the same end from an earlier state without being a mistake.
             let is_same = |(earlier, order): &(usize, Vec<Action>)| {
-                end_of(world, order) == end
-                    && end_of(world, &order[..*earlier])
-                        .is_some_and(|state| is_mistaken_delivery(world, &state, &path[place]))
+                end_of(model, order) == end
+                    && end_of(model, &order[..*earlier])
+                        .is_some_and(|state| is_mistaken_delivery(model, &state, &path[place]))
             };
             let found = orders.enumerate().find(is_same);
             path = found.map_or(path, |(_, order)| order);
@@ -43,18 +43,18 @@ pub fn with_mistakes_early(world: &AnyWorld, mut path: Vec<Action>) -> Vec<Actio
 }
 
 /// The last state of a path, if each of its steps is possible and changes something.
-fn end_of(world: &AnyWorld, path: &[Action]) -> Option<WorldState> {
-    path.iter().try_fold(world.initial(), |state, action| {
-        let is_possible = world.is_possible(&state, action);
-        let next = is_possible.then(|| world.apply(&state, action))??;
-        world.is_within_boundary(&next).then_some(next)
+fn end_of(model: &DynModel, path: &[Action]) -> Option<ModelState> {
+    path.iter().try_fold(model.initial(), |state, action| {
+        let is_possible = model.is_possible(&state, action);
+        let next = is_possible.then(|| model.apply(&state, action))??;
+        model.is_within_boundary(&next).then_some(next)
     })
 }
 
 /// True if the action delivers a message, and the seeded bug makes a difference then.
-fn is_mistaken_delivery(world: &AnyWorld, state: &WorldState, action: &Action) -> bool {
-    let input = world
+fn is_mistaken_delivery(model: &DynModel, state: &ModelState, action: &Action) -> bool {
+    let input = model
         .input(state, action)
         .filter(|_| matches!(action, Action::Deliver(_)));
-    input.is_some_and(|(node, input)| world.deviation(state, node, &input, &[]).is_some())
+    input.is_some_and(|(node, input)| model.deviation(state, node, &input, &[]).is_some())
 }

@@ -28,7 +28,7 @@ pub fn set_program(command: &str) -> &'static str {
 /// The command that prints a trace again, if there is one.
 pub(crate) fn command(
     protocol: &str,
-    world: &str,
+    model: &str,
     property: &str,
     source: Source,
 ) -> Option<String> {
@@ -36,7 +36,7 @@ pub(crate) fn command(
         "{} trace {} {}",
         PROGRAM.get()?,
         quoted(protocol),
-        quoted(world)
+        quoted(model)
     );
     match source {
         Source::Search => Some(command),

@@ -3,13 +3,13 @@
 //! Of the text, only the name of the property and the sentences of the numbered steps decide which
 //! path is taken. So a trace still works after the code has changed, and can be edited by hand.
 //!
-//! A world usually has many shortest counterexamples, and which one a search finds depends on the
+//! A model usually has many shortest counterexamples, and which one a search finds depends on the
 //! order of messages and states. An unrelated change of the protocol can alter that order. So a
 //! repository that stores its traces [follows](follow) the stored one for as long as that is right.
 
 use std::fmt;
 
-use quorate_checker_core::tooling::{AnyWorld, Property, guarded, sentence_in};
+use quorate_checker_core::tooling::{DynModel, DynProperty, guarded, sentence_in};
 use quorate_drawing::text::{self, with_single_spaces};
 use similar::{Algorithm, capture_diff_slices, diff_ratio};
 
@@ -17,12 +17,12 @@ use crate::action::Action;
 use crate::engine::example;
 use crate::error::CheckError;
 use crate::property::Kind;
-use crate::state::WorldState;
+use crate::state::ModelState;
 use crate::traces::counterexample::{Counterexample, describe};
 use crate::traces::trace::{self, Source, page};
 
 /// The most states in which the next step is looked for, beyond one for each step. A text that fits
-/// the world needs more only where two actions print alike.
+/// the model needs more only where two actions print alike.
 const DETOURS_MAX: usize = 500;
 
 /// The result of taking the steps of a saved trace.
@@ -59,7 +59,7 @@ pub enum Ending {
 pub enum ReplayError {
     /// The text does not begin as a trace does.
     #[error(
-        "this is no saved counterexample: those begin with a line `# PROTOCOL/WORLD: ..`, as the \
+        "this is no saved counterexample: those begin with a line `# PROTOCOL/MODEL: ..`, as the \
          output of `trace --format steps` does"
     )]
     NoTrace,
@@ -72,18 +72,18 @@ pub enum ReplayError {
         /// The number of steps in the text.
         steps: usize,
     },
-    /// The trace violates a property that the world does not have.
+    /// The trace violates a property that the model does not have.
     #[error(
-        "the trace violates a property that this world does not have: if it was renamed, write \
+        "the trace violates a property that this model does not have: if it was renamed, write \
          one of {known:?} into the head of the file"
     )]
     UnknownProperty {
-        /// The names of the world's properties.
+        /// The names of the model's properties.
         known: Vec<&'static str>,
     },
-    /// The world is not valid, or one of its properties panics.
+    /// The model is not valid, or one of its properties panics.
     #[error(transparent)]
-    World(#[from] CheckError),
+    ClusterModel(#[from] CheckError),
 }
 
 /// Prints the verdict in a few sentences.
@@ -92,7 +92,7 @@ impl fmt::Display for Replayed {
         match &self.ending {
             Ending::Fails => {
                 write!(f, "The run still fails: {}.", self.run.headline)?;
-                if self.run.quiet_suffix.is_some() {
+                if self.run.fair_suffix.is_some() {
                     f.write_str(" It fails in the fair schedule that follows those steps.")?;
                 }
             }
@@ -110,7 +110,7 @@ impl fmt::Display for Replayed {
     }
 }
 
-/// Takes the steps of a saved trace in `world`. They fail if they violate the trace's own property,
+/// Takes the steps of a saved trace in `model`. They fail if they violate the trace's own property,
 /// or any safety property. `protocol` is the name that the new trace prints.
 ///
 /// Nothing is searched, except for an `eventually` property whose run still misses the goal for
@@ -118,8 +118,8 @@ impl fmt::Display for Replayed {
 ///
 /// # Errors
 ///
-/// If the text is no trace, its property does not exist, or the world is not valid.
-pub fn replay(protocol: &str, world: &AnyWorld, saved: &str) -> Result<Replayed, ReplayError> {
+/// If the text is no trace, its property does not exist, or the model is not valid.
+pub fn replay(protocol: &str, model: &DynModel, saved: &str) -> Result<Replayed, ReplayError> {
     let head = text::head(saved);
     let (name, _) = head.split_once(':').ok_or(ReplayError::NoTrace)?;
     // The rest of a file that was cut short would pass.
@@ -127,39 +127,39 @@ pub fn replay(protocol: &str, world: &AnyWorld, saved: &str) -> Result<Replayed,
     if !head.contains(&format!(" {steps} step")) {
         return Err(ReplayError::Miscounted { steps });
     }
-    world.validate()?;
-    let copy = guarded(|| world.copy_named(name))??;
-    let world = &copy.with_encoded_forgeries(&text::forgeries(saved));
+    model.validate()?;
+    let copy = guarded(|| model.copy_named(name))??;
+    let model = &copy.with_encoded_forgeries(&text::forgeries(saved));
     // In the Explorer, the run of a seeded bug can also violate a property that was set aside.
-    let is_named = |it: &&Property| {
+    let is_named = |it: &&DynProperty| {
         head.contains(&with_single_spaces(&format!("\"{}\" is violated", it.name)))
     };
-    let other = world.set_aside.iter().find(is_named);
-    let widened = other.map(|property| world.with_property(property));
-    let world = widened.as_ref().unwrap_or(world);
-    let property = world.properties().iter().find(is_named);
+    let other = model.set_aside.iter().find(is_named);
+    let widened = other.map(|property| model.with_property(property));
+    let model = widened.as_ref().unwrap_or(model);
+    let property = model.properties().iter().find(is_named);
     if property.is_none() && head.contains("\" is violated") {
-        let known = world.properties().iter().map(|it| it.name).collect();
+        let known = model.properties().iter().map(|it| it.name).collect();
         return Err(ReplayError::UnknownProperty { known });
     }
-    Ok(guarded(|| replay_in(protocol, world, property, saved))?)
+    Ok(guarded(|| replay_in(protocol, model, property, saved))?)
 }
 
 fn replay_in(
     protocol: &str,
-    world: &AnyWorld,
-    property: Option<&Property>,
+    model: &DynModel,
+    property: Option<&DynProperty>,
     saved: &str,
 ) -> Replayed {
     let steps = text::steps(saved);
-    let followed = property.and_then(|it| Some((follow(world, it.name, saved)?, Some(it.name))));
+    let followed = property.and_then(|it| Some((follow(model, it.name, saved)?, Some(it.name))));
     let (path, violated) = followed.unwrap_or_else(|| {
-        let (path, unsafe_by) = follow_exactly(world, &steps);
+        let (path, unsafe_by) = follow_exactly(model, &steps);
         let is_whole = path.len() == steps.len();
-        let own = property.filter(|it| is_whole && ends_in_violation(world, it, &path));
+        let own = property.filter(|it| is_whole && ends_in_violation(model, it, &path));
         (path, unsafe_by.or(own.map(|it| it.name)))
     });
-    let run = describe(protocol, world, violated, &path, Source::Given);
+    let run = describe(protocol, model, violated, &path, Source::Given);
     let taken = text::steps(&text::page(&run));
     let ending = match steps.get(path.len()) {
         _ if violated.is_some() => Ending::Fails,
@@ -180,68 +180,68 @@ fn replay_in(
 
 /// Takes the actions with the very sentences of `steps`, until one is not possible or a safety
 /// property is violated. Returns those actions, and the name of that property.
-fn follow_exactly(world: &AnyWorld, steps: &[Vec<String>]) -> (Vec<Action>, Option<&'static str>) {
-    let mut state = world.initial();
+fn follow_exactly(model: &DynModel, steps: &[Vec<String>]) -> (Vec<Action>, Option<&'static str>) {
+    let mut state = model.initial();
     let mut path = Vec::new();
     loop {
-        let mut safety = world
+        let mut safety = model
             .properties()
             .iter()
             .filter(|it| it.kind == Kind::Always);
-        if let Some(violated) = safety.find(|it| !world.satisfies(it, &state)) {
+        if let Some(violated) = safety.find(|it| !model.satisfies(it, &state)) {
             return (path, Some(violated.name));
         }
         let wanted = steps.get(path.len()).and_then(|lines| lines.first());
-        let is_wanted = |action: &Action| Some(&sentence(world, &state, action)) == wanted;
-        let Some(action) = world.actions(&state).into_iter().find(is_wanted) else {
+        let is_wanted = |action: &Action| Some(&sentence(model, &state, action)) == wanted;
+        let Some(action) = model.actions(&state).into_iter().find(is_wanted) else {
             return (path, None);
         };
         // A mended node may ignore the input, which leaves the state as it is.
-        state = world.apply(&state, &action).unwrap_or(state);
+        state = model.apply(&state, &action).unwrap_or(state);
         path.push(action);
     }
 }
 
 /// True if a whole path is a counterexample to `property`, even if some of its steps do nothing.
-fn ends_in_violation(world: &AnyWorld, property: &Property, path: &[Action]) -> bool {
-    let states = trace::replay(world, path);
+fn ends_in_violation(model: &DynModel, property: &DynProperty, path: &[Action]) -> bool {
+    let states = trace::replay(model, path);
     let Some(((last, _), before)) = states.split_last() else {
         return false;
     };
     if property.kind != Kind::Eventually {
-        return world.is_refuted_in(property, last);
+        return model.is_refuted_in(property, last);
     }
     let is_fault = |action: &Action| {
         matches!(
             action.plain(),
             Action::Crash(_)
-                | Action::Cut(_)
+                | Action::Partition(_)
                 | Action::Forge(_)
                 | Action::Reset { .. }
                 | Action::Disconnect(..)
         )
     };
-    let mut actions = world.actions(last).into_iter();
-    let is_stuck = actions.all(|it| is_fault(&it) || world.apply(last, &it).is_none());
+    let mut actions = model.actions(last).into_iter();
+    let is_stuck = actions.all(|it| is_fault(&it) || model.apply(last, &it).is_none());
     let cycle = before.iter().position(|(state, _)| state == last);
     let forever = cycle
         .or(is_stuck.then_some(before.len()))
         .map(|from| &states[from..]);
     let is_missed =
-        |states: &[(WorldState, _)]| states.iter().all(|(it, _)| !world.satisfies(property, it));
-    forever.is_some_and(is_missed) && example(world, property.name).is_some()
+        |states: &[(ModelState, _)]| states.iter().all(|(it, _)| !model.satisfies(property, it));
+    forever.is_some_and(is_missed) && example(model, property.name).is_some()
 }
 
-fn sentence(world: &AnyWorld, state: &WorldState, action: &Action) -> String {
-    with_single_spaces(&sentence_in(world, state, action))
+fn sentence(model: &DynModel, state: &ModelState, action: &Action) -> String {
+    with_single_spaces(&sentence_in(model, state, action))
 }
 
 /// Reconstructs the path of a counterexample. Returns `None` unless the path prints exactly this
 /// text again and violates the property. The text's claims that no trace is shorter, and that a
 /// cycle is fair, are not verified.
-pub fn parse(protocol: &str, world: &AnyWorld, property: &str, text: &str) -> Option<Vec<Action>> {
-    violation(world, property, text, |path| {
-        page(protocol, world, property, path, Source::Search) == text
+pub fn parse(protocol: &str, model: &DynModel, property: &str, text: &str) -> Option<Vec<Action>> {
+    violation(model, property, text, |path| {
+        page(protocol, model, property, path, Source::Search) == text
     })
 }
 
@@ -251,32 +251,32 @@ pub fn parse(protocol: &str, world: &AnyWorld, property: &str, text: &str) -> Op
 ///
 /// Returns `None` for an `eventually` property, because only a search can tell that a cycle is
 /// fair.
-pub fn follow(world: &AnyWorld, property: &str, text: &str) -> Option<Vec<Action>> {
-    let mut properties = world.properties().iter();
+pub fn follow(model: &DynModel, property: &str, text: &str) -> Option<Vec<Action>> {
+    let mut properties = model.properties().iter();
     if properties.any(|it| it.name == property && it.kind == Kind::Eventually) {
         return None;
     }
-    violation(world, property, text, |_| true)
+    violation(model, property, text, |_| true)
 }
 
 /// Tries the paths that resemble the text, depth first and the closest step first. Returns the
 /// first one that violates the property and is `accepted`.
 fn violation(
-    world: &AnyWorld,
+    model: &DynModel,
     property: &str,
     text: &str,
     is_accepted: impl Fn(&[Action]) -> bool,
 ) -> Option<Vec<Action>> {
-    let property = world.properties().iter().find(|it| it.name == property)?;
+    let property = model.properties().iter().find(|it| it.name == property)?;
     let steps = text::steps(text);
-    let mut waiting = vec![(world.initial(), Vec::new())];
+    let mut waiting = vec![(model.initial(), Vec::new())];
     for _ in 0..=steps.len() + DETOURS_MAX {
         let (state, path) = waiting.pop()?;
         if let Some(step) = steps.get(path.len()) {
-            for (action, next) in candidates(world, &state, step.first()?) {
+            for (action, next) in candidates(model, &state, step.first()?) {
                 waiting.push((next, [&path[..], &[action]].concat()));
             }
-        } else if world.is_refuted_in(property, &state) && is_accepted(&path) {
+        } else if model.is_refuted_in(property, &state) && is_accepted(&path) {
             return Some(path);
         }
     }
@@ -286,11 +286,11 @@ fn violation(
 /// The actions that could be the step with this `stored` sentence, each with the state that it
 /// leads to. The most similar one comes last. If some have the very sentence, only those are
 /// returned.
-fn candidates(world: &AnyWorld, state: &WorldState, stored: &str) -> Vec<(Action, WorldState)> {
-    let mut actions: Vec<_> = world
+fn candidates(model: &DynModel, state: &ModelState, stored: &str) -> Vec<(Action, ModelState)> {
+    let mut actions: Vec<_> = model
         .actions(state)
         .into_iter()
-        .map(|it| (sentence(world, state, &it), it))
+        .map(|it| (sentence(model, state, &it), it))
         .collect();
     if actions.iter().any(|(sentence, _)| sentence == stored) {
         actions.retain(|(sentence, _)| sentence == stored);
@@ -301,8 +301,8 @@ fn candidates(world: &AnyWorld, state: &WorldState, stored: &str) -> Vec<(Action
         // The part before the colon, such as "n0 receives from n1", prints nothing of the protocol.
         let who = sentence.split(':').next().unwrap_or_default();
         if stored.starts_with(who)
-            && let Some(next) = world.apply(state, &action)
-            && world.is_within_boundary(&next)
+            && let Some(next) = model.apply(state, &action)
+            && model.is_within_boundary(&next)
         {
             let words: Vec<&str> = sentence.split(' ').collect();
             let changes = capture_diff_slices(Algorithm::Myers, &stored_words, &words);

@@ -3,7 +3,7 @@
 use quorate_checker::check::{Report, Sampling};
 use quorate_checker::prelude::*;
 use quorate_checker::saved_trace::{self, Ending};
-use quorate_checker::tooling::AnyWorld;
+use quorate_checker::tooling::DynModel;
 
 const LEADER: NodeId = NodeId(0);
 const CERTIFIED: &str = "a decision has the votes of a quorum";
@@ -12,7 +12,7 @@ const SEEDS: Range<u64> = 0..20;
 state! {
     /// Every node votes for 7 in round 1. The leader collects a quorum, and announces the decision.
     #[derive(Copy)]
-    enum Certify { Correct, AnyValue, AnyRound, CountsSignatures, OneVoteShort, FirstVoteOnly }
+    enum Certify { Correct, DynValue, AnyRound, CountsSignatures, OneVoteShort, FirstVoteOnly }
     #[derive(Copy)]
     struct Vote { round: u32, value: u8 }
     struct Decision { vote: Vote, votes: BTreeSet<Signed<Vote>> }
@@ -32,7 +32,7 @@ impl Certify {
         let Decision { vote, votes } = decision;
         let matches = |it: &Signed<Vote>| {
             (it.value.round == vote.round || self == Self::AnyRound)
-                && (it.value.value == vote.value || self == Self::AnyValue)
+                && (it.value.value == vote.value || self == Self::DynValue)
         };
         let compared = if self == Self::FirstVoteOnly {
             1
@@ -43,7 +43,7 @@ impl Certify {
         let count = match self {
             Self::CountsSignatures => votes.len(),
             Self::OneVoteShort => signers.len() + 1,
-            Self::Correct | Self::AnyValue | Self::AnyRound | Self::FirstVoteOnly => signers.len(),
+            Self::Correct | Self::DynValue | Self::AnyRound | Self::FirstVoteOnly => signers.len(),
         };
         votes.iter().take(compared).all(matches) && count >= quorum(members)
     }
@@ -90,15 +90,15 @@ impl Protocol for Certify {
     }
 }
 
-/// The search of this world is blind: its leader builds only decisions without any vote.
+/// The search of this model is blind: its leader builds only decisions without any vote.
 fn blind() -> Domains<Message> {
     Domains::new()
         .values([VOTE])
         .lengths::<BTreeSet<Signed<Vote>>>(0..=0)
 }
 
-fn world(protocol: Certify, domains: Domains<Message>) -> AnyWorld {
-    World::of("certify", 4, protocol)
+fn model(protocol: Certify, domains: Domains<Message>) -> DynModel {
+    ClusterModel::of("certify", 4, protocol)
         .byzantine_from(LEADER, domains)
         .always(of_nodes(CERTIFIED), |nodes| {
             let running = nodes.iter().filter_map(|node| node.up());
@@ -112,19 +112,19 @@ fn world(protocol: Certify, domains: Domains<Message>) -> AnyWorld {
         .into()
 }
 
-fn simulate(world: &AnyWorld, nodes: usize) -> Report {
+fn simulate(model: &DynModel, nodes: usize) -> Report {
     let mut sampling = Sampling::of(SEEDS);
     sampling.size.nodes = Some(nodes);
-    let world = world.clone();
-    let check = Check::holds(move || world.clone());
+    let model = model.clone();
+    let check = Check::holds(move || model.clone());
     check.simulate("test", &sampling).unwrap()
 }
 
 #[test]
 fn each_missing_condition_is_found_and_its_run_can_be_replayed() {
-    use Certify::{AnyRound, AnyValue, CountsSignatures, FirstVoteOnly, OneVoteShort};
+    use Certify::{AnyRound, DynValue, CountsSignatures, FirstVoteOnly, OneVoteShort};
     for mistake in [
-        AnyValue,
+        DynValue,
         AnyRound,
         CountsSignatures,
         OneVoteShort,
@@ -138,7 +138,7 @@ fn each_missing_condition_is_found_and_its_run_can_be_replayed() {
             &[4, 13]
         };
         for &nodes in sizes {
-            let wrong = world(mistake, blind());
+            let wrong = model(mistake, blind());
             let report = simulate(&wrong, nodes);
             assert_eq!(
                 report.refuted,
@@ -146,9 +146,9 @@ fn each_missing_condition_is_found_and_its_run_can_be_replayed() {
                 "{mistake:?}, {nodes} nodes"
             );
             let text = report.trace.unwrap();
-            let replay = |world| saved_trace::replay("test", world, &text).unwrap().ending;
+            let replay = |model| saved_trace::replay("test", model, &text).unwrap().ending;
             assert_eq!(replay(&wrong), Ending::Fails, "{text}");
-            assert_eq!(replay(&world(Certify::Correct, blind())), Ending::Passes);
+            assert_eq!(replay(&model(Certify::Correct, blind())), Ending::Passes);
         }
     }
 }
@@ -157,7 +157,7 @@ fn each_missing_condition_is_found_and_its_run_can_be_replayed() {
 #[test]
 fn the_correct_protocol_passes_although_it_accepts_messages_of_the_byzantine_node() {
     for nodes in [4, 5, 13] {
-        let report = simulate(&world(Certify::Correct, blind()), nodes);
+        let report = simulate(&model(Certify::Correct, blind()), nodes);
         assert_eq!(report.refuted, None, "{}", report.trace.unwrap_or_default());
         let mut coverage = report.coverage.iter();
         assert!(coverage.any(|it| it.kind == "forge" && it.times > 0));
@@ -177,14 +177,14 @@ fn a_statement_that_is_assumed_away_is_never_signed() {
     };
     let domains = || blind().never_signs("n0 proposes only 7", is_for_another_value);
     assert_eq!(
-        simulate(&world(Certify::AnyValue, domains()), 4).refuted,
+        simulate(&model(Certify::DynValue, domains()), 4).refuted,
         None
     );
-    let other_mistake = simulate(&world(Certify::AnyRound, domains()), 4);
+    let other_mistake = simulate(&model(Certify::AnyRound, domains()), 4);
     assert_eq!(other_mistake.refuted, Some(CERTIFIED));
 
     let no_statement = blind().never_signs("nothing", |_: &u8| true);
-    let error = world(Certify::Correct, no_statement)
+    let error = model(Certify::Correct, no_statement)
         .validate()
         .unwrap_err();
     assert!(error.to_string().contains("`Signed<u8>`"), "{error}");
@@ -192,7 +192,7 @@ fn a_statement_that_is_assumed_away_is_never_signed() {
 
 #[test]
 fn a_saved_run_whose_encoded_messages_are_damaged_says_which_step_it_lacks() {
-    let wrong = world(Certify::AnyRound, blind());
+    let wrong = model(Certify::AnyRound, blind());
     let text = simulate(&wrong, 4).trace.unwrap();
     let (steps, _) = text.rsplit_once("  - ").unwrap();
     for end in ["", "  - zz", "  - ff ff f", "  - é"] {

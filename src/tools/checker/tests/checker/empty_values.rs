@@ -8,21 +8,21 @@ use quorate_checker::engine::ignore_progress;
 use quorate_checker::prefix::N0;
 use quorate_checker::prelude::*;
 use quorate_checker::reference;
-use quorate_checker::tooling::AnyWorld;
+use quorate_checker::tooling::DynModel;
 use quorate_checker::value::fingerprint;
 use quorate_machine::Value;
 
 /// Requires the same counts from brute force, which remembers no step, from stateright, which does,
 /// and from the engine.
 #[track_caller]
-fn count_states(world: impl Into<AnyWorld>) -> usize {
-    let world: AnyWorld = world.into();
-    let plain = brute_force::count(world.clone());
+fn count_states(model: impl Into<DynModel>) -> usize {
+    let model: DynModel = model.into();
+    let plain = brute_force::count(model.clone());
     let expected = (plain.unique, plain.generated);
-    let theirs = reference::search(world.clone(), 1, None, &mut ignore_progress);
-    assert_eq!((theirs.unique, theirs.generated), expected, "{world:?}");
-    let ours = world.report().unwrap();
-    assert_eq!((ours.unique, ours.generated), expected, "{world:?}");
+    let theirs = reference::search(model.clone(), 1, None, &mut ignore_progress);
+    assert_eq!((theirs.unique, theirs.generated), expected, "{model:?}");
+    let ours = model.report().unwrap();
+    assert_eq!((ours.unique, ours.generated), expected, "{model:?}");
     plain.unique
 }
 
@@ -61,13 +61,13 @@ impl Protocol for Heartbeats {
 
 #[test]
 fn a_heartbeat_is_not_taken_for_a_timer() {
-    let world = || World::of("heartbeats", 3, Heartbeats);
-    assert_eq!(count_states(world()), 5);
+    let model = || ClusterModel::of("heartbeats", 3, Heartbeats);
+    assert_eq!(count_states(model()), 5);
     const UNHEARD: &str = "n2 hears nothing";
-    let world = world().always(of_nodes(UNHEARD), |nodes| {
+    let model = model().always(of_nodes(UNHEARD), |nodes| {
         nodes[2].up().is_none_or(|node| !node.volatile)
     });
-    world.assert_violates(UNHEARD);
+    model.assert_violates(UNHEARD);
 }
 
 state! {
@@ -106,10 +106,10 @@ impl Protocol for Rumour {
 
 #[test]
 fn gossip_without_content_is_symmetric() {
-    let world = || World::of("rumour", 3, Rumour).client([()]);
-    let reduced = world().symmetric(NodeSet::first(3)).report().unwrap();
+    let model = || ClusterModel::of("rumour", 3, Rumour).client([()]);
+    let reduced = model().symmetric(NodeSet::first(3)).report().unwrap();
     assert_eq!(reduced.mismatch, None);
-    assert!(reduced.unique < count_states(world()));
+    assert!(reduced.unique < count_states(model()));
 }
 
 /// A type of inputs, with all its values.
@@ -183,19 +183,19 @@ impl<C: Alphabet, M: Alphabet, T: Alphabet> Machine for Terse<C, M, T> {
     }
 }
 
-/// Compares the searches in the small ones among some random worlds.
-fn compare_random_worlds<C: Alphabet, M: Alphabet, T: Alphabet>() {
+/// Compares the searches in the small ones among some random models.
+fn compare_random_models<C: Alphabet, M: Alphabet, T: Alphabet>() {
     let mut states = 0;
     for seed in 0..40 {
         let machine = |me: u64| Terse::<C, M, T> {
             seed: 3 * seed + me,
             types: PhantomData,
         };
-        let world = World::new(&format!("{seed}"), (0..3).map(machine).collect(), NoGhost)
+        let model = ClusterModel::new(&format!("{seed}"), (0..3).map(machine).collect(), NoGhost)
             .client([C::ALL[0].clone()])
             .crashes(0..3, 1);
-        if brute_force::states_up_to(&world, 2_000).is_some() {
-            states += count_states(world);
+        if brute_force::states_up_to(&model, 2_000).is_some() {
+            states += count_states(model);
         }
     }
     assert!(states > 1_000, "only {states} states were compared");
@@ -203,7 +203,7 @@ fn compare_random_worlds<C: Alphabet, M: Alphabet, T: Alphabet>() {
 
 #[test]
 fn all_searches_agree_on_random_machines_with_empty_inputs() {
-    compare_random_worlds::<(), (), ()>();
-    compare_random_worlds::<u64, (), u64>();
-    compare_random_worlds::<(), u64, ()>();
+    compare_random_models::<(), (), ()>();
+    compare_random_models::<u64, (), u64>();
+    compare_random_models::<(), u64, ()>();
 }

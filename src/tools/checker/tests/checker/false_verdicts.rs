@@ -1,4 +1,4 @@
-//! Wrong protocols and weak worlds for which "every property holds" would be a false verdict, and
+//! Wrong protocols and weak models for which "every property holds" would be a false verdict, and
 //! the bounds that a true verdict names.
 
 use quorate_checker::calls::TOLERATES;
@@ -9,8 +9,8 @@ use quorate_checker::prelude::*;
 use quorate_checker::property::Kind;
 use quorate_checker::refinement::{Oracle, REFINES, Step};
 use quorate_checker::scope::of_nodes;
-use quorate_checker::tooling::AnyWorld;
-use quorate_checker::world::{NO_PANIC, TransitionKind, kind};
+use quorate_checker::tooling::DynModel;
+use quorate_checker::model::{NO_PANIC, TransitionKind, kind};
 use quorate_machine::protocol::{Answer, Numbered};
 
 state! {
@@ -53,7 +53,7 @@ fn apply(value: &mut u8, call: Call) -> u8 {
 }
 
 impl Register {
-    /// In a quiet suffix, a refused client tries again when the next timer fires.
+    /// In a fair suffix, a refused client tries again when the next timer fires.
     fn refuse(node: &mut Node<Self>, id: CallId) {
         node.refuse(id);
         node.set_timer(());
@@ -108,7 +108,7 @@ impl Protocol for Register {
 
     fn on_message(&self, node: &mut Node<Self>, from: NodeId, message: Message) {
         match message {
-            // Only reads are forwarded in these worlds, so a repeated request does no harm.
+            // Only reads are forwarded in these models, so a repeated request does no harm.
             Message::Ask(id, call) => {
                 let value = apply(&mut node.volatile.value, call);
                 node.send(from, Message::Tell(id, value));
@@ -135,21 +135,21 @@ impl Protocol for Register {
     }
 }
 
-fn write_and_read(register: Register) -> WorldOf<Register> {
-    World::of("register", 1, register)
+fn write_and_read(register: Register) -> ModelOf<Register> {
+    ClusterModel::of("register", 1, register)
         .client([Call::Put(1), Call::Get])
         .linearizable(apply)
 }
 
-fn remote_read(register: Register) -> WorldOf<Register> {
-    World::of("register", 3, register)
+fn remote_read(register: Register) -> ModelOf<Register> {
+    ClusterModel::of("register", 3, register)
         .client_at(1..3, [Call::Get])
         .linearizable(apply)
 }
 
-/// Checks a world with the engine, and with stateright, which runs the plain definitions.
-fn check(world: WorldOf<Register>) -> Report {
-    let check = Check::holds(move || world.clone());
+/// Checks a model with the engine, and with stateright, which runs the plain definitions.
+fn check(model: ModelOf<Register>) -> Report {
+    let check = Check::holds(move || model.clone());
     let settings = Settings::default();
     let ours = check.run("test", &settings, &mut ignore_progress).unwrap();
     let theirs = check.run_by_stateright("test", &settings, &mut ignore_progress);
@@ -180,14 +180,14 @@ fn a_client_may_also_give_a_refused_call_up() {
 fn a_property_that_names_one_symmetric_node_is_refused_however_rarely_it_is_false() {
     for named in [1, 2] {
         // Either node can be the one that the search keeps of a class.
-        let world = World::of("register", 3, Register::Correct)
+        let model = ClusterModel::of("register", 3, Register::Correct)
             .client_at(1..3, vec![Call::Get; 6])
             .always("the named node does not get the sixth call", move |state| {
                 let node = state.node(NodeId(named)).and_then(|it| it.up());
                 node.is_none_or(|it| it.volatile.waiting != Some((6, Call::Get)))
             })
             .symmetric(NodeSet::from(1..3));
-        let check = Check::holds(move || world.clone());
+        let check = Check::holds(move || model.clone());
         let run = |check: &Check| check.run("test", &Settings::default(), &mut ignore_progress);
         let audited = check.audit(100_000).unwrap_err();
         let unpinned = run(&check).unwrap_err();
@@ -204,18 +204,18 @@ fn a_property_that_names_one_symmetric_node_is_refused_however_rarely_it_is_fals
 }
 
 #[test]
-fn safety_is_checked_along_a_quiet_suffix() {
+fn safety_is_checked_along_a_fair_suffix() {
     let held_back =
-        |register| remote_read(register).fires_only_in_quiet_suffix("retries", |()| true);
+        |register| remote_read(register).fires_only_in_fair_suffix("retries", |()| true);
     let bounded = |register| remote_read(register).timers_fire_if("no retries", |_, ()| false);
-    for world in [held_back, bounded] {
-        assert_eq!(check(world(Register::Correct)).mismatch, None);
-        world(Register::Guesses).assert_violates(LINEARIZABLE);
-        let report = check(world(Register::Guesses));
+    for model in [held_back, bounded] {
+        assert_eq!(check(model(Register::Correct)).mismatch, None);
+        model(Register::Guesses).assert_violates(LINEARIZABLE);
+        let report = check(model(Register::Guesses));
         assert_eq!(report.violated, [LINEARIZABLE]);
         let mismatch = report.mismatch.unwrap();
         assert!(
-            mismatch.ends_with("\"linearizable\" is violated in a quiet suffix"),
+            mismatch.ends_with("\"linearizable\" is violated in a fair suffix"),
             "{mismatch}"
         );
         let trace = report.trace.unwrap();
@@ -228,33 +228,33 @@ fn safety_is_checked_along_a_quiet_suffix() {
 }
 
 #[test]
-fn safety_is_checked_under_a_lasting_cut() {
-    let world = remote_read(Register::Guesses)
-        .fires_only_in_quiet_suffix("retries", |()| true)
+fn safety_is_checked_under_a_permanent_partition() {
+    let model = remote_read(Register::Guesses)
+        .fires_only_in_fair_suffix("retries", |()| true)
         .except(RETURNS)
-        .serves_despite(vec![Cut::Link(N0, N1)], Duration::from_secs(5), Call::Get);
-    let report = check(world);
+        .serves_despite(vec![Partition::Link(N0, N1)], Duration::from_secs(5), Call::Get);
+    let report = check(model);
     assert_eq!(report.refuted, Some(LINEARIZABLE.name));
     assert!(report.trace.unwrap().contains("do not reach each other"));
 }
 
 #[test]
-fn the_history_judges_a_reply_under_a_lasting_cut() {
+fn the_history_judges_a_reply_under_a_permanent_partition() {
     // No script reads, so only the new client can get the stale reply. n0 serves it first.
-    let world = |register| {
-        World::of("register", 3, register)
+    let model = |register| {
+        ClusterModel::of("register", 3, register)
             .client_at(N0, [Call::Put(1)])
             .linearizable(apply)
-            .serves_despite(vec![Cut::Link(N1, N2)], Duration::from_secs(1), Call::Get)
+            .serves_despite(vec![Partition::Link(N1, N2)], Duration::from_secs(1), Call::Get)
     };
-    let report = check(world(Register::Correct));
+    let report = check(model(Register::Correct));
     assert_eq!(report.mismatch, None);
     assert!(!report.bounds.concat().contains("new calls"));
-    let report = check(world(Register::StaleAtN2));
+    let report = check(model(Register::StaleAtN2));
     assert_eq!(report.violated, [LINEARIZABLE]);
     assert!(report.trace.unwrap().contains("a new client calls n2"));
-    world(Register::StaleAtN2).assert_violates(LINEARIZABLE);
-    let own = world(Register::Correct).always("nobody reads", |state| {
+    model(Register::StaleAtN2).assert_violates(LINEARIZABLE);
+    let own = model(Register::Correct).always("nobody reads", |state| {
         let operations = state.ghost.operations();
         operations.iter().all(|it| *it.call != Call::Get)
     });
@@ -264,15 +264,15 @@ fn the_history_judges_a_reply_under_a_lasting_cut() {
 #[test]
 fn the_history_judges_a_reply_that_comes_after_the_first() {
     // n0 and n1 reply at once. n2 cannot reach n0, and answers only when its timer fires.
-    let world = |register| {
-        World::of("register", 3, register)
+    let model = |register| {
+        ClusterModel::of("register", 3, register)
             .client_at(N0, [Call::Put(1)])
             .linearizable(apply)
-            .serves_despite(vec![Cut::Link(N0, N2)], Duration::from_secs(1), Call::Get)
+            .serves_despite(vec![Partition::Link(N0, N2)], Duration::from_secs(1), Call::Get)
     };
-    assert_eq!(check(world(Register::Correct)).mismatch, None);
-    assert_eq!(check(world(Register::Guesses)).violated, [LINEARIZABLE]);
-    world(Register::Guesses).assert_violates(LINEARIZABLE);
+    assert_eq!(check(model(Register::Correct)).mismatch, None);
+    assert_eq!(check(model(Register::Guesses)).violated, [LINEARIZABLE]);
+    model(Register::Guesses).assert_violates(LINEARIZABLE);
 }
 
 state! {
@@ -297,21 +297,21 @@ impl Protocol for Introduces {
 
 #[test]
 fn a_reply_may_name_a_symmetric_node() {
-    let world = World::of("names", 3, Introduces).client([(), ()]);
-    world.symmetric(NodeSet::first(3)).assert_holds();
+    let model = ClusterModel::of("names", 3, Introduces).client([(), ()]);
+    model.symmetric(NodeSet::first(3)).assert_holds();
 }
 
 #[test]
 fn the_history_judges_the_replies_that_tolerance_needs() {
-    let world = |register| {
-        World::of("register", 2, register)
+    let model = |register| {
+        ClusterModel::of("register", 2, register)
             .client_at(N0, [Call::Get])
             .linearizable(apply)
             .tolerates(N1, 1)
     };
-    assert_eq!(check(world(Register::Correct)).mismatch, None);
+    assert_eq!(check(model(Register::Correct)).mismatch, None);
     assert_eq!(
-        check(world(Register::GuessesLater)).violated,
+        check(model(Register::GuessesLater)).violated,
         [LINEARIZABLE]
     );
 }
@@ -320,13 +320,13 @@ fn the_history_judges_the_replies_that_tolerance_needs() {
 fn an_attempt_that_is_given_up_stays_in_the_history() {
     // The scripted write is given up, and so is the new client's first attempt. Both may take
     // effect, beside the attempt that gets the reply.
-    let world = World::of("register", 2, Register::GivesUpOnce)
+    let model = ClusterModel::of("register", 2, Register::GivesUpOnce)
         .client_at(N0, [Call::Put(1)])
         .tolerates(N1, 1)
         .always("at most two writes", |state| {
             state.ghost.operations().len() <= 2
         });
-    assert_eq!(check(world).violated, ["at most two writes"]);
+    assert_eq!(check(model).violated, ["at most two writes"]);
 }
 
 /// Allows every reply but the guess.
@@ -347,8 +347,8 @@ impl Oracle<MachineOf<Register>> for NoGuess {
 }
 
 /// The verdict of a search, and the properties that it finds violated.
-fn violated(world: &AnyWorld, options: Options) -> (Verdict, Vec<&'static str>) {
-    let outcome = search(world, options, &mut ignore_progress);
+fn violated(model: &DynModel, options: Options) -> (Verdict, Vec<&'static str>) {
+    let outcome = search(model, options, &mut ignore_progress);
     assert_eq!(outcome.trace.is_none(), options.without_trace);
     let findings = outcome.findings.iter();
     let violated = findings.filter(|it| it.kind != Kind::Sometimes && it.steps.is_some());
@@ -356,10 +356,10 @@ fn violated(world: &AnyWorld, options: Options) -> (Verdict, Vec<&'static str>) 
 }
 
 #[test]
-fn every_search_names_the_safety_property_that_a_quiet_suffix_violates() {
+fn every_search_names_the_safety_property_that_a_fair_suffix_violates() {
     let guesses =
-        || remote_read(Register::Guesses).fires_only_in_quiet_suffix("retries", |()| true);
-    for (world, property) in [
+        || remote_read(Register::Guesses).fires_only_in_fair_suffix("retries", |()| true);
+    for (model, property) in [
         (guesses(), LINEARIZABLE),
         (guesses().symmetric(NodeSet::from(1..3)), LINEARIZABLE),
         (guesses().except(LINEARIZABLE).refines(NoGuess), REFINES),
@@ -377,95 +377,95 @@ fn every_search_names_the_safety_property_that_a_quiet_suffix_violates() {
                     },
                     vec![property.name],
                 );
-                assert_eq!(violated(&world, options), expected);
+                assert_eq!(violated(&model, options), expected);
             }
         }
-        assert_eq!(world.report().unwrap().violated, [property]);
-        world.assert_violates(property);
+        assert_eq!(model.report().unwrap().violated, [property]);
+        model.assert_violates(property);
         let mut sampling = Sampling::of(0..1_000);
         sampling.size.rounds = Some(1);
-        let sampled = Check::holds(move || world.clone()).simulate("test", &sampling);
+        let sampled = Check::holds(move || model.clone()).simulate("test", &sampling);
         assert_eq!(sampled.unwrap().refuted, Some(property.name));
     }
 }
 
 #[test]
-fn a_seeded_bug_is_not_caught_by_a_quiet_suffix_that_only_misses_its_goal() {
-    let world = remote_read(Register::Correct)
-        .fires_only_in_quiet_suffix("retries", |()| true)
+fn a_seeded_bug_is_not_caught_by_a_fair_suffix_that_only_misses_its_goal() {
+    let model = remote_read(Register::Correct)
+        .fires_only_in_fair_suffix("retries", |()| true)
         .recovers("pigs fly", 3, |_| false);
-    assert_eq!(world.report().unwrap().violated, ["pigs fly"]);
-    let bug = Check::violates(LINEARIZABLE, move || world.clone());
+    assert_eq!(model.report().unwrap().violated, ["pigs fly"]);
+    let bug = Check::violates(LINEARIZABLE, move || model.clone());
     let report = bug.run("test", &Settings::default(), &mut ignore_progress);
     assert!(report.unwrap().mismatch.unwrap().ends_with("which holds"));
 }
 
 #[test]
-fn a_broken_assumption_stays_broken_along_a_quiet_suffix() {
-    let world = || {
-        World::of("register", 3, Register::Correct)
+fn a_broken_assumption_stays_broken_along_a_fair_suffix() {
+    let model = || {
+        ClusterModel::of("register", 3, Register::Correct)
             .client_at(N1, [Call::Get])
-            .fires_only_in_quiet_suffix("retries", |()| true)
+            .fires_only_in_fair_suffix("retries", |()| true)
             .always("no call is answered", |state| {
                 let operations = state.ghost.operations();
                 operations.iter().all(|it| it.reply.is_none())
             })
     };
-    assert_eq!(check(world()).violated, ["no call is answered"]);
+    assert_eq!(check(model()).violated, ["no call is answered"]);
     // The call breaks this assumption, and its reply makes it true again.
-    let assuming = world().assuming("no call is open", |calls| {
+    let assuming = model().assuming("no call is open", |calls| {
         calls.operations().iter().all(|it| it.reply.is_some())
     });
     assert!(check(assuming).violated.is_empty());
-    // An assumption that a quiet suffix keeps excuses nothing.
+    // An assumption that a fair suffix keeps excuses nothing.
     let guesses = remote_read(Register::Guesses)
-        .fires_only_in_quiet_suffix("retries", |()| true)
+        .fires_only_in_fair_suffix("retries", |()| true)
         .assuming("nothing", |_| true);
     assert_eq!(check(guesses).violated, [LINEARIZABLE]);
 }
 
 #[test]
-fn a_condition_must_be_met_under_each_cut() {
-    let world = |is_asked: fn(&Cut) -> bool| {
-        remote_read(Register::Correct).tolerates_cuts(
+fn a_condition_must_be_met_under_each_partition() {
+    let model = |is_asked: fn(&Partition) -> bool| {
+        remote_read(Register::Correct).tolerates_partitions(
             "all is well",
             1,
-            vec![Cut::Deaf(N1), Cut::Deaf(N2), Cut::Deaf(N1)],
+            vec![Partition::Deaf(N1), Partition::Deaf(N2), Partition::Deaf(N1)],
             |_, _| true,
-            |suffix, cut| {
-                let is_asked = is_asked(cut);
+            |suffix, partition| {
+                let is_asked = is_asked(partition);
                 suffix.when(move |_| is_asked)
             },
         )
     };
-    assert!(check(world(|_| true)).unreached.is_empty());
-    let partly = || world(|cut| *cut == Cut::Deaf(N1));
-    for world in [partly(), partly().only(&["all is well"])] {
+    assert!(check(model(|_| true)).unreached.is_empty());
+    let partly = || model(|partition| *partition == Partition::Deaf(N1));
+    for model in [partly(), partly().only(&["all is well"])] {
         let unasked = "some state asks that all is well, while n2 receives nothing";
-        assert_eq!(check(world).unreached, [unasked]);
+        assert_eq!(check(model).unreached, [unasked]);
     }
     assert_eq!(check(partly().except("all is well")).mismatch, None);
 }
 
 #[test]
 fn a_fault_that_hits_no_node_is_refused() {
-    let world = || remote_read(Register::Correct);
+    let model = || remote_read(Register::Correct);
     let despite = |count, nodes| {
-        world().recovers_with("all is well", 1, |_| true, |it| it.despite(count, nodes))
+        model().recovers_with("all is well", 1, |_| true, |it| it.despite(count, nodes))
     };
-    for (world, sentence) in [
+    for (model, sentence) in [
         (despite(0, NodeSet::first(3)), "lets no node fail"),
         (despite(1, NodeSet::EMPTY), "lets no node fail"),
         (
-            world().byzantine_any_of(NodeSet::EMPTY, []),
+            model().byzantine_any_of(NodeSet::EMPTY, []),
             "the set of Byzantine nodes is empty",
         ),
     ] {
-        let error = world.report().unwrap_err().to_string();
+        let error = model.report().unwrap_err().to_string();
         assert!(error.contains(sentence), "{error}");
     }
     let none = NodeSet::EMPTY;
-    world()
+    model()
         .recovers_with(
             "all is well",
             1,
@@ -477,13 +477,13 @@ fn a_fault_that_hits_no_node_is_refused() {
 
 #[test]
 fn a_violation_that_the_search_can_reach_gets_its_own_trace() {
-    let world =
+    let model =
         write_and_read(Register::AcknowledgesRetry).timers_fire_if("no timers", |_, ()| false);
-    let report = world.report().unwrap();
+    let report = model.report().unwrap();
     assert_eq!(report.refuted, Some(LINEARIZABLE.name));
     assert!(!report.trace.unwrap().contains("No further fault happens"));
     // Even a search that keeps going does not blame progress.
-    assert_eq!(violated(&world, Options::default()).1, [LINEARIZABLE]);
+    assert_eq!(violated(&model, Options::default()).1, [LINEARIZABLE]);
 }
 
 #[test]
@@ -501,48 +501,48 @@ fn giving_up_is_no_tolerance() {
 #[test]
 fn each_client_must_be_served_at_its_own_contacts() {
     // n1 serves its client, and n2 gives up although it could reach n0.
-    let world = World::of("register", 3, Register::GivesUpAtN2)
+    let model = ClusterModel::of("register", 3, Register::GivesUpAtN2)
         .client_at(N1, [Call::Get])
         .client_at(N2, [Call::Get])
         .tolerates(N1, 1);
-    assert_eq!(check(world).refuted, Some(TOLERATES.name));
+    assert_eq!(check(model).refuted, Some(TOLERATES.name));
 }
 
 #[test]
 fn a_choice_of_properties_hides_no_panic() {
-    let world = write_and_read(Register::Panics).only(&[LINEARIZABLE.name]);
-    assert_eq!(check(world).refuted, Some(NO_PANIC.name));
+    let model = write_and_read(Register::Panics).only(&[LINEARIZABLE.name]);
+    assert_eq!(check(model).refuted, Some(NO_PANIC.name));
 }
 
 #[test]
 fn a_tolerance_without_clients_is_refused() {
-    let world = World::of("register", 3, Register::Correct).tolerates(0..3, 1);
-    let error = world.report().unwrap_err().to_string();
+    let model = ClusterModel::of("register", 3, Register::Correct).tolerates(0..3, 1);
+    let error = model.report().unwrap_err().to_string();
     assert!(error.contains("without a client"), "{error}");
 }
 
 #[test]
 fn what_never_happens_must_not_happen() {
-    let world = remote_read(Register::Correct).never(kind!(deliver Message::Tell));
-    let mismatch = world.report().unwrap().mismatch.unwrap();
+    let model = remote_read(Register::Correct).never(kind!(deliver Message::Tell));
+    let mismatch = model.report().unwrap().mismatch.unwrap();
     assert!(mismatch.contains("although `.never(..)`"), "{mismatch}");
 }
 
 #[test]
 fn a_byzantine_node_that_achieves_nothing_is_reported() {
-    let world = || remote_read(Register::Correct).byzantine_any_of(N2, []);
-    let mismatch = world().report().unwrap().mismatch.unwrap();
+    let model = || remote_read(Register::Correct).byzantine_any_of(N2, []);
+    let mismatch = model().report().unwrap().mismatch.unwrap();
     assert!(
         mismatch.contains("no message of a Byzantine node"),
         "{mismatch}"
     );
-    world().never(TransitionKind::FORGE).assert_holds();
+    model().never(TransitionKind::FORGE).assert_holds();
 }
 
 #[test]
-fn a_verdict_says_when_only_built_in_promises_were_checked() {
-    let bare = || World::of("register", 2, Register::Correct).client([Call::Get]);
-    let is_noted = |world| check(world).notes().any(|it| it.contains("only built-in"));
+fn a_verdict_says_when_only_built_in_properties_were_checked() {
+    let bare = || ClusterModel::of("register", 2, Register::Correct).client([Call::Get]);
+    let is_noted = |model| check(model).notes().any(|it| it.contains("only built-in"));
     assert!(is_noted(bare()));
     assert!(is_noted(bare().sometimes("a node runs", |_| true)));
     assert!(is_noted(bare().linearizable(apply).except(LINEARIZABLE)));
@@ -551,39 +551,39 @@ fn a_verdict_says_when_only_built_in_promises_were_checked() {
 
 #[test]
 fn a_verdict_names_each_goal_filter_and_attacker_without_an_effect() {
-    type Change = fn(WorldOf<Register>, bool) -> WorldOf<Register>;
+    type Change = fn(ModelOf<Register>, bool) -> ModelOf<Register>;
     // Each change has an effect if its second argument is true.
     let changes: [(&str, Change); 7] = [
-        ("the goal of \"idle\"", |world, acts| {
-            world.recovers("idle", 9, move |it| {
+        ("the goal of \"idle\"", |model, acts| {
+            model.recovers("idle", 9, move |it| {
                 !acts || it.clients[0].waiting.is_none()
             })
         }),
-        ("the goal of \"idle\"", |world, acts| {
-            world.eventually("idle", move |it| !acts || it.clients[0].waiting.is_none())
+        ("the goal of \"idle\"", |model, acts| {
+            model.eventually("idle", move |it| !acts || it.clients[0].waiting.is_none())
         }),
-        ("the bound \"few\"", |world, acts| {
-            world.timers_fire_if("few", move |_, ()| !acts)
+        ("the bound \"few\"", |model, acts| {
+            model.timers_fire_if("few", move |_, ()| !acts)
         }),
-        ("the held-back timers, \"retries\"", |world, acts| {
-            world.fires_only_in_quiet_suffix("retries", move |()| acts)
+        ("the held-back timers, \"retries\"", |model, acts| {
+            model.fires_only_in_fair_suffix("retries", move |()| acts)
         }),
-        ("the assumption \"no reply\"", |world, acts| {
-            let world = world.only(&[LINEARIZABLE.name]);
-            world.assuming("no reply", move |calls| !acts || !calls.has_reply(1))
+        ("the assumption \"no reply\"", |model, acts| {
+            let model = model.only(&[LINEARIZABLE.name]);
+            model.assuming("no reply", move |calls| !acts || !calls.has_reply(1))
         }),
-        ("the Byzantine node n2", |world, acts| {
+        ("the Byzantine node n2", |model, acts| {
             let id = CallId::from(acts);
-            world.byzantine_any_of(N2, [Message::Tell(id, 0)])
+            model.byzantine_any_of(N2, [Message::Tell(id, 0)])
         }),
-        ("the cut in which n1 and", |world, acts| {
-            world.cuts(vec![Cut::Link(N1, if acts { N0 } else { N2 })], 1)
+        ("the partition in which n1 and", |model, acts| {
+            model.partitions(vec![Partition::Link(N1, if acts { N0 } else { N2 })], 1)
         }),
     ];
     for (words, change) in changes {
         for acts in [false, true] {
             let report = check(change(remote_read(Register::Correct), acts));
-            assert_eq!(report.verdict, "EXHAUSTED", "{words}");
+            assert_eq!(report.verdict, "PASS", "{words}");
             let notes: Vec<&str> = report.notes().chain(report.mismatch.as_deref()).collect();
             let is_named = notes.iter().any(|it| it.contains(words));
             assert_eq!(is_named, !acts, "{words}: {notes:?}");
@@ -594,25 +594,25 @@ fn a_verdict_names_each_goal_filter_and_attacker_without_an_effect() {
 }
 
 #[test]
-fn a_cut_has_an_effect_if_its_symmetric_image_has_one() {
-    let world = remote_read(Register::Correct)
-        .cuts(vec![Cut::Isolate(N1), Cut::Isolate(N2)], 1)
+fn a_partition_has_an_effect_if_its_symmetric_image_has_one() {
+    let model = remote_read(Register::Correct)
+        .partitions(vec![Partition::Isolate(N1), Partition::Isolate(N2)], 1)
         .symmetric(NodeSet::from(1..3));
-    let report = world.report().unwrap();
-    assert!(!report.notes().any(|it| it.contains("the cut")));
+    let report = model.report().unwrap();
+    assert!(!report.notes().any(|it| it.contains("the partition")));
 }
 
 #[test]
 fn the_verdict_names_every_bound() {
-    let world = remote_read(Register::Correct)
+    let model = remote_read(Register::Correct)
         .crashes(1..3, 1)
         .begins_after("the client calls n1", &[client_calls(0, N1)])
         .timers_fire_if("no node retries", |_, ()| false)
-        .fires_only_in_quiet_suffix("retries", |()| true)
+        .fires_only_in_fair_suffix("retries", |()| true)
         .bounded_by("values are small")
         .except(LINEARIZABLE)
         .always(of_nodes("three nodes"), |nodes| nodes.len() == 3);
-    let report = world.report().unwrap();
+    let report = model.report().unwrap();
     assert_eq!(
         report.bounds,
         [

@@ -5,7 +5,7 @@
 mod damage;
 mod empty_values;
 mod false_verdicts;
-mod lasting_cuts;
+mod permanent_partitions;
 mod marks;
 mod mistakes;
 mod named_faults;

@@ -1,11 +1,11 @@
-//! The steps that a counterexample marks, if its world is compared with a correct one.
+//! The steps that a counterexample marks, if its model is compared with a correct one.
 
 use quorate_checker::check::Sampling;
 use quorate_checker::counterexample::Counterexample;
-use quorate_checker::drawing::text::story;
+use quorate_checker::drawing::text::counterexample;
 use quorate_checker::prelude::*;
 use quorate_checker::saved_trace;
-use quorate_checker::tooling::Enlargement;
+use quorate_checker::tooling::Scaling;
 
 const SMALL: &str = "the count is small";
 
@@ -36,14 +36,14 @@ impl Protocol for Ticker {
     }
 }
 
-fn world(limit: u8) -> WorldOf<Ticker> {
-    World::of("ticker", 1, Ticker { limit }).always(SMALL, |state| {
+fn model(limit: u8) -> ModelOf<Ticker> {
+    ClusterModel::of("ticker", 1, Ticker { limit }).always(SMALL, |state| {
         state.durable_states().all(|(_, count)| *count < 3)
     })
 }
 
-fn run_compared_with(original: fn() -> WorldOf<Ticker>) -> Counterexample {
-    let check = Check::violates(SMALL, move || world(5).compared_with(original()));
+fn run_compared_with(original: fn() -> ModelOf<Ticker>) -> Counterexample {
+    let check = Check::violates(SMALL, move || model(5).compared_with(original()));
     check.trace_to("ticker", SMALL).unwrap().unwrap().data
 }
 
@@ -53,14 +53,14 @@ fn marks(run: &Counterexample) -> Vec<bool> {
 
 #[test]
 fn a_wrong_setting_is_marked_and_a_wider_bound_is_not() {
-    let run = run_compared_with(|| world(2).timers_fire_if("one tick", |it, ()| it.durable < 1));
+    let run = run_compared_with(|| model(2).timers_fire_if("one tick", |it, ()| it.durable < 1));
     assert_eq!(marks(&run), [false, false, true]);
     assert!(run.findings.is_empty());
 }
 
 #[test]
 fn a_setting_that_changes_no_step_is_named() {
-    let run = run_compared_with(|| world(4));
+    let run = run_compared_with(|| model(4));
     assert_eq!(marks(&run), [false; 3]);
     let findings = run.findings.concat();
     assert!(findings.ends_with(": limit: 4 -> 5."), "{findings}");
@@ -68,11 +68,11 @@ fn a_setting_that_changes_no_step_is_named() {
 
 #[test]
 fn a_random_run_is_marked_at_any_size_and_again_when_it_is_replayed() {
-    let check = Check::violates(SMALL, || world(5).compared_with(world(2)));
+    let check = Check::violates(SMALL, || model(5).compared_with(model(2)));
     for nodes in [None, Some(3)] {
-        let size = Enlargement {
+        let size = Scaling {
             nodes,
-            ..Enlargement::default()
+            ..Scaling::default()
         };
         let sampling = Sampling {
             size,
@@ -80,7 +80,7 @@ fn a_random_run_is_marked_at_any_size_and_again_when_it_is_replayed() {
         };
         let report = check.simulate("ticker", &sampling).unwrap();
         assert_eq!(marks(&report.counterexample.unwrap()), [false, false, true]);
-        let replayed = saved_trace::replay("ticker", &check.world(), &report.trace.unwrap());
+        let replayed = saved_trace::replay("ticker", &check.model(), &report.trace.unwrap());
         assert_eq!(marks(&replayed.unwrap().run), [false, false, true]);
     }
 }
@@ -89,14 +89,14 @@ fn a_random_run_is_marked_at_any_size_and_again_when_it_is_replayed() {
 fn a_violation_in_the_first_state_shows_that_state() {
     const COUNTED: &str = "something is counted";
     let check = Check::violates(COUNTED, || {
-        world(5).always(COUNTED, |state| {
+        model(5).always(COUNTED, |state| {
             state.durable_states().all(|(_, count)| *count > 0)
         })
     });
-    let story = story(&check.trace("ticker").unwrap().unwrap().data);
-    assert!(story.contains("n0: durable = 0"), "{story}");
+    let counterexample = counterexample(&check.trace("ticker").unwrap().unwrap().data);
+    assert!(counterexample.contains("n0: durable = 0"), "{counterexample}");
     assert!(
-        story.contains("The evidence:\n  n0 has durable = 0"),
-        "{story}"
+        counterexample.contains("The evidence:\n  n0 has durable = 0"),
+        "{counterexample}"
     );
 }

@@ -13,9 +13,9 @@ use quorate_checker::engine::ignore_progress;
 use quorate_checker::error::{CheckError, Rule};
 use quorate_checker::prelude::*;
 use quorate_checker::state::Envelope;
-use quorate_checker::tooling::AnyWorld;
-use quorate_checker::variant::{Modification, Variant};
-use quorate_checker::world::{Byzantine, INVARIANTS};
+use quorate_checker::tooling::DynModel;
+use quorate_checker::variant::{Mutation, Variant};
+use quorate_checker::model::{Byzantine, INVARIANTS};
 use quorate_machine::protocol::Member;
 use quorate_machine::{Durable, Input, Output};
 use serde::{Deserialize, Serialize};
@@ -26,15 +26,15 @@ fn run(check: &Check, threads: usize) -> Result<Report, CheckError> {
     check.run("test", &settings, &mut ignore_progress)
 }
 
-fn check_of(world: impl Into<AnyWorld>) -> Check {
-    let world: AnyWorld = world.into();
-    Check::holds(move || world.clone())
+fn check_of(model: impl Into<DynModel>) -> Check {
+    let model: DynModel = model.into();
+    Check::holds(move || model.clone())
 }
 
-/// Asserts that a world has no verdict, with one worker or two and with either engine.
+/// Asserts that a model has no verdict, with one worker or two and with either engine.
 #[track_caller]
-fn assert_breaks(world: impl Into<AnyWorld>, expected: Rule, phrases: &[&str]) {
-    let check = check_of(world);
+fn assert_breaks(model: impl Into<DynModel>, expected: Rule, phrases: &[&str]) {
+    let check = check_of(model);
     let by_stateright = check.run_by_stateright("test", &Settings::default(), &mut ignore_progress);
     for result in [run(&check, 1), run(&check, 2), by_stateright] {
         let error = result.map(|report| report.verdict).unwrap_err();
@@ -87,8 +87,8 @@ impl<D: Durable + Sample, M: Data + Sample, V: Data + Sample> Protocol for Copie
     }
 }
 
-fn copier<D: Durable + Sample, M: Data + Sample, V: Data + Sample>() -> WorldOf<Copier<D, M, V>> {
-    World::of("copier", 2, Copier(PhantomData)).client_at(NodeId(0), [1, 2, 0])
+fn copier<D: Durable + Sample, M: Data + Sample, V: Data + Sample>() -> ModelOf<Copier<D, M, V>> {
+    ClusterModel::of("copier", 2, Copier(PhantomData)).client_at(NodeId(0), [1, 2, 0])
 }
 
 #[test]
@@ -310,8 +310,8 @@ impl<M: Machine> Ghost<M> for BlindAll {
 #[test]
 fn a_ghost_whose_comparisons_ignore_a_field_is_noticed() {
     let machines = broadcast(Mistake::None).machines().cloned().collect();
-    let world = World::new("ghost", machines, BlindAll::default()).client([()]);
-    assert_breaks(world, Rule::Distinguishable, &["the ghost", "`payload`"]);
+    let model = ClusterModel::new("ghost", machines, BlindAll::default()).client([()]);
+    assert_breaks(model, Rule::Distinguishable, &["the ghost", "`payload`"]);
 }
 
 state! {
@@ -391,8 +391,8 @@ impl Protocol for Mistake {
     }
 }
 
-fn broadcast(mistake: Mistake) -> WorldOf<Mistake> {
-    World::of("broadcast", 3, mistake).client([()])
+fn broadcast(mistake: Mistake) -> ModelOf<Mistake> {
+    ClusterModel::of("broadcast", 3, mistake).client([()])
 }
 
 #[test]
@@ -412,9 +412,9 @@ fn a_step_with_two_results_is_not_deterministic() {
     );
 }
 
-struct RandomForger;
+struct RandomAdversary;
 
-impl Byzantine<Variant<Member<Mistake>>> for RandomForger {
+impl Byzantine<Variant<Member<Mistake>>> for RandomAdversary {
     fn forge(&self, _: NodeId, _: &mut dyn Iterator<Item = Envelope<'_, u8>>) -> Vec<(NodeId, u8)> {
         let values = HashSet::from([1, 2, 3]).into_iter().take(1);
         values.map(|value| (NodeId(0), value)).collect()
@@ -422,9 +422,9 @@ impl Byzantine<Variant<Member<Mistake>>> for RandomForger {
 }
 
 #[test]
-fn a_forger_with_two_results_is_not_deterministic() {
-    let world = broadcast(Mistake::None).byzantine(NodeId(2).into(), RandomForger);
-    assert_breaks(world, Rule::Deterministic, &["the forger of n2"]);
+fn a_adversary_with_two_results_is_not_deterministic() {
+    let model = broadcast(Mistake::None).byzantine(NodeId(2).into(), RandomAdversary);
+    assert_breaks(model, Rule::Deterministic, &["the adversary of n2"]);
 }
 
 #[test]
@@ -441,21 +441,21 @@ fn a_symmetry_that_one_node_breaks_is_refused() {
 }
 
 #[test]
-fn a_goal_of_a_quiet_suffix_that_names_a_symmetric_node_is_refused() {
-    let world = broadcast(Mistake::None)
+fn a_goal_of_a_fair_suffix_that_names_a_symmetric_node_is_refused() {
+    let model = broadcast(Mistake::None)
         .symmetric(NodeSet::first(3))
         .recovers_with(
             "n2 gets the announcement or sends it",
             1,
-            |world| world.running().any(|(id, it)| id.0 == 2 && it.volatile),
-            |suffix| suffix.when(|world| world.running().all(|(_, it)| it.volatile)),
+            |model| model.running().any(|(id, it)| id.0 == 2 && it.volatile),
+            |suffix| suffix.when(|model| model.running().all(|(_, it)| it.volatile)),
         );
-    let error = run(&check_of(world), 1).unwrap_err().to_string();
+    let error = run(&check_of(model), 1).unwrap_err().to_string();
     assert!(error.contains("and another in its image"), "{error}");
 }
 
 #[test]
-fn a_panic_is_no_lack_of_progress_and_a_quiet_suffix_takes_any_delay() {
+fn a_panic_is_no_lack_of_progress_and_a_fair_suffix_takes_any_delay() {
     let mismatch = |mistake| {
         run(&check_of(broadcast(mistake)), 1)
             .unwrap()
@@ -468,7 +468,7 @@ fn a_panic_is_no_lack_of_progress_and_a_quiet_suffix_takes_any_delay() {
 
 #[test]
 fn a_mismatch_says_where_the_panic_is() {
-    // The receiver panics in the search. The timer panics first in a quiet suffix.
+    // The receiver panics in the search. The timer panics first in a fair suffix.
     for mistake in [Mistake::PanickingReceiver, Mistake::PanickingTimer] {
         let report = run(&check_of(broadcast(mistake)), 1).unwrap();
         let mismatch = report.mismatch.unwrap();
@@ -490,9 +490,9 @@ fn a_message_to_a_node_that_does_not_exist_is_reported() {
 
 #[test]
 fn forgeries_that_comparisons_take_for_one_are_noticed() {
-    let world = World::of("copier", 2, Copier::<u8, BlindAll, u8>(PhantomData))
+    let model = ClusterModel::of("copier", 2, Copier::<u8, BlindAll, u8>(PhantomData))
         .byzantine_any_of(NodeId(1), [1, 2].map(BlindAll::of));
-    assert_breaks(world, Rule::Distinguishable, &["from n1", "`payload`"]);
+    assert_breaks(model, Rule::Distinguishable, &["from n1", "`payload`"]);
 }
 
 /// A value with a field that serde and `Eq` both skip.
@@ -519,10 +519,10 @@ fn a_skipped_field_is_noticed_although_eq_ignores_it() {
 fn a_step_with_two_results_is_noticed_after_the_first_samples() {
     // A single repetition of that step would miss it in half of these runs.
     for _ in 0..10 {
-        let world = World::of("counter", 1, LateRandom)
+        let model = ClusterModel::of("counter", 1, LateRandom)
             .client([()])
             .except(RETURNS);
-        assert_breaks(world, Rule::Deterministic, &["n0's timer () fires"]);
+        assert_breaks(model, Rule::Deterministic, &["n0's timer () fires"]);
     }
 }
 
@@ -559,28 +559,28 @@ impl Protocol for LateRandom {
 
 #[test]
 fn a_message_that_is_dropped_and_has_an_effect_is_named() {
-    let world = broadcast(Mistake::None).drop_obsolete(|_, _| true, |_, _| true);
-    assert_breaks(world, Rule::Obsolete, &["7 from n", "has an effect"]);
+    let model = broadcast(Mistake::None).drop_obsolete(|_, _| true, |_, _| true);
+    assert_breaks(model, Rule::Obsolete, &["7 from n", "has an effect"]);
 }
 
 #[test]
 fn a_reduction_never_removes_a_property() {
     const NOBODY: &str = "nobody gets the announcement";
-    let nobody = |world: WorldOf<Mistake>| {
-        world.always(NOBODY, |world| world.running().all(|(_, it)| !it.volatile))
+    let nobody = |model: ModelOf<Mistake>| {
+        model.always(NOBODY, |model| model.running().all(|(_, it)| !it.volatile))
     };
-    let world = || broadcast(Mistake::None).except(RETURNS);
-    for world in [
-        nobody(world()).fuse_invisible_steps(),
-        nobody(world().fuse_invisible_steps()),
+    let model = || broadcast(Mistake::None).except(RETURNS);
+    for model in [
+        nobody(model()).fuse_invisible_steps(),
+        nobody(model().fuse_invisible_steps()),
     ] {
-        let error = run(&check_of(world), 1).unwrap_err().to_string();
+        let error = run(&check_of(model), 1).unwrap_err().to_string();
         assert!(
             error.contains(NOBODY) && error.contains("`.except(..)`"),
             "{error}"
         );
     }
-    let asked = nobody(world()).fuse_invisible_steps().except(NOBODY);
+    let asked = nobody(model()).fuse_invisible_steps().except(NOBODY);
     let report = run(&check_of(asked), 1).unwrap();
     assert_eq!(
         report.premises,
@@ -591,13 +591,13 @@ fn a_reduction_never_removes_a_property() {
 #[test]
 fn a_panic_outside_a_handler_is_an_error_with_its_place() {
     let in_property =
-        broadcast(Mistake::None).always("indexed", |world| world.clients[5].next == 0);
-    for (world, words) in [
+        broadcast(Mistake::None).always("indexed", |model| model.clients[5].next == 0);
+    for (model, words) in [
         (in_property, "index out of bounds"),
         (broadcast(Mistake::PanickingDelay), "no delay is configured"),
     ] {
         for threads in [1, 2] {
-            let error = run(&check_of(AnyWorld::clone(&world)), threads).unwrap_err();
+            let error = run(&check_of(DynModel::clone(&model)), threads).unwrap_err();
             let text = error.to_string();
             assert!(matches!(error, CheckError::Panicked { .. }), "{text}");
             assert!(
@@ -655,8 +655,8 @@ fn an_incremental_invariant_that_would_stop_a_deployed_node_is_noticed() {
         holds: true,
         still_holds: false,
     });
-    let world = World::new("invariants", vec![machine], NoGhost).client([()]);
-    assert_breaks(world, Rule::IncrementalInvariant, &["n0 is called"]);
+    let model = ClusterModel::new("invariants", vec![machine], NoGhost).client([()]);
+    assert_breaks(model, Rule::IncrementalInvariant, &["n0 is called"]);
 }
 
 #[test]
@@ -665,9 +665,9 @@ fn a_failure_at_the_first_boot_is_not_hidden_by_the_next_boot() {
         holds,
         still_holds: true,
     });
-    let world = World::new("invariants", machines.into(), NoGhost).client([()]);
+    let model = ClusterModel::new("invariants", machines.into(), NoGhost).client([()]);
     assert_eq!(
-        run(&check_of(world), 1).unwrap().refuted,
+        run(&check_of(model), 1).unwrap().refuted,
         Some(INVARIANTS.name)
     );
 }
@@ -675,7 +675,7 @@ fn a_failure_at_the_first_boot_is_not_hidden_by_the_next_boot() {
 #[derive(Clone, Debug)]
 struct SendsNothing;
 
-impl Modification<Member<Mistake>> for SendsNothing {
+impl Mutation<Member<Mistake>> for SendsNothing {
     fn modify_input(
         &self,
         _: &Member<Mistake>,
@@ -689,15 +689,15 @@ impl Modification<Member<Mistake>> for SendsNothing {
 }
 
 #[test]
-fn a_world_forgets_its_steps_when_its_machines_change() {
-    let sent = |world: &AnyWorld| {
-        let state = world.initial();
-        let next = world.apply(&state, &world.actions(&state)[0]);
+fn a_model_forgets_its_steps_when_its_machines_change() {
+    let sent = |model: &DynModel| {
+        let state = model.initial();
+        let next = model.apply(&state, &model.actions(&state)[0]);
         next.unwrap().network.len()
     };
-    let world = broadcast(Mistake::None);
-    assert_eq!(sent(&world), 2);
-    assert_eq!(sent(&world.with_bug(SendsNothing)), 0);
+    let model = broadcast(Mistake::None);
+    assert_eq!(sent(&model), 2);
+    assert_eq!(sent(&model.with_bug(SendsNothing)), 0);
 }
 
 #[derive(Clone, Debug)]
@@ -705,7 +705,7 @@ struct WaitsAnHour;
 
 const HOUR: Range<Duration> = Duration::from_secs(3600)..Duration::from_secs(3601);
 
-impl Modification<Member<Mistake>> for WaitsAnHour {
+impl Mutation<Member<Mistake>> for WaitsAnHour {
     fn delay(&self, _: &Member<Mistake>, (): &()) -> Range<Duration> {
         HOUR
     }
@@ -747,8 +747,8 @@ fn a_property_that_does_not_return_is_named() {
         std::hint::black_box(depth == u64::MAX || descend(std::hint::black_box(depth + 1)))
     }
     if std::env::var_os(VARIABLE).is_some() {
-        let world = broadcast(Mistake::None).always("descends", |_| descend(0));
-        panic!("{:?}", run(&check_of(world), 1));
+        let model = broadcast(Mistake::None).always("descends", |_| descend(0));
+        panic!("{:?}", run(&check_of(model), 1));
     }
     let error = exit_message("a_property_that_does_not_return_is_named", VARIABLE, "1");
     assert!(error.contains("A property, or the function"), "{error}");

@@ -1,5 +1,5 @@
 //! A verdict names the faults under which it holds. For each of them, a toy protocol with only
-//! that weakness must be refuted, in every world whose verdict names the fault.
+//! that weakness must be refuted, in every model whose verdict names the fault.
 
 use quorate_checker::action::Action;
 use quorate_checker::calls::Calls;
@@ -7,9 +7,9 @@ use quorate_checker::check::Report;
 use quorate_checker::prefix::{N0, N1, N2};
 use quorate_checker::prelude::*;
 use quorate_checker::state::Snapshot;
-use quorate_checker::world::DiskModel;
+use quorate_checker::model::DiskModel;
 
-/// The node that is Byzantine in some worlds, and idle in the others.
+/// The node that is Byzantine in some models, and idle in the others.
 const N3: NodeId = NodeId(3);
 
 state! {
@@ -57,21 +57,21 @@ const FAULTS: [(&str, Toy); 16] = [
     (CRASH, Toy::SpoilsRestart),
     (CRASH, Toy::NeverResends),
     ("with lost writes", Toy::TrustsDisk),
-    (CUT, Toy::NeverResends),
+    (PARTITION, Toy::NeverResends),
     ("with 1 listed message", Toy::TrustsAnybody),
     (
-        "with the messages that the world's forger offers",
+        "with the messages that the model's adversary offers",
         Toy::TrustsAnybody,
     ),
     ("also with up to 1 node down", Toy::NeedsRelay),
-    ("also under some lasting cuts", Toy::NeedsDirectLink),
-    ("also under some lasting cuts", Toy::NeverResends),
+    ("also under some permanent partitions", Toy::NeedsDirectLink),
+    ("also under some permanent partitions", Toy::NeverResends),
 ];
 
 const RESET: &str = "a budget of 1 reset";
 const NOTICES: &str = "whose ends notice a broken connection";
 const CRASH: &str = "at most 1 crash of {n1}";
-const CUT: &str = "at most 1 cut, out of 1 shape";
+const PARTITION: &str = "at most 1 cut, out of 1 shape";
 const BYZANTINE: &str = "Byzantine {n3}";
 
 /// The rest of the verdicts, which names no fault of its own.
@@ -169,30 +169,30 @@ impl Byzantine<MachineOf<Toy>> for Inventor {
     }
 }
 
-type Setting = fn(WorldOf<Toy>) -> WorldOf<Toy>;
+type Setting = fn(ModelOf<Toy>) -> ModelOf<Toy>;
 
 const NETWORKS: [Setting; 5] = [
-    |world| world.network(Network::Repeating),
-    |world| world.network(Network::AtMostOnce),
-    |world| world.network(Network::Ordered { resets: 0 }),
-    |world| world.network(Network::Ordered { resets: 1 }),
-    |world| {
-        let world = world.network(Network::Ordered { resets: 1 });
-        world.notices_broken_connections(Message::Broken)
+    |model| model.network(Network::Repeating),
+    |model| model.network(Network::AtMostOnce),
+    |model| model.network(Network::Ordered { resets: 0 }),
+    |model| model.network(Network::Ordered { resets: 1 }),
+    |model| {
+        let model = model.network(Network::Ordered { resets: 1 });
+        model.notices_broken_connections(Message::Broken)
     },
 ];
 
 const ATTACKERS: [Setting; 8] = [
-    |world| world,
-    |world| world.crashes(N1, 1),
-    |world| world.crashes(N1, 1).disk(DiskModel::Lying),
-    |world| world.cuts(vec![Cut::Isolate(N1)], 1),
-    |world| world.byzantine_any_of(N3, [Message::Again(3)]),
-    |world| world.byzantine(N3.into(), Inventor),
-    |world| world.recovers_with("without n2", 5, is_copied, |it| it.despite(1, N2.into())),
-    |world| {
-        let cuts = vec![Cut::Link(N0, N1)];
-        world.tolerates_cuts("around the cut", 5, cuts, |it, _| is_copied(it), |it, _| it)
+    |model| model,
+    |model| model.crashes(N1, 1),
+    |model| model.crashes(N1, 1).disk(DiskModel::Lying),
+    |model| model.partitions(vec![Partition::Isolate(N1)], 1),
+    |model| model.byzantine_any_of(N3, [Message::Again(3)]),
+    |model| model.byzantine(N3.into(), Inventor),
+    |model| model.recovers_with("without n2", 5, is_copied, |it| it.despite(1, N2.into())),
+    |model| {
+        let partitions = vec![Partition::Link(N0, N1)];
+        model.tolerates_partitions("around the partition", 5, partitions, |it, _| is_copied(it), |it, _| it)
     },
 ];
 
@@ -202,8 +202,8 @@ fn is_copied(state: &View<'_>) -> bool {
     state.durable_states().any(|(_, disk)| disk.log == [1, 2])
 }
 
-fn base(toy: Toy) -> WorldOf<Toy> {
-    World::of("toy", 4, toy)
+fn base(toy: Toy) -> ModelOf<Toy> {
+    ClusterModel::of("toy", 4, toy)
         .timers_fire_if(NO_TIMERS, |_, ()| false)
         .always("the log has nothing wrong", |state| {
             let mut disks = state.durable_states();
@@ -215,13 +215,13 @@ fn base(toy: Toy) -> WorldOf<Toy> {
 /// The words that must name an action in the verdict, if it is a fault. These matches have no
 /// wildcard, so a new kind of action, network or disk does not compile until it is entered here,
 /// and among the settings above.
-fn words_for(world: &WorldOf<Toy>, action: &Action) -> Option<&'static str> {
+fn words_for(model: &ModelOf<Toy>, action: &Action) -> Option<&'static str> {
     let (Network::Repeating | Network::AtMostOnce | Network::Ordered { resets: _ }) =
-        world.chosen_network();
-    let (DiskModel::Honest | DiskModel::Lying) = world.faults.disk;
+        model.chosen_network();
+    let (DiskModel::Honest | DiskModel::Lying) = model.faults.disk;
     match action {
         Action::Crash(_) | Action::Restart { .. } => Some(CRASH),
-        Action::Cut(_) | Action::Heal => Some(CUT),
+        Action::Partition(_) | Action::Heal => Some(PARTITION),
         Action::Forge(_) => Some(BYZANTINE),
         Action::Reset { .. } => Some(RESET),
         Action::Disconnect(..) => Some(NOTICES),
@@ -235,7 +235,7 @@ fn words_for(world: &WorldOf<Toy>, action: &Action) -> Option<&'static str> {
     }
 }
 
-/// All that a verdict says about its world.
+/// All that a verdict says about its model.
 fn sentence(report: &Report) -> String {
     [&report.bounds[..], &report.premises].concat().join("; ")
 }
@@ -246,11 +246,11 @@ fn each_fault_that_a_verdict_names_refutes_a_toy_with_only_that_weakness() {
     let mut never_named: BTreeSet<&str> = FAULTS.iter().map(|(words, _)| *words).collect();
     for network in NETWORKS {
         for attacker in ATTACKERS {
-            let world = |toy| attacker(network(base(toy)));
-            let sound = world(Toy::Sound);
+            let model = |toy| attacker(network(base(toy)));
+            let sound = model(Toy::Sound);
             let report = sound.report().unwrap();
             let sentence = sentence(&report);
-            assert_eq!(report.verdict, "EXHAUSTED", "{sentence}");
+            assert_eq!(report.verdict, "PASS", "{sentence}");
             never_named.retain(|words| !sentence.contains(words));
 
             let known = FAULTS.iter().map(|(words, _)| *words).chain(HARMLESS);
@@ -265,11 +265,11 @@ fn each_fault_that_a_verdict_names_refutes_a_toy_with_only_that_weakness() {
             for &toy in &toys {
                 let is_named =
                     |(words, weak): &(&str, Toy)| *weak == toy && sentence.contains(words);
-                let report = world(toy).report().unwrap();
+                let report = model(toy).report().unwrap();
                 let expected = if FAULTS.iter().any(is_named) {
-                    "REFUTED"
+                    "VIOLATION"
                 } else {
-                    "EXHAUSTED"
+                    "PASS"
                 };
                 let trace = report.trace.unwrap_or_default();
                 assert_eq!(report.verdict, expected, "{toy:?} in: {sentence}\n{trace}");

@@ -5,38 +5,38 @@ use quorate_checker::error::{CheckError, Rule};
 use quorate_checker::prefix::{N0, N1, N3};
 use quorate_checker::prelude::*;
 use quorate_checker::saved_trace::{self, Ending};
-use quorate_checker::tooling::{AnyWorld, Enlargement};
-use quorate_checker::world::NO_PANIC;
+use quorate_checker::tooling::{DynModel, Scaling};
+use quorate_checker::model::NO_PANIC;
 
-fn simulate_at(world: &AnyWorld, size: Enlargement, seeds: u64) -> Result<Report, CheckError> {
-    let world = world.clone();
+fn simulate_at(model: &DynModel, size: Scaling, seeds: u64) -> Result<Report, CheckError> {
+    let model = model.clone();
     let sampling = Sampling {
         size,
         ..Sampling::of(0..seeds)
     };
-    Check::holds(move || world.clone()).simulate("test", &sampling)
+    Check::holds(move || model.clone()).simulate("test", &sampling)
 }
 
-fn with_nodes(nodes: usize) -> Enlargement {
-    Enlargement {
+fn with_nodes(nodes: usize) -> Scaling {
+    Scaling {
         nodes: Some(nodes),
-        ..Enlargement::default()
+        ..Scaling::default()
     }
 }
 
 /// The results of a search, and of random runs.
-fn both(world: impl Into<AnyWorld>) -> [Result<Report, CheckError>; 2] {
-    let world: AnyWorld = world.into();
+fn both(model: impl Into<DynModel>) -> [Result<Report, CheckError>; 2] {
+    let model: DynModel = model.into();
     [
-        world.report(),
-        simulate_at(&world, Enlargement::default(), 100),
+        model.report(),
+        simulate_at(&model, Scaling::default(), 100),
     ]
 }
 
-/// Requires that the report's trace fails again if it is saved, and replayed in the first world.
+/// Requires that the report's trace fails again if it is saved, and replayed in the first model.
 #[track_caller]
-fn assert_replays(world: &AnyWorld, report: &Report) {
-    let replayed = saved_trace::replay("test", world, report.trace.as_ref().unwrap());
+fn assert_replays(model: &DynModel, report: &Report) {
+    let replayed = saved_trace::replay("test", model, report.trace.as_ref().unwrap());
     assert_eq!(replayed.unwrap().ending, Ending::Fails);
 }
 
@@ -119,14 +119,14 @@ impl Protocol for Lock {
 
 const EXCLUSION: &str = "at most one node is inside";
 
-fn without_promise(lock: Lock) -> WorldOf<Lock> {
-    World::of("lock", 3, lock)
+fn without_property(lock: Lock) -> ModelOf<Lock> {
+    ClusterModel::of("lock", 3, lock)
         .client_at(N1, [(), ()])
         .client_at(2..3, [()])
 }
 
-fn lock(lock: Lock) -> WorldOf<Lock> {
-    without_promise(lock).always(of_nodes(EXCLUSION), |nodes| {
+fn lock(lock: Lock) -> ModelOf<Lock> {
+    without_property(lock).always(of_nodes(EXCLUSION), |nodes| {
         let running = nodes.iter().filter_map(|node| node.up());
         running.filter(|node| node.volatile.is_inside).count() <= 1
     })
@@ -138,7 +138,7 @@ fn a_correct_protocol_passes_both_and_each_names_its_bounds() {
     assert_eq!((&searched.mismatch, &sampled.mismatch), (&None, &None));
     assert_eq!(
         [searched.verdict, sampled.verdict],
-        ["EXHAUSTED", "SAMPLED"]
+        ["PASS", "PASS (random runs)"]
     );
     assert_eq!(searched.bounds[0], "3 nodes, and 2 clients with 3 calls");
     assert_eq!(sampled.bounds[0], "3 nodes, and 2 clients with 24 calls");
@@ -157,7 +157,7 @@ fn both_test_the_rules() {
 
 #[test]
 fn both_say_that_the_author_has_promised_nothing() {
-    for report in both(without_promise(Lock::Correct)) {
+    for report in both(without_property(Lock::Correct)) {
         let report = report.unwrap();
         assert!(report.notes().any(|it| it.contains("only built-in")));
     }
@@ -174,16 +174,16 @@ fn a_goal_that_is_always_met_gives_no_verdict() {
 #[test]
 fn safety_comes_before_progress() {
     let held_back = lock(Lock::PanicsAtRetry).timers_fire_if("no retries", |_, ()| false);
-    for (world, worst) in [
+    for (model, worst) in [
         (lock(Lock::GrantsAllOnce), EXCLUSION),
         (lock(Lock::PanicsOnce), NO_PANIC.name),
         (lock(Lock::PanicsAtRetry), NO_PANIC.name),
         (held_back, NO_PANIC.name),
     ] {
-        for report in both(world.clone()) {
+        for report in both(model.clone()) {
             let report = report.unwrap();
-            assert_eq!(report.refuted, Some(worst), "{world:?}", world = *world);
-            assert_replays(&world, &report);
+            assert_eq!(report.refuted, Some(worst), "{model:?}", model = *model);
+            assert_replays(&model, &report);
         }
     }
     let report = lock(Lock::GrantsAllOnce).report().unwrap();
@@ -192,11 +192,11 @@ fn safety_comes_before_progress() {
 
 #[test]
 fn a_protocol_that_relies_on_the_order_of_call_ids_fails() {
-    let world = lock(Lock::OrdersCalls);
-    let [searched, sampled] = both(world.clone()).map(Result::unwrap);
+    let model = lock(Lock::OrdersCalls);
+    let [searched, sampled] = both(model.clone()).map(Result::unwrap);
     assert_eq!([searched.refuted, sampled.refuted], [Some(RETURNS.name); 2]);
     assert!(searched.mismatch.as_ref().unwrap().contains("descend"));
-    assert_replays(&world, &searched);
+    assert_replays(&model, &searched);
 }
 
 state! {
@@ -227,14 +227,14 @@ impl Protocol for Flag {
 #[test]
 fn the_verdict_does_not_depend_on_the_order_in_which_clients_are_declared() {
     for is_write_first in [false, true] {
-        let world = World::of("flag", 1, Flag)
+        let model = ClusterModel::of("flag", 1, Flag)
             .client([is_write_first])
             .client([!is_write_first])
             .linearizable(|is_set: &mut bool, is_write| {
                 *is_set |= is_write;
                 *is_set
             });
-        assert_eq!(world.report().unwrap().refuted, Some(LINEARIZABLE.name));
+        assert_eq!(model.report().unwrap().refuted, Some(LINEARIZABLE.name));
     }
 }
 
@@ -269,11 +269,11 @@ impl Protocol for Ticker {
 fn random_runs_find_what_lies_too_deep_for_a_search() {
     const FEW: &str = "no node counts to fifty";
     // There are some 300 billion states within fifty steps.
-    let world = World::of("ticker", 12, Ticker).always(of_nodes(FEW), |nodes| {
+    let model = ClusterModel::of("ticker", 12, Ticker).always(of_nodes(FEW), |nodes| {
         let mut running = nodes.iter().filter_map(|node| node.up());
         running.all(|node| node.volatile < 50)
     });
-    let report = world.except(RETURNS).report().unwrap();
+    let report = model.except(RETURNS).report().unwrap();
     assert_eq!(report.refuted, Some(FEW));
     assert_eq!(report.counterexample.unwrap().steps.len(), 50);
     assert!(report.mismatch.unwrap().contains("a random run found this"));
@@ -335,8 +335,8 @@ impl Protocol for Vote {
 
 const AGREEMENT: &str = "at most one node decides";
 
-fn vote(vote: Vote) -> WorldOf<Vote> {
-    World::of("vote", 4, vote)
+fn vote(vote: Vote) -> ModelOf<Vote> {
+    ClusterModel::of("vote", 4, vote)
         .client_at(0..3, [()])
         .client_at(0..3, [()])
         .always(of_nodes(AGREEMENT), |nodes| {
@@ -347,10 +347,10 @@ fn vote(vote: Vote) -> WorldOf<Vote> {
 
 #[test]
 fn byzantine_nodes_grow_with_the_cluster() {
-    type Attack = fn(WorldOf<Vote>) -> WorldOf<Vote>;
-    let listed: Attack = |world| world.byzantine_any_of(N3, [Ballot::Propose, Ballot::Accept]);
-    let derived: Attack = |world| world.byzantine_from(N3, Domains::new());
-    let one_byzantine = Enlargement {
+    type Attack = fn(ModelOf<Vote>) -> ModelOf<Vote>;
+    let listed: Attack = |model| model.byzantine_any_of(N3, [Ballot::Propose, Ballot::Accept]);
+    let derived: Attack = |model| model.byzantine_from(N3, Domains::new());
+    let one_byzantine = Scaling {
         byzantine: Some(1),
         ..with_nodes(8)
     };
@@ -363,21 +363,21 @@ fn byzantine_nodes_grow_with_the_cluster() {
             (Vote::ForOneFault, one_byzantine, None),
             (Vote::ForOneFault, with_nodes(8), Some(AGREEMENT)),
         ] {
-            let world = attack(vote(protocol));
+            let model = attack(vote(protocol));
             // The first violation ends the runs.
             let seeds = if refuted.is_some() { 3_000 } else { 50 };
-            let report = simulate_at(&world, size, seeds).unwrap();
+            let report = simulate_at(&model, size, seeds).unwrap();
             assert_eq!(report.refuted, refuted, "{protocol:?} at {size:?}");
             if refuted.is_some() {
-                assert_replays(&world, &report);
+                assert_replays(&model, &report);
             }
         }
         // The Byzantine node reaches the new node, too.
-        let world = attack(vote(Vote::Correct)).always(of_nodes("n4 hears no lie"), |nodes| {
+        let model = attack(vote(Vote::Correct)).always(of_nodes("n4 hears no lie"), |nodes| {
             let last = nodes.get(4).and_then(|node| node.up());
             last.is_none_or(|node| node.volatile.given != Some(N3))
         });
-        let report = simulate_at(&world, with_nodes(5), 100).unwrap();
+        let report = simulate_at(&model, with_nodes(5), 100).unwrap();
         assert_eq!(report.refuted, Some("n4 hears no lie"));
     }
 }
@@ -425,10 +425,10 @@ impl Protocol for NeedsTheLast {
 
 #[test]
 fn a_new_node_may_fail_if_each_old_one_may() {
-    let world = World::of("last", 3, NeedsTheLast)
+    let model = ClusterModel::of("last", 3, NeedsTheLast)
         .client([()])
         .tolerates(0..3, 1);
-    world.assert_holds();
-    let report = simulate_at(&world, with_nodes(5), 100).unwrap();
+    model.assert_holds();
+    let report = simulate_at(&model, with_nodes(5), 100).unwrap();
     assert_eq!(report.refuted, Some(TOLERATES.name));
 }

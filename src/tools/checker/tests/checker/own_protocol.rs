@@ -1,12 +1,12 @@
-//! Worlds of a `Protocol`: the default properties can fail, and mistakes are explained.
+//! Models of a `Protocol`: the default properties can fail, and mistakes are explained.
 
 use quorate_checker::calls::{RETURNS_ONCE, TOLERATES};
 use quorate_checker::check::{Counts, Engine, Report, Settings};
 use quorate_checker::engine::ignore_progress;
 use quorate_checker::prefix::crash;
 use quorate_checker::prelude::*;
-use quorate_checker::tooling::AnyWorld;
-use quorate_checker::world::DiskModel;
+use quorate_checker::tooling::DynModel;
+use quorate_checker::model::DiskModel;
 
 state! {
     /// A node sends a request to n0 every 100 ms. n0 becomes ready 2 s after it starts.
@@ -90,17 +90,17 @@ impl Protocol for Echo {
     }
 }
 
-fn world(echo: Echo) -> WorldOf<Echo> {
-    World::of("echo", 2, echo)
+fn model(echo: Echo) -> ModelOf<Echo> {
+    ClusterModel::of("echo", 2, echo)
         .client_at(NodeId(1), [(), ()])
         .crashes(0..2, 1)
 }
 
-/// Checks a world. Where it holds or has a trace, the definition of quiet suffixes must agree with
+/// Checks a model. Where it holds or has a trace, the definition of fair suffixes must agree with
 /// the engine.
-fn check(world: impl Into<AnyWorld>) -> Result<Report, String> {
-    let world: AnyWorld = world.into();
-    let check = Check::holds(move || world.clone());
+fn check(model: impl Into<DynModel>) -> Result<Report, String> {
+    let model: DynModel = model.into();
+    let check = Check::holds(move || model.clone());
     let report = check.run("echo", &Settings::default(), &mut ignore_progress)?;
     if report.refuted.is_none() || report.trace.is_some() {
         let theirs = check.run_by_stateright("echo", &Settings::default(), &mut ignore_progress)?;
@@ -113,48 +113,48 @@ fn check(world: impl Into<AnyWorld>) -> Result<Report, String> {
 #[test]
 fn each_property_is_violated_by_some_bug() {
     let count = |count: &mut u8, ()| std::mem::replace(count, *count + 1);
-    let anywhere = || World::of("echo", 2, Echo::RefusesAtN1).client([(), ()]);
-    for (world, property) in [
-        (world(Echo::Correct).linearizable(|(): &mut (), ()| 0), None),
+    let anywhere = || ClusterModel::of("echo", 2, Echo::RefusesAtN1).client([(), ()]);
+    for (model, property) in [
+        (model(Echo::Correct).linearizable(|(): &mut (), ()| 0), None),
         (
-            world(Echo::Correct).linearizable(count),
+            model(Echo::Correct).linearizable(count),
             Some(LINEARIZABLE.name),
         ),
-        (world(Echo::Correct).tolerates(NodeId(1), 1), None),
+        (model(Echo::Correct).tolerates(NodeId(1), 1), None),
         (
-            world(Echo::Correct).tolerates(0..2, 1),
+            model(Echo::Correct).tolerates(0..2, 1),
             Some(TOLERATES.name),
         ),
-        (world(Echo::RepliesTwice), Some(RETURNS_ONCE.name)),
-        (world(Echo::RepliesElsewhere), Some(RETURNS_ONCE.name)),
-        (world(Echo::Refuses), Some(RETURNS.name)),
-        (world(Echo::RefusesAtFirst), None),
+        (model(Echo::RepliesTwice), Some(RETURNS_ONCE.name)),
+        (model(Echo::RepliesElsewhere), Some(RETURNS_ONCE.name)),
+        (model(Echo::Refuses), Some(RETURNS.name)),
+        (model(Echo::RefusesAtFirst), None),
         (anywhere(), None),
         (anywhere().tolerates(0..2, 1), Some(TOLERATES.name)),
         (
             anywhere().client_at(NodeId(1), [()]).except(RETURNS),
             Some("() [call 3] gets a reply"),
         ),
-        (world(Echo::AsksOnce), Some(RETURNS.name)),
+        (model(Echo::AsksOnce), Some(RETURNS.name)),
     ] {
-        assert_eq!(check(world).unwrap().refuted, property);
+        assert_eq!(check(model).unwrap().refuted, property);
     }
 }
 
 #[test]
-fn a_quiet_suffix_is_bounded_in_timers_or_in_time() {
-    let trace = |world| check(world).unwrap().trace.unwrap_or_default();
-    let within = |ms| trace(world(Echo::Correct).returns_within(Duration::from_millis(ms)));
+fn a_fair_suffix_is_bounded_in_timers_or_in_time() {
+    let trace = |model| check(model).unwrap().trace.unwrap_or_default();
+    let within = |ms| trace(model(Echo::Correct).returns_within(Duration::from_millis(ms)));
     assert!(
-        trace(world(Echo::Correct).returns_within(20)).contains("not within 20 timers that fired")
+        trace(model(Echo::Correct).returns_within(20)).contains("not within 20 timers that fired")
     );
     assert!(within(1990).contains("Not within 1.99s: given up at 2.0s"));
     assert_eq!(within(2010), "");
 }
 
 #[test]
-fn a_refuted_world_stops_unless_it_is_asked_to_go_on() {
-    let check = Check::holds(|| world(Echo::RepliesTwice)).pinned(Counts::States {
+fn a_refuted_model_stops_unless_it_is_asked_to_go_on() {
+    let check = Check::holds(|| model(Echo::RepliesTwice)).pinned(Counts::States {
         states: 0,
         transitions: 0,
     });
@@ -171,9 +171,9 @@ fn a_refuted_world_stops_unless_it_is_asked_to_go_on() {
 
 #[test]
 #[expect(clippy::too_many_lines, reason = "one table of short cases")]
-fn a_mistake_in_a_world_gets_one_sentence() {
-    let of = |count| World::of("echo", count, Echo::Correct);
-    for (world, sentence) in [
+fn a_mistake_in_a_model_gets_one_sentence() {
+    let of = |count| ClusterModel::of("echo", count, Echo::Correct);
+    for (model, sentence) in [
         (of(0), "has no nodes: give it"),
         (of(usize::MAX), "more than 64 nodes: give it"),
         (
@@ -198,7 +198,7 @@ fn a_mistake_in_a_world_gets_one_sentence() {
             "would replace the faults",
         ),
         (
-            of(2).cuts(Cut::all(2), 2).cuts(Cut::all(2), 1),
+            of(2).partitions(Partition::all(2), 2).partitions(Partition::all(2), 1),
             "would replace the faults",
         ),
         (
@@ -231,15 +231,15 @@ fn a_mistake_in_a_world_gets_one_sentence() {
             "join both conditions",
         ),
         (of(2).disk(DiskModel::Lying), "only in a crash: add"),
-        (of(2).cuts(Cut::all(0), 1), "the list of cuts is empty"),
-        (of(2).cuts(Cut::all(64), 1), "the list of cuts is empty"),
-        (of(2).cuts(vec![Cut::Isolate(NodeId(2))], 1), "cuts no link"),
+        (of(2).partitions(Partition::all(0), 1), "the list of partitions is empty"),
+        (of(2).partitions(Partition::all(64), 1), "the list of partitions is empty"),
+        (of(2).partitions(vec![Partition::Isolate(NodeId(2))], 1), "cuts no link"),
         (of(2).always(RETURNS, |_| true), "two properties are called"),
         (
             of(2).only(&["liveness"]),
             "no property is called \"liveness\"",
         ),
-        (of(2).quiet_suffix_machines(Vec::new()), "one for each node"),
+        (of(2).fair_suffix_machines(Vec::new()), "one for each node"),
         (
             of(2).begins_after("n7 crashes", &[crash(NodeId(7))]),
             "`crash(n7)`, matches no possible action",
@@ -256,23 +256,23 @@ fn a_mistake_in_a_world_gets_one_sentence() {
             "declare each node once",
         ),
         (
-            world(Echo::Correct).symmetric(NodeSet::first(2)),
+            model(Echo::Correct).symmetric(NodeSet::first(2)),
             "client 0 calls only {n1}",
         ),
         (
             of(2)
-                .cuts(vec![Cut::Mute(NodeId(0).into())], 1)
+                .partitions(vec![Partition::Mute(NodeId(0).into())], 1)
                 .symmetric(NodeSet::first(2)),
             "is not listed with the two swapped",
         ),
         (
-            (0..64).fold(of(2), |world, n| {
-                world.always(&*n.to_string().leak(), |_| true)
+            (0..64).fold(of(2), |model, n| {
+                model.always(&*n.to_string().leak(), |_| true)
             }),
             "keep at most 64",
         ),
     ] {
-        let said = check(world)
+        let said = check(model)
             .map_or_else(Some, |report| report.mismatch)
             .unwrap();
         assert!(said.contains(sentence), "{said}");
@@ -282,14 +282,14 @@ fn a_mistake_in_a_world_gets_one_sentence() {
 #[test]
 fn a_search_that_keeps_going_names_every_property_that_fails() {
     let check = Check::holds(|| {
-        world(Echo::RepliesTwice)
-            .always("n0 is never ready", |world| {
-                !world
+        model(Echo::RepliesTwice)
+            .always("n0 is never ready", |model| {
+                !model
                     .running()
                     .any(|(id, node)| id.0 == 0 && node.volatile.is_ready)
             })
-            .sometimes("a retry is counted", |world| {
-                world.running().any(|(_, node)| node.volatile.retries > 0)
+            .sometimes("a retry is counted", |model| {
+                model.running().any(|(_, node)| node.volatile.retries > 0)
             })
     });
     let run = |keeps_going| {
@@ -310,7 +310,7 @@ fn a_search_that_keeps_going_names_every_property_that_fails() {
 #[test]
 fn a_seeded_bug_needs_no_number_of_steps() {
     let run = |check: Check| check.run("echo", &Settings::default(), &mut ignore_progress);
-    let violates = |property, echo| run(Check::violates(property, move || world(echo)));
+    let violates = |property, echo| run(Check::violates(property, move || model(echo)));
     let caught = violates(RETURNS_ONCE.name, Echo::RepliesTwice).unwrap();
     assert_eq!(caught.mismatch, None);
     assert_eq!(caught.counterexample.unwrap().steps.len(), 5);
@@ -324,8 +324,8 @@ fn a_seeded_bug_needs_no_number_of_steps() {
 }
 
 #[test]
-fn a_world_that_holds_has_traces_to_its_replies_and_to_each_sometimes() {
-    let check = Check::holds(|| world(Echo::RefusesAtFirst));
+fn a_model_that_holds_has_traces_to_its_replies_and_to_each_sometimes() {
+    let check = Check::holds(|| model(Echo::RefusesAtFirst));
     // The shortest run in which both calls end has two refusals, and would convince nobody.
     let run = check.trace("echo").unwrap().unwrap().text;
     assert!(run.contains("\"all calls return\" is reached"), "{run}");
@@ -339,8 +339,8 @@ fn a_world_that_holds_has_traces_to_its_replies_and_to_each_sometimes() {
 }
 
 #[test]
-fn a_world_without_calls_is_checked_and_has_a_trace() {
-    let quiet = || World::of("echo", 2, Echo::Correct);
+fn a_model_without_calls_is_checked_and_has_a_trace() {
+    let quiet = || ClusterModel::of("echo", 2, Echo::Correct);
     assert_eq!(check(quiet()).unwrap().mismatch, None);
     let run = Check::holds(quiet).trace("echo").unwrap().unwrap();
     assert_eq!(run.text.matches("timer fires: Ready").count(), 2);
@@ -348,7 +348,7 @@ fn a_world_without_calls_is_checked_and_has_a_trace() {
 
 #[test]
 fn messages_without_a_name_are_one_kind_of_action() {
-    let coverage = check(world(Echo::Correct)).unwrap().coverage;
+    let coverage = check(model(Echo::Correct)).unwrap().coverage;
     let kinds: Vec<&str> = coverage.iter().map(|count| count.kind.as_str()).collect();
     assert_eq!(
         kinds,
@@ -364,11 +364,11 @@ fn messages_without_a_name_are_one_kind_of_action() {
 }
 
 #[test]
-fn stateright_does_not_call_a_bounded_world_exhausted() {
-    let bounded = world(Echo::CountsRetries).within("nobody has retried twice", |world| {
-        world.running().all(|(_, node)| node.volatile.retries < 2)
+fn stateright_does_not_call_a_bounded_model_exhausted() {
+    let bounded = model(Echo::CountsRetries).within("nobody has retried twice", |model| {
+        model.running().all(|(_, node)| node.volatile.retries < 2)
     });
-    assert_eq!(check(bounded).unwrap().verdict, "BOUNDED");
+    assert_eq!(check(bounded).unwrap().verdict, "INCONCLUSIVE");
 }
 
 state! {
@@ -415,13 +415,13 @@ impl Protocol for Forwarder {
 #[test]
 fn a_call_whose_outcome_is_unknown_may_take_effect_later_and_a_refused_one_may_not() {
     let refuted = |gives_up| {
-        let world = World::of("forwarder", 2, Forwarder { gives_up })
+        let model = ClusterModel::of("forwarder", 2, Forwarder { gives_up })
             .client_at(NodeId(1), [(), ()])
             .linearizable(|count: &mut usize, ()| {
                 *count += 1;
                 *count
             });
-        check(world.only(&[LINEARIZABLE.name, RETURNS_ONCE.name]))
+        check(model.only(&[LINEARIZABLE.name, RETURNS_ONCE.name]))
             .unwrap()
             .refuted
     };

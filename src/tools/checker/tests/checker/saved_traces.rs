@@ -9,7 +9,7 @@ use quorate_checker::engine::ignore_progress;
 use quorate_checker::prelude::*;
 use quorate_checker::saved_trace::{Ending, follow, parse, replay};
 use quorate_checker::state::Snapshot;
-use quorate_checker::tooling::AnyWorld;
+use quorate_checker::tooling::DynModel;
 use quorate_checker::trace::{Source, page};
 use quorate_checker::variant::Variant;
 use quorate_machine::protocol::Member;
@@ -51,65 +51,65 @@ fn holders(state: &Snapshot<'_, Variant<Member<Tokens>>, Calls<Tokens>>) -> usiz
     state.running().filter(|(_, node)| node.volatile).count()
 }
 
-fn world(forgets: bool) -> WorldOf<Tokens> {
-    World::of("tokens", 3, Tokens { forgets }).always(ONE_AT_MOST, |state| holders(state) <= 1)
+fn model(forgets: bool) -> ModelOf<Tokens> {
+    ClusterModel::of("tokens", 3, Tokens { forgets }).always(ONE_AT_MOST, |state| holders(state) <= 1)
 }
 
 /// The two shortest counterexamples, each with its text: n1 gets its token first, or n2 does.
-fn both_orders(world: &AnyWorld) -> [(Vec<Action>, String); 2] {
-    let initial = world.initial();
-    let mut forwards = world.actions(&initial);
-    forwards.retain(|action| world.apply(&initial, action).is_some());
+fn both_orders(model: &DynModel) -> [(Vec<Action>, String); 2] {
+    let initial = model.initial();
+    let mut forwards = model.actions(&initial);
+    forwards.retain(|action| model.apply(&initial, action).is_some());
     let backwards = forwards.iter().rev().cloned().collect();
     assert_eq!(forwards.len(), 2);
     [forwards, backwards].map(|path: Vec<Action>| {
-        let text = page("tokens", world, ONE_AT_MOST, &path, Source::Search);
+        let text = page("tokens", model, ONE_AT_MOST, &path, Source::Search);
         (path, text)
     })
 }
 
 #[test]
 fn a_stored_trace_is_followed_whichever_one_the_search_finds() {
-    let world = world(false).into();
-    for (path, text) in both_orders(&world) {
-        assert_eq!(follow(&world, ONE_AT_MOST, &text).as_ref(), Some(&path));
-        assert_eq!(parse("tokens", &world, ONE_AT_MOST, &text), Some(path));
+    let model = model(false).into();
+    for (path, text) in both_orders(&model) {
+        assert_eq!(follow(&model, ONE_AT_MOST, &text).as_ref(), Some(&path));
+        assert_eq!(parse("tokens", &model, ONE_AT_MOST, &text), Some(path));
     }
 }
 
 #[test]
 fn a_stored_trace_keeps_its_steps_when_a_message_prints_differently() {
-    let world = world(false).into();
-    for (path, text) in both_orders(&world) {
+    let model = model(false).into();
+    for (path, text) in both_orders(&model) {
         for older in ["Token", "Token { term: 1 }", "Lease { round: 1 }"] {
             let text = text.replace("Token { round: 1 }", older);
-            assert_eq!(follow(&world, ONE_AT_MOST, &text).as_ref(), Some(&path));
-            assert_eq!(parse("tokens", &world, ONE_AT_MOST, &text), None);
+            assert_eq!(follow(&model, ONE_AT_MOST, &text).as_ref(), Some(&path));
+            assert_eq!(parse("tokens", &model, ONE_AT_MOST, &text), None);
         }
     }
 }
 
 #[test]
 fn a_stored_trace_is_dropped_once_it_is_no_counterexample() {
-    let [(_, text), _] = both_orders(&world(false).into());
-    let mended = world(true).into();
+    let [(_, text), _] = both_orders(&model(false).into());
+    let mended = model(true).into();
     assert_eq!(follow(&mended, ONE_AT_MOST, &text), None);
-    let bounded = world(false)
+    let bounded = model(false)
         .within("nobody holds the lock", |state| holders(state) == 0)
         .into();
     assert_eq!(follow(&bounded, ONE_AT_MOST, &text), None);
     let (first_step, _) = text.split_once("\n 2  ").unwrap();
     for damaged in [first_step, "", "\n 1  "] {
-        assert_eq!(follow(&world(false).into(), ONE_AT_MOST, damaged), None);
+        assert_eq!(follow(&model(false).into(), ONE_AT_MOST, damaged), None);
     }
 }
 
 #[test]
 fn a_replay_says_whether_the_run_still_fails() {
-    let broken = world(false).into();
+    let broken = model(false).into();
     let [(_, text), _] = both_orders(&broken);
-    let replayed = |world: &AnyWorld, text: &str| {
-        let replayed = replay("tokens", world, text).unwrap();
+    let replayed = |model: &DynModel, text: &str| {
+        let replayed = replay("tokens", model, text).unwrap();
         (replayed.ending, replayed.first_change)
     };
     assert_eq!(replayed(&broken, &text), (Ending::Fails, None));
@@ -121,7 +121,7 @@ fn a_replay_says_whether_the_run_still_fails() {
     );
     let renumbered = text.replace("\n 2  ", "\n 7  ");
     assert_eq!(replayed(&broken, &renumbered), (Ending::Fails, None));
-    let mended = world(true).into();
+    let mended = model(true).into();
     assert_eq!(replayed(&mended, &text), (Ending::Passes, Some(1)));
     let sentence = "n2 receives from n1: Token { round: 1 }".to_owned();
     let other = text.replace("n2 receives from n0", "n2 receives from n1");
@@ -133,33 +133,33 @@ fn a_replay_says_whether_the_run_still_fails() {
 
 #[test]
 fn a_saved_counterexample_is_a_test_that_fails_until_the_bug_is_mended() {
-    let [(_, text), _] = both_orders(&world(false).into());
-    let failure = |world: WorldOf<Tokens>, text: &str| {
-        let test = AssertUnwindSafe(|| world.assert_replay_passes(text));
+    let [(_, text), _] = both_orders(&model(false).into());
+    let failure = |model: ModelOf<Tokens>, text: &str| {
+        let test = AssertUnwindSafe(|| model.assert_replay_passes(text));
         catch_unwind(test)
             .err()
             .map(|panic| *panic.downcast::<String>().unwrap())
     };
     assert!(
-        failure(world(false), &text)
+        failure(model(false), &text)
             .unwrap()
             .contains("still fails")
     );
-    assert_eq!(failure(world(true), &text), None);
+    assert_eq!(failure(model(true), &text), None);
     let (beginning, _) = text.split_once("\n 2  ").unwrap();
     assert!(
-        failure(world(false), beginning)
+        failure(model(false), beginning)
             .unwrap()
             .contains("has 1 steps")
     );
     let foreign = text.replace("n1 receives", "n5 receives");
     assert!(
-        failure(world(true), &foreign)
+        failure(model(true), &foreign)
             .unwrap()
             .contains("tests nothing")
     );
     assert!(
-        failure(world(true), "")
+        failure(model(true), "")
             .unwrap()
             .contains("no saved counterexample")
     );
@@ -168,7 +168,7 @@ fn a_saved_counterexample_is_a_test_that_fails_until_the_bug_is_mended() {
 #[test]
 fn other_counts_fail_a_check_and_a_recount_gives_the_right_ones() {
     let holds =
-        || World::of("tokens", 3, Tokens { forgets: false }).never(kind!(deliver Message::Noise));
+        || ClusterModel::of("tokens", 3, Tokens { forgets: false }).never(kind!(deliver Message::Noise));
     let states = |states, transitions| Counts::States {
         states,
         transitions,
@@ -183,7 +183,7 @@ fn other_counts_fail_a_check_and_a_recount_gives_the_right_ones() {
             subsumed(4, 4),
         ),
         (
-            Check::violates(ONE_AT_MOST, || world(false)),
+            Check::violates(ONE_AT_MOST, || model(false)),
             steps(3),
             steps(2),
         ),
@@ -205,7 +205,7 @@ fn other_counts_fail_a_check_and_a_recount_gives_the_right_ones() {
 
 #[test]
 fn counts_of_another_kind_of_check_fail_it() {
-    let report = Check::violates(ONE_AT_MOST, || world(false))
+    let report = Check::violates(ONE_AT_MOST, || model(false))
         .pinned(Counts::Subsumed {
             cores: 4,
             maximal: 4,

@@ -1,4 +1,4 @@
-//! Signatures: a derived forger replays and recombines what it has seen, and nobody forges.
+//! Signatures: a derived adversary replays and recombines what it has seen, and nobody forges.
 
 use quorate_checker::check::{Report, Settings};
 use quorate_checker::engine::ignore_progress;
@@ -78,14 +78,14 @@ impl Protocol for Vault {
     }
 }
 
-fn vault(nodes: usize, round: u8, needs: usize, counts: Counts) -> WorldOf<Vault> {
+fn vault(nodes: usize, round: u8, needs: usize, counts: Counts) -> ModelOf<Vault> {
     let vault = Vault {
         round,
         needs,
         counts,
     };
-    World::of("vault", nodes, vault).always(SHUT, |world| {
-        world.running().all(|(_, node)| !node.volatile.is_open)
+    ClusterModel::of("vault", nodes, vault).always(SHUT, |model| {
+        model.running().all(|(_, node)| !node.volatile.is_open)
     })
 }
 
@@ -93,15 +93,15 @@ fn domains() -> Domains<Message> {
     Domains::new().values([0_u8, 1]).lengths::<Approvals>(0..=3)
 }
 
-fn check<P: Protocol>(world: WorldOf<P>) -> Result<Report, String> {
-    let world = quorate_checker::tooling::AnyWorld::from(world);
-    let check = Check::holds(move || world.clone());
+fn check<P: Protocol>(model: ModelOf<P>) -> Result<Report, String> {
+    let model = quorate_checker::tooling::DynModel::from(model);
+    let check = Check::holds(move || model.clone());
     Ok(check.run("vault", &Settings::default(), &mut ignore_progress)?)
 }
 
 fn opens(round: u8, needs: usize, counts: Counts, domains: Domains<Message>) -> bool {
-    let world = vault(4, round, needs, counts).byzantine_from(N3, domains);
-    check(world).unwrap().refuted.is_some()
+    let model = vault(4, round, needs, counts).byzantine_from(N3, domains);
+    check(model).unwrap().refuted.is_some()
 }
 
 #[test]
@@ -130,8 +130,8 @@ fn one_statement_is_signed_in_several_ways() {
     let twice = || domains().signatures_per_statement(2);
     assert!(opens(1, 2, Counts::DistinctSignatures, twice()));
     assert!(!opens(1, 2, Counts::Signers, twice()));
-    let world = vault(4, 1, 2, Counts::DistinctSignatures).byzantine_from(N3, domains());
-    let premises = check(world).unwrap().premises.concat();
+    let model = vault(4, 1, 2, Counts::DistinctSignatures).byzantine_from(N3, domains());
+    let premises = check(model).unwrap().premises.concat();
     assert!(
         premises.contains("sign a statement in one way"),
         "{premises}"
@@ -140,8 +140,8 @@ fn one_statement_is_signed_in_several_ways() {
 
 #[test]
 fn byzantine_nodes_pool_their_keys() {
-    let world = vault(5, 1, 2, Counts::Signers).byzantine_from(3..5, domains());
-    assert!(check(world).unwrap().refuted.is_some());
+    let model = vault(5, 1, 2, Counts::Signers).byzantine_from(3..5, domains());
+    assert!(check(model).unwrap().refuted.is_some());
 }
 
 #[test]
@@ -164,8 +164,8 @@ fn each_narrowing_removes_its_attack_and_is_named_in_the_verdict() {
             "; not to n0",
         ),
     ] {
-        let world = vault(4, 1, 3, Counts::Signatures).byzantine_from(N3, narrowed);
-        let report = check(world).unwrap();
+        let model = vault(4, 1, 3, Counts::Signatures).byzantine_from(N3, narrowed);
+        let report = check(model).unwrap();
         assert!(report.refuted.is_none(), "{words}");
         assert!(report.premises.concat().contains(words), "{report:?}");
     }
@@ -178,12 +178,12 @@ fn exactly_the_messages_that_can_be_built_are_sent() {
     let denials = 2 + 1;
     let minutes = (1 + approvals) + 1;
     let lists = 1 + 4 + 4 * 4 + 4 * 4 * 4;
-    let world = vault(4, 0, 9, Counts::Signers).byzantine_from(N3, domains());
-    let states = check(world).unwrap().unique;
+    let model = vault(4, 0, 9, Counts::Signers).byzantine_from(N3, domains());
+    let states = check(model).unwrap().unique;
     assert_eq!(states, 1 + approvals + denials + minutes + lists);
 }
 
-/// A forger by hand, which needs only the prelude. It changes each message that it has received.
+/// An adversary by hand, which needs only the prelude. It changes each message that it has received.
 struct Alters(fn(Message) -> Option<Message>);
 
 impl Byzantine<MachineOf<Vault>> for Alters {
@@ -200,8 +200,8 @@ impl Byzantine<MachineOf<Vault>> for Alters {
 #[test]
 fn no_handler_sees_an_altered_signed_value() {
     let arrives = |alter| {
-        let world = vault(4, 0, 9, Counts::Signers).byzantine(N3.into(), Alters(alter));
-        check(world).unwrap().unique > 1
+        let model = vault(4, 0, 9, Counts::Signers).byzantine(N3.into(), Alters(alter));
+        check(model).unwrap().unique > 1
     };
     assert!(arrives(Some));
     assert!(!arrives(|message| {
@@ -270,8 +270,8 @@ impl<M: Data> Protocol for Keeps<M> {
 }
 
 fn count_messages<M: Data>(domains: Domains<M>) -> Result<usize, String> {
-    let world = World::of("keeps", 2, Keeps::<M>(std::marker::PhantomData));
-    Ok(check(world.byzantine_from(N1, domains))?.unique - 1)
+    let model = ClusterModel::of("keeps", 2, Keeps::<M>(std::marker::PhantomData));
+    Ok(check(model.byzantine_from(N1, domains))?.unique - 1)
 }
 
 #[test]
@@ -284,8 +284,8 @@ fn sets_maps_and_tuples_are_signed_as_their_receiver_encodes_them() {
 #[test]
 fn mistakes_in_the_domains_name_the_type() {
     let error = |domains| {
-        let world = vault(4, 0, 9, Counts::Signers).byzantine_from(N3, domains);
-        check(world).unwrap_err()
+        let model = vault(4, 0, 9, Counts::Signers).byzantine_from(N3, domains);
+        check(model).unwrap_err()
     };
     for (domains, words) in [
         (Domains::new(), "the `u8` in `Approve` in `Signed<Approve>`"),
@@ -306,6 +306,6 @@ fn mistakes_in_the_domains_name_the_type() {
 
 #[test]
 fn symmetry_is_refused() {
-    let world = vault(4, 0, 9, Counts::Signers).symmetric(NodeSet::from(1..3));
-    assert!(check(world).unwrap_err().contains("remove `.symmetric"));
+    let model = vault(4, 0, 9, Counts::Signers).symmetric(NodeSet::from(1..3));
+    assert!(check(model).unwrap_err().contains("remove `.symmetric"));
 }

@@ -1,4 +1,4 @@
-//! The story and the text of a trace: the changed fields, the last state with the values that
+//! The counterexample and the text of a trace: the changed fields, the last state with the values that
 //! conflict, and a failing schedule with its repeats folded.
 
 use quorate_checker::drawing::text;
@@ -40,16 +40,16 @@ impl Protocol for Hasty {
     }
 }
 
-fn agreeing() -> WorldOf<Hasty> {
-    let world = World::of("hasty", 3, Hasty { nags: false }).client(['A', 'B']);
-    world.always("agreement", |state| {
+fn agreeing() -> ModelOf<Hasty> {
+    let model = ClusterModel::of("hasty", 3, Hasty { nags: false }).client(['A', 'B']);
+    model.always("agreement", |state| {
         let decided = state.running().filter_map(|(_, it)| it.volatile.decided);
         decided.collect::<BTreeSet<_>>().len() <= 1
     })
 }
 
-fn trace(world: WorldOf<Hasty>) -> String {
-    world.report().unwrap().trace.unwrap()
+fn trace(model: ModelOf<Hasty>) -> String {
+    model.report().unwrap().trace.unwrap()
 }
 
 #[test]
@@ -71,8 +71,8 @@ fn a_trace_shows_what_each_step_changes_and_the_values_that_conflict() {
     );
 }
 
-fn story<P: Protocol>(world: WorldOf<P>) -> String {
-    text::story(&world.report().unwrap().counterexample.unwrap())
+fn counterexample<P: Protocol>(model: ModelOf<P>) -> String {
+    text::counterexample(&model.report().unwrap().counterexample.unwrap())
 }
 
 state! {
@@ -107,38 +107,38 @@ impl Protocol for Busy {
 }
 
 #[test]
-fn a_story_names_the_field_that_the_property_reads_and_no_other() {
-    let world = World::of("busy", 3, Busy)
+fn a_counterexample_names_the_field_that_the_property_reads_and_no_other() {
+    let model = ClusterModel::of("busy", 3, Busy)
         .client([1, 2])
         .always("agreement", |state| {
             let decided = state.durable_states().filter_map(|(_, it)| it.decided);
             decided.collect::<BTreeSet<_>>().len() <= 1
         });
-    let story = story(world.means("All nodes decide the same."));
+    let counterexample = counterexample(model.means("All nodes decide the same."));
     assert!(
-        story.contains("The promise: All nodes decide the same."),
-        "{story}"
+        counterexample.contains("The property: All nodes decide the same."),
+        "{counterexample}"
     );
-    let (steps, evidence) = story.split_once("The evidence:").unwrap();
+    let (steps, evidence) = counterexample.split_once("The evidence:").unwrap();
     let clauses: BTreeSet<&str> = evidence
         .lines()
         .filter_map(|line| Some(line.split_once(" has ")?.1))
         .collect();
-    assert_eq!(clauses, ["decided = 1", "decided = 2"].into(), "{story}");
-    // Without a picture, a step shows the fields that it changes.
+    assert_eq!(clauses, ["decided = 1", "decided = 2"].into(), "{counterexample}");
+    // Without a state view, a step shows the fields that it changes.
     assert!(
         steps.contains("decided None → Some(2)") && !steps.contains("idle"),
-        "{story}"
+        "{counterexample}"
     );
 }
 
 #[test]
-fn a_story_names_the_replies_that_cannot_both_be_right() {
-    let world = World::of("busy", 2, Busy).client([1, 2]);
-    let story = story(world.linearizable(|first: &mut Option<u8>, it| *first.get_or_insert(it)));
+fn a_counterexample_names_the_replies_that_cannot_both_be_right() {
+    let model = ClusterModel::of("busy", 2, Busy).client([1, 2]);
+    let counterexample = counterexample(model.linearizable(|first: &mut Option<u8>, it| *first.get_or_insert(it)));
     assert!(
-        story.contains("answers 1 with") && story.contains("answers 2 with"),
-        "{story}"
+        counterexample.contains("answers 1 with") && counterexample.contains("answers 2 with"),
+        "{counterexample}"
     );
 }
 
@@ -173,8 +173,8 @@ fn a_property_can_explain_itself() {
 
 #[test]
 fn a_failing_schedule_is_folded_and_keeps_its_end() {
-    let world = World::of("nagging", 2, Hasty { nags: true }).client(['A']);
-    let report = world.returns_within(1_000).report().unwrap();
+    let model = ClusterModel::of("nagging", 2, Hasty { nags: true }).client(['A']);
+    let report = model.returns_within(1_000).report().unwrap();
     let trace = report.trace.unwrap();
     assert!(trace.lines().count() < 50, "{trace}");
     assert!(trace.contains("steps like earlier ones"), "{trace}");
@@ -182,7 +182,7 @@ fn a_failing_schedule_is_folded_and_keeps_its_end() {
         trace.contains("Reminder(1001)") && trace.contains("has not answered 'A'"),
         "{trace}"
     );
-    let steps = report.counterexample.unwrap().quiet_suffix.unwrap().steps;
+    let steps = report.counterexample.unwrap().fair_suffix.unwrap().steps;
     let folded: usize = steps
         .iter()
         .filter_map(|it| Some(it.fold.as_ref()?.steps))
@@ -193,12 +193,12 @@ fn a_failing_schedule_is_folded_and_keeps_its_end() {
 }
 
 #[test]
-fn a_protocol_of_your_own_has_a_picture_that_cannot_lose_the_trace() {
-    let drawn = agreeing().picture(|node| {
+fn a_protocol_of_your_own_has_a_state_view_that_cannot_lose_the_trace() {
+    let drawn = agreeing().state_view(|node| {
         let decided = node.volatile.and_then(|it| it.decided);
-        Picture::new("voter").row("decided", decided.map(|it| Tile::new(it).settled(true)))
+        StateView::new("voter").row("decided", decided.map(|it| Tile::new(it).settled(true)))
     });
     assert!(trace(drawn).contains(": voter | decided: [A]"));
-    let broken = agreeing().picture(|_| panic!("no paint"));
-    assert!(trace(broken).contains("the picture panics: no paint"));
+    let broken = agreeing().state_view(|_| panic!("no paint"));
+    assert!(trace(broken).contains("the state view panics: no paint"));
 }

@@ -2,7 +2,7 @@
 
 use quorate_checker::prefix::{N0, N1, fire, pattern, restart};
 use quorate_checker::prelude::*;
-use quorate_checker::world::NO_PANIC;
+use quorate_checker::model::NO_PANIC;
 
 use crate::{RELIABLE, exhaust};
 
@@ -69,37 +69,37 @@ impl Protocol for Dice {
 
 #[test]
 fn a_step_is_one_transition_for_each_outcome() {
-    let outcome = exhaust(&World::of("dice", 1, Dice::Dependent));
+    let outcome = exhaust(&ClusterModel::of("dice", 1, Dice::Dependent));
     assert_eq!((outcome.unique, outcome.generated), (1 + 6, 1 + 6));
 }
 
 #[test]
 fn a_trace_gives_the_outcomes() {
-    let world = World::of("dice", 1, Dice::Dependent)
+    let model = ClusterModel::of("dice", 1, Dice::Dependent)
         .always("not 32", |it| it.durable_states().all(|(_, it)| *it != 32));
-    let trace = world.report().unwrap().trace.unwrap();
+    let trace = model.report().unwrap().trace.unwrap();
     assert!(trace.contains("and `choose` returns 2, then 2"), "{trace}");
 }
 
 #[test]
 fn a_panic_after_one_outcome_is_found() {
-    World::of("dice", 1, Dice::Fragile).assert_violates(NO_PANIC);
+    ClusterModel::of("dice", 1, Dice::Fragile).assert_violates(NO_PANIC);
 }
 
 #[test]
 fn no_property_sees_a_node_that_has_yet_to_choose_how_it_starts() {
-    let world = || World::of("dice", 2, Dice::AtStart).network(RELIABLE);
-    world()
+    let model = || ClusterModel::of("dice", 2, Dice::AtStart).network(RELIABLE);
+    model()
         .always("both run", |it| it.running().count() == 2)
         .sometimes("they differ", |it| {
             it.durable_states().map(|(_, it)| it).sum::<usize>() == 3
         })
         .assert_holds();
-    let vacuous = world().sometimes("all have 3", |it| {
+    let vacuous = model().sometimes("all have 3", |it| {
         it.running().all(|(_, it)| it.durable == 3)
     });
     assert_eq!(vacuous.report().unwrap().unreached, ["all have 3"]);
-    let equal = world().always("not both 2", |it| {
+    let equal = model().always("not both 2", |it| {
         it.durable_states().any(|(_, it)| *it == 1)
     });
     let trace = equal.report().unwrap().trace.unwrap();
@@ -111,14 +111,14 @@ fn no_property_sees_a_node_that_has_yet_to_choose_how_it_starts() {
 
 #[test]
 fn a_prefix_names_its_outcomes() {
-    let world = || World::of("dice", 1, Dice::Dependent);
+    let model = || ClusterModel::of("dice", 1, Dice::Dependent);
     let throws = fire(N0, pattern!(()));
-    let error = world()
+    let error = model()
         .begins_after("the dice are thrown", &[throws])
         .report()
         .unwrap_err();
     assert!(error.to_string().contains("add `.choosing(..)`"), "{error}");
-    let thrown = world().begins_after("the dice are thrown", &[throws.choosing(&[1, 0])]);
+    let thrown = model().begins_after("the dice are thrown", &[throws.choosing(&[1, 0])]);
     let number = thrown.view(&thrown.initial(), |it| {
         it.durable_states().map(|(_, it)| *it).sum::<usize>()
     });
@@ -126,18 +126,18 @@ fn a_prefix_names_its_outcomes() {
     let starts = [restart(N0).choosing(&[0]), restart(N1).choosing(&[1])];
     // Each node has received its own message or not.
     assert_eq!(
-        exhaust(&World::of("dice", 2, Dice::AtStart).begins_after("the dice are thrown", &starts))
+        exhaust(&ClusterModel::of("dice", 2, Dice::AtStart).begins_after("the dice are thrown", &starts))
             .unique,
         2 * 2
     );
 }
 
 #[test]
-fn a_quiet_suffix_varies_its_outcomes_and_the_verdict_says_so() {
-    let world = World::of("dice", 3, Dice::Gossip).recovers("all are marked", 50, |it| {
+fn a_fair_suffix_varies_its_outcomes_and_the_verdict_says_so() {
+    let model = ClusterModel::of("dice", 3, Dice::Gossip).recovers("all are marked", 50, |it| {
         it.durable_states().all(|(_, it)| *it == 1)
     });
-    let report = world.report().unwrap();
+    let report = model.report().unwrap();
     assert_eq!(report.mismatch, None);
     assert!(
         report
@@ -150,21 +150,21 @@ fn a_quiet_suffix_varies_its_outcomes_and_the_verdict_says_so() {
 #[test]
 fn too_many_outcomes_give_no_verdict() {
     for (dice, reason) in [(Dice::Wide, "1024 outcomes"), (Dice::Endless, "16 times")] {
-        let error = World::of("dice", 1, dice).report().unwrap_err();
+        let error = ClusterModel::of("dice", 1, dice).report().unwrap_err();
         assert!(error.to_string().contains(reason), "{error}");
     }
 }
 
 #[test]
 #[should_panic(expected = "n0's timer fires")]
-fn a_test_of_a_refuted_world_fails_with_the_trace() {
-    World::of("dice", 1, Dice::Fragile).assert_holds();
+fn a_test_of_a_refuted_model_fails_with_the_trace() {
+    ClusterModel::of("dice", 1, Dice::Fragile).assert_holds();
 }
 
 #[test]
 #[should_panic(expected = "dice: ")]
 fn a_test_of_a_bug_that_does_no_harm_fails() {
-    World::of("dice", 1, Dice::Dependent).assert_violates(NO_PANIC);
+    ClusterModel::of("dice", 1, Dice::Dependent).assert_violates(NO_PANIC);
 }
 
 state! {
@@ -219,16 +219,16 @@ impl Protocol for Rumours {
     }
 }
 
-fn rumours(stores_peers: bool) -> WorldOf<Rumours> {
-    World::of("rumours", 3, Rumours { stores_peers }).client([()])
+fn rumours(stores_peers: bool) -> ModelOf<Rumours> {
+    ClusterModel::of("rumours", 3, Rumours { stores_peers }).client([()])
 }
 
 #[test]
-fn gossip_to_a_random_peer_gets_a_verdict_in_a_symmetric_world() {
+fn gossip_to_a_random_peer_gets_a_verdict_in_a_symmetric_model() {
     for stores_peers in [false, true] {
         let all = exhaust(&rumours(stores_peers)).unique;
-        let world = rumours(stores_peers).symmetric(NodeSet::first(3));
-        let report = world.report().unwrap();
+        let model = rumours(stores_peers).symmetric(NodeSet::first(3));
+        let report = model.report().unwrap();
         assert_eq!(report.mismatch, None);
         assert_eq!(report.unique == all, stores_peers);
         let is_noted = report.notes().any(|it| it.contains("`NodeSet`"));
@@ -237,13 +237,13 @@ fn gossip_to_a_random_peer_gets_a_verdict_in_a_symmetric_world() {
 }
 
 #[test]
-fn a_renamed_trace_has_the_outcomes_that_lead_to_its_failing_quiet_suffix() {
-    let world = rumours(false)
+fn a_renamed_trace_has_the_outcomes_that_lead_to_its_failing_fair_suffix() {
+    let model = rumours(false)
         .network(RELIABLE)
         .symmetric(NodeSet::first(3))
         .recovers("all know", 5, |it| {
             it.durable_states().all(|(_, knows)| *knows)
         });
-    let counterexample = world.report().unwrap().counterexample.unwrap();
-    assert!(counterexample.quiet_suffix.is_some());
+    let counterexample = model.report().unwrap().counterexample.unwrap();
+    assert!(counterexample.fair_suffix.is_some());
 }

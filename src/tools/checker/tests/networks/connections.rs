@@ -63,8 +63,8 @@ impl Protocol for Stream {
 const NO_GAP: &str = "a connection has no gaps";
 const COMPLETE: &str = "the receiver has all numbers";
 
-fn world(sender_listens: bool, receiver: Receiver) -> WorldOf<Stream> {
-    World::of(
+fn model(sender_listens: bool, receiver: Receiver) -> ModelOf<Stream> {
+    ClusterModel::of(
         "stream",
         2,
         Stream {
@@ -86,23 +86,23 @@ fn world(sender_listens: bool, receiver: Receiver) -> WorldOf<Stream> {
 }
 
 #[test]
-fn a_protocol_that_listens_survives_resets_crashes_and_cuts() {
-    world(true, Receiver::AtNumberOne).assert_holds();
-    world(true, Receiver::AtNumberOne)
+fn a_protocol_that_listens_survives_resets_crashes_and_partitions() {
+    model(true, Receiver::AtNumberOne).assert_holds();
+    model(true, Receiver::AtNumberOne)
         .network(RELIABLE)
         .crashes(0..2, 2)
         .assert_holds();
-    world(true, Receiver::AtNumberOne)
-        .cuts(Cut::all(2), 1)
+    model(true, Receiver::AtNumberOne)
+        .partitions(Partition::all(2), 1)
         .crashes(0..2, 1)
         .assert_holds();
 }
 
 #[test]
 fn both_ends_must_allow_for_a_new_connection() {
-    world(true, Receiver::Never).assert_violates(NO_GAP);
-    world(false, Receiver::AtNumberOne).assert_violates(COMPLETE);
-    world(false, Receiver::AtNumberOne)
+    model(true, Receiver::Never).assert_violates(NO_GAP);
+    model(false, Receiver::AtNumberOne).assert_violates(COMPLETE);
+    model(false, Receiver::AtNumberOne)
         .network(RELIABLE)
         .crashes(1..2, 1)
         .assert_violates(COMPLETE);
@@ -110,8 +110,8 @@ fn both_ends_must_allow_for_a_new_connection() {
 
 #[test]
 fn a_notice_may_come_after_the_messages_of_the_next_connection() {
-    let world = || world(true, Receiver::AtNotice).only(&[NO_GAP]);
-    let trace = world().report().unwrap().trace.unwrap();
+    let model = || model(true, Receiver::AtNotice).only(&[NO_GAP]);
+    let trace = model().report().unwrap().trace.unwrap();
     for words in [
         "a notice about n0 is pending at n1",
         "n0 notices that its connection to n1 has broken",
@@ -119,7 +119,7 @@ fn a_notice_may_come_after_the_messages_of_the_next_connection() {
     ] {
         assert!(trace.contains(words), "{trace}");
     }
-    world()
+    model()
         .sometimes("the notice is pending after the whole stream", |it| {
             let has_all = it.durable_states().all(|(_, highest)| *highest == 2);
             let is_new = it.running().any(|(_, node)| node.volatile.has_gap);
@@ -165,8 +165,8 @@ impl Protocol for Echo {
     }
 }
 
-fn echo(messages: &[Message], network: Network) -> WorldOf<Echo> {
-    World::of("echo", 2, Echo(messages.to_vec()))
+fn echo(messages: &[Message], network: Network) -> ModelOf<Echo> {
+    ClusterModel::of("echo", 2, Echo(messages.to_vec()))
         .network(network)
         .notices_broken_connections(Message::Broken)
         .eventually("n0 has its answer", |it| {
@@ -199,7 +199,7 @@ fn the_states_of_an_idle_connection_are_those_counted_by_hand() {
         sender_listens: true,
         receiver: Receiver::AtNumberOne,
     };
-    let idle = World::of("idle", 2, protocol).network(RESETTING);
+    let idle = ClusterModel::of("idle", 2, protocol).network(RESETTING);
     // Before the break; and after it, each of the two notices is pending or not.
     assert_eq!(
         exhaust(&idle.notices_broken_connections(Message::Broken)).unique,
@@ -209,7 +209,7 @@ fn the_states_of_an_idle_connection_are_those_counted_by_hand() {
 
 #[test]
 fn a_trace_shows_the_break_and_what_it_loses() {
-    let loses = world(false, Receiver::AtNotice)
+    let loses = model(false, Receiver::AtNotice)
         .only(&[NO_GAP])
         .report()
         .unwrap();
@@ -222,7 +222,7 @@ fn a_trace_shows_the_break_and_what_it_loses() {
 
 #[test]
 fn notices_need_ordered_links() {
-    let error = world(true, Receiver::AtNumberOne)
+    let error = model(true, Receiver::AtNumberOne)
         .network(Network::AtMostOnce)
         .validate()
         .unwrap_err();

@@ -4,7 +4,7 @@ use std::collections::HashSet;
 
 use quorate_checker::prelude::*;
 
-use crate::random_worlds::{Case, Stimulus};
+use crate::random_models::{Case, Stimulus};
 
 #[derive(Clone, Default, PartialEq, Eq, Hash)]
 struct Cluster {
@@ -14,7 +14,7 @@ struct Cluster {
     /// The messages by sender and receiver.
     links: BTreeMap<(NodeId, NodeId), Vec<u8>>,
     crashes: u32,
-    cuts: u32,
+    partitions: u32,
     resets: u8,
     muted: Option<NodeId>,
 }
@@ -74,19 +74,19 @@ impl Cluster {
                     it.links.retain(|(_, to), _| !is_ordered || *to != node);
                 }));
             }
-            if self.cuts > 0 && self.muted.is_none() {
+            if self.partitions > 0 && self.muted.is_none() {
                 all.push(self.changed(|it| {
-                    it.cuts -= 1;
+                    it.partitions -= 1;
                     it.muted = Some(node);
                 }));
             }
         }
         for (&(from, to), link) in &self.links {
-            let is_cut = self.muted == Some(from) && from != to;
+            let is_partitioned = self.muted == Some(from) && from != to;
             let is_deaf = self.down.contains(&to);
-            let cost = u8::from(!is_cut && !is_deaf && !self.down.contains(&from));
+            let cost = u8::from(!is_partitioned && !is_deaf && !self.down.contains(&from));
             for (at, &message) in link.iter().enumerate() {
-                if !is_cut && !is_deaf && (at == 0 || !is_ordered) {
+                if !is_partitioned && !is_deaf && (at == 0 || !is_ordered) {
                     let mut next = self.clone();
                     if case.network != Network::Repeating {
                         next.link(from, to).remove(at);
@@ -114,11 +114,11 @@ impl Cluster {
     }
 }
 
-/// The number of states of [`Case::world`].
+/// The number of states of [`Case::model`].
 pub(crate) fn count(case: &Case) -> usize {
     let mut first = Cluster {
         crashes: case.crashes,
-        cuts: case.cuts,
+        partitions: case.partitions,
         ..Cluster::default()
     };
     if let Network::Ordered { resets } = case.network {

@@ -6,7 +6,7 @@ use quorate_checker::engine::{Workers, ignore_progress, search_with};
 use quorate_checker::error::{CheckError, Rule};
 use quorate_checker::prelude::*;
 use quorate_checker::saved_trace;
-use quorate_checker::tooling::AnyWorld;
+use quorate_checker::tooling::DynModel;
 use serde_json::json;
 
 use crate::{RELIABLE, RESETTING, exhaust};
@@ -49,24 +49,24 @@ impl Protocol for Stream {
     }
 }
 
-fn stream(nodes: usize, numbers: &[u8], network: Network) -> WorldOf<Stream> {
+fn stream(nodes: usize, numbers: &[u8], network: Network) -> ModelOf<Stream> {
     let protocol = Stream {
         numbers: numbers.to_vec(),
         resends_last: false,
     };
-    World::of("stream", nodes, protocol).network(network)
+    ClusterModel::of("stream", nodes, protocol).network(network)
 }
 
-fn heartbeats(network: Network) -> WorldOf<Stream> {
+fn heartbeats(network: Network) -> ModelOf<Stream> {
     let protocol = Stream {
         numbers: vec![1],
         resends_last: true,
     };
-    World::of("heartbeats", 2, protocol).network(network)
+    ClusterModel::of("heartbeats", 2, protocol).network(network)
 }
 
 /// A stream of 1 and 2 with a property for each guarantee that a network can give.
-fn with_guarantees(nodes: usize, network: Network) -> WorldOf<Stream> {
+fn with_guarantees(nodes: usize, network: Network) -> ModelOf<Stream> {
     stream(nodes, &[1, 2], network)
         .always("once", |it| {
             it.durable_states().all(|(_, log)| *log != [1, 1])
@@ -82,16 +82,16 @@ fn with_guarantees(nodes: usize, network: Network) -> WorldOf<Stream> {
         })
 }
 
-fn violated(world: &AnyWorld) -> Vec<&'static str> {
-    let findings = exhaust(world).findings.into_iter();
+fn violated(model: &DynModel) -> Vec<&'static str> {
+    let findings = exhaust(model).findings.into_iter();
     findings
         .filter_map(|it| it.steps.and(Some(it.property)))
         .collect()
 }
 
-fn check(world: WorldOf<Stream>) -> Report {
-    let world = AnyWorld::from(world);
-    let check = Check::holds(move || world.clone());
+fn check(model: ModelOf<Stream>) -> Report {
+    let model = DynModel::from(model);
+    let check = Check::holds(move || model.clone());
     check
         .run("stream", &Settings::default(), &mut ignore_progress)
         .unwrap()
@@ -119,30 +119,30 @@ fn each_network_gives_more_guarantees_than_the_one_before() {
     for (network, kept) in networks.into_iter().zip([0, 1, 2, 4]) {
         // Up to three symmetric nodes have keys of another kind than four have.
         for nodes in [2, 3, 5] {
-            let world = with_guarantees(nodes, network)
+            let model = with_guarantees(nodes, network)
                 .symmetric(NodeSet::first(nodes).iter().skip(1).collect());
-            assert_eq!(violated(&world), all[kept..], "{network}");
+            assert_eq!(violated(&model), all[kept..], "{network}");
         }
     }
 }
 
 #[test]
-fn crashes_and_cuts_lose_messages_on_ordered_links_but_keep_their_order() {
-    let world = || with_guarantees(2, RELIABLE);
+fn crashes_and_partitions_lose_messages_on_ordered_links_but_keep_their_order() {
+    let model = || with_guarantees(2, RELIABLE);
     let lossy = [
-        world().crashes(0..1, 1),
-        world().crashes(1..2, 1),
-        world().cuts(vec![Cut::Isolate(SENDER)], 1),
+        model().crashes(0..1, 1),
+        model().crashes(1..2, 1),
+        model().partitions(vec![Partition::Isolate(SENDER)], 1),
     ];
-    for world in lossy {
-        assert_eq!(violated(&world), ["no gap", "complete"]);
+    for model in lossy {
+        assert_eq!(violated(&model), ["no gap", "complete"]);
     }
-    assert!(violated(&world().cuts(vec![Cut::Deaf(SENDER)], 1)).is_empty());
+    assert!(violated(&model().partitions(vec![Partition::Deaf(SENDER)], 1)).is_empty());
 }
 
 #[test]
 fn the_failure_of_a_third_node_loses_nothing_on_an_ordered_link() {
-    let world = |network| {
+    let model = |network| {
         stream(3, &[1, 2], network).recovers_with(
             "complete",
             5,
@@ -150,32 +150,32 @@ fn the_failure_of_a_third_node_loses_nothing_on_an_ordered_link() {
             |it| it.despite(1, (1..3).into()).without_messages(),
         )
     };
-    assert!(violated(&world(RELIABLE)).is_empty());
-    assert_eq!(violated(&world(Network::AtMostOnce)), ["complete"]);
+    assert!(violated(&model(RELIABLE)).is_empty());
+    assert_eq!(violated(&model(Network::AtMostOnce)), ["complete"]);
 }
 
 #[test]
 fn a_fair_run_delivers_what_no_reset_has_lost() {
-    let live = |world: WorldOf<Stream>| {
-        violated(&world.eventually("heard", |it| {
+    let live = |model: ModelOf<Stream>| {
+        violated(&model.eventually("heard", |it| {
             it.durable_states().all(|(_, log)| !log.is_empty())
         }))
     };
     assert!(live(stream(2, &[1], RELIABLE)).is_empty());
     assert_eq!(live(stream(2, &[1], RESETTING)), ["heard"]);
-    // Resets are free during a cut, but a cycle of them is not fair: the cut has to heal.
+    // Resets are free during a partition, but a cycle of them is not fair: the partition has to heal.
     let resending = heartbeats(RESETTING).link_capacity(1);
-    assert!(live(resending.cuts(vec![Cut::Isolate(SENDER)], 1)).is_empty());
+    assert!(live(resending.partitions(vec![Partition::Isolate(SENDER)], 1)).is_empty());
 }
 
 #[test]
 fn endless_sending_is_bounded_until_a_capacity_is_declared_and_named() {
     for (network, unit) in [(RELIABLE, "messages"), (Network::AtMostOnce, "copies")] {
         let open = check(heartbeats(network));
-        assert_eq!(open.verdict, "BOUNDED");
+        assert_eq!(open.verdict, "INCONCLUSIVE");
         assert!(open.mismatch.unwrap().contains(".link_capacity(..)"));
         let closed = check(heartbeats(network).link_capacity(5));
-        assert_eq!(closed.verdict, "EXHAUSTED");
+        assert_eq!(closed.verdict, "PASS");
         // The log has 0 to 3 entries, and the link 0 to 5.
         assert_eq!(closed.unique, 4 * 6);
         assert!(closed.premises[0].starts_with(&network.to_string()));
@@ -185,8 +185,8 @@ fn endless_sending_is_bounded_until_a_capacity_is_declared_and_named() {
 
 #[test]
 fn a_trace_shows_the_network_and_what_a_reset_loses() {
-    let world = || with_guarantees(2, RESETTING).only(&["no gap"]);
-    let report = check(world());
+    let model = || with_guarantees(2, RESETTING).only(&["no gap"]);
+    let report = check(model());
     let text = report.trace.as_ref().unwrap();
     let steps = "
 It runs on ordered links with a budget of 1 reset.
@@ -202,9 +202,9 @@ It runs on ordered links with a budget of 1 reset.
     let lines = text.split_inclusive('\n');
     let without_states: String = lines.filter(|line| !line.contains("'s state: ")).collect();
     assert!(without_states.contains(steps), "{text}");
-    let path = saved_trace::parse("stream", &world(), "no gap", text).unwrap();
+    let path = saved_trace::parse("stream", &model(), "no gap", text).unwrap();
     assert_eq!(path.len(), 4);
-    assert!(saved_trace::parse("stream", &world().network(RELIABLE), "no gap", text).is_none());
+    assert!(saved_trace::parse("stream", &model().network(RELIABLE), "no gap", text).is_none());
     let data = json!(report);
     assert_eq!(data["network"], json!({ "kind": "ordered", "resets": 1 }));
     assert_eq!(
@@ -217,10 +217,10 @@ It runs on ordered links with a budget of 1 reset.
 #[test]
 fn simulations_respect_the_network() {
     let steps = |network| {
-        let world = with_guarantees(2, network).only(&["no gap"]);
+        let model = with_guarantees(2, network).only(&["no gap"]);
         let mut sampling = Sampling::of(0..500);
         sampling.size.rounds = Some(1);
-        let report = Check::holds(move || world.clone()).simulate("test", &sampling);
+        let report = Check::holds(move || model.clone()).simulate("test", &sampling);
         report.unwrap().counterexample.map(|it| it.steps.len())
     };
     assert_eq!(steps(Network::AtMostOnce), Some(3));
@@ -231,23 +231,23 @@ fn simulations_respect_the_network() {
 #[test]
 fn declarations_that_rely_on_repetition_are_refused() {
     for network in [Network::AtMostOnce, RELIABLE] {
-        let world = move || stream(2, &[1], network).only_observed();
+        let model = move || stream(2, &[1], network).only_observed();
         let mistakes = [
-            (world().fuse_invisible_steps(), "fuse_invisible_steps"),
+            (model().fuse_invisible_steps(), "fuse_invisible_steps"),
             (
-                world().drop_obsolete(|_, _| true, |_, _| true),
+                model().drop_obsolete(|_, _| true, |_, _| true),
                 "drop_obsolete",
             ),
             (
-                world().fires_only_in_quiet_suffix("all timers", |()| true),
-                "fires_only_in_quiet_suffix",
+                model().fires_only_in_fair_suffix("all timers", |()| true),
+                "fires_only_in_fair_suffix",
             ),
-            (world().link_capacity(0), "link_capacity"),
+            (model().link_capacity(0), "link_capacity"),
         ];
-        for (world, method) in mistakes {
-            assert!(world.validate().unwrap_err().to_string().contains(method));
+        for (model, method) in mistakes {
+            assert!(model.validate().unwrap_err().to_string().contains(method));
         }
-        let counts = Check::holds(world).reductions(100);
+        let counts = Check::holds(model).reductions(100);
         assert_eq!((counts.maximal, counts.fused), (None, None));
     }
 }
@@ -277,11 +277,11 @@ impl Protocol for RollCall {
 #[test]
 fn sending_in_the_order_of_ids_breaks_symmetry_only_on_ordered_links() {
     let run = |network| {
-        let world = World::of("roll-call", 2, RollCall)
+        let model = ClusterModel::of("roll-call", 2, RollCall)
             .network(network)
             .symmetric(NodeSet::first(2));
         search_with(
-            &world,
+            &model,
             Settings::default().options,
             &Workers::default(),
             &mut ignore_progress,
@@ -299,7 +299,7 @@ fn sending_in_the_order_of_ids_breaks_symmetry_only_on_ordered_links() {
 }
 
 #[test]
-fn only_a_world_on_the_default_network_allows_serving() {
+fn only_a_model_on_the_default_network_allows_serving() {
     let serves = |network, other: Option<Check>| {
         let protocol = check::Suite::new(with_guarantees(2, network).into(), other);
         protocol.require_deployed_network().is_ok()

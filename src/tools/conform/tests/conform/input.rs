@@ -204,7 +204,7 @@ fn a_search_that_gives_up_is_no_refusal() {
         format!("{run}\n{}", json!({"node": "a", "says": [["rung"]]}))
     };
     own(specification, &log(3)).is(PASSED, &[]);
-    own(specification, &log(1 << 40)).is(NO_VERDICT, &["NO VERDICT: line 2", "may be right"]);
+    own(specification, &log(1 << 40)).is(NO_VERDICT, &["INCONCLUSIVE: line 2", "may be right"]);
 }
 
 /// The estimates know only that these values lie somewhere between 0 and 10.

@@ -238,7 +238,7 @@ fn judge(cases: fn(u64) -> Vec<Case>) {
     for committed in [3, 300] {
         let start = cluster(committed);
         for case in cases(committed) {
-            let line = format!("REFUSED: line {},", start.len() + case.before.len() + 1);
+            let line = format!("VIOLATION: line {},", start.len() + case.before.len() + 1);
             let log = |step: Value| text(&[&start, &case.before, &[step]]);
             conform(&["raft", "-"], log(case.wrong)).is(REFUSED, &[&line, case.phrase]);
             conform(&["raft", "-"], log(case.right)).is(PASSED, &[]);
@@ -288,7 +288,7 @@ fn the_runs_are_counted_by_their_causes() {
     let [vote, lead] = [3, 1].map(|case| elections(3).swap_remove(case));
     let [vote, lead] = [vote, lead].map(|case| text(&[&start, &case.before, &[case.wrong]]));
     let phrases = [
-        "REFUSED: 3 of 4 runs",
+        "VIOLATION: 3 of 4 runs",
         "2 runs, first in line 22: `advance` requires `term(n) < t`",
         "1 run, first in line 45: `win` requires",
     ];

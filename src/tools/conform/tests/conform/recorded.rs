@@ -19,7 +19,7 @@ fn correct_programs_pass() {
 #[test]
 fn a_refusal_names_the_line_the_node_the_change_and_the_rule() {
     let phrases = [
-        "REFUSED: line 26, node n1, in run 1 (seed 1)",
+        "VIOLATION: line 26, node n1, in run 1 (seed 1)",
         "changes loses voted(n1, n2)",
         "# a vote is forgotten only for a higher term",
         "term(n1) < 1 is false; term(n1) = 1",
@@ -58,7 +58,7 @@ fn a_refusal_comes_while_the_pipe_is_open() {
     BufReader::new(child.stdout.take().unwrap())
         .read_line(&mut first)
         .unwrap();
-    assert!(first.starts_with("REFUSED: line 26"), "{first}");
+    assert!(first.starts_with("VIOLATION: line 26"), "{first}");
     // Now nobody reads the rest of the report.
     drop(input);
     assert_eq!(child.wait().unwrap().code(), Some(REFUSED));

@@ -1,10 +1,10 @@
-//! The picture of a node, and the difference between two of them, as a list of pieces.
+//! The state view of a node, and the difference between two of them, as a list of pieces.
 
 use super::fields::{self, Fields};
 use crate::counterexample::{Node, Status};
-use crate::picture::{Picture, Row, Tile};
+use crate::state_view::{StateView, Row, Tile};
 
-/// An element of a picture or of a change. The facts of the caption come first. Each row follows
+/// An element of a state view or of a change. The facts of the caption come first. Each row follows
 /// as its label and its tiles.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Piece {
@@ -14,13 +14,13 @@ pub enum Piece {
     LostFact(String),
     /// The label of the tiles that follow.
     Label(String),
-    /// A tile that is new, or part of a whole picture.
+    /// A tile that is new, or part of a whole state view.
     Tile(Tile),
     /// A tile that was there before. It shows where the others of its row stand.
     KeptTile(Tile),
     /// A tile that is no longer there.
     LostTile(Tile),
-    /// A line about the fields of a node that has no picture.
+    /// A line about the fields of a node that has no state view.
     Fields(Fields),
 }
 
@@ -32,18 +32,18 @@ impl Piece {
     }
 }
 
-/// The whole picture of a node, or else all its fields.
+/// The whole state view of a node, or else all its fields.
 pub(super) fn whole(node: &Node) -> Vec<Piece> {
     let down = (node.status == Status::Down).then_some("down");
     let facts = down
         .into_iter()
-        .chain(node.picture.iter().flat_map(Picture::facts));
+        .chain(node.state_view.iter().flat_map(StateView::facts));
     let mut pieces: Vec<Piece> = facts.map(|fact| Piece::Fact(fact.to_owned())).collect();
-    let Some(picture) = &node.picture else {
+    let Some(state_view) = &node.state_view else {
         pieces.extend(fields::whole(node).into_iter().map(Piece::Fields));
         return pieces;
     };
-    for Row { label, tiles } in &picture.rows {
+    for Row { label, tiles } in &state_view.rows {
         // That a node has nothing is often the point, so an empty row stays.
         pieces.push(Piece::Label(label.clone()));
         pieces.extend(tiles.iter().cloned().map(Piece::Tile));
@@ -51,16 +51,16 @@ pub(super) fn whole(node: &Node) -> Vec<Piece> {
     pieces
 }
 
-/// The difference between the pictures of two states of a node, or else between their fields.
+/// The difference between the state views of two states of a node, or else between their fields.
 pub(super) fn between(old: &Node, new: &Node) -> Vec<Piece> {
-    match (&old.picture, &new.picture) {
-        (Some(old), Some(new)) => between_pictures(old, new),
+    match (&old.state_view, &new.state_view) {
+        (Some(old), Some(new)) => between_state_views(old, new),
         (None, _) | (_, None) => fields::between(old, new),
     }
 }
 
 /// The facts and the rows in which `new` differs from `old`.
-fn between_pictures(old: &Picture, new: &Picture) -> Vec<Piece> {
+fn between_state_views(old: &StateView, new: &StateView) -> Vec<Piece> {
     let gained: Vec<&str> = new.facts().filter(|fact| !old.has_fact(fact)).collect();
     // "term 3" replaces "term 2" without saying so, and a new role the old one. A caption begins
     // with the role, if it has one.
@@ -88,8 +88,8 @@ fn between_pictures(old: &Picture, new: &Picture) -> Vec<Piece> {
 
 /// The facts and the rows of `correct` that differ from `actual`. This is no change over time, so
 /// nothing is struck out.
-pub(super) fn instead(actual: &Picture, correct: &Picture) -> Vec<Piece> {
-    between_pictures(actual, correct)
+pub(super) fn instead(actual: &StateView, correct: &StateView) -> Vec<Piece> {
+    between_state_views(actual, correct)
         .into_iter()
         .filter_map(|piece| match piece {
             Piece::LostFact(fact) => Some(Piece::Fact(format!("not “{fact}”"))),
@@ -126,8 +126,8 @@ fn tiles_between(before: &[Tile], after: &[Tile]) -> Vec<Piece> {
 }
 
 /// The first fact of a caption, if that is one word without a number.
-pub(super) fn role(picture: &Picture) -> Option<&str> {
-    let first = picture.facts().next();
+pub(super) fn role(state_view: &StateView) -> Option<&str> {
+    let first = state_view.facts().next();
     first.filter(|fact| !fact.contains(|letter: char| letter == ' ' || letter.is_ascii_digit()))
 }
 
@@ -136,10 +136,10 @@ fn shape(fact: &str) -> String {
     fact.replace(|letter: char| letter.is_ascii_digit(), "")
 }
 
-/// True if the pictures of two states differ in a tile, or in a fact without a number, such as a
-/// role. Without pictures, any field may matter.
+/// True if the state views of two states differ in a tile, or in a fact without a number, such as a
+/// role. Without state views, any field may matter.
 pub(super) fn is_more_than_counting(old: &Node, new: &Node) -> bool {
-    let (Some(old), Some(new)) = (&old.picture, &new.picture) else {
+    let (Some(old), Some(new)) = (&old.state_view, &new.state_view) else {
         return fields::is_more_than_timers(old, new);
     };
     let is_new_role = |fact: &str| shape(fact) == fact && !old.has_fact(fact);

@@ -1,4 +1,4 @@
-//! The drawing of a node whose protocol has no picture: its fields, by their paths.
+//! The drawing of a node whose protocol has no state view: its fields, by their paths.
 //!
 //! All values are whole here. [`Diagram::of`](super::Diagram::of) shortens them last, once it knows
 //! all that it draws.

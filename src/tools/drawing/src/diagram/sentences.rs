@@ -23,7 +23,7 @@ pub(super) struct Values {
 
 /// The values of each step. They are shortened together, so that those which differ stay different.
 pub(super) fn values(run: &Counterexample) -> Vec<Values> {
-    let has_pictures = run.nodes.iter().any(|node| node.picture.is_some());
+    let has_state_views = run.nodes.iter().any(|node| node.state_view.is_some());
     let mut all: Vec<Values> = run
         .all_steps()
         .map(|step| Values {
@@ -41,7 +41,7 @@ pub(super) fn values(run: &Counterexample) -> Vec<Values> {
             .flat_map(|(values, step)| {
                 let is_key =
                     step.correct.is_some() || step.refusal.is_some() || run.is_witness(step);
-                let limit = if has_pictures && !is_key {
+                let limit = if has_state_views && !is_key {
                     VALUE_MAX
                 } else {
                     KEY_VALUE_MAX
@@ -62,7 +62,7 @@ pub(super) fn label(step: &Step) -> String {
         StepKind::Notice => "notice",
         StepKind::Crash => "crash",
         StepKind::Restart => "restart",
-        StepKind::Cut => "cut",
+        StepKind::Partition => "partition",
         StepKind::Heal => "healed",
         StepKind::Reset => "reset",
         StepKind::Tick => "",
@@ -101,7 +101,7 @@ pub(super) fn lateness(run: &Counterexample, place: usize) -> Option<String> {
     // If a node sends A, B and A again, then an A that arrives before B has not overtaken B: it may
     // be the first A, although `sender_of` names the last send.
     let was_sent_before = |other: &Step| steps[..=sender].iter().any(|it| it.sends_input_of(other));
-    let role = |at: usize| change::role(steps[at].result.as_ref()?.state.picture.as_ref()?);
+    let role = |at: usize| change::role(steps[at].result.as_ref()?.state.state_view.as_ref()?);
     let is_overtaken = (sender + 1..place).any(|at| {
         let other = steps[at];
         let is_on_link = other.from == step.from && other.node == step.node;
@@ -134,16 +134,16 @@ pub(super) fn mistakes(run: &Counterexample) -> Vec<Vec<Charge>> {
 }
 
 fn charge_of_bug(opening: &str, actual: &Outcome, correct: &Outcome) -> Charge {
-    let pictures = actual
+    let state_views = actual
         .state
-        .picture
+        .state_view
         .as_ref()
-        .zip(correct.state.picture.as_ref());
-    let picture = pictures.map_or_else(Vec::new, |(actual, correct)| {
+        .zip(correct.state.state_view.as_ref());
+    let state_view = state_views.map_or_else(Vec::new, |(actual, correct)| {
         change::instead(actual, correct)
     });
-    // If the pictures differ, then the fields say the same at greater length.
-    let mut items = if picture.is_empty() {
+    // If the state views differ, then the fields say the same at greater length.
+    let mut items = if state_view.is_empty() {
         contrast::of_effects(actual, correct, Notation::Words)
     } else {
         contrast::of_outputs(actual, correct, Notation::Words)
@@ -155,7 +155,7 @@ fn charge_of_bug(opening: &str, actual: &Outcome, correct: &Outcome) -> Charge {
     }
     Charge {
         text: format!("{opening} Without it there would be:"),
-        picture,
+        state_view,
         items,
     }
 }
@@ -193,7 +193,7 @@ fn charge_of_specification(refusal: &Refusal) -> Charge {
     };
     Charge {
         text,
-        picture: Vec::new(),
+        state_view: Vec::new(),
         items: Vec::new(),
     }
 }
@@ -222,7 +222,7 @@ pub(super) fn evidence(run: &Counterexample) -> Vec<String> {
     let has_failure = !sentences.is_empty();
     sentences.extend(run.findings.iter().cloned());
     let suffix = run
-        .quiet_suffix
+        .fair_suffix
         .iter()
         .filter(|it| it.failure.is_none() || !has_failure);
     sentences.extend(suffix.map(|it| it.end.clone()));

@@ -14,13 +14,13 @@ use crate::escape;
 use crate::text::effects;
 use crate::words::{KEY_VALUE_MAX, abbreviate};
 
-/// Draws each state as the content of an element of the class `picture`: by its protocol's own
-/// picture, or else by its fields. Values that differ between the states are drawn differently.
-pub fn pictures<'a>(states: impl IntoIterator<Item = &'a Node>) -> Vec<String> {
+/// Draws each state as the content of an element of the class `state_view`: by its protocol's own
+/// state view, or else by its fields. Values that differ between the states are drawn differently.
+pub fn state_views<'a>(states: impl IntoIterator<Item = &'a Node>) -> Vec<String> {
     let mut drawn: Vec<(&Node, Vec<diagram::Fields>)> = Vec::new();
     for state in states {
         let mut lines = state
-            .picture
+            .state_view
             .is_none()
             .then(|| fields::whole(state))
             .unwrap_or_default();
@@ -35,14 +35,14 @@ pub fn pictures<'a>(states: impl IntoIterator<Item = &'a Node>) -> Vec<String> {
     );
     drawn
         .iter()
-        .map(|(state, lines)| match &state.picture {
-            Some(picture) => picture.html(),
+        .map(|(state, lines)| match &state.state_view {
+            Some(state_view) => state_view.html(),
             None => lines.iter().map(line).collect(),
         })
         .collect()
 }
 
-/// A line about some fields of a node that has no picture.
+/// A line about some fields of a node that has no state view.
 pub(super) fn line(fields: &diagram::Fields) -> String {
     let within = |tag: &'static str| move |text: &str| format!("<{tag}>{}</{tag}>", escape(text));
     let html = fields.marked(&within("var"), &within("del"), &within("samp"));
@@ -52,7 +52,7 @@ pub(super) fn line(fields: &diagram::Fields) -> String {
 pub(super) struct Panel<'a> {
     run: &'a Counterexample,
     /// The drawing of each state of the run, by the state's address.
-    pictures: HashMap<*const Node, String>,
+    state_views: HashMap<*const Node, String>,
     fields: Fields<'a>,
     nodes: Nodes<'a>,
 }
@@ -68,10 +68,10 @@ impl<'a> Panel<'a> {
         }
         Self {
             run,
-            pictures: run
+            state_views: run
                 .all_states()
                 .map(ptr::from_ref)
-                .zip(pictures(run.all_states()))
+                .zip(state_views(run.all_states()))
                 .collect(),
             fields,
             nodes: Nodes::new(&run.nodes),
@@ -92,7 +92,7 @@ impl<'a> Panel<'a> {
         html
     }
 
-    /// The new picture of a node if that has changed, and its fields with their changes marked.
+    /// The new state view of a node if that has changed, and its fields with their changes marked.
     fn state(&mut self, node: u64, state: &'a Node) -> String {
         let place = usize::try_from(node).unwrap_or(usize::MAX);
         let Some(&previous) = self.nodes.now.get(place) else {
@@ -100,26 +100,26 @@ impl<'a> Panel<'a> {
         };
         let before = self.nodes.update(node, state).unwrap_or(previous);
         let mut html = card(place, state, &self.fields.html(state, Some(before)));
-        let picture = self.picture(state);
-        if picture != self.picture(previous) {
-            html += &format!("<div class=picture data-node={node}>{picture}</div>");
+        let state_view = self.state_view(state);
+        if state_view != self.state_view(previous) {
+            html += &format!("<div class=state_view data-node={node}>{state_view}</div>");
         }
         html
     }
 
-    fn picture(&self, state: &Node) -> &str {
-        &self.pictures[&ptr::from_ref(state)]
+    fn state_view(&self, state: &Node) -> &str {
+        &self.state_views[&ptr::from_ref(state)]
     }
 
     /// The panel, in the state before the first step.
     pub(super) fn html(&self) -> String {
-        let mut pictures = String::new();
+        let mut state_views = String::new();
         let mut cards = String::new();
         for (id, node) in self.run.nodes.iter().enumerate() {
             let name = escape(&self.run.name_of(id as u64));
             let heading = format!("<h3>{name} <em></em></h3>");
-            let picture = self.picture(node);
-            pictures += &format!("<div>{heading}<div class=picture>{picture}</div></div>");
+            let state_view = self.state_view(node);
+            state_views += &format!("<div>{heading}<div class=state_view>{state_view}</div></div>");
             let card = card(id, node, &self.fields.html(node, None));
             cards += &format!("<div class=node>{heading}{card}</div>\n");
         }
@@ -129,7 +129,7 @@ impl<'a> Panel<'a> {
              <button id=forward aria-keyshortcuts=ArrowRight>Step →</button>\
              <output><span id=place></span> <span id=said class=spoken></span></output></div>\n\
              <div class=scrolled tabindex=0 role=group aria-label=Nodes>\
-             <div class=pictures>{pictures}</div>\n\
+             <div class=state_views>{state_views}</div>\n\
              <details id=effects><summary>The input and the effects of this step</summary>\
              <div class=details></div></details>\n\
              <details id=fields><summary>The fields of the nodes</summary>\

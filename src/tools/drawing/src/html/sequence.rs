@@ -193,8 +193,8 @@ fn words(row: &Row) -> String {
     }
     for charge in &row.mistake {
         html += &format!("<p class=charge>▲ {}</p>", inline_code(&charge.text));
-        if !charge.picture.is_empty() {
-            html += &format!("<p class=\"change other\">{}</p>", pieces(&charge.picture));
+        if !charge.state_view.is_empty() {
+            html += &format!("<p class=\"change other\">{}</p>", pieces(&charge.state_view));
         }
         for item in &charge.items {
             html += &format!("<p class=instead>{}</p>", escape(item));
@@ -252,7 +252,7 @@ fn legend(run: &Counterexample) -> String {
         Under each step stands what it changes in its node, and ⇒ marks what the node answers or \
         reports."
         .to_owned();
-    if run.nodes.iter().any(|node| node.picture.is_some()) {
+    if run.nodes.iter().any(|node| node.state_view.is_some()) {
         html += " A tile with a solid border is final, and a pale one was there before.";
     }
     if let Some(network) = &run.network {

@@ -62,7 +62,7 @@ fn the_exit_status_tells_the_verdicts_apart() {
         ("election --guards", 0, "without it, `grant` breaks"),
         ("election --smtlib", 0, "(check-sat)"),
         ("election --runs", 0, "A run for `win`"),
-        ("careless", 1, "UNSAFE"),
+        ("careless", 1, "VIOLATION"),
         ("idle", 1, "VACUOUS"),
         ("polite", 0, "PROVED"),
         ("polite --guards", 1, "before win { unneeded \"voted(n)\""),

@@ -111,7 +111,7 @@ fn a_search_that_gives_up_shows_a_step_and_keeps_what_is_proved() {
         finding.report.failures[0].cause,
         Cause::Counterexample(_)
     ));
-    // Every failure of the proof that it leaves is one of the promise.
+    // Every failure of the proof that it leaves is one of the property.
     let report = extended.prove_with(Effort::default().limit(1)).unwrap();
     assert!(
         report.failures.iter().all(|it| it.formula == "agreement"),

@@ -18,7 +18,7 @@ const SHALLOW: &[Mistake] = &[
     ),
     // A read returns without writing back.
     (
-        "register",
+        "quorum-register",
         "require t = 0 | write_quorum M. stored(M, o)",
         "",
     ),
@@ -44,7 +44,7 @@ const SHALLOW: &[Mistake] = &[
         " & !exists W, H. forall M. in_half(M, H) -> got(n, M, W)",
         "",
     ),
-    // A proposer ignores the value that the promises report.
+    // A proposer ignores the value that the properties report.
     ("paxos", " & (a = 0 | proposal(a, v))", ""),
     // A leader proposes twice for one slot.
     ("multi-paxos", " & !used(n, b, s)", ""),

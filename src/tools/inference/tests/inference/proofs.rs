@@ -19,13 +19,13 @@ fn assert_proved(text: &str) -> String {
     let lines: Vec<&str> = finding.addition.lines().collect();
     assert!(lines.iter().all(|it| it.len() <= 100), "{finding}");
     let actions = extended.actions().unwrap();
-    let promises = extended.promises().unwrap();
+    let properties = extended.properties().unwrap();
     let mut comment = String::new();
     for line in lines {
         let names = |names: &[&str]| names.iter().any(|it| comment.contains(&format!("`{it}`")));
         // The invariant of a ghost only says what the ghost means.
         if line.starts_with("invariant") && !line.contains("<->") {
-            assert!(names(&actions) && names(&promises), "{line}\n{finding}");
+            assert!(names(&actions) && names(&properties), "{line}\n{finding}");
         }
         comment = if line.starts_with('#') {
             comment + line

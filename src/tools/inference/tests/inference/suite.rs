@@ -16,7 +16,7 @@ macro_rules! cases {
 /// Specifications that quorate ships, here without their proofs.
 pub(crate) const SHIPPED: &[Case] = cases![
     "../../../../../models/specs/" "two-phase-commit",
-    "../../../../../models/specs/" "register",
+    "../../../../../models/specs/" "quorum-register",
     "../../../../../models/specs/" "pbft",
     "../../../../../models/specs/" "paxos-commit",
 ];

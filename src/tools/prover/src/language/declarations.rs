@@ -65,7 +65,7 @@ impl Context<'_> {
                 formula,
                 is_by_construction,
                 uses,
-            } => self.declare_promise(formula, *is_by_construction, uses),
+            } => self.declare_property(formula, *is_by_construction, uses),
             Declaration::FurtherUses(name, uses) => self.declare_further_uses(name, uses),
             Declaration::Invariant {
                 formula,
@@ -237,18 +237,18 @@ impl Context<'_> {
         Ok(())
     }
 
-    fn declare_promise(
+    fn declare_property(
         &mut self,
         formula: &syntax::NamedFormula<'_>,
         is_by_construction: bool,
         uses: &syntax::Uses<'_>,
     ) -> Result<(), Mistake> {
-        let promise = Invariant {
+        let property = Invariant {
             is_safety: true,
             is_by_construction,
             ..self.invariant(formula, uses)?
         };
-        self.system.invariants.push(promise);
+        self.system.invariants.push(property);
         Ok(())
     }
 

@@ -162,7 +162,7 @@ const HABITS: &[(&str, &str)] = &[
         "[] <> ~> □ ◇ always eventually globally until leadsto temporal liveness fair fairness \
          ENABLED WF_vars SF_vars",
         "the language has no temporal operators and no liveness. A `safety` holds always; check \
-         progress in a world",
+         progress in a model",
     ),
     (
         "module import include instance instantiate isolate object export extends interpret \

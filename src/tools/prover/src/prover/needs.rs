@@ -1,11 +1,11 @@
-//! Finds the axioms and the guards that each promise rests on.
+//! Finds the axioms and the guards that each property rests on.
 //!
 //! A proved obligation leaves clauses that contradict each other. Each axiom, guard, lemma and
-//! invariant is taken out of them in turn, and stays out if the contradiction remains. A promise
+//! invariant is taken out of them in turn, and stays out if the contradiction remains. A property
 //! then rests on what its own obligations still contain, and on all that those invariants rest on.
-//! So an invariant that no promise needs does not make a guard look needed.
+//! So an invariant that no property needs does not make a guard look needed.
 //!
-//! The promise holds without anything else. It may hold with even less, by another proof. No
+//! The property holds without anything else. It may hold with even less, by another proof. No
 //! verdict depends on this file.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -66,9 +66,9 @@ impl Needs {
     }
 
     /// All that the invariant with this index rests on, directly or through others.
-    fn of_promise(&self, promise: usize) -> BTreeSet<Basis> {
+    fn of_property(&self, property: usize) -> BTreeSet<Basis> {
         let is_part =
-            |it: &Basis| matches!(it, Basis::Invariant { index, .. } if *index == promise);
+            |it: &Basis| matches!(it, Basis::Invariant { index, .. } if *index == property);
         let mut pending: Vec<Basis> = self.0.keys().copied().filter(is_part).collect();
         let mut found = BTreeSet::new();
         while let Some(basis) = pending.pop() {
@@ -82,26 +82,26 @@ impl Needs {
     /// Names the axioms and the quorums that some promise does not need, and the guards that none
     /// needs. A guard that the proof lists as `unneeded` is left out.
     pub(super) fn remarks(&self, source: &Source, system: &System) -> Vec<Remark> {
-        let mut promises = Vec::new();
+        let mut properties = Vec::new();
         for (index, invariant) in system.invariants.iter().enumerate() {
             if invariant.is_safety {
-                promises.push((&invariant.formula.name, self.of_promise(index)));
+                properties.push((&invariant.formula.name, self.of_property(index)));
             }
         }
-        // The names of the promises that need none of some bases.
+        // The names of the properties that need none of some bases.
         let free_of = |bases: &BTreeSet<Basis>| -> Vec<String> {
-            let free = promises
+            let free = properties
                 .iter()
                 .filter(|(_, needs)| needs.is_disjoint(bases));
             free.map(|(name, _)| (*name).clone()).collect()
         };
         let mut remarks = Vec::new();
         let mut remark = |assumption, free: Vec<String>, is_news: bool| {
-            if free.len() == promises.len() {
+            if free.len() == properties.len() {
                 remarks.push(Remark::Unneeded(assumption));
             } else if !free.is_empty() && is_news {
                 remarks.push(Remark::UnneededFor {
-                    promises: free,
+                    properties: free,
                     assumption,
                 });
             }
@@ -115,13 +115,13 @@ impl Needs {
         }
         for (index, axiom) in system.axioms.iter().enumerate() {
             let free = free_of(&BTreeSet::from([Basis::Axiom(index)]));
-            // It goes without saying that a promise without a quorum needs no axiom about it.
+            // It goes without saying that a property without a quorum needs no axiom about it.
             let mut kinds = quorums_in(&axiom.body).into_iter();
             let is_news = kinds.all(|kind| free_of_quorum.get(&kind) != Some(&free));
             remark(Assumption::Axiom(axiom.name.clone()), free, is_news);
         }
         for (basis, guard) in guards(system) {
-            let is_needed = promises.iter().any(|(_, needs)| needs.contains(&basis));
+            let is_needed = properties.iter().any(|(_, needs)| needs.contains(&basis));
             if !is_needed && guard.excuse.is_none() {
                 remarks.push(Remark::UnneededGuard(Quote::new(source, guard.span)));
             }

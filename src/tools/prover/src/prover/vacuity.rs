@@ -201,7 +201,7 @@ impl<'a, 'p> Vacuity<'a, 'p> {
             headline: format!("`{}` is never possible", action.name),
             advice: format!(
                 "No state of any size satisfies the axioms and this guard ({}){company}:\n    {}\n\
-                 An action that never happens keeps every promise. Note that a variable in upper \
+                 An action that never happens keeps every property. Note that a variable in upper \
                  case\nmeans \"for all\", and a parameter is in lower case.",
                 source.place(span),
                 source.quote(span)
@@ -215,7 +215,7 @@ impl<'a, 'p> Vacuity<'a, 'p> {
         let system = self.prover.system;
         let mut alarms = Vec::new();
         let invariants = system.invariants.iter().enumerate();
-        for (promise, invariant) in invariants.filter(|(_, it)| it.is_safety) {
+        for (property, invariant) in invariants.filter(|(_, it)| it.is_safety) {
             let NamedFormula {
                 variables, body, ..
             } = &invariant.formula;
@@ -227,7 +227,7 @@ impl<'a, 'p> Vacuity<'a, 'p> {
                 let row = self.prover.theory.new_row(symbol).into_iter();
                 let is_raised = Formula::Atom(symbol, row.map(Term::Variable).collect());
                 if self.is_impossible(&Formula::And(vec![holds.clone(), is_raised])) {
-                    alarms.push(Alarm { symbol, promise });
+                    alarms.push(Alarm { symbol, property });
                 }
             }
         }

@@ -487,9 +487,9 @@ impl<'a> Judge<'a> {
         self.is_taken[index] && (is_claimed || !action.only_emits)
     }
 
-    /// The names of the `safety` lines that no step so far could have broken. A promise about
+    /// The names of the `safety` lines that no step so far could have broken. A property about
     /// applied commands says nothing of a log in which no node says `applied`.
-    pub fn untested_promises(&self) -> Vec<&'a str> {
+    pub fn untested_properties(&self) -> Vec<&'a str> {
         let symbols = &self.system.vocabulary.symbols;
         let is_empty = |relation: SymbolId| match symbols[relation].kind {
             Kind::Fact => !self.is_said[relation],
@@ -510,8 +510,8 @@ impl<'a> Judge<'a> {
     pub fn has_decided(&self) -> bool {
         let promised = &self.program.promised;
         let is_empty = |relation| is_never_set(self.system, relation, |it| self.has_taken(it));
-        let mut promises = self.system.invariants.iter().filter(|it| it.is_safety);
-        promises.any(|Invariant { formula, .. }| {
+        let mut properties = self.system.invariants.iter().filter(|it| it.is_safety);
+        properties.any(|Invariant { formula, .. }| {
             let mut counts = promised.is_empty();
             formula
                 .body

@@ -405,7 +405,7 @@ fn near_miss(
     let query = plan_calls(system, &system.actions[action], &waived);
     let mut best: Vec<(Score, Call)> = Vec::new();
     search.score_calls(point, (action, &query), i64::MAX, &mut |score, call| {
-        if score.is_progress() && best.first().is_none_or(|(top, _)| *top <= score) {
+        if score.is_liveness() && best.first().is_none_or(|(top, _)| *top <= score) {
             best.retain(|(top, _)| *top == score);
             best.truncate(STATES_MAX);
             best.push((score, call()));

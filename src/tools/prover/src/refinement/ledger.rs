@@ -374,9 +374,9 @@ impl Ledger {
     }
 
     /// The names of the `safety` lines that say something about the steps so far. A line does not
-    /// if it is true merely because some relations have stayed empty, as a promise about reads is
-    /// in a world without reads.
-    pub(super) fn applicable_promises(&self) -> Vec<String> {
+    /// if it is true merely because some relations have stayed empty, as a property about reads is
+    /// in a model without reads.
+    pub(super) fn applicable_properties(&self) -> Vec<String> {
         let is_empty = |relation| self.has_stayed_empty(relation);
         self.system
             .invariants

@@ -71,7 +71,7 @@ pub(super) struct Score {
 }
 
 impl Score {
-    pub(super) fn is_progress(self) -> bool {
+    pub(super) fn is_liveness(self) -> bool {
         (self.gain, self.is_closer) > (0, false)
     }
 }
@@ -419,7 +419,7 @@ impl<'s, 'a> Search<'s, 'a> {
                         (index, &action.calls),
                         LOSSES_MAX,
                         &mut |score, call| {
-                            if score.is_progress()
+                            if score.is_liveness()
                                 && best.as_ref().is_none_or(|(top, _)| *top <= score)
                             {
                                 best = Some((score, call()));

@@ -319,7 +319,7 @@ pub(crate) fn fit(system: &System, least: &[usize], wanted: &[usize], cluster: C
     let mut sizes = least.to_vec();
     loop {
         let small = (0..sizes.len()).filter(|sort| sizes[*sort] < wanted[*sort]);
-        let mut candidates = small.flat_map(|sort| enlargements(system, &sizes, sort));
+        let mut candidates = small.flat_map(|sort| scalings(system, &sizes, sort));
         match candidates.find(is_allowed) {
             Some(larger) => sizes = larger,
             None => {
@@ -334,7 +334,7 @@ pub(crate) fn fit(system: &System, least: &[usize], wanted: &[usize], cluster: C
 
 /// Sizes in which one sort is larger. Axioms can forbid a size, as if nodes come in pairs, or tie
 /// sorts to each other, as if each node has a name of its own.
-fn enlargements(system: &System, sizes: &[usize], sort: usize) -> Vec<Vec<usize>> {
+fn scalings(system: &System, sizes: &[usize], sort: usize) -> Vec<Vec<usize>> {
     let grown = |sorts: &[usize]| {
         let mut sizes = sizes.to_vec();
         sorts.iter().for_each(|sort| sizes[*sort] += 1);

@@ -14,7 +14,7 @@ pub(crate) enum Goal {
     Action(usize),
     /// The first `count` guards of an action hold.
     Guards { action: usize, count: usize },
-    /// A promise has something to say.
+    /// A property has something to say.
     Premise(Premise),
     /// An action is possible, and the update with this index would change the state.
     Change { action: usize, update: usize },
@@ -22,16 +22,16 @@ pub(crate) enum Goal {
     Alternative(Alternative),
     /// A relation holds for some row that lacks this value.
     OtherThan(Argument),
-    /// The promise or the other invariant with this index is false.
+    /// The property or the other invariant with this index is false.
     Broken(usize),
 }
 
-/// A condition under which a promise is one side of a choice away from being broken. `A & B -> C`
+/// A condition under which a property is one side of a choice away from being broken. `A & B -> C`
 /// has three: `A & B`, `A & !C` and `B & !C`. If one never holds, that side could as well be false.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Premise {
     /// An index into [`System::invariants`].
-    pub promise: usize,
+    pub property: usize,
     /// The premise occurs if the formula holds for some values of these variables.
     pub variables: Vec<VariableId>,
     pub formula: Formula,
@@ -59,12 +59,12 @@ pub(crate) struct Argument {
     pub value: usize,
 }
 
-/// A relation of which a promise says that no row is ever true, as `safety !conflict` does.
+/// A relation of which a property says that no row is ever true, as `safety !conflict` does.
 #[derive(Clone, Copy)]
 pub(crate) struct Alarm {
     pub(crate) symbol: SymbolId,
     /// An index into [`System::invariants`].
-    pub(crate) promise: usize,
+    pub(crate) property: usize,
 }
 
 impl Alarm {
@@ -102,15 +102,15 @@ impl Goal {
         goals
     }
 
-    /// The premises of all promises. The guards of an action that raises an alarm are a part of the
-    /// promise, so all but any one of them are a premise too.
+    /// The premises of all properties. The guards of an action that raises an alarm are a part of the
+    /// property, so all but any one of them are a premise too.
     pub(crate) fn premises(system: &System, alarms: &[Alarm]) -> Vec<Self> {
         let mut goals = Vec::new();
         let invariants = system.invariants.iter().enumerate();
-        for (promise, invariant) in invariants.filter(|(_, it)| it.is_safety) {
+        for (property, invariant) in invariants.filter(|(_, it)| it.is_safety) {
             let mut demands = invariant.formula.body.demands();
             for action in &system.actions {
-                if Alarm::raised_by(action, alarms).is_some_and(|it| it.promise == promise) {
+                if Alarm::raised_by(action, alarms).is_some_and(|it| it.property == property) {
                     let guards = action.guards.iter().map(|it| it.formula.clone());
                     demands.extend(Formula::And(guards.collect()).negated().demands());
                 }
@@ -120,7 +120,7 @@ impl Goal {
                 let formula = rest.violation();
                 let is_event = system.reads_state(&formula);
                 let goal = Self::Premise(Premise {
-                    promise,
+                    property,
                     variables: formula.free_variables().into_iter().collect(),
                     formula,
                 });

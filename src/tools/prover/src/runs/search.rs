@@ -60,7 +60,7 @@ pub(crate) enum Purpose {
     /// To show that a proof says something. Only the runs of realistic clusters count, which have
     /// faulty nodes and real majorities.
     Evidence,
-    /// To break a promise.
+    /// To break a property.
     Refutation,
 }
 

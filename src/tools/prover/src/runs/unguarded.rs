@@ -1,6 +1,6 @@
-//! Shows that each promise owes something to the guards, by a run that breaks it without them.
+//! Shows that each property owes something to the guards, by a run that breaks it without them.
 //!
-//! A promise that holds whatever the nodes do says nothing about the protocol. That is so if it is
+//! A property that holds whatever the nodes do says nothing about the protocol. That is so if it is
 //! always true, if it speaks of a value that no action assigns, or if a ghost that it reads is
 //! never set. This test finds all of those, however they are spelt.
 
@@ -15,7 +15,7 @@ use crate::logic::{
 use crate::report::Failure;
 use crate::source::Source;
 
-/// A failure for each promise of which no run breaks some part, even without the guards.
+/// A failure for each property of which no run breaks some part, even without the guards.
 pub(crate) fn failures(source: &Source, system: &System, alarms: &[Alarm]) -> Vec<Failure> {
     let unguarded = without_guards(system, alarms);
     let goals: Vec<Goal> = (0..unguarded.invariants.len()).map(Goal::Broken).collect();
@@ -48,18 +48,18 @@ fn failure(
     let mut wholes = system.invariants.iter().map(|it| &it.formula);
     let is_whole = wholes.any(|whole| whole.name == *name && whole.body == demand.body);
     let (what, remedy) = if is_whole {
-        ("", "write `by construction` after the promise")
+        ("", "write `by construction` after the property")
     } else {
         (
             "a part of ",
-            "make this part a promise of its own, and write `by construction` after it",
+            "make this part a property of its own, and write `by construction` after it",
         )
     };
     let headline = format!("no run breaks {what}`{name}`, even without the guards");
     let advice = format!(
         "`{name}` ({}) forbids this:\n    {}\n\
          No run was found that gets there, even with every `require` and `if` of the actions \
-         gone.\nSo the promise says nothing about them. Look for a variable in the place of \
+         gone.\nSo the property says nothing about them. Look for a variable in the place of \
          another, or\nfor a value, a fact or a ghost that is never set.\n\
          If it is meant, {remedy}.\n\
          If the run is only too deep, name its steps in the proof: \
@@ -68,20 +68,20 @@ fn failure(
         system.text(&demand.body.violation())
     );
     let cause = not_found(system, gave_up, headline, advice);
-    Failure::new("promises", name, cause)
+    Failure::new("properties", name, cause)
 }
 
 /// The system in which each action is always possible, and may take any branch of its `if`s. Its
-/// invariants are the demands of the promises. It keeps only the updates that those depend on,
+/// invariants are the demands of the properties. It keeps only the updates that those depend on,
 /// which makes it small, and keeps random runs from wasting their steps.
 fn without_guards(system: &System, alarms: &[Alarm]) -> System {
     let mut demands = Vec::new();
-    let promises = system.invariants.iter().enumerate();
-    for (index, promise) in promises.filter(|(_, it)| it.is_safety && !it.is_by_construction) {
-        let own = alarms.iter().filter(|alarm| alarm.promise == index);
+    let properties = system.invariants.iter().enumerate();
+    for (index, property) in properties.filter(|(_, it)| it.is_safety && !it.is_by_construction) {
+        let own = alarms.iter().filter(|alarm| alarm.property == index);
         let of_alarms = own.flat_map(|alarm| demands_of_ghost(system, alarm.symbol));
-        for body in promise.formula.body.demands().into_iter().chain(of_alarms) {
-            let mut demand = promise.clone();
+        for body in property.formula.body.demands().into_iter().chain(of_alarms) {
+            let mut demand = property.clone();
             demand.formula.variables = body.free_variables().into_iter().collect();
             demand.formula.body = body;
             demands.push(demand);
@@ -106,7 +106,7 @@ fn without_guards(system: &System, alarms: &[Alarm]) -> System {
 }
 
 /// If several conditions raise a ghost that is promised to stay false, the demands that none of
-/// them holds. Each is a part of the promise, which one live condition must not excuse.
+/// them holds. Each is a part of the property, which one live condition must not excuse.
 fn demands_of_ghost(system: &System, alarm: SymbolId) -> Vec<Formula> {
     let mut demands = Vec::new();
     let updates = system.actions.iter().flat_map(|it| &it.updates);
@@ -149,7 +149,7 @@ fn relevant_symbols(system: &System, demands: &[Invariant]) -> BTreeSet<SymbolId
 
 /// For each branch of an action's `if`s, and for none, the updates that apply there, without their
 /// conditions. `if F { S }` is only another way to write `require F  S`. The `if`s of ghosts stay:
-/// they belong to the promise, and not to the protocol.
+/// they belong to the property, and not to the protocol.
 fn each_branch(system: &System, updates: &[Update]) -> impl Iterator<Item = Vec<Update>> {
     let is_ghost = |it: &Update| system.vocabulary.symbols[it.symbol].kind == Kind::Ghost;
     let mut paths: Vec<&[Formula]> = Vec::new();

@@ -36,7 +36,7 @@ pub(crate) fn tell(source: &Source, model: &mut Model<'_>, mut trace: Trace, goa
             (&system.actions[*action].name, String::new())
         }
         Goal::Premise(premise) => {
-            let name = &system.invariants[premise.promise].formula.name;
+            let name = &system.invariants[premise.property].formula.name;
             let values = model.witnesses(&premise.variables, &premise.formula, &state);
             let text = system.text(&premise.formula);
             let ending = format!("\n\nThen a premise of `{name}` holds{values}:\n    {text}");

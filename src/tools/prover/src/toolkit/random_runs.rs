@@ -48,7 +48,7 @@ struct Observation {
     block: Block,
 }
 
-/// A run that breaks a promise or an invariant.
+/// A run that breaks a property or an invariant.
 struct Violation {
     /// An index into [`System::invariants`].
     invariant: usize,
@@ -116,7 +116,7 @@ impl<'a> RandomRuns<'a> {
     ///
     /// # Errors
     ///
-    /// If a run breaks a promise or an invariant.
+    /// If a run breaks a property or an invariant.
     pub fn sample(&mut self) -> Result<Vec<Block>, Box<Failure>> {
         let mut observations = Vec::new();
         for batch in 0..BATCHES {
@@ -144,7 +144,7 @@ impl<'a> RandomRuns<'a> {
     ///
     /// # Errors
     ///
-    /// If a run breaks a promise or an invariant.
+    /// If a run breaks a property or an invariant.
     pub fn sample_near(&mut self, state: &State) -> Result<Vec<Block>, Box<Failure>> {
         let instance = &self.model.instance;
         let mut is_astray = vec![false; instance.atoms];
@@ -203,7 +203,7 @@ impl<'a> RandomRuns<'a> {
         let trace = self.model.shorten(trace, self.model.goals[invariant]);
         let goal = Goal::Broken(invariant);
         let run = wording::tell(self.source, &mut self.model, trace, &goal);
-        let is_promise = self.model.instance.system.invariants[invariant].is_safety;
-        Failure::of_run(run, is_promise)
+        let is_property = self.model.instance.system.invariants[invariant].is_safety;
+        Failure::of_run(run, is_property)
     }
 }

@@ -126,7 +126,7 @@ impl SymbolicStep {
         })
     }
 
-    /// The truth of the promise or invariant with this index into [`System::invariants`].
+    /// The truth of the property or invariant with this index into [`System::invariants`].
     pub fn invariant(&self, index: usize) -> BeforeAndAfter<Lit> {
         self.invariants[index]
     }

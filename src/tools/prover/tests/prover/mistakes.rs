@@ -485,7 +485,7 @@ fn a_false_lemma_or_invariant_does_not_make_a_proof() {
 }
 
 #[test]
-fn a_specification_needs_nodes_and_a_promise() {
+fn a_specification_needs_nodes_and_a_property() {
     let message = |text| mistake(text, "").message;
     assert!(message("sort value").contains("begin the specification with `sort node`"));
     assert!(message("sort node = {a, b}").contains("for any number of nodes"));

@@ -1,6 +1,6 @@
 //! Reasons to trust the check that a machine refines a specification.
 //!
-//! - `worlds.rs` checks the small protocol of `election.rs`, and seeded bugs in it.
+//! - `models.rs` checks the small protocol of `election.rs`, and seeded bugs in it.
 //! - `slips.rs` has the mistakes that no single step shows, but a whole check must.
 //! - `steps.rs` checks single steps that are written down as rows, by means of `literal.rs`.
 //! - `enumerations.rs` gives values by their names and by their positions.
@@ -14,7 +14,7 @@ mod literal;
 mod quorums;
 mod slips;
 mod steps;
-mod worlds;
+mod models;
 
 use quorate_prover::Specification;
 

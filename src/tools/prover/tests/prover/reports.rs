@@ -27,7 +27,7 @@ fn a_proof_names_its_safety_properties() {
     assert_eq!(report.verdict(), Verdict::Proved);
     assert_eq!(report.to_string(), "PROVED for any size: one_leader");
     let specification = Specification::new("small", ELECTION, ELECTION_PROOF);
-    assert_eq!(specification.promises().unwrap(), ["one_leader"]);
+    assert_eq!(specification.properties().unwrap(), ["one_leader"]);
 }
 
 #[test]
@@ -115,7 +115,7 @@ fn a_hidden_invariant_helps_only_where_it_is_named() {
 }
 
 #[test]
-fn a_proof_chooses_the_invariants_for_a_promise() {
+fn a_proof_chooses_the_invariants_for_a_property() {
     let using = |names| format!("{ELECTION_PROOF}safety [one_leader] using only {names}");
     let report = prove(ELECTION, &using("counted"));
     assert_eq!(headlines(&report), ["`win` breaks `one_leader`"]);
@@ -148,7 +148,7 @@ fn giving_up_is_a_verdict_of_its_own_and_says_why() {
     let expected = [
         "undecided: whether the axioms can hold",
         "undecided: `never_done` for `finish`",
-        "undecided: whether a run breaks a promise",
+        "undecided: whether a run breaks a property",
     ];
     assert_eq!(headlines(&report), expected);
     assert!(

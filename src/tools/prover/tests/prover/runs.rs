@@ -204,7 +204,7 @@ fn sorts_grow_together_where_the_axioms_tie_them() {
 }
 
 #[test]
-fn a_promise_must_speak_of_something_that_happens() {
+fn a_property_must_speak_of_something_that_happens() {
     let text = edited(ELECTION.0, "emit leader(n, t)", "");
     let headline = "no run breaks `one_leader`, even without the guards";
     let words = is_vacuous(&text, ELECTION.1, headline);
@@ -217,7 +217,7 @@ fn a_promise_must_speak_of_something_that_happens() {
 #[test]
 fn a_premise_that_never_occurs_is_named() {
     let proof = format!("{}invariant [late] vote(N, T, C) -> 0 < T", ELECTION.1);
-    for (promise, premise) in [
+    for (property, premise) in [
         ("vote(N, 0, C) -> N = C", "vote(N, 0, C)"),
         (
             "leader(N, T) -> (vote(M, 0, N) -> M = N)",
@@ -235,7 +235,7 @@ fn a_premise_that_never_occurs_is_named() {
             "vote(M, 0, M)",
         ),
     ] {
-        let text = format!("{}safety [extra] {promise}", ELECTION.0);
+        let text = format!("{}safety [extra] {property}", ELECTION.0);
         let report = prove(&text, &proof);
         assert_eq!(report.verdict(), Verdict::Proved, "{report}");
         let words = report.to_string();
@@ -246,9 +246,9 @@ fn a_premise_that_never_occurs_is_named() {
     }
 }
 
-/// Its promises forbid that `committed` and `aborted` occur together, but each of them occurs.
+/// Its properties forbid that `committed` and `aborted` occur together, but each of them occurs.
 #[test]
-fn what_a_promise_forbids_need_not_occur() {
+fn what_a_property_forbids_need_not_occur() {
     let report = prove(TWO_PHASE_COMMIT.0, TWO_PHASE_COMMIT.1);
     assert_eq!(report.verdict(), Verdict::Proved);
     assert_eq!(report.remarks, []);
@@ -281,7 +281,7 @@ fn an_unsafe_run_is_short_and_has_the_usual_majorities() {
     assert_eq!(run.steps.len(), 2 * 3, "{run}");
     let words = report.to_string();
     for part in [
-        "UNSAFE\n  - a run of 6 steps breaks `one_leader`\n",
+        "VIOLATION\n  - a run of 6 steps breaks `one_leader`\n",
         "quorum majority: {n0,n1}; {n0,n2}; {n1,n2}\n",
         "  6. win(n = ",
         "Then `one_leader` (small.spec:15) is false for N = ",
@@ -303,7 +303,7 @@ fn a_false_invariant_comes_with_its_run() {
 
 /// A vault opens if 40 switches are up, and each can be set only once. A random run would have to
 /// guess them all. Returns the specification, and a proof with the run that opens it.
-fn vault(promise: &str) -> (String, String) {
+fn vault(property: &str) -> (String, String) {
     let mut text = "sort node\nfact opened\nfact tried\n".to_owned();
     let mut code = Vec::new();
     let mut steps = Vec::new();
@@ -320,7 +320,7 @@ fn vault(promise: &str) -> (String, String) {
     let code = code.join(" & ");
     text +=
         &format!("action open(n: node) {{ require ({code}) | false;  emit opened;  emit tried }}");
-    text += &format!("safety [guarded] {promise}");
+    text += &format!("safety [guarded] {property}");
     (text, format!("run [code] {}, open", steps.join(", ")))
 }
 
@@ -336,7 +336,7 @@ fn a_written_run_is_evidence() {
 }
 
 #[test]
-fn a_written_run_can_break_a_promise() {
+fn a_written_run_can_break_a_property() {
     let (text, run) = vault("!opened");
     assert_eq!(prove(&text, "").verdict(), Verdict::NotProved);
     assert_eq!(prove(&text, &run).verdict(), Verdict::Unsafe);
@@ -357,7 +357,7 @@ fn a_written_run_of_24_steps_shows_a_lost_record_of_kafka() {
 
 /// Each of `pigeons` steps takes a hole of its own, and there is one hole too few. A SAT solver
 /// needs exponential time to see that. Returns the specification, and a proof with that run.
-fn pigeonholes(pigeons: usize, promise: &str) -> (String, String) {
+fn pigeonholes(pigeons: usize, property: &str) -> (String, String) {
     let holes: Vec<String> = (1..pigeons).map(|hole| format!("h{hole}")).collect();
     let text = format!(
         "sort node
@@ -367,7 +367,7 @@ fn pigeonholes(pigeons: usize, promise: &str) -> (String, String) {
         fact announced(hole)
         action take(n: node, h: hole) {{ require n = keeper & !taken(n, h);  taken(n, h) := true }}
         action announce(n: node, h: hole) {{ require taken(n, h);  emit announced(h) }}
-        safety [kept] {promise}",
+        safety [kept] {property}",
         holes.join(", ")
     );
     (
@@ -378,10 +378,10 @@ fn pigeonholes(pigeons: usize, promise: &str) -> (String, String) {
 
 #[test]
 fn a_solver_that_gives_up_on_a_written_run_is_told_from_one_that_finds_none() {
-    let promise = "announced(H) -> taken(keeper, H)";
+    let property = "announced(H) -> taken(keeper, H)";
     let invariant = "invariant [only_keeper] taken(N, H) -> N = keeper";
 
-    let (text, run) = pigeonholes(4, promise);
+    let (text, run) = pigeonholes(4, property);
     let words = prove(&text, &run).to_string();
     assert!(
         words.starts_with("NOT PROVED: not inductive, and no run was found\n"),
@@ -393,7 +393,7 @@ fn a_solver_that_gives_up_on_a_written_run_is_told_from_one_that_finds_none() {
         "the run `all` stops before `take`",
     );
 
-    let (text, run) = pigeonholes(11, promise);
+    let (text, run) = pigeonholes(11, property);
     let words = prove(&text, &run).to_string();
     let first_line = "NOT PROVED: not inductive, and the search for a run gave up\n";
     assert!(words.starts_with(first_line), "{words}");
@@ -439,7 +439,7 @@ fn a_written_run_is_not_believed() {
     assert!(unknown.unwrap_err().message.contains("`win`"));
 }
 
-/// Random runs find only a false invariant here: the promise needs three elections to break.
+/// Random runs find only a false invariant here: the property needs three elections to break.
 #[test]
 fn a_written_run_shows_figure_8_of_raft() {
     let text = include_str!("../../../../../models/specs/raft.spec");

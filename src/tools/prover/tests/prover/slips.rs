@@ -18,7 +18,7 @@ action enter(n: node, t: ticket) { require drawn(n, t);  pc(n) := inside }
 action leave(n: node) { pc(n) := outside }
 ";
 
-/// One promise in many spellings.
+/// One property in many spellings.
 const MUTEX: [&str; 7] = [
     "pc(N) = inside & pc(M) = inside -> N = M",
     "!(pc(N) = inside & pc(M) = inside & N != M)",
@@ -75,10 +75,10 @@ fn prove(text: &str, proof: &str) -> Report {
 }
 
 #[track_caller]
-fn assert_refused(text: &str, proof: &str, promise: &str) {
+fn assert_refused(text: &str, proof: &str, property: &str) {
     let report = prove(text, proof);
     assert_eq!(report.verdict(), Verdict::Vacuous, "{report}");
-    let headline = format!("no run breaks {promise}, even without the guards");
+    let headline = format!("no run breaks {property}, even without the guards");
     assert_eq!(report.failures[0].headline(), headline, "{report}");
 }
 
@@ -152,7 +152,7 @@ fn a_ghost_that_the_guards_keep_from_changing_is_named() {
     }
 }
 
-/// The limit that the book states: each guard is needed and all happens, but the promise is weak.
+/// The limit that the book states: each guard is needed and all happens, but the property is weak.
 #[test]
 fn only_a_reader_sees_a_ghost_that_forgets_what_the_server_forgets() {
     let text = format!("{SERVER}before restart {{ ran(n, C) := false }}");
@@ -172,19 +172,19 @@ fn raft_is_refused_if_its_ghost_copies_itself() {
 
 #[test]
 fn a_variable_in_the_place_of_another_leaves_the_majority_unneeded() {
-    for promise in [
+    for property in [
         "picked(N, V) & picked(N, W) -> V = W",
         "!(picked(M, V) & picked(M, W) & V != W)",
         "picked(N, V) & picked(M, W) -> V = W | N != M",
     ] {
-        let text = edited(CONSENSUS, "picked(N, V) & picked(M, W) -> V = W", promise);
+        let text = edited(CONSENSUS, "picked(N, V) & picked(M, W) -> V = W", property);
         let words = "not needed: quorum `majority`, axiom `meet`\n";
         assert_named(&text, PICKS_ONCE, words);
     }
 }
 
 #[test]
-fn a_variable_that_makes_a_promise_always_true_is_refused() {
+fn a_variable_that_makes_a_property_always_true_is_refused() {
     for (old, new) in [
         ("-> V = W", "-> V = V"),
         ("picked(M, W) -> V = W", "V = W -> picked(N, W)"),
@@ -203,7 +203,7 @@ fn the_book_quotes_the_remarks_on_a_wrong_variable() {
     assert!(page.contains(&printed), "{printed}");
 }
 
-/// The slip must not hide behind invariants that the promise does not rest on.
+/// The slip must not hide behind invariants that the property does not rest on.
 #[test]
 fn a_proof_that_could_use_the_majority_does_without_it_if_it_can() {
     let text = edited(CONSENSUS, "picked(M, W)", "picked(N, W)");
@@ -231,7 +231,7 @@ fn a_proof_that_could_use_the_majority_does_without_it_if_it_can() {
 }
 
 #[test]
-fn a_slip_does_not_hide_behind_another_promise() {
+fn a_slip_does_not_hide_behind_another_property() {
     let text = edited(CONSENSUS, "picked(M, W)", "picked(N, W)");
     let text = format!("{text}safety [backed] picked(N, V) -> majority M. vote(M, V)");
     let words = "for some promises: quorum `majority` (for agreement)";
@@ -258,7 +258,7 @@ fn inputs_that_are_all_the_same_are_named() {
 }
 
 #[test]
-fn a_promise_about_honest_nodes_is_refused_if_none_is_honest() {
+fn a_property_about_honest_nodes_is_refused_if_none_is_honest() {
     let text = edited(
         CONSENSUS,
         "safety [agreement]",
@@ -352,7 +352,7 @@ fn a_spare_axiom_is_named() {
 }
 
 #[test]
-fn a_promise_that_needs_no_guard_must_say_so() {
+fn a_property_that_needs_no_guard_must_say_so() {
     let text = format!("{ELECTION}safety [recorded] vote(N, C) -> voted(N)");
     let expected = "\
 VACUOUS
@@ -361,9 +361,9 @@ VACUOUS
 `recorded` (small.spec:20) forbids this:
     vote(N, C) & !voted(N)
 No run was found that gets there, even with every `require` and `if` of the actions gone.
-So the promise says nothing about them. Look for a variable in the place of another, or
+So the property says nothing about them. Look for a variable in the place of another, or
 for a value, a fact or a ghost that is never set.
-If it is meant, write `by construction` after the promise.
+If it is meant, write `by construction` after the property.
 If the run is only too deep, name its steps in the proof: `run [NAME] ACTION, ACTION, ..`.";
     assert_eq!(prove(&text, ELECTION_PROOF).to_string(), expected);
     let marked = format!("{text} by construction using only remembered");
@@ -374,9 +374,9 @@ If the run is only too deep, name its steps in the proof: `run [NAME] ACTION, AC
     );
 }
 
-/// The mark is a statement about a promise, and only the specification is trusted.
+/// The mark is a statement about a property, and only the specification is trusted.
 #[test]
-fn a_proof_cannot_mark_a_promise() {
+fn a_proof_cannot_mark_a_property() {
     for proof in [
         "safety [one_leader] by construction",
         "invariant [a] vote(N, C) -> voted(N) by construction",
@@ -390,7 +390,7 @@ fn a_proof_cannot_mark_a_promise() {
 }
 
 #[test]
-fn a_mark_does_not_excuse_a_false_promise() {
+fn a_mark_does_not_excuse_a_false_property() {
     let text = edited(SERVER, "!twice", "!twice by construction");
     assert_eq!(prove(&text, "").verdict(), Verdict::Unsafe);
 }
@@ -407,9 +407,9 @@ fn an_if_is_a_guard() {
     assert_eq!(prove(&text, ELECTION_PROOF).verdict(), Verdict::Proved);
 }
 
-/// Only five different values break this promise, and random runs have at most four.
+/// Only five different values break this property, and random runs have at most four.
 #[test]
-fn a_written_run_can_show_that_a_promise_needs_the_guards() {
+fn a_written_run_can_show_that_a_property_needs_the_guards() {
     let text = "
         sort node
         ordered sort level
@@ -443,10 +443,10 @@ fn no_kind_of_remark_pushes_another_out_of_the_first_ten_lines() {
 
 #[test]
 fn one_live_condition_of_an_alarm_does_not_excuse_a_dead_one() {
-    let promise = "ghost relation seen(value)\nghost relation twice\nsafety [agreement] !twice";
+    let property = "ghost relation seen(value)\nghost relation twice\nsafety [agreement] !twice";
     let text = CONSENSUS.replace(
         "safety [agreement] picked(N, V) & picked(M, W) -> V = W",
-        promise,
+        property,
     );
     let proof = "invariant [offered] vote(N, V) -> offer(V)";
     for raising in [
@@ -468,7 +468,7 @@ fn an_input_that_nobody_reads_is_named() {
 #[test]
 fn two_variables_of_one_name_are_told_apart() {
     let chose = "definition chose(n: node) = exists C. vote(n, C)";
-    for (promise, forbidden) in [
+    for (property, forbidden) in [
         (
             "chose(N) & chose(M) -> voted(N)",
             "vote(N, C) & vote(M, C2) & !voted(N)",
@@ -478,7 +478,7 @@ fn two_variables_of_one_name_are_told_apart() {
             "voted(C) & !(exists C2. vote(C, C2))",
         ),
     ] {
-        let text = format!("{ELECTION}{chose}  safety [recorded] {promise}");
+        let text = format!("{ELECTION}{chose}  safety [recorded] {property}");
         let printed = prove(&text, ELECTION_PROOF).to_string();
         assert!(printed.contains(forbidden), "{printed}");
     }

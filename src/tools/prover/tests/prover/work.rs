@@ -73,7 +73,7 @@ fn an_invariant_with_two_false_parts_fails_once() {
     assert_eq!(prove_within(1, text, "").0.failures.len(), 1);
 }
 
-/// A specification whose promise is that `holes + 1` pigeons do not fit into `holes` holes. That is
+/// A specification whose property is that `holes + 1` pigeons do not fit into `holes` holes. That is
 /// true, and takes a SAT solver exponential work.
 fn pigeons(holes: usize) -> String {
     let names = |letter: char, count: usize| {

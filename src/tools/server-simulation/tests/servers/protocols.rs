@@ -1,14 +1,14 @@
 //! The other built-in stores that survive the crash of all nodes.
 
 use quorate_machine::{Map, NodeSet, Quorums};
-use quorate_papers::{pbft, raft, store};
+use quorate_papers::{pbft, raft, strong_store};
 use quorate_protocols::consensus::pbft::Pbft;
 use quorate_protocols::consensus::raft::{Operation, Reply};
 use quorate_protocols::storage::causal::{self, Causal};
 use quorate_protocols::storage::gossip::{self, Gossip};
 use quorate_protocols::storage::rebalance::{self, Rebalance};
-use quorate_protocols::storage::register::Register;
-use quorate_protocols::storage::register::client::Request;
+use quorate_protocols::storage::quorum_register::Register;
+use quorate_protocols::storage::quorum_register::client::Request;
 use quorate_protocols::values::clock::Vector;
 use quorate_server_simulation::{Simulation, Workload};
 use quorate_udp::Deployment;

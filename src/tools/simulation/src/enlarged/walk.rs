@@ -1,4 +1,4 @@
-//! A random run without time: each step is drawn from those that the world permits.
+//! A random run without time: each step is drawn from those that the model permits.
 //!
 //! In a timed run a fault lasts, so the messages of one moment tend to share their fate, and a
 //! timeout is rare while a leader is heard. That reaches deep into a protocol's normal work. A walk
@@ -54,7 +54,7 @@ struct Walk {
     under_way: Vec<Shared<AnyEnvelope>>,
     /// One side of the present split, which is empty if there is none.
     side: NodeSet,
-    /// The number of the next call that the seed draws, if the world has random calls.
+    /// The number of the next call that the seed draws, if the model has random calls.
     next_call: u32,
     /// The number of steps of each shape so far.
     shapes: BTreeMap<Shape, u64>,
@@ -81,7 +81,7 @@ pub(super) fn walk(run: Run, seed: u64) -> Run {
         next_call: 0,
         shapes: BTreeMap::new(),
     };
-    for _ in 0..TURNS_PER_NODE * walk.run.world().len() {
+    for _ in 0..TURNS_PER_NODE * walk.run.model().len() {
         if walk.run.violated.is_none() {
             walk.take_turn();
         }
@@ -99,11 +99,11 @@ impl Walk {
     }
 
     fn take_turn(&mut self) {
-        let nodes = NodeSet::first(self.run.world().len());
+        let nodes = NodeSet::first(self.run.model().len());
         if self.happens(self.chances.split) {
             self.side = nodes.iter().filter(|_| self.rng.one_in(2)).collect();
         }
-        let correct = nodes.len() - self.run.world().fault_budget().byzantine;
+        let correct = nodes.len() - self.run.model().fault_budget().byzantine;
         let action = if self.run.state().running().count() < correct {
             self.any(|it| matches!(it, Action::Restart { .. }))
         } else if self.happens(self.chances.call) && self.call() {
@@ -118,7 +118,7 @@ impl Walk {
 
     /// Lets a client call. Returns false if none does.
     fn call(&mut self) -> bool {
-        let draws_calls = self.run.world().draws_calls();
+        let draws_calls = self.run.model().draws_calls();
         let mut calls = if draws_calls {
             self.run.drawn_calls(self.next_call)
         } else {

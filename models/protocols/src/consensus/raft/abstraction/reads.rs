@@ -25,7 +25,7 @@ pub fn refinement<M: HasCalls>() -> Refinement<ReadsAbstraction<M>> {
     Refinement::new(&READ_INDEX, |step: &Step<'_, M>| {
         is_described(step).then(|| ReadsAbstraction::new(step))
     })
-    .among_other_worlds()
+    .among_other_models()
 }
 
 fn is_described<M: HasCalls>(step: &Step<'_, M>) -> bool {

@@ -5,7 +5,7 @@
     reason = "each seeded bug changes one thing and leaves the rest alone"
 )]
 
-use quorate_checker::variant::Modification;
+use quorate_checker::variant::Mutation;
 use quorate_machine::{Input, Machine as _, Outbox, Output, State};
 use quorate_protocols::consensus::raft::{Durable, Event, Message, Raft, Role, Timer, Volatile};
 
@@ -21,7 +21,7 @@ pub(super) enum Bug {
     LeasesAgain,
 }
 
-impl Modification<Raft> for Bug {
+impl Mutation<Raft> for Bug {
     fn boot(
         &self,
         correct: &dyn Fn(&mut Durable, &mut Outbox<Raft>) -> Volatile,

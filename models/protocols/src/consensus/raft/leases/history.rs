@@ -5,7 +5,7 @@ use std::fmt;
 
 use quorate_checker::clocks::{Timed, TimedEvent};
 use quorate_checker::ghost::Ghost;
-use quorate_checker::property::Promise;
+use quorate_checker::property::Property;
 use quorate_machine::{Machine, NodeId};
 use quorate_protocols::consensus::raft::{Call, Event, Reply, Timer};
 
@@ -86,7 +86,7 @@ impl LeaseHistory {
         }
     }
 
-    pub(super) fn has_violated(&self, property: Promise) -> bool {
+    pub(super) fn has_violated(&self, property: Property) -> bool {
         self.clients.cluster.violated.of(property)
     }
 

@@ -18,7 +18,7 @@ pub use quorate_specs::QUORUMS;
 use super::instances::{concerned, differences, of_database, operation_id};
 use super::{HasDatabase, OneKey, add_as_of, clock, content, owner, stamp};
 use crate::storage::database::answered_call;
-use crate::storage::register::abstraction::{id_of, last_used_id};
+use crate::storage::quorum_register::abstraction::{id_of, last_used_id};
 
 /// All levels. The value of a level in the specification is its position here.
 const LEVELS: [Level; 4] = [Level::One, Level::Two, Level::Quorum, Level::All];
@@ -26,7 +26,7 @@ const LEVELS: [Level; 4] = [Level::One, Level::Two, Level::Quorum, Level::All];
 /// The oracle for a database in which the last write wins, and whose quorums are strict. It checks
 /// a node only until that node learns of a change of the ring.
 pub(crate) fn refinement<M: HasDatabase>() -> Refinement<PlainKey<M>> {
-    Refinement::new(&QUORUMS, of_step).among_other_worlds()
+    Refinement::new(&QUORUMS, of_step).among_other_models()
 }
 
 /// Returns one abstraction for each key that the step mentions or changes, and one for the

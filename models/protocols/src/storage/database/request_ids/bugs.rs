@@ -41,7 +41,7 @@ pub(super) enum Bug {
     JoinsRunningBallot,
 }
 
-impl Modification<Database> for Bug {
+impl Mutation<Database> for Bug {
     fn modify_input(
         &self,
         _: &Database,

@@ -2,7 +2,7 @@
 //!
 //! A property of the kind [`Kind::Eventually`](crate::property::Kind::Eventually) is
 //! violated if, on some *weakly fair* run, the goal is missed forever from some point on. In a
-//! finite world such a run ends up in one strongly connected component of the states that miss the
+//! finite model such a run ends up in one strongly connected component of the states that miss the
 //! goal. The component is fair if, for each [`ActionId`] that requires fairness, it has a state in
 //! which the action is disabled or a transition that takes it. If a component is not fair, no part
 //! of it is: the neglected action is enabled in all of it. So it is enough to check each maximal
@@ -72,7 +72,7 @@ fn action(space: &Space<'_>, environment: u32, step: u32, next: &StateVector) ->
     let environment = space.environments.get(environment);
     if step == NONE {
         let after = space.environments.get(next[space.node_count]);
-        return match (environment.adversary.cut, after.adversary.cut) {
+        return match (environment.adversary.partition, after.adversary.partition) {
             (Some(_), None) => ActionId::Heal,
             _ => ActionId::Fault,
         };

@@ -4,14 +4,14 @@
 //! those. So a property is evaluated once for each combination of nodes and environment, which is
 //! the state's [core](crate::subsumption). Once the property has read the messages, it is evaluated
 //! in every state. Sets of properties are bit sets, indexed by the position of the property in the
-//! world.
+//! model.
 //!
 //! A property is *decided* once a state violates it, or is an example of it in the case of a
-//! `sometimes`. Until then it is *open*. A *quiet suffix* is the fair run, once faults end, that
+//! `sometimes`. Until then it is *open*. A *fair suffix* is the fair run, once faults end, that
 //! checks a `recovers` property from one state.
 
 use crate::engine::outcome::Options;
-use crate::engine::properties::quiet_suffix::{QuietSuffixes, Start, SuffixSpace};
+use crate::engine::properties::fair_suffix::{FairSuffixes, Start, SuffixSpace};
 use crate::engine::properties::symmetry_audit;
 use crate::engine::space::Space;
 use crate::engine::space::symmetry::Symmetry;
@@ -23,14 +23,14 @@ use crate::engine::storage::numbers::{
 use crate::engine::symmetry_images::Images;
 use crate::error::Rule;
 use crate::nodes::panics::raise;
-use crate::properties::property::{Condition, Kind, Pairs, Property, Scope};
-use crate::values::value::{AnyValue, fingerprint};
-use crate::worlds::AnyWorld;
+use crate::properties::property::{Condition, Kind, Pairs, DynProperty, Scope};
+use crate::values::value::{DynValue, fingerprint};
+use crate::models::DynModel;
 
 /// Evaluates each property in every new state until it is decided.
 #[derive(Default)]
 pub(crate) struct Evaluator<'w> {
-    properties: &'w [Property],
+    properties: &'w [DynProperty],
     /// Undecided properties.
     open: u64,
     /// The properties that read only the environment.
@@ -55,9 +55,9 @@ pub(crate) struct Evaluator<'w> {
     /// The canonical hashes of the cores, and of the nodes alone, that have been evaluated. A
     /// permutation of one of them need not be evaluated again.
     classes: Cache,
-    suffixes: Vec<(usize, QuietSuffixes<'w>)>,
+    suffixes: Vec<(usize, FairSuffixes<'w>)>,
     suffix_space: Option<SuffixSpace<'w>>,
-    /// Quiet suffixes that are yet to be looked up.
+    /// Fair suffixes that are yet to be looked up.
     pending: Vec<Pending>,
     /// The images in which properties are evaluated too, if their symmetry is audited.
     images: Vec<Images<'w>>,
@@ -65,7 +65,7 @@ pub(crate) struct Evaluator<'w> {
     images_left: usize,
 }
 
-/// A quiet suffix that delivers the messages in flight, and whose cache lookup is deferred until
+/// A fair suffix that delivers the messages in flight, and whose cache lookup is deferred until
 /// the end of the batch. `suffix` is an index in `Evaluator::suffixes`, and `vector` is the index
 /// of the starting state in the batch.
 struct Pending {
@@ -76,29 +76,29 @@ struct Pending {
 }
 
 impl<'w> Evaluator<'w> {
-    /// Creates an evaluator of all properties of `world`. In an exact search, no evaluation is
-    /// skipped because of a matching hash, except for quiet suffixes.
-    pub(crate) fn new(world: &'w AnyWorld, options: &Options) -> Self {
+    /// Creates an evaluator of all properties of `model`. In an exact search, no evaluation is
+    /// skipped because of a matching hash, except for fair suffixes.
+    pub(crate) fn new(model: &'w DynModel, options: &Options) -> Self {
         let exact = options.exact;
         let audited = if options.audited_images > 0 {
-            world.audited_permutations()
+            model.audited_permutations()
         } else {
             &[]
         };
         let mut new = Self {
-            properties: world.properties(),
+            properties: model.properties(),
             open: u64::MAX,
-            images: Images::all(world, audited),
+            images: Images::all(model, audited),
             images_left: options.audited_images,
             ..Self::default()
         };
-        for (place, property) in world.properties().iter().enumerate() {
+        for (place, property) in model.properties().iter().enumerate() {
             match (property.kind, &property.condition) {
                 // `eventually` is about runs, not single states, so `cycles.rs` checks it.
                 (Kind::Eventually, _) => new.always_met |= 1 << place,
                 (Kind::Recovers { within }, _) => {
-                    for case in property.quiet_suffixes() {
-                        let suffixes = QuietSuffixes::new(within, case, world);
+                    for case in property.fair_suffixes() {
+                        let suffixes = FairSuffixes::new(within, case, model);
                         new.suffixes.push((place, suffixes));
                     }
                 }
@@ -109,16 +109,16 @@ impl<'w> Evaluator<'w> {
                 _ => new.of_core |= 1 << place,
             }
         }
-        new.suffix_space = (!new.suffixes.is_empty()).then(|| SuffixSpace::new(world));
+        new.suffix_space = (!new.suffixes.is_empty()).then(|| SuffixSpace::new(model));
         new
     }
 
     /// The properties whose goals have been true at every point so far, so that any protocol would
     /// meet them. The built-in goals are left out, since no author has asked for them.
-    pub(crate) fn always_met(&self, world: &AnyWorld) -> u64 {
+    pub(crate) fn always_met(&self, model: &DynModel) -> u64 {
         let mut always_met = self.always_met;
-        for (place, Property { name, kind, .. }) in self.properties.iter().enumerate() {
-            if matches!(kind, Kind::Recovers { .. }) && !world.is_built_in(name) {
+        for (place, DynProperty { name, kind, .. }) in self.properties.iter().enumerate() {
+            if matches!(kind, Kind::Recovers { .. }) && !model.is_built_in(name) {
                 let mut cases = self.suffixes.iter().filter(|(of, _)| *of == place);
                 always_met |= u64::from(cases.all(|(_, suffixes)| suffixes.asks_nothing)) << place;
             }
@@ -187,7 +187,7 @@ impl<'w> Evaluator<'w> {
         }
     }
 
-    /// Returns the open properties that one state decides, except for its [`Pending`] quiet
+    /// Returns the open properties that one state decides, except for its [`Pending`] fair
     /// suffixes. `at` is the index of the state in the batch, and `hash` is the hash of its core.
     #[inline]
     fn decide_one(
@@ -299,7 +299,7 @@ impl<'w> Evaluator<'w> {
     }
 
     /// Returns the open `recovers` properties that fail from this state. On unordered networks,
-    /// quiet suffixes that deliver messages are queued in `pending` and decided later.
+    /// fair suffixes that deliver messages are queued in `pending` and decided later.
     #[inline]
     fn recover(
         &mut self,
@@ -332,7 +332,7 @@ impl<'w> Evaluator<'w> {
                 continue;
             }
             let core = &vector[..=space.node_count];
-            // The quiet suffix that loses all messages depends on the core alone, so once per core
+            // The fair suffix that loses all messages depends on the core alone, so once per core
             // is enough. But `when` may read messages, and may have rejected the core's first
             // state.
             if is_new_core || plan.when.is_some() {
@@ -360,7 +360,7 @@ impl<'w> Evaluator<'w> {
 /// evaluated once for each distinct set.
 struct PairSets<'w> {
     pairs: &'w Pairs,
-    numbers: Interned<[AnyValue; 2]>,
+    numbers: Interned<[DynValue; 2]>,
     /// For each node and each message, the bit set of its key-value pairs, by their `numbers`. Bit
     /// 127 stands for all pairs numbered 127 or higher.
     of_parts: [Vec<u128>; 2],

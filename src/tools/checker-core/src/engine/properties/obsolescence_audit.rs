@@ -1,11 +1,11 @@
-//! Checks that dropping obsolete messages is sound, by searching the reduced world that drops them.
+//! Checks that dropping obsolete messages is sound, by searching the reduced model that drops them.
 //!
-//! Searching with every message kept would be simpler, but all but the smallest worlds then have
+//! Searching with every message kept would be simpler, but all but the smallest models then have
 //! too many states. Soundness needs only two conditions in each state: every message that *may
 //! have been dropped on the way to it* is still obsolete, and would change nothing if it were
-//! delivered. So each state of the reduced world gets the union of those messages over all paths,
+//! delivered. So each state of the reduced model gets the union of those messages over all paths,
 //! as in a data-flow analysis, and is expanded again when its set grows. By induction on paths, the
-//! world that keeps all messages then reaches the same states, apart from the dropped messages.
+//! model that keeps all messages then reaches the same states, apart from the dropped messages.
 
 use std::collections::{HashMap, VecDeque};
 
@@ -21,9 +21,9 @@ use crate::engine::storage::numbers::{
 use crate::engine::storage::state_vectors::StateVectors;
 use crate::engine::successors::Successors;
 use crate::error::SoundnessError;
-use crate::states::state::{AnyEnvelope, WorldState};
+use crate::states::state::{AnyEnvelope, ModelState};
 use crate::values::value::Shared;
-use crate::worlds::AnyWorld;
+use crate::models::DynModel;
 
 /// A bit set of message numbers.
 #[derive(Clone, Default)]
@@ -82,7 +82,7 @@ impl Reached {
     }
 }
 
-/// Checks that every message that a world drops stays obsolete and would have no effect.
+/// Checks that every message that a model drops stays obsolete and would have no effect.
 ///
 /// The search is breadth first and without symmetry, and stops once it knows more than `states_max`
 /// states. Returns true if it covered all states. Otherwise another `states_max / 4` states are
@@ -91,8 +91,8 @@ impl Reached {
 /// # Errors
 ///
 /// Describes a message that breaks a condition, and a state in which it does so.
-pub fn check_dropped(world: &AnyWorld, states_max: usize) -> Result<bool, SoundnessError> {
-    let mut space = Space::new(world);
+pub fn check_dropped(model: &DynModel, states_max: usize) -> Result<bool, SoundnessError> {
+    let mut space = Space::new(model);
     let mut reached = Reached::default();
     let (initial, fingerprint) = space.initial();
     let at_first = space.dropped_before(&initial);
@@ -138,10 +138,10 @@ pub fn check_dropped(world: &AnyWorld, states_max: usize) -> Result<bool, Soundn
 
 impl Space<'_> {
     /// The messages that were dropped while the nodes booted, and during the fixed run that leads
-    /// to the world's initial state.
+    /// to the model's initial state.
     fn dropped_before(&mut self, initial: &StateVector) -> Messages {
-        let (_, prefix) = self.interner.world.begin();
-        let whole = self.interner.world.clone().with_obsolete();
+        let (_, prefix) = self.interner.model.begin();
+        let whole = self.interner.model.clone().with_obsolete();
         let state = prefix.iter().fold(whole.booted(), |state, action| {
             whole.apply(&state, action).unwrap_or(state)
         });
@@ -233,7 +233,7 @@ impl Space<'_> {
                         return Err(self.refutation(vector, envelope, "has an effect"));
                     }
                     let sent = self.sent(step).iter().filter(|it| !envelopes.contains(it));
-                    // A world that keeps all messages would also have the replies to a dropped
+                    // A model that keeps all messages would also have the replies to a dropped
                     // message, so those replies must meet the conditions too.
                     open.extend(sent.filter(|it| dropped.insert(**it)));
                 }
@@ -290,7 +290,7 @@ impl Space<'_> {
         } = self.parts(vector);
         let interner = &self.interner;
         let network = envelopes.iter().map(|it| interner.envelope_content(*it));
-        let state = WorldState {
+        let state = ModelState {
             nodes: interner.node_contents(nodes).into_iter().cloned().collect(),
             network: Shared::new(network.cloned().collect()),
             environment: interner.environment_content(environment).clone(),

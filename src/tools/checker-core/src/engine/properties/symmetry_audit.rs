@@ -7,20 +7,20 @@
 use quorate_machine::NodeId;
 
 use crate::engine::symmetry_images::Images;
-use crate::properties::property::Property;
-use crate::states::state::WorldState;
+use crate::properties::property::DynProperty;
+use crate::states::state::ModelState;
 use crate::values::permutation::Permutation;
-use crate::worlds::AnyWorld;
+use crate::models::DynModel;
 
 /// With more permutations than this, only those that swap two nodes are tried.
 const PERMUTATIONS_MAX: usize = 24;
 
 /// The permutations under which the audit compares a state, without the identity. The swaps are
 /// enough to expose a property that names one node.
-fn permutations(world: &AnyWorld) -> Vec<Permutation> {
-    let swap = |[one, other]: [NodeId; 2]| Permutation::swap(world.len(), one, other);
-    let swaps: Vec<Permutation> = world.symmetric_pairs().into_iter().map(swap).collect();
-    let identity: Vec<NodeId> = (0..).map(NodeId).take(world.len()).collect();
+fn permutations(model: &DynModel) -> Vec<Permutation> {
+    let swap = |[one, other]: [NodeId; 2]| Permutation::swap(model.len(), one, other);
+    let swaps: Vec<Permutation> = model.symmetric_pairs().into_iter().map(swap).collect();
+    let identity: Vec<NodeId> = (0..).map(NodeId).take(model.len()).collect();
     let mut all = vec![identity];
     let mut done = 0;
     while let Some(known) = all.get(done).cloned() {
@@ -38,8 +38,8 @@ fn permutations(world: &AnyWorld) -> Vec<Permutation> {
     all.into_iter().skip(1).map(Permutation::new).collect()
 }
 
-impl AnyWorld {
-    /// Every pair of nodes that the world declares interchangeable.
+impl DynModel {
+    /// Every pair of nodes that the model declares interchangeable.
     pub(crate) fn symmetric_pairs(&self) -> Vec<[NodeId; 2]> {
         let mut pairs = Vec::new();
         for &kind in &self.symmetric {
@@ -51,7 +51,7 @@ impl AnyWorld {
         pairs
     }
 
-    /// The [`permutations`] of this world, computed once.
+    /// The [`permutations`] of this model, computed once.
     pub(crate) fn audited_permutations(&self) -> &[Permutation] {
         self.audited.get_or_init(|| permutations(self))
     }
@@ -61,23 +61,23 @@ impl AnyWorld {
 /// permutation of `images`.
 pub(crate) fn compare(
     images: &Images<'_>,
-    property: &Property,
-    state: &WorldState,
-    image: &WorldState,
+    property: &DynProperty,
+    state: &ModelState,
+    image: &ModelState,
 ) -> Result<(), String> {
     // For a `recovers` property, compare its goal, its `when` condition, and the second goal that
     // `then_reaches` sets.
-    let values = |case: &Property, state: &WorldState| {
+    let values = |case: &DynProperty, state: &ModelState| {
         let second_goal = case.plan.new_call.as_ref().and_then(|it| it.until.as_ref());
         [Some(&case.condition), case.plan.when.as_ref(), second_goal]
             .map(|condition| condition.map(|it| it.holds(&state.parts())))
     };
-    let has_equal_image = |case: &Property| {
+    let has_equal_image = |case: &DynProperty| {
         let expected = values(case, state);
         let counterparts = property.images_of(case, images.permutation);
         counterparts.iter().any(|it| values(it, image) == expected)
     };
-    if property.quiet_suffixes().iter().all(has_equal_image) {
+    if property.fair_suffixes().iter().all(has_equal_image) {
         return Ok(());
     }
     Err(format!(

@@ -11,7 +11,7 @@
 //!
 //! Ranks approximate that order. The *rank* of a node is the length of the longest chain of its own
 //! steps that is known to lead to it, and the rank of a state is the sum over its nodes. Each round
-//! expands the waiting states of the least rank. In the world above, this order expands 1.2 times
+//! expands the waiting states of the least rank. In the model above, this order expands 1.2 times
 //! as many states as are maximal.
 
 use std::collections::BTreeMap;

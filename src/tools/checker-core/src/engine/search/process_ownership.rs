@@ -25,7 +25,7 @@ const BATCH_MAX: usize = 4096;
 const BATCH_MIN: usize = 256;
 
 /// Decides which process owns a state, and holds one worker's batches for the other processes.
-pub(crate) struct Partition {
+pub(crate) struct Shard {
     /// The index of this process among all `count` processes.
     pub(crate) process: usize,
     count: usize,
@@ -75,7 +75,7 @@ impl Candidates {
     }
 }
 
-impl Partition {
+impl Shard {
     pub(crate) fn new(process: usize, count: usize, logs_keys: bool) -> Self {
         Self {
             process,

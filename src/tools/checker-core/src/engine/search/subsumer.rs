@@ -116,8 +116,8 @@ impl<'a> Batch<'a, '_> {
         let space = self.space;
         let (own, mut messages) = vector.split_at(space.node_count + 1);
         own.clone_into(core);
-        if !space.rules.byzantine.is_empty() && bug != Some(SubsumptionBug::TrustsForgers) {
-            // A forger may forge less after receiving more, so these messages must match exactly.
+        if !space.rules.byzantine.is_empty() && bug != Some(SubsumptionBug::TrustsAdversaries) {
+            // An adversary may forge less after receiving more, so these messages must match exactly.
             core.extend(messages.iter().filter(|it| space.is_to_byzantine(**it)));
         }
         if bug == Some(SubsumptionBug::IgnoresEnvironment) {

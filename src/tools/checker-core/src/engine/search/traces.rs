@@ -2,13 +2,13 @@
 //!
 //! A state *decides* a property if it is a counterexample, or an example of a `sometimes`. A trace
 //! ends in the deciding state with the least canonical fingerprint, and each step back takes the
-//! predecessor with the least one. So a trace depends on the world alone, not on the order in which
+//! predecessor with the least one. So a trace depends on the model alone, not on the order in which
 //! states were visited.
 //!
 //! A trace is returned as a list of indices, each of which selects one of the actions enabled at
 //! that point.
 //!
-//! A world may be too large for a breadth-first search to reach its violation.
+//! A model may be too large for a breadth-first search to reach its violation.
 //! [`Search::long_trace`] then goes back through the states that a search by subsumption has
 //! expanded.
 
@@ -68,7 +68,7 @@ impl Search<'_> {
             keys.push(self.key(&state));
             state = self
                 .predecessor(level, &state)?
-                .unwrap_or_else(|| not_replayable(self.space.interner.world));
+                .unwrap_or_else(|| not_replayable(self.space.interner.model));
         }
         let mut path = Vec::with_capacity(keys.len());
         // With symmetry, a stored state may lead to a permutation of the next one. So the path is
@@ -77,7 +77,7 @@ impl Search<'_> {
             let mut offers = self.space.offers(&path).into_iter();
             let leads_on = offers
                 .position(|(_, next)| next.is_some_and(|(vector, _)| self.key(&vector) == wanted));
-            path.push(leads_on.unwrap_or_else(|| not_replayable(self.space.interner.world)));
+            path.push(leads_on.unwrap_or_else(|| not_replayable(self.space.interner.model)));
         }
         Ok(Some(path))
     }
@@ -199,7 +199,7 @@ impl Search<'_> {
             .min();
         match nearest {
             Some((missing, at, next)) if missing < before => (at, next),
-            Some(_) | None => not_replayable(self.space.interner.world),
+            Some(_) | None => not_replayable(self.space.interner.model),
         }
     }
 

@@ -5,7 +5,7 @@
 //!
 //! The *parts* of a state are its nodes, its messages and its *environment*: the clients, the
 //! history variables (the *ghost*) and the adversary's faults. The *image* of a part is that part
-//! with its node ids permuted. A *quiet suffix* is the fair run, once faults end, that checks a
+//! with its node ids permuted. A *fair suffix* is the fair run, once faults end, that checks a
 //! `recovers` property.
 
 use std::cell::OnceCell;
@@ -19,22 +19,22 @@ use crate::error::Rule;
 use crate::faults::network::Network;
 use crate::nodes::bound_reports::{Filters, watching_filters};
 use crate::nodes::input::NodeInput;
-use crate::nodes::node::{AnyNode, Detail, DiskModel, Effect, Status};
+use crate::nodes::node::{DynNode, Detail, DiskModel, Effect, Status};
 use crate::nodes::panics::raise;
-use crate::properties::property::{Condition, Kind, Pairs, Property, Scope};
-use crate::states::action::{Action, Cut};
+use crate::properties::property::{Condition, Kind, Pairs, DynProperty, Scope};
+use crate::states::action::{Action, Partition};
 use crate::states::state::{
-    Adversary, AnyEnvelope, Client, Environment, Failure, Parts, WorldState,
+    Adversary, AnyEnvelope, Client, Environment, Failure, Parts, ModelState,
 };
 use crate::states::symmetry_signature::Signature;
 use crate::states::transition_kind::{TransitionKind, kind_of};
 use crate::steps::choices::each_effect;
 use crate::steps::inspector::Inspector;
-use crate::steps::quiet_suffix;
+use crate::steps::fair_suffix;
 use crate::values::permutation::Permutation;
-use crate::values::value::{AnyValue, Shared, fingerprint};
-use crate::worlds::AnyWorld;
-pub(crate) use crate::worlds::builder::reductions::Steps;
+use crate::values::value::{DynValue, Shared, fingerprint};
+use crate::models::DynModel;
+pub(crate) use crate::models::builder::reductions::Steps;
 
 /// Combines a content hash with an index, so that equal content at different indices has different
 /// fingerprints.
@@ -54,7 +54,7 @@ const ENVIRONMENTS: u64 = 1 << 9;
 /// The state of a node, with the node's index. The engine calls that index the node's *place*.
 struct Placed {
     place: usize,
-    content: AnyNode,
+    content: DynNode,
 }
 
 /// A message, with the indices of its sender and its receiver.
@@ -67,19 +67,19 @@ struct Sent {
 /// The observable part of a step: the events that it emits, and the failure of the machine, if any.
 struct Observation {
     node: NodeId,
-    events: Vec<AnyValue>,
+    events: Vec<DynValue>,
     failure: Option<Shared<Failure>>,
 }
 
 /// The values behind all numbers that one worker uses.
 pub(crate) struct Interner<'w> {
-    pub(crate) world: &'w AnyWorld,
+    pub(crate) model: &'w DynModel,
     /// Tests that steps obey the checker's rules, such as determinism and symmetry. `None` if no
     /// verdict relies on those tests, as in a search that expects a violation.
     pub(crate) inspector: Option<Inspector<'w>>,
     nodes: Interned<Placed>,
     envelopes: Interned<Sent>,
-    /// The receivers of messages that got no number, because the world has no such node.
+    /// The receivers of messages that got no number, because the model has no such node.
     pub(crate) unknown_receivers: BTreeSet<u64>,
     /// The filters of inputs that the steps so far have met.
     pub(crate) filters: Filters,
@@ -88,21 +88,21 @@ pub(crate) struct Interner<'w> {
     ranks: Vec<u32>,
     environments: Interned<Environment>,
     observations: Interned<Observation>,
-    timers: Interned<AnyValue>,
-    /// The delay of each timer in a quiet suffix, in nanoseconds, by its number and its node.
+    timers: Interned<DynValue>,
+    /// The delay of each timer in a fair suffix, in nanoseconds, by its number and its node.
     delays: Vec<Box<[OnceCell<u64>]>>,
     /// The last path that was replayed: indices of its actions, and its final state.
-    path: (Vec<usize>, WorldState),
+    path: (Vec<usize>, ModelState),
 }
 
 fn place_of(id: NodeId) -> usize {
-    usize::try_from(id.0).expect("a node of this world")
+    usize::try_from(id.0).expect("a node of this model")
 }
 
 impl<'w> Interner<'w> {
-    pub(crate) fn new(world: &'w AnyWorld) -> Self {
+    pub(crate) fn new(model: &'w DynModel) -> Self {
         Self {
-            world,
+            model,
             inspector: None,
             nodes: Interned::default(),
             envelopes: Interned::default(),
@@ -114,13 +114,13 @@ impl<'w> Interner<'w> {
             observations: Interned::default(),
             timers: Interned::default(),
             delays: Vec::new(),
-            path: (Vec::new(), world.initial()),
+            path: (Vec::new(), model.initial()),
         }
     }
 
     // Numbers of content.
 
-    fn numbers(&mut self, state: &WorldState) -> StateNumbers {
+    fn numbers(&mut self, state: &ModelState) -> StateNumbers {
         let nodes = state
             .nodes
             .iter()
@@ -139,7 +139,7 @@ impl<'w> Interner<'w> {
         }
     }
 
-    fn number_node(&mut self, place: usize, content: &AnyNode) -> u32 {
+    fn number_node(&mut self, place: usize, content: &DynNode) -> u32 {
         let fingerprint = placed(content.fingerprint(), place as u64);
         let is = |other: &Placed| other.place == place && other.content == *content;
         if let Some(found) = self.nodes.find(fingerprint, is) {
@@ -149,14 +149,14 @@ impl<'w> Interner<'w> {
         self.nodes.add(fingerprint, Placed { place, content })
     }
 
-    /// The number of a message, if its receiver is a node of this world.
+    /// The number of a message, if its receiver is a node of this model.
     pub(crate) fn number_envelope(&mut self, content: Shared<AnyEnvelope>) -> Option<u32> {
         let fingerprint = placed(content.fingerprint(), ENVELOPES);
         let is = |other: &Sent| other.content == content;
         if let Some(found) = self.envelopes.find(fingerprint, is) {
             return Some(found);
         }
-        let node_count = self.world.len();
+        let node_count = self.model.len();
         let place = |id: NodeId| usize::try_from(id.0).ok().filter(|at| *at < node_count);
         let from = place(content.from)?;
         let Some(to) = place(content.to) else {
@@ -166,8 +166,8 @@ impl<'w> Interner<'w> {
         let sent = Sent { content, from, to };
         let envelope = self.envelopes.add(fingerprint, sent);
         self.ranks.push(NONE);
-        // A quiet suffix has many messages, and sorts only those that it starts with.
-        if !self.world.is_quiet_suffix {
+        // A fair suffix has many messages, and sorts only those that it starts with.
+        if !self.model.is_fair_suffix {
             self.rank(envelope);
         }
         Some(envelope)
@@ -196,9 +196,9 @@ impl<'w> Interner<'w> {
         self.environments.put(fingerprint, environment)
     }
 
-    fn number_timer(&mut self, timer: AnyValue) -> u32 {
+    fn number_timer(&mut self, timer: DynValue) -> u32 {
         let number = self.timers.put(fingerprint(&timer), timer);
-        let unknown = || vec![OnceCell::new(); self.world.len()].into();
+        let unknown = || vec![OnceCell::new(); self.model.len()].into();
         self.delays.resize_with(self.timers.len(), unknown);
         number
     }
@@ -206,7 +206,7 @@ impl<'w> Interner<'w> {
     fn number_observation(
         &mut self,
         node: NodeId,
-        events: Vec<AnyValue>,
+        events: Vec<DynValue>,
         failure: Option<Shared<Failure>>,
     ) -> u32 {
         if events.is_empty() && failure.is_none() {
@@ -229,7 +229,7 @@ impl<'w> Interner<'w> {
 
     // Content of numbers.
 
-    fn node_content(&self, node: u32) -> &AnyNode {
+    fn node_content(&self, node: u32) -> &DynNode {
         &self.nodes.get(node).content
     }
 
@@ -241,22 +241,22 @@ impl<'w> Interner<'w> {
         &self.envelopes.get(envelope).content
     }
 
-    pub(crate) fn node_contents(&self, nodes: &[u32]) -> Vec<&AnyNode> {
+    pub(crate) fn node_contents(&self, nodes: &[u32]) -> Vec<&DynNode> {
         nodes.iter().map(|node| self.node_content(*node)).collect()
     }
 
     /// Returns the call with this number. The calls of the clients' scripts are numbered first,
-    /// script by script. The new calls follow: the calls that quiet suffixes make after reaching
+    /// script by script. The new calls follow: the calls that fair suffixes make after reaching
     /// their goals. Last come the copies of the scripted calls for a [rerun](crate::steps::rerun).
-    fn call(&self, call: u32) -> &'w AnyValue {
+    fn call(&self, call: u32) -> &'w DynValue {
         let mut calls = self
-            .world
+            .model
             .scripts
             .iter()
             .flatten()
-            .chain(&self.world.new_calls)
-            .chain(&self.world.reruns);
-        calls.nth(call as usize).expect("a call of this world")
+            .chain(&self.model.new_calls)
+            .chain(&self.model.reruns);
+        calls.nth(call as usize).expect("a call of this model")
     }
 
     /// The bit set of the properties that read only the environment, and for which `environment` is
@@ -267,7 +267,7 @@ impl<'w> Interner<'w> {
         if environment.is_starting() {
             return decided;
         }
-        for (place, property) in self.world.properties.iter().enumerate() {
+        for (place, property) in self.model.properties.iter().enumerate() {
             let condition @ Condition::Of(Scope::Observed, _) = &property.condition else {
                 continue;
             };
@@ -288,7 +288,7 @@ impl<'w> Interner<'w> {
             Action::Call { client, .. } => ActionId::Call(short(client)),
             Action::Deliver(envelope) => {
                 let envelope = self.number_envelope(envelope);
-                ActionId::Deliver(envelope.expect("a message to a node of this world"))
+                ActionId::Deliver(envelope.expect("a message to a node of this model"))
             }
             Action::Fire { node, timer } => ActionId::Fire(place(node), self.number_timer(timer)),
             Action::Restart { node, lost } => ActionId::Restart(place(node), short(lost)),
@@ -298,7 +298,7 @@ impl<'w> Interner<'w> {
             | Action::NewCall { .. }
             | Action::LiftBounds
             | Action::Crash(_)
-            | Action::Cut(_)
+            | Action::Partition(_)
             | Action::Forge(_)
             | Action::Reset { .. }
             | Action::Disconnect(..) => ActionId::Fault,
@@ -306,19 +306,19 @@ impl<'w> Interner<'w> {
         }
     }
 
-    /// Collects the settings of the world that the search reads.
+    /// Collects the settings of the model that the search reads.
     pub(crate) fn rules(&self) -> Rules {
-        if let Err(error) = self.world.validate_reductions() {
+        if let Err(error) = self.model.validate_reductions() {
             raise(error);
         }
-        let AnyWorld { faults, .. } = self.world;
-        let node_count = self.world.len();
-        let scripts = self.world.scripts.iter();
-        let length = |script: &Vec<AnyValue>| u32::try_from(script.len()).expect("a short script");
+        let DynModel { faults, .. } = self.model;
+        let node_count = self.model.len();
+        let scripts = self.model.scripts.iter();
+        let length = |script: &Vec<DynValue>| u32::try_from(script.len()).expect("a short script");
         Rules {
             node_count,
-            contacts: (0..self.world.scripts.len())
-                .map(|client| self.world.contacts_of(client))
+            contacts: (0..self.model.scripts.len())
+                .map(|client| self.model.contacts_of(client))
                 .collect(),
             scripts: scripts.map(length).collect(),
             network: faults.network,
@@ -327,23 +327,23 @@ impl<'w> Interner<'w> {
             can_crash: faults.can_crash,
             crashes: faults.crashes,
             lying_disk: faults.disk == DiskModel::Lying,
-            cuts: faults
-                .cuts
+            partitions: faults
+                .partitions
                 .iter()
-                .map(|cut| Barrier::new(cut, node_count))
+                .map(|partition| Barrier::new(partition, node_count))
                 .collect(),
-            cut_budget: faults.cut_budget,
+            partition_budget: faults.partition_budget,
             byzantine: faults.byzantine,
 
-            properties: self.world.properties.clone(),
-            drops_obsolete: self.world.obsolete.is_some() && !self.world.is_quiet_suffix,
-            steps: self.world.steps,
-            has_boundary: self.world.boundary.is_some() || self.world.queue_boundary().is_some(),
+            properties: self.model.properties.clone(),
+            drops_obsolete: self.model.obsolete.is_some() && !self.model.is_fair_suffix,
+            steps: self.model.steps,
+            has_boundary: self.model.boundary.is_some() || self.model.queue_boundary().is_some(),
         }
     }
 
     pub(crate) fn initial(&mut self) -> StateNumbers {
-        self.numbers(&self.world.initial())
+        self.numbers(&self.model.initial())
     }
 
     /// The number of known parts of a kind.
@@ -369,7 +369,7 @@ impl<'w> Interner<'w> {
         match content.status() {
             Status::Up => {
                 let timers = content.timers().into_iter().map(|timer| SetTimer {
-                    may_fire: self.world.may_fire(&timer),
+                    may_fire: self.model.may_fire(&timer),
                     number: self.number_timer(timer),
                 });
                 NodeStatus::Up(timers.collect())
@@ -393,7 +393,7 @@ impl<'w> Interner<'w> {
             clients: environment.clients.clone(),
             adversary: environment.adversary,
             has_failed: environment.failure.is_some(),
-            is_excluded: !self.world.is_assumed(&environment.ghost),
+            is_excluded: !self.model.is_assumed(&environment.ghost),
             decides: self.decides(environment),
         }
     }
@@ -428,7 +428,7 @@ impl<'w> Interner<'w> {
         let step = |outcomes: &[usize]| match &mut self.inspector {
             Some(inspector) => inspector.step(me, content, &input, outcomes),
             None => self
-                .world
+                .model
                 .step(me, content, &input, outcomes, Detail::Quick),
         };
         watching_filters(&mut self.filters, || each_effect(me, &input, step))
@@ -470,7 +470,7 @@ impl<'w> Interner<'w> {
         let mut next = self.environment_content(environment).clone();
         let observation = self.observations.get(observation);
         let failure = observation.failure.as_ref();
-        self.world
+        self.model
             .observe(&mut next, observation.node, &observation.events, failure);
         self.number_environment(next)
     }
@@ -483,14 +483,14 @@ impl<'w> Interner<'w> {
         if caller != client {
             next.clients[client] = next.clients[client].retrying().expect("a refused client");
         }
-        self.world.on_call(&mut next, client, NodeId(place as u64));
+        self.model.on_call(&mut next, client, NodeId(place as u64));
         self.number_environment(next)
     }
 
-    /// The environment after the new client of a quiet suffix has made the call with this number.
+    /// The environment after the new client of a fair suffix has made the call with this number.
     pub(crate) fn after_new_call(&mut self, environment: u32, call: u32, place: usize) -> u32 {
         let mut next = self.environment_content(environment).clone();
-        self.world
+        self.model
             .on_new_call(&mut next, NodeId(place as u64), self.call(call));
         self.number_environment(next)
     }
@@ -498,7 +498,7 @@ impl<'w> Interner<'w> {
     /// The environment after a crash that the budget allows.
     pub(crate) fn after_crash(&mut self, environment: u32, place: usize) -> u32 {
         let mut next = self.environment_content(environment).clone();
-        self.world.on_crash(&mut next, NodeId(place as u64));
+        self.model.on_crash(&mut next, NodeId(place as u64));
         self.number_environment(next)
     }
 
@@ -516,21 +516,21 @@ impl<'w> Interner<'w> {
         self.number_environment(next)
     }
 
-    /// The environments after each possible cut, or after the cut heals.
-    pub(crate) fn cuts(&mut self, environment: u32) -> Box<[u32]> {
+    /// The environments after each possible cut, or after the partition heals.
+    pub(crate) fn partitions(&mut self, environment: u32) -> Box<[u32]> {
         let environment = self.environment_content(environment).clone();
         let mut next = Vec::new();
-        match environment.adversary.cut {
+        match environment.adversary.partition {
             Some(_) => {
                 let mut healed = environment;
-                healed.adversary.cut = None;
+                healed.adversary.partition = None;
                 next.push(self.number_environment(healed));
             }
-            None if environment.adversary.cuts > 0 => {
-                for cut in 0..self.world.faults.cuts.len() {
+            None if environment.adversary.partitions > 0 => {
+                for partition in 0..self.model.faults.partitions.len() {
                     let mut severed = environment.clone();
-                    severed.adversary.cuts -= 1;
-                    severed.adversary.cut = Some(cut);
+                    severed.adversary.partitions -= 1;
+                    severed.adversary.partition = Some(partition);
                     next.push(self.number_environment(severed));
                 }
             }
@@ -539,11 +539,11 @@ impl<'w> Interner<'w> {
         next.into_boxed_slice()
     }
 
-    /// The environment after a crash in a quiet suffix, which is not charged to the budget of
+    /// The environment after a crash in a fair suffix, which is not charged to the budget of
     /// crashes.
     pub(crate) fn after_failure(&mut self, environment: u32, place: usize) -> u32 {
         let mut next = self.environment_content(environment).clone();
-        self.world.observe_crash(&mut next, NodeId(place as u64));
+        self.model.observe_crash(&mut next, NodeId(place as u64));
         self.number_environment(next)
     }
 
@@ -558,7 +558,7 @@ impl<'w> Interner<'w> {
         permutation: Option<&Permutation>,
         hash: u64,
     ) -> u32 {
-        let world = other.world;
+        let model = other.model;
         match kind {
             NODE => {
                 let Placed { place, content } = other.nodes.get(part);
@@ -569,17 +569,17 @@ impl<'w> Interner<'w> {
                 self.nodes.find(hash, |_| true).unwrap_or_else(|| {
                     self.number_node(
                         place_of(permutation.node(NodeId(*place as u64))),
-                        &world.permuted_node(permutation, content),
+                        &model.permuted_node(permutation, content),
                     )
                 })
             }
             ENVELOPE => {
                 let content = &other.envelopes.get(part).content;
                 let image =
-                    permutation.map_or(content.clone(), |it| world.permuted_envelope(it, content));
+                    permutation.map_or(content.clone(), |it| model.permuted_envelope(it, content));
                 let envelope = self
                     .number_envelope(image)
-                    .expect("a message to a node of this world");
+                    .expect("a message to a node of this model");
                 self.rank(envelope);
                 envelope
             }
@@ -603,7 +603,7 @@ impl<'w> Interner<'w> {
         let id = NodeId(byzantine as u64);
         let forged = match &mut self.inspector {
             Some(inspector) => inspector.forge(id, &seen),
-            None => self.world.forge(id, &seen),
+            None => self.model.forge(id, &seen),
         };
         forged
             .into_iter()
@@ -615,39 +615,39 @@ impl<'w> Interner<'w> {
     pub(crate) fn is_obsolete_for(&self, node: u32, envelope: u32) -> bool {
         let Placed { place, content } = self.nodes.get(node);
         let sent = self.envelopes.get(envelope);
-        self.world.obsolete.as_ref().is_some_and(|obsolete| {
+        self.model.obsolete.as_ref().is_some_and(|obsolete| {
             (sent.from != *place || (obsolete.sender)(&sent.content, content))
                 && (sent.to != *place || (obsolete.receiver)(&sent.content, content))
         })
     }
 
-    // Clients and timers, for quiet suffixes.
+    // Clients and timers, for fair suffixes.
 
     pub(crate) fn wait(&self, clients: &mut [Client], client: usize, place: usize) {
-        self.world.wait(clients, client, NodeId(place as u64));
+        self.model.wait(clients, client, NodeId(place as u64));
     }
 
     pub(crate) fn finish(&self, clients: &mut [Client], observation: u32) {
         let observation = self.observations.get(observation);
         for event in &observation.events {
-            self.world.finish(clients, observation.node, event);
+            self.model.finish(clients, observation.node, event);
         }
     }
 
     pub(crate) fn delay(&self, place: usize, timer: u32) -> u64 {
         let delay =
-            || quiet_suffix::delay(self.world, NodeId(place as u64), self.timers.get(timer));
+            || fair_suffix::delay(self.model, NodeId(place as u64), self.timers.get(timer));
         *self.delays[timer as usize][place]
             .get_or_init(|| u64::try_from(delay().as_nanos()).unwrap_or(u64::MAX))
     }
 
-    pub(crate) fn events(&self, observation: u32) -> &[AnyValue] {
+    pub(crate) fn events(&self, observation: u32) -> &[DynValue] {
         &self.observations.get(observation).events
     }
 
     // Properties.
 
-    pub(crate) fn pairs(&self, pairs: &Pairs, kind: usize, part: u32) -> Vec<[AnyValue; 2]> {
+    pub(crate) fn pairs(&self, pairs: &Pairs, kind: usize, part: u32) -> Vec<[DynValue; 2]> {
         match kind {
             NODE => (pairs.of_node)(self.node_content(part)),
             _ => (pairs.of_message)(&self.envelopes.get(part).content),
@@ -659,11 +659,11 @@ impl<'w> Interner<'w> {
     pub(crate) fn without_history(&self, clients: &[Client]) -> Environment {
         Environment {
             clients: clients.into(),
-            ghost: self.world.ghost.clone(),
+            ghost: self.model.ghost.clone(),
             adversary: Adversary {
                 crashes: 0,
-                cuts: 0,
-                cut: None,
+                partitions: 0,
+                partition: None,
                 resets: 0,
                 unstarted: 0,
                 new_calls: 0,
@@ -679,12 +679,12 @@ impl<'w> Interner<'w> {
         match kind {
             NODE => {
                 let Placed { place, content } = self.nodes.get(part);
-                self.world
+                self.model
                     .node_signature(signature, NodeId(*place as u64), content)
             }
             ENVELOPE => {
                 let envelope = &self.envelopes.get(part).content;
-                self.world.envelope_signature(signature, envelope)
+                self.model.envelope_signature(signature, envelope)
             }
             _ => signature.of_environment(self.environment_content(part)),
         }
@@ -701,12 +701,12 @@ impl<'w> Interner<'w> {
             NODE => {
                 let Placed { place, content } = self.nodes.get(part);
                 let to = permutation.node(NodeId(*place as u64));
-                let image = self.world.permuted_node(permutation, content);
+                let image = self.model.permuted_node(permutation, content);
                 placed(image.fingerprint(), to.0)
             }
             ENVELOPE => {
                 let envelope = &self.envelopes.get(part).content;
-                let image = self.world.permuted_envelope(permutation, envelope);
+                let image = self.model.permuted_envelope(permutation, envelope);
                 placed(image.fingerprint(), ENVELOPES)
             }
             _ => placed(
@@ -722,14 +722,14 @@ impl<'w> Interner<'w> {
             NODE => {
                 let Placed { place, content } = self.nodes.get(part);
                 let to = permutation.node(NodeId(*place as u64));
-                let content = self.world.permuted_node(permutation, content);
+                let content = self.model.permuted_node(permutation, content);
                 self.number_node(place_of(to), &content)
             }
             ENVELOPE => {
                 let envelope = &self.envelopes.get(part).content;
-                let image = self.world.permuted_envelope(permutation, envelope);
+                let image = self.model.permuted_envelope(permutation, envelope);
                 let envelope = self.number_envelope(image);
-                envelope.expect("a message to a node of this world")
+                envelope.expect("a message to a node of this model")
             }
             _ => self.number_environment(self.permuted_environment(part, permutation)),
         }
@@ -738,7 +738,7 @@ impl<'w> Interner<'w> {
     fn permuted_environment(&self, environment: u32, permutation: &Permutation) -> Environment {
         let environment = self.environment_content(environment);
         let ghost = environment.ghost.permuted(permutation);
-        permutation.environment(self.world, environment, ghost)
+        permutation.environment(self.model, environment, ghost)
     }
 
     // Traces.
@@ -749,18 +749,18 @@ impl<'w> Interner<'w> {
     pub(crate) fn offers(&mut self, path: &[usize]) -> Vec<(ActionId, Option<StateNumbers>)> {
         let (taken, _) = &self.path;
         if !path.starts_with(taken) {
-            self.path = (Vec::new(), self.world.initial());
+            self.path = (Vec::new(), self.model.initial());
         }
         while self.path.0.len() < path.len() {
             let at = path[self.path.0.len()];
-            let action = self.world.actions(&self.path.1).swap_remove(at);
-            let next = self.world.apply(&self.path.1, &action);
-            self.path.1 = next.unwrap_or_else(|| not_replayable(self.world));
+            let action = self.model.actions(&self.path.1).swap_remove(at);
+            let next = self.model.apply(&self.path.1, &action);
+            self.path.1 = next.unwrap_or_else(|| not_replayable(self.model));
             self.path.0.push(at);
         }
         let mut offers = Vec::new();
-        for action in self.world.actions(&self.path.1) {
-            let next = self.world.apply(&self.path.1, &action);
+        for action in self.model.actions(&self.path.1) {
+            let next = self.model.apply(&self.path.1, &action);
             let next = next.map(|next| self.numbers(&next));
             offers.push((self.action_id(action), next));
         }
@@ -770,7 +770,7 @@ impl<'w> Interner<'w> {
     /// The name of an input in the coverage report. Here `Input::Timer` holds the timer's interned
     /// number, not its index at a node.
     pub(crate) fn name(&self, input: Input) -> String {
-        let named = |kind: &str, value: &AnyValue| kind_of(kind, value);
+        let named = |kind: &str, value: &DynValue| kind_of(kind, value);
         match input {
             Input::Message(envelope) => {
                 named("deliver", &self.envelopes.get(envelope).content.message)
@@ -785,15 +785,15 @@ impl<'w> Interner<'w> {
 
     /// The names of all scripted calls in the coverage report.
     pub(crate) fn calls(&self) -> Vec<String> {
-        let calls = self.world.scripts.iter().flatten();
+        let calls = self.model.scripts.iter().flatten();
         calls.map(|call| kind_of("call", call)).collect()
     }
 }
 
 /// Aborts the search because replaying a path did not lead to the same state again.
-pub(crate) fn not_replayable(world: &AnyWorld) -> ! {
+pub(crate) fn not_replayable(model: &DynModel) -> ! {
     let evidence = "a path that the search found leads elsewhere when it is taken again";
-    if world.is_symmetric() {
+    if model.is_symmetric() {
         raise(Rule::Symmetric.broken(format!(
             "{evidence}: some nodes are not symmetric, or a step is not deterministic. \
              The command `audit` tests more steps."
@@ -808,7 +808,7 @@ pub(crate) fn not_replayable(world: &AnyWorld) -> ! {
 /// The content hash of an environment: the hash of a state that has this environment, no nodes and
 /// no messages.
 fn fingerprint_of(environment: &Environment) -> u64 {
-    let nodes: &[AnyNode] = &[];
+    let nodes: &[DynNode] = &[];
     let no_messages: Vec<Shared<AnyEnvelope>> = Vec::new();
     fingerprint(&(nodes, fingerprint(&no_messages), environment))
 }
@@ -832,7 +832,7 @@ pub(crate) enum NodeStatus {
 #[derive(Clone, Copy)]
 pub(crate) struct SetTimer {
     pub(crate) number: u32,
-    /// True if the timer may fire during the search. Otherwise it fires only in quiet suffixes.
+    /// True if the timer may fire during the search. Otherwise it fires only in fair suffixes.
     pub(crate) may_fire: bool,
 }
 
@@ -842,7 +842,7 @@ pub(crate) struct EnvironmentFacts {
     pub(crate) adversary: Adversary,
     /// True if a machine has failed. Such a state has no successors.
     pub(crate) has_failed: bool,
-    /// True if the world assumes that this environment is unreachable.
+    /// True if the model assumes that this environment is unreachable.
     pub(crate) is_excluded: bool,
     /// The bit set of the properties that read only the environment, and for which this environment
     /// is a counterexample (or an example, for a `sometimes`).
@@ -860,7 +860,7 @@ pub(crate) struct Effects {
     pub(crate) observation: u32,
 }
 
-/// The settings of a world that the search reads. They are the same in every state.
+/// The settings of a model that the search reads. They are the same in every state.
 #[derive(Debug)]
 pub(crate) struct Rules {
     /// The number of nodes. In a state vector the environment follows them, then the messages.
@@ -872,15 +872,15 @@ pub(crate) struct Rules {
     pub(crate) network: Network,
     pub(crate) link_capacity: Option<u32>,
     /// The message by which nodes are told of broken connections, if they are.
-    pub(crate) notice: Option<AnyValue>,
+    pub(crate) notice: Option<DynValue>,
     pub(crate) can_crash: NodeSet,
     pub(crate) crashes: u32,
     pub(crate) lying_disk: bool,
-    pub(crate) cuts: Vec<Barrier>,
-    pub(crate) cut_budget: u32,
+    pub(crate) partitions: Vec<Barrier>,
+    pub(crate) partition_budget: u32,
     pub(crate) byzantine: NodeSet,
 
-    pub(crate) properties: Vec<Property>,
+    pub(crate) properties: Vec<DynProperty>,
     /// True if obsolete messages are dropped.
     pub(crate) drops_obsolete: bool,
     pub(crate) steps: Steps,
@@ -892,9 +892,9 @@ pub(crate) struct Rules {
 pub(crate) struct Barrier(Box<[NodeSet]>);
 
 impl Barrier {
-    pub(crate) fn new(cut: &Cut, node_count: usize) -> Self {
+    pub(crate) fn new(partition: &Partition, node_count: usize) -> Self {
         let all = NodeSet::first(node_count);
-        let blocked = |from| all.iter().filter(move |to| cut.blocks(from, *to)).collect();
+        let blocked = |from| all.iter().filter(move |to| partition.blocks(from, *to)).collect();
         Self(all.iter().map(blocked).collect())
     }
 

@@ -15,7 +15,7 @@
 //! Weak signatures cost time but never lose a state, since images are compared in the end.
 //!
 //! If there are few permutations, the set of visited states uses [cheaper
-//! keys](crate::engine::space::orbits) instead of canonical fingerprints. Properties, quiet
+//! keys](crate::engine::space::orbits) instead of canonical fingerprints. Properties, fair
 //! suffixes and traces always use the canonical image.
 
 use foldhash::fast::FixedState;
@@ -554,7 +554,7 @@ impl Symmetry {
                 .or_insert_with(|| space.image(kind, part, &images.permutation));
             let to = if at < node_count {
                 let id = images.permutation.node(NodeId(at as u64));
-                usize::try_from(id.0).expect("a node of this world")
+                usize::try_from(id.0).expect("a node of this model")
             } else {
                 at
             };
@@ -565,5 +565,5 @@ impl Symmetry {
 }
 
 fn short(place: usize) -> u8 {
-    u8::try_from(place).expect("a world has at most 64 nodes")
+    u8::try_from(place).expect("a model has at most 64 nodes")
 }

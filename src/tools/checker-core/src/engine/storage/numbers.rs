@@ -79,7 +79,7 @@ pub(crate) fn bits(mut set: u64) -> impl Iterator<Item = usize> {
     })
 }
 
-/// The indices of `nodes` in a world of `count` nodes.
+/// The indices of `nodes` in a model of `count` nodes.
 #[inline]
 pub(crate) fn places(nodes: NodeSet, count: usize) -> impl Iterator<Item = usize> {
     let ids = nodes.intersection(NodeSet::first(count)).iter();
@@ -154,9 +154,9 @@ pub(crate) enum ActionId {
     Call(u32),
     /// A node restarts, and this number of the last writes is lost.
     Restart(u32, u32),
-    /// The cut heals.
+    /// The partition heals.
     Heal,
-    /// A crash, a cut, a reset or a forged message.
+    /// A crash, a partition, a reset or a forged message.
     Fault,
 }
 

@@ -38,7 +38,7 @@ impl Space<'_> {
     }
 
     /// The successors of one state, with their keys. Their messages are in the order of their
-    /// content, so the order of their own successors depends on the world alone.
+    /// content, so the order of their own successors depends on the model alone.
     pub(crate) fn successors(
         &mut self,
         vector: &StateVector,
@@ -65,7 +65,7 @@ impl Space<'_> {
             self.forge(vector, &mut sink.source);
         }
         let before = sink.len;
-        // Validation rejects a world that has queues and drops obsolete messages.
+        // Validation rejects a model that has queues and drops obsolete messages.
         if !DROPS && self.rules.network.has_queues() {
             self.make_queued_moves(vector, sink);
         } else {
@@ -74,9 +74,9 @@ impl Space<'_> {
         if sink.saturates && sink.saturate(self, before, vector) {
             return;
         }
-        let Adversary { cuts, cut, .. } = self.environments.get(vector[self.node_count]).adversary;
-        if (cuts > 0 || cut.is_some()) && !self.is_starting(vector) {
-            self.expand_cuts(vector, cut.is_some(), sink);
+        let Adversary { partitions, partition, .. } = self.environments.get(vector[self.node_count]).adversary;
+        if (partitions > 0 || partition.is_some()) && !self.is_starting(vector) {
+            self.expand_partitions(vector, partition.is_some(), sink);
         }
     }
 
@@ -165,7 +165,7 @@ impl Space<'_> {
     }
 
     /// Finds the moves of all nodes, from the cache where possible, and adds their successors to
-    /// `sink`. `DROPS` is true if the world drops obsolete messages.
+    /// `sink`. `DROPS` is true if the model drops obsolete messages.
     #[inline]
     fn make_moves<const DROPS: bool>(&mut self, vector: &StateVector, sink: &mut Successors) {
         let places = 0..self.node_count;
@@ -187,7 +187,7 @@ impl Space<'_> {
         sink.reserve(sink.moves.chosen().len());
         let before = sink.len;
         self.try_moves::<DROPS>(vector, sink);
-        if self.interner.world.assumption.is_some() {
+        if self.interner.model.assumption.is_some() {
             self.exclude(vector[self.node_count], before, sink);
         }
     }
@@ -251,7 +251,7 @@ impl Space<'_> {
         sink.added_len = end;
     }
 
-    /// Removes the differences from `start` on that lead to an environment which the world assumes
+    /// Removes the differences from `start` on that lead to an environment which the model assumes
     /// to be unreachable.
     pub(crate) fn exclude(&mut self, before: u32, start: usize, sink: &mut Successors) {
         for at in start..std::mem::replace(&mut sink.len, start) {
@@ -269,14 +269,14 @@ impl Space<'_> {
         }
     }
 
-    /// Adds a successor for each cut of the network that may begin. If `heals`, a cut is in effect,
+    /// Adds a successor for each partition of the network that may begin. If `heals`, a partition is in effect,
     /// and the only successor is the one in which it heals.
     #[inline(never)]
-    fn expand_cuts(&mut self, vector: &StateVector, heals: bool, sink: &mut Successors) {
+    fn expand_partitions(&mut self, vector: &StateVector, heals: bool, sink: &mut Successors) {
         let before = vector[self.node_count];
         let made = sink.moves.stay(vector[0]);
-        let next = self.cuts(before);
-        self.cuts_and_healings[usize::from(heals)] += next.len() as u64;
+        let next = self.partitions(before);
+        self.partitions_and_healings[usize::from(heals)] += next.len() as u64;
         let whole = sink.source.fingerprint;
         let rest = whole.wrapping_sub(self.environments.fingerprint(before));
         sink.reserve(next.len());

@@ -14,7 +14,7 @@
 //!
 //! The *reach* of a node is the set of states that it can get to by invisible steps alone.
 //!
-//! Nothing is deferred while the network may still be cut, since a cut could block a deferred
+//! Nothing is deferred while the network may still be cut, since a partition could block a deferred
 //! message.
 
 use crate::engine::space::interner::{NodeStatus, Steps};
@@ -26,14 +26,14 @@ impl Space<'_> {
     /// True if invisible steps are deferred in this state.
     #[inline]
     pub(crate) fn is_fused(&self, vector: &StateVector) -> bool {
-        let cuts = self
+        let partitions = self
             .environments
             .get(vector[self.node_count])
             .adversary
-            .cuts;
+            .partitions;
         matches!(
-            (self.rules.steps, cuts),
-            (Steps::Fused, 0) | (Steps::FusedDespiteCuts, _)
+            (self.rules.steps, partitions),
+            (Steps::Fused, 0) | (Steps::FusedDespitePartitions, _)
         )
     }
 
@@ -51,14 +51,14 @@ impl Space<'_> {
             environment,
             envelopes,
         } = self.parts(vector);
-        let cut = self.environments.get(environment).adversary.cut;
+        let partition = self.environments.get(environment).adversary.partition;
         let mut inbox = envelopes.to_vec();
         for forgeries in forgeries {
             inbox.extend(&self.forgeries.get(*forgeries).forged);
         }
         inbox.retain(|envelope| {
             let (from, to) = self.ends(*envelope);
-            to == place && !self.blocks(cut, from, to)
+            to == place && !self.blocks(partition, from, to)
         });
         // The messages of a state are in any order. Sorting gives equal inboxes one cache key.
         self.interner.sort(&mut inbox);

@@ -54,7 +54,7 @@ impl Default for Source {
     }
 }
 
-/// A transition: a step of one node, or a change of the network (a cut, its healing, or a
+/// A transition: a step of one node, or a change of the network (a partition, its healing, or a
 /// connection reset). For a change of the network, `step` is [`NONE`].
 #[derive(Clone, Copy, Default)]
 pub(crate) struct Move {
@@ -257,7 +257,7 @@ impl Space<'_> {
         let me = place.to_le_bytes()[0];
         self.find_steps(vector, place, source, moves);
         // `keepers` may have stale entries at its end, but `select` stops at the last message. In a
-        // world that drops nothing, `keepers` is empty.
+        // model that drops nothing, `keepers` is empty.
         let is_mine = source.keepers.iter().map(|keeper| *keeper == me);
         let kept = select(&mut moves.kept, self.parts(vector).envelopes, is_mine);
         let before = self.nodes.fingerprint(node);
@@ -336,7 +336,7 @@ impl Space<'_> {
         let id = NodeId(place as u64);
         let Adversary {
             crashes,
-            cut,
+            partition,
             unstarted,
             ..
         } = self.environments.get(environment).adversary;
@@ -355,7 +355,7 @@ impl Space<'_> {
         } else {
             let is_mine = envelopes.iter().map(|it| self.receiver(*it) == place);
             for &envelope in select(&mut moves.inbox, envelopes, is_mine) {
-                if cut.is_none() || !self.blocks(cut, self.ends(envelope).0, place) {
+                if partition.is_none() || !self.blocks(partition, self.ends(envelope).0, place) {
                     for step in self.effective_steps(node, Input::Message(envelope)) {
                         steps.push((step, NONE));
                     }
@@ -365,7 +365,7 @@ impl Space<'_> {
             add(steps, self.lists.get(own), NONE);
             for &forgeries in &source.forgeries {
                 let byzantine = self.forgeries.get(forgeries).byzantine;
-                if place != byzantine && !self.blocks(cut, byzantine, place) {
+                if place != byzantine && !self.blocks(partition, byzantine, place) {
                     let forged = self.deceptions(node, place, forgeries);
                     add(steps, self.lists.get(forged), NONE);
                 }
@@ -443,9 +443,9 @@ impl Space<'_> {
         self.lists.put(&steps)
     }
 
-    /// True if the cut blocks messages from `from` to `to`.
+    /// True if the partition blocks messages from `from` to `to`.
     #[inline]
-    pub(crate) fn blocks(&self, cut: Option<usize>, from: usize, to: usize) -> bool {
-        cut.is_some_and(|cut| self.rules.cuts[cut].blocks(from, to))
+    pub(crate) fn blocks(&self, partition: Option<usize>, from: usize, to: usize) -> bool {
+        partition.is_some_and(|partition| self.rules.partitions[partition].blocks(from, to))
     }
 }

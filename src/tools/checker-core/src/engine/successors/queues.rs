@@ -62,7 +62,7 @@ impl Space<'_> {
             }
         }
         let environment = vector[self.node_count];
-        let cut = self.environments.get(environment).adversary.cut;
+        let partition = self.environments.get(environment).adversary.partition;
         let start = sink.len;
         let is_starting = self.is_starting(vector);
         for first in queued.iter().filter(|_| !is_starting) {
@@ -74,7 +74,7 @@ impl Space<'_> {
                 ends.next().is_none()
             } else {
                 let begins_connection = |end: &Queued| end.position + 1 == first.position;
-                (first.position == 0 || ends.any(begins_connection)) && !self.blocks(cut, from, to)
+                (first.position == 0 || ends.any(begins_connection)) && !self.blocks(partition, from, to)
             };
             if is_next {
                 for step in self.steps(vector[to], Input::Message(first.envelope)) {
@@ -90,7 +90,7 @@ impl Space<'_> {
                 self.take_step(vector, &queued, sink.moves.steps[at], None, sink);
             }
         }
-        if self.interner.world.assumption.is_some() {
+        if self.interner.model.assumption.is_some() {
             self.exclude(environment, start, sink);
         }
         if is_starting {
@@ -103,10 +103,10 @@ impl Space<'_> {
         }
     }
 
-    /// True if a queue exceeds the length limit that applies when the world declares no link
+    /// True if a queue exceeds the length limit that applies when the model declares no link
     /// capacity. The search treats such a state as outside the boundary.
     pub(crate) fn overflows(&self, vector: &StateVector) -> bool {
-        self.interner.world.queue_boundary().is_some_and(|longest| {
+        self.interner.model.queue_boundary().is_some_and(|longest| {
             let mut envelopes = self.parts(vector).envelopes.iter();
             envelopes.any(|envelope| longest <= self.envelopes.get(*envelope).position)
         })
@@ -247,7 +247,7 @@ impl Space<'_> {
             let (from, to) = self.ends(first.envelope);
             let receives = self.is_up(vector[to]);
             let works =
-                receives && self.is_up(vector[from]) && !self.blocks(adversary.cut, from, to);
+                receives && self.is_up(vector[from]) && !self.blocks(adversary.partition, from, to);
             if from == to || works && adversary.resets == 0 || !receives && first.position > 0 {
                 continue;
             }
@@ -269,7 +269,7 @@ impl Space<'_> {
 
     /// The indices of the nodes that are not Byzantine.
     fn correct_places(&self) -> impl Iterator<Item = usize> + use<> {
-        places(self.interner.world.correct_nodes(), self.node_count)
+        places(self.interner.model.correct_nodes(), self.node_count)
     }
 
     /// Adds to `sink` a successor for each connection that can break.
@@ -286,7 +286,7 @@ impl Space<'_> {
                 let are_up = self.is_up(vector[one]) && self.is_up(vector[other]);
                 let is_stuck = directions.iter().any(|&(from, to)| {
                     newest(queued, self.link(from, to)).is_some_and(|it| !it.is_notice)
-                        && (!are_up || self.blocks(adversary.cut, from, to))
+                        && (!are_up || self.blocks(adversary.partition, from, to))
                 });
                 if !(is_stuck || are_up && adversary.resets > 0) {
                     continue;

@@ -37,7 +37,7 @@ use crate::engine::workers::exchange::{Decoder, Encoder, Parcel};
 use crate::engine::workers::frame;
 use crate::error::SearchError;
 use crate::values::value::fingerprint;
-use crate::worlds::AnyWorld;
+use crate::models::DynModel;
 
 const COMMITTED: &str = "manifest";
 const PREPARED: &str = "manifest.new";
@@ -84,7 +84,7 @@ struct Share {
 
 pub(crate) struct Checkpoint {
     folder: PathBuf,
-    /// A hash of the executable and the world. The executable counts because properties are code,
+    /// A hash of the executable and the model. The executable counts because properties are code,
     /// which may differ in another build.
     identity: u64,
     hosts: Option<Hosts>,
@@ -118,11 +118,11 @@ fn hash_file(path: &Path) -> io::Result<u64> {
     Ok(hash)
 }
 
-/// Hashes the name, initial state, scripts and rules of a world. Settings inside its machines are
+/// Hashes the name, initial state, scripts and rules of a model. Settings inside its machines are
 /// not visible here.
-pub(crate) fn hash_of(world: &AnyWorld) -> u64 {
-    let rules = format!("{:?}", (Interner::new(world).rules(), &world.symmetric));
-    fingerprint(&(world.name(), world.initial(), &world.scripts, rules))
+pub(crate) fn hash_of(model: &DynModel) -> u64 {
+    let rules = format!("{:?}", (Interner::new(model).rules(), &model.symmetric));
+    fingerprint(&(model.name(), model.initial(), &model.scripts, rules))
 }
 
 /// The level from which all processes resume, given the levels that each has saved. `None` if the
@@ -163,12 +163,12 @@ fn require_same_hosts(folder: &Path, hosts: &[String]) -> Result<(), SearchError
 impl Checkpoint {
     pub(crate) fn open(
         folder: &Path,
-        world: &AnyWorld,
+        model: &DynModel,
         subsumes: bool,
         hosts: Option<&Hosts>,
     ) -> Result<Self, SearchError> {
         let mut folder = folder.to_owned();
-        // A world may be searched in both ways, one after the other.
+        // A model may be searched in both ways, one after the other.
         if subsumes {
             folder.push("subsumption");
         }
@@ -190,7 +190,7 @@ impl Checkpoint {
         })?;
         Ok(Self {
             folder,
-            identity: fingerprint(&(build()?, hash_of(world))),
+            identity: fingerprint(&(build()?, hash_of(model))),
             hosts: hosts.cloned(),
             subsumes,
             _lock: lock,
@@ -217,7 +217,7 @@ impl Checkpoint {
                 .as_ref()
                 .is_some_and(|it| it.identity != self.identity)
             {
-                return Err(io::Error::other("it is of another world or another build"));
+                return Err(io::Error::other("it is of another model or another build"));
             }
             // A kill may have left this file half written. In that case no process has committed
             // its level, so the file can be ignored.
@@ -313,7 +313,7 @@ impl Checkpoint {
             let backlog = search.backlog.levels().flat_map(Level::chunks);
             for chunk in level.chunks().chain(backlog) {
                 let chunk = chunk.map_err(io::Error::other)?;
-                if !self.subsumes && search.partition.is_none() {
+                if !self.subsumes && search.shard.is_none() {
                     frame::write(
                         &mut keys,
                         &keys_of(&chunk, &search.space, &mut search.symmetry),
@@ -323,7 +323,7 @@ impl Checkpoint {
             }
             // In a distributed search a process saves the keys that it owns, which are not the keys
             // of the states that it has found.
-            if let Some(added) = search.partition.as_mut().and_then(|it| it.added.as_mut()) {
+            if let Some(added) = search.shard.as_mut().and_then(|it| it.added.as_mut()) {
                 for piece in std::mem::take(added).chunks(1 << 12) {
                     frame::write(&mut keys, &piece)?;
                 }

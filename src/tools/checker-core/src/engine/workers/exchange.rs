@@ -78,8 +78,8 @@ enum Definition {
         action: u32,
         after: u32,
     },
-    /// The environments after each possible cut, or after the cut heals.
-    AfterCut { environment: u32, after: Vec<u32> },
+    /// The environments after each possible cut, or after the partition heals.
+    AfterPartition { environment: u32, after: Vec<u32> },
 }
 
 /// The numbers that one other engine knows, and the definitions to send to it.
@@ -200,19 +200,19 @@ impl Encoder {
                     after,
                 }
             }
-            Origin::AfterCut(environment) => {
+            Origin::AfterPartition(environment) => {
                 self.part(space, ENVIRONMENT, environment);
                 let after = space
                     .environments
                     .get(environment)
-                    .cuts
+                    .partitions
                     .clone()
                     .unwrap_or_default()
                     .into_vec();
                 for next in &after {
                     self.parts[ENVIRONMENT].insert(*next);
                 }
-                Definition::AfterCut { environment, after }
+                Definition::AfterPartition { environment, after }
             }
         };
         self.parts[kind].insert(part);
@@ -256,7 +256,7 @@ pub(crate) struct Decoder {
     observations: Vec<u32>,
 }
 
-/// Two engines disagree on the behaviour of the world.
+/// Two engines disagree on the behaviour of the model.
 #[derive(Debug)]
 pub(crate) struct Mismatch;
 
@@ -332,8 +332,8 @@ impl Decoder {
                 let ours = space.at_position(self.ours(ENVELOPE, *envelope)?, *position);
                 put(&mut self.parts[ENVELOPE], *after, ours);
             }
-            Definition::AfterCut { environment, after } => {
-                let ours = space.cuts(self.ours(ENVIRONMENT, *environment)?);
+            Definition::AfterPartition { environment, after } => {
+                let ours = space.partitions(self.ours(ENVIRONMENT, *environment)?);
                 self.put_all(ENVIRONMENT, after, &ours)?;
             }
         }

@@ -42,8 +42,8 @@ pub(crate) struct Greeting {
     pub(crate) build: u64,
     pub(crate) hosts: Vec<String>,
     pub(crate) threads: usize,
-    /// The name of the world, and a hash of the world.
-    pub(crate) world: (String, u64),
+    /// The name of the model, and a hash of the model.
+    pub(crate) model: (String, u64),
     /// The options that decide what is searched, and whether there is a checkpoint.
     pub(crate) options: String,
     pub(crate) kept: Kept,
@@ -122,7 +122,7 @@ impl Processes {
                 (theirs.build == ours.build, "build"),
                 (theirs.hosts == ours.hosts, "list of hosts"),
                 (theirs.threads == ours.threads, "number of workers"),
-                (theirs.world == ours.world, "world"),
+                (theirs.model == ours.model, "model"),
                 (theirs.options == ours.options, "set of options"),
             ];
             if let Some(&(_, setting)) = comparisons.iter().find(|(is_same, _)| !is_same) {

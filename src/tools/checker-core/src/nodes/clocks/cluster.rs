@@ -11,18 +11,18 @@ use serde::{Deserialize, Serialize};
 
 use crate::nodes::clocks::countdown::{Count, Countdown};
 use crate::nodes::clocks::recording::{self, Happening};
-use crate::values::value::AnyValue;
+use crate::values::value::DynValue;
 
-/// Several machines with a common clock, wrapped as one machine: the only node of its world.
+/// Several machines with a common clock, wrapped as one machine: the only node of its model.
 ///
-/// A tick must reach all members at once, but a step of a world changes only one node. That is why
+/// A tick must reach all members at once, but a step of a model changes only one node. That is why
 /// the whole cluster is one node. Each action that the [`SystemModel`] allows is a timer of that
 /// node, so the search tries the actions in every order.
 ///
 /// The members' own timers count one tick for each millisecond of [`Machine::delay`].
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct TimedCluster<S: SystemModel> {
-    /// The machine of each member. These ids are unrelated to the id of the world's only node.
+    /// The machine of each member. These ids are unrelated to the id of the model's only node.
     pub machines: BTreeMap<NodeId, S::Machine>,
     /// The assumptions about the network and about faults.
     pub model: S,
@@ -37,7 +37,7 @@ pub trait SystemModel: Clone + fmt::Debug + Eq + Hash + Send + Sync + 'static {
     type State: Value;
     /// A step of the cluster, such as a tick, a delivery or a crash.
     type Action: Value;
-    /// An event of the cluster, which the world's ghost (history variable) records.
+    /// An event of the cluster, which the model's ghost (history variable) records.
     type Event: Value;
 
     /// The initial state, given the members after their first boot.
@@ -68,7 +68,7 @@ pub trait SystemModel: Clone + fmt::Debug + Eq + Hash + Send + Sync + 'static {
 
     /// True if the link from one member to another is cut, so that [`SystemModel::send`] loses its
     /// messages. Only traces and the playground ask this. By default no link is ever cut.
-    fn is_cut(&self, state: &Self::State, from: NodeId, to: NodeId) -> bool {
+    fn is_partitioned(&self, state: &Self::State, from: NodeId, to: NodeId) -> bool {
         let _ = (state, from, to);
         false
     }
@@ -76,7 +76,7 @@ pub trait SystemModel: Clone + fmt::Debug + Eq + Hash + Send + Sync + 'static {
     /// Wraps an event of a member as an event of the cluster.
     fn event(node: NodeId, event: <Self::Machine as Machine>::Event) -> Self::Event;
 
-    /// The delay of an action in a [quiet suffix](crate::quiet_suffix), the run that checks
+    /// The delay of an action in a [fair suffix](crate::fair_suffix), the run that checks
     /// progress once faults end. The delay is counted from the step that made the action possible.
     fn delay(action: &Self::Action) -> Range<Duration>;
 }
@@ -153,12 +153,12 @@ fn apply_timers<M: Machine>(
 
 fn happening<M: Machine>(node: NodeId, input: &Input<M>) -> Happening {
     match input {
-        Input::Call(call) => Happening::Call(node, AnyValue::new(call.clone())),
-        Input::Timer(timer) => Happening::Timer(node, AnyValue::new(timer.clone())),
+        Input::Call(call) => Happening::Call(node, DynValue::new(call.clone())),
+        Input::Timer(timer) => Happening::Timer(node, DynValue::new(timer.clone())),
         Input::Message { from, message } => Happening::Message {
             from: *from,
             to: node,
-            message: AnyValue::new(message.clone()),
+            message: DynValue::new(message.clone()),
         },
     }
 }
@@ -220,12 +220,12 @@ impl<S: SystemModel> ClusterStep<'_, S> {
     fn faults(&self) -> Happening {
         let ids = || self.cluster.machines.keys().copied();
         let links = ids().flat_map(|from| ids().map(move |to| (from, to)));
-        let is_cut = |&(from, to): &_| self.cluster.model.is_cut(self.state, from, to);
+        let is_partitioned = |&(from, to): &_| self.cluster.model.is_partitioned(self.state, from, to);
         Happening::Faults {
             running: ids()
                 .filter(|id| S::member(self.state, *id).is_some())
                 .collect(),
-            cut: links.filter(is_cut).collect(),
+            partition: links.filter(is_partitioned).collect(),
         }
     }
 

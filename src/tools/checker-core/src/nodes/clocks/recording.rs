@@ -6,7 +6,7 @@ use quorate_machine::{NodeId, NodeSet};
 
 #[cfg(doc)]
 use crate::nodes::clocks::TimedCluster;
-use crate::values::value::AnyValue;
+use crate::values::value::DynValue;
 
 thread_local! {
     /// While this is `Some`, each timed cluster reports here.
@@ -19,9 +19,9 @@ pub enum Happening {
     /// The clock ticks.
     Tick,
     /// A member handles a call.
-    Call(NodeId, AnyValue),
+    Call(NodeId, DynValue),
     /// A timer of a member fires.
-    Timer(NodeId, AnyValue),
+    Timer(NodeId, DynValue),
     /// A message arrives.
     Message {
         /// The sender.
@@ -29,7 +29,7 @@ pub enum Happening {
         /// The receiver.
         to: NodeId,
         /// A value of the members' `Message` type.
-        message: AnyValue,
+        message: DynValue,
     },
     /// A member crashes, and boots again at once.
     Restart(NodeId),
@@ -38,7 +38,7 @@ pub enum Happening {
         /// The members that have not crashed.
         running: NodeSet,
         /// The sender and the receiver of each link that is cut.
-        cut: Vec<(NodeId, NodeId)>,
+        partition: Vec<(NodeId, NodeId)>,
     },
 }
 

@@ -1,9 +1,9 @@
 //! The Byzantine nodes of a random run.
 //!
-//! Each of them runs the correct machine, outside the state of the world. So it takes part in every
+//! Each of them runs the correct machine, outside the state of the model. So it takes part in every
 //! round, at any size of the cluster, and always knows what a correct node would send in its place.
 //! Such a *real* message then arrives as it is, [damaged](crate::faults::damage), or not at
-//! all. Only what arrives is a step of the world.
+//! all. Only what arrives is a step of the model.
 //!
 //! A run has time to deliver only a few damaged messages, but it can try many. Just before a real
 //! message would change its receiver, the receiver is offered copies with each kind of defect. If
@@ -19,10 +19,10 @@ use crate::nodes::node::{Detail, DiskModel};
 use crate::properties::property::Kind;
 use crate::runs::run::Outputs;
 use crate::states::action::Action;
-use crate::states::state::{AnyEnvelope, AnyNode, WorldState};
+use crate::states::state::{AnyEnvelope, DynNode, ModelState};
 use crate::values::rng::Rng;
-use crate::values::value::{AnyValue, Shared, variant};
-use crate::worlds::AnyWorld;
+use crate::values::value::{DynValue, Shared, variant};
+use crate::models::DynModel;
 
 /// The number of messages of each variant that are kept, as a source of values for damaged copies.
 const KNOWN_PER_VARIANT: usize = 4;
@@ -34,28 +34,28 @@ const TRIAL_SPACING: u32 = 4;
 pub(super) struct Attacker {
     rng: Rng,
     /// The states of their correct machines.
-    nodes: BTreeMap<NodeId, AnyNode>,
+    nodes: BTreeMap<NodeId, DynNode>,
     /// The messages that those machines have sent when they booted.
     pub(super) sent_at_boot: Vec<Shared<AnyEnvelope>>,
     /// The chance that a real message is withheld, in percent.
     silence: u64,
     /// Some of the messages that they have sent or received, by variant.
-    known: BTreeMap<String, Vec<AnyValue>>,
+    known: BTreeMap<String, Vec<DynValue>>,
     /// The number of their messages of each variant that would have changed the receiver.
     useful: BTreeMap<String, u32>,
 }
 
 /// The result of [`Attacker::intercept`].
 pub(super) enum Intercepted {
-    /// The world takes this action.
+    /// The model takes this action.
     Step(Action),
-    /// The world takes no step. The outputs are those of a Byzantine node's machine, if any.
+    /// The model takes no step. The outputs are those of a Byzantine node's machine, if any.
     Outside(Outputs),
 }
 
 impl Attacker {
     /// Boots the machines of the Byzantine nodes.
-    pub(super) fn new(world: &AnyWorld, mut rng: Rng) -> Self {
+    pub(super) fn new(model: &DynModel, mut rng: Rng) -> Self {
         let mut attacker = Self {
             silence: rng.any_of(&[0, 10, 50]),
             rng,
@@ -64,17 +64,17 @@ impl Attacker {
             known: BTreeMap::new(),
             useful: BTreeMap::new(),
         };
-        for id in world.faults.byzantine {
-            let unbooted = world.machine(id).map(|machine| (id, machine.unbooted()));
+        for id in model.faults.byzantine {
+            let unbooted = model.machine(id).map(|machine| (id, machine.unbooted()));
             attacker.nodes.extend(unbooted);
-            let outputs = attacker.step(world, id, &NodeInput::Boot { lost: 0 });
+            let outputs = attacker.step(model, id, &NodeInput::Boot { lost: 0 });
             attacker.sent_at_boot.extend(outputs.sent);
         }
         attacker
     }
 
     /// The timers that are set at the machines of the Byzantine nodes.
-    pub(super) fn timers(&self) -> impl Iterator<Item = (NodeId, AnyValue)> {
+    pub(super) fn timers(&self) -> impl Iterator<Item = (NodeId, DynValue)> {
         self.nodes
             .iter()
             .flat_map(|(id, node)| node.timers().into_iter().map(|timer| (*id, timer)))
@@ -94,34 +94,34 @@ impl Attacker {
     /// Decides what becomes of an action that a random run has chosen in `state`.
     pub(super) fn intercept(
         &mut self,
-        world: &AnyWorld,
-        state: &WorldState,
+        model: &DynModel,
+        state: &ModelState,
         action: Action,
     ) -> Intercepted {
         if let Action::Forge(listed) = action {
-            return Intercepted::Step(self.copy_or_original(world, state, listed));
+            return Intercepted::Step(self.copy_or_original(model, state, listed));
         } else if !self.is_concerned(&action) {
             return Intercepted::Step(action);
-        } else if let Some((node, input)) = world.input(state, &action)
+        } else if let Some((node, input)) = model.input(state, &action)
             && self.nodes.contains_key(&node)
         {
-            return Intercepted::Outside(self.step(world, node, &input));
+            return Intercepted::Outside(self.step(model, node, &input));
         }
         if let Action::Deliver(real) = action
             && self.rng.below(100) >= self.silence
-            && world.can_forge(state, &real)
+            && model.can_forge(state, &real)
         {
-            return Intercepted::Step(self.copy_or_original(world, state, real));
+            return Intercepted::Step(self.copy_or_original(model, state, real));
         }
         Intercepted::Outside(Outputs::default())
     }
 
     /// Gives an input to the machine of a Byzantine node. If the machine fails, the input is lost.
-    fn step(&mut self, world: &AnyWorld, id: NodeId, input: &NodeInput<'_>) -> Outputs {
+    fn step(&mut self, model: &DynModel, id: NodeId, input: &NodeInput<'_>) -> Outputs {
         if let NodeInput::Message(received) = input {
             self.learn(&received.message);
         }
-        let effect = world.machine(id).and_then(|machine| {
+        let effect = model.machine(id).and_then(|machine| {
             let before = self.nodes.get(&id)?;
             let (disk, outcomes) = (DiskModel::Honest, Outcomes::Fair);
             machine.step(disk, id, before, input, outcomes, Detail::Quick)
@@ -137,7 +137,7 @@ impl Attacker {
     }
 
     /// Keeps a message in place of a random one of its variant, so that recent ones prevail.
-    fn learn(&mut self, message: &AnyValue) {
+    fn learn(&mut self, message: &DynValue) {
         let known = self.known.entry(variant(message)).or_default();
         if known.contains(message) {
             return;
@@ -151,13 +151,13 @@ impl Attacker {
     /// The arrival of a message, or of a damaged copy of it.
     fn copy_or_original(
         &mut self,
-        world: &AnyWorld,
-        state: &WorldState,
+        model: &DynModel,
+        state: &ModelState,
         message: Shared<AnyEnvelope>,
     ) -> Action {
         self.learn(&message.message);
         let original = Action::Forge(message.clone());
-        if world.apply(state, &original).is_none() {
+        if model.apply(state, &original).is_none() {
             return original;
         }
         let count = self.useful.entry(variant(&message.message)).or_default();
@@ -166,9 +166,9 @@ impl Attacker {
             return original;
         }
         let mut accepted = Vec::new();
-        for copy in self.copies(world, state, &message) {
-            match world.apply(state, &copy) {
-                Some(next) if is_unsafe(world, &next) => return copy,
+        for copy in self.copies(model, state, &message) {
+            match model.apply(state, &copy) {
+                Some(next) if is_unsafe(model, &next) => return copy,
                 Some(_) => accepted.push(copy),
                 None => {}
             }
@@ -179,26 +179,26 @@ impl Attacker {
     }
 
     /// The arrivals of damaged copies of a message.
-    fn copies(&mut self, world: &AnyWorld, state: &WorldState, sent: &AnyEnvelope) -> Vec<Action> {
-        let Some(tampering) = world.tampering() else {
+    fn copies(&mut self, model: &DynModel, state: &ModelState, sent: &AnyEnvelope) -> Vec<Action> {
+        let Some(tampering) = model.tampering() else {
             return Vec::new();
         };
         let sender = Sender {
             id: sent.from,
-            byzantine: world.faults.byzantine,
-            all: NodeSet::first(world.len()),
+            byzantine: model.faults.byzantine,
+            all: NodeSet::first(model.len()),
         };
-        let known: Vec<AnyValue> = self.known.values().flatten().cloned().collect();
+        let known: Vec<DynValue> = self.known.values().flatten().cloned().collect();
         damaged_copies(tampering, sender, &sent.message, &known, &mut self.rng)
             .into_iter()
             .map(|copy| AnyEnvelope::sent(sent.from, sent.to, copy))
-            .filter(|copy| world.can_forge(state, copy))
+            .filter(|copy| model.can_forge(state, copy))
             .map(Action::Forge)
             .collect()
     }
 }
 
-fn is_unsafe(world: &AnyWorld, state: &WorldState) -> bool {
-    let mut properties = world.properties().iter();
-    properties.any(|it| it.kind == Kind::Always && !world.satisfies(it, state))
+fn is_unsafe(model: &DynModel, state: &ModelState) -> bool {
+    let mut properties = model.properties().iter();
+    properties.any(|it| it.kind == Kind::Always && !model.satisfies(it, state))
 }

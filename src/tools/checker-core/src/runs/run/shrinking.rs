@@ -8,18 +8,18 @@
 use std::borrow::Cow;
 use std::collections::HashMap;
 
-use crate::properties::property::{Kind, Property};
+use crate::properties::property::{Kind, DynProperty};
 use crate::runs::run::{Run, is_of_environment};
 use crate::states::action::Action;
-use crate::states::state::{AnyEnvelope, WorldState};
+use crate::states::state::{AnyEnvelope, ModelState};
 use crate::values::value::Shared;
-use crate::worlds::AnyWorld;
+use crate::models::DynModel;
 
-/// A path, and the world whose scripts have just the [drawn](crate::worlds::random_calls) calls
+/// A path, and the model whose scripts have just the [drawn](crate::models::random_calls) calls
 /// that the path makes.
 pub struct Shrunk {
-    /// The world in which the path can be taken.
-    pub world: AnyWorld,
+    /// The model in which the path can be taken.
+    pub model: DynModel,
     /// The actions, from the initial state on.
     pub path: Vec<Action>,
 }
@@ -60,14 +60,14 @@ fn sources(
 
 /// Removes the steps of `path` that are not needed to violate the property. The others stay exactly
 /// as they are.
-pub fn shrink(world: &AnyWorld, property: &str, path: Vec<Action>) -> Vec<Action> {
+pub fn shrink(model: &DynModel, property: &str, path: Vec<Action>) -> Vec<Action> {
     let step = |(place, action)| Step {
         action,
         place,
         source: Source::Action,
     };
     let steps = path.into_iter().enumerate().map(step).collect();
-    let needed = needed(world, property, steps);
+    let needed = needed(model, property, steps);
     needed.into_iter().map(|step| step.action).collect()
 }
 
@@ -75,26 +75,26 @@ impl Run {
     /// The path without the steps and the drawn calls that its violation does not need. A step that
     /// stays may deliver another message than before.
     pub fn shrunk(&self) -> Shrunk {
-        let mut world = self.world.without_drawn_calls();
+        let mut model = self.model.without_drawn_calls();
         let mut steps = self.steps();
         if let Some(property) = self.violated {
-            steps = needed(&world, property, steps);
+            steps = needed(&model, property, steps);
         }
         for step in &steps {
             if let Source::Drawn { seed, number } = step.source {
-                world.draw_call(seed, number);
+                model.draw_call(seed, number);
             }
         }
         let path: Vec<Action> = steps.into_iter().map(|step| step.action).collect();
-        let world = world.with_forgeries_of(&path);
-        Shrunk { world, path }
+        let model = model.with_forgeries_of(&path);
+        Shrunk { model, path }
     }
 
     /// The steps of the path, with their sources.
     fn steps(&self) -> Vec<Step> {
-        let mut drawn = self.world.drawn_so_far();
+        let mut drawn = self.model.drawn_so_far();
         let mut senders = HashMap::new();
-        let mut state = self.world.initial();
+        let mut state = self.model.initial();
         let mut steps = Vec::new();
         for (place, action) in self.path.iter().cloned().enumerate() {
             let source = if let Action::Deliver(sent) = action.plain() {
@@ -106,10 +106,10 @@ impl Run {
             } else {
                 None
             };
-            if let Some((_, effect)) = self.world.effect(&state, &action) {
+            if let Some((_, effect)) = self.model.effect(&state, &action) {
                 senders.extend(sources(place, &effect.sent).map(|(source, sent)| (sent, source)));
             }
-            state = self.world.apply(&state, &action).unwrap_or(state);
+            state = self.model.apply(&state, &action).unwrap_or(state);
             steps.push(Step {
                 action,
                 place,
@@ -122,13 +122,13 @@ impl Run {
 
 /// The steps that are needed to violate the property. Long runs of steps are tried first, then
 /// shorter ones.
-fn needed(world: &AnyWorld, property: &str, steps: Vec<Step>) -> Vec<Step> {
-    let Some(property) = world.properties().iter().find(|it| it.name == property) else {
+fn needed(model: &DynModel, property: &str, steps: Vec<Step>) -> Vec<Step> {
+    let Some(property) = model.properties().iter().find(|it| it.name == property) else {
         return steps;
     };
-    let direct = violating(world, property, false, steps.iter());
-    // A violation in the last state of a path is not traded for one in a quiet suffix.
-    let in_quiet_suffix = direct.is_none();
+    let direct = violating(model, property, false, steps.iter());
+    // A violation in the last state of a path is not traded for one in a fair suffix.
+    let in_fair_suffix = direct.is_none();
     let mut steps = direct.unwrap_or(steps);
     let mut piece = steps.len().div_ceil(2);
     while 0 < piece {
@@ -137,7 +137,7 @@ fn needed(world: &AnyWorld, property: &str, steps: Vec<Step>) -> Vec<Step> {
         while start < steps.len() {
             let end = (start + piece).min(steps.len());
             let rest = steps[..start].iter().chain(&steps[end..]);
-            match violating(world, property, in_quiet_suffix, rest) {
+            match violating(model, property, in_fair_suffix, rest) {
                 Some(shorter) => steps = shorter,
                 None => start = end,
             }
@@ -153,17 +153,17 @@ fn needed(world: &AnyWorld, property: &str, steps: Vec<Step>) -> Vec<Step> {
 }
 
 /// Replays `steps`, skipping those that are impossible or change nothing. Returns the steps taken
-/// up to the violation, or `None` if the property is not violated. With `in_quiet_suffix`, a quiet
+/// up to the violation, or `None` if the property is not violated. With `in_fair_suffix`, a fair
 /// suffix from the last state may violate a safety property, too.
 fn violating<'s>(
-    world: &AnyWorld,
-    property: &Property,
-    in_quiet_suffix: bool,
+    model: &DynModel,
+    property: &DynProperty,
+    in_fair_suffix: bool,
     steps: impl Iterator<Item = &'s Step>,
 ) -> Option<Vec<Step>> {
     let mut replay = Replay {
-        state: world.initial(),
-        world: Cow::Borrowed(world),
+        state: model.initial(),
+        model: Cow::Borrowed(model),
         sent: HashMap::new(),
     };
     let mut taken = Vec::new();
@@ -171,7 +171,7 @@ fn violating<'s>(
     for step in steps {
         // Only `always` is evaluated at every step. A `recovers` property is slow, and is evaluated
         // only at the end.
-        if property.kind == Kind::Always && may_differ && !world.satisfies(property, &replay.state)
+        if property.kind == Kind::Always && may_differ && !model.satisfies(property, &replay.state)
         {
             return Some(taken);
         }
@@ -181,20 +181,20 @@ fn violating<'s>(
             && (!is_of_environment(property) || replay.state.environment != before);
         taken.extend(action.map(|action| Step { action, ..*step }));
     }
-    let Replay { world, state, .. } = replay;
-    let is_violated = if in_quiet_suffix {
-        world.is_refuted_in(property, &state)
+    let Replay { model, state, .. } = replay;
+    let is_violated = if in_fair_suffix {
+        model.is_refuted_in(property, &state)
     } else {
-        world.violated_by(property, &state) == Some(property.name)
+        model.violated_by(property, &state) == Some(property.name)
     };
     is_violated.then_some(taken)
 }
 
 /// A replay of some of the steps of a path.
 struct Replay<'a> {
-    /// The world, with the drawn calls of those steps so far.
-    world: Cow<'a, AnyWorld>,
-    state: WorldState,
+    /// The model, with the drawn calls of those steps so far.
+    model: Cow<'a, DynModel>,
+    state: ModelState,
     /// The messages that those steps have sent this time.
     sent: HashMap<Source, Shared<AnyEnvelope>>,
 }
@@ -204,16 +204,16 @@ impl Replay<'_> {
     fn take(&mut self, step: &Step) -> Option<Action> {
         let action = step.action.clone();
         if let Source::Drawn { seed, number } = step.source {
-            let calls = self.world.drawn_calls(&self.state, number);
+            let calls = self.model.drawn_calls(&self.state, number);
             calls.contains(action.plain()).then_some(())?;
-            self.world.to_mut().draw_call(seed, number);
+            self.model.to_mut().draw_call(seed, number);
             let taken = self.apply(step.place, action);
             if taken.is_none() {
-                self.world.to_mut().forget_call(number);
+                self.model.to_mut().forget_call(number);
             }
             taken
         } else if let Some(sent) = self.sent.get(&step.source)
-            && !self.world.is_offered(&self.state, action.plain())
+            && !self.model.is_offered(&self.state, action.plain())
         {
             let delivery = Action::Deliver(sent.clone()).choosing(action.outcomes());
             self.apply(step.place, delivery)
@@ -223,10 +223,10 @@ impl Replay<'_> {
     }
 
     fn apply(&mut self, place: usize, action: Action) -> Option<Action> {
-        let Self { world, state, sent } = self;
-        world.is_possible(state, &action).then_some(())?;
-        let effect = world.effect(state, &action);
-        *state = world.apply(state, &action)?;
+        let Self { model, state, sent } = self;
+        model.is_possible(state, &action).then_some(())?;
+        let effect = model.effect(state, &action);
+        *state = model.apply(state, &action)?;
         if let Some((_, effect)) = effect {
             sent.extend(sources(place, &effect.sent));
         }

@@ -3,14 +3,14 @@
 use std::cell::Cell;
 
 use crate::nodes::input::AnyEnvelope;
-use crate::nodes::node::AnyNode;
-use crate::states::state::{Environment, WorldState};
+use crate::nodes::node::DynNode;
+use crate::states::state::{Environment, ModelState};
 use crate::values::value::Shared;
 
 /// A borrowed view of a state, whose parts may be stored separately. It records which parts a
 /// condition reads.
 pub struct Parts<'a> {
-    pub(super) nodes: Vec<&'a AnyNode>,
+    pub(super) nodes: Vec<&'a DynNode>,
     /// True if a condition has called `nodes`, which also shows the nodes that are down. Reading
     /// only the running nodes does not set this flag.
     pub(crate) were_all_read: Cell<bool>,
@@ -22,7 +22,7 @@ pub struct Parts<'a> {
 
 impl<'a> Parts<'a> {
     pub(crate) fn new(
-        nodes: impl IntoIterator<Item = &'a AnyNode>,
+        nodes: impl IntoIterator<Item = &'a DynNode>,
         messages: impl IntoIterator<Item = &'a Shared<AnyEnvelope>>,
         environment: &'a Environment,
     ) -> Self {
@@ -35,7 +35,7 @@ impl<'a> Parts<'a> {
         }
     }
 
-    pub(crate) fn nodes(&self) -> &[&'a AnyNode] {
+    pub(crate) fn nodes(&self) -> &[&'a DynNode] {
         self.were_all_read.set(true);
         &self.nodes
     }
@@ -46,8 +46,8 @@ impl<'a> Parts<'a> {
     }
 
     /// Copies the parts into a state.
-    pub fn to_state(&self) -> WorldState {
-        WorldState {
+    pub fn to_state(&self) -> ModelState {
+        ModelState {
             nodes: self.nodes().iter().copied().cloned().collect(),
             network: Shared::new(self.messages().iter().copied().cloned().collect()),
             environment: self.environment.clone(),

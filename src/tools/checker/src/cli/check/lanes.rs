@@ -6,7 +6,7 @@ use std::sync::mpsc::{RecvTimeoutError, channel};
 use std::time::Duration;
 
 use indicatif::ProgressBar;
-use quorate_checker_core::tooling::{AnyWorld, guarded};
+use quorate_checker_core::tooling::{DynModel, guarded};
 
 use crate::check::{Engine, Expected, Report, Settings};
 use crate::cli::check::order::Job;
@@ -89,7 +89,7 @@ fn run_one(
             let is_long = ended.recv_timeout(LONG) == Err(RecvTimeoutError::Timeout);
             if is_long && check.expected == Expected::Unpinned {
                 // Errors of these random walks are ignored, because the search itself reports them.
-                let _ = guarded(|| warn_of_growth(&check.world(), bar));
+                let _ = guarded(|| warn_of_growth(&check.model(), bar));
             }
         });
         match engine {
@@ -99,12 +99,12 @@ fn run_one(
     })
 }
 
-/// If the search of a world whose size is not known yet takes longer than this, the user is warned
+/// If the search of a model whose size is not known yet takes longer than this, the user is warned
 /// of fields that grow without bound.
 const LONG: Duration = Duration::from_secs(3);
 
-fn warn_of_growth(world: &AnyWorld, bar: &ProgressBar) {
-    if let Some(growth) = growth(world) {
-        bar.suspend(|| eprintln!("    {} may have no end: {growth}", world.name()));
+fn warn_of_growth(model: &DynModel, bar: &ProgressBar) {
+    if let Some(growth) = growth(model) {
+        bar.suspend(|| eprintln!("    {} may have no end: {growth}", model.name()));
     }
 }

@@ -17,12 +17,12 @@ const TRANSITIONS_PER_MAXIMAL_STATE: usize = 7;
 /// The place of a check among those of its protocol. Earlier variants run first.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 enum Turn {
-    /// A world of unknown size is the one that its author is working on.
+    /// A model of unknown size is the one that its author is working on.
     Unpinned,
     /// The cost of a search grows with its transitions, since each is computed and looked up.
     Pinned { transitions: usize },
     /// The length of a counterexample says little about the cost of finding it. Most seeded bugs
-    /// are found quickly, so they occupy the threads that the last large worlds leave idle.
+    /// are found quickly, so they occupy the threads that the last large models leave idle.
     SeededBug,
 }
 
@@ -61,7 +61,7 @@ mod tests {
 
     use super::*;
     use crate::engine::Subsumed;
-    use crate::world::World;
+    use crate::model::ClusterModel;
 
     state! {
         /// A protocol that does nothing, since the order depends only on what the checks declare.
@@ -82,7 +82,7 @@ mod tests {
     }
 
     fn check(name: &'static str, expected: Expected) -> Check {
-        let mut check = Check::holds(move || World::of(name, 1, Idle));
+        let mut check = Check::holds(move || ClusterModel::of(name, 1, Idle));
         check.expected = expected;
         check
     }
@@ -98,9 +98,9 @@ mod tests {
         }
     }
 
-    /// A suite whose first world has the name of the suite, and is not pinned.
+    /// A suite whose first model has the name of the suite, and is not pinned.
     fn suite(name: &'static str, others: impl IntoIterator<Item = Check>) -> Suite {
-        Suite::new(World::of(name, 1, Idle).into(), others)
+        Suite::new(ClusterModel::of(name, 1, Idle).into(), others)
     }
 
     fn order(suites: &[Suite]) -> Vec<String> {
@@ -110,25 +110,25 @@ mod tests {
     }
 
     #[test]
-    fn pinned_worlds_run_in_the_order_of_their_transitions() {
+    fn pinned_models_run_in_the_order_of_their_transitions() {
         let subsumed = Size::Subsumed(Subsumed {
             cores: 10,
             maximal: 100,
         });
-        let worlds = [
+        let models = [
             check("dense", states(50, 5_000)),
             check("subsumed", Expected::Holds(subsumed)),
             check("sparse", states(200, 300)),
             check("as sparse", states(150, 300)),
         ];
         assert_eq!(
-            order(&[suite("first", worlds)]),
+            order(&[suite("first", models)]),
             ["first", "sparse", "as sparse", "subsumed", "dense"]
         );
     }
 
     #[test]
-    fn unpinned_worlds_come_first_and_seeded_bugs_last_as_they_are_declared() {
+    fn unpinned_models_come_first_and_seeded_bugs_last_as_they_are_declared() {
         let checks = [
             check("long bug", bug(9)),
             check("pinned", states(1, 1)),

@@ -31,10 +31,10 @@
   pathList.start = 0;
 
   // The drawing has the first screen to itself. stateright's text of the state follows on the right side.
-  const title = element("span", { id: "title" }), story = element("div", { id: "story" });
+  const title = element("span", { id: "title" }), counterexample = element("div", { id: "counterexample" });
   const save = element("a", { id: "save", download: "counterexample.txt" }, "Save");
   one(".header").append(title, save);
-  one(".header").after(story);
+  one(".header").after(counterexample);
   const stateHeading = right.querySelector("h2");
   const showTitle = ({ model }) => { document.title = model; title.textContent = model.split(":")[0]; };
   app.status.subscribe(showTitle);
@@ -105,7 +105,7 @@
   const stateOf = id => id === null || id[0] === "p" ? 0 : id[0] === "r" ? stepsOf(drawn) : parseInt(id);
 
   function showDrawing(path, answer) {
-    story.innerHTML = answer.html;
+    counterexample.innerHTML = answer.html;
     drawn = path;
     shown = undefined;
     drawing = stepper(one(".run"), id => {
@@ -114,7 +114,7 @@
     });
     save.href = `/.trace${path}`;
     const runToCompletion = statusHeading.querySelector("button");
-    if (answer.is_enlarged && !runToCompletion.disabled) {
+    if (answer.is_simulation && !runToCompletion.disabled) {
       runToCompletion.disabled = true;
       statusHeading.after(element("p", { id: "no-search" }, "This button is off. A playground or a random run has no bounds, so a search would only fill the memory."));
     }
@@ -140,7 +140,7 @@
     propertiesHeading.textContent = `Properties ${moment}`;
     const showsState = app.isCompleteState() || !app.selectedStep().outcome;
     stateHeading.textContent = showsState ? `The state ${moment}` : `The effects of step ${stepsOf(selected)}`;
-    ask("drawing", whole, story, answer => showDrawing(whole, answer));
+    ask("drawing", whole, counterexample, answer => showDrawing(whole, answer));
     ask("choices", selected, choices, groups => showChoices(selected, groups));
     ask("properties", selected, properties, showProperties);
     select();

@@ -1,30 +1,30 @@
 //! Serves the playground: a page on which a person plays a protocol, with or without a seeded bug.
 //!
-//! The page keeps what a world lacks: the time, the flight of each message, and the links that are
-//! cut. A world lets any timer fire at any time, and any message be late or lost, so the page only
-//! chooses among the world's actions. Each step is taken here, by the checked machines.
+//! The page keeps what a model lacks: the time, the flight of each message, and the links that are
+//! cut. A model lets any timer fire at any time, and any message be late or lost, so the page only
+//! chooses among the model's actions. Each step is taken here, by the checked machines.
 //!
-//! In the addresses, `WORLD` is a number from the catalogue. `POSITION` is the number of a state
-//! that has been reached in that world, and `KEY` names an action. Earlier positions stay valid, so
+//! In the addresses, `MODEL` is a number from the catalogue. `POSITION` is the number of a state
+//! that has been reached in that model, and `KEY` names an action. Earlier positions stay valid, so
 //! the page can undo steps without a request. Only a game that is almost full drops them, at its
 //! next start, and then gives their numbers to other states.
 //!
 //! | address | answer |
 //! |---|---|
 //! | `/play` | the page |
-//! | `/play/catalogue` | the protocol's usual world and its seeded bugs |
-//! | `/play/start/WORLD` | the first position |
-//! | `/play/show/WORLD` | the same, with the steps of a bug's counterexample, or of a prefix |
-//! | `/play/step/WORLD/POSITION/KEY/COIN` | the next position; `COIN` decides the random choices |
-//! | `/play/forgeries/WORLD/POSITION` | the messages that Byzantine nodes can send with an effect |
-//! | `/play/save/WORLD/POSITION` | the path as the text of a saved counterexample |
-//! | `/play/open/WORLD/POSITION` | a page that leads to the path in the Explorer |
+//! | `/play/catalogue` | the protocol's usual model and its seeded bugs |
+//! | `/play/start/MODEL` | the first position |
+//! | `/play/show/MODEL` | the same, with the steps of a bug's counterexample, or of a prefix |
+//! | `/play/step/MODEL/POSITION/KEY/COIN` | the next position; `COIN` decides the random choices |
+//! | `/play/forgeries/MODEL/POSITION` | the messages that Byzantine nodes can send with an effect |
+//! | `/play/save/MODEL/POSITION` | the path as the text of a saved counterexample |
+//! | `/play/open/MODEL/POSITION` | a page that leads to the path in the Explorer |
 
 mod game;
 mod recording;
 mod show;
 mod view;
-mod worlds;
+mod models;
 
 use std::net::{IpAddr, TcpListener};
 use std::path::Path;
@@ -51,12 +51,12 @@ const SCRIPTS: [(&str, &str); 5] = [
     ("timeline.js", include_str!("playground/timeline.js")),
 ];
 
-/// The playgrounds of all worlds and seeded bugs of one protocol.
+/// The playgrounds of all models and seeded bugs of one protocol.
 pub(crate) struct Playground<'a> {
     protocol: &'a Suite,
     /// The check with which the page opens.
     first: &'a Check,
-    /// The correct world that stands for the protocol.
+    /// The correct model that stands for the protocol.
     usual: Option<&'a Check>,
     /// The folder of stored counterexamples, if the program has one.
     traces: Option<&'a Path>,
@@ -76,12 +76,12 @@ struct Table<'a> {
 }
 
 struct Seat {
-    /// The name of the world from which the playground is made: the check's own, or a copy of it.
+    /// The name of the model from which the playground is made: the check's own, or a copy of it.
     source: String,
     game: Game,
     /// A sentence that says how this playground differs from the one that a viewer expects.
     note: Option<String>,
-    /// The port of an Explorer for this playground. stateright serves one world on each port.
+    /// The port of an Explorer for this playground. stateright serves one model on each port.
     port: Option<u16>,
 }
 
@@ -93,7 +93,7 @@ impl<'a> Playground<'a> {
         traces: Option<&'a Path>,
         host: IpAddr,
     ) -> Option<Self> {
-        let usual = worlds::usual(protocol);
+        let usual = models::usual(protocol);
         let tables = protocol.checks().map(|check| Table {
             check,
             recording: OnceLock::new(),
@@ -110,7 +110,7 @@ impl<'a> Playground<'a> {
     }
 
     /// Lets "Show me" play a counterexample of `check` that has been found already. Only a seeded
-    /// bug has that button, and the recording of any other world is its prefix.
+    /// bug has that button, and the recording of any other model is its prefix.
     pub(crate) fn remember(&self, check: &Check, violation: &Violation) {
         if !matches!(check.expected, Expected::Violates { .. }) {
             return;
@@ -130,7 +130,7 @@ impl<'a> Playground<'a> {
             [""] => Ok(content("text/html", PAGE.to_owned())),
             ["page.css"] => Ok(content("text/css", [html::STYLE, STYLE].concat())),
             ["catalogue"] => Ok(data(&self.catalogue())),
-            [question, world, ref rest @ ..] => self.answer_about(world, question, rest),
+            [question, model, ref rest @ ..] => self.answer_about(model, question, rest),
             [] | [_] => Err(PlayError::UnknownAddress),
         };
         answer.unwrap_or_else(|error| {
@@ -138,7 +138,7 @@ impl<'a> Playground<'a> {
                 PlayError::UnknownAddress
                 | PlayError::UnknownPosition
                 | PlayError::NoCounterexample
-                | PlayError::NoCorrectWorld => 404,
+                | PlayError::NoCorrectModel => 404,
                 PlayError::Impossible => 409,
                 PlayError::Full | PlayError::Invalid(_) | PlayError::NoExplorer(_) => 500,
             };
@@ -148,23 +148,23 @@ impl<'a> Playground<'a> {
 
     fn answer_about(
         &self,
-        world: &str,
+        model: &str,
         question: &str,
         rest: &[&str],
     ) -> Result<Answer, PlayError> {
-        let world: usize = number(world)?;
+        let model: usize = number(model)?;
         let table = self
             .tables
-            .get(world / 2)
+            .get(model / 2)
             .ok_or(PlayError::UnknownAddress)?;
-        let code = [Code::Recorded, Code::Correct][world % 2];
+        let code = [Code::Recorded, Code::Correct][model % 2];
         // A property that panics leaves the game usable, since each request names its position.
-        let mut seat = table.seats[world % 2]
+        let mut seat = table.seats[model % 2]
             .lock()
             .unwrap_or_else(PoisonError::into_inner);
         if question == "show" {
-            // A random run has more calls than its world, so it is played in a copy of its own.
-            let recorded = self.recording(table).map(|it| it.run.world.as_str());
+            // A random run has more calls than its model, so it is played in a copy of its own.
+            let recorded = self.recording(table).map(|it| it.run.model.as_str());
             seat.take_if(|seat| recorded.is_some_and(|name| name != seat.source));
         }
         let Seat {
@@ -182,7 +182,7 @@ impl<'a> Playground<'a> {
             ("show", []) => {
                 let recording = self.recording(table).ok_or(PlayError::NoCounterexample)?;
                 let is_other = code == Code::Correct && note.is_some();
-                let code = if is_other { Code::OtherWorld } else { code };
+                let code = if is_other { Code::OtherModel } else { code };
                 with_note(game.show(recording, code)?)
             }
             ("step", [position, key, coin]) => {
@@ -204,32 +204,32 @@ impl<'a> Playground<'a> {
     }
 
     fn seat(&self, table: &Table<'_>, code: Code) -> Result<Seat, PlayError> {
-        table.check.world().validate()?;
+        table.check.model().validate()?;
         let recorded = table.recording.get().and_then(Option::as_ref);
-        // Each call builds the world anew, since its properties may remember verdicts on the bug.
+        // Each call builds the model anew, since its properties may remember verdicts on the bug.
         let build = || match recorded {
-            Some(recording) => recording.build_world(table.check),
-            None => Ok(table.check.world()),
+            Some(recording) => recording.build_model(table.check),
+            None => Ok(table.check.model()),
         };
-        let world = build()?;
-        let source = world.name().to_owned();
-        let has_choice = world.expects_violation && world.has_other_machines();
+        let model = build()?;
+        let source = model.name().to_owned();
+        let has_choice = model.expects_violation && model.has_other_machines();
         let recording = has_choice.then(|| self.recording(table)).flatten();
         let switches = recording
-            .map(|recording| worlds::switches_for(&world, recording))
+            .map(|recording| models::switches_for(&model, recording))
             .unwrap_or_default();
         let (playground, note) = match code {
             Code::Recorded => {
                 let note =
-                    "The counterexample needs the bounds of its world, so it begins with them.";
+                    "The counterexample needs the bounds of its model, so it begins with them.";
                 let note = switches.has_own_machines.then(|| note.to_owned());
-                (world.playground_with(switches), note)
+                (model.playground_with(switches), note)
             }
-            Code::Correct if world.expects_violation => {
-                let correct = worlds::without_bug(self.protocol, &build()?, switches);
-                correct.ok_or(PlayError::NoCorrectWorld)?
+            Code::Correct if model.expects_violation => {
+                let correct = models::without_bug(self.protocol, &build()?, switches);
+                correct.ok_or(PlayError::NoCorrectModel)?
             }
-            Code::Correct | Code::OtherWorld => return Err(PlayError::UnknownAddress),
+            Code::Correct | Code::OtherModel => return Err(PlayError::UnknownAddress),
         };
         Ok(Seat {
             source,
@@ -245,18 +245,18 @@ impl<'a> Playground<'a> {
             checks.take_while(|it| !std::ptr::eq(*it, check)).count() * 2
         };
         let entry = |check: &Check| {
-            let world = check.world();
+            let model = check.model();
             let (violates, without) = match check.expected {
                 Expected::Violates { property, .. } => (Some(property), Some(number(check) + 1)),
                 Expected::Unpinned | Expected::Holds(_) => (None, None),
             };
             json!({
-                "name": world.name(),
-                "summary": world.summary(),
+                "name": model.name(),
+                "summary": model.summary(),
                 "violates": violates,
-                "world": number(check),
+                "model": number(check),
                 "without": without,
-                "has_prefix": world.has_prefix(),
+                "has_prefix": model.has_prefix(),
             })
         };
         json!({
@@ -276,7 +276,7 @@ impl<'a> Playground<'a> {
         position: usize,
     ) -> Result<Answer, PlayError> {
         let path = game.path(position)?;
-        let session = Session::new(self.protocol.name, game.world().clone(), &path, None);
+        let session = Session::new(self.protocol.name, game.model().clone(), &path, None);
         let link = session.link().to_owned();
         let port = match *known_port {
             Some(port) => port,

@@ -5,30 +5,30 @@
 
 use std::collections::BTreeMap;
 
-use quorate_checker_core::tooling::{AnyWorld, Property, sentence_in};
+use quorate_checker_core::tooling::{DynModel, DynProperty, sentence_in};
 use quorate_drawing::{Counterexample, html};
 use serde_json::{Value, json};
 
 use crate::action::Action;
 use crate::property::Kind;
 use crate::refinement::REFINES;
-use crate::state::WorldState;
+use crate::state::ModelState;
 use crate::traces::counterexample::describe;
 use crate::traces::origin::Source;
 
-/// A world in the Explorer, with the path at which it was opened.
+/// A model in the Explorer, with the path at which it was opened.
 pub(crate) struct Session {
     protocol: String,
-    pub(super) world: AnyWorld,
-    /// The world with all its properties, even those that a seeded bug has set aside. Here a
-    /// quiet suffix fails only if it misses its goal, so that each property has a verdict of its
+    pub(super) model: DynModel,
+    /// The model with all its properties, even those that a seeded bug has set aside. Here a
+    /// fair suffix fails only if it misses its goal, so that each property has a verdict of its
     /// own.
-    oracle: AnyWorld,
+    oracle: DynModel,
     link: String,
     /// The name of the property that the path `link` violates.
     pub(super) violated: Option<String>,
-    /// True if the last state of that path satisfies the property, and a quiet suffix violates it.
-    ends_with_quiet_suffix: bool,
+    /// True if the last state of that path satisfies the property, and a fair suffix violates it.
+    ends_with_fair_suffix: bool,
 }
 
 /// The verdict on one property in one state.
@@ -46,30 +46,30 @@ enum Verdict {
 impl Session {
     pub(crate) fn new(
         protocol: &str,
-        world: AnyWorld,
+        model: DynModel,
         path: &[Action],
         violated: Option<&str>,
     ) -> Self {
         let mut link = "0".to_owned();
-        let mut state = world.initial();
+        let mut state = model.initial();
         for action in path {
-            let place = world.actions(&state).iter().position(|it| it == action);
+            let place = model.actions(&state).iter().position(|it| it == action);
             // stateright knows no path with a step that changes nothing.
-            if let Some((place, next)) = place.zip(world.apply(&state, action)) {
+            if let Some((place, next)) = place.zip(model.apply(&state, action)) {
                 link += &format!("/{place}");
                 state = next;
             }
         }
-        let mut properties = world.properties().iter();
-        let ends_with_quiet_suffix =
-            properties.any(|it| Some(it.name) == violated && world.satisfies(it, &state));
-        let oracle = world.clone().with_set_aside();
+        let mut properties = model.properties().iter();
+        let ends_with_fair_suffix =
+            properties.any(|it| Some(it.name) == violated && model.satisfies(it, &state));
+        let oracle = model.clone().with_set_aside();
         Self {
             protocol: protocol.to_owned(),
-            world,
-            oracle: oracle.without_safety_in_quiet_suffixes(),
+            model,
+            oracle: oracle.without_safety_in_fair_suffixes(),
             link,
-            ends_with_quiet_suffix,
+            ends_with_fair_suffix,
             violated: violated.map(str::to_owned),
         }
     }
@@ -78,8 +78,8 @@ impl Session {
         format!(
             "{}/{}: {}",
             self.protocol,
-            self.world.name(),
-            self.world.summary()
+            self.model.name(),
+            self.model.summary()
         )
     }
 
@@ -88,30 +88,30 @@ impl Session {
         &self.link
     }
 
-    /// The actions of a path, and its last state. Returns `None` if the world has no such path.
-    fn follow(&self, link: &str) -> Option<(Vec<Action>, WorldState)> {
+    /// The actions of a path, and its last state. Returns `None` if the model has no such path.
+    fn follow(&self, link: &str) -> Option<(Vec<Action>, ModelState)> {
         let mut indices = link.split('/');
         indices.next().filter(|first| *first == "0")?;
-        let mut state = self.world.initial();
+        let mut state = self.model.initial();
         let mut path = Vec::new();
         for index in indices {
             let action = self
-                .world
+                .model
                 .actions(&state)
                 .into_iter()
                 .nth(index.parse().ok()?)?;
-            state = self.world.apply(&state, &action)?;
+            state = self.model.apply(&state, &action)?;
             path.push(action);
         }
         Some((path, state))
     }
 
-    fn verdict(&self, property: &Property, link: &str, state: &WorldState) -> Verdict {
+    fn verdict(&self, property: &DynProperty, link: &str, state: &ModelState) -> Verdict {
         if self.violated.as_deref() == Some(property.name) {
-            // One state shows neither a fair cycle nor an unsafe quiet suffix.
+            // One state shows neither a fair cycle nor an unsafe fair suffix.
             let is_unsafe =
-                || property.kind == Kind::Always && self.world.is_refuted_in(property, state);
-            if link == self.link || self.ends_with_quiet_suffix && is_unsafe() {
+                || property.kind == Kind::Always && self.model.is_refuted_in(property, state);
+            if link == self.link || self.ends_with_fair_suffix && is_unsafe() {
                 return Verdict::Violated;
             }
         }
@@ -126,7 +126,7 @@ impl Session {
     /// Describes a path, as a counterexample if its last state violates a property.
     pub(super) fn run(&self, link: &str) -> Option<Counterexample> {
         let (path, state) = self.follow(link)?;
-        let mut properties: Vec<&Property> = self.oracle.properties().iter().collect();
+        let mut properties: Vec<&DynProperty> = self.oracle.properties().iter().collect();
         // The property of the search comes first, and a wrong answer matters more than a late one.
         properties.sort_by_key(|it| {
             let is_known = self.violated.as_deref() == Some(it.name);
@@ -134,17 +134,17 @@ impl Session {
         });
         let mut properties = properties.into_iter();
         let violated = properties.find(|it| self.verdict(it, link, &state) == Verdict::Violated);
-        let widened = violated.map(|property| self.world.with_property(property));
-        let world = widened.as_ref().unwrap_or(&self.world);
+        let widened = violated.map(|property| self.model.with_property(property));
+        let model = widened.as_ref().unwrap_or(&self.model);
         let name = violated.map(|property| property.name);
-        Some(describe(&self.protocol, world, name, &path, Source::Given))
+        Some(describe(&self.protocol, model, name, &path, Source::Given))
     }
 
     /// The drawing of a path.
     pub(super) fn drawing(&self, link: &str) -> Option<Value> {
         let run = self.run(link)?;
         Some(json!({
-            "is_enlarged": self.world.is_enlarged(),
+            "is_simulation": self.model.is_simulation(),
             "html": html::page(&run),
         }))
     }
@@ -152,11 +152,11 @@ impl Session {
     /// The verdict on every property in the last state of a path, the violated ones first.
     pub(super) fn properties(&self, link: &str) -> Option<Value> {
         let (path, state) = self.follow(link)?;
-        let verdict = |property: &Property| {
+        let verdict = |property: &DynProperty| {
             // The run of a seeded bug goes on after it has left the specification, so its state
             // does not tell.
             let has_left = property.name == REFINES && {
-                let run = describe(&self.protocol, &self.world, None, &path, Source::Given);
+                let run = describe(&self.protocol, &self.model, None, &path, Source::Given);
                 run.all_steps().any(|step| step.refusal.is_some())
             };
             if has_left {
@@ -180,9 +180,9 @@ impl Session {
     pub(super) fn choices(&self, link: &str) -> Option<Value> {
         let (_, state) = self.follow(link)?;
         let mut groups: BTreeMap<_, Vec<Value>> = BTreeMap::new();
-        for (index, action) in self.world.actions(&state).iter().enumerate() {
-            if self.world.apply(&state, action).is_some() {
-                let text = sentence_in(&self.world, &state, action);
+        for (index, action) in self.model.actions(&state).iter().enumerate() {
+            if self.model.apply(&state, action).is_some() {
+                let text = sentence_in(&self.model, &state, action);
                 let group = groups.entry((action.node().is_none(), action.node()));
                 group
                     .or_default()

@@ -1,15 +1,15 @@
 //! Says what is wrong with the last state of a counterexample.
 
-use quorate_checker_core::tooling::{AnyWorld, Log, Property, explanations, quietly};
+use quorate_checker_core::tooling::{DynModel, Log, DynProperty, explanations, quietly};
 use quorate_drawing::Witness;
 
 use crate::property::Kind;
-use crate::state::WorldState;
+use crate::state::ModelState;
 use crate::traces::counterexample::witnesses::{self, Past};
 
 /// The end of a counterexample.
 pub(super) struct End<'a> {
-    pub(super) state: &'a WorldState,
+    pub(super) state: &'a ModelState,
     pub(super) past: &'a Past,
     /// The schedule that has led to the state, if one has.
     pub(super) suffix: Option<&'a Log>,
@@ -19,8 +19,8 @@ pub(super) struct End<'a> {
 
 /// Sentences about the end of a counterexample to `property`, and the values that make it false.
 pub(super) fn of(
-    world: &AnyWorld,
-    property: &Property,
+    model: &DynModel,
+    property: &DynProperty,
     end: &End<'_>,
 ) -> (Vec<String>, Vec<Witness>) {
     let sentence = match (property.kind, end.cycle) {
@@ -32,9 +32,9 @@ pub(super) fn of(
             if !own.is_empty() {
                 return (own, Vec::new());
             }
-            return (own, witnesses::of(world, property, end.past, end.state));
+            return (own, witnesses::of(model, property, end.past, end.state));
         }
-        // The end of the quiet suffix names the failure.
+        // The end of the fair suffix names the failure.
         _ if end.suffix.is_some_and(|log| log.failure.is_some()) => {
             return (Vec::new(), Vec::new());
         }
@@ -51,6 +51,6 @@ pub(super) fn of(
     };
     (
         Vec::from_iter(sentence),
-        witnesses::unanswered(world, end.state),
+        witnesses::unanswered(model, end.state),
     )
 }

@@ -1,4 +1,4 @@
-//! Chooses the steps of a failing quiet suffix that are worth reading.
+//! Chooses the steps of a failing fair suffix that are worth reading.
 //!
 //! Such a run has up to thousands of steps, most of them heartbeats and resends. Their periods
 //! differ, so the run as a whole may never repeat. Each step is therefore compared on its own: it
@@ -8,11 +8,11 @@
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, HashMap, HashSet};
 
-use quorate_checker_core::tooling::{AnyWorld, Log, NodeInput, Taken, outputs};
+use quorate_checker_core::tooling::{DynModel, Log, NodeInput, Taken, outputs};
 use quorate_drawing::{Fold, Step, Updated};
 use quorate_machine::NodeId;
 
-use crate::state::WorldState;
+use crate::state::ModelState;
 use crate::traces::counterexample::step::Describer;
 use crate::value::variant;
 
@@ -25,14 +25,14 @@ const KINDS_MAX: usize = 4;
 
 /// Describes the steps of `log` that are shown. Each holds the steps that are folded before it.
 pub(super) fn steps(describer: &mut Describer<'_>, log: &Log) -> Vec<Step> {
-    let world = describer.world.for_quiet_suffixes();
-    let is_new = new_steps(world, &log.steps);
+    let model = describer.model.for_fair_suffixes();
+    let is_new = new_steps(model, &log.steps);
     let count = log.steps.len();
     let mut shown: Vec<usize> = (0..count).filter(|at| is_new[*at]).collect();
     if shown.len() > 2 * NEW_AT_EACH_END {
         shown.drain(NEW_AT_EACH_END..shown.len() - NEW_AT_EACH_END);
     }
-    shown.extend(log.steps.iter().position(|taken| is_mistake(world, taken)));
+    shown.extend(log.steps.iter().position(|taken| is_mistake(model, taken)));
     shown.extend(count.saturating_sub(LAST)..count);
     shown.sort_unstable();
     shown.dedup();
@@ -41,7 +41,7 @@ pub(super) fn steps(describer: &mut Describer<'_>, log: &Log) -> Vec<Step> {
     let mut next = 0;
     let mut add = |at: usize, fold| {
         let id = format!("r{}", at + 1);
-        let step = describer.quiet_suffix_step(&log.steps[at]);
+        let step = describer.fair_suffix_step(&log.steps[at]);
         steps.push(Step { id, fold, ..step });
     };
     for at in shown {
@@ -52,21 +52,21 @@ pub(super) fn steps(describer: &mut Describer<'_>, log: &Log) -> Vec<Step> {
         }
         let are_repeats = !is_new[next..at].contains(&true);
         let after = &log.steps[at].before;
-        add(at, fold(world, &log.steps[next..at], after, are_repeats));
+        add(at, fold(model, &log.steps[next..at], after, are_repeats));
         next = at + 1;
     }
     steps
 }
 
 /// For each step, whether it differs enough from those before it.
-fn new_steps(world: &AnyWorld, steps: &[Taken]) -> Vec<bool> {
+fn new_steps(model: &DynModel, steps: &[Taken]) -> Vec<bool> {
     let mut seen = HashSet::new();
     let mut alike = HashMap::new();
     let is_new = steps.iter().map(|taken| {
-        let Some((node, input)) = taken.input(world) else {
+        let Some((node, input)) = taken.input(model) else {
             return true;
         };
-        let effect = world.effect_of(&taken.before, node, &input, &[]);
+        let effect = model.effect_of(&taken.before, node, &input, &[]);
         let outputs = effect.map(|effect| outputs(node, &effect));
         let words = format!("{:?} {outputs:?}", taken.cause);
         let shape = without_numbers(&words);
@@ -96,16 +96,16 @@ fn without_numbers(text: &str) -> String {
 }
 
 /// True if the seeded bug makes a difference in this step.
-fn is_mistake(world: &AnyWorld, taken: &Taken) -> bool {
-    let input = taken.input(world);
-    input.is_some_and(|(node, input)| world.deviation(&taken.before, node, &input, &[]).is_some())
+fn is_mistake(model: &DynModel, taken: &Taken) -> bool {
+    let input = taken.input(model);
+    input.is_some_and(|(node, input)| model.deviation(&taken.before, node, &input, &[]).is_some())
 }
 
 /// Sums up `steps`, which lead to the state `after`. Returns `None` if there are no steps.
-fn fold(world: &AnyWorld, steps: &[Taken], after: &WorldState, are_repeats: bool) -> Option<Fold> {
+fn fold(model: &DynModel, steps: &[Taken], after: &ModelState, are_repeats: bool) -> Option<Fold> {
     let before = &steps.first()?.before;
     let mut kinds = BTreeMap::new();
-    for (_, input) in steps.iter().filter_map(|taken| taken.input(world)) {
+    for (_, input) in steps.iter().filter_map(|taken| taken.input(model)) {
         let kind = match input {
             NodeInput::Boot { .. } => "restart".to_owned(),
             NodeInput::Call(_) => "call".to_owned(),
@@ -132,19 +132,19 @@ fn fold(world: &AnyWorld, steps: &[Taken], after: &WorldState, are_repeats: bool
     Some(Fold {
         steps: steps.len(),
         text: format!("{} steps {which}: {}", steps.len(), named.join(", ")),
-        updated: updated(world, before, after),
+        updated: updated(model, before, after),
     })
 }
 
 /// The nodes that have another state in `after` than in `before`.
-pub(super) fn updated(world: &AnyWorld, before: &WorldState, after: &WorldState) -> Vec<Updated> {
+pub(super) fn updated(model: &DynModel, before: &ModelState, after: &ModelState) -> Vec<Updated> {
     (0..)
         .map(NodeId)
         .zip(&after.nodes)
         .filter(|(id, node)| before.node(*id) != Some(node))
         .map(|(id, node)| Updated {
             node: id.0,
-            state: world.print_node(id, node),
+            state: model.print_node(id, node),
         })
         .collect()
 }

@@ -1,9 +1,9 @@
 //! Describes the run of a timed cluster once more, as the steps of its members.
 
-use quorate_checker_core::tooling::Property;
+use quorate_checker_core::tooling::DynProperty;
 use quorate_drawing::{Counterexample, Fold, Step, StepKind, Witness, WitnessKind};
 
-use crate::state::WorldState;
+use crate::state::ModelState;
 use crate::traces::counterexample::findings::{self, End};
 use crate::traces::counterexample::folding::updated;
 use crate::traces::counterexample::step::Describer;
@@ -12,9 +12,9 @@ use crate::traces::members::{MemberRun, MemberStep, Move};
 
 /// The run that diagrams show in place of the run of the `cluster`.
 pub(super) fn describe(cluster: &Counterexample, members: &MemberRun) -> Counterexample {
-    let world = &members.world;
+    let model = &members.model;
     let mut run = Counterexample {
-        nodes: world.print_nodes(&world.booted()),
+        nodes: model.print_nodes(&model.booted()),
         prefix: Vec::new(),
         steps: Vec::new(),
         history: String::new(),
@@ -31,10 +31,10 @@ pub(super) fn describe(cluster: &Counterexample, members: &MemberRun) -> Counter
             Some(_) | None => run.steps.push(step),
         }
     }
-    if let Some(quiet_suffix) = &mut run.quiet_suffix {
-        quiet_suffix.steps = suffix;
+    if let Some(fair_suffix) = &mut run.fair_suffix {
+        fair_suffix.steps = suffix;
         // Which links work is up to the model of the cluster, and the steps show it.
-        "No further fault happens, and the clock goes on.".clone_into(&mut quiet_suffix.conditions);
+        "No further fault happens, and the clock goes on.".clone_into(&mut fair_suffix.conditions);
     }
     run.cycle = cluster.cycle.and_then(|start| {
         let number = |step: &Step| step.id.split('.').next()?.parse::<usize>().ok();
@@ -65,7 +65,7 @@ pub(super) fn describe(cluster: &Counterexample, members: &MemberRun) -> Counter
 
 /// The steps of the members within those steps that the run of the `cluster` lists.
 fn shown_steps(cluster: &Counterexample, members: &MemberRun) -> Vec<Step> {
-    let mut describer = Describer::new(&members.world);
+    let mut describer = Describer::new(&members.model);
     let mut steps = Vec::new();
     let mut omitted: &[MemberStep] = &[];
     let mut start = 0;
@@ -109,8 +109,8 @@ fn step(describer: &mut Describer<'_>, members: &MemberRun, step: &MemberStep) -
     let described = match &step.kind {
         Move::Action(action) => describer.step(&step.before, action).0,
         Move::Tick(_) => of_network(StepKind::Tick),
-        Move::Cut(links) if links.is_empty() => of_network(StepKind::Heal),
-        Move::Cut(_) => of_network(StepKind::Cut),
+        Move::Partition(links) if links.is_empty() => of_network(StepKind::Heal),
+        Move::Partition(_) => of_network(StepKind::Partition),
     };
     Step {
         id: step.id.clone(),
@@ -121,7 +121,7 @@ fn step(describer: &mut Describer<'_>, members: &MemberRun, step: &MemberStep) -
 }
 
 /// Sums up the `omitted` steps, which lead to the state `after`. Returns `None` if there are none.
-fn fold(members: &MemberRun, omitted: &[MemberStep], after: &WorldState) -> Option<Fold> {
+fn fold(members: &MemberRun, omitted: &[MemberStep], after: &ModelState) -> Option<Fold> {
     let before = &omitted.first()?.before;
     let last_tick = omitted
         .iter()
@@ -132,22 +132,22 @@ fn fold(members: &MemberRun, omitted: &[MemberStep], after: &WorldState) -> Opti
     Some(Fold {
         steps: omitted.len(),
         text: format!("{} more steps{}", omitted.len(), until.unwrap_or_default()),
-        updated: updated(&members.world, before, after),
+        updated: updated(&members.model, before, after),
     })
 }
 
-/// The values that conflict, if the members' own world has the violated property too.
+/// The values that conflict, if the members' own model has the violated property too.
 fn witnesses(cluster: &Counterexample, members: &MemberRun) -> Vec<Witness> {
-    let world = &members.world;
-    let is_violated = |it: &&Property| cluster.property.iter().any(|named| named.name == it.name);
-    let Some(property) = world.properties().iter().find(is_violated) else {
+    let model = &members.model;
+    let is_violated = |it: &&DynProperty| cluster.property.iter().any(|named| named.name == it.name);
+    let Some(property) = model.properties().iter().find(is_violated) else {
         return Vec::new();
     };
     let mut past = Past::default();
     for step in &members.steps {
         if let Move::Action(action) = &step.kind {
-            let input = world.input(&step.before, action);
-            past.record(world, &step.id, &step.before, Some(action), input);
+            let input = model.input(&step.before, action);
+            past.record(model, &step.id, &step.before, Some(action), input);
         }
     }
     let end = End {
@@ -156,5 +156,5 @@ fn witnesses(cluster: &Counterexample, members: &MemberRun) -> Vec<Witness> {
         suffix: None,
         cycle: None,
     };
-    findings::of(world, property, &end).1
+    findings::of(model, property, &end).1
 }

@@ -15,7 +15,7 @@ pub(super) fn notation(narrations: &str) -> String {
 
 /// The narration of the seeded bug that `run` shows, if it has one.
 pub(super) fn narration(narrations: &str, run: &Counterexample) -> Option<Narration> {
-    let heading = format!("`{}`: ", run.world);
+    let heading = format!("`{}`: ", run.model);
     // The first narration may begin the text.
     let text = format!("\n{narrations}");
     let mut sections = text.split("\n## ");

@@ -2,7 +2,7 @@
 //! the specification.
 
 use quorate_checker_core::tooling::{
-    AnyNode, AnyWorld, Cause, Conduct, Effect, NodeInput, Taken, failure, network_changes,
+    DynNode, DynModel, Cause, Conduct, Effect, NodeInput, Taken, failure, network_changes,
     sentence_in,
 };
 use quorate_drawing::{Outcome, Sent, Step, StepKind, text};
@@ -10,71 +10,71 @@ use quorate_machine::NodeId;
 
 use crate::action::Action;
 use crate::refinement::REFINES;
-use crate::state::WorldState;
+use crate::state::ModelState;
 
 /// Describes the steps of one run, in their order.
 pub(super) struct Describer<'a> {
-    pub(super) world: &'a AnyWorld,
+    pub(super) model: &'a DynModel,
     /// True until a step leaves the specification. The later steps are in no state of it.
     is_refining: bool,
 }
 
 impl<'a> Describer<'a> {
-    pub(super) fn new(world: &'a AnyWorld) -> Self {
+    pub(super) fn new(model: &'a DynModel) -> Self {
         let is_refining = true;
-        Self { world, is_refining }
+        Self { model, is_refining }
     }
 
     /// Describes an action that is taken in `last`. Also returns the next state.
-    pub(super) fn step(&mut self, last: &WorldState, action: &Action) -> (Step, WorldState) {
-        let world = self.world;
-        let mut step = of_action(world, last, action);
-        if let Some((node, input)) = world.input(last, action) {
-            self.compare(world, &mut step, last, (node, &input), action.outcomes());
+    pub(super) fn step(&mut self, last: &ModelState, action: &Action) -> (Step, ModelState) {
+        let model = self.model;
+        let mut step = of_action(model, last, action);
+        if let Some((node, input)) = model.input(last, action) {
+            self.compare(model, &mut step, last, (node, &input), action.outcomes());
         }
-        let next = world.apply(last, action).unwrap_or_else(|| last.clone());
-        step.remarks = network_changes(world, last, action, &next);
+        let next = model.apply(last, action).unwrap_or_else(|| last.clone());
+        step.remarks = network_changes(model, last, action, &next);
         let ghost = &next.environment.ghost;
         step.history = (*ghost != last.environment.ghost).then(|| format!("{ghost:?}"));
         (step, next)
     }
 
-    /// Describes a step of a quiet suffix.
-    pub(super) fn quiet_suffix_step(&mut self, taken: &Taken) -> Step {
-        self.is_refining &= !self.world.only_within_bounds.contains(&REFINES.name);
-        let world = self.world.for_quiet_suffixes();
+    /// Describes a step of a fair suffix.
+    pub(super) fn fair_suffix_step(&mut self, taken: &Taken) -> Step {
+        self.is_refining &= !self.model.only_within_bounds.contains(&REFINES.name);
+        let model = self.model.for_fair_suffixes();
         let last = &taken.before;
         let mut step = match &taken.cause {
-            Cause::Action(action) => of_action(world, last, action),
+            Cause::Action(action) => of_action(model, last, action),
             Cause::NewCall(node, call) => Step {
                 text: format!("a new client calls {node}: {call:?}"),
                 node: Some(node.0),
-                ..of_input(world, last, *node, &NodeInput::Call(call), &[])
+                ..of_input(model, last, *node, &NodeInput::Call(call), &[])
             },
         };
-        if let Some((node, input)) = taken.input(world) {
-            self.compare(world, &mut step, last, (node, &input), &[]);
+        if let Some((node, input)) = taken.input(model) {
+            self.compare(model, &mut step, last, (node, &input), &[]);
         }
         step.remarks.extend(taken.remark.clone());
         step
     }
 
-    /// Compares a step of `world` with that of the correct machine, and with the specification.
+    /// Compares a step of `model` with that of the correct machine, and with the specification.
     fn compare(
         &mut self,
-        world: &AnyWorld,
+        model: &DynModel,
         step: &mut Step,
-        last: &WorldState,
+        last: &ModelState,
         (node, input): (NodeId, &NodeInput<'_>),
         outcomes: &[usize],
     ) {
-        let Some(effect) = world.effect_of(last, node, input, outcomes) else {
+        let Some(effect) = model.effect_of(last, node, input, outcomes) else {
             return;
         };
-        let correct = correct_outcome(world, last, node, input, outcomes);
+        let correct = correct_outcome(model, last, node, input, outcomes);
         step.correct = correct.filter(|correct| Some(correct) != step.result.as_ref());
         if let Some(before) = last.node(node).filter(|_| self.is_refining) {
-            match self.world.explain(node, before, input, &effect) {
+            match self.model.explain(node, before, input, &effect) {
                 Ok(actions) => step.actions = actions,
                 Err(reason) => {
                     step.refusal = Some(reason);
@@ -86,22 +86,22 @@ impl<'a> Describer<'a> {
 }
 
 /// The effects of an action as lines of text, without the comparisons that a trace adds.
-pub(crate) fn effects(world: &AnyWorld, last: &WorldState, action: &Action) -> String {
-    let print = |id| Some(world.print_node(id, last.node(id)?));
+pub(crate) fn effects(model: &DynModel, last: &ModelState, action: &Action) -> String {
+    let print = |id| Some(model.print_node(id, last.node(id)?));
     let before = action.node().and_then(print);
     let name = match action.node() {
-        Some(_) if world.has_members() => "the cluster".to_owned(),
+        Some(_) if model.has_members() => "the cluster".to_owned(),
         node => node.map(|node| node.to_string()).unwrap_or_default(),
     };
-    text::effects(&of_action(world, last, action), &name, before.as_ref()).join("\n")
+    text::effects(&of_action(model, last, action), &name, before.as_ref()).join("\n")
 }
 
-fn of_action(world: &AnyWorld, last: &WorldState, action: &Action) -> Step {
-    let mut step = match world.input(last, action) {
-        Some((node, input)) => of_input(world, last, node, &input, action.outcomes()),
+fn of_action(model: &DynModel, last: &ModelState, action: &Action) -> Step {
+    let mut step = match model.input(last, action) {
+        Some((node, input)) => of_input(model, last, node, &input, action.outcomes()),
         None => Step::default(),
     };
-    step.text = sentence_in(world, last, action);
+    step.text = sentence_in(model, last, action);
     step.node = action.node().map(|node| node.0);
     step.kind = match action.plain() {
         Action::Call { client, .. } | Action::Retry { client, .. } => {
@@ -110,9 +110,9 @@ fn of_action(world: &AnyWorld, last: &WorldState, action: &Action) -> Step {
         }
         Action::NewCall { .. } => StepKind::Call,
         Action::Crash(node) => {
-            let crashed = last.node(*node).and_then(AnyNode::crashed);
+            let crashed = last.node(*node).and_then(DynNode::crashed);
             step.result = crashed.map(|crashed| Outcome {
-                state: world.print_node(*node, &crashed),
+                state: model.print_node(*node, &crashed),
                 ..Outcome::default()
             });
             StepKind::Crash
@@ -122,7 +122,7 @@ fn of_action(world: &AnyWorld, last: &WorldState, action: &Action) -> Step {
         Action::Forge(_) => StepKind::Forge,
         Action::Fire { .. } => StepKind::Timer,
         Action::Restart { .. } => StepKind::Restart,
-        Action::Cut(_) => StepKind::Cut,
+        Action::Partition(_) => StepKind::Partition,
         Action::Heal | Action::LiftBounds => StepKind::Heal,
         Action::Reset { .. } | Action::Disconnect(..) => StepKind::Reset,
         Action::Choosing { .. } => unreachable!("a plain action has no outcomes"),
@@ -131,13 +131,13 @@ fn of_action(world: &AnyWorld, last: &WorldState, action: &Action) -> Step {
 }
 
 fn of_input(
-    world: &AnyWorld,
-    last: &WorldState,
+    model: &DynModel,
+    last: &ModelState,
     node: NodeId,
     input: &NodeInput<'_>,
     outcomes: &[usize],
 ) -> Step {
-    let effect = world.effect_of(last, node, input, outcomes);
+    let effect = model.effect_of(last, node, input, outcomes);
     let (from, value) = match input {
         NodeInput::Boot { .. } => (None, None),
         NodeInput::Call(value) | NodeInput::Timer(value) => (None, Some(*value)),
@@ -146,27 +146,27 @@ fn of_input(
     Step {
         from,
         input: value.map(|value| format!("{value:?}")),
-        result: effect.map(|effect| outcome(world, node, &effect)),
+        result: effect.map(|effect| outcome(model, node, &effect)),
         ..Step::default()
     }
 }
 
-/// The effect of a step at a correct node, if that differs from the effect in this world.
+/// The effect of a step at a correct node, if that differs from the effect in this model.
 pub(super) fn correct_outcome(
-    world: &AnyWorld,
-    last: &WorldState,
+    model: &DynModel,
+    last: &ModelState,
     node: NodeId,
     input: &NodeInput<'_>,
     outcomes: &[usize],
 ) -> Option<Outcome> {
-    let Conduct { effect, timers } = world.deviation(last, node, input, outcomes)?;
+    let Conduct { effect, timers } = model.deviation(last, node, input, outcomes)?;
     Some(Outcome {
         timers,
-        ..outcome(world, node, &effect)
+        ..outcome(model, node, &effect)
     })
 }
 
-pub(super) fn outcome(world: &AnyWorld, node: NodeId, effect: &Effect) -> Outcome {
+pub(super) fn outcome(model: &DynModel, node: NodeId, effect: &Effect) -> Outcome {
     // On some networks the order and the number of messages matter, so only the consecutive copies
     // of a broadcast are merged.
     let sent = &effect.sent;
@@ -176,10 +176,10 @@ pub(super) fn outcome(world: &AnyWorld, node: NodeId, effect: &Effect) -> Outcom
         message: format!("{:?}", copies[0].message),
     });
     Outcome {
-        state: world.print_node(node, &effect.after),
+        state: model.print_node(node, &effect.after),
         sent: sent.collect(),
         events: effect.events.iter().map(|it| format!("{it:?}")).collect(),
-        timers: world.started_timers(node, effect),
+        timers: model.started_timers(node, effect),
         failure: effect.failure.as_deref().map(failure),
     }
 }

@@ -11,17 +11,17 @@
 
 use std::collections::BTreeSet;
 
-use quorate_checker_core::tooling::{AnyGhost, AnyNode, AnyWorld, NodeInput, Property, quietly};
+use quorate_checker_core::tooling::{DynGhost, DynNode, DynModel, NodeInput, DynProperty, quietly};
 use quorate_drawing::{
     Change, Edit, Node, Witness, WitnessKind, changes, differing_fields, fields,
 };
 use quorate_machine::NodeId;
 
 use crate::action::Action;
-use crate::state::WorldState;
-use crate::value::{AnyValue, Shared};
+use crate::state::ModelState;
+use crate::value::{DynValue, Shared};
 
-/// The most events that are left out of the history one by one. A quiet suffix may have thousands.
+/// The most events that are left out of the history one by one. A fair suffix may have thousands.
 const EVENTS_MAX: usize = 40;
 /// The most earlier states of a node that are tried in place of its last one.
 const EARLIER_MAX: usize = 20;
@@ -35,8 +35,8 @@ const FIELDS_MAX: usize = 2;
 
 /// One thing that the history variable has seen.
 enum Observation {
-    Call(usize, AnyValue),
-    Event(AnyValue),
+    Call(usize, DynValue),
+    Event(DynValue),
     Crash,
 }
 
@@ -51,7 +51,7 @@ struct Observed {
 pub(super) struct Past {
     observed: Vec<Observed>,
     /// The nodes before each step.
-    nodes: Vec<Box<[AnyNode]>>,
+    nodes: Vec<Box<[DynNode]>>,
 }
 
 impl Past {
@@ -59,9 +59,9 @@ impl Past {
     /// a new client.
     pub(super) fn record(
         &mut self,
-        world: &AnyWorld,
+        model: &DynModel,
         step: &str,
-        before: &WorldState,
+        before: &ModelState,
         action: Option<&Action>,
         input: Option<(NodeId, NodeInput<'_>)>,
     ) {
@@ -82,13 +82,13 @@ impl Past {
         if let NodeInput::Call(call) = input {
             let client = match action.map(Action::plain) {
                 Some(Action::Call { client, .. } | Action::Retry { client, .. }) => *client,
-                Some(Action::NewCall { call, .. }) => world.new_client(before, call),
-                Some(_) | None => world.scripts.len(),
+                Some(Action::NewCall { call, .. }) => model.new_client(before, call),
+                Some(_) | None => model.scripts.len(),
             };
             observe(node, Observation::Call(client, call.clone()));
         }
         let outcomes = action.map(Action::outcomes).unwrap_or_default();
-        if let Some(effect) = world.effect_of(before, node, &input, outcomes) {
+        if let Some(effect) = model.effect_of(before, node, &input, outcomes) {
             for event in &effect.events {
                 observe(node, Observation::Event(event.clone()));
             }
@@ -96,7 +96,7 @@ impl Past {
     }
 
     /// The history variable after all observations, except those at the places `left_out`.
-    fn history(&self, first: &AnyGhost, left_out: &BTreeSet<usize>) -> Option<AnyGhost> {
+    fn history(&self, first: &DynGhost, left_out: &BTreeSet<usize>) -> Option<DynGhost> {
         let mut fold = || {
             let all = self.observed.iter().enumerate();
             let kept = all.filter(|(place, _)| !left_out.contains(place));
@@ -110,7 +110,7 @@ impl Past {
     }
 
     /// The call that an event answers, if it answers one.
-    fn call_of(&self, ghost: &AnyGhost, event: &AnyValue) -> Option<&AnyValue> {
+    fn call_of(&self, ghost: &DynGhost, event: &DynValue) -> Option<&DynValue> {
         let id = ghost.finished(event)?;
         self.observed.iter().find_map(|it| match &it.observation {
             Observation::Call(_, call) => Some(call).filter(|it| ghost.call_id(it) == Some(id)),
@@ -121,13 +121,13 @@ impl Past {
 
 /// The values in `last`, or in its `past`, that make `property` false.
 pub(super) fn of(
-    world: &AnyWorld,
-    property: &Property,
+    model: &DynModel,
+    property: &DynProperty,
     past: &Past,
-    last: &WorldState,
+    last: &ModelState,
 ) -> Vec<Witness> {
     let mut inquiry = Inquiry {
-        world,
+        model,
         property,
         past,
         state: last.clone(),
@@ -139,19 +139,19 @@ pub(super) fn of(
 }
 
 struct Inquiry<'a> {
-    world: &'a AnyWorld,
-    property: &'a Property,
+    model: &'a DynModel,
+    property: &'a DynProperty,
     past: &'a Past,
     /// The last state, without what has turned out not to matter. It still violates the property.
-    state: WorldState,
+    state: ModelState,
 }
 
 impl Inquiry<'_> {
-    fn holds(&self, state: &WorldState) -> Option<bool> {
+    fn holds(&self, state: &ModelState) -> Option<bool> {
         quietly(&mut || self.property.condition.holds_in(state)).ok()
     }
 
-    fn holds_with(&self, place: usize, node: &AnyNode) -> Option<bool> {
+    fn holds_with(&self, place: usize, node: &DynNode) -> Option<bool> {
         let mut state = self.state.clone();
         state.nodes[place] = node.clone();
         self.holds(&state)
@@ -160,7 +160,7 @@ impl Inquiry<'_> {
     /// The events that the violation needs. The earliest are left out first, so that of two equal
     /// events the one nearer to the violation remains.
     fn events(&self) -> Vec<Witness> {
-        let first = self.world.booted().environment.ghost;
+        let first = self.model.booted().environment.ghost;
         let is_violated_without = |left_out: &BTreeSet<usize>| {
             let mut state = self.state.clone();
             state.environment.ghost = self.past.history(&first, left_out)?;
@@ -235,7 +235,7 @@ impl Inquiry<'_> {
                 }
                 let node = *place as u64;
                 let state = self
-                    .world
+                    .model
                     .print_node(NodeId(node), &self.state.nodes[*place]);
                 Reading { node, state, read }
             })
@@ -253,10 +253,10 @@ impl Inquiry<'_> {
     /// The nodes for which the property holds with one of their earlier states, each with the
     /// latest such state. The other nodes are put back to their beginning, so that one of two equal
     /// nodes becomes necessary.
-    fn involved_nodes(&mut self) -> Vec<(usize, AnyNode)> {
+    fn involved_nodes(&mut self) -> Vec<(usize, DynNode)> {
         let mut involved = Vec::new();
         for place in 0..self.state.nodes.len() {
-            let mut states: Vec<&AnyNode> =
+            let mut states: Vec<&DynNode> =
                 self.past.nodes.iter().map(|nodes| &nodes[place]).collect();
             states.dedup();
             let Some(&first) = states.first() else {
@@ -278,12 +278,12 @@ impl Inquiry<'_> {
     ///
     /// The types of the states are erased, so the other values are made by changing single bytes of
     /// the encoded state, and decoding it again.
-    fn add_fields_read(&self, place: usize, start: &AnyNode, read: &mut BTreeSet<ReadField>) {
+    fn add_fields_read(&self, place: usize, start: &DynNode, read: &mut BTreeSet<ReadField>) {
         let Some(answer) = self.holds_with(place, start) else {
             return;
         };
         let id = NodeId(place as u64);
-        let printed = self.world.print_node(id, start);
+        let printed = self.model.print_node(id, start);
         for (part, bytes) in start.encoded_parts().iter().enumerate() {
             for at in 0..bytes.len().min(BYTES_MAX) {
                 for changed in neighbours(start, part, bytes, at) {
@@ -291,7 +291,7 @@ impl Inquiry<'_> {
                         continue;
                     }
                     // `Debug` may panic in a state that no run reaches, just as a property may.
-                    let Ok(other) = quietly(&mut || self.world.print_node(id, &changed)) else {
+                    let Ok(other) = quietly(&mut || self.model.print_node(id, &changed)) else {
                         continue;
                     };
                     let changes = changes(&printed, &other);
@@ -309,7 +309,7 @@ impl Inquiry<'_> {
 
 /// The valid states whose encoding differs from `bytes` at the offset `at`: the byte is one more or
 /// one less, or it is lowered and the bytes of an element or a variant are removed after it.
-fn neighbours(node: &AnyNode, part: usize, bytes: &[u8], at: usize) -> Vec<AnyNode> {
+fn neighbours(node: &DynNode, part: usize, bytes: &[u8], at: usize) -> Vec<DynNode> {
     let decode = |byte: u8, removed: usize| {
         let changed = [&bytes[..at], &[byte], bytes.get(at + 1 + removed..)?].concat();
         quietly(&mut || node.with_part(part, &changed)).ok()?
@@ -431,7 +431,7 @@ fn is_within(path: &str, outer: &str) -> bool {
 }
 
 /// The calls for which the scripted clients still wait in the `last` state.
-pub(super) fn unanswered(world: &AnyWorld, last: &WorldState) -> Vec<Witness> {
+pub(super) fn unanswered(model: &DynModel, last: &ModelState) -> Vec<Witness> {
     let clients = last.environment.clients.iter().enumerate();
     let waiting = clients.filter_map(|(client, at)| {
         Some(Witness {
@@ -439,7 +439,7 @@ pub(super) fn unanswered(world: &AnyWorld, last: &WorldState) -> Vec<Witness> {
             step: None,
             kind: WitnessKind::Unanswered,
             subject: String::new(),
-            value: format!("{:?}", world.call(client, *at)?),
+            value: format!("{:?}", model.call(client, *at)?),
         })
     });
     waiting.collect()

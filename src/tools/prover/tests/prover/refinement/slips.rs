@@ -6,7 +6,7 @@ use quorate_checker::check::{Report, Sampling};
 use quorate_checker::error::{CheckError, Rule};
 use quorate_checker::prelude::*;
 use quorate_checker::refinement::{Oracle, StateRef, Step};
-use quorate_checker::tooling::AnyWorld;
+use quorate_checker::tooling::DynModel;
 use quorate_machine::protocol::{Answer, Member, Numbered};
 use quorate_prover::{
     Abstraction, Quorum, Refinement, Specification, Suggestions, Trusted, Value, View,
@@ -283,38 +283,38 @@ fn refinement<const TRUSTS: bool>(
 }
 
 /// Three nodes without a client. No property but refinement says that only one may win.
-fn idle(poll: Poll, specification: &'static Specification) -> WorldOf<Poll> {
-    World::of("poll", 3, poll)
+fn idle(poll: Poll, specification: &'static Specification) -> ModelOf<Poll> {
+    ClusterModel::of("poll", 3, poll)
         .except(RETURNS)
         .refines(refinement::<false>(specification))
 }
 
-fn world(poll: Poll, specification: &'static Specification) -> WorldOf<Poll> {
+fn model(poll: Poll, specification: &'static Specification) -> ModelOf<Poll> {
     idle(poll, specification).client([()]).client([()])
 }
 
 #[track_caller]
-fn exhausted(world: &WorldOf<Poll>) -> Report {
-    let report = world.report().unwrap_or_else(|error| panic!("{error}"));
-    assert_eq!(report.verdict, "EXHAUSTED", "{:?}", report.trace);
+fn exhausted(model: &ModelOf<Poll>) -> Report {
+    let report = model.report().unwrap_or_else(|error| panic!("{error}"));
+    assert_eq!(report.verdict, "PASS", "{:?}", report.trace);
     report
 }
 
-fn simulate(world: &AnyWorld) -> Result<Report, CheckError> {
-    let world = world.clone();
-    Check::holds(move || world.clone()).simulate("poll", &Sampling::of(0..60))
+fn simulate(model: &DynModel) -> Result<Report, CheckError> {
+    let model = model.clone();
+    Check::holds(move || model.clone()).simulate("poll", &Sampling::of(0..60))
 }
 
 /// Requires that a search and random runs both find the rule broken.
 #[track_caller]
-fn assert_breaks(world: &WorldOf<Poll>, expected: Rule, words: &str) {
-    match world.report() {
+fn assert_breaks(model: &ModelOf<Poll>, expected: Rule, words: &str) {
+    match model.report() {
         Err(CheckError::Broken { rule, evidence }) if rule == expected => {
             assert_says(&evidence, words);
         }
         other => panic!("expected that {expected:?} is broken: {other:?}"),
     }
-    let sampled = simulate(world);
+    let sampled = simulate(model);
     assert!(
         matches!(sampled, Err(CheckError::Broken { rule, .. }) if rule == expected),
         "expected that runs find {expected:?} broken: {sampled:?}"
@@ -324,7 +324,7 @@ fn assert_breaks(world: &WorldOf<Poll>, expected: Rule, words: &str) {
 #[test]
 fn the_verdict_on_correct_code_names_the_proved_specification() {
     for specification in [&MAJORITIES, named_sets()] {
-        let report = exhausted(&world(Poll::Correct, specification).crashes(0..3, 1));
+        let report = exhausted(&model(Poll::Correct, specification).crashes(0..3, 1));
         assert_eq!(report.mismatch, None);
         assert_eq!(
             report.refines,
@@ -334,7 +334,7 @@ fn the_verdict_on_correct_code_names_the_proved_specification() {
 }
 
 #[test]
-fn the_verdict_cites_no_promise_about_what_never_happens() {
+fn the_verdict_cites_no_property_about_what_never_happens() {
     let additions = "local relation tired(node)
         fact retired(node)
         ghost relation retired_early
@@ -347,8 +347,8 @@ fn the_verdict_cites_no_promise_about_what_never_happens() {
         safety [of_either] retired(N) | elected(N) -> voted(N) | exists M. vote(M, N)
         action grant";
     let specification = edited(&[("action grant", additions)]);
-    let shared = || refinement::<false>(specification).among_other_worlds();
-    let verdict = |poll| exhausted(&world(poll, specification).refines(shared())).refines;
+    let shared = || refinement::<false>(specification).among_other_models();
+    let verdict = |poll| exhausted(&model(poll, specification).refines(shared())).refines;
     let cited = verdict(Poll::Correct).concat();
     assert!(
         cited.ends_with("allow: `one_leader`, `of_either`"),
@@ -356,7 +356,7 @@ fn the_verdict_cites_no_promise_about_what_never_happens() {
     );
     assert_says(
         &verdict(Poll::MapsNothing).concat(),
-        "none of its promises applies, since no step does what they speak of",
+        "none of its properties applies, since no step does what they speak of",
     );
 }
 
@@ -367,7 +367,7 @@ fn a_receiver_gets_only_the_facts_that_the_sender_has_justified() {
         (Poll::ReadsRequestAsVote, "in the message Ask from"),
         (Poll::SkipsSecondVote, "in the message Vote from"),
     ] {
-        let plain = world(poll, &MAJORITIES);
+        let plain = model(poll, &MAJORITIES);
         assert_breaks(&plain, Rule::OneMeaning, message);
         assert_breaks(
             &plain.symmetric(NodeSet::first(3)),
@@ -380,7 +380,7 @@ fn a_receiver_gets_only_the_facts_that_the_sender_has_justified() {
 #[test]
 fn the_verdict_names_what_the_abstraction_is_trusted_for() {
     let trusting = refinement::<true>(&MAJORITIES);
-    let report = exhausted(&world(Poll::BroadcastsVote, &MAJORITIES).refines(trusting));
+    let report = exhausted(&model(Poll::BroadcastsVote, &MAJORITIES).refines(trusting));
     assert_says(
         &report.refines[0],
         "an abstraction that is trusted for `vote`",
@@ -397,7 +397,7 @@ fn the_verdict_names_what_the_abstraction_is_trusted_for() {
 #[test]
 fn a_state_keeps_its_meaning_from_step_to_step() {
     assert_breaks(
-        &world(Poll::ReadsVotersOfStep, &MAJORITIES),
+        &model(Poll::ReadsVotersOfStep, &MAJORITIES),
         Rule::OneMeaning,
         "gives two meanings to one state",
     );
@@ -406,7 +406,7 @@ fn a_state_keeps_its_meaning_from_step_to_step() {
 #[test]
 fn all_nodes_have_the_same_quorums() {
     assert_breaks(
-        &world(Poll::WinsAlone, &MAJORITIES),
+        &model(Poll::WinsAlone, &MAJORITIES),
         Rule::OneMeaning,
         "`majority` is 1 of {n0} in a step of n0, but that `majority` is 1 of {n1} in a step of n1",
     );
@@ -416,7 +416,7 @@ fn all_nodes_have_the_same_quorums() {
 fn an_axiom_is_tested_on_the_values_and_answers_of_all_nodes() {
     for poll in [Poll::WinsAlone, Poll::KnowsOwnSet] {
         assert_breaks(
-            &world(poll, named_sets()),
+            &model(poll, named_sets()),
             Rule::TrueAxioms,
             "the axiom `quorums_meet` (poll.spec:3) is false here for A = 1, B = 2",
         );
@@ -429,7 +429,7 @@ fn an_axiom_that_cannot_be_tested_fails() {
         axiom [each_leads] exists R. leads(N, R)
         local relation voted";
     assert_breaks(
-        &world(Poll::Correct, edited(&[("local relation voted", axiom)])),
+        &model(Poll::Correct, edited(&[("local relation voted", axiom)])),
         Rule::TrueAxioms,
         "the axiom `each_leads` (poll.spec:6) cannot be tested, since `R` may be any",
     );
@@ -440,7 +440,7 @@ fn an_axiom_that_is_never_tested_fails() {
     let axiom = "sort round  immutable relation leads(node, round)
         axiom [one_leads] leads(N, R) & leads(M, R) -> N = M
         local relation voted";
-    let report = exhausted(&world(
+    let report = exhausted(&model(
         Poll::Correct,
         edited(&[("local relation voted", axiom)]),
     ));
@@ -453,9 +453,9 @@ fn an_axiom_that_is_never_tested_fails() {
 #[test]
 fn an_abstraction_that_leaves_out_an_action_or_a_promised_fact_fails() {
     let mismatch = |poll| {
-        let world = world(poll, &MAJORITIES);
-        let mismatch = exhausted(&world).mismatch;
-        assert_eq!(simulate(&world).unwrap().mismatch, mismatch);
+        let model = model(poll, &MAJORITIES);
+        let mismatch = exhausted(&model).mismatch;
+        assert_eq!(simulate(&model).unwrap().mismatch, mismatch);
         mismatch.unwrap()
     };
     assert_says(
@@ -478,7 +478,7 @@ fn an_abstraction_that_leaves_out_an_action_or_a_promised_fact_fails() {
 
 /// The actions emit such a fact whether or not the code remembers it.
 #[test]
-fn a_fact_that_a_promise_only_concludes_need_not_be_claimed() {
+fn a_fact_that_a_property_only_concludes_need_not_be_claimed() {
     let specification = edited(&[
         ("fact elected(node)", "fact elected(node)  fact known(node)"),
         ("emit vote(n, c)", "emit vote(n, c)  emit known(c)"),
@@ -487,23 +487,23 @@ fn a_fact_that_a_promise_only_concludes_need_not_be_claimed() {
             "safety [is_known] vote(N, C) -> known(C) by construction  safety [one_leader]",
         ),
     ]);
-    let report = exhausted(&world(Poll::Correct, specification));
+    let report = exhausted(&model(Poll::Correct, specification));
     assert_eq!(report.mismatch, None);
 }
 
 #[test]
-fn a_small_world_declares_exactly_what_it_never_reaches() {
+fn a_small_model_declares_exactly_what_it_never_reaches() {
     let action = "local relation tired(node)
         action tire(n: node) { require voted(n)  tired(n) := true }
         action grant";
     let specification = edited(&[("action grant", action)]);
-    let small = || world(Poll::Correct, specification);
+    let small = || model(Poll::Correct, specification);
     let mismatch = exhausted(&small()).mismatch.unwrap();
     assert_says(&mismatch, r#"declare `.never_reaches(&["tire"])`"#);
 
-    let shared = refinement::<false>(specification).among_other_worlds();
-    for world in [small().never_reaches(&["tire"]), small().refines(shared)] {
-        let report = exhausted(&world);
+    let shared = refinement::<false>(specification).among_other_models();
+    for model in [small().never_reaches(&["tire"]), small().refines(shared)] {
+        let report = exhausted(&model);
         assert_eq!(report.mismatch, None);
         assert_says(&report.refines[0], "without reaching `tire`");
     }
@@ -511,7 +511,7 @@ fn a_small_world_declares_exactly_what_it_never_reaches() {
         let report = exhausted(&small().never_reaches(&["tire", wrong]));
         assert_says(&report.mismatch.unwrap(), &format!("remove {wrong:?}"));
     }
-    let misplaced = World::of("poll", 3, Poll::Correct).never_reaches(&["tire"]);
+    let misplaced = ClusterModel::of("poll", 3, Poll::Correct).never_reaches(&["tire"]);
     let error = misplaced.report().unwrap_err();
     assert_says(&error.to_string(), "put it after `.refines(..)`");
 }
@@ -519,16 +519,16 @@ fn a_small_world_declares_exactly_what_it_never_reaches() {
 #[test]
 fn the_steps_of_one_check_do_not_count_for_another() {
     let oracle: Arc<dyn Oracle<Member<Poll>>> = Arc::new(refinement::<false>(&MAJORITIES));
-    let world = |poll| world(poll, &MAJORITIES).refines(Arc::clone(&oracle));
-    assert_eq!(exhausted(&world(Poll::Correct)).mismatch, None);
-    assert_eq!(exhausted(&world(Poll::Correct)).mismatch, None);
-    assert!(exhausted(&world(Poll::MapsNothing)).mismatch.is_some());
+    let model = |poll| model(poll, &MAJORITIES).refines(Arc::clone(&oracle));
+    assert_eq!(exhausted(&model(Poll::Correct)).mismatch, None);
+    assert_eq!(exhausted(&model(Poll::Correct)).mismatch, None);
+    assert!(exhausted(&model(Poll::MapsNothing)).mismatch.is_some());
 }
 
 #[test]
 fn a_check_fails_unless_each_specification_is_proved() {
     let unguarded = edited(&[("require !voted(n)", "")]);
-    let alone = world(Poll::Correct, unguarded);
+    let alone = model(Poll::Correct, unguarded);
     assert_breaks(&alone, Rule::ProvedSpecification, "poll.spec: ");
     let both = refinement::<false>(&MAJORITIES).and(refinement::<false>(unguarded));
     assert_breaks(

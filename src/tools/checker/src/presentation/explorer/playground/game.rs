@@ -1,6 +1,6 @@
-//! The states that have been reached in the playground of one world, and the steps between them.
+//! The states that have been reached in the playground of one model, and the steps between them.
 
-use quorate_checker_core::tooling::{AnyWorld, Property, Run, sentence_in};
+use quorate_checker_core::tooling::{DynModel, DynProperty, Run, sentence_in};
 use quorate_drawing::Counterexample;
 use serde_json::{Value, json};
 
@@ -11,14 +11,14 @@ use crate::presentation::explorer::playground::show::{Code, Show, broken_assumpt
 use crate::presentation::explorer::playground::view::{self, key};
 use crate::property::Kind;
 use crate::refinement::REFINES;
-use crate::state::{AnyEnvelope, WorldState};
+use crate::state::{AnyEnvelope, ModelState};
 use crate::traces::counterexample::describe;
 use crate::traces::origin::Source;
 use crate::value::Shared;
 
 /// The most positions of one game. A page that is left playing must not fill the memory.
 const POSITIONS_MAX: usize = 10_000;
-/// The most forgeries that are listed for one receiver. A forger may know many thousands.
+/// The most forgeries that are listed for one receiver. An adversary may know many thousands.
 const FORGERIES_MAX: usize = 500;
 
 /// The reason why a request of the page gets no answer.
@@ -34,8 +34,8 @@ pub(super) enum PlayError {
     Full,
     #[error("there is no counterexample to this seeded bug; the command `check` says why")]
     NoCounterexample,
-    #[error("the protocol has no correct world in which this bug could be switched off")]
-    NoCorrectWorld,
+    #[error("the protocol has no correct model in which this bug could be switched off")]
+    NoCorrectModel,
     #[error(transparent)]
     Invalid(#[from] CheckError),
     #[error("cannot start the Explorer: {0}")]
@@ -44,7 +44,7 @@ pub(super) enum PlayError {
 
 /// A state that has been reached.
 struct Position {
-    state: WorldState,
+    state: ModelState,
     /// The position before this one, and the action that was taken there.
     origin: Option<(usize, Action)>,
 }
@@ -55,13 +55,13 @@ pub(super) struct Game {
     run: Run,
     /// The safety properties, even those that a seeded bug has set aside. The bug's own is first,
     /// unless it is promised only within the bounds that the playground lifts.
-    safety: Vec<Property>,
+    safety: Vec<DynProperty>,
     /// The states by their numbers. The initial state has the number 0.
     positions: Vec<Position>,
 }
 
 impl Game {
-    pub(super) fn new(playground: AnyWorld) -> Self {
+    pub(super) fn new(playground: DynModel) -> Self {
         // The run of a seeded bug goes on after it has left the specification.
         let set_aside = playground.set_aside.iter().filter(|it| it.name != REFINES);
         let properties = playground.properties().iter().chain(set_aside);
@@ -76,8 +76,8 @@ impl Game {
         }
     }
 
-    pub(super) fn world(&self) -> &AnyWorld {
-        self.run.world()
+    pub(super) fn model(&self) -> &DynModel {
+        self.run.model()
     }
 
     /// The first position in which all nodes have booted, with the messages that they have sent.
@@ -124,8 +124,8 @@ impl Game {
         Ok(json!({
             "view": self.view(position)?,
             "sent": sent,
-            "network": self.world().chosen_network(),
-            "is_timed": self.world().is_timed(),
+            "network": self.model().chosen_network(),
+            "is_timed": self.model().is_timed(),
         }))
     }
 
@@ -145,23 +145,23 @@ impl Game {
             .next()
             .or_else(|| self.run.forgeries().into_iter().find(is_wanted))
             .ok_or(PlayError::Impossible)?;
-        let assumed = broken_assumption(self.world(), self.run.state(), &action);
+        let assumed = broken_assumption(self.model(), self.run.state(), &action);
         let outputs = self.run.take(action.clone(), &mut |count| coin % count);
         let position = self.record(from)?;
 
-        let world = self.world();
+        let model = self.model();
         let before = &self.positions[from].state;
         let Position { state, origin } = &self.positions[position];
         let taken = origin.as_ref().filter(|_| position != from);
-        let events = taken
-            .map(|(_, action)| world.events(before, action))
-            .iter()
+        let emitted = taken
+            .map(|(_, action)| model.events(before, action));
+let events = emitted.iter()
             .flatten()
-            .map(|(_, event)| view::event(world, event));
-        let (sent, lost) = if world.chosen_network().has_queues() {
+            .map(|(_, event)| view::event(model, event));
+        let (sent, lost) = if model.chosen_network().has_queues() {
             queue_changes(before, &action, state)
         } else {
-            // A repeated message changes no state, but it flies again. One that the world has not
+            // A repeated message changes no state, but it flies again. One that the model has not
             // taken, such as a message to an unknown node, does not.
             let mut sent = outputs.sent;
             sent.retain(|it| state.network.contains(it));
@@ -172,14 +172,14 @@ impl Game {
             .timers
             .into_iter()
             .filter_map(|timer| Some(key(&Action::Fire { node: node?, timer })));
-        let mut sentence = sentence_in(world, before, &action);
+        let mut sentence = sentence_in(model, before, &action);
         if let Some(words) = assumed.filter(|_| position == from) {
-            sentence = format!("This world assumes that {words}, so it withholds: {sentence}");
+            sentence = format!("This model assumes that {words}, so it withholds: {sentence}");
         }
         let mut answer = json!({
             "sentence": sentence,
             "node": node.map(|it| it.0),
-            "call": view::call(world, before, &action).filter(|_| position != from),
+            "call": view::call(model, before, &action).filter(|_| position != from),
             "events": events.collect::<Value>(),
             "sent": sent.iter().map(view::message).collect::<Value>(),
             "lost": lost.iter().map(view::message_key).collect::<Value>(),
@@ -192,7 +192,7 @@ impl Game {
     /// The forgeries that change something, with at most [`FORGERIES_MAX`] for each receiver.
     pub(super) fn forgeries(&mut self, position: usize) -> Result<Value, PlayError> {
         self.resume(position)?;
-        let mut counts = vec![0; self.world().len()];
+        let mut counts = vec![0; self.model().len()];
         let mut listed = Vec::new();
         for action in self.run.forgeries() {
             if let Action::Forge(forged) = &action
@@ -228,13 +228,13 @@ impl Game {
         position: usize,
     ) -> Result<Counterexample, PlayError> {
         let state = &self.position(position)?.state;
-        let world = self.world();
-        let violated = self.safety.iter().find(|it| !world.satisfies(it, state));
-        let widened = violated.map(|property| world.with_property(property));
-        let world = widened.as_ref().unwrap_or(world);
+        let model = self.model();
+        let violated = self.safety.iter().find(|it| !model.satisfies(it, state));
+        let widened = violated.map(|property| model.with_property(property));
+        let model = widened.as_ref().unwrap_or(model);
         let name = violated.map(|property| property.name);
         let path = self.path(position)?;
-        Ok(describe(protocol, world, name, &path, Source::Given))
+        Ok(describe(protocol, model, name, &path, Source::Given))
     }
 
     fn position(&self, position: usize) -> Result<&Position, PlayError> {
@@ -275,9 +275,9 @@ impl Game {
 
 /// The messages that an action adds to the queues, and those that it loses without delivering them.
 fn queue_changes(
-    before: &WorldState,
+    before: &ModelState,
     action: &Action,
-    after: &WorldState,
+    after: &ModelState,
 ) -> (Vec<Shared<AnyEnvelope>>, Vec<Shared<AnyEnvelope>>) {
     let mut lost = before.network.to_vec();
     let mut take_out = |wanted: &str| {

@@ -117,8 +117,8 @@ export async function openNodeMenu(timeline, index, button, act) {
 
 // A field to search the forgeries of a Byzantine node, and their list.
 async function forgeries(timeline, index, act) {
-  const all = await ask(`forgeries/${timeline.world}/${timeline.scene.view.position}`);
-  const own = all.filter(it => it.from === index && !timeline.isCut(it));
+  const all = await ask(`forgeries/${timeline.model}/${timeline.scene.view.position}`);
+  const own = all.filter(it => it.from === index && !timeline.isPartition(it));
   if (own.length === 0)
     return [
       element(
@@ -152,7 +152,7 @@ export function openMessageMenu(timeline, id, button, act) {
     choice(act, "Deliver", obstacle ?? "now", () => timeline.deliver(flight), obstacle !== null),
   ];
   if (timeline.network === "ordered") {
-    // An ordered link loses messages only when it breaks, which is an action of the world.
+    // An ordered link loses messages only when it breaks, which is an action of the model.
     const breaks = timeline.scene.view.actions.filter(
       it => it.kind === "break" && isOnLink(it, flight),
     );

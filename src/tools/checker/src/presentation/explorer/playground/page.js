@@ -15,14 +15,14 @@ const TAKE_OVER = "To take over, click a node, a link or a message.";
 const catalogue = await ask("catalogue");
 let timeline, stage;
 let isPlaying = false;
-// The entry of the catalogue that is played: a correct world, or a seeded bug that may be off.
+// The entry of the catalogue that is played: a correct model, or a seeded bug that may be off.
 let entry;
 // Words that replace the sentence of the last move until the next one.
 let notice = "";
 
 // ---- Moves ----
 
-let queue = Promise.resolve();
+let queue = Property.resolve();
 let pending = 0;
 
 // Makes a move after those that are under way, and then draws the page. A new violation pauses the
@@ -65,44 +65,44 @@ function begin(chosen, started) {
     message: (id, button) => act(() => openMessageMenu(timeline, id, button, act)),
     link: (from, to) => act(() => timeline.toggleLink(from, to)),
   });
-  drawWorld();
+  drawModel();
 }
 
-// A world promises its properties only after its prefix, which may fix the order of some calls. A
+// A model promises its properties only after its prefix, which may fix the order of some calls. A
 // seeded bug promises nothing, and is played from the very start.
-async function beginAsChecked(chosen, world = chosen.world) {
-  if (chosen.violates || !chosen.has_prefix) return begin(chosen, await Timeline.start(world));
-  begin(chosen, await Show.start(world));
+async function beginAsChecked(chosen, model = chosen.model) {
+  if (chosen.violates || !chosen.has_prefix) return begin(chosen, await Timeline.start(model));
+  begin(chosen, await Show.start(model));
   await timeline.skipTo();
-  if (timeline.at > 0) notice = "This world begins with scripted steps. You can undo them.";
+  if (timeline.at > 0) notice = "This model begins with scripted steps. You can undo them.";
 }
 
-async function showMe(bug, world = bug.world) {
+async function showMe(bug, model = bug.model) {
   one("#sentence").textContent = "Finding the counterexample…";
-  begin(bug, await Show.start(world));
+  begin(bug, await Show.start(model));
 }
 
 const isShowing = () => Boolean(entry.violates && timeline.isOnScript);
 
 // Switches a seeded bug on or off, and makes the moves so far again.
 async function toggle(bug) {
-  const world = timeline.world === bug.world ? bug.without : bug.world;
-  if (isShowing() && entry.world === bug.world) {
+  const model = timeline.model === bug.model ? bug.without : bug.model;
+  if (isShowing() && entry.model === bug.model) {
     const { cue } = timeline.scene;
-    await showMe(bug, world);
+    await showMe(bug, model);
     // The viewer wants to see what the correct code does in place of the mistake.
     const correction = timeline.steps.findIndex(it => it.is_correction);
     return timeline.skipTo(correction < 0 ? cue : Math.min(cue, correction + 1));
   }
   const moves = timeline.moves();
   const count = timeline.scene.view.nodes.length;
-  begin(bug, await Timeline.start(world));
+  begin(bug, await Timeline.start(model));
   const kept = await timeline.repeat(moves);
   const { length } = timeline.scene.view.nodes;
   notice = [
-    length !== count && `This world has ${length} nodes.`,
+    length !== count && `This model has ${length} nodes.`,
     moves.length > 0 && `${kept} of ${moves.length} steps were possible here too.`,
-    world === bug.world && "“Show me” plays a run that goes wrong.",
+    model === bug.model && "“Show me” plays a run that goes wrong.",
   ]
     .filter(Boolean)
     .join(" ");
@@ -153,7 +153,7 @@ function drawCatalogue() {
     const violates = element("em", {}, `Violates “${bug.violates}”.`);
     const onOrOff = element(
       "button",
-      { role: "switch", value: bug.world, onclick: () => pauseAnd(() => toggle(bug)) },
+      { role: "switch", value: bug.model, onclick: () => pauseAnd(() => toggle(bug)) },
       element("b", {}, bug.name),
       " ",
       element("span", {}, ...prose(bug.summary), " ", violates),
@@ -172,10 +172,10 @@ function drawCatalogue() {
   one("#seeded").hidden = count === 0;
 }
 
-function drawWorld() {
-  const { name, summary, violates, world } = entry;
-  const isUsual = world === catalogue.usual?.world;
-  const isMended = timeline.world !== world;
+function drawModel() {
+  const { name, summary, violates, model } = entry;
+  const isUsual = model === catalogue.usual?.model;
+  const isMended = timeline.model !== model;
   const className = violates && !isMended ? "" : "correct";
   const mark = element("mark", { className }, isMended ? `without ${name}` : name);
   const words = isMended ? (timeline.note ?? "The correct code, on the same cluster") : summary;
@@ -185,8 +185,8 @@ function drawWorld() {
   one("#usual").hidden = isUsual || !catalogue.usual;
   one("#save").download = `${name}.txt`;
   for (const button of document.querySelectorAll("#bugs [role=switch]")) {
-    button.ariaChecked = Number(button.value) === timeline.world;
-    button.parentElement.classList.toggle("current", Number(button.value) === world);
+    button.ariaChecked = Number(button.value) === timeline.model;
+    button.parentElement.classList.toggle("current", Number(button.value) === model);
   }
   one("#bugs .current")?.scrollIntoView({ block: "nearest" });
 }
@@ -198,13 +198,13 @@ function draw() {
   const { scene, frames, at } = timeline;
   if (drawnFrame !== frames[at]) {
     stage.drawState(scene, verdictOn(timeline.last));
-    drawStory();
+    drawCounterexample();
   }
   drawnFrame = frames[at];
   drawMotion();
   drawPanel(scene);
   drawStatus(scene);
-  const path = `${timeline.world}/${scene.view.position}`;
+  const path = `${timeline.model}/${scene.view.position}`;
   one("#save").href = `/play/save/${path}`;
   one("#open").href = one("#why").href = `/play/open/${path}`;
   one("#play").textContent = isPlaying ? "Pause" : "Play";
@@ -218,8 +218,8 @@ const verdictOn = step =>
   step?.is_correction ? "correction" : step?.mistake.length > 0 ? "mistake" : "";
 
 // Tells the present step of a show, and after the last one how it ends.
-function drawStory() {
-  one("#story").hidden = !isShowing();
+function drawCounterexample() {
+  one("#counterexample").hidden = !isShowing();
   if (!isShowing()) return;
   const { steps, last, upcoming, ending, narration, note, scene } = timeline;
   const paragraphs = (className, texts) =>
@@ -228,9 +228,9 @@ function drawStory() {
     ...prose(narration?.title ?? entry.name),
     element("small", {}, ` ${scene.cue} of ${steps.length}`),
   );
-  // In another world, the bug need not be the cause of a difference.
+  // In another model, the bug need not be the cause of a difference.
   const difference = note
-    ? ["Here this world departs from the counterexample.", note]
+    ? ["Here this model departs from the counterexample.", note]
     : ["Here the correct code acts otherwise than the bug."];
   const told = last
     ? [
@@ -303,7 +303,7 @@ function drawStatus(scene) {
 one("#play").onclick = togglePlay;
 one("#undo").onclick = undo;
 one("#step").onclick = step;
-one("#reset").onclick = () => pauseAnd(() => beginAsChecked(entry, timeline.world));
+one("#reset").onclick = () => pauseAnd(() => beginAsChecked(entry, timeline.model));
 one("#usual").onclick = () => pauseAnd(() => beginAsChecked(catalogue.usual));
 one("#skip").onclick = () => pauseAnd(() => timeline.skipTo());
 one("#moment").oninput = ({ target: { valueAsNumber } }) =>

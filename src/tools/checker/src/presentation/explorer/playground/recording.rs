@@ -1,25 +1,25 @@
 //! A counterexample as a list of cues, which a playground can play: its prefix, its steps, and the
 //! fair schedule with which it may end.
 //!
-//! A playground is another world than the one that was searched, and may even run other code. So a
+//! A playground is another model than the one that was searched, and may even run other code. So a
 //! cue names its action by content, and says which effect that action has had in the recorded run.
 
 use std::fs;
 use std::path::Path;
 
-use quorate_checker_core::tooling::{AnyWorld, Cause, Effect, Log, sentence_in};
+use quorate_checker_core::tooling::{DynModel, Cause, Effect, Log, sentence_in};
 use quorate_drawing::diagram::{Charge, Diagram};
 use quorate_drawing::{Counterexample, Node, Step};
 use quorate_machine::{NodeId, NodeSet};
 use serde::Serialize;
 
-use crate::action::{Action, Cut};
+use crate::action::{Action, Partition};
 use crate::check::{Check, Expected, Violation};
 use crate::engine::ignore_progress;
 use crate::error::CheckError;
 use crate::presentation::explorer::playground::view;
 use crate::presentation::export::file_name;
-use crate::state::WorldState;
+use crate::state::ModelState;
 use crate::traces::counterexample::describe;
 use crate::traces::members::{MemberRun, Move};
 use crate::traces::origin::Source;
@@ -67,9 +67,9 @@ pub(super) struct Words {
 
 /// The thing that happens in a step.
 pub(super) enum Deed {
-    /// An action that is no call. Another world knows it by its [key](view::key).
+    /// An action that is no call. Another model knows it by its [key](view::key).
     Action(Action),
-    /// A call, which prints as `text`. It may be a first attempt here and a retry in another world.
+    /// A call, which prints as `text`. It may be a first attempt here and a retry in another model.
     Call { action: Action, text: String },
     /// From now on, the page withholds the messages on these links, each given by its sender and
     /// its receiver. It may also lose all messages in flight.
@@ -78,7 +78,7 @@ pub(super) enum Deed {
     Tick,
 }
 
-/// The effect of a step, in a form that can be compared between worlds.
+/// The effect of a step, in a form that can be compared between models.
 #[derive(PartialEq)]
 pub(super) struct Seen {
     node: Node,
@@ -86,32 +86,32 @@ pub(super) struct Seen {
 }
 
 impl Seen {
-    pub(super) fn new(world: &AnyWorld, node: NodeId, effect: &Effect) -> Self {
+    pub(super) fn new(model: &DynModel, node: NodeId, effect: &Effect) -> Self {
         let sent: Vec<String> = effect.sent.iter().map(view::message_key).collect();
         Self {
-            node: world.print_node(node, &effect.after),
+            node: model.print_node(node, &effect.after),
             outputs: fingerprint(&(sent, &effect.events)),
         }
     }
 }
 
 impl Recording {
-    /// The counterexample of a seeded bug, or the prefix of a correct world. The counterexample is
+    /// The counterexample of a seeded bug, or the prefix of a correct model. The counterexample is
     /// searched, unless the folder `traces` has one that still fits. Returns `None` if the search
     /// finds none.
     pub(super) fn of(protocol: &str, check: &Check, traces: Option<&Path>) -> Option<Self> {
-        let world = check.world();
+        let model = check.model();
         let Expected::Violates { property, .. } = check.expected else {
-            return Some(Self::new(protocol, &world, None, &[]));
+            return Some(Self::new(protocol, &model, None, &[]));
         };
         let stored = traces.and_then(|traces| {
             let folder = traces.join(file_name(protocol));
-            let text = fs::read_to_string(folder.join(file_name(world.name()) + ".txt")).ok()?;
-            saved_trace::follow(&world, property, &text)
-                .or_else(|| saved_trace::parse(protocol, &world, property, &text))
+            let text = fs::read_to_string(folder.join(file_name(model.name()) + ".txt")).ok()?;
+            saved_trace::follow(&model, property, &text)
+                .or_else(|| saved_trace::parse(protocol, &model, property, &text))
         });
         if let Some(path) = stored {
-            return Some(Self::new(protocol, &world, Some(property), &path));
+            return Some(Self::new(protocol, &model, Some(property), &path));
         }
         let violation = check.violation(protocol, &mut ignore_progress).ok()??;
         Some(Self::of_violation(protocol, &violation))
@@ -120,38 +120,38 @@ impl Recording {
     pub(super) fn of_violation(protocol: &str, violation: &Violation) -> Self {
         Self::new(
             protocol,
-            &violation.world,
+            &violation.model,
             Some(violation.property),
             &violation.path,
         )
     }
 
-    /// Builds the world of the run, which is that of `check` or a copy of it.
-    pub(super) fn build_world(&self, check: &Check) -> Result<AnyWorld, CheckError> {
-        let copy = check.world().copy_named(&self.run.world)?;
+    /// Builds the model of the run, which is that of `check` or a copy of it.
+    pub(super) fn build_model(&self, check: &Check) -> Result<DynModel, CheckError> {
+        let copy = check.model().copy_named(&self.run.model)?;
         Ok(copy.with_forgeries_of(&self.path))
     }
 
-    fn new(protocol: &str, world: &AnyWorld, property: Option<&str>, path: &[Action]) -> Self {
-        let run = describe(protocol, world, property, path, Source::Given);
+    fn new(protocol: &str, model: &DynModel, property: Option<&str>, path: &[Action]) -> Self {
+        let run = describe(protocol, model, property, path, Source::Given);
         let mut cues = Vec::new();
-        let mut state = world.booted();
-        let actions = world.begin().1.into_iter().chain(path.iter().cloned());
+        let mut state = model.booted();
+        let actions = model.begin().1.into_iter().chain(path.iter().cloned());
         for (action, step) in actions.zip(run.all_steps()) {
-            cues.push(Cue::of_action(world, &state, &action).numbered(step.id.clone()));
-            state = world.apply(&state, &action).unwrap_or(state);
+            cues.push(Cue::of_action(model, &state, &action).numbered(step.id.clone()));
+            state = model.apply(&state, &action).unwrap_or(state);
         }
-        let violated = world
+        let violated = model
             .properties()
             .iter()
             .find(|it| Some(it.name) == property);
-        let log = violated.and_then(|it| world.log_quiet_suffix(&state, it));
+        let log = violated.and_then(|it| model.log_fair_suffix(&state, it));
         let mut left_out = 0;
-        if let Some(members) = MemberRun::of(world, path, log.as_ref()) {
+        if let Some(members) = MemberRun::of(model, path, log.as_ref()) {
             cues = of_members(&members);
             left_out = members.steps.len() - cues.len();
-        } else if let Some((log, suffix)) = log.zip(run.quiet_suffix.as_ref()) {
-            cues.extend(schedule(world, &log, &suffix.conditions));
+        } else if let Some((log, suffix)) = log.zip(run.fair_suffix.as_ref()) {
+            cues.extend(schedule(model, &log, &suffix.conditions));
             left_out = log.steps.len().saturating_sub(SCHEDULE_STEPS_MAX);
         }
         let diagram = Diagram::of(&run);
@@ -208,9 +208,9 @@ fn of_members(members: &MemberRun) -> Vec<Cue> {
             effect: None,
         };
         let mut cue = match &step.kind {
-            Move::Action(action) => Cue::of_action(&members.world, &step.before, action),
+            Move::Action(action) => Cue::of_action(&members.model, &step.before, action),
             Move::Tick(_) => without_action(Deed::Tick),
-            Move::Cut(links) => without_action(Deed::Network {
+            Move::Partition(links) => without_action(Deed::Network {
                 blocked: links.iter().map(|(from, to)| [from.0, to.0]).collect(),
                 loses: false,
             }),
@@ -224,13 +224,13 @@ fn of_members(members: &MemberRun) -> Vec<Cue> {
     cues.collect()
 }
 
-/// A charge against a step, with the whole picture of a correct node if the ring shows another.
+/// A charge against a step, with the whole state view of a correct node if the ring shows another.
 fn sentence(charge: &Charge, step: &Step) -> String {
-    let correct = step.correct.as_ref().filter(|_| !charge.picture.is_empty());
-    let picture = correct
-        .and_then(|it| it.state.picture.as_ref())
+    let correct = step.correct.as_ref().filter(|_| !charge.state_view.is_empty());
+    let state_view = correct
+        .and_then(|it| it.state.state_view.as_ref())
         .map(ToString::to_string);
-    let items: Vec<String> = picture
+    let items: Vec<String> = state_view
         .into_iter()
         .chain(charge.items.iter().cloned())
         .collect();
@@ -238,7 +238,7 @@ fn sentence(charge: &Charge, step: &Step) -> String {
 }
 
 /// The cues of a fair schedule, which begins with its `conditions`.
-fn schedule(world: &AnyWorld, log: &Log, conditions: &str) -> Vec<Cue> {
+fn schedule(model: &DynModel, log: &Log, conditions: &str) -> Vec<Cue> {
     let mut cues = vec![Cue {
         words: Words {
             sentence: "A fair schedule begins".to_owned(),
@@ -246,19 +246,19 @@ fn schedule(world: &AnyWorld, log: &Log, conditions: &str) -> Vec<Cue> {
             ..Words::default()
         },
         deed: Deed::Network {
-            blocked: blocked(world, log.cut.as_ref()),
+            blocked: blocked(model, log.partition.as_ref()),
             loses: !log.delivers,
         },
         effect: None,
     }];
-    cues.push(Cue::of_action(world, &log.last, &Action::LiftBounds));
-    let world = world.for_quiet_suffixes();
+    cues.push(Cue::of_action(model, &log.last, &Action::LiftBounds));
+    let model = model.for_fair_suffixes();
     for (number, taken) in (1..).zip(log.steps.iter().take(SCHEDULE_STEPS_MAX)) {
         let mut cue = match &taken.cause {
-            Cause::Action(action) => Cue::of_action(world, &taken.before, action),
+            Cause::Action(action) => Cue::of_action(model, &taken.before, action),
             Cause::NewCall(node, call) => {
                 let (node, call) = (*node, call.clone());
-                Cue::of_action(world, &taken.before, &Action::NewCall { node, call })
+                Cue::of_action(model, &taken.before, &Action::NewCall { node, call })
             }
         };
         cue.words.remarks.extend(taken.remark.clone());
@@ -267,41 +267,41 @@ fn schedule(world: &AnyWorld, log: &Log, conditions: &str) -> Vec<Cue> {
     cues
 }
 
-/// The sender and the receiver of each link that a cut blocks.
-fn blocked(world: &AnyWorld, cut: Option<&Cut>) -> Vec<[u64; 2]> {
-    let nodes = NodeSet::first(world.len());
+/// The sender and the receiver of each link that a partition blocks.
+fn blocked(model: &DynModel, partition: Option<&Partition>) -> Vec<[u64; 2]> {
+    let nodes = NodeSet::first(model.len());
     nodes
         .iter()
         .flat_map(|from| nodes.iter().map(move |to| (from, to)))
-        .filter(|(from, to)| cut.is_some_and(|cut| cut.blocks(*from, *to)))
+        .filter(|(from, to)| partition.is_some_and(|partition| partition.blocks(*from, *to)))
         .map(|(from, to)| [from.0, to.0])
         .collect()
 }
 
 impl Cue {
-    fn of_action(world: &AnyWorld, before: &WorldState, action: &Action) -> Self {
-        let network = |cut| Deed::Network {
-            blocked: blocked(world, cut),
+    fn of_action(model: &DynModel, before: &ModelState, action: &Action) -> Self {
+        let network = |partition| Deed::Network {
+            blocked: blocked(model, partition),
             loses: false,
         };
-        let deed = if let Some(text) = view::call(world, before, action) {
+        let deed = if let Some(text) = view::call(model, before, action) {
             let action = action.clone();
             Deed::Call { action, text }
-        } else if let Action::Cut(cut) = action {
-            network(world.faults.cuts.get(*cut))
+        } else if let Action::Partition(partition) = action {
+            network(model.faults.partitions.get(*partition))
         } else if *action == Action::Heal {
             network(None)
         } else {
             Deed::Action(action.clone())
         };
-        let effect = world.effect(before, action);
+        let effect = model.effect(before, action);
         Self {
             words: Words {
-                sentence: sentence_in(world, before, action),
+                sentence: sentence_in(model, before, action),
                 ..Words::default()
             },
             deed,
-            effect: effect.map(|(node, effect)| Seen::new(world, node, &effect)),
+            effect: effect.map(|(node, effect)| Seen::new(model, node, &effect)),
         }
     }
 

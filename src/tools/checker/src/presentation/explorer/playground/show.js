@@ -18,12 +18,12 @@ export class Show extends Timeline {
   // True while a move is a step of the show.
   isPerforming = false;
 
-  static async start(world) {
-    return new Show(world, await ask(`show/${world}`, "POST"));
+  static async start(model) {
+    return new Show(model, await ask(`show/${model}`, "POST"));
   }
 
-  constructor(world, beginning) {
-    super(world, beginning);
+  constructor(model, beginning) {
+    super(model, beginning);
     this.steps = beginning.show.steps;
     this.ending = beginning.show.ending;
     this.narration = beginning.narration;
@@ -49,7 +49,7 @@ export class Show extends Timeline {
     scene.shown = 0;
     // A timed cluster loses a message at once if its link is cut, and never delivers it later.
     if (this.isPerforming && this.isTimed)
-      scene.flights = scene.flights.filter(it => !this.isCut(it) || it.progress < WAITS_AT);
+      scene.flights = scene.flights.filter(it => !this.isPartition(it) || it.progress < WAITS_AT);
     // A message that the rest of the show never delivers stays in flight, but is drawn faintly.
     const awaited = this.isPerforming && new Set(this.steps.slice(scene.cue).map(it => it.key));
     for (const flight of scene.flights) flight.isIdle = awaited && !awaited.has(flight.key);

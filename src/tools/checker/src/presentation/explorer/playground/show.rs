@@ -1,13 +1,13 @@
 //! "Show me": plays a [`Recording`] in a playground, which takes every step itself. So a viewer can
 //! take over anywhere, and can see what the correct code does with the same inputs.
 
-use quorate_checker_core::tooling::{AnyWorld, Property, Run};
+use quorate_checker_core::tooling::{DynModel, DynProperty, Run};
 use serde::Serialize;
 
 use crate::action::Action;
 use crate::presentation::explorer::playground::recording::{Cue, Deed, Recording, Seen, Words};
 use crate::presentation::explorer::playground::view::{self, key};
-use crate::state::WorldState;
+use crate::state::ModelState;
 
 const GO_ON: &str = "Press Play to see how the cluster goes on.";
 
@@ -47,8 +47,8 @@ pub(super) enum Code {
     Recorded,
     /// The same protocol without the recorded bug.
     Correct,
-    /// A correct world that may differ from the recorded one in more than the bug.
-    OtherWorld,
+    /// A correct model that may differ from the recorded one in more than the bug.
+    OtherModel,
 }
 
 impl Show {
@@ -56,7 +56,7 @@ impl Show {
     pub(super) fn new(
         recording: &Recording,
         run: &mut Run,
-        safety: &[Property],
+        safety: &[DynProperty],
         code: Code,
     ) -> Self {
         let mut show = Self {
@@ -66,7 +66,7 @@ impl Show {
             violated: Vec::new(),
         };
         // A playground that cannot begin at the boot has taken its prefix already.
-        let given = run.world().begin().1.len();
+        let given = run.model().begin().1.len();
         let mut has_deviated = false;
         show.note_violations(run, safety);
         for cue in recording.cues.iter().skip(given) {
@@ -81,7 +81,7 @@ impl Show {
                 Ok((_, false)) if code == Code::Recorded => {
                     show.ending.push(format!(
                         "The show stops before step {id}, “{sentence}”, which has another effect \
-                         here: a playground lacks the bounds of the world that was searched."
+                         here: a playground lacks the bounds of the model that was searched."
                     ));
                     return show;
                 }
@@ -90,7 +90,7 @@ impl Show {
                     let place = match code {
                         Code::Recorded => "in a playground",
                         Code::Correct => "without the bug",
-                        Code::OtherWorld => "in this other world",
+                        Code::OtherModel => "in this other model",
                     };
                     show.ending.push(format!(
                         "Step {id} cannot happen {place}, since {reason}: “{sentence}”."
@@ -122,17 +122,17 @@ impl Show {
         show.is_whole = true;
         show.ending = match code {
             Code::Recorded => ending_with_bug(recording),
-            Code::Correct | Code::OtherWorld => {
+            Code::Correct | Code::OtherModel => {
                 ending_without_bug(recording, safety, &show.violated)
             }
         };
         show
     }
 
-    fn note_violations(&mut self, run: &Run, safety: &[Property]) {
+    fn note_violations(&mut self, run: &Run, safety: &[DynProperty]) {
         for property in safety {
             let is_known = self.violated.contains(&property.name);
-            if !is_known && !run.world().satisfies(property, run.state()) {
+            if !is_known && !run.model().satisfies(property, run.state()) {
                 self.violated.push(property.name);
             }
         }
@@ -151,14 +151,14 @@ fn ending_with_bug(recording: &Recording) -> Vec<String> {
         ));
     }
     sentences.push(format!("“{}” is violated.", property.name));
-    sentences.extend(Some(property.promise()).filter(|it| !it.is_empty()));
+    sentences.extend(Some(property.property()).filter(|it| !it.is_empty()));
     sentences.extend(recording.evidence.iter().cloned());
     sentences
 }
 
 fn ending_without_bug(
     recording: &Recording,
-    safety: &[Property],
+    safety: &[DynProperty],
     violated: &[&str],
 ) -> Vec<String> {
     let verdict = match violated.first() {
@@ -172,7 +172,7 @@ fn ending_without_bug(
             "A playground does not check “{}”. {GO_ON}",
             property.name
         )),
-        Some(_) | None => run.quiet_suffix.is_some().then(|| GO_ON.to_owned()),
+        Some(_) | None => run.fair_suffix.is_some().then(|| GO_ON.to_owned()),
     };
     [verdict].into_iter().chain(advice).collect()
 }
@@ -184,7 +184,7 @@ fn take(run: &mut Run, cue: &Cue) -> Result<(Step, bool), String> {
         words: cue.words.clone(),
         ..Step::default()
     };
-    let (world, state) = (run.world(), run.state());
+    let (model, state) = (run.model(), run.state());
     let (action, outcomes) = match &cue.deed {
         Deed::Network { blocked, loses } => {
             step.blocked = Some(blocked.clone());
@@ -199,21 +199,20 @@ fn take(run: &mut Run, cue: &Cue) -> Result<(Step, bool), String> {
 
     // A fair schedule does not record the outcomes of its choices, so they are found by the effect.
     let is_as_recorded = |action: &Action| {
-        let effect = world.effect(state, action);
-        effect.map(|(node, effect)| Seen::new(world, node, &effect)) == cue.effect
+        let effect = model.effect(state, action);
+        effect.map(|(node, effect)| Seen::new(model, node, &effect)) == cue.effect
     };
-    let best = world
-        .branches(state, action.clone())
-        .iter()
+    let branches = model.branches(state, action.clone());
+let best = branches.iter()
         .enumerate()
         .rev()
         .max_by_key(|(_, it)| (is_as_recorded(it), it.outcomes() == outcomes));
     let (coin, branch) = best.ok_or("the node cannot take this input")?;
-    if let Some(words) = broken_assumption(world, state, branch) {
-        return Err(format!("this world assumes that {words}"));
+    if let Some(words) = broken_assumption(model, state, branch) {
+        return Err(format!("this model assumes that {words}"));
     }
     let is_as_recorded = is_as_recorded(branch);
-    let next = world.apply(state, branch).unwrap_or_else(|| state.clone());
+    let next = model.apply(state, branch).unwrap_or_else(|| state.clone());
     run.resume(next);
     step.key = Some(key(&action));
     step.coin = coin;
@@ -223,14 +222,14 @@ fn take(run: &mut Run, cue: &Cue) -> Result<(Step, bool), String> {
     Ok((step, is_as_recorded))
 }
 
-/// The words of the world's assumption, if the world withholds the action for its sake.
+/// The words of the model's assumption, if the model withholds the action for its sake.
 pub(super) fn broken_assumption(
-    world: &AnyWorld,
-    state: &WorldState,
+    model: &DynModel,
+    state: &ModelState,
     action: &Action,
 ) -> Option<&'static str> {
-    let words = world.assumption.as_ref()?.words;
-    (world.follow(state, action).is_some() && world.apply(state, action).is_none()).then_some(words)
+    let words = model.assumption.as_ref()?.words;
+    (model.follow(state, action).is_some() && model.apply(state, action).is_none()).then_some(words)
 }
 
 fn find(run: &Run, recorded: &Action) -> Option<Action> {
@@ -246,13 +245,13 @@ fn find(run: &Run, recorded: &Action) -> Option<Action> {
 fn find_call(run: &Run, recorded: &Action, text: &str) -> Option<Action> {
     let calls = run.possible(|action| {
         action.node() == recorded.node()
-            && view::call(run.world(), run.state(), action).is_some_and(|it| it == text)
+            && view::call(run.model(), run.state(), action).is_some_and(|it| it == text)
     });
     calls.into_iter().min_by_key(|it| key(it) != key(recorded))
 }
 
-/// The reason why a world does not offer an action.
-fn obstacle(state: &WorldState, deed: &Deed) -> &'static str {
+/// The reason why a model does not offer an action.
+fn obstacle(state: &ModelState, deed: &Deed) -> &'static str {
     if state.environment.failure.is_some() {
         return "a node has failed";
     }

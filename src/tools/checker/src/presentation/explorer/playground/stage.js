@@ -109,7 +109,7 @@ export class Stage {
 
   makeLink(from, to) {
     const onclick = () => this.on.link(from, to);
-    const ariaLabel = `Cut the link between n${from} and n${to}`;
+    const ariaLabel = `Partition the link between n${from} and n${to}`;
     return {
       from,
       to,
@@ -152,7 +152,7 @@ export class Stage {
   drawState(scene, verdict = "") {
     for (const [index, node] of scene.view.nodes.entries()) {
       const { box, button, card, bubble } = this.nodes[index];
-      const content = element("div", { className: "picture", innerHTML: node.picture });
+      const content = element("div", { className: "state_view", innerHTML: node.state_view });
       const timers = scene.timers
         .filter(it => it.node === index)
         .map(timer => this.timerName(timer));
@@ -191,7 +191,7 @@ export class Stage {
       }
     }
     for (const { from, to, button } of this.links) {
-      const [forth, back] = [laneName(from, to), laneName(to, from)].map(it => scene.cuts.has(it));
+      const [forth, back] = [laneName(from, to), laneName(to, from)].map(it => scene.partitions.has(it));
       button.ariaPressed = forth || back;
       // The arrow points in the direction that still works.
       button.dataset.sign = forth === back ? "✕" : forth ? "←" : "→";

@@ -1,5 +1,5 @@
-// Time, messages in flight and cut links: all that a play has and a world lacks. The timeline only
-// decides which action of the world comes next. The server takes it.
+// Time, messages in flight and cut links: all that a play has and a model lacks. The timeline only
+// decides which action of the model comes next. The server takes it.
 //
 // The unit of time is the *flight*, which a message needs to cross a link.
 
@@ -11,8 +11,8 @@ const FLIGHTS_PER_TIMER = 12;
 const HURRY_FLIGHTS = 0.7;
 // However fast time runs, a timer can be seen for this long.
 const TIMER_FLIGHTS_MIN = 0.25;
-// The part of a link at which a cut stops a message.
-const CUT_AT = 0.5;
+// The part of a link at which a partition stops a message.
+const PARTITION_AT = 0.5;
 const LOG_LINES_MAX = 50;
 
 // Asks the server. Returns null if it says that a step is not possible.
@@ -35,7 +35,7 @@ const copy = scene => ({
   ...scene,
   flights: scene.flights.map(it => ({ ...it })),
   timers: scene.timers.map(it => ({ ...it })),
-  cuts: new Set(scene.cuts),
+  partitions: new Set(scene.partitions),
 });
 
 export class Timeline {
@@ -47,12 +47,12 @@ export class Timeline {
   // The number of flights so far, which gives each an id.
   launched = 0;
 
-  static async start(world) {
-    return new Timeline(world, await ask(`start/${world}`, "POST"));
+  static async start(model) {
+    return new Timeline(model, await ask(`start/${model}`, "POST"));
   }
 
-  constructor(world, { view, sent, note, network, is_timed }) {
-    this.world = world;
+  constructor(model, { view, sent, note, network, is_timed }) {
+    this.model = model;
     this.note = note;
     this.network = network.kind;
     // True if the protocol promises nothing unless each timer fires in its time.
@@ -61,7 +61,7 @@ export class Timeline {
       view,
       flights: [],
       timers: [],
-      cuts: new Set(),
+      partitions: new Set(),
       log: [],
       clockMs: 0,
       shortestMs: Infinity,
@@ -96,7 +96,7 @@ export class Timeline {
     const before = this.at;
     for (const move of moves) {
       const { flights } = this.scene;
-      // In another world a message may differ in a detail, such as the value that a client writes.
+      // In another model a message may differ in a detail, such as the value that a client writes.
       const flight =
         flights.find(it => it.key === move.key) ??
         (move.message && flights.findLast(it => isAlike(it, move.message)));
@@ -113,11 +113,11 @@ export class Timeline {
 
   // ---- Moves ----
 
-  // Takes an action of the world, which may be the delivery of `flight`. Returns false if it is not
+  // Takes an action of the model, which may be the delivery of `flight`. Returns false if it is not
   // possible.
   async take(key, coin = Math.floor(between(0, 2 ** 30)), flight = undefined) {
     const { scene } = this;
-    const step = await ask(`step/${this.world}/${scene.view.position}/${key}/${coin}`, "POST");
+    const step = await ask(`step/${this.model}/${scene.view.position}/${key}/${coin}`, "POST");
     if (!step) return false;
     // The frames of one position share their view, since idle heartbeats may go on for hours.
     if (step.view.position !== scene.view.position) scene.view = step.view;
@@ -165,23 +165,23 @@ export class Timeline {
   }
 
   toggleLink(one, other) {
-    const { cuts } = this.scene;
+    const { partitions } = this.scene;
     const lanes = [laneName(one, other), laneName(other, one)];
-    const heals = lanes.some(it => cuts.has(it));
+    const heals = lanes.some(it => partitions.has(it));
     for (const lane of lanes) {
-      if (heals) cuts.delete(lane);
-      else cuts.add(lane);
+      if (heals) partitions.delete(lane);
+      else partitions.add(lane);
     }
     this.commit(
       { type: "link", ends: [one, other] },
-      `the link between n${one} and n${other} ${heals ? "heals" : "is cut"}`,
+      `the link between n${one} and n${other} ${heals ? "heals" : "is partition"}`,
     );
   }
 
   // Cuts just the `blocked` directions, each a sender and a receiver. If it `loses`, the network
   // also drops all messages in flight.
   setNetwork(blocked, loses, sentence) {
-    this.scene.cuts = new Set(blocked.map(ends => laneName(...ends)));
+    this.scene.partitions = new Set(blocked.map(ends => laneName(...ends)));
     if (loses && this.network !== "ordered") this.scene.flights = [];
     this.commit({ type: "network", blocked, loses, sentence }, sentence);
   }
@@ -215,20 +215,20 @@ export class Timeline {
 
   // ---- Time ----
 
-  isCut(message) {
-    return !message.is_notice && this.scene.cuts.has(laneName(message.from, message.to));
+  isPartition(message) {
+    return !message.is_notice && this.scene.partitions.has(laneName(message.from, message.to));
   }
 
   // The reason why a message cannot be delivered now, or null.
   obstacle(flight) {
     const { view, flights } = this.scene;
     const { status } = view.nodes[flight.to];
-    if (this.isCut(flight)) return "the link is cut";
+    if (this.isPartition(flight)) return "the link is partition";
     if (status === "down") return `n${flight.to} is down`;
     if (status === "byzantine") return `n${flight.to} is Byzantine, and has read it already`;
     const first = flights.find(it => it.from === flight.from && it.to === flight.to);
     if (this.network === "ordered" && first !== flight) return "an earlier message is ahead of it";
-    return flight.refusedAt === view.position ? "the world does not allow it" : null;
+    return flight.refusedAt === view.position ? "the model does not allow it" : null;
   }
 
   // An ordered link loses no message by itself, so there a message waits until it can go on.
@@ -241,7 +241,7 @@ export class Timeline {
   }
 
   end(flight) {
-    return this.isCut(flight) ? Math.max(CUT_AT, flight.progress) : 1;
+    return this.isPartition(flight) ? Math.max(PARTITION_AT, flight.progress) : 1;
   }
 
   flightMs() {

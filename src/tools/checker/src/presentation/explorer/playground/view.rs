@@ -2,17 +2,17 @@
 
 use std::fmt::Debug;
 
-use quorate_checker_core::tooling::{AnyWorld, NodeInput, Property, Run, failure, sentence_in};
-use quorate_drawing::{Node, Picture, html, name};
+use quorate_checker_core::tooling::{DynModel, NodeInput, DynProperty, Run, failure, sentence_in};
+use quorate_drawing::{Node, StateView, html, name};
 use quorate_machine::NodeId;
 use serde_json::{Value, json};
 
 use crate::action::Action;
-use crate::state::{AnyEnvelope, WorldState};
-use crate::value::{AnyValue, Shared, fingerprint};
+use crate::state::{AnyEnvelope, ModelState};
+use crate::value::{DynValue, Shared, fingerprint};
 
 /// The name of an action in an address. A key depends only on the action's content, so it names the
-/// same action in another world of the protocol.
+/// same action in another model of the protocol.
 pub(super) fn key(action: &Action) -> String {
     if let Action::Deliver(sent) = action.plain() {
         return message_key(sent);
@@ -46,49 +46,49 @@ pub(super) fn message(sent: &Shared<AnyEnvelope>) -> Value {
 }
 
 /// The text of the call that an action makes, if it makes one.
-pub(super) fn call(world: &AnyWorld, state: &WorldState, action: &Action) -> Option<String> {
-    let (_, NodeInput::Call(call)) = world.input(state, action)? else {
+pub(super) fn call(model: &DynModel, state: &ModelState, action: &Action) -> Option<String> {
+    let (_, NodeInput::Call(call)) = model.input(state, action)? else {
         return None;
     };
     Some(format!("{call:?}"))
 }
 
-pub(super) fn event(world: &AnyWorld, event: &AnyValue) -> Value {
+pub(super) fn event(model: &DynModel, event: &DynValue) -> Value {
     json!({
         "label": label(event),
         "text": format!("{event:?}"),
-        "is_answer": world.is_answer(event),
+        "is_answer": model.is_answer(event),
     })
 }
 
 /// The present state of a run, with its possible actions except deliveries and forgeries.
-pub(super) fn state(run: &Run, safety: &[Property]) -> Value {
-    let world = run.world();
+pub(super) fn state(run: &Run, safety: &[DynProperty]) -> Value {
+    let model = run.model();
     let state = run.state();
-    let nodes = world.print_nodes(state);
+    let nodes = model.print_nodes(state);
     let nodes: Value = nodes
         .iter()
-        .zip(html::pictures(&nodes))
-        .map(|(it, picture)| node(it, &picture))
+        .zip(html::state_views(&nodes))
+        .map(|(it, state_view)| node(it, &state_view))
         .collect();
     let waits = state.environment.clients.iter().filter_map(|it| it.waiting);
-    let verdict = |it: &Property| json!({ "name": it.name, "holds": world.satisfies(it, state) });
+    let verdict = |it: &DynProperty| json!({ "name": it.name, "holds": model.satisfies(it, state) });
     let actions = run.possible(|it| !matches!(it, Action::Deliver(_)));
     json!({
         "nodes": nodes,
         "waits_at": waits.map(|node| node.0).collect::<Value>(),
-        "calls_left": world.calls_left(state),
+        "calls_left": model.calls_left(state),
         "actions": actions.iter().filter_map(|it| action(run, it)).collect::<Value>(),
         "properties": safety.iter().map(verdict).collect::<Value>(),
         "failure": state.environment.failure.as_deref().map(failure),
     })
 }
 
-fn node(node: &Node, picture: &str) -> Value {
+fn node(node: &Node, state_view: &str) -> Value {
     json!({
         "status": node.status,
-        "kind": node.picture.as_ref().map_or("", Picture::kind),
-        "picture": picture,
+        "kind": node.state_view.as_ref().map_or("", StateView::kind),
+        "state_view": state_view,
         "durable": node.durable,
         "volatile": node.volatile,
     })
@@ -96,15 +96,15 @@ fn node(node: &Node, picture: &str) -> Value {
 
 /// Describes an action that the page offers as a button, or takes when a timer is due.
 fn action(run: &Run, action: &Action) -> Option<Value> {
-    let world = run.world();
+    let model = run.model();
     let mut described = match action {
         Action::Call { client, .. } | Action::Retry { client, .. } => json!({
             "kind": if matches!(action, Action::Call { .. }) { "call" } else { "retry" },
             "client": client,
-            "text": call(world, run.state(), action),
+            "text": call(model, run.state(), action),
         }),
         // Such a call keeps its id, so only a show may make it.
-        Action::NewCall { call, .. } if world.is_call_of_quiet_suffix(call) => return None,
+        Action::NewCall { call, .. } if model.is_call_of_fair_suffix(call) => return None,
         Action::NewCall { call, .. } => json!({ "kind": "new_call", "text": format!("{call:?}") }),
         Action::Fire { node, timer } => {
             let delay = run.delay(*node, timer);
@@ -122,10 +122,10 @@ fn action(run: &Run, action: &Action) -> Option<Value> {
             "kind": "break",
             "from": from.0,
             "to": to.0,
-            "text": sentence_in(world, run.state(), action),
+            "text": sentence_in(model, run.state(), action),
         }),
-        // A world has one cut at a time. The page cuts any links, by withholding their messages.
-        Action::Cut(_)
+        // A model has one partition at a time. The page cuts any links, by withholding their messages.
+        Action::Partition(_)
         | Action::Heal
         | Action::LiftBounds
         | Action::Deliver(_)

@@ -1,0 +1,85 @@
+//! Draws a replica: the request and the phase at each sequence number of its view, the certificates
+//! that it keeps from earlier views, and the requests that it has executed. As a client, it has the
+//! results that replicas have reported.
+
+use std::collections::BTreeMap;
+
+use quorate_checker::calls::MachineOf;
+use quorate_checker::state_view::{Drawn, StateView, Tile};
+use quorate_papers::pbft::{Digest, Operation, Pbft, Phase, Sequence, primary};
+
+use crate::state_view::colour;
+
+/// The last sequence number up to which entries line up. A Byzantine primary may use any number.
+const ALIGNED_MAX: Sequence = 8;
+
+pub(super) fn draw(replica: &Drawn<'_, MachineOf<Pbft>>) -> StateView {
+    let durable = replica.durable;
+    let role = if !durable.is_active() {
+        "changing view"
+    } else if primary(replica.machine.machine().members, durable.view) == replica.id {
+        "primary"
+    } else {
+        "backup"
+    };
+    let mut caption = format!("{role}, view {}", durable.view);
+    if durable.counter != 0 {
+        caption += &format!(", counter {}", durable.counter);
+    }
+    let log = durable.log.iter().filter_map(|(sequence, entry)| {
+        let phase = match entry.phase {
+            Phase::Preparing => "pre-prepared",
+            Phase::Prepared => "prepared",
+            Phase::CommittedLocal => "committed",
+        };
+        let is_committed = entry.phase == Phase::CommittedLocal;
+        let tile = request(&durable.accepted(*sequence)?.digest);
+        Some((*sequence, tile.note(phase).settled(is_committed)))
+    });
+    let certified = durable.prepared.values().map(|it| &it.pre_prepare.value.0);
+    let earlier = certified.filter(|it| it.view != durable.view).map(|it| {
+        let tile = request(&it.digest).note(format!("view{}", it.view));
+        (it.sequence, tile)
+    });
+    let executed = durable.executed.iter().map(|it| request(it).settled(true));
+    let memory = replica.volatile;
+    let view_changes = memory
+        .into_iter()
+        .flat_map(|it| &it.view_changes)
+        .filter(|(sender, _)| **sender != replica.id)
+        .map(|(sender, it)| Tile::new(format!("{sender}:view{}", it.value.view)));
+    let results = memory
+        .and_then(|it| it.call.as_ref())
+        .into_iter()
+        .flat_map(|call| &call.results)
+        .map(|(sender, result)| Tile::new(format!("{sender}:{result}")).colour(*result));
+    let state_view = StateView::new(caption).row("log", aligned(log.collect()));
+    state_view
+        .row_if_any("prepared", aligned(earlier.collect()))
+        .row_if_any("executed", executed)
+        .row_if_any("view-changes", view_changes)
+        .row_if_any("replies", results)
+}
+
+/// Puts each tile at the position of its sequence number, and fills the gaps. A tile beyond
+/// [`ALIGNED_MAX`] follows one that gives its number.
+fn aligned(mut tiles: BTreeMap<Sequence, Tile>) -> Vec<Tile> {
+    let far = tiles.split_off(&(ALIGNED_MAX + 1));
+    let last = tiles.keys().copied().max().unwrap_or(0);
+    let near = (1..=last).map(|sequence| tiles.remove(&sequence).unwrap_or_else(|| Tile::new("–")));
+    let numbered = |(sequence, tile)| [Tile::new(format!("seq{sequence}:")), tile];
+    near.chain(far.into_iter().flat_map(numbered)).collect()
+}
+
+/// A request with its client and its timestamp, such as `n0#1:+1`, in a colour of its own.
+fn request(digest: &Digest) -> Tile {
+    let Digest::Of(request) = digest else {
+        return Tile::new("null");
+    };
+    let operation = match request.value.operation {
+        Operation::Read => "read".to_owned(),
+        Operation::Add(number) => format!("+{number}"),
+    };
+    let text = format!("{}#{}:{operation}", request.by, request.value.timestamp);
+    Tile::new(&text).colour(colour(&text))
+}

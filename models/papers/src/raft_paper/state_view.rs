@@ -1,0 +1,31 @@
+//! Draws a server as Figure 8 of the paper does: its log, with each entry in the colour of its
+//! term. Entries that the server knows to be committed are settled.
+
+use quorate_checker::calls::MachineOf;
+use quorate_checker::state_view::{Drawn, StateView, Tile};
+use quorate_papers::raft::{Command, Raft, Role};
+
+pub(super) fn draw(server: &Drawn<'_, MachineOf<Raft>>) -> StateView {
+    let role = server.volatile.map(|it| match it.role {
+        Role::Follower => "follower",
+        Role::Candidate(_) => "candidate",
+        Role::Leader(_) => "leader",
+    });
+    let commit = server.volatile.map(|it| it.commit_index);
+    let facts = [
+        role.map(str::to_owned),
+        Some(format!("term {}", server.durable.current_term)),
+        server.durable.voted_for.map(|vote| format!("voted {vote}")),
+        commit.map(|index| format!("commit {index}")),
+    ];
+    let log = (1..).zip(&server.durable.log).map(|(index, entry)| {
+        let text = match entry.command {
+            Command::Set(name, value) => format!("{name}={value}"),
+            Command::Get(name) => format!("{name}?"),
+        };
+        let tile = Tile::new(text).note(format!("t{}", entry.term));
+        tile.colour(entry.term).settled(Some(index) <= commit)
+    });
+    let caption = facts.into_iter().flatten().collect::<Vec<_>>().join(", ");
+    StateView::new(caption).row("log", log)
+}

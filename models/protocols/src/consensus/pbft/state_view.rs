@@ -1,0 +1,169 @@
+//! Draws a node of PBFT: the batch and the phase in each slot of its view, the votes that it has
+//! gathered, the certificates that it keeps from earlier views, and the calls that wait at it. A
+//! batch has the colour of its digest, and `#1` is a sequence number.
+
+use std::collections::BTreeMap;
+
+use crate::common::state_view::{list, operation, unless_zero, values, with_facts};
+use quorate_checker::state_view::{Drawn, StateView, Tile, nodes};
+use quorate_checker::value::fingerprint;
+use quorate_checker::variant::Variant;
+use quorate_machine::NodeSet;
+use quorate_protocols::consensus::pbft::{
+    Batch, Digest, Durable, Keys, Request, Sequence, Signed, Stage, ViewStatus, Volatile, Votes,
+};
+
+use super::Replica;
+
+/// The last sequence number up to which slots line up. A Byzantine primary may use any number.
+const ALIGNED_MAX: u64 = 8;
+
+/// A function that gives the text of a request.
+type Naming = fn(&Signed<Request>) -> String;
+
+/// The state view of a node, in which a request shows only its operation.
+pub(crate) fn draw(node: &Drawn<'_, Variant<Replica>>) -> StateView {
+    of_node(node, |request| operation(&request.value.operation))
+}
+
+/// The state view of a node in a model about clients. A request shows its signer and its id too, as in
+/// `n4c0#1:x=A`.
+pub(super) fn draw_with_request_ids(node: &Drawn<'_, Variant<Replica>>) -> StateView {
+    of_node(node, |request| {
+        let id = request.value.request_id;
+        let text = operation(&request.value.operation);
+        format!("{}c{}#{}:{text}", request.by, id.client, id.serial)
+    })
+}
+
+fn of_node(node: &Drawn<'_, Variant<Replica>>, name: Naming) -> StateView {
+    let waiting = node.volatile.into_iter().flat_map(|it| it.waiting.values());
+    let calls = waiting.map(|call| {
+        let answered: NodeSet = call
+            .answers
+            .keys()
+            .chain(call.readings.keys())
+            .copied()
+            .collect();
+        let tile = Tile::new(name(&call.request));
+        if answered.is_empty() {
+            return tile;
+        }
+        tile.note(format!("answers{}", nodes(answered)))
+    });
+    let state_view = if node.machine.machine().sizes.replicas.contains(node.id) {
+        of_replica(node, name).of_kind("replica")
+    } else {
+        StateView::default().of_kind("client")
+    };
+    state_view.row_if_any("calls", calls)
+}
+
+fn of_replica(node: &Drawn<'_, Variant<Replica>>, name: Naming) -> StateView {
+    let replica = node.machine.machine();
+    let durable = node.durable;
+    let slots = durable.slots.iter().map(|(sequence, slot)| {
+        let phase = match slot.stage {
+            Stage::PrePrepared => "pre-prepared",
+            Stage::Prepared => "prepared",
+            Stage::Committed => "committed",
+        };
+        let tile = batch(replica, durable, slot.digest, name).note(phase);
+        (*sequence, tile.settled(slot.stage == Stage::Committed))
+    });
+    let certified = durable.certificates.values().map(|it| it.assignment);
+    let earlier: BTreeMap<Sequence, Tile> = certified
+        .filter(|it| it.view != durable.view)
+        .map(|it| {
+            let tile = batch(replica, durable, it.digest, name);
+            (it.sequence, tile.note(format!("view{}", it.view.0)))
+        })
+        .collect();
+    let mut state_view = with_facts(facts(node)).row("slots", aligned(slots.collect(), durable.low()));
+    if !earlier.is_empty() {
+        state_view = state_view.row("certificates", aligned(earlier, durable.low()));
+    }
+    if let Some(memory) = node.volatile {
+        state_view = with_votes(state_view, memory);
+        let pending = memory.pending.values().map(|it| Tile::new(name(it)));
+        state_view = state_view.row_if_any("pending", pending);
+    }
+    state_view.row_if_any("values", values(&durable.service.values))
+}
+
+fn facts(node: &Drawn<'_, Variant<Replica>>) -> [Option<String>; 7] {
+    let durable = node.durable;
+    let is_primary = node.machine.machine().sizes.primary(durable.view) == node.id;
+    let role = match durable.status {
+        ViewStatus::Changing => "changing view",
+        ViewStatus::Active if is_primary => "primary",
+        ViewStatus::Active => "backup",
+    };
+    let fetching = node.volatile.and_then(|it| it.fetching.as_ref());
+    let loans = node
+        .volatile
+        .map(|it| &it.loans)
+        .filter(|it| !it.is_empty());
+    let failed_views = node.volatile.map_or(0, |it| it.failed_views);
+    [
+        Some(role.to_owned()),
+        Some(format!("view {}", durable.view.0)),
+        unless_zero("executed", durable.service.executed.0),
+        unless_zero("stable checkpoint", durable.low().0),
+        unless_zero("failed views", failed_views.into()),
+        fetching.map(|it| format!("fetching state {}", it.stable.checkpoint.sequence.0)),
+        loans.map(|it| format!("state to {}", list(it.keys()))),
+    ]
+}
+
+/// Adds a row for each kind of vote that the replica is gathering.
+fn with_votes(state_view: StateView, memory: &Volatile) -> StateView {
+    let tile = |sequence: &Sequence, voters: NodeSet| {
+        (!voters.is_empty()).then(|| Tile::new(format!("#{}:{}", sequence.0, nodes(voters))))
+    };
+    let gathered = |voters: fn(&Votes) -> NodeSet| -> Vec<Tile> {
+        let votes = memory.votes.iter();
+        let tiles = votes.filter_map(|(sequence, votes)| tile(sequence, voters(votes)));
+        tiles.collect()
+    };
+    let prepares = gathered(|votes| votes.prepares.keys().copied().collect());
+    let commits = gathered(|votes| votes.commits);
+    let checkpoints = memory
+        .checkpoints
+        .iter()
+        .filter_map(|(sequence, by)| tile(sequence, by.keys().copied().collect()));
+    let changes = memory
+        .view_changes
+        .iter()
+        .map(|(by, it)| Tile::new(format!("{by}→view{}", it.value.view.0)));
+    state_view
+        .row_if_any("prepares", prepares)
+        .row_if_any("commits", commits)
+        .row_if_any("checkpoints", checkpoints)
+        .row_if_any("view-changes", changes)
+}
+
+/// Puts each tile at the position of its sequence number, and fills the gaps. `stable` is the last
+/// stable checkpoint. A tile beyond [`ALIGNED_MAX`] follows one that gives its number.
+fn aligned(mut tiles: BTreeMap<Sequence, Tile>, stable: Sequence) -> Vec<Tile> {
+    let far = tiles.split_off(&Sequence(ALIGNED_MAX + 1));
+    let last = tiles.keys().copied().fold(stable, Sequence::max);
+    let near = (1..=last.0.min(ALIGNED_MAX)).map(|number| match tiles.remove(&Sequence(number)) {
+        Some(tile) => tile,
+        None if number <= stable.0 => Tile::new("compacted").settled(true),
+        None => Tile::new("–"),
+    });
+    let numbered = |(sequence, tile): (Sequence, _)| [Tile::new(format!("#{}:", sequence.0)), tile];
+    near.chain(far.into_iter().flat_map(numbered)).collect()
+}
+
+/// The requests that a digest stands for. If the replica lacks them, two hexadecimal digits tell
+/// different digests apart.
+fn batch(replica: &Replica, durable: &Durable, digest: Digest, name: Naming) -> Tile {
+    let text = match durable.batches.get(&digest) {
+        _ if digest == replica.keys.digest(&Batch::default()) => "null".to_owned(),
+        Some((_, batch)) => list(batch.0.iter().map(name)),
+        None => format!("missing:{:02x}", fingerprint(&digest) & 0xff),
+    };
+    Tile::new(text).colour(digest.0.into_iter().map(u64::from).sum())
+}

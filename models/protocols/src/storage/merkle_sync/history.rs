@@ -1,0 +1,55 @@
+//! The entries that replicas have reported as stored.
+
+use quorate_protocols::storage::merkle_sync::{Call, Entry, Event};
+use quorate_protocols::values::clock::Stamp;
+
+use super::NO_RESURRECTION;
+use crate::common::prelude::*;
+
+/// The history variable: the versions that each replica stored.
+#[derive(Clone, PartialEq, Eq, Hash, Default)]
+pub(super) struct History {
+    /// The number of acknowledged writes.
+    pub(super) writes: usize,
+    /// The latest version of each key that each replica stored.
+    pub(super) stored: Map<(NodeId, String), Stamp>,
+    /// The latest tombstone of each key that each replica stored.
+    deleted: Map<(NodeId, String), Stamp>,
+    pub(super) violations: Violations,
+}
+
+impl fmt::Debug for History {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        if self.stored.is_empty() {
+            write!(f, "nothing was stored")?;
+        }
+        for (place, ((node, key), version)) in self.stored.iter().enumerate() {
+            let separator = if place == 0 { "" } else { "; " };
+            write!(f, "{separator}{node} has stored {key} of {version:?}")?;
+        }
+        write!(f, "{}", self.violations)
+    }
+}
+
+impl<M: Machine<Call = Call, Event = Event>> Ghost<M> for History {
+    fn on_event(&mut self, node: NodeId, event: &Event) {
+        match event {
+            Event::Stored { key, entry } => self.on_stored(node, key, entry),
+            Event::Done { .. } => self.writes += 1,
+            Event::Got { .. } | Event::Refused { .. } => {}
+        }
+    }
+}
+
+impl History {
+    fn on_stored(&mut self, node: NodeId, key: &str, Entry { version, value }: &Entry) {
+        let here = (node, key.to_owned());
+        self.stored.insert(here.clone(), *version);
+        let deleted = self.deleted.get(&here).copied();
+        let returned = value.is_some() && deleted > Some(*version);
+        self.violations.note(returned, NO_RESURRECTION);
+        if value.is_none() {
+            self.deleted.insert(here, *version);
+        }
+    }
+}

@@ -1,0 +1,54 @@
+//! The quorum register (ABD).
+//!
+//! A register has no delete, so `DEL` writes the empty value, and `GET` takes that for none. It
+//! replies `OK` in place of a count, because a write does not learn what it has overwritten.
+
+use quorate_machine::{NodeSet, Quorums};
+use quorate_protocols::storage::quorum_register::Register;
+use quorate_protocols::storage::quorum_register::client::Request;
+use quorate_udp::Handle;
+use serde::Deserialize;
+
+use super::timeouts::Timeouts;
+use super::{fallible, no_increment};
+use crate::failure::Failure;
+use crate::service::{BadSettings, KeyCommand, KeyReply, Service};
+
+/// All nodes must agree on the sizes of quorums, each of which is a majority by default.
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct Settings {
+    read_quorum: Option<usize>,
+    write_quorum: Option<usize>,
+    timeouts: Timeouts,
+}
+
+pub(super) fn service() -> Service {
+    Service::with_settings("quorum_register", 1..=64, |name, settings: Settings, founders| {
+        let members = NodeSet::first(founders);
+        let read = settings.read_quorum.unwrap_or(members.majority());
+        let write = settings.write_quorum.unwrap_or(members.majority());
+        let quorums =
+            Quorums::new(members, read, write).map_err(|error| BadSettings(error.to_string()))?;
+        let register = move |me, _| Register::new(me, quorums);
+        let deployment = settings.timeouts.deploy(name, founders, register)?;
+        Ok(fallible(deployment.parameters(&(read, write))).keys(execute))
+    })
+}
+
+fn execute(node: &Handle<Register>, command: KeyCommand) -> Result<KeyReply, Failure> {
+    let call = |request| node.call(request).wait()?.map_err(Failure::invalid);
+    let put = |key, value| call(Request::Put { key, value }).map(|_| KeyReply::Ok);
+    match command {
+        KeyCommand::Get(key) => {
+            let value = call(Request::Get { key })?;
+            Ok(KeyReply::Value(value.filter(|value| !value.is_empty())))
+        }
+        KeyCommand::Set(_, value) if value.is_empty() => Err(Failure::invalid(
+            "the register cannot hold an empty value, which marks a deleted key",
+        )),
+        KeyCommand::Set(key, value) => put(key, value),
+        KeyCommand::Del(key) => put(key, String::new()),
+        KeyCommand::Incr(_) => Err(no_increment("quorum_register")),
+    }
+}

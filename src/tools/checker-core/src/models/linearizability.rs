@@ -1,0 +1,71 @@
+//! The property that the history of the clients' calls is linearizable.
+//!
+//! `calls.rs` records that history, and the crate `quorate-linearizability` searches for an order.
+
+use std::hash::Hash;
+use std::sync::Arc;
+
+use quorate_linearizability::{Limits, Verdict, check_function};
+
+use crate::properties::explanation::explain;
+use crate::properties::scope::observed;
+use crate::values::value::DynValue;
+use crate::models::calls::{AnsweringModel, Answers, HistoryCheck, LINEARIZABLE, REPLIES};
+
+/// # Linearizability
+impl<M: Answers> AnsweringModel<M> {
+    /// Requires the history to be linearizable: the replies must be those of a single object that
+    /// starts as `S::default()` and executes each call with `apply`, at some instant between the
+    /// call and its return (Herlihy and Wing, TOPLAS 12(3), 1990).
+    ///
+    /// Derive `Eq` and `Hash` for the object. If they ignore a field, a correct history may be
+    /// refuted.
+    ///
+    /// ```
+    /// # use quorate_checker::prelude::*;
+    /// # state! { enum Call { Put(u8), Get } }
+    /// # fn example<P: Protocol<Call = Call, Reply = u8>>(model: ModelOf<P>) -> ModelOf<P> {
+    /// // The object is a register that starts at 0. Each call returns the register's new value.
+    /// model.linearizable(|register: &mut u8, call| {
+    ///     if let Call::Put(value) = call {
+    ///         *register = value;
+    ///     }
+    ///     *register
+    /// })
+    /// # }
+    /// ```
+    #[must_use]
+    pub fn linearizable<S: Clone + Default + Eq + Hash>(
+        self,
+        apply: impl Fn(&mut S, M::Request) -> M::Reply + Send + Sync + 'static,
+    ) -> Self {
+        let check: HistoryCheck<M::Request, M::Reply> =
+            Arc::new(move |operations, form, limits| {
+                let apply = |object: &mut S, call: &M::Request| form(apply(object, call.clone()));
+                check_function(S::default(), apply, |_| (), operations, limits)
+            });
+        self.with(|model| model.specification = Some(Arc::new(Arc::clone(&check))))
+            .except(REPLIES)
+            .sometimes(observed(REPLIES), |model| {
+                let operations = model.ghost.operations();
+                operations.iter().any(|one| one.reply.is_some())
+            })
+            .always(observed(LINEARIZABLE), move |model| {
+                let operations = model.ghost.operations();
+                let replies: Vec<_> = operations
+                    .iter()
+                    .map(|one| one.reply.cloned().map(DynValue::new))
+                    .collect();
+                let erased: Vec<_> = operations
+                    .iter()
+                    .zip(&replies)
+                    .map(|(one, reply)| one.with(one.call, reply.as_ref()))
+                    .collect();
+                let verdict = check(&erased, DynValue::new, Limits::default()).verdict();
+                if matches!(verdict, Verdict::Unknown(_)) {
+                    explain(|| "The history is too hard to decide, so it may be correct.".into());
+                }
+                verdict == Verdict::Valid
+            })
+    }
+}

@@ -1,0 +1,189 @@
+//! The calls that a person can make in a [playground](crate::runs::playground), beyond the scripts.
+//!
+//! Each is made by a new client, which makes no other call. So nobody waits for an answer, any
+//! number of calls can overlap, and a property to one client cannot be broken by two calls that do
+//! not belong together.
+//!
+//! The choices are those that `ClusterModel::random_calls` draws. Without that function, they are the
+//! scripted calls, provided that the model numbers its calls itself, and so can give them new ids.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use quorate_machine::{CallId, NodeId, NodeSet};
+
+use crate::nodes::input::NodeInput;
+use crate::states::action::Action;
+use crate::states::state::ModelState;
+use crate::values::rng::Rng;
+use crate::values::value::DynValue;
+use crate::models::DynModel;
+use crate::models::random_calls::Draw;
+
+/// The most calls of new clients in one play. A longer history with many unknown outcomes would
+/// take too long to check after each step.
+const CALLS_MAX: u8 = 50;
+/// The most choices that are drawn for each client.
+const CHOICES_MAX: usize = 9;
+/// The number of draws that are made to find those choices.
+const DRAWS: u64 = 48;
+/// The number of [shapes](Draw::shape) among which the richest is chosen.
+const SHAPES: u64 = 12;
+
+/// The source of the calls of one play.
+#[derive(Clone)]
+pub(crate) struct Menu {
+    /// The seed of [`Draw::shape`]. The properties may rely on one shape for a whole run.
+    shape: u64,
+    /// For each of the model's clients, the nodes at which calls like its own can be made.
+    contacts: Vec<NodeSet>,
+    /// An id for each call of a new client.
+    ids: Vec<CallId>,
+}
+
+impl Menu {
+    pub(crate) fn of(model: &DynModel) -> Self {
+        let scripted = || model.scripts.iter().flatten();
+        let is_free = |id: &CallId| scripted().all(|call| model.ghost.call_id(call) != Some(*id));
+        // As in a simulation, the ids follow the number of scripted calls.
+        let first = scripted().count() as CallId + 1;
+        let ids = (first..).filter(is_free).take(CALLS_MAX.into()).collect();
+        let clients = 0..model.scripts.len().max(1);
+        let richness = |shape: &u64| -> usize {
+            let count = |client| model.choices_of(client, *shape, first).len();
+            clients.clone().map(count).sum()
+        };
+        let shape = (0..SHAPES).max_by_key(richness).unwrap_or(0);
+        // A model often ties a client to one node only to have fewer states.
+        let contacts = clients.map(|client| model.of_same_kinds(model.contacts_of(client)));
+        Self {
+            shape,
+            contacts: contacts.collect(),
+            ids,
+        }
+    }
+
+    /// The choices after so many calls were `made`, each with the nodes that take it.
+    fn offers(&self, model: &DynModel, made: u8) -> BTreeMap<DynValue, NodeSet> {
+        let mut offers = BTreeMap::new();
+        let Some(id) = self.ids.get(usize::from(made)) else {
+            return offers;
+        };
+        for (client, contacts) in self.contacts.iter().enumerate() {
+            for call in model.choices_of(client, self.shape, *id) {
+                let nodes = offers.entry(call).or_insert(NodeSet::EMPTY);
+                *nodes = nodes.union(*contacts);
+            }
+        }
+        offers
+    }
+}
+
+impl DynModel {
+    /// The number of calls that new clients can still make in a playground.
+    pub fn calls_left(&self, state: &ModelState) -> usize {
+        let all = self.menu.as_ref().map_or(0, |menu| menu.ids.len());
+        all.saturating_sub(state.environment.adversary.new_calls.into())
+    }
+
+    /// A call under the id that the next new client of a playground gets in `state`.
+    pub fn with_next_id(&self, state: &ModelState, call: &DynValue) -> Option<DynValue> {
+        let made = usize::from(state.environment.adversary.new_calls);
+        Some(
+            self.ghost
+                .with_id(call, *self.menu.as_ref()?.ids.get(made)?),
+        )
+    }
+
+    /// Different calls with this `id`, like those that one of the model's clients makes.
+    fn choices_of(&self, client: usize, shape: u64, id: CallId) -> BTreeSet<DynValue> {
+        let mut calls = BTreeSet::new();
+        if let Some(random_calls) = &self.random_calls {
+            for seed in 0..DRAWS {
+                let call = random_calls(&mut Draw {
+                    rng: Rng::of_run(seed),
+                    shape: Rng::of_run(!shape),
+                    id,
+                    client,
+                    nodes: NodeSet::first(self.len()),
+                });
+                calls.insert(self.ghost.with_id(&call, id));
+                if calls.len() == CHOICES_MAX {
+                    break;
+                }
+            }
+        } else if !self.reruns.is_empty() {
+            // Only a model that numbers its calls itself has reruns.
+            let script = self.scripts[client].iter();
+            calls.extend(script.map(|call| self.ghost.with_id(call, id)));
+        }
+        calls
+    }
+
+    /// The nodes whose state views name the same kind, such as "coordinator", as one of `nodes`.
+    fn of_same_kinds(&self, nodes: NodeSet) -> NodeSet {
+        let mut by_kind: BTreeMap<String, NodeSet> = BTreeMap::new();
+        for (id, node) in (0..).map(NodeId).zip(self.print_nodes(&self.booted())) {
+            let kind = node.state_view.unwrap_or_default().kind().to_owned();
+            by_kind.entry(kind).or_default().insert(id);
+        }
+        by_kind
+            .into_values()
+            .filter(|alike| !alike.intersection(nodes).is_empty())
+            .fold(NodeSet::EMPTY, NodeSet::union)
+    }
+
+    /// In the model of a seeded bug, true for the calls that fair suffixes add to the scripts.
+    pub fn is_call_of_fair_suffix(&self, call: &DynValue) -> bool {
+        self.expects_violation && (self.reruns.contains(call) || self.new_calls.contains(call))
+    }
+
+    /// The index under which the ghost sees the new client that makes this call in `last`. The
+    /// first index after the scripts is that of the client of a fair suffix.
+    pub fn new_client(&self, last: &ModelState, call: &DynValue) -> usize {
+        if self.is_call_of_fair_suffix(call) {
+            return self.scripts.len();
+        }
+        self.scripts.len() + 1 + usize::from(last.environment.adversary.new_calls)
+    }
+
+    /// Offers the calls of new clients. The playground of a seeded bug also has those of its fair
+    /// suffixes, since its counterexample may end with one.
+    pub(crate) fn offer_new_calls(&self, last: &ModelState, visit: &mut dyn FnMut(Action)) {
+        let running: NodeSet = last.running().collect();
+        let mut offer = |call: &DynValue, contacts: NodeSet| {
+            for node in contacts.intersection(running) {
+                let call = call.clone();
+                visit(Action::NewCall { node, call });
+            }
+        };
+        if let Some(menu) = &self.menu {
+            for (call, contacts) in menu.offers(self, last.environment.adversary.new_calls) {
+                offer(&call, contacts);
+            }
+        }
+        if self.expects_violation {
+            for call in self.reruns.iter().chain(&self.new_calls) {
+                offer(call, running);
+            }
+        }
+    }
+
+    /// The state after [`Action::NewCall`].
+    pub(crate) fn make_new_call(
+        &self,
+        last: &ModelState,
+        node: NodeId,
+        call: &DynValue,
+        outcomes: &[usize],
+    ) -> Option<ModelState> {
+        let mut next = last.clone();
+        let environment = &mut next.environment;
+        let client = self.new_client(last, call);
+        environment.ghost = self.memo.on_call(&environment.ghost, client, node, call);
+        if !self.is_call_of_fair_suffix(call) {
+            environment.adversary.new_calls = environment.adversary.new_calls.checked_add(1)?;
+        }
+        let after = self.happen(&next, node, &NodeInput::Call(call), outcomes);
+        Some(after.unwrap_or(next))
+    }
+}
