@@ -96,7 +96,7 @@ action restart(n: node, e: epoch) {
     epoch(n) := e;  last(n) := 0;  answered(n) := 0;  queue(n, S, C, X) := false
 }
 
-# The ghosts record the past for the promises. No action depends on them.
+# The ghosts record the past for the safety properties. No action depends on them.
 before enqueue { called(n, epoch(n), s, c, x) := true }
 before append { has_outcome(b, known(n, b), s) := true }
 before reject { has_outcome(b, known(n, b), s) := true }

@@ -186,7 +186,7 @@ action return_stored(n: node, c: call, r: request) {
 # it skips all that it could have used.
 action skip(n: node, r: request) { require latest(n) < r;  latest(n) := r }
 
-# The ghosts record the past for the promises. No action depends on them.
+# The ghosts record the past for the safety properties. No action depends on them.
 before get { owed(n, c) := version(store, k) }
 before execute { was_stored(m, r) := true }
 before tick { stale(n, k, V, A) := V < version(store, k) & forall B. B < A -> stale(n, k, V, B) }

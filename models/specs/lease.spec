@@ -137,7 +137,7 @@ action finish_write(n: node) {
     writing(n) := false;  emit done(n, held(n), writes(n))
 }
 
-# The ghosts record the past for the promises. No action depends on them. To measure the drift, each
+# The ghosts record the past for the safety properties. No action reads them. To measure drift, each
 # grant starts a stopwatch on both clocks, and the holder's must not run out after the authority's.
 ghost constant authority_watch: ticks
 ghost function holder_watch(node): ticks

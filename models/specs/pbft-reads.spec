@@ -57,5 +57,5 @@ action lie(n: node, r: read, x: reply) {
     emit reading(n, r, x)
 }
 
-# The ghost records the past for the promise. No action depends on it.
+# The ghost records the past for the safety property. No action depends on it.
 before call { if !called(r) { had_committed(r, M, S) := commit(M, S) | !honest(M) } }

@@ -73,7 +73,7 @@ action begin(n: node, s: sequence) {
     emit free(view(n), s)
 }
 
-# Normal operation (§4.2). Any node may propose: who does so matters only for progress.
+# Normal operation (§4.2). Any node may propose: who does so matters only for liveness.
 action accept(n: node, s: sequence, d: digest) {              # a new batch, or null in a gap
     require is_open(n, s) & (free(view(n), s) | none_since(n, s, 0))
     accepted(n, s, d) := true;  emit prepare(n, view(n), s, d)

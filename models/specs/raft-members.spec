@@ -141,7 +141,7 @@ action forget(n: node, i: index, u: term) {
     commit(n) := i;  done(n) := i
 }
 
-# The ghosts record the past for the promises. No action depends on them.
+# The ghosts record the past for the safety properties. No action depends on them.
 before apply {
     was_applied(i) := true;  applied_in(term(n), i, x) := true
     repeated(n, i) := includes(n, i);  includes(n, i) := true

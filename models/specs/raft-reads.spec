@@ -156,6 +156,6 @@ action forget(n: node, i: index, u: term) {
     commit(n) := i;  done(n) := i
 }
 
-# The ghosts record the past for the promise. No action depends on them.
+# The ghosts record the past for the safety property. No action depends on them.
 before decide { if top < i { top := i;  top_term := u } }
 before call { if !called(r) { floor(r) := top } }

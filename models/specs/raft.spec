@@ -45,7 +45,7 @@ init { log(N, 0, 0) := true;  emit reached(0) }
 safety [state_machine_safety] applied(I, X) & applied(I, Y) -> X = Y
 safety [in_order] applied(I, X) & 0 < J & J <= I -> was_applied(J)
 safety [once] !repeated(N, I)
-# A write is acknowledged only after it was applied. No leader from then on has another in its place.
+# A write is acknowledged only after it is applied. No leader from then on has another in its place.
 safety [write_stays] applied(I, X) & top_term <= T & entry(T, I, U) -> holds(I, U, X)
 
 # Elections (§5.2, §5.4.1).
@@ -134,7 +134,7 @@ action rewind(n: node, i: index) {        # the commit index is on disk, but not
     done(n) := i
 }
 
-# The ghosts record the past for the promises. No action depends on them.
+# The ghosts record the past for the safety properties. No action depends on them.
 before decide { if top < i { top := i;  top_term := u } }
 before apply {
     was_applied(i) := true;  repeated(n, i) := includes(n, i);  includes(n, i) := true

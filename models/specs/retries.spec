@@ -115,7 +115,7 @@ action return_too_old(n: node, c: call) {
 # So does the last timeout, or a crash. The request may have been executed, or be executed later.
 action give_up(n: node, c: call) { pending(n, c, I, O, S) := false }
 
-# The ghosts record the past for the promises. No action depends on them.
+# The ghosts record the past for the safety properties. No action depends on them.
 before begin {
     asked(id_of(c), operation_of(c)) := true
     released(I) := released(I) | client(I) = client(id_of(c)) & serial(I) < mark_of(c)

@@ -1,7 +1,7 @@
 # A change of the ring, for one key, and for any number of nodes, changes and stamps.
 # Cassandra's CEP-21, 2022; Lamport, Malkhi and Zhou, "Vertical Paxos", PODC 2009, §3.
 #
-# Within one stage the replicas are fixed, and database.spec applies. Its proof rests on quorums that
+# Within a stage the replicas are fixed, and database.spec applies. Its proof rests on quorums that
 # meet. This page shows what takes the place of that between stages: whatever a quorum has stored, a
 # quorum of each later stage finds. It holds for each stamp of a replica that only grows: the ballot
 # promised, the ballot accepted, and the version stored. Whatever has no comment is as in raft.spec.
@@ -15,7 +15,7 @@ immutable relation replica(stage, node)   # in the ring that serves reads
 immutable relation incoming(stage, node)  # in the announced ring, or else a replica
 immutable relation switches(stage)        # the next stage reads by the announced ring
 
-# All nodes but fewer than half of the replication factor. So "most nodes have answered, or are not in
+# All nodes but fewer than half the replication factor. So "most nodes have answered, or are not in
 # the ring" says that a majority of that ring has answered.
 quorum most
 axiom [quorums_meet] any most meets any most in M. replica(S, M)

@@ -6,7 +6,7 @@
 # network may lose, repeat and reorder messages. A variable in upper case means "for all".
 #
 # Probes and timeouts decide when a member is suspected, and can always be wrong. So here any member
-# may be suspected at any time, and the promises hold whatever the probes do.
+# may be suspected at any time, and the safety properties hold whatever the probes do.
 
 sort node
 ordered sort incarnation
@@ -93,7 +93,7 @@ action restart(n: node, j: incarnation) {
 # It runs again once it is started. So a member that keeps running has no excuse to forget anything.
 action boot(n: node) { require is_started(n);  running(n) := true }
 
-# The ghosts record the past for the promises. No action depends on them.
+# The ghosts record the past for the safety properties. No action depends on them.
 before suspect_member { believed(n, m, incarnation(n, m), suspect) := true }
 before declare_dead { believed(n, m, incarnation(n, m), dead) := true }
 before believe { believed(n, m, i, s) := true }

@@ -200,5 +200,5 @@ action count_response(n, m: node, v: view, c: vector) {
     emit response(m, n, boot(n), v, crashes(n))
 }
 
-# The ghost records the past for a promise. No action depends on it.
+# The ghost records the past for a safety property. No action depends on it.
 before execute { was_executed(i) := true }

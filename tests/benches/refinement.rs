@@ -27,7 +27,7 @@ fn cpu_time() -> Option<Duration> {
         .split_whitespace()
         .skip(11)
         .take(2)
-        .map(|it| it.parse::<u64>().ok())
+        .map(|field| field.parse::<u64>().ok())
         .sum();
     Some(Duration::from_millis(10 * ticks?))
 }
@@ -38,10 +38,10 @@ fn measure(check: &Check, refines: bool) -> (usize, f64) {
     let safety = model
         .properties()
         .iter()
-        .filter(|it| it.kind == Kind::Always);
+        .filter(|property| property.kind == Kind::Always);
     let names: Vec<&str> = safety
-        .map(|it| it.name)
-        .filter(|it| refines || *it != REFINES)
+        .map(|property| property.name)
+        .filter(|name| refines || *name != REFINES)
         .collect();
     let is_subsumed = matches!(check.expected, Expected::Holds(Size::Subsumed(_)));
     let options = Options {
@@ -55,18 +55,20 @@ fn measure(check: &Check, refines: bool) -> (usize, f64) {
     };
     let (began, cpu_before) = (Instant::now(), cpu_time());
     let outcome = search(&model.only(&names), options, &mut ignore_progress);
-    assert_eq!(outcome.verdict, Verdict::Exhausted, "{}", check.name());
+    assert_eq!(outcome.verdict, Verdict::Pass, "{}", check.name());
     let cpu = cpu_time()
         .zip(cpu_before)
         .map(|(after, before)| after.saturating_sub(before));
-    let states = outcome.subsumed.map_or(outcome.unique, |it| it.maximal);
+    let states = outcome
+        .subsumed
+        .map_or(outcome.unique, |subsumed| subsumed.maximal);
     (states, cpu.unwrap_or(began.elapsed()).as_secs_f64())
 }
 
 fn main() {
     let chosen: Vec<String> = std::env::args()
         .skip(1)
-        .filter(|it| it != "--bench")
+        .filter(|argument| argument != "--bench")
         .collect();
     let mut total = [0.0; 2];
     for protocol in quorate_models::registry() {
@@ -74,8 +76,8 @@ fn main() {
             continue;
         }
         let mut checks: Vec<&Check> = protocol.models.iter().collect();
-        checks.retain(|it| {
-            it.depth == Depth::Default && it.model().refined_specification().is_some()
+        checks.retain(|check| {
+            check.depth == Depth::Default && check.model().refined_specification().is_some()
         });
         let mut sums = [0.0; 2];
         for check in &checks {

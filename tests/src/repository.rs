@@ -22,7 +22,7 @@ pub fn files(folder: &str, extension: &str) -> Vec<(PathBuf, String)> {
             let path = entry.expect("an entry can be read").path();
             if path.is_dir() && !path.ends_with("target") {
                 folders.push(path);
-            } else if path.extension().is_some_and(|it| it == extension) {
+            } else if path.extension().is_some_and(|found| found == extension) {
                 let text = fs::read_to_string(&path).expect("a source can be read");
                 found.push((path, text));
             }

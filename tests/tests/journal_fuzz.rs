@@ -8,7 +8,7 @@ use proptest::prelude::*;
 use proptest::sample::{Index, select};
 use proptest::test_runner::{RngAlgorithm, TestRng, TestRunner};
 use quorate_machine::encoding::encode;
-use quorate_tests::fuzz::{Case, Outcome, journals};
+use quorate_workspace_tests::fuzz::{Case, Outcome, journals};
 
 /// A strategy for inputs close to the seeds: a seed in which up to three ranges are replaced.
 fn near(seeds: &[Vec<u8>]) -> impl Strategy<Value = Vec<u8>> + use<> {

@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use quorate_tests::repository::{all_sources, files, root, sources};
+use quorate_workspace_tests::repository::{all_sources, files, root, sources};
 
 /// The lines that are code, without the unit tests at the foot of the file.
 fn code(text: &str) -> impl Iterator<Item = &str> {
@@ -114,16 +114,16 @@ fn imports(module: &Path, text: &str) -> Vec<PathBuf> {
     let is_root = |folder: &&Path| {
         ["lib.rs", "main.rs"]
             .iter()
-            .any(|it| folder.join(it).exists())
+            .any(|file| folder.join(file).exists())
     };
     let is_module = |path: &&Path| path.is_dir() || path.with_extension("rs").exists();
     let text = code(text).collect::<Vec<_>>().join(" ");
     // Such an import serves only a link in the documentation.
-    let words = text
+    let paths = text
         .replace("#[cfg(doc)] use crate::", "")
         .replace("super::", "../")
-        .replace("::", "/")
-        .split(|letter: char| !letter.is_alphanumeric() && !"_./".contains(letter));
+        .replace("::", "/");
+    let words = paths.split(|letter: char| !letter.is_alphanumeric() && !"_./".contains(letter));
     let found = words.filter_map(|word| {
         let path = match (word.strip_prefix("crate/"), word.matches("../").count()) {
             (Some(rest), _) => module.ancestors().find(is_root)?.join(rest),
@@ -200,7 +200,7 @@ fn the_layers_of_the_checker_use_only_those_below() {
         let layers: Vec<&str> = text
             .lines()
             .filter_map(declared)
-            .map(|it| it.trim_end_matches(';'))
+            .map(|name| name.trim_end_matches(';'))
             .collect();
         let downward = assert_layered(folder, &layers);
         assert!(downward > 30, "imports are found");
@@ -292,27 +292,89 @@ fn no_receiver_is_in_needless_parentheses() {
         let next_line = lines.get(at + 1).map_or("", |next| next.trim_start());
         line.match_indices('(').any(|(open, _)| {
             let before = line[..open].trim_end_matches('!');
-            let is_call = before.ends_with(|it: char| it.is_alphanumeric() || "_)]>?".contains(it));
+            let is_call = before
+                .ends_with(|letter: char| letter.is_alphanumeric() || "_)]>?".contains(letter));
             let is_quoted = before.matches('"').count() % 2 == 1;
             let member = after_plain_expression(&line[open + 1..])
                 .map(|rest| if rest.is_empty() { next_line } else { rest })
                 .and_then(|rest| rest.strip_prefix('.'));
-            !is_call && !is_quoted && member.is_some_and(|it| it.starts_with(char::is_alphanumeric))
+            !is_call
+                && !is_quoted
+                && member.is_some_and(|rest| rest.starts_with(char::is_alphanumeric))
         })
     });
 }
 
 /// Words that once stood for terms of the field.
-const RETIRED: &str =
-    "flawed sabotage exhibit traitor liar treason slander heir reign theatre calm";
+const RETIRED: &str = "flawed sabotage exhibit traitor liar treason slander heir reign theatre \
+                       calm world story stories atlas forger enlarged mend mended";
+
+/// The same, for words that still have another meaning when they stand alone.
+const RETIRED_PHRASES: [&str; 9] = [
+    "quiet suffix",
+    "lasting cut",
+    "under a cut",
+    "served raft",
+    "served pbft",
+    "served model",
+    "progress property",
+    "broken promise",
+    "has its point",
+];
+
+/// The words of a line in lower case, with each part of an identifier as a word.
+fn words(line: &str) -> String {
+    let mut words = String::from(" ");
+    let mut last = ' ';
+    for letter in line.chars() {
+        if !letter.is_alphabetic() || letter.is_uppercase() && last.is_lowercase() {
+            words.push(' ');
+        }
+        if letter.is_alphabetic() {
+            words.extend(letter.to_lowercase());
+        }
+        last = letter;
+    }
+    words + " "
+}
 
 #[test]
 fn retired_words_stay_out() {
-    let retired: BTreeSet<&str> = RETIRED.split(' ').collect();
-    assert_no_line("use the terms of the book's glossary", |lines, at| {
-        let line = lines[at].to_lowercase();
-        let mut words = line.split(|letter: char| !letter.is_alphabetic());
-        words.any(|word| retired.contains(word.trim_end_matches('s'))) && !line.contains(RETIRED)
+    let retired: Vec<&str> = RETIRED.split(' ').chain(RETIRED_PHRASES).collect();
+    let pages = ["src", "models", "tests"].map(|top| files(top, "md"));
+    let mut found = String::new();
+    for (path, text) in all_sources().into_iter().chain(pages.concat()) {
+        for (number, line) in (1..).zip(text.lines()) {
+            let words = words(line);
+            let has = |word: &&&str| {
+                words.contains(**word)
+                    && [" ", "s "]
+                        .iter()
+                        .any(|end| words.contains(&format!(" {word}{end}")))
+            };
+            if let Some(word) = retired
+                .iter()
+                .find(has)
+                .filter(|_| !path.ends_with("tidy.rs"))
+            {
+                found += &format!("\n{}:{number}: {word}", path.display());
+            }
+        }
+    }
+    assert!(found.is_empty(), "use the field's terms:{found}");
+}
+
+#[test]
+fn arguments_are_named_for_what_they_are() {
+    let name = "it";
+    let bindings = [
+        format!("|{name}|"),
+        format!("|{name}:"),
+        format!("({name})"),
+        format!(" {name}|"),
+    ];
+    assert_no_line("name the thing itself", |lines, at| {
+        bindings.iter().any(|binding| lines[at].contains(binding))
     });
 }
 
@@ -338,16 +400,16 @@ fn the_first_pages_quote_real_code() {
 fn each_class_of_the_chapter_is_in_the_table_of_systems_and_is_an_alias() {
     let read = |path| fs::read_to_string(root().join(path)).expect("the file can be read");
     let (chapter, table) = (
-        read("src/book/protocols/chapter.md"),
+        read("src/book/protocols/textbook-chapter.md"),
         read("src/quorate/src/systems.md"),
     );
     let code: String = sources("src").into_iter().map(|(_, text)| text).collect();
     let aliases: String = code
         .lines()
-        .filter(|it| it.contains("#[doc(alias"))
+        .filter(|line| line.contains("#[doc(alias"))
         .collect();
     let quoted = chapter.split('`').skip(1).step_by(2);
-    for class in quoted.filter(|it| it.starts_with(char::is_uppercase)) {
+    for class in quoted.filter(|word| word.starts_with(char::is_uppercase)) {
         assert!(
             table.contains(&format!("`{class}`")),
             "src/quorate/src/systems.md lacks {class}"

@@ -1,6 +1,6 @@
 //! The file `counts.json`: the size of each model, and the length of each seeded bug's trace.
 //!
-//! `BLESS=1 cargo test --test models` writes the file, with one line for each check. Nobody edits
+//! `BLESS=1 cargo test --test verify` writes the file, with one line for each check. Nobody edits
 //! it by hand, but whoever commits a changed line should be able to say why it changed.
 
 use std::collections::BTreeMap;
@@ -57,7 +57,7 @@ impl Table {
         &TABLE
     }
 
-    /// Pins each check of the suite that has a line in this table.
+    /// Makes each check of the suite expect the counts that this table has for it, if any.
     pub fn pin(&self, suite: Suite) -> Suite {
         let pin = |check: Check| match self.0.get(&name(suite.name, &check)) {
             Some(counts) => check.pinned(*counts),

@@ -1,9 +1,10 @@
-//! The models of the one-file protocols in `quorate-papers`: their models, properties and seeded
+//! The models of the one-file protocols in `quorate-papers`, with their properties and seeded
 //! bugs. Each protocol has a folder, whose function `protocol()` lists its checks.
 //!
 //! This package also has two programs: `cargo tour`, and `cargo exercise` with its [`exercises`].
 #![allow(missing_docs, reason = "the items of a model are no API")]
 
+mod bug_helpers;
 pub mod cap_store;
 pub mod counts;
 pub mod epidemics_paper;
@@ -11,9 +12,8 @@ pub mod exercises;
 pub mod matrix;
 pub mod paxos_paper;
 pub mod pbft_paper;
-mod state_view;
 pub mod raft_paper;
-mod seeding;
+mod state_view;
 pub mod strong_store;
 
 /// The root of the checkout in which this crate was built.

@@ -54,10 +54,14 @@ impl Student {
         command.args(arguments.split(' '));
         command.arg("--folder").arg(self.0.path());
         let output = command.output().expect("the program starts");
-        let text = [output.stdout, output.stderr].concat();
-        let text = String::from_utf8_lossy(&text);
+        let bytes = [output.stdout, output.stderr].concat();
+        let text = String::from_utf8_lossy(&bytes);
         assert_eq!(output.status.code(), Some(code), "{arguments}: {text}");
-        assert!(text.contains(words), "{arguments} lacks {words}: {text}");
+        let unwrapped = text.split_whitespace().collect::<Vec<_>>().join(" ");
+        assert!(
+            unwrapped.contains(words),
+            "{arguments} lacks {words}: {text}"
+        );
     }
 }
 
@@ -65,7 +69,7 @@ impl Student {
 #[test]
 fn a_student_takes_the_course() {
     let student = Student::new();
-    gets_from_the_question_to_a_mend(&student);
+    gets_from_the_question_to_a_fix(&student);
     finds_the_violation_that_each_solution_names(&student);
 }
 
@@ -73,7 +77,7 @@ fn finds_the_violation_that_each_solution_names(student: &Student) {
     for (number, exercise) in (1..).zip(&EXERCISES) {
         // This fails unless each hunk of the patch fits at exactly one place.
         student.expect(&number.to_string(), 0, exercise.violates);
-        let verdict = format!("Not mended: {:?} is violated", exercise.violates);
+        let verdict = format!("Not fixed: {:?} is violated", exercise.violates);
         student.expect(&format!("{number} check"), 1, &verdict);
         student.expect(&format!("{number} solution"), 0, exercise.violates);
     }
@@ -98,21 +102,21 @@ fn each_solution_passes_the_models_of_its_exercise() {
     }
 }
 
-fn gets_from_the_question_to_a_mend(student: &Student) {
+fn gets_from_the_question_to_a_fix(student: &Student) {
     student.expect("2 check", 2, "`cargo exercise 2` writes one");
     student.expect("2", 0, "paxos.rs:");
 
     student.edit(2, "may_accept = true", "may_accept = perhaps");
     student.expect("2 check", 2, "paxos.rs does not compile");
 
-    // To accept nothing is safe, but it is no mend.
+    // To accept nothing is safe, but it is no fix.
     student.edit(2, "= perhaps", "= false");
-    student.expect("2 check", 1, "Not mended");
+    student.expect("2 check", 1, "Not fixed");
 
     let rule = "may_accept = proposal.number >= acceptor.durable.promised";
     student.edit(2, "may_accept = false", rule);
     student.expect("2", 0, "as you left it");
-    student.expect("2 check", 0, "Mended");
+    student.expect("2 check", 0, "Fixed");
 
     student.expect("2 --reset", 0, "paxos.rs:");
     let copy = fs::read_to_string(student.file(2)).expect("the copy exists");
@@ -136,14 +140,14 @@ fn a_patch_must_fit_at_exactly_one_place() {
 }
 
 #[test]
-fn each_promise_in_a_question_is_a_property_of_the_model() {
+fn each_choice_in_a_question_is_a_property_of_the_model() {
     for exercise in &EXERCISES {
         let suite = suite(exercise.paper);
         let models: Vec<_> = suite.models.iter().map(Check::model).collect();
-        for promise in exercise.paper.promises {
-            let name = promise.split(':').next();
+        for choice in exercise.paper.properties {
+            let name = choice.split(':').next();
             let mut properties = models.iter().flat_map(DynModel::properties);
-            let exists = properties.any(|it| Some(it.name) == name);
+            let exists = properties.any(|property| Some(property.name) == name);
             assert!(exists, "{} has no property {name:?}", suite.name);
         }
     }

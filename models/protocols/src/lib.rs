@@ -1,9 +1,9 @@
-//! The models of the full protocols: their models, properties and seeded bugs.
+//! The models of the full protocols, with their properties and seeded bugs.
 //!
 //! The modules follow those of `quorate-protocols`, and each protocol has a folder of its own.
-//! [`storage::quorum_register`] is the simplest. [`registry`] lists these protocols together with the
-//! one-file protocols of `quorate-papers-models`. The function `protocol()` of a folder returns its
-//! checks without their [counts](quorate_papers_models::counts), which the registry adds.
+//! [`storage::quorum_register`] is the simplest. [`registry`] lists these protocols together with
+//! the one-file protocols of `quorate-papers-models`. The function `protocol()` of a folder returns
+//! its checks without their [counts](quorate_papers_models::counts), which the registry adds.
 //!
 //! List the seeded bugs of one protocol:
 //!
@@ -41,7 +41,7 @@ use clients::{backoff, batch, cache, retries};
 use commit::{paxos_commit, two_phase_commit};
 use consensus::{pbft, raft, vsr};
 use membership::{failure_detector, lease, singleton, split_brain, swim};
-use storage::{causal, database, gossip, rebalance, quorum_register, merkle_sync};
+use storage::{causal, database, gossip, merkle_sync, quorum_register, rebalance};
 use values::{clock, merkle};
 
 /// The number of states in which a test audits the reductions of a model, unless `DEEP` is set.
@@ -186,7 +186,7 @@ pub fn simulations() -> [&'static dyn Simulated; 12] {
     ]
 }
 
-/// The refuted cells of the [CAP matrix](matrix), with their pinned counts. They are listed like
+/// The violations in the [CAP matrix](matrix), with their pinned counts. They are listed like
 /// the seeded bugs of a protocol, so that each has a trace.
 pub fn cap_matrix() -> Suite {
     Table::stored().pin(matrix::protocol())

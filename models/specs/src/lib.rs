@@ -42,7 +42,7 @@ pub static GOSSIP: Specification = embed!("gossip");
 /// Clocks that are one ordered value, with the clock condition.
 pub static LAMPORT: Specification = embed!("lamport");
 
-/// Leases and fencing, with the proof of their promises.
+/// Leases and fencing, with the proof of their safety.
 pub static LEASE: Specification = embed!("lease");
 
 /// Inclusion and consistency proofs, and the clients that rely on them.

@@ -50,14 +50,15 @@ impl Shell {
     fn expect(&self, line: &str, status: i32, words: &str) {
         let output = self.command(line).output().unwrap();
         let text = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
+        let unwrapped = text.split_whitespace().collect::<Vec<_>>().join(" ");
         assert!(
-            output.status.code() == Some(status) && text.contains(words),
+            output.status.code() == Some(status) && unwrapped.contains(words),
             "{line}: {}\n{text}",
             output.status
         );
     }
 
-    /// Makes a call at n1 until its outcome is known, and expects `reply`.
+    /// Makes a client request at n1 until its outcome is known, and expects `reply`.
     #[track_caller]
     fn call_patiently(&self, call: &str, reply: &str) {
         let line = format!("call {call} --at 1 --timeout 30 --config try/n1.toml");
@@ -112,8 +113,8 @@ fn without_the_feature_deploy_its_commands_say_what_to_add() {
         lock.expect(&format!("help {command}"), 2, advice);
         lock.expect("--help", 0, command);
     }
-    lock.expect("trace serve", 2, "the nearest are");
-    lock.expect("check", 0, "223,792 states");
+    lock.expect("trace serve", 2, "no model or seeded bug called");
+    lock.expect("check", 0, "PASS 223,792");
 }
 
 #[test]
@@ -175,8 +176,8 @@ fn ben_or_breaks_a_tie_when_served() {
 #[test]
 fn a_lease_that_never_expires_is_found_with_its_schedule() {
     let lock = Shell::new(LOCK);
-    lock.expect("check", 0, "223,792 states");
-    lock.expect("trace no-expirx", 2, "the nearest are no-expiry");
+    lock.expect("check", 0, "PASS 223,792");
+    lock.expect("trace no-expirx", 2, "did you mean no-expiry");
 }
 
 #[test]
@@ -192,7 +193,7 @@ fn each_invariant_of_the_election_answers_one_counterexample() {
     let write = |name, text: &str| fs::write(election.1.path().join(name), text).unwrap();
     write("mine.spec", include_str!("../src/bin/election.spec"));
     let lines = include_str!("../src/bin/election.proof").lines();
-    let invariants: Vec<&str> = lines.filter(|it| it.starts_with("invariant")).collect();
+    let invariants: Vec<&str> = lines.filter(|line| line.starts_with("invariant")).collect();
     let verdicts = [
         (1, "`win` breaks `one_leader`"),
         (1, "`win` breaks `one_leader`"),
@@ -229,8 +230,8 @@ fn the_chain_serves_and_keeps_its_value_when_all_members_are_killed() {
 #[test]
 fn the_other_models_of_zyzzyva_are_exhausted() {
     let zyzzyva = Shell::new(ZYZZYVA);
-    zyzzyva.expect("check first-view", 0, "3,901 states");
-    zyzzyva.expect("check zyzzyva", 0, "743 states");
+    zyzzyva.expect("check first-view", 0, "PASS 3,901");
+    zyzzyva.expect("check zyzzyva", 0, "PASS 743");
 }
 
 #[test]
@@ -244,7 +245,7 @@ fn zyzzyva_decides_without_its_first_leader() {
 }
 
 state! {
-    /// A member that sends n1 the messages of its call, again and again.
+    /// A member that sends n1 the messages of its client request, again and again.
     struct Attacker;
     /// The settings of the attacked protocol.
     enum Zyzzyva { CertificateWins, LaterViewWins }
@@ -321,10 +322,10 @@ fn a_served_member_refuses_a_certificate_with_a_wrong_signature() {
 }
 
 #[test]
-fn the_bank_is_exhausted() {
+fn the_models_of_the_bank_pass() {
     let bank = Shell::new(BANK);
-    bank.expect("check bank", 0, "127,432 states");
-    bank.expect("check failover", 0, "243,089 states");
+    bank.expect("check bank", 0, "127,432");
+    bank.expect("check failover", 0, "243,089");
 }
 
 #[test]

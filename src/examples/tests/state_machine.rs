@@ -1,4 +1,4 @@
-//! The model of a user's own state machine finds the mistakes in that state machine.
+//! The model of a user's own state machine finds the bugs in that state machine.
 
 use quorate::checker::{check::Settings, engine::ignore_progress, obsolete_messages};
 use quorate::prelude::*;
@@ -7,7 +7,7 @@ use quorate::state_machine::{RESTORES, TRANSFERS};
 use Command::{Append, Clear, Get, Mark};
 
 state! {
-    /// `Clear` and `Mark` are deliberate mistakes. `Clear` writes although it is answered as a
+    /// `Clear` and `Mark` are seeded bugs. `Clear` writes although it is answered as a
     /// read, and `Mark` sets a field that snapshots lose.
     #[derive(Default)] struct Text { text: String, #[serde(skip)] is_marked: bool }
     enum Command { Append(String), Get, Clear, Mark }
@@ -52,7 +52,7 @@ fn each_property_is_violated_by_some_mistake() {
     }
     // A field that a snapshot loses breaks one of the checker's rules for machines, which ends the
     // check before the property is evaluated. Those rules are not tested in the model of a seeded
-    // bug, so in such a model the property finds the mistake.
+    // bug, so in such a model the property finds the bug.
     let error = run(Check::holds(move || model(1, &[Mark]))).unwrap_err();
     assert!(error.to_string().contains("is_marked"), "{error}");
     let seeded = run(Check::violates(RESTORES, move || model(1, &[Mark])));

@@ -57,8 +57,8 @@ use std::ops::Range;
 
 use quorate_machine::NodeId;
 
+use crate::block_reader::{BlockReader, blocks};
 use crate::error::damaged;
-use crate::window::{Window, blocks};
 use crate::{FORMAT_VERSION, Identity, Problem};
 
 const MAGIC: [u8; 8] = *b"quorate\n";
@@ -205,7 +205,7 @@ pub(crate) struct SegmentEnd {
 
 /// Reads the records of a segment. `last_record` is the number of the last commit before it.
 pub(crate) fn read_segment(
-    file: &mut Window<'_>,
+    file: &mut BlockReader<'_>,
     header_bytes: usize,
     mut last_record: u64,
     visit: Visit<'_>,
@@ -243,7 +243,7 @@ pub(crate) fn read_segment(
 /// Reads the records of a snapshot. A snapshot gets its name only when it is complete, so it is
 /// never torn.
 pub(crate) fn read_snapshot(
-    file: &mut Window<'_>,
+    file: &mut BlockReader<'_>,
     header_bytes: usize,
     visit: Visit<'_>,
 ) -> Result<(), Problem> {
@@ -307,7 +307,7 @@ struct Fault {
 impl Fault {
     /// True if an interrupted write of the record at `offset` explains the fault. `end` is the
     /// offset from which the file has only zeros.
-    fn is_torn(&self, file: &mut Window<'_>, offset: usize, end: usize) -> io::Result<bool> {
+    fn is_torn(&self, file: &mut BlockReader<'_>, offset: usize, end: usize) -> io::Result<bool> {
         if file.length() < self.wrong.end || !self.lacks_a_sector(file, offset)? {
             return Ok(false);
         }
@@ -321,7 +321,7 @@ impl Fault {
 
     /// True if some sector of the invalid range was never written, and so holds only zeros. Bytes
     /// before `offset`, where the record begins, are ignored.
-    fn lacks_a_sector(&self, file: &mut Window<'_>, offset: usize) -> io::Result<bool> {
+    fn lacks_a_sector(&self, file: &mut BlockReader<'_>, offset: usize) -> io::Result<bool> {
         let first = self.wrong.start / SECTOR_BYTES * SECTOR_BYTES;
         for sector in (first..self.wrong.end).step_by(SECTOR_BYTES) {
             let start = offset.max(sector);
@@ -336,7 +336,7 @@ impl Fault {
 
 /// Reads the record at `offset`, and verifies both checksums. Nothing of a record may be applied
 /// before that, because a torn record must leave no trace.
-fn read_record(file: &mut Window<'_>, offset: usize) -> io::Result<Result<Record, Fault>> {
+fn read_record(file: &mut BlockReader<'_>, offset: usize) -> io::Result<Result<Record, Fault>> {
     let body = offset + RECORD_HEADER_BYTES;
     let fault = |how, wrong| Ok(Err(Fault { how, wrong }));
     const WORDS_BYTES: usize = RECORD_HEADER_BYTES.next_multiple_of(WORD_BYTES);
@@ -379,7 +379,7 @@ fn record_bytes(length: usize) -> usize {
 }
 
 /// The length of a file up to its last byte that is not zero.
-fn written(file: &mut Window<'_>) -> io::Result<usize> {
+fn written(file: &mut BlockReader<'_>) -> io::Result<usize> {
     // Whole sectors are tested at once, because most of a segment may be zeros.
     let is_written = |sector: &[u8]| sector != &[0; SECTOR_BYTES][..sector.len()];
     for block in blocks(0..file.length()).rev() {

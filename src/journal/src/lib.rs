@@ -62,13 +62,13 @@
 //! change is never split, and has at most 4 GiB. While it is encoded or decoded, it is in memory
 //! about three times, because the encoding checks its own result.
 
+mod block_reader;
 mod directory;
 mod error;
 mod format;
 mod recovery;
 mod snapshot;
 mod storage;
-mod window;
 mod writer;
 
 use std::fmt;

@@ -4,10 +4,10 @@ use std::io::{self, ErrorKind};
 
 use quorate_machine::encoding::Undecodable;
 
+use crate::block_reader::{BlockReader, blocks};
 use crate::error::{catch_panic, damaged};
 use crate::format::{HEADER_BYTES_MAX, WORD_BYTES, check_header, read_segment, read_snapshot};
 use crate::storage::remove_before;
-use crate::window::{Window, blocks};
 use crate::{FileName, Identity, JournalError, Problem, Storage};
 
 /// An encoded value of a journal.
@@ -89,13 +89,16 @@ impl Recovered {
         identity: &Identity,
         apply: Apply<'_>,
     ) -> Result<(), Problem> {
-        let mut file = storage.read(name).and_then(Window::new).map_err(|error| {
-            if error.kind() == ErrorKind::NotFound {
-                Problem::MissingFile
-            } else {
-                Problem::Unusable(error)
-            }
-        })?;
+        let mut file = storage
+            .read(name)
+            .and_then(BlockReader::new)
+            .map_err(|error| {
+                if error.kind() == ErrorKind::NotFound {
+                    Problem::MissingFile
+                } else {
+                    Problem::Unusable(error)
+                }
+            })?;
         let header = file.read(0, HEADER_BYTES_MAX).map_err(Problem::Unusable)?;
         let (header_bytes, records_before) = check_header(header, identity)?;
         if self.torn_bytes > 0 {

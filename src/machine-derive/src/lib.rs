@@ -8,7 +8,7 @@
 //! ```
 //!
 //! A macro sees only how a type is spelled. So it leaves it to the compiler to find out whether a
-//! field is `Durable` itself: see `quorate_machine::derived`.
+//! field is `Durable` itself: see `quorate_machine::derive_support`.
 
 use proc_macro2::{Group, Span, TokenStream, TokenTree};
 use quote::{ToTokens as _, format_ident, quote, quote_spanned};
@@ -51,7 +51,7 @@ fn expand(input: &DeriveInput) -> syn::Result<TokenStream> {
     let name = &input.ident;
     let generics = bounded_by_value(&input.generics, &machine);
     let (parameters, arguments, bounds) = generics.split_for_impl();
-    let predicates = bounds.into_iter().flat_map(|it| &it.predicates);
+    let predicates = bounds.into_iter().flat_map(|clause| &clause.predicates);
     // `state!` also declares messages, which have no default. A false bound is an error, but with
     // `for<..>` it only keeps the implementation from applying.
     let header = quote! {
@@ -76,7 +76,7 @@ fn expand(input: &DeriveInput) -> syn::Result<TokenStream> {
         let is_durable = is_durable(field, &ty, input, &machine)?;
         // If the type lacks a trait, the compiler is to point at the field.
         let span = field.ty.span().resolved_at(Span::call_site());
-        let part = quote_spanned!(span=> <#ty as #machine::derived::Field<#is_durable>>);
+        let part = quote_spanned!(span=> <#ty as #machine::derive_support::Field<#is_durable>>);
         let (content, pattern, argument) = variant_of(field, &ty, &part, &machine);
         variants.push(quote!(#(#[serde(#naming)])* #variant #content));
         comparisons.push(quote! {
@@ -88,12 +88,13 @@ fn expand(input: &DeriveInput) -> syn::Result<TokenStream> {
             __Change::#variant #pattern => #part::apply(&mut self.#member, #argument)
         });
     }
+    let vec = quote!(#machine::derive_support::Vec);
     Ok(quote! {
         #[allow(non_camel_case_types, private_interfaces, unused_qualifications)]
         const _: () = {
-            use #machine::derived::NotDurable as _;
+            use #machine::derive_support::NotDurable as _;
             // The import would be unused if all fields were durable.
-            let _ = #machine::derived::Probe::<fn()>::IS_DURABLE;
+            let _ = #machine::derive_support::Probe::<fn()>::IS_DURABLE;
 
             #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
             #[derive(serde::Serialize, serde::Deserialize)]
@@ -101,14 +102,14 @@ fn expand(input: &DeriveInput) -> syn::Result<TokenStream> {
             pub enum __Change #parameters #bounds {
                 #(#variants,)*
                 #[serde(rename = "(whole)")]
-                __Whole(#machine::derived::OldValue<#name #arguments>),
+                __Whole(#machine::derive_support::OldValue<#name #arguments>),
             }
 
             #header {
                 type Change = __Change #arguments;
 
-                fn changes_since(&self, older: &Self) -> #machine::derived::Vec<Self::Change> {
-                    let mut changes = #machine::derived::Vec::new();
+                fn changes_since(&self, older: &Self) -> #vec<Self::Change> {
+                    let mut changes = #vec::new();
                     #(#comparisons)*
                     changes
                 }
@@ -151,7 +152,7 @@ fn variant_of(
     (
         quote!({ #[serde(rename = "(whole)")] #(#[serde(#encoding)])* value: #ty }),
         quote!({ value }),
-        quote!(#machine::derived::NewValue { value }),
+        quote!(#machine::derive_support::NewValue { value }),
     )
 }
 
@@ -170,13 +171,16 @@ fn is_durable(
         // A constant in a type cannot depend on a parameter, so here the spelling must do.
         is_collection(&field.ty).to_token_stream()
     } else {
-        quote!({ #machine::derived::Probe::<#ty>::IS_DURABLE })
+        quote!({ #machine::derive_support::Probe::<#ty>::IS_DURABLE })
     })
 }
 
 fn path_of_framework(attributes: &[Attribute]) -> syn::Result<Path> {
     let mut path = parse_quote!(quorate_machine);
-    for attribute in attributes.iter().filter(|it| it.path().is_ident("durable")) {
+    for attribute in attributes
+        .iter()
+        .filter(|attribute| attribute.path().is_ident("durable"))
+    {
         attribute.parse_nested_meta(|option| {
             if !option.path.is_ident("crate") {
                 return Err(option.error("the only option is `crate = PATH`"));
@@ -189,7 +193,10 @@ fn path_of_framework(attributes: &[Attribute]) -> syn::Result<Path> {
 }
 
 fn is_marked_as_nested(attributes: &[Attribute]) -> syn::Result<bool> {
-    let Some(attribute) = attributes.iter().find(|it| it.path().is_ident("durable")) else {
+    let Some(attribute) = attributes
+        .iter()
+        .find(|attribute| attribute.path().is_ident("durable"))
+    else {
         return Ok(false);
     };
     let option: Ident = attribute.parse_args()?;
@@ -208,9 +215,13 @@ fn separate_fields(input: &DeriveInput) -> Option<&Fields> {
         return None;
     };
     let reshapes = |attributes| !serde_attributes(attributes, &RESHAPING).is_empty();
-    let is_reshaped = reshapes(&input.attrs) || data.fields.iter().any(|it| reshapes(&it.attrs));
+    let is_reshaped =
+        reshapes(&input.attrs) || data.fields.iter().any(|field| reshapes(&field.attrs));
     // No reference to a field of a packed struct is allowed.
-    let may_be_packed = input.attrs.iter().any(|it| it.path().is_ident("repr"));
+    let may_be_packed = input
+        .attrs
+        .iter()
+        .any(|attribute| attribute.path().is_ident("repr"));
     (!is_reshaped && !may_be_packed && !data.fields.is_empty()).then_some(&data.fields)
 }
 
@@ -218,8 +229,10 @@ fn separate_fields(input: &DeriveInput) -> Option<&Fields> {
 fn serde_attributes(attributes: &[Attribute], names: &[&str]) -> Vec<Meta> {
     attributes
         .iter()
-        .filter(|it| it.path().is_ident("serde"))
-        .flat_map(|it| it.parse_args_with(Punctuated::<Meta, Token![,]>::parse_terminated))
+        .filter(|attribute| attribute.path().is_ident("serde"))
+        .flat_map(|attribute| {
+            attribute.parse_args_with(Punctuated::<Meta, Token![,]>::parse_terminated)
+        })
         .flatten()
         .filter(|option| names.iter().any(|name| option.path().is_ident(name)))
         .collect()
@@ -240,8 +253,14 @@ fn replace_self(ty: TokenStream, name: &TokenStream) -> TokenStream {
 /// True if a field's type names a generic parameter of its struct.
 fn is_generic(ty: TokenStream, input: &DeriveInput) -> bool {
     let is_parameter = |word: &Ident| {
-        input.generics.type_params().any(|it| it.ident == *word)
-            || input.generics.const_params().any(|it| it.ident == *word)
+        input
+            .generics
+            .type_params()
+            .any(|parameter| parameter.ident == *word)
+            || input
+                .generics
+                .const_params()
+                .any(|parameter| parameter.ident == *word)
     };
     ty.into_iter().any(|token| match token {
         TokenTree::Ident(word) => is_parameter(&word),
@@ -255,5 +274,5 @@ fn is_collection(ty: &Type) -> bool {
         return false;
     };
     let last = ty.path.segments.last();
-    last.is_some_and(|it| it.ident == "Map" || it.ident == "Seq")
+    last.is_some_and(|segment| segment.ident == "Map" || segment.ident == "Seq")
 }

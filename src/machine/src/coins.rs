@@ -17,9 +17,9 @@ pub struct Choice {
 
 /// Decides the outcomes of [`Outbox::choose`], and remembers them.
 ///
-/// The coins are an input of a step, so a step stays a pure function: the adapter supplies seeded
-/// coins, a replay supplies the recorded outcomes, and the checker supplies every list of outcomes
-/// in turn. Clones share one sequence of outcomes.
+/// The coins are an input of a step, so a step stays a pure function: a deployed node supplies
+/// seeded coins, a replay supplies the recorded outcomes, and the checker supplies every list of
+/// outcomes in turn. Clones share one sequence of outcomes.
 ///
 /// ```
 /// use quorate_machine::Coins;

@@ -23,7 +23,7 @@
 //! The checker's network may lose any message at any time, so each such crash is equivalent to an
 //! execution in which the node crashes between two steps. For the same reason, the adapter may
 //! group many steps into one flush. The argument assumes a disk that keeps the writes that it has
-//! acknowledged. In a model (a finite model) whose disks lose such writes, the checker refutes the
+//! acknowledged. In a model whose disks lose such writes, the checker finds violations of the
 //! properties that depend on them.
 //!
 //! # Time and randomness
@@ -46,7 +46,7 @@ mod coins;
 mod collections;
 mod data;
 #[doc(hidden)]
-pub mod derived;
+pub mod derive_support;
 pub mod encoding;
 pub mod protocol;
 mod quorum;
@@ -92,8 +92,8 @@ impl Debug for NodeId {
     }
 }
 
-/// Identifies a call that the local application makes to its node. The application chooses the id,
-/// and the event that answers the call carries the same id.
+/// Identifies a request that the local application makes to its node. The application
+/// chooses the id, and the event that answers the request carries the same id.
 pub type CallId = u64;
 
 /// Plain data that can be cloned, compared, hashed and serialized. Every part of a state or a
@@ -188,7 +188,7 @@ pub trait Machine: Clone + Debug + Eq + Hash + Send + Sync + 'static {
     /// only restarts its delay.
     type Timer: Value;
     /// An event that the node reports to the application or to observers, such as the reply to a
-    /// call, a decision or an election.
+    /// client request, a decision or an election.
     type Event: Value;
     /// The state that survives a crash. Handlers simply modify it: a step's changes are written to
     /// disk before that step's messages and events are released, so there is no `save` to call.
@@ -223,7 +223,7 @@ pub trait Machine: Clone + Debug + Eq + Hash + Send + Sync + 'static {
     /// less than `end`.
     ///
     /// The adapter draws each delay from this range. The checker uses the range to schedule timers
-    /// when it checks progress after faults have ended. When it checks safety, it ignores the range
+    /// when it checks liveness after faults have ended. When it checks safety, it ignores the range
     /// and lets a timer fire at any time.
     fn delay(&self, timer: &Self::Timer) -> Range<Duration>;
 
@@ -268,11 +268,12 @@ pub trait Machine: Clone + Debug + Eq + Hash + Send + Sync + 'static {
         None
     }
 
-    /// The call that `event` answers, if it answers one, and whether that call has taken effect.
-    /// The reply itself stays in the event.
+    /// The client request that `event` answers, if it answers one, and whether that request has
+    /// taken effect. The reply itself stays in the event.
     ///
-    /// The clients of models, of simulations and of a deployed node all learn the end of a call
-    /// from this method. The reply, or the reason for a refusal, is for each of them to translate.
+    /// The clients of models, of simulations and of a deployed node all learn the outcome of a
+    /// request from this method. The reply, or the reason for a refusal, is for each of them to
+    /// translate.
     fn answered(event: &Self::Event) -> Option<(CallId, protocol::Answer<()>)> {
         let _ = event;
         None
@@ -378,7 +379,7 @@ impl<M: Machine> Outbox<M> {
         self.outputs.push(Output::CancelTimer(timer));
     }
 
-    /// Reports an event, such as the reply to a call, to the application or to observers.
+    /// Reports an event, such as the reply to a client request, to the application or to observers.
     pub fn emit(&mut self, event: M::Event) {
         self.outputs.push(Output::Event(event));
     }

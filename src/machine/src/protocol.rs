@@ -1,4 +1,4 @@
-//! A shorter way to write a [`Machine`], for protocols whose clients make calls and wait for
+//! A shorter way to write a [`Machine`], for protocols whose clients make requests and wait for
 //! replies.
 
 use alloc::sync::Arc;
@@ -13,8 +13,8 @@ use serde::{Deserialize, Serialize};
 use crate::signatures::{self, Signature, Signed, Signer};
 use crate::{CallId, Data, Durable, Machine, NodeId, NodeSet, Outbox, State};
 
-/// A protocol that answers calls. `self` holds the protocol's settings, which are the same at every
-/// node.
+/// A protocol that answers client requests. `self` holds the protocol's settings, which are the
+/// same at every node.
 ///
 /// [`Member`] turns a `Protocol` into a [`Machine`], so the rules for machines apply. Handlers must
 /// be deterministic, apart from [`Node::choose`], and must never panic. A message may arrive late,
@@ -23,7 +23,7 @@ use crate::{CallId, Data, Durable, Machine, NodeId, NodeSet, Outbox, State};
 pub trait Protocol: Data {
     /// A request from a client, such as a read or a write.
     type Call: Data;
-    /// The reply to a call.
+    /// The reply to a client request.
     type Reply: Data;
     /// A message between nodes.
     type Message: Data;
@@ -43,9 +43,9 @@ pub trait Protocol: Data {
     const VERSION: u32 = 1;
 
     /// Whether the protocol uses [`Node::sign`]. If it does, a deployed node needs keys, and every
-    /// [`Signed`] value in a message or a call is verified before a handler sees it. A message with
-    /// a wrong signature is dropped, and such a call is refused. So a handler that holds a
-    /// `Signed` knows that the member `by` has signed `value`.
+    /// [`Signed`] value in a message or a client request is verified before a handler sees it. A
+    /// message with a wrong signature is dropped, and such a request is refused. So a handler that
+    /// holds a `Signed` knows that the member `by` has signed `value`.
     const SIGNS: bool = false;
 
     /// Handles the first start, and each restart after a crash. No timer is set.
@@ -53,11 +53,11 @@ pub trait Protocol: Data {
         let _ = node;
     }
 
-    /// Handles a client's call. Unless the node crashes, it must answer the call once, now or in a
-    /// later step, with [`Node::reply`], [`Node::refuse`] or [`Node::give_up`].
+    /// Handles a client's request. Unless the node crashes, it must answer the request once, now or
+    /// in a later step, with [`Node::reply`], [`Node::refuse`] or [`Node::give_up`].
     ///
-    /// `id` is unique across all nodes and restarts, except that a refused call may be retried with
-    /// the same id. Ids say nothing about the order of calls.
+    /// `id` is unique across all nodes and restarts, except that a refused request may be
+    /// retried with the same id. Ids say nothing about the order of requests.
     fn on_call(&self, node: &mut Node<Self>, id: CallId, call: Self::Call);
 
     /// Handles a message from the member `from`. The message may be arbitrarily old, or a
@@ -77,8 +77,8 @@ pub trait Protocol: Data {
         Duration::from_millis(100)..Duration::from_millis(120)
     }
 
-    /// Returns the settings to use when the protocol is served, simulated or tested. Override this
-    /// if `self` was scaled down for model checking. The default returns `self` unchanged.
+    /// Returns the settings to use when the protocol is deployed, simulated or tested. Override
+    /// this if `self` was scaled down for model checking. The default returns `self` unchanged.
     #[must_use]
     fn deployed(&self) -> Self {
         self.clone()
@@ -143,23 +143,23 @@ impl<P: Protocol> Node<P> {
             .broadcast(self.members.difference(self.id.into()), &message);
     }
 
-    /// Answers the call `id`, which this node received.
+    /// Answers the client request `id`, which this node received.
     pub fn reply(&mut self, id: CallId, reply: P::Reply) {
         self.out.emit(Numbered(id, Answer::Reply(reply)));
     }
 
-    /// Tells the client that the call `id` has no effect, now or later, and may be retried at any
-    /// node. To reject a call permanently, use [`Node::reply`] instead.
+    /// Tells the client that its request `id` has no effect, now or later, and may be retried at
+    /// any node. To reject a request permanently, use [`Node::reply`] instead.
     pub fn refuse(&mut self, id: CallId) {
         self.out.emit(Numbered(id, Answer::Refused));
     }
 
-    /// Tells the client that the outcome of the call `id` is unknown: the call may have taken
+    /// Tells the client that the outcome of its request `id` is unknown: the request may have taken
     /// effect, may take effect later, or may never do so. Use this after a timeout, when the node
     /// cannot rule out an effect as [`Node::refuse`] requires.
     ///
-    /// The checker counts the call as returned, so a protocol that always gives up after some fault
-    /// does not violate "every call returns".
+    /// The checker counts the request as returned, so a protocol that always gives up after
+    /// some fault does not violate "every request returns".
     pub fn give_up(&mut self, id: CallId) {
         self.out.emit(Numbered(id, Answer::Unknown));
     }
@@ -184,7 +184,7 @@ impl<P: Protocol> Node<P> {
     }
 }
 
-/// A call or an answer, with the id of the call.
+/// A `Call` or an answer, with the id of the `Call`.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(bound = "T: crate::Value")]
 pub struct Numbered<T>(
@@ -192,7 +192,7 @@ pub struct Numbered<T>(
     #[serde(with = "crate::encoding::any_shape")] pub T,
 );
 
-/// Wraps a call that has not been given an id yet. The id is 0.
+/// Wraps a `Call` that has not been given an id yet. The id is 0.
 impl<T> From<T> for Numbered<T> {
     fn from(call: T) -> Self {
         Self(0, call)
@@ -205,14 +205,14 @@ impl<T: Debug> Debug for Numbered<T> {
     }
 }
 
-/// The answer that ends a call.
+/// The answer that ends a client request.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum Answer<R> {
-    /// The call took effect, with this reply.
+    /// The request took effect, with this reply.
     Reply(R),
-    /// The call has no effect, now or later, and may be retried.
+    /// The request has no effect, now or later, and may be retried.
     Refused,
-    /// The call may have taken effect, may take effect later, or never.
+    /// The request may have taken effect, may take effect later, or never.
     Unknown,
 }
 
@@ -237,7 +237,7 @@ impl<R> Answer<R> {
 }
 
 /// Adapts one node of a [`Protocol`] to the [`Machine`] trait, which the checker and the adapter
-/// require.
+/// (the event loop of a deployed node) require.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Member<P> {
     /// The protocol, with its settings.
@@ -389,15 +389,15 @@ impl<P: Protocol> Machine for Member<P> {
     }
 }
 
-/// The ids that a host chooses for a new call.
+/// The ids that a host chooses for a new client request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct CallIds {
-    /// The id of the call, which differs between nodes and restarts.
+    /// The id by which an event answers the request. It differs between nodes and restarts.
     pub call: CallId,
-    /// The id of a client that has no other call in progress, at any node. Together with `serial`,
-    /// it makes a request id.
+    /// The id of a client that has no other request in progress, at any node. Together with
+    /// `serial`, it makes a request id.
     pub client: u64,
-    /// The number of this call among those of `client`, counted from 1.
+    /// The number of this request among those of `client`, counted from 1.
     pub serial: u64,
 }
 
@@ -407,20 +407,20 @@ pub struct CallIds {
 /// [`Protocol`] has it. For a [`Machine`] of your own, implement it together with
 /// [`Machine::call_id`] and [`Machine::answered`].
 pub trait Calls: Machine {
-    /// A call without its ids.
+    /// A `Call` without its ids.
     type Request: 'static;
-    /// The reply to a call that took effect.
+    /// The reply to a request that took effect.
     type Reply: 'static;
 
-    /// Builds the machine's call from a request, at a node that is in `state`.
+    /// Builds the machine's `Call` from a request, at a node that is in `state`.
     fn call(&self, state: &State<Self>, ids: CallIds, request: Self::Request) -> Self::Call;
 
-    /// Extracts the answer from an event that [answers](Machine::answered) a call.
+    /// Extracts the answer from an event that [answers](Machine::answered) a client request.
     fn answer(event: Self::Event) -> Answer<Self::Reply>;
 
-    /// Returns true if a deployed node should repeat `call` until it has a reply. The call must
+    /// Returns true if a deployed node should repeat `call` until it has a reply. The request must
     /// then take effect at most once however often it is repeated, because it only reads or because
-    /// it has a request id. By default, no call is repeated.
+    /// it has a request id. By default, no request is repeated.
     fn is_retryable(&self, call: &Self::Call) -> bool {
         let _ = call;
         false

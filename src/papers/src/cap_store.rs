@@ -7,39 +7,41 @@
 //! Here x is green everywhere, and then n0 is cut off from n1 and n2:
 //!
 //! ```text
-//! call                 Cap::CONSISTENT                 Cap::AVAILABLE
+//! request              Cap::CONSISTENT                 Cap::AVAILABLE
 //! n1: Put x blue       n1 and n2 store it              n1 stores it, and tells n2 later
 //! n0: Get x            refused: no majority answers    green, which is out of date
 //! n0: Put x red        refused                         n0 stores it
-//! (the cut heals)
+//! (the partition heals)
 //! n0: Get x            blue                            red, until anti-entropy brings blue
 //! ```
 //!
 //! Both modes run the same code. They differ only in their [`Level`]: the number of nodes that a
-//! call must reach, in each of its two phases.
+//! client request must reach, in each of its two phases.
 //!
 //! 1. **Query.** The node asks for the copies of the key, and takes the newest [`Record`].
 //! 2. **Store.** A put makes a still newer record. The node replies once enough nodes hold the
 //!    record. A get waits for this too, or else a later get could miss what this one has returned.
 //!
-//! Any two majorities share a node, so with majorities a call sees every call that has returned. If
-//! the node alone is enough, both phases end at once, and *anti-entropy* repairs the other copies
-//! later. Red and blue above both have time 2, so the greater node id wins, and red is lost.
+//! Any two majorities share a node, so with majorities a request sees every request that has
+//! returned. If the node alone is enough, both phases end at once, and *anti-entropy* repairs the
+//! other copies later. Red and blue above both have time 2, so the greater node id wins, and red is
+//! lost.
 //!
 //! **Source.** The classes `DistributedNode`, `CPSystem` and `APSystem` of the chapter, without
-//! their mistakes. `CPSystem` sends all calls to a fixed leader, whose crash stops the store. The
-//! query makes a leader unnecessary, as in Attiya, Bar-Noy and Dolev, *Sharing Memory Robustly in
-//! Message-Passing Systems*, JACM 42(1), 1995. The theorem is that of Gilbert and Lynch, *Brewer's
-//! Conjecture and the Feasibility of Consistent, Available, Partition-Tolerant Web Services*, 2002.
+//! their bugs. `CPSystem` sends all client requests to a fixed leader, whose crash stops the store.
+//! The query makes a leader unnecessary, as in Attiya, Bar-Noy and Dolev, *Sharing Memory Robustly
+//! in Message-Passing Systems*, JACM 42(1), 1995. The theorem is that of Gilbert and Lynch,
+//! *Brewer's Conjecture and the Feasibility of Consistent, Available, Partition-Tolerant Web
+//! Services*, 2002.
 //!
 //! **Guarantees.** The consistent mode is *linearizable*, and every node that reaches a majority
-//! serves. It is checked to refine `quorum-register.spec`, which is proved for any size. The available
-//! mode *answers locally*, its copies *converge*, and a client that stays at one node *reads its
-//! writes*. `cargo model check cap_store` checks this in small clusters, and the CAP matrix compares all
-//! nine pairs of levels.
+//! serves. It is checked to refine `quorum-register.spec`, which is proved for any size. The
+//! available mode *answers locally*, its copies *converge*, and a client that stays at one node
+//! *reads its writes*. `cargo model check cap_store` checks this in small clusters, and the CAP
+//! matrix compares all nine pairs of a read level and a write level.
 //!
-//! **Assumes.** The nodes are fixed, none lies, and a disk keeps what it has acknowledged. A record
-//! fits in a message. Nodes may crash, and messages may be lost, repeated and reordered.
+//! **Assumes.** The nodes are fixed, none is Byzantine, and a disk keeps what it has acknowledged.
+//! A record fits in a message. Nodes may crash, and messages may be lost, repeated and reordered.
 //!
 //! **Leaves out.** Tombstones stay forever. Anti-entropy sends every record, so with 1,000 keys an
 //! idle cluster in the available mode needs half a core. For more, use the protocol `gossip`.
@@ -96,7 +98,7 @@ state! {
         All,
     }
 
-    /// A client's request. The reply is the record that the call has read or written.
+    /// A client's request. The reply is the record that the request has read or written.
     pub enum Call {
         /// Reads a key.
         Get(Key),
@@ -134,7 +136,7 @@ state! {
         pub pending: BTreeMap<u64, Operation>,
     }
 
-    /// A call that is under way.
+    /// A client request that is under way.
     pub struct Operation {
         /// The id by which the client knows its reply.
         pub id: CallId,
@@ -184,7 +186,8 @@ state! {
 }
 
 impl Cap {
-    /// The chapter's `CPSystem`: linearizable, but a node in a minority refuses its calls.
+    /// The chapter's `CPSystem`: linearizable, but a node in a minority refuses its client
+    /// requests.
     pub const CONSISTENT: Self = Self {
         reads: Level::Quorum,
         writes: Level::Quorum,
@@ -197,7 +200,7 @@ impl Cap {
 }
 
 impl Call {
-    /// The key that the call reads or writes.
+    /// The key that the client request reads or writes.
     pub fn key(&self) -> &Key {
         let (Self::Get(key) | Self::Put(key, _) | Self::Delete(key)) = self;
         key
@@ -286,7 +289,8 @@ impl Protocol for Cap {
                 record,
             } => {
                 // To acknowledge a record that is not kept is safe only because of the query: the
-                // newer record belongs to a write that had not returned when this call began.
+                // newer record belongs to a write that had not returned when this client request
+                // began.
                 node.durable.keep(&key, &record);
                 node.send(from, Message::Stored { operation });
             }
@@ -327,7 +331,7 @@ impl Protocol for Cap {
 
 impl Cap {
     /// Ends each phase of an operation that has reached enough nodes. With [`Level::Local`], both
-    /// phases end in the step of the call.
+    /// phases end in the step of the client request.
     fn advance(self, node: &mut Replica, number: u64) {
         let Some(mut operation) = node.volatile.pending.remove(&number) else {
             return;
@@ -347,7 +351,7 @@ impl Cap {
         }
     }
 
-    /// The number of nodes that each phase of a call must reach.
+    /// The number of nodes that each phase of a client request must reach.
     fn enough(self, members: NodeSet, call: &Call) -> usize {
         let level = match call {
             Call::Get(_) => self.reads,
@@ -439,7 +443,7 @@ fn give_up(node: &mut Replica, number: u64) {
     };
     cancel_timers(node, number);
     // A record that has been made cannot be taken back: a later get may find it, and finish the
-    // write. So only a call that has made none may be refused.
+    // write. So a request may be refused only if it has made no record.
     if operation.call.is_write() && operation.phase == Phase::Store {
         node.give_up(operation.id);
     } else {

@@ -37,7 +37,8 @@
 //!   bytes. Messages may be lost, repeated or late.
 //! - **Leaves out.** Checksums and lists of recent updates (§1.3), the discarding of old death
 //!   certificates (§2), and spatial distributions (§3). The full protocol,
-//!   `src/protocols/src/storage/gossip.rs`, exchanges digests, and frees its death certificates.
+//!   `src/protocols/src/storage/gossip.rs`, exchanges digests, and garbage-collects its death
+//!   certificates.
 
 use alloc::collections::BTreeSet;
 use alloc::string::String;
@@ -81,7 +82,7 @@ state! {
         pub t: Timestamp,
     }
 
-    /// A client's request. The reply is the key's value at this site after the call.
+    /// A client's request. The reply is the key's value at this site after the request.
     pub enum Call {
         /// Sets the value of a key. `None` deletes the key.
         Update(Key, Option<String>),

@@ -23,12 +23,12 @@
 //! **Source.** Lamport, *Paxos Made Simple*, 2001. Each § below is a section of it.
 //!
 //! **Guarantees.** Only a value that has been proposed is chosen, and *only a single value is
-//! chosen* (§2.1). `paxos.spec` is proved to keep these promises for any size, and this file is
+//! chosen* (§2.1). `paxos.spec` is proved to have these properties for any size, and this file is
 //! checked to refine it. While a majority runs and all links work, *every call returns*. `cargo
 //! model check paxos_paper` checks this in small clusters.
 //!
-//! **Assumes.** No process lies, and a disk keeps what it has acknowledged. Processes may crash,
-//! and messages may be lost, repeated and reordered.
+//! **Assumes.** No process is Byzantine, and a disk keeps what it has acknowledged. Processes may
+//! crash, and messages may be lost, repeated and reordered.
 //!
 //! **Leaves out.** The distinguished proposer of §2.4, for which random timeouts stand in, and the
 //! state machine of §3. So a cluster chooses one value in its life. An acceptor does not tell a
@@ -107,7 +107,7 @@ state! {
     /// ```
     pub struct Paxos;
 
-    /// A client's call. Its reply is the chosen value, which may be that of another client.
+    /// A client's request. Its reply is the chosen value, which may be that of another client.
     #[derive(Copy)]
     pub enum Call {
         /// Asks for this value to be chosen.
@@ -127,7 +127,8 @@ state! {
     /// The state of a proposer, which a crash resets.
     #[derive(Default)]
     pub struct Proposer {
-        /// The calls that wait for a value to be chosen, each with its own wish.
+        /// The client requests that wait for a value to be chosen, each with the value that it
+        /// proposes.
         pub waiting: BTreeMap<CallId, Value>,
         /// The progress of its latest proposal.
         pub phase: Phase,

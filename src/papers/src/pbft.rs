@@ -25,11 +25,11 @@
 //! retransmission and restarts. The rules that this file adds or changes say "Not in the paper".
 //!
 //! **Guarantees.** *Agreement*: no two correct replicas execute different requests at one sequence
-//! number. Calls are *linearizable*, and each takes effect at most once. Under the assumptions for
-//! progress, *every call returns*.
+//! number. Client requests are *linearizable*, and each takes effect at most once. Under the
+//! assumptions for liveness, *every call returns*.
 //!
 //! **Assumes.** At most *f* replicas are faulty, and they cannot forge signatures. A replica that
-//! restarts with its disk is not faulty. Progress also needs a view with a correct primary in which
+//! restarts with its disk is not faulty. Liveness also needs a view with a correct primary in which
 //! messages arrive in time, and none overtakes the new-view message. No timeout grows beyond about
 //! a minute.
 //!
@@ -56,7 +56,7 @@
 //! | *prepared*, *committed-local* | [`Phase::Prepared`], [`Phase::CommittedLocal`] |
 //! | 𝒫, 𝒱, 𝒪 | [`ViewChange::prepared`], [`NewView::view_changes`], [`NewView::pre_prepares`] |
 //!
-//! Each node is a replica, and also plays the paper's client for the calls that are made at it.
+//! Each node is a replica, and also plays the paper's client for the requests that are made at it.
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::sync::Arc;
@@ -88,7 +88,7 @@ const RETRANSMISSION: Duration = Duration::from_millis(300);
 state! {
     /// The protocol. There are no settings: *f* follows from the number of members.
     ///
-    /// It has no checkpoints, so it suits only a few hundred calls. For more, use
+    /// It has no checkpoints, so it suits only a few hundred client requests. For more, use
     /// `protocols::consensus::pbft`.
     ///
     /// ```
@@ -267,15 +267,15 @@ state! {
         pub failed_views: u8,
         /// The [`Timer::Suspect`] that is running, if one is.
         pub timer: Option<Timer>,
-        /// As a client: the call that waits for replies.
+        /// As a client: the request that waits for replies.
         pub call: Option<OpenCall>,
     }
 
-    /// A call that has not returned.
+    /// A client request that has not returned.
     pub struct OpenCall {
-        /// The id under which the call is answered.
+        /// The id under which the client request is answered.
         pub id: CallId,
-        /// The request that was sent for the call.
+        /// The REQUEST message that was sent for it.
         pub request: Signed<Request>,
         /// The result that each replica has reported so far.
         pub results: BTreeMap<NodeId, u64>,
@@ -422,7 +422,8 @@ fn multicast(node: &mut Node<Pbft>, message: Message) {
 
 // §4.1 The client
 
-/// Sends a request to the primary. A client has one request at a time, so it refuses other calls.
+/// Sends a request to the primary. A client has one request at a time, so it refuses other
+/// requests.
 fn invoke(node: &mut Node<Pbft>, id: CallId, operation: Operation) {
     if node.volatile.call.is_some() {
         return node.refuse(id);
@@ -586,7 +587,7 @@ fn check_prepared(node: &mut Node<Pbft>, sequence: Sequence) {
     let matching = entry
         .prepares
         .values()
-        .filter(|it| it.value.0 == assignment);
+        .filter(|prepare| prepare.value.0 == assignment);
     let prepares: BTreeSet<_> = matching.cloned().collect();
     if prepares.len() + 1 < quorum(node.members) {
         return;
@@ -719,8 +720,9 @@ fn is_valid_certificate(members: NodeSet, certificate: &Certificate) -> bool {
     let PrePrepare(assignment) = &certificate.pre_prepare.value;
     let primary = primary(members, assignment.view);
     let prepares = &certificate.prepares;
-    let backups: NodeSet = prepares.iter().map(|it| it.by).collect();
-    let matches = |it: &Signed<Prepare>| it.by != primary && it.value.0 == *assignment;
+    let backups: NodeSet = prepares.iter().map(|prepare| prepare.by).collect();
+    let matches =
+        |prepare: &Signed<Prepare>| prepare.by != primary && prepare.value.0 == *assignment;
     certificate.pre_prepare.by == primary
         && prepares.iter().all(matches)
         && backups.len() == prepares.len()
@@ -732,7 +734,10 @@ fn is_valid_certificate(members: NodeSet, certificate: &Certificate) -> bool {
 fn send_new_view(node: &mut Node<Pbft>) {
     let view = node.durable.view;
     let known = node.volatile.view_changes.values();
-    let view_changes: BTreeSet<_> = known.filter(|it| it.value.view == view).cloned().collect();
+    let view_changes: BTreeSet<_> = known
+        .filter(|change| change.value.view == view)
+        .cloned()
+        .collect();
     if node.id != primary(node.members, view) || view_changes.len() < quorum(node.members) {
         return;
     }
@@ -740,7 +745,9 @@ fn send_new_view(node: &mut Node<Pbft>) {
     let new_view = node.sign(NewView {
         view,
         view_changes,
-        pre_prepares: assignments.map(|it| node.sign(PrePrepare(it))).collect(),
+        pre_prepares: assignments
+            .map(|assignment| node.sign(PrePrepare(assignment)))
+            .collect(),
     });
     multicast(node, Message::NewView(new_view));
 }
@@ -748,16 +755,26 @@ fn send_new_view(node: &mut Node<Pbft>) {
 /// Computes the assignments of 𝒪 from 𝒱. Each sequence number up to the highest prepared one,
 /// *max-s*, gets the request that prepared in the highest view, or else the null request.
 fn carried_over(view: View, view_changes: &BTreeSet<Signed<ViewChange>>) -> Vec<Assignment> {
-    let certificates = view_changes.iter().flat_map(|it| &it.value.prepared);
-    let prepared: Vec<&Assignment> = certificates.map(|it| &it.pre_prepare.value.0).collect();
-    let max_s = prepared.iter().map(|it| it.sequence).max().unwrap_or(0);
+    let certificates = view_changes
+        .iter()
+        .flat_map(|change| &change.value.prepared);
+    let prepared: Vec<&Assignment> = certificates
+        .map(|certificate| &certificate.pre_prepare.value.0)
+        .collect();
+    let max_s = prepared
+        .iter()
+        .map(|assignment| assignment.sequence)
+        .max()
+        .unwrap_or(0);
     let assignments = (1..=max_s).map(|sequence| {
-        let candidates = prepared.iter().filter(|it| it.sequence == sequence);
-        let latest = candidates.max_by_key(|it| it.view);
+        let candidates = prepared
+            .iter()
+            .filter(|assignment| assignment.sequence == sequence);
+        let latest = candidates.max_by_key(|assignment| assignment.view);
         Assignment {
             view,
             sequence,
-            digest: latest.map_or(Digest::Null, |it| it.digest.clone()),
+            digest: latest.map_or(Digest::Null, |assignment| assignment.digest.clone()),
         }
     });
     assignments.collect()
@@ -797,13 +814,16 @@ fn is_valid_new_view(members: NodeSet, new_view: &Signed<NewView>) -> bool {
         pre_prepares,
     } = &new_view.value;
     let primary = primary(members, *view);
-    let senders: NodeSet = view_changes.iter().map(|it| it.by).collect();
-    let is_valid = |it: &ViewChange| it.view == *view && is_valid_view_change(members, it);
-    let assignments = pre_prepares.iter().map(|it| &it.value.0);
+    let senders: NodeSet = view_changes.iter().map(|change| change.by).collect();
+    let is_valid =
+        |change: &ViewChange| change.view == *view && is_valid_view_change(members, change);
+    let assignments = pre_prepares.iter().map(|pre_prepare| &pre_prepare.value.0);
     new_view.by == primary
         && senders.len() >= quorum(members)
-        && view_changes.iter().all(|it| is_valid(&it.value))
-        && pre_prepares.iter().all(|it| it.by == primary)
+        && view_changes.iter().all(|change| is_valid(&change.value))
+        && pre_prepares
+            .iter()
+            .all(|pre_prepare| pre_prepare.by == primary)
         && assignments.eq(&carried_over(*view, view_changes))
 }
 
@@ -812,7 +832,11 @@ fn is_valid_new_view(members: NodeSet, new_view: &Signed<NewView>) -> bool {
 /// If *f* + 1 replicas ask for later views, one of them is correct. The replica then joins the
 /// smallest of those views, even if its own timer has not expired.
 fn join_view_change(node: &mut Node<Pbft>) {
-    let views = node.volatile.view_changes.values().map(|it| it.value.view);
+    let views = node
+        .volatile
+        .view_changes
+        .values()
+        .map(|change| change.value.view);
     let later: Vec<View> = views.filter(|view| *view > node.durable.view).collect();
     if later.len() > faults(node.members)
         && let Some(smallest) = later.into_iter().min()

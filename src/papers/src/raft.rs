@@ -23,7 +23,7 @@
 //! for servers, and the two RPCs. It is the middle one of three layers:
 //!
 //! 1. `models/specs/raft.spec` is the specification. It is proved, for any size,
-//!    that all servers apply the same log. Linearizability and progress are only checked.
+//!    that all servers apply the same log. Linearizability and liveness are only checked.
 //! 2. This file is the paper's algorithm, checked to refine that specification.
 //! 3. `src/protocols/src/consensus/raft.rs` is the full Raft, with every extension. It is checked
 //!    to refine the same specification.
@@ -35,8 +35,8 @@
 //! Safety*, as in Figure 3. The replies are *linearizable*. While a majority runs and all links
 //! work, *every call returns*. `cargo model check raft_paper` checks this in small clusters.
 //!
-//! **Assumes.** No server lies, and a disk keeps what it has acknowledged. Servers may crash, and
-//! messages may be lost, repeated and reordered.
+//! **Assumes.** No server is Byzantine, and a disk keeps what it has acknowledged. Servers may
+//! crash, and messages may be lost, repeated and reordered.
 //!
 //! **Leaves out.** Changes of the members (§6), snapshots (§7), and the sessions, no-op entries and
 //! fast reads of §8. The log only grows, and a leader repeats an entry in every request until the
@@ -60,7 +60,7 @@ pub type Index = usize;
 pub type Variables = BTreeMap<char, u64>;
 
 /// The most entries in one request. Without a limit, a follower that lags would get ever longer
-/// requests, one for each call, and so fall further behind.
+/// requests, one for each client request, and so fall further behind.
 pub const ENTRIES_MAX: usize = 128;
 
 type Server = Node<Raft>;
@@ -90,7 +90,7 @@ state! {
         pub command: Command,
     }
 
-    /// A client's call. Its reply is the value that the variable had before, if it had one.
+    /// A client's request. Its reply is the value that the variable had before, if it had one.
     #[derive(Copy)]
     pub enum Command {
         /// Gives a variable a new value.
@@ -128,7 +128,7 @@ state! {
     pub struct Leader {
         /// The leader's knowledge of each other server's log.
         pub followers: BTreeMap<NodeId, Progress>,
-        /// The calls that wait for a reply, by the index of their entry.
+        /// The client requests that wait for a reply, by the index of their entry.
         pub waiting: BTreeMap<Index, CallId>,
     }
 
@@ -419,8 +419,8 @@ fn advance_commit_index(server: &mut Server) {
         return;
     };
     for n in server.volatile.commit_index + 1..=server.durable.log.len() {
-        let followers = leader.followers.values();
-        let copies = 1 + followers.filter(|it| it.match_index >= n).count();
+        let has_entry = |follower: &&Progress| follower.match_index >= n;
+        let copies = 1 + leader.followers.values().filter(has_entry).count();
         // An entry of an earlier term can be replaced even though a majority holds it (Figure 8).
         let is_of_this_term = server.durable.term_at(n) == Some(server.durable.current_term);
         if copies >= server.members.majority() && is_of_this_term {
@@ -436,7 +436,7 @@ fn advance_commit_index(server: &mut Server) {
 fn on_request_vote(server: &mut Server, candidate: NodeId, last: (Term, Index)) {
     // 2. If votedFor is null or candidateId, and the candidate's log is at least as up to date as
     //    the receiver's, grant the vote (§5.2, §5.4).
-    let may_vote = server.durable.voted_for.is_none_or(|it| it == candidate);
+    let may_vote = server.durable.voted_for.is_none_or(|id| id == candidate);
     let vote_granted = may_vote && last >= server.durable.last();
     if vote_granted {
         server.durable.voted_for = Some(candidate);

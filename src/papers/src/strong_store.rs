@@ -1,11 +1,13 @@
 //! # The strong store, as in the textbook's chapter
 //!
-//! Every node has a copy of all keys, and one *leader* executes all calls. A majority elects the
-//! leader for a *term*, and ignores the leaders of earlier terms from then on. There is no log, so
-//! a new leader may lack writes that have been acknowledged. A call therefore has three steps:
+//! Every node has a copy of all keys, and one *leader* executes all client requests. A majority
+//! elects the leader for a *term*, and ignores the leaders of earlier terms from then on. There is
+//! no log, so a new leader may lack writes that have been acknowledged. A request therefore has
+//! three steps:
 //!
 //! 1. **Query.** The leader asks a majority for their [`Record`] of the key, and takes the newest.
-//!    If that record is committed and the call does not change its value, the leader replies now.
+//!    If that record is committed and the request does not change its value, the leader
+//!    replies now.
 //! 2. **Prepare.** Otherwise it makes the next record, and waits until a majority has stored it.
 //! 3. **Commit.** The record can no longer be lost. The leader says so to all nodes, and replies.
 //!
@@ -30,7 +32,7 @@
 //! Unlike in two-phase commit, there is no abort, because any later leader may find a prepared
 //! record and finish the write. A leader that gives up must say that the outcome is unknown.
 //!
-//! **Source.** The class `StrongConsistencyStore` of the chapter, without its mistakes. The result
+//! **Source.** The class `StrongConsistencyStore` of the chapter, without its bugs. The result
 //! is Paxos for each key (Lamport, *The Part-Time Parliament*, TOCS 16(2), 1998, §2.3): a term is a
 //! ballot, the query is phase 1, and what the chapter calls "prepare" is phase 2. Each value is
 //! made from the one before it, as in Rystsov, *`CASPaxos`: Replicated State Machines without
@@ -38,17 +40,18 @@
 //! of an earlier term gets no answer.
 //!
 //! **Guarantees.** The store is *linearizable*, and it serves while a majority is up and no message
-//! is lost. It refines `strong-store.spec`. `cargo tour check strong_store` checks all three claims in small
-//! clusters. The specification is proved, for any size, to lose no chosen write and to give current
-//! replies. That falls short of linearizability, since it lets a call take effect twice.
+//! is lost. It refines `strong-store.spec`. `cargo tour check strong_store` checks all three
+//! properties in small clusters. The specification is proved, for any size, to lose no chosen write
+//! and to give current replies. That falls short of linearizability, since it lets a client request
+//! take effect twice.
 //!
-//! **Assumes.** The nodes are fixed, none lies, and a disk keeps what it has acknowledged. A record
-//! fits in a message. Nodes may crash, and messages may be lost, repeated and reordered.
+//! **Assumes.** The nodes are fixed, none is Byzantine, and a disk keeps what it has acknowledged.
+//! A record fits in a message. Nodes may crash, and messages may be lost, repeated and reordered.
 //!
-//! **Leaves out.** A node that does not lead refuses all calls. A call that is repeated after an
-//! unknown outcome may take effect twice. A node that can send but not receive deposes one leader
-//! after another. The record of a deleted key stays forever. The full protocol `raft` has none of
-//! these limits.
+//! **Leaves out.** A node that does not lead refuses all client requests. A request that is
+//! repeated after an unknown outcome may take effect twice. A node that can send but not receive
+//! deposes one leader after another. The record of a deleted key stays forever. The full protocol
+//! `raft` has none of these limits.
 
 use alloc::collections::BTreeMap;
 use alloc::string::String;
@@ -93,7 +96,7 @@ state! {
     #[derive(Copy)]
     pub struct Store;
 
-    /// A client's request. The reply is the value that the key had before the call.
+    /// A client's request. The reply is the value that the key had before the request.
     pub enum Call {
         /// Reads a key.
         Get(Key),
@@ -153,14 +156,14 @@ state! {
         Follower,
         /// Wants to lead, and has the votes of these nodes.
         Candidate(NodeSet),
-        /// Executes calls.
+        /// Executes client requests.
         Leader {
-            /// The round of the latest call, or 0 before the first.
+            /// The round of the latest client request, or 0 before the first.
             last_round: Round,
         },
     }
 
-    /// A call that is under way.
+    /// A client request that is under way.
     pub struct Operation {
         /// The id by which the client knows its reply.
         pub id: CallId,
@@ -176,11 +179,11 @@ state! {
     pub enum Phase {
         /// The leader collects the records of the key.
         Query,
-        /// The leader has executed the call, and spreads the result.
+        /// The leader has executed the client request, and spreads the result.
         Prepare {
-            /// The value that the call has found, which will be its reply.
+            /// The value that the request has found, which will be its reply.
             found: Value,
-            /// The record that the call has made.
+            /// The record that the request has made.
             record: Record,
         },
     }
@@ -218,7 +221,7 @@ state! {
 }
 
 impl Call {
-    /// The key that the call reads or writes.
+    /// The key that the client request reads or writes.
     pub fn key(&self) -> &Key {
         match self {
             Self::Get(key)
@@ -228,7 +231,7 @@ impl Call {
         }
     }
 
-    /// The key's value after the call, if it was `found` before.
+    /// The key's value after the client request, if it was `found` before.
     fn apply(&self, found: &Value) -> Value {
         match self {
             Self::Put(_, new) => Some(new.clone()),
@@ -375,7 +378,7 @@ impl Protocol for Store {
     }
 }
 
-// ---- Executing a call ----
+// ---- Executing a client request ----
 
 /// Asks the other nodes, and counts the leader itself, which in a cluster of one is a majority.
 fn begin_phase(node: &mut Replica, round: Round, id: CallId, call: Call, phase: Phase) {
@@ -410,10 +413,12 @@ fn count_answer(node: &mut Replica, round: Round, from: NodeId) {
     }
 }
 
-/// Executes a call on the leader's own record, which after the query is the newest of a majority.
+/// Executes a client request on the leader's own record, which after the query is the newest of a
+/// majority.
 ///
-/// That record may belong to another call that is still being prepared. This call builds on it, so
-/// calls for one key need no lock: to commit the later record also makes the earlier write final.
+/// That record may belong to another request that is still being prepared. This request
+/// builds on it, so requests for one key need no lock: to commit the later record also makes the
+/// earlier write final.
 fn execute(node: &mut Replica, round: Round, id: CallId, call: Call) {
     let newest = node.durable.record(call.key());
     let found = newest.value;
@@ -455,7 +460,7 @@ fn send_requests(node: &mut Replica, round: Round) {
 }
 
 /// Ends an operation that has not reached a majority. A prepared record cannot be taken back, so
-/// only a call that has changed no value may be refused.
+/// only a client request that has changed no value may be refused.
 fn give_up(node: &mut Replica, round: Round) {
     let Some(operation) = end_operation(node, round) else {
         return;

@@ -20,15 +20,15 @@
 //!
 //! # Terms used in these pages
 //!
-//! - A *call* is a request of the local application to its node. An *event* answers the call.
-//! - A *model* is one finite model: a few nodes, scripted clients, a budget of faults, and the
-//!   properties to check. Models have names such as `two_phase_commit/coordinator-stays-down`.
-//! - Under **Guarantees**, each phrase in italics is the name of a property that models check.
-//! - A *seeded bug* is a deliberate mistake in a machine, which some property must catch.
+//! - A protocol's type `Call` holds the client requests that the local application makes to its
+//!   node. An *event* answers each request.
+//! - Under **Guarantees**, each phrase in italics is the name of a property that the protocol's
+//!   models check. Models have names such as `two_phase_commit/coordinator-stays-down`.
 //! - An *incarnation* is one run of a node, from a boot to the next crash.
 //! - The *journal* is a node's write-ahead log, which holds the changes of its durable state.
-//! - A *cut* is a network partition, possibly of a single link or in a single direction. A *deaf*
-//!   node can send but not receive, and a *mute* node can receive but not send.
+//! - The *checker* is the model checker. The *adapter* runs a machine on a real network and disk.
+//! - A *deployment* is a cluster of real processes, as opposed to a model. Default settings are
+//!   meant for a deployment.
 #![no_std]
 
 extern crate alloc;

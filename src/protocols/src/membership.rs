@@ -1,13 +1,13 @@
 //! # Membership
 //!
 //! A service that runs on one of several nodes at a time, and fails over when that node fails. This
-//! module combines the other membership protocols into the machine that is deployed. Each *worker*
-//! runs [SWIM](swim) and, on top of it, the [singleton service](singleton). A
-//! [resolver](split_brain) decides which side of a partition stays active, and the worker that is
-//! first in *line* on that side acquires a [`lease`], whose fencing token each write carries. Two
-//! further nodes do not take part in SWIM: the *authority*, which grants leases, and the
-//! *resource*, which the service writes to. A worker that cannot reach both of them *gives way* to
-//! the next worker in line.
+//! module combines the other membership protocols into the machine that runs on real nodes. Each
+//! *worker* runs [SWIM](swim) and, on top of it, the [singleton service](singleton). A
+//! [resolver](split_brain) decides which side of a partition stays active, and the first worker on
+//! that side acquires a [`lease`], whose fencing token each write carries. The workers' order of
+//! succession is called the *line*. Two further nodes do not take part in SWIM: the *authority*,
+//! which grants leases, and the *resource*, which the service writes to. A worker that cannot reach
+//! both of them *gives way* to the next worker in line.
 //!
 //! SWIM supports up to 1,000 workers. Those with the ids 0 to 63 are *candidates*: only they may
 //! run the service, and only they count when the resolver compares sides. The other workers only
@@ -27,8 +27,8 @@
 //!   to run, and the lease then admits only one of them. Replicas of the authority and of the
 //!   resource: the service runs nowhere while no worker of the majority reaches both.
 //!
-//! The book's page `src/book/protocols/membership.md` has the promises and the limits of the
-//! check, and says what frees each thing that a node stores.
+//! The book's page `src/book/protocols/membership.md` has the properties and the limits of the
+//! check, and says when each kind of stored state is garbage-collected.
 //!
 //! # An example
 //!
@@ -46,7 +46,7 @@
 //!                             n1 is first in line on the larger side. Its request is denied.
 //! n0        n1 n2     -       The lease expires, which moves n0 to the back of the line.
 //! n0        n1 n2     n1, e2  n1 asks again, gets the lease, and writes with e2.
-//! n0 n1 n2  n0 n1 n2  n1, e2  The cut heals, and each refutes its death. n1 keeps the service.
+//! n0 n1 n2  n0 n1 n2  n1, e2  The partition heals. Each refutes its death. n1 keeps the service.
 //! ```
 //!
 //! Had SWIM or the resolver been wrong, the lease would still have kept n0 and n1 from running
@@ -66,7 +66,7 @@
 //! | [`lease`] | Which worker may write, and what stops a former holder? |
 //! | [`singleton`] | Which worker asks for the lease, and when does it give way? |
 //!
-//! [`detector`] is a simpler failure detector than SWIM, and is not part of this machine.
+//! [`failure_detector`] is a simpler failure detector than SWIM, and is not part of this machine.
 
 pub mod client;
 pub mod failure_detector;
@@ -100,7 +100,7 @@ pub struct Membership {
     pub singleton: Singleton,
 }
 
-/// Requests of the local application.
+/// Requests from the local application.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[expect(missing_docs, reason = "the types of the fields explain them")]
 pub enum Call {
@@ -274,7 +274,7 @@ impl Machine for Membership {
 }
 
 impl Membership {
-    /// Creates a node with the settings of a deployment. Of the `members`, the one with the highest
+    /// Creates a node with the default settings. Of the `members`, the one with the highest
     /// id is the resource, the one with the next highest id is the authority, and the others are
     /// workers. A cluster needs at least three members.
     ///
@@ -284,8 +284,8 @@ impl Membership {
     ///
     /// If the running worker loses its link to the authority or to the resource, the next worker
     /// takes over within 3.1 s plus a few round trips. That time consists of 1.1 s for five
-    /// unanswered pings, 0.4 s for the view to settle, at most 1.1 s for the last lease to expire,
-    /// and at most 0.5 s until the next worker asks for the lease again.
+    /// unanswered pings, 0.4 s for the view to become stable, at most 1.1 s for the last lease to
+    /// expire, and at most 0.5 s until the next worker asks for the lease again.
     pub fn new(me: NodeId, members: &Group) -> Self {
         let mut workers = members.ids().to_vec();
         let resource = workers.pop().unwrap_or(me);
@@ -300,7 +300,8 @@ impl Membership {
                     holders: workers.into_iter().collect(),
                     term_ms: 1_000,
                     drift_ms: 100,
-                    // One attempt per call suffices, because the service retries on its own timer.
+                    // One attempt per client request suffices, because the service retries on its
+                    // own timer.
                     attempts: 1,
                 },
                 strategy: Strategy::KeepMajority,
@@ -314,8 +315,8 @@ impl Membership {
 
     /// Returns every timeout with its name, so that a caller can list or change the timeouts.
     ///
-    /// [`Singleton::turn_ms`] is omitted, because the deployed strategy never lets two sides
-    /// compete for the lease.
+    /// [`Singleton::turn_ms`] is omitted, because the strategy that `new` chooses never lets two
+    /// sides compete for the lease.
     pub fn timeouts_by_name(&mut self) -> Vec<Timeout<'_>> {
         let lease = &mut self.singleton.lease;
         let mut all = alloc::vec![
@@ -394,7 +395,7 @@ impl Membership {
         let live = self
             .swim
             .live(volatile)
-            .take_while(|it| !NodeSet::from(*it).is_empty());
+            .take_while(|node| !NodeSet::from(*node).is_empty());
         let mut seen = self.candidates().intersection(live.collect());
         seen.insert(self.swim.me);
         seen

@@ -2,8 +2,8 @@
 
 pub mod causal;
 pub mod database;
-pub mod expired;
+pub mod expired_records;
 pub mod gossip;
-pub mod rebalance;
-pub mod quorum_register;
 pub mod merkle_sync;
+pub mod quorum_register;
+pub mod rebalance;

@@ -33,7 +33,8 @@ const DIAL_INTERVAL: Duration = Duration::from_millis(250);
 /// The time after which a handshake is given up, and so are the messages that wait for one. With
 /// the intervals between dials and between answers, this bounds the handshakes with a peer.
 const HANDSHAKE_MAX: Duration = Duration::from_secs(2);
-/// Further packets wait for the next turn, so that a flood cannot starve timers and calls.
+/// Further packets wait for the next turn, so that a flood cannot starve timers and client
+/// requests.
 const PACKETS_PER_TURN_MAX: usize = 1024;
 /// The bit in the first byte that marks the packets of a handshake (RFC 9000, §17.2).
 const LONG_HEADER: u8 = 0x80;

@@ -79,11 +79,11 @@ impl<P: Protocol> Main for ModelOf<P> {
         #[cfg(feature = "deploy")]
         return main(|| {
             let sizes = self.len()..=64;
-            let protocol = self
+            let first_protocol = self
                 .machines()
                 .next()
                 .map(|node| node.machine().protocol.clone());
-            let protocol = || protocol.clone().expect("a valid model has nodes");
+            let protocol = || first_protocol.clone().expect("a valid model has nodes");
             deploy(
                 self,
                 others,
@@ -192,7 +192,7 @@ fn deploy<M: Answers>(
     let name = suites[0].name;
     let services = [service(name)];
     let parser = fault_command::add_commands(command::add_commands(parser(&suites), &services));
-    let matches = parser.clone().get_matches();
+    let matches = cli::parse(parser.clone());
     if matches!(matches.subcommand_name(), Some("serve" | "nemesis"))
         && let Err(refusal) = suites[0].require_deployed_network()
     {
@@ -224,5 +224,5 @@ fn check(model: DynModel, others: impl IntoIterator<Item = Check>) -> ExitCode {
         "With the cargo feature `deploy` of quorate, there are also the commands {}.",
         DEPLOY_COMMANDS.join(", ")
     ));
-    cli::execute(&suites, &parser.get_matches(), cli::Extras::default())
+    cli::execute(&suites, &cli::parse(parser), cli::Extras::default())
 }

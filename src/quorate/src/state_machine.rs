@@ -1,20 +1,20 @@
-//! Builds a *model*, a finite model for the model checker, of a state machine that Raft replicates.
+//! Builds a finite model, for the model checker, of a state machine that Raft replicates.
 
 use std::ops::Range;
 use std::time::Duration;
 
 use quorate_checker::calls::{AnsweringModel, Answers};
+use quorate_checker::model::ClusterModel;
 use quorate_checker::prefix::{N0, N1, PrefixStep, deliver, fire, pattern};
 use quorate_checker::scope::of_nodes;
 use quorate_checker::state::NodeState;
 use quorate_checker::variant::Variant;
-use quorate_checker::model::ClusterModel;
 use quorate_machine::protocol::{Answer, Numbered};
 use quorate_machine::{CallId, Input, Machine, NodeId, NodeSet, Outbox, Output, State, handle};
 use quorate_protocols::consensus::raft::obsolete::{Rules, View};
 use quorate_protocols::consensus::raft::{
     Application, Applied, Call, Durable, Elections, Encoded, Event, Flow, Instruction, Leadership,
-    Message, Raft, RequestId, Snapshots, StateMachine, Timer, Volatile, Whole,
+    Message, Raft, RequestId, Snapshots, StateMachine, Timer, UserApplication, Volatile,
 };
 
 /// The name of the property that every state which a member reaches survives encoding and decoding
@@ -24,11 +24,11 @@ pub const RESTORES: &str = "a snapshot restores the state";
 /// a snapshot that contains a command is on its way to a member that will install it.
 pub const TRANSFERS: &str = "a member catches up by a snapshot";
 
-/// A node of a [`replicated`] model: Raft with the state machine `S`, whose calls are the commands
-/// of `S`. It takes a snapshot every two entries. Forwarding, pre-votes, quorum checks and
+/// A node of a [`replicated`] model: Raft with the state machine `S`, whose client requests are the
+/// commands of `S`. It takes a snapshot every two entries. Forwarding, pre-votes, quorum checks and
 /// pipelining are left to the models of Raft itself, because they multiply the number of states.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub struct Replica<S: StateMachine>(Raft<Whole<S>>);
+pub struct Replica<S: StateMachine>(Raft<UserApplication<S>>);
 
 impl<S: StateMachine> Replica<S> {
     fn new(me: NodeId, members: NodeSet) -> Self {
@@ -46,7 +46,12 @@ impl<S: StateMachine> Replica<S> {
         })
     }
 
-    fn step(&self, state: &mut State<Self>, input: Input<Raft<Whole<S>>>, out: &mut Outbox<Self>) {
+    fn step(
+        &self,
+        state: &mut State<Self>,
+        input: Input<Raft<UserApplication<S>>>,
+        out: &mut Outbox<Self>,
+    ) {
         let mut inner = out.nested();
         let mut raft = State {
             durable: std::mem::take(&mut state.durable),
@@ -59,7 +64,7 @@ impl<S: StateMachine> Replica<S> {
     }
 
     /// Translates Raft's outputs. Of its events, only the answers are kept.
-    fn pass_on(mut inner: Outbox<Raft<Whole<S>>>, out: &mut Outbox<Self>) {
+    fn pass_on(mut inner: Outbox<Raft<UserApplication<S>>>, out: &mut Outbox<Self>) {
         for output in inner.drain() {
             match output {
                 Output::Send { to, message } => out.send(to, message),
@@ -92,11 +97,11 @@ impl<S: StateMachine> Replica<S> {
 
 impl<S: StateMachine> Machine for Replica<S> {
     type Call = Numbered<S::Command>;
-    type Message = Message<Whole<S>>;
+    type Message = Message<UserApplication<S>>;
     type Timer = Timer;
     type Event = Numbered<Answer<S::Reply>>;
-    type Durable = Durable<Whole<S>>;
-    type Volatile = Volatile<Whole<S>>;
+    type Durable = Durable<UserApplication<S>>;
+    type Volatile = Volatile<UserApplication<S>>;
 
     fn boot(&self, durable: &mut Self::Durable, out: &mut Outbox<Self>) -> Self::Volatile {
         let mut inner = out.nested();
@@ -162,7 +167,7 @@ impl<S: StateMachine> Answers for Replica<S> {
 }
 
 /// The steps after which the model begins: node 0 is elected, and commits its no-op.
-fn first_election<S: StateMachine>() -> [PrefixStep<Message<Whole<S>>, Timer>; 5] {
+fn first_election<S: StateMachine>() -> [PrefixStep<Message<UserApplication<S>>, Timer>; 5] {
     [
         fire(N0, pattern!(Timer::Election)),
         deliver(N0, N1, pattern!(Message::RequestVote { .. })),
@@ -178,11 +183,11 @@ fn first_election<S: StateMachine>() -> [PrefixStep<Message<Whole<S>>, Timer>; 5
 ///
 /// Node 0 leads term 1 when the model begins. In the exhaustive search, any member may campaign up
 /// to term `terms`, and no heartbeats are sent. Both restrictions are lifted in the fault-free runs
-/// with which the checker tests that the cluster makes progress. The models that check Raft itself
+/// with which the checker tests liveness. The models that check Raft itself
 /// do not restrict heartbeats. Random runs have neither restriction, and begin before an election.
 ///
-/// With two terms and a crash, checking two calls takes seconds, and each further call multiplies
-/// that time.
+/// With two terms and a crash, checking two client requests takes seconds, and each further request
+/// multiplies that time.
 pub fn replicated<S: StateMachine>(name: &str, terms: u64) -> AnsweringModel<Replica<S>> {
     let members = NodeSet::first(3);
     let first = Replica::<S>::new(NodeId(0), members);
@@ -205,7 +210,9 @@ pub fn replicated<S: StateMachine>(name: &str, terms: u64) -> AnsweringModel<Rep
         .tolerates(members, 1)
         .always(of_nodes(RESTORES), |nodes| {
             let mut stores = nodes.iter().filter_map(|node| Some(&view(node).1?.store));
-            stores.all(|store| Whole::join(&Whole::split(store)).as_ref() == Some(store))
+            stores.all(|store| {
+                UserApplication::join(&UserApplication::split(store)).as_ref() == Some(store)
+            })
         })
         .sometimes(TRANSFERS, |model| {
             model.messages().any(|sent| {
@@ -216,6 +223,6 @@ pub fn replicated<S: StateMachine>(name: &str, terms: u64) -> AnsweringModel<Rep
         })
 }
 
-fn view<S: StateMachine>(node: &NodeState<Variant<Replica<S>>>) -> View<'_, Whole<S>> {
+fn view<S: StateMachine>(node: &NodeState<Variant<Replica<S>>>) -> View<'_, UserApplication<S>> {
     (node.durable(), node.up().map(|state| &state.volatile))
 }

@@ -12,8 +12,8 @@
 mod common;
 mod growth {
     pub(crate) mod cluster;
-    pub(crate) mod own;
     pub(crate) mod stores;
+    pub(crate) mod user_defined;
 }
 
 use std::process::ExitCode;
@@ -21,8 +21,8 @@ use std::time::Duration;
 use std::{env, io};
 
 use growth::cluster::Cluster;
-use growth::own;
 use growth::stores::{STORES, Store};
+use growth::user_defined;
 
 const USAGE: &str = "\
 Usage: cargo bench -p quorate-server --bench growth -- [PROTOCOL...] [OPTION...]
@@ -142,7 +142,7 @@ fn scattered(write: u32, size: u32) -> u32 {
 
 fn main() -> ExitCode {
     if matches!(env::args().nth(1).as_deref(), Some("init" | "serve")) {
-        return own::main();
+        return user_defined::main();
     }
     // Cargo adds `--bench`.
     let arguments = env::args().skip(1).filter(|word| word != "--bench");

@@ -8,7 +8,9 @@ use std::ops::RangeInclusive;
 
 use quorate_machine::protocol::{Calls, Member, Protocol};
 use quorate_machine::{Machine, NodeId, NodeSet, Quorums};
-use quorate_papers::{cap_store::Cap, epidemics::Epidemics, paxos, pbft as pbft_paper, raft, strong_store};
+use quorate_papers::{
+    cap_store::Cap, epidemics::Epidemics, paxos, pbft as pbft_paper, raft, strong_store,
+};
 use quorate_protocols::clients::retries::{self, Add, Tenant};
 use quorate_protocols::clients::{backoff::Backoff, batch::Batch, cache::Cache};
 use quorate_protocols::commit::paxos_commit::{self, PaxosCommit};
@@ -62,8 +64,8 @@ fn stores() -> Vec<Service> {
     ]
 }
 
-/// Most calls of these protocols are about the node that gets them: its own part of the data, its
-/// own lease, or its own view.
+/// Most requests of these protocols are about the node that gets them: its own part of the data,
+/// its own lease, or its own view.
 fn coordination() -> Vec<Service> {
     let membership = |me, members: NodeSet| Membership::new(me, &members.into());
     let swim = |me, members: NodeSet| Swim::new(me, members.into());
@@ -118,7 +120,10 @@ fn papers() -> Vec<Service> {
     ]
 }
 
-fn is_failed_swap(call: &strong_store::Call, found: &<strong_store::Store as Protocol>::Reply) -> bool {
+fn is_failed_swap(
+    call: &strong_store::Call,
+    found: &<strong_store::Store as Protocol>::Reply,
+) -> bool {
     matches!(call, strong_store::Call::CompareAndSwap { expected, .. } if expected != found)
 }
 
@@ -163,7 +168,7 @@ where
     })
 }
 
-/// Serves a protocol whose reply shows a failure only in comparison with the call.
+/// Serves a protocol whose reply shows a failure only in comparison with the request.
 fn judged<P: Protocol>(
     name: &str,
     protocol: &P,
@@ -193,7 +198,7 @@ fn paxos_commit(me: NodeId, members: NodeSet) -> PaxosCommit {
     }
 }
 
-/// No call reads the resource that a lease protects, so its node shows it, once it is written.
+/// No request reads the resource that a lease protects, so its node shows it, once it is written.
 fn resource_fields(durable: &lease::Durable) -> Fields {
     let resource = &durable.resource;
     if resource.epoch.0 == 0 {

@@ -144,8 +144,11 @@ fn configure(services: &[Service], config: &Config) -> Result<Arc<dyn Startable>
         protocol, founders, ..
     } = config;
     let Some(service) = services.iter().find(|service| service.name() == protocol) else {
-        let names: Vec<_> = services.iter().map(Service::name).collect();
-        let names = names.join(", ");
+        let names = services
+            .iter()
+            .map(Service::name)
+            .collect::<Vec<_>>()
+            .join(", ");
         return Err(Failure::invalid(format!(
             "this program serves {names}, not {protocol}"
         )));

@@ -33,6 +33,7 @@
 
 #[cfg(feature = "built-in")]
 pub mod built_in;
+mod call_parser;
 pub mod client;
 pub mod command;
 pub mod config;
@@ -46,8 +47,7 @@ pub mod resp;
 mod roster;
 pub mod service;
 pub mod state_machine;
-mod words;
 
+pub use call_parser::Words;
 pub use failure::Failure;
 pub use service::{Served, Service};
-pub use words::Words;

@@ -11,11 +11,11 @@ use quorate_udp::{Options, PublicKey, StartError, Statistics};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
+use crate::call_parser::Words;
 use crate::config::{Config, Peer};
 use crate::failure::Failure;
 use crate::roster::{Gossip, Network, Roster};
 use crate::service::{Fields, Json, KeyCommand, KeyReply, Running, Startable};
-use crate::words::Words;
 
 /// The time for which a membership change waits for a majority to store the roster.
 const AGREEMENT_TIMEOUT: Duration = Duration::from_secs(2);

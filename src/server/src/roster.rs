@@ -171,7 +171,7 @@ impl Shared {
     }
 }
 
-/// The transport of a served node: QUIC, with the gossip beside it if the members can change.
+/// The transport of a deployed node: QUIC, with the gossip beside it if the members can change.
 pub(crate) struct Network {
     pub(crate) quic: Quic,
     pub(crate) gossip: Option<Gossip>,

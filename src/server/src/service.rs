@@ -13,8 +13,8 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
+pub use crate::call_parser::Words;
 pub use crate::failure::Failure;
-pub use crate::words::Words;
 
 /// A protocol under its name, as the commands `init` and `serve` know it.
 ///
@@ -37,7 +37,7 @@ type Configure =
 pub struct BadSettings(pub String);
 
 impl Service {
-    /// Serves a [`Protocol`] in clusters of these sizes. `CALL` takes its calls.
+    /// Serves a [`Protocol`] in clusters of these sizes. `CALL` takes its requests.
     pub fn protocol<P: Protocol>(name: &str, sizes: RangeInclusive<usize>, protocol: P) -> Self {
         Self::new(name, sizes, move |name| {
             Served::calls(Deployment::protocol(name, &protocol))
@@ -72,13 +72,13 @@ impl Service {
             sizes,
             has_failover: true,
             configure: Arc::new(move |table, founders| {
-                let settings = crate::words::parse_table(table).map_err(BadSettings)?;
+                let settings = crate::call_parser::parse_table(table).map_err(BadSettings)?;
                 Ok(Arc::new(serve(&own_name, settings, founders)?))
             }),
         }
     }
 
-    /// Keeps the command `call` from trying other nodes. This is for a protocol whose calls mean
+    /// Keeps the command `call` from trying other nodes. This is for a protocol whose requests mean
     /// something else at another node, such as "leave the group".
     #[must_use]
     pub fn without_failover(mut self) -> Self {
@@ -97,7 +97,7 @@ impl Service {
     }
 }
 
-/// A [`Deployment`], and the translation of clients' commands into its calls.
+/// A [`Deployment`], and the translation of clients' commands into its `Call`s.
 ///
 /// The functions that get a [`Handle`] run on the thread of the client's connection, and block it
 /// until the outcome is known.
@@ -121,7 +121,8 @@ pub(crate) struct MembershipOf<M: Machine> {
 pub type Fields = Vec<(&'static str, Value)>;
 
 impl<M: Machine> Served<M> {
-    /// `call` executes `CALL`. It usually parses the words, makes a call, and waits for the reply.
+    /// `call` executes `CALL`. It usually parses the words, makes a request, and waits for the
+    /// reply.
     pub fn new(
         deployment: Deployment<M>,
         call: impl Fn(&Handle<M>, Words<'_>) -> Result<Json, Failure> + Send + Sync + 'static,
@@ -157,7 +158,8 @@ impl<M: Machine> Served<M> {
 
     /// For a machine without [`Calls`]. `CALL` takes a [`Machine::Call`], in which the server fills
     /// in any field named `call_id`. The reply is the event that [answers](Machine::answered) the
-    /// call. For a call without an id it is `null`, once the call's changes are durable.
+    /// client request. For a request without an id it is `null`, once the request's changes are
+    /// durable.
     pub fn machine(deployment: Deployment<M>) -> Self {
         Self::new(deployment, |node, words| {
             let call: M::Call = words.with_call_id(fastrand::u64(..)).parse()?;
@@ -244,7 +246,7 @@ impl Json {
         Value::from(format!("{reply:?}")).to_string()
     }
 
-    /// The id of a call is the server's own, and means nothing to the client.
+    /// The id of a client request is the server's own, and means nothing to the client.
     fn without_call_id(self) -> Self {
         let Ok(Value::Object(mut outer)) = serde_json::from_str(&self.0) else {
             return self;

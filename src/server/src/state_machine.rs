@@ -15,7 +15,7 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use quorate_machine::State;
 use quorate_protocols::consensus::raft::server::{Request, Server};
 use quorate_protocols::consensus::raft::{
-    Applied, Encoded, Guard, Instruction, Panicked, StateMachine, Whole,
+    Applied, Encoded, Guard, Instruction, Panicked, StateMachine, UserApplication,
 };
 use quorate_udp::{Deployment, Handle, Pending};
 use serde_json::json;
@@ -25,7 +25,7 @@ use crate::raft::{self, Settings};
 use crate::service::{BadSettings, Fields, Json, Served, Service};
 
 /// One node of a cluster that replicates `S`.
-pub type Replicated<S> = Server<Whole<S, Catching>>;
+pub type Replicated<S> = Server<UserApplication<S, Catching>>;
 
 /// The guard that turns a panic of the state machine into an error.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -104,7 +104,7 @@ pub async fn call_async<S: StateMachine>(
 ///
 /// If this program lacks the version, or as for [`call`]. An upgrade can safely be repeated.
 pub fn upgrade<S: StateMachine>(node: &Handle<Replicated<S>>, version: u32) -> Result<(), Failure> {
-    let versions = Whole::<S>::oldest_version()..=S::VERSION;
+    let versions = UserApplication::<S>::oldest_version()..=S::VERSION;
     if !versions.contains(&version) {
         let mistake = format!("this node's program has the versions {versions:?}, not {version}");
         return Err(Failure::Invalid(mistake));
@@ -121,7 +121,7 @@ pub fn upgrade<S: StateMachine>(node: &Handle<Replicated<S>>, version: u32) -> R
 fn prepare<S: StateMachine>(
     node: &Handle<Replicated<S>>,
     command: &S::Command,
-) -> Result<Pending<Result<Request<Whole<S, Catching>>, Failure>>, Failure> {
+) -> Result<Pending<Result<Request<UserApplication<S, Catching>>, Failure>>, Failure> {
     let mut command = Encoded::command::<S>(command).map_err(Failure::invalid)?;
     Ok(node.inspect(move |state, _| {
         let application = &state.volatile.raft.store.values;

@@ -58,7 +58,7 @@ fn measure(clients: u32, writes: u32) -> Outcome {
         leader.call(Request::put(key, format!("{serial:016}")))
     });
     let mut in_flight: VecDeque<_> = calls.by_ref().take(clients as usize).collect();
-    // Raft replies in the order of its log, so no reply waits behind the oldest call.
+    // Raft replies in the order of its log, so no reply waits behind the oldest request.
     while let Some(oldest) = in_flight.pop_front() {
         assert_eq!(oldest.wait()?, Reply::Done);
         in_flight.extend(calls.next());
@@ -71,7 +71,7 @@ fn measure(clients: u32, writes: u32) -> Outcome {
 }
 
 fn leader(nodes: &[Handle<Server>]) -> Outcome<&Handle<Server>> {
-    // This call is retried until there is a leader.
+    // This request is retried until there is a leader.
     nodes[0].call(Request::put("first", "write")).wait()?;
     for node in nodes {
         let is_leader =

@@ -1,4 +1,5 @@
-//! The loop's side of the handle: the calls in progress, their retries, and the subscribers.
+//! The event loop's side of the application's handle: the client requests in progress, their
+//! retries, and the subscribers to events. A *turn* is one iteration of the loop.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -12,23 +13,25 @@ use quorate_machine::{CallId, Machine, State};
 use crate::deadlines::Deadlines;
 use crate::network::Statistics;
 
-/// The limit on queued requests, on calls in progress, and on the unread events of a subscriber.
+/// The limit on the handle's queue, on client requests in progress, and on the unread events of a
+/// subscriber.
 pub(crate) const QUEUE_MAX: usize = 4096;
 /// Further requests wait for the next turn, so that callers cannot starve timers and messages.
 const REQUESTS_PER_TURN_MAX: usize = 256;
-/// The pause before a call is tried again.
+/// The pause before a client request is tried again.
 const RETRY_PAUSE: Duration = Duration::from_millis(20);
 
-/// The reason why a call has no reply. Except after [`CallError::Unknown`], it has no effect.
+/// The reason why a client request has no reply. Except after [`CallError::Unknown`], it has no
+/// effect.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum CallError {
-    /// The protocol refused the call, as a node may do that is not the leader.
+    /// The protocol refused the request, as a node may do that is not the leader.
     #[error("the node refused the call: try again, or try another node")]
     Refused,
-    /// The protocol gave up, the call timed out, or the node stopped meanwhile.
+    /// The protocol gave up, the request timed out, or the node stopped meanwhile.
     #[error("the outcome is unknown: the call may have taken effect, or may do so later")]
     Unknown,
-    /// 4,096 calls are waiting already.
+    /// 4,096 client requests are waiting already.
     #[error("the node has too many calls: try again later")]
     Busy,
     /// The node no longer runs. [`Handle::join`](crate::Handle::join) returns the reason.
@@ -36,7 +39,8 @@ pub enum CallError {
     Stopped,
 }
 
-/// Gets the event that answers a call, or `None` for a call that the machine never answers.
+/// Gets the event that answers a client request, or `None` for a request that the machine never
+/// answers.
 pub(crate) type Respond<E> = Box<dyn FnOnce(Result<Option<E>, CallError>) + Send>;
 
 /// A request from the handle to the loop.
@@ -64,10 +68,10 @@ struct InProgress<M: Machine> {
     /// The start of the latest attempt.
     tried_at: Duration,
     expires_at: Duration,
-    /// The call, if it may be repeated.
+    /// The request, if it may be repeated.
     retry: Option<M::Call>,
     /// True if an attempt has ended with an unknown outcome. A refusal of a later attempt then no
-    /// longer shows that the call has no effect.
+    /// longer shows that the request has no effect.
     is_uncertain: bool,
 }
 
@@ -78,12 +82,13 @@ pub(crate) struct Callers<M: Machine> {
     timeout: Duration,
     random: fastrand::Rng,
     in_progress: BTreeMap<CallId, InProgress<M>>,
-    /// When each call in progress is retried or, while an attempt is under way, expires.
+    /// When each client request in progress is retried or, while an attempt is under way, expires.
     deadlines: Deadlines<CallId>,
-    /// The last ids of the clients without a call in progress. Protocols remember a bounded number
-    /// of clients, so these are used again.
+    /// The last ids of the clients without a request in progress. Protocols remember a bounded
+    /// number of clients, so these are used again.
     idle_clients: Vec<CallIds>,
-    /// The callers in this turn whose calls get no answer, and so only wait for the flush.
+    /// The callers in this turn whose requests get no answer, and so only wait for the
+    /// flush.
     awaiting_flush: Vec<Respond<M::Event>>,
     subscribers: Vec<flume::Sender<M::Event>>,
 }
@@ -118,7 +123,8 @@ impl<M: Machine> Callers<M> {
         at_once.or(self.deadlines.earliest())
     }
 
-    /// Serves the handle's requests, and returns the new and the repeated calls for the machine.
+    /// Empties the handle's queue, and returns the new and the repeated client requests for the
+    /// machine.
     pub(crate) fn take_calls(
         &mut self,
         machine: &M,
@@ -186,7 +192,8 @@ impl<M: Machine> Callers<M> {
 
     fn begin(&mut self, id: Option<CallId>, call: InProgress<M>) {
         if let Some(id) = id {
-            // A caller of `call_with` may have chosen the id of a call that is still in progress.
+            // A caller of `call_with` may have chosen the id of a client request that is still in
+            // progress.
             self.finish(id, Err(CallError::Unknown));
             self.deadlines.set(id, call.expires_at);
             self.in_progress.insert(id, call);

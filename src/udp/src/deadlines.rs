@@ -1,4 +1,4 @@
-//! A set of deadlines, for the machine's timers and for the timeouts of calls.
+//! A set of deadlines, for the machine's timers and for the timeouts of client requests.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;

@@ -21,7 +21,8 @@ type Build<M> = dyn Fn(NodeId, NodeSet, Option<Ed25519>) -> Result<M, StartError
 /// A protocol under its name, with the function that builds each node's machine.
 ///
 /// A node refuses journals and datagrams that have another name, other parameters, another cluster
-/// id or another number of founders. If the protocol signs, that also holds for the founders' keys.
+/// id or another number of *founders*, the cluster's initial members. If the protocol signs, that
+/// also holds for the founders' keys.
 #[derive(Clone)]
 pub struct Deployment<M> {
     name: String,
@@ -52,7 +53,7 @@ pub enum StartError {
 }
 
 impl<P: Protocol> Deployment<Member<P>> {
-    /// Deploys a [`Protocol`] with its [deployed](Protocol::deployed) settings. Those are the
+    /// Deploys a [`Protocol`] with the settings that [`Protocol::deployed`] returns. Those are the
     /// [parameters](Self::parameters), apart from any that have `#[serde(skip)]`.
     pub fn protocol(name: &str, protocol: &P) -> Self {
         let protocol = protocol.deployed();
@@ -198,7 +199,8 @@ impl<M: Machine> Deployment<M> {
         Ok(handle)
     }
 
-    /// Boots a node on any network, disk and clock, and leaves its turns to the caller.
+    /// Boots a node on any network, disk and clock, and leaves it to the caller to drive the event
+    /// loop.
     ///
     /// # Errors
     ///

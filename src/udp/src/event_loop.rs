@@ -1,7 +1,8 @@
 //! The event loop: take the inputs that are ready, step the machine, flush once, send.
 //!
-//! That is all that a host owes a machine. The loop reaches the network, the disk and the clock
-//! through traits, so a simulator runs the same code as a deployed node.
+//! One such iteration is a *turn*, and a machine needs nothing more from its host. The loop reaches
+//! the network, the disk and the clock through traits, so a simulator runs the same code as a
+//! deployed node.
 
 use std::ops::Range;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -42,10 +43,10 @@ pub struct Io<M: Machine> {
     pub journal: Journal<M::Durable>,
     /// The state that was recovered from `journal`.
     pub durable: M::Durable,
-    /// Drives the timers, and the timeouts of calls.
+    /// Drives the timers, and the timeouts of client requests.
     pub clock: Box<dyn Clock>,
-    /// Decides the delays of timers, the machine's random choices and the ids of calls. It must
-    /// differ between nodes and between starts.
+    /// Decides the delays of timers, the machine's random choices and the ids of client requests.
+    /// It must differ between nodes and between starts.
     pub seed: u64,
 }
 
@@ -162,7 +163,8 @@ impl<M: Machine> EventLoop<M> {
         .map_err(Stop::Panic)?
     }
 
-    /// The time of the clock at which a turn is due, even if no message or call arrives before.
+    /// The time of the clock at which a turn is due, even if no message or client request arrives
+    /// before.
     pub fn next_turn(&self) -> Option<Duration> {
         let deadlines = [
             self.timers.earliest(),

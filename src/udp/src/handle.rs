@@ -1,4 +1,4 @@
-//! The application's end of a running node: calls, events and shutdown.
+//! The application's end of a running node: client requests, events and shutdown.
 
 use std::io;
 use std::pin::Pin;
@@ -19,7 +19,8 @@ use crate::options::Options;
 
 /// The stack of the node's thread, in bytes: as much as a main thread has on Linux.
 const STACK_BYTES: usize = 8 << 20;
-/// The time after a call's timeout for which [`Pending::wait`] lets the loop report the outcome.
+/// The time after a request's timeout for which [`Pending::wait`] lets the loop report the
+/// outcome.
 const GRACE: Duration = Duration::from_secs(1);
 
 /// A running node. Share it between threads or tasks by reference or in an [`Arc`]. Dropping it
@@ -110,11 +111,12 @@ impl<M: Machine> Handle<M> {
         })
     }
 
-    /// Makes any of the machine's calls, once. `build` makes it from the node's state and new ids.
+    /// Makes any of the machine's `Call`s, once. `build` makes it from the node's state and new
+    /// ids.
     ///
-    /// The outcome is the event that [answers](Machine::answered) the call. **Look at that event**:
-    /// it may be a refusal. For a call without [an id](Machine::call_id), the outcome is `None`,
-    /// as soon as the call's changes are durable.
+    /// The outcome is the event that [answers](Machine::answered) the request. **Look at
+    /// that event**: it may be a refusal. For a request without [an id](Machine::call_id), the
+    /// outcome is `None`, as soon as the request's changes are durable.
     pub fn call_with(
         &self,
         build: impl FnOnce(&State<M>, CallIds) -> M::Call + Send + 'static,
@@ -126,8 +128,9 @@ impl<M: Machine> Handle<M> {
         })
     }
 
-    /// Runs `look` on the node's thread, between two turns. The state is this node's own, which may
-    /// lag behind the cluster, so a linearizable read needs [`Handle::call`].
+    /// Runs `look` on the node's thread, between two *turns* (iterations of the event loop). The
+    /// state is this node's own, which may lag behind the cluster, so a linearizable read needs
+    /// [`Handle::call`].
     pub fn inspect<T: Send + 'static>(
         &self,
         look: impl FnOnce(&State<M>, Statistics) -> T + Send + 'static,

@@ -1,7 +1,7 @@
 //! Runs a quorate state machine on a UDP socket and a journal. The machine is the same code that
 //! the model checker checks. This adapter adds nothing to it, and is tested, not model-checked.
 //!
-//! Here a protocol adds the number in each call to a durable total, in a cluster of one:
+//! Here a protocol adds the number in each client request to a durable total, in a cluster of one:
 //!
 //! ```
 //! use quorate_machine::protocol::{Node, Protocol};
@@ -47,8 +47,9 @@
 //!
 //! - **No message or reply leaves before the state that it depends on is durable.**
 //! - **A node starts only from its own, undamaged journal**, and never from an empty directory.
-//! - **A failed disk, a panic or a broken invariant stops the node**, with nothing of that turn
-//!   sent. An invariant that takes over 20 µs is checked only in some turns.
+//! - **A failed disk, a panic or a broken invariant stops the node**, with nothing of that *turn*
+//!   (iteration of the event loop) sent. An invariant that takes over 20 µs is checked only in some
+//!   turns.
 //! - **Values keep their meaning** across edits of their types, or are refused: messages and
 //!   changes are [encoded by name](quorate_machine::encoding).
 //! - **Bad datagrams are counted and dropped**, and all queues are bounded.

@@ -24,7 +24,8 @@ pub trait Transport: Send {
     /// If no such message can ever be delivered. Mere loss is no error.
     fn send(&mut self, to: NodeId, message: &[u8]) -> Result<(), Unsendable>;
 
-    /// Sends what is queued. The loop calls this at least once in every turn.
+    /// Sends what is queued. The loop calls this at least once in every *turn*, that is, in each of
+    /// its iterations.
     fn flush(&mut self);
 
     /// Passes what has arrived to `deliver`, without blocking. It must return after a bounded

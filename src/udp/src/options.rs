@@ -30,7 +30,8 @@ pub struct Options {
     pub listen: Option<SocketAddr>,
     /// The keys, which a protocol that signs its messages needs, and so does QUIC.
     pub keys: Option<Keys>,
-    /// The time after which an unanswered call ends with an unknown outcome. The default is 5 s.
+    /// The time after which an unanswered client request ends with an unknown outcome. The default
+    /// is 5 s.
     pub call_timeout: Duration,
 }
 

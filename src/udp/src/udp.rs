@@ -22,7 +22,8 @@ use crate::socket::Socket;
 const HEADER_BYTES: usize = 24;
 /// Messages share a datagram up to this length, which IP need not fragment on an Ethernet.
 const SHARED_BYTES_MAX: usize = 1400;
-/// Further datagrams wait for the next turn, so that a flood cannot starve timers and calls.
+/// Further datagrams wait for the next *turn* (iteration of the event loop), so that a flood cannot
+/// starve timers and client requests.
 const DATAGRAMS_PER_TURN_MAX: usize = 256;
 
 /// Plain UDP datagrams, without encryption, authentication or congestion control. Anyone who can

@@ -8,13 +8,14 @@ set -euo pipefail
 root=$(cd "$(dirname "$0")/../../.." && pwd)
 measure() { TIMEFORMAT="$(printf '%-44s' "$1") %2U s CPU"; shift; time "$@"; }
 states() { "$@" | tr -d , | grep -oE '[0-9]+ states' | sed -n 1p; }
+check_lock() { ../target/debug/lock check --no-subsumption --details; }
 
 unset CARGO_TARGET_DIR
 
 build() {
     cd "$root"
     cargo package -q --no-verify --allow-dirty --exclude-lockfile --target-dir "$folder" \
-        --workspace --exclude=quorate-{tests,models,papers-models}
+        --workspace --exclude=quorate-{workspace-tests,models,papers-models}
     mkdir "$folder/ours"
     cd "$folder/ours"
     export CARGO_BUILD_TARGET_DIR=$folder/target
@@ -30,10 +31,10 @@ build() {
     measure "quorate: first build" cargo build -q --bin lock
     sed -i.old 's/ms + 10/10 + ms/' src/bin/lock.rs
     measure "quorate: rebuild after a change" cargo build -q --bin lock
-    ours=$(measure "quorate: search, with fair suffixes" states ../target/debug/lock check --no-subsumption)
+    ours=$(measure "quorate: search, with fair suffixes" states check_lock)
     sed -i.old 's/model("lock", true)/&.except(RETURNS)/' src/bin/lock.rs
     cargo build -q --bin lock
-    measure "quorate: search, safety alone" states ../target/debug/lock check --no-subsumption
+    measure "quorate: search, safety alone" states check_lock
 
     # A type without its derives causes one error, which says what to do. To show that, `Message` is
     # moved out of `state!`.

@@ -1,5 +1,5 @@
 //! The model of `src/examples/src/bin/lock.rs` for stateright alone, with the same states. It
-//! checks no progress.
+//! checks no liveness.
 
 use std::collections::BTreeSet;
 
@@ -19,7 +19,7 @@ impl SequentialSpec for Tokens {
     }
 }
 
-/// A step at a node, with the id of its call if it has one.
+/// A step at a node, with the id of its client request if it has one.
 #[derive(Clone, Copy, Debug, Hash, PartialEq, Eq, PartialOrd, Ord)]
 enum Step {
     Call(usize),
@@ -37,7 +37,7 @@ struct State {
     is_held: bool,
     /// Messages that were sent, and timers that are set.
     pending: BTreeSet<(usize, Step)>,
-    /// The calls that each client has finished, and the node that it waits for.
+    /// The requests that each client has finished, and the node that it waits for.
     clients: [(usize, Option<usize>); 2],
     down: Option<usize>,
     has_crashed: bool,
@@ -104,7 +104,7 @@ impl Model for Lock {
                 next.has_crashed = true;
                 next.pending
                     .retain(|(at, step)| *at != node || !matches!(step, Step::Retry(_)));
-                for client in next.clients.iter_mut().filter(|it| it.1 == Some(node)) {
+                for client in next.clients.iter_mut().filter(|client| client.1 == Some(node)) {
                     *client = (client.0 + 1, None);
                 }
             }

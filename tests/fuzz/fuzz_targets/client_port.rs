@@ -1,4 +1,4 @@
-//! Runs libFuzzer on the parsers of Redis requests and of calls.
+//! Runs libFuzzer on the parsers of Redis requests and of quorate's own client requests.
 #![no_main]
 
 use quorate_fuzz::{prepare, run};

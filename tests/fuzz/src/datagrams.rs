@@ -9,8 +9,8 @@ use quorate_machine::encoding::{decode, encode};
 use quorate_machine::{Input, NodeId, NodeSet, Output, boot, step};
 use quorate_protocols::consensus::raft::{Message, Raft, Timer};
 use quorate_quic::Quic;
-use quorate_tests::fuzz::{Case, Outcome};
 use quorate_udp::{Keys, Options, Received, SecretKey, Transport, Udp};
+use quorate_workspace_tests::fuzz::{Case, Outcome};
 
 const RECEIVER: NodeId = NodeId(0);
 const SENDER: NodeId = NodeId(1);

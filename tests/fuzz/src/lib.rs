@@ -7,7 +7,7 @@ use std::cell::OnceCell;
 use std::fs;
 use std::path::Path;
 
-use quorate_tests::fuzz::{Case, journals, run_selected};
+use quorate_workspace_tests::fuzz::{Case, journals, run_selected};
 
 thread_local! {
     /// The cases of the target that this process runs. libFuzzer calls from one thread only.

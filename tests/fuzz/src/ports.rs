@@ -2,7 +2,7 @@
 
 use quorate_protocols::values::kv::Operation;
 use quorate_server::{Words, resp};
-use quorate_tests::fuzz::{Case, Outcome};
+use quorate_workspace_tests::fuzz::{Case, Outcome};
 
 /// Small, so that inputs reach the limit.
 const REQUEST_BYTES_MAX: usize = 256;

@@ -54,7 +54,7 @@ pub fn cases() -> Vec<Case> {
             "raft",
             &history(&raft, election.into_iter().chain(raft_puts)),
         ),
-        cases_of("register", &history(&register, puts(|_| ()))),
+        cases_of("quorum_register", &history(&register, puts(|_| ()))),
         cases_of("gossip", &history(&gossip, puts(|_| Overwrites::Local))),
         cases_of("causal", &history(&causal, puts(|_| <_>::default()))),
         cases_of("database", &history(&database, puts(last_write_wins))),

@@ -186,8 +186,10 @@ pub(crate) fn run(plan: &Plan) -> Result<Counts, Violation> {
 impl Cluster {
     fn new(plan: &Plan) -> Self {
         let member = |(index, kind): (usize, &Kind)| {
-            let bug = plan.bug.filter(|(_, who)| *who == index);
-            let bug = bug.map(|(bug, _)| bug);
+            let bug = plan
+                .bug
+                .filter(|(_, who)| *who == index)
+                .map(|(bug, _)| bug);
             kind.member(node_id(index), plan.settings, bug, &MemberState::default())
         };
         Self {

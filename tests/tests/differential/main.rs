@@ -54,7 +54,6 @@ mod theirs;
 mod translation;
 
 use cluster::{Counts, Plan, run};
-use history::{Property, Violation};
-use member::{Effects, Kind, Member, MemberState, Settings};
-use ours::{Bug, Ours};
-use theirs::Theirs;
+use history::Property;
+use member::{Kind, Member, MemberState, Settings};
+use ours::Bug;

@@ -12,11 +12,11 @@ use crate::{Bug, Kind, Member, MemberState, Settings};
 use quorate_machine::NodeId;
 use quorate_protocols::consensus::raft::{Entry, Flow, Index, Message, Position, Term};
 
-mod following;
-mod leading;
+mod requests;
+mod responses;
 
-use following::{candidates, leaders};
-use leading::{acknowledgements, answers, conflicts, gaps, votes};
+use requests::{candidates, leaders};
+use responses::{acknowledgements, answers, conflicts, gaps, votes};
 
 const TERMS: u64 = 3;
 const ENTRIES: u64 = 3;

@@ -1,4 +1,5 @@
-//! Refusals and locks, which two-phase commit and Paxos Commit share, and random calls for both.
+//! Refusals and locks, which two-phase commit and Paxos Commit share, and random client requests
+//! for both.
 
 use quorate_machine::{CallId, Input, Map, NodeId, NodeSet, Quorums};
 use quorate_protocols::commit::paxos_commit::{self, PaxosCommit};
@@ -21,8 +22,8 @@ fn begin(call_id: CallId, branches: impl IntoIterator<Item = (u64, Writes)>) -> 
     Call::Begin { call_id, branches }
 }
 
-/// Runs a test on one node of three of each protocol. The test gets the function from calls to
-/// events.
+/// Runs a test on one node of three of each protocol. The test gets the function from client
+/// requests to events.
 fn for_both(test: impl Fn(&dyn Fn(Vec<Call>) -> Vec<Event>)) {
     let me = NodeId(0);
     let members = NodeSet::first(3);

@@ -47,7 +47,8 @@ impl Mutation<Backoff> for Lockstep {
     }
 }
 
-/// Lets two clients call at the same moment. Returns the number of calls that return in this time.
+/// Lets two clients call at the same moment. Returns the number of client requests that return in
+/// this time.
 fn served_within(time: Duration, seed: u64, bug: Option<Arc<dyn Mutation<Backoff>>>) -> usize {
     let mut simulation = Simulation::new((0..3).map(node), FAST, seed);
     simulation.bug = bug;

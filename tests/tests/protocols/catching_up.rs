@@ -5,11 +5,11 @@
 //! keys a second throughout. One member is cut off for 3 s, and its lag must be gone 5 s later.
 //! The stores have their deployed settings, on a local network.
 //!
-//! These stores make no such promise:
+//! These stores give no such guarantee:
 //!
-//! - `register`, `cap` and `store` read from a majority, so they need no member to be up to date.
-//!   Only a later call on the same key repairs a copy.
-//! - `commit` and `paxos_commit` commit nothing at a participant that is cut off.
+//! - `quorum_register`, `cap_store` and `strong_store` read from a majority, so they need no member
+//!   to be up to date. Only a later client request on the same key repairs a copy.
+//! - `two_phase_commit` and `paxos_commit` commit nothing at a participant that is cut off.
 //! - `cache` and `log` keep their data on one member.
 //! - `raft_paper` is too slow by design. The member that returns forces an election, and the
 //!   new leader steps back through the log by one entry in each round trip, as in Figure 2.
@@ -29,8 +29,8 @@ use quorate_protocols::consensus::vsr::Vsr;
 use quorate_protocols::storage::causal::Causal;
 use quorate_protocols::storage::database::{CallContext, Level};
 use quorate_protocols::storage::gossip::{Gossip, Overwrites};
-use quorate_protocols::storage::rebalance::{self, Rebalance};
 use quorate_protocols::storage::merkle_sync;
+use quorate_protocols::storage::rebalance::{self, Rebalance};
 use quorate_protocols::values::clock::Vector;
 use quorate_protocols::values::group::Group;
 use quorate_protocols::values::kv::{FromOperation, Operation, RequestId};
@@ -42,7 +42,8 @@ const PARTITION_WRITES: u64 = 3_000;
 /// The number of writes by the end of which the lag must be gone.
 const ALL_WRITES: u64 = PARTITION_WRITES + 5_000;
 
-/// A member of `vsr` makes one call in each round trip, so that must be below a millisecond.
+/// A member of `vsr` makes one client request in each round trip, so that must be below a
+/// millisecond.
 const LOCAL: Speed = Speed {
     round_trip: Duration::from_micros(500),
     flush: ms(1),

@@ -1,14 +1,14 @@
 //! The documents and comments against the registry: what they cite exists, and they name each
-//! promise.
+//! property.
 
 use std::fs;
 
 use quorate_checker::check::{Check, Depth, Expected, Suite};
-use quorate_tests::repository::{all_sources, files, root, sources};
+use quorate_workspace_tests::repository::{all_sources, files, root, sources};
 
 /// A protocol's page in the book, which must name the command that prints the bounds. If the page
 /// leaves its properties to that command too, the names of those that models check are appended.
-fn promises_in_book(protocol: &Suite) -> String {
+fn guarantees_in_book(protocol: &Suite) -> String {
     let path = format!("src/book/protocols/{}.md", protocol.name);
     let mut page = fs::read_to_string(root().join(&path)).expect(&path);
     let command = format!(" list {}`", protocol.name);
@@ -54,7 +54,7 @@ fn every_protocol_page_says_what_it_guarantees() {
             assert!(page.contains(heading), "{} has no {heading}", protocol.name);
         }
         // Each property that a seeded bug violates is guaranteed here, or in the book.
-        let page = page + &promises_in_book(&protocol);
+        let page = page + &guarantees_in_book(&protocol);
         for bug in &protocol.bugs {
             if let Expected::Violates { property, .. } = bug.expected {
                 let words = format!("*{property}*");
@@ -102,9 +102,9 @@ fn every_counter_names_tests_that_exist() {
     for last_column in list.lines().filter_map(|line| line.rsplit('|').nth(1)) {
         for name in last_column.split('`').skip(1).step_by(2) {
             let exists = match name.split_once("::") {
-                Some((protocol, model)) => registry
-                    .iter()
-                    .any(|it| it.name == protocol && it.checks().any(|it| it.name() == model)),
+                Some((protocol, model)) => registry.iter().any(|entry| {
+                    entry.name == protocol && entry.checks().any(|check| check.name() == model)
+                }),
                 None => code.contains(name),
             };
             assert!(exists, "counters.md names {name}");

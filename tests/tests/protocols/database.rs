@@ -12,12 +12,12 @@ mod collection;
 mod contention;
 mod interruptions;
 mod limits;
+mod maintenance;
 mod options;
 mod ring_changes;
 mod siblings;
 mod stamps;
 pub(crate) mod strategies;
-mod upkeep;
 
 use strategies::{ballot_message, call, replica_message, timer};
 

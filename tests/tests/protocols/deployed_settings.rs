@@ -1,5 +1,5 @@
-//! The models called `served-*` have the machines that the server's constructors build, except for
-//! their sizes.
+//! The models called `deployed-*` have the machines that the server's constructors build, except
+//! for their sizes.
 //!
 //! Machines are compared by their `Debug` text, field by field, so a new setting is compared
 //! without a change here. Only the fields that are listed below may differ.
@@ -19,11 +19,11 @@ use quorate_protocols::consensus::pbft::{Pbft, Sizes, WhenIdle};
 use quorate_protocols::consensus::raft::server::Server;
 use quorate_protocols::membership::Membership;
 use quorate_protocols::storage::{
-    causal::Causal, gossip::Gossip, rebalance::Rebalance, quorum_register::Register,
+    causal::Causal, gossip::Gossip, quorum_register::Register, rebalance::Rebalance,
 };
 
 /// The fields that name nodes or hold their keys. They are not compared, except for the sizes of
-/// their quorums: see [`has_served_quorums`].
+/// their quorums: see [`has_deployed_quorums`].
 const NODES: &str = "me members spares nodes first placement quorums sizes keys authority racks \
                      resource holders store caches server batchers";
 
@@ -69,7 +69,7 @@ fn settings(machine: &dyn Debug) -> String {
 
 /// A line without its digits, unless its number is zero.
 fn without_numbers(line: &str) -> String {
-    // The book's page "What is served" lists these exceptions, and the models that have each
+    // The book's page `deployed-settings.md` lists these exceptions, and the models that have each
     // mechanism.
     let may_be_zero = [
         "retries_max: 0,",
@@ -84,7 +84,7 @@ fn without_numbers(line: &str) -> String {
 
 /// True if the quorums are those that `serve` gives a cluster of this size. The database's
 /// replication factor is a setting, so it may be any.
-fn has_served_quorums(model: &DynModel) -> bool {
+fn has_deployed_quorums(model: &DynModel) -> bool {
     if let Some(register) = correct::<Register>(model) {
         let members = register.quorums.members();
         Quorums::new(members, members.majority(), members.majority()) == Ok(register.quorums)
@@ -116,7 +116,7 @@ impl Signer for NoKeys {
 
 /// The machines that `src/server/src/built_in.rs` builds by default, and those that a lease, a
 /// spare or agreed writes lead to. Gossip's partial views, from 65 nodes on, need the bare adapter.
-fn served() -> Vec<(&'static str, String)> {
+fn deployed() -> Vec<(&'static str, String)> {
     let me = NodeId(0);
     let members = NodeSet::first(5);
     let database = |spares| {
@@ -153,7 +153,7 @@ fn served() -> Vec<(&'static str, String)> {
         .into()
 }
 
-/// The first machine of a model, if that is of a kind that can be served.
+/// The first machine of a model, if that is of a kind that can be deployed.
 fn machine(model: &DynModel) -> Option<&dyn Debug> {
     fn of<M: Machine>(model: &DynModel) -> Option<&dyn Debug> {
         Some(correct::<M>(model)?)
@@ -177,10 +177,10 @@ fn machine(model: &DynModel) -> Option<&dyn Debug> {
 }
 
 #[test]
-fn served_models_differ_from_what_is_served_in_sizes_only() {
-    let mut expected = served();
-    // SWIM is served as a part of `membership`. Its settings change with the number of workers, and
-    // only its own models have those of larger groups.
+fn deployed_models_differ_from_the_server_in_sizes_only() {
+    let mut expected = deployed();
+    // SWIM is deployed as a part of `membership`. Its settings change with the number of workers,
+    // and only its own models have those of larger groups.
     for workers in [3, 10, 65] {
         let membership = Membership::new(NodeId(0), &(0..workers + 2).map(NodeId).collect());
         expected.push(("swim", settings(&membership.swim)));
@@ -190,19 +190,19 @@ fn served_models_differ_from_what_is_served_in_sizes_only() {
     let mut wrong = String::new();
     for protocol in quorate_models::registry() {
         for model in protocol.models.iter().map(Check::model) {
-            if model.name().starts_with("served") {
+            if model.name().starts_with("deployed") {
                 let name = format!("{}/{}", protocol.name, model.name());
                 let found = settings(machine(&model).expect(&name));
-                assert!(has_served_quorums(&model), "{name} has other quorums");
-                if !expected.iter().any(|(_, served)| *served == found) {
-                    wrong += &format!("{name} has settings that are not served:\n{found}");
+                assert!(has_deployed_quorums(&model), "{name} has other quorums");
+                if !expected.iter().any(|(_, deployed)| *deployed == found) {
+                    wrong += &format!("{name} has settings that are not deployed:\n{found}");
                 }
                 checked.insert(found);
             }
         }
     }
-    for (name, served) in expected.iter().filter(|(_, text)| !checked.contains(text)) {
-        wrong += &format!("no model has these settings of {name}:\n{served}");
+    for (name, deployed) in expected.iter().filter(|(_, text)| !checked.contains(text)) {
+        wrong += &format!("no model has these settings of {name}:\n{deployed}");
     }
     assert!(wrong.is_empty(), "{wrong}");
 }
@@ -210,11 +210,11 @@ fn served_models_differ_from_what_is_served_in_sizes_only() {
 #[test]
 fn a_mode_is_told_from_a_size() {
     use quorate_protocols::consensus::raft::{Elections, Flow};
-    let served = <Server>::deployed(NodeId(0), (0..3).map(NodeId).collect(), 100, None);
+    let deployed = <Server>::deployed(NodeId(0), (0..3).map(NodeId).collect(), 100, None);
     let differs = |change: fn(&mut Server)| {
-        let mut changed = served.clone();
+        let mut changed = deployed.clone();
         change(&mut changed);
-        settings(&changed) != settings(&served)
+        settings(&changed) != settings(&deployed)
     };
     assert!(!differs(
         |server| server.raft.flow = Flow::Pipelined { messages_max: 1 }

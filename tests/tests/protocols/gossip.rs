@@ -30,7 +30,7 @@ fn machine(members: usize, conflicts: Conflicts) -> Gossip {
     }
 }
 
-/// The events of a single node that gets these calls.
+/// The events of a single node that gets these client requests.
 fn events_of(machine: &Gossip, calls: impl IntoIterator<Item = Call>) -> Vec<Event> {
     events_in(outputs_of(machine, calls.into_iter().map(Input::Call)))
 }
@@ -301,7 +301,11 @@ fn a_write_takes_one_push_for_each_other_member() {
     let mut cluster = first_members(&machine, 43);
     cluster.give(42, Input::Call(put(0, "x", "A", Overwrites::Local)));
     let messages = settle(&mut cluster, 43).len();
-    assert!(cluster.states().all(|it| it.durable.values("x") == ["A"]));
+    assert!(
+        cluster
+            .states()
+            .all(|state| state.durable.values("x") == ["A"])
+    );
     // Only a member that has children in the tree acknowledges a push.
     assert!(
         messages <= 42 + 43 / usize::from(machine.radix),
@@ -427,8 +431,8 @@ fn message() -> impl Strategy<Value = Message> {
                 strays: strays.into(),
             })
         }),
-        (version(), proptest::option::of(cursor)).prop_map(|(it, cursor)| Message::Fetch {
-            after: it.dot,
+        (version(), proptest::option::of(cursor)).prop_map(|(version, cursor)| Message::Fetch {
+            after: version.dot,
             is_bulk: false,
             cursor
         }),

@@ -117,7 +117,7 @@ pub(crate) fn node() -> impl Strategy<Value = NodeId> {
     prop_oneof![8 => 0..4_u64, 1 => Just(64_u64), 1 => any::<u64>()].prop_map(NodeId)
 }
 
-/// A call, a message or a timer, with these weights against one restart.
+/// A client request, a message or a timer, with these weights against one restart.
 pub(crate) fn any_move<M: Machine>(
     [calls, messages, timers]: [u32; 3],
     call: impl Strategy<Value = M::Call>,

@@ -1,22 +1,23 @@
-//! The random runs of `cargo test` make every kind of call, and reach every limit.
+//! The random runs of `cargo test` make every kind of client request, and reach every limit.
 //!
-//! A promise judges only the code that runs. So these tests repeat the runs of `simulated.rs` and
+//! A property judges only the code that runs. So these tests repeat the runs of `simulated.rs` and
 //! `simulated_models.rs`, until they have met all of this:
 //!
-//! - Each [kind](kinds) of the protocol's type of calls, such as `Write level All`.
+//! - Each [kind](kinds) of the protocol's type of requests, such as `Write level All`.
 //! - Each limit in the settings of a system under test. A step *reaches* a limit if it would have
-//!   gone otherwise with a higher one: a call would not have been refused, or a record not evicted.
+//!   gone otherwise with a higher one: a request would not have been refused, or a record not
+//!   evicted.
 //!
 //! A limit that is a constant, such as the length of a key, cannot be made tiny. The protocol's own
 //! file tests it at its boundary.
 
+mod coverage;
 mod kinds;
 mod limit;
-mod watched;
 
 use quorate_checker::action::Action;
 use quorate_checker::check::Suite;
-use quorate_checker::tooling::{Scaling, Run};
+use quorate_checker::tooling::{Run, Scaling};
 use quorate_checker::trace::replay;
 use quorate_machine::protocol::Numbered;
 use quorate_models as models;
@@ -32,15 +33,15 @@ use quorate_protocols::membership::swim::Swim;
 use quorate_protocols::storage::causal::Causal;
 use quorate_protocols::storage::database::Hints;
 use quorate_protocols::storage::gossip::Gossip;
-use quorate_protocols::storage::rebalance::Rebalance;
 use quorate_protocols::storage::merkle_sync;
+use quorate_protocols::storage::rebalance::Rebalance;
 use quorate_protocols::values::kv;
 use quorate_simulation::{SimulationModel, SystemUnderTest};
 
 use crate::simulated_models::{SEEDS, protocols_without_system};
+use coverage::Watch;
 use kinds::Kinds;
 use limit::{Limit, limits};
-use watched::Watch;
 
 /// Kinds that no run needs to meet. Each also excuses the kinds inside it.
 type Exceptions = &'static [&'static str];
@@ -84,24 +85,24 @@ fn raft() {
     ];
     limits.push(Limit {
         name: "messages_max",
-        raise: |it| {
-            if let Flow::Pipelined { messages_max } = &mut it.raft.flow {
+        raise: |settings| {
+            if let Flow::Pipelined { messages_max } = &mut settings.raft.flow {
                 *messages_max += 100;
             }
         },
     });
     limits.push(Limit {
         name: "kept_max",
-        raise: |it| {
-            if let Snapshots::Every { kept_max, .. } = &mut it.raft.snapshots {
+        raise: |settings| {
+            if let Snapshots::Every { kept_max, .. } = &mut settings.raft.snapshots {
                 *kept_max += 100;
             }
         },
     });
     limits.push(Limit {
         name: "pieces_max",
-        raise: |it| {
-            if let Snapshots::Every { pieces_max, .. } = &mut it.raft.snapshots {
+        raise: |settings| {
+            if let Snapshots::Every { pieces_max, .. } = &mut settings.raft.snapshots {
                 *pieces_max += 100;
             }
         },
@@ -109,7 +110,7 @@ fn raft() {
     let exceptions = &[
         // The clients send every read as a read.
         "Command operation Get",
-        // The simulation wants a reply to each call. `raft/sizes.rs` tests this refusal.
+        // The simulation wants a reply to each client request. `raft/sizes.rs` tests this refusal.
         "limit command_bytes_max",
     ];
     assert_system(models::consensus::raft::SimulatedRaft, limits, exceptions);
@@ -132,7 +133,7 @@ fn pbft() {
     assert_system(models::consensus::pbft::SimulatedPbft, limits, &[]);
 }
 
-/// The two systems have one machine, and each makes the calls of one way to write a key.
+/// The two systems have one machine, and each makes the client requests of one way to write a key.
 fn database() {
     let mut limits = limits![Rebalance:
         database.clients_max,
@@ -145,27 +146,29 @@ fn database() {
     ];
     limits.push(Limit {
         name: "hints",
-        raise: |it| {
-            if let Hints::Kept { max } = &mut it.database.hints {
+        raise: |settings| {
+            if let Hints::Kept { max } = &mut settings.database.hints {
                 *max += 100;
             }
         },
     });
     limits.push(Limit {
         name: "bucket_max",
-        raise: |it| {
-            if let Some(shape) = &mut it.database.anti_entropy {
+        raise: |settings| {
+            if let Some(shape) = &mut settings.database.anti_entropy {
                 shape.bucket_max += 100;
             }
         },
     });
     limits.push(Limit {
         name: "retries_max",
-        raise: |it| it.database.retries_max = None,
+        raise: |settings| settings.database.retries_max = None,
     });
     limits.push(Limit {
         name: "missed_polls_max",
-        raise: |it| it.missed_polls_max = it.missed_polls_max.map(|polls| polls + 100),
+        raise: |settings| {
+            settings.missed_polls_max = settings.missed_polls_max.map(|polls| polls + 100);
+        },
     });
     let exceptions = &[
         // The server never makes this call, and the simulation wants an answer to each.
@@ -181,7 +184,7 @@ fn swim() {
     let mut limits = limits![Swim: updates_max, health_max, confirmations_max];
     limits.push(Limit {
         name: "neighbours_max",
-        raise: |it| it.neighbours_max = None,
+        raise: |settings| settings.neighbours_max = None,
     });
     assert_system(models::membership::swim::SimulatedSwim, limits, &[]);
 }
@@ -220,7 +223,11 @@ fn batch() {
 fn the_runs_of_each_system_make_every_kind_of_call_and_reach_every_limit() {
     for system in models::simulations() {
         match system.name() {
-            "quorum_register" => assert_system(models::storage::quorum_register::SimulatedRegister, vec![], &[]),
+            "quorum_register" => assert_system(
+                models::storage::quorum_register::SimulatedRegister,
+                vec![],
+                &[],
+            ),
             "raft" => raft(),
             "pbft" => pbft(),
             "database" => database(),
@@ -255,12 +262,12 @@ fn assert_models_meet(protocol: &Suite, mut missing: Kinds, met: fn(&Run) -> Vec
     let models = protocol.models_to_simulate(Scaling::default());
     for (check, seed) in models
         .iter()
-        .flat_map(|it| SEEDS.map(move |seed| (it, seed)))
+        .flat_map(|check| SEEDS.map(move |seed| (check, seed)))
     {
         if missing.is_empty() {
             break;
         }
-        // A check of progress takes long, and has no influence on the run.
+        // A liveness check takes long, and has no influence on the run.
         let plan = SimulationModel::new(&check.model().without_liveness(), Scaling::default());
         for kind in plan.unwrap().with_run(seed, met).iter().flatten() {
             missing.remove(kind);
@@ -272,7 +279,12 @@ fn assert_models_meet(protocol: &Suite, mut missing: Kinds, met: fn(&Run) -> Vec
 fn assert_calls<C: quorate_machine::Value>(protocol: &Suite, exceptions: Exceptions) {
     let wanted = without(kinds::of_type::<C>(), exceptions);
     assert_models_meet(protocol, wanted, |run| {
-        let mut scripts: Vec<_> = run.model().scripts.iter().map(|it| it.iter()).collect();
+        let mut scripts: Vec<_> = run
+            .model()
+            .scripts
+            .iter()
+            .map(|script| script.iter())
+            .collect();
         let mut kinds = Vec::new();
         for action in &run.path {
             if let Action::Call { client, .. } = action.plain() {
@@ -297,7 +309,9 @@ fn the_runs_of_each_other_protocol_make_every_kind_of_call() {
             "strong_store" => assert_calls::<strong_store::Call>(protocol, &[]),
             "epidemics_paper" => assert_calls::<epidemics::Call>(protocol, &[]),
             "vsr" => assert_calls::<kv::Operation>(protocol, &[]),
-            "two_phase_commit" | "paxos_commit" => assert_calls::<two_phase_commit::Call>(protocol, &[]),
+            "two_phase_commit" | "paxos_commit" => {
+                assert_calls::<two_phase_commit::Call>(protocol, &[]);
+            }
             "merkle_sync" => assert_calls::<merkle_sync::Call>(protocol, &[]),
             "singleton" => assert_calls::<singleton::Call>(protocol, &[]),
             "retries" => assert_calls::<retries::Call>(protocol, &[]),

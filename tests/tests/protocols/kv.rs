@@ -15,7 +15,7 @@ fn operation() -> impl Strategy<Value = Operation> {
     strategies::operation(|| "[xy]?", || "[xy]?")
 }
 
-/// A request of a client.
+/// A client request.
 #[derive(Clone, Debug)]
 enum Request {
     /// A new command, whose id was made `late` moments ago.
@@ -68,7 +68,7 @@ proptest! {
         for (now, (client, request)) in (1..).zip(requests) {
             let (at, operation, is_new_now) = match request {
                 Request::New { operation, late } => {
-                    let own = oracle.0.iter().filter(|it| it.request_id.client == client);
+                    let own = oracle.0.iter().filter(|request| request.request_id.client == client);
                     let since = (now - 1_u64).saturating_sub(late);
                     let request_id = RequestId { client, serial: own.count() as u64, since };
                     oracle.0.push(Command {

@@ -43,7 +43,7 @@ fn kill<M: Machine>(group: &mut Simulation<M>, count: usize) -> Vec<NodeId> {
     (0..count).map(kill_one).collect()
 }
 
-/// Cuts the group into the members below `half`, and the others.
+/// Partitions the group into the members below `half`, and the others.
 fn split<M: Machine>(group: &mut Simulation<M>, half: u64) {
     group.lose(move |from, to, _| (from.0 < half) != (to.0 < half));
 }
@@ -86,7 +86,7 @@ fn write(group: &mut Simulation<Gossip>, count: usize, per_second: u32) {
 fn assert_spread_within(group: &mut Simulation<Gossip>, limit: Duration, keys: usize) {
     group.within(limit, |group| {
         let mut members = group.members.values();
-        members.all(|it| it.state.durable.cells.len() == keys)
+        members.all(|member| member.state.durable.cells.len() == keys)
     });
 }
 
@@ -171,7 +171,7 @@ fn all_of_1000_members_learn_of_a_death_from_few_peers() {
     let mut group = swim(1_000, 0);
     let dead = kill(&mut group, 1);
     let peers = count_peers(&mut group);
-    let events = group.within(15 * SECOND, |it| knows_of(it, &dead));
+    let events = group.within(15 * SECOND, |group| knows_of(group, &dead));
     assert!(!has_false_death(&events, &dead));
     assert!(peers() <= SESSIONS_MAX, "{} peers", peers());
 }
@@ -184,11 +184,14 @@ fn partial_views_recover_from_a_partition_and_the_death_of_half() {
     assert!(has_false_death(&group.run_for(30 * SECOND), &[]));
     group.interceptor = None;
     group.within(60 * SECOND, |group| {
-        let mut views = group.members.values().map(|it| &it.state.volatile.view);
-        views.all(|view| view.values().all(|it| it.is_live()))
+        let mut views = group
+            .members
+            .values()
+            .map(|member| &member.state.volatile.view);
+        views.all(|view| view.values().all(|member| member.is_live()))
     });
     let dead = kill(&mut group, 50);
-    group.within(60 * SECOND, |it| knows_of(it, &dead));
+    group.within(60 * SECOND, |group| knows_of(group, &dead));
 }
 
 /// The two survivors have no helper, so a tenth of their probes fail.
@@ -199,7 +202,7 @@ fn of_three_members_no_survivor_is_held_dead() {
         let mut group = swim(3, seed);
         let mut events = group.run_for(SECOND);
         let dead = kill(&mut group, 1);
-        events.extend(group.within(60 * SECOND, |it| knows_of(it, &dead)));
+        events.extend(group.within(60 * SECOND, |group| knows_of(group, &dead)));
         assert!(!has_false_death(&events, &dead), "seed {seed}");
     }
 }

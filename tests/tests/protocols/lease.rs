@@ -1,6 +1,6 @@
 //! Leases and fencing: the contract of every machine, margins, and the replies of one node.
 
-mod promises;
+mod guarantees;
 
 use quorate_machine::{Input, Machine, NodeId, NodeSet, Output, boot};
 use quorate_protocols::membership::lease::{
@@ -44,7 +44,8 @@ fn request(number: u64) -> RequestId {
     }
 }
 
-/// The outcomes of the calls to a node that acquires the lease, and then gets more inputs.
+/// The outcomes of the client requests to a node that acquires the lease, and then gets more
+/// inputs.
 fn outcomes_of_holder(more: impl IntoIterator<Item = Input<Lease>>) -> Vec<Outcome> {
     let granted = Message::Granted {
         request: request(1),

@@ -91,7 +91,7 @@ fn overlapping_quorums_are_not_enough_to_be_linearizable() {
     }
 }
 
-/// A call of a client, with its answer.
+/// A client request, with its answer.
 #[derive(Clone)]
 struct Turn {
     client: usize,
@@ -118,7 +118,7 @@ fn put_of(client: usize, value: &str) -> Turn {
     }
 }
 
-/// Checks calls that were made one after the other.
+/// Checks client requests that were made one after the other.
 fn is_sequential_in_a_row(turns: &[Turn]) -> bool {
     let mut calls = Calls::<Cap>::default();
     calls.record_clients();

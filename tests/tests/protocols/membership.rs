@@ -1,6 +1,6 @@
 //! Membership: the contract of every machine, and the views that the service gets from SWIM.
 
-mod promises;
+mod guarantees;
 
 use proptest::collection::vec;
 use proptest::prelude::*;

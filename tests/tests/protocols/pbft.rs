@@ -22,10 +22,10 @@ use crate::harness::in_name_of;
 mod catching_up;
 mod deployment;
 mod forgeries;
+mod guarantees;
 mod load;
-mod mishaps;
-mod promises;
 mod replicas;
+mod retransmission;
 mod transfer;
 mod tree;
 
@@ -417,7 +417,6 @@ fn changes() -> impl Strategy<Value = Signed<ViewChange>> {
     })
 }
 
-#[expect(clippy::too_many_lines, reason = "one table of short cases")]
 fn messages() -> impl Strategy<Value = Message> {
     let batches = prop::sample::select(vec![
         Batch::default(),

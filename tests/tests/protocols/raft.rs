@@ -1,11 +1,11 @@
 //! Raft: the contract of every machine, and reads without log entries step by step. The submodules
-//! test whole clusters of served members.
+//! test whole clusters of full Raft.
 
 mod catching_up;
-mod electing;
+mod client_requests;
+mod elections;
 mod members;
-mod operating;
-mod serving;
+mod operator_requests;
 mod sizes;
 mod timing;
 

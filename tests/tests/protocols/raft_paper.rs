@@ -71,7 +71,7 @@ proptest! {
 #[test]
 fn a_long_log_travels_in_bounded_requests_and_an_old_one_lowers_no_commit_index() {
     let [leader, follower] = [0, 1].map(|id| Member::new(Raft, NodeId(id), NodeSet::first(2)));
-    let mut states = [&leader, &follower].map(|it| boot(it, <_>::default()).state);
+    let mut states = [&leader, &follower].map(|machine| boot(machine, <_>::default()).state);
     // Takes a step of one server, and returns the message that it sends to the other.
     let mut run = |at: usize, input| {
         let stepped = step([&leader, &follower][at], states[at].clone(), input);

@@ -290,8 +290,8 @@ fn members_that_propose_different_changes_adopt_the_same_one_despite_delayed_ans
         network.deliver(|_, to, message| to == first && matches!(message, Message::Prepare { .. }));
         network.give(first, Input::Timer(Timer::Ballot));
         network.deliver(between([first, voter]));
-        let views = network.states().map(|it| it.durable.view.as_ref());
-        let rings: Vec<NodeSet> = views.flatten().map(|it| it.next().members()).collect();
+        let views = network.states().map(|state| state.durable.view.as_ref());
+        let rings: Vec<NodeSet> = views.flatten().map(|view| view.next().members()).collect();
         let chosen = NodeSet::from_iter([0, 1, 2, 4].map(NodeId));
         assert_eq!(rings, [chosen; 2]);
     }
@@ -334,7 +334,7 @@ fn a_joining_node_is_ready_only_with_the_data_of_a_majority_for_every_key_that_i
     give(&machine, &mut announced, learn);
     let view = machine.view(&announced.durable);
     let all = (0..200).map(|number| view.writers(&format!("key {number}")));
-    let gained: Vec<Writers> = all.filter(|it| it.new.contains(me)).collect();
+    let gained: Vec<Writers> = all.filter(|writers| writers.new.contains(me)).collect();
     for bits in 0..32_u64 {
         let ids = (0..5).filter(|id| bits & (1 << id) != 0);
         let sources: NodeSet = ids.map(NodeId).collect();
@@ -352,7 +352,7 @@ fn a_joining_node_is_ready_only_with_the_data_of_a_majority_for_every_key_that_i
         let is_ready = events.contains(&Event::Streamed { stage });
         let has_all = gained
             .iter()
-            .all(|it| it.old.intersection(sources).len() >= 2);
+            .all(|writers| writers.old.intersection(sources).len() >= 2);
         assert!(has_all || !is_ready, "ready with {sources} alone");
         assert!(is_ready || sources.len() < 4, "not ready with {sources}");
     }
@@ -569,8 +569,8 @@ fn proposal() -> impl Strategy<Value = Proposal> {
 
 fn item() -> impl Strategy<Value = Item> {
     let accepted = option::of(strategies::accepted());
-    let promise = any_of! { Promise { promised: strategies::stamp(), accepted: accepted } };
-    let promise = option::of(promise);
+    let some_promise = any_of! { Promise { promised: strategies::stamp(), accepted: accepted } };
+    let promise = option::of(some_promise);
     any_of! { Item { key: strategies::key(), cell: strategies::cell(), promise: promise } }
 }
 

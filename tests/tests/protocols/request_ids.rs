@@ -16,10 +16,10 @@ use quorate_simulation::{FAST, Simulation};
 const MEMBERS: usize = 5;
 const KEY: &str = "n";
 const CLIENTS: u64 = 50;
-/// The number of increments of each client. Each takes two calls.
+/// The number of increments of each client. Each takes two client requests.
 const COMMANDS: u64 = 3;
 
-/// A call of a client.
+/// A client request.
 #[derive(Clone, Copy)]
 enum Request {
     Read,
@@ -30,8 +30,8 @@ enum Request {
 }
 
 impl Request {
-    /// Call `n` is of client `n % CLIENTS`. Most clients send each request id twice. Every seventh
-    /// has no request ids, and reads and increments by turns.
+    /// Request `n` is of client `n % CLIENTS`. Most clients send each request id twice. Every
+    /// seventh has no request ids, and reads and increments by turns.
     fn of(call_id: CallId) -> Self {
         let (client, calls) = (call_id % CLIENTS, call_id / CLIENTS);
         match (client % 7, calls % 2) {
@@ -45,8 +45,8 @@ impl Request {
 /// Lets all clients increment one key at once. Every request id dates from before the first write.
 /// Each command is retried at the next member, and must get the same sum there.
 ///
-/// `command` builds a call from its id and the time in milliseconds. `replied` returns the id and
-/// the reply of the call that an event answers, and panics at a failure.
+/// `command` builds a client request from its id and the time in milliseconds. `replied` returns
+/// the id and the reply of the client request that an event answers, and panics at a failure.
 fn assert_all_ids_are_good<M: Machine>(
     machine: impl Fn(NodeId, NodeSet) -> M,
     seed: u64,

@@ -1,4 +1,4 @@
-//! Every protocol that is a system under test keeps its promises in random runs, and
+//! Every protocol that is a system under test satisfies its properties in random runs, and
 //! catches its seeded bugs. `cargo model simulate` runs further seeds.
 
 use std::ops::Range;
@@ -7,8 +7,8 @@ use quorate_checker::refinement::REFINES;
 use quorate_checker::trace::replay;
 use quorate_models::consensus::pbft::SimulatedPbft;
 use quorate_models::consensus::raft::SimulatedRaft;
-use quorate_models::storage::rebalance::{SimulatedDatabase, SimulatedLastWriteWins};
 use quorate_models::storage::quorum_register::SimulatedRegister;
+use quorate_models::storage::rebalance::{SimulatedDatabase, SimulatedLastWriteWins};
 use quorate_simulation::{Cluster, Failure, Options, Plan, Rng, Simulated, SystemUnderTest};
 
 /// The number of seeds, from the first on, among which one must catch a seeded bug.
@@ -76,7 +76,7 @@ fn each_seeded_bug_is_caught_by_a_seed_that_passes_without_it() {
 fn a_failing_run_is_shrunk_and_is_a_counterexample_of_a_model() {
     let plan = SimulatedRaft.plan(with("stale-acknowledgement"));
     let shrunk = plan.shrink(&catch(&*plan).unwrap());
-    assert_eq!(shrunk.promise(), REFINES);
+    assert_eq!(shrunk.property(), REFINES);
     // A whole run has about a hundred steps, and most of them get an answer too.
     assert!((1..50).contains(&shrunk.log.len()), "{shrunk}");
     let path = shrunk.path.unwrap();
@@ -102,10 +102,10 @@ fn a_search_in_which_nothing_happens_fails() {
     SimulatedRegister.assert_holds(0..0);
 }
 
-/// A system's promises of time must hold at sizes that no seed draws, too.
+/// A system's timing guarantees must hold at sizes that no seed draws, too.
 #[test]
 #[ignore = "slow"]
-fn each_system_keeps_its_promises_with_few_and_with_many_members() {
+fn each_system_satisfies_its_properties_with_few_and_with_many_members() {
     for protocol in quorate_models::simulations() {
         for (members, seeds) in [(1, 3), (2, 6), (9, 2)] {
             let options = Options {
@@ -129,7 +129,7 @@ fn the_real_quorums_satisfy_the_axioms_at_every_size() {
             drop(Cluster::new(system, machines, 0));
         }
     }
-    // PBFT is served with up to 24 members, and the others with up to 64, of which two systems
+    // PBFT is deployed with up to 24 members, and the others with up to 64, of which two systems
     // keep one as a spare.
     boot_each_size(&SimulatedPbft, 25);
     boot_each_size(&SimulatedRegister, 64);

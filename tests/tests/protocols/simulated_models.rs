@@ -1,4 +1,4 @@
-//! Every protocol without a simulation of its own keeps its promises in random runs of its
+//! Every protocol without a simulation of its own satisfies its properties in random runs of its
 //! simulation models. `cargo model simulate PROTOCOL` runs further seeds in the same models.
 
 use std::ops::Range;
@@ -7,13 +7,13 @@ use quorate::state_machine;
 use quorate_checker::action::Action;
 use quorate_checker::calls::LINEARIZABLE;
 use quorate_checker::check::{Check, Sampling, Suite};
-use quorate_checker::saved_trace::{self, Ending};
-use quorate_checker::tooling::{DynModel, Scaling, Run};
 use quorate_checker::model::TransitionKind;
+use quorate_checker::saved_trace::{self, Ending};
+use quorate_checker::tooling::{DynModel, Run, Scaling};
 use quorate_machine::state;
 use quorate_papers::pbft::Message;
 use quorate_protocols::consensus::raft::StateMachine;
-use quorate_simulation::{SimulationModel, Plan};
+use quorate_simulation::{Plan, SimulationModel};
 
 /// The seeds of each model. So few runs cannot fail for what has never happened in them, which is
 /// why other tests require that they catch seeded bugs and meet Byzantine nodes.
@@ -64,12 +64,12 @@ fn replicated_state() -> Suite {
 fn has_system(protocol: &Suite) -> bool {
     let mut systems = quorate_models::simulations().into_iter();
     // The system `database` runs the machine of `rebalance`.
-    protocol.name == "rebalance" || systems.any(|it| it.name() == protocol.name)
+    protocol.name == "rebalance" || systems.any(|system| system.name() == protocol.name)
 }
 
 pub(crate) fn protocols_without_system() -> Vec<Suite> {
     let mut protocols = quorate_models::unpinned_registry();
-    protocols.retain(|it| !has_system(it));
+    protocols.retain(|protocol| !has_system(protocol));
     protocols.push(replicated_state());
     protocols
 }
@@ -93,7 +93,7 @@ fn mistake(protocol: &Suite, check: &Check, sampling: Sampling) -> Option<String
 }
 
 #[test]
-fn every_protocol_keeps_its_promises_in_random_runs() {
+fn every_protocol_satisfies_its_properties_in_random_runs() {
     let mut mistakes = Vec::new();
     for protocol in protocols_without_system() {
         for check in protocol.models_to_simulate(Scaling::default()) {
@@ -106,7 +106,7 @@ fn every_protocol_keeps_its_promises_in_random_runs() {
 /// Most models have three nodes, or four if one is Byzantine. Those are the sizes at which a wrong
 /// formula for a quorum is most often right, so each protocol also runs with one node more.
 #[test]
-fn every_protocol_that_can_grow_keeps_its_promises_with_another_node() {
+fn every_protocol_that_can_grow_satisfies_its_properties_with_another_node() {
     let mut grown = Vec::new();
     let mut mistakes = Vec::new();
     for protocol in protocols_without_system() {
@@ -141,7 +141,7 @@ fn every_protocol_that_can_grow_keeps_its_promises_with_another_node() {
 /// rule for a whole protocol leaves out.
 #[test]
 #[ignore = "slow"]
-fn every_model_keeps_its_promises_in_a_random_run() {
+fn every_model_satisfies_its_properties_in_a_random_run() {
     let mut mistakes = Vec::new();
     for protocol in quorate_models::unpinned_registry() {
         // Each model takes another seed, since neighbouring models are much alike.
@@ -161,14 +161,15 @@ fn simulation_model(check: &Check) -> SimulationModel {
 fn as_many_runs_catch_a_seeded_bug_of_every_protocol() {
     for protocol in protocols_without_system() {
         let is_caught = |bug: &Check| {
-            let plan = enlarged(bug);
+            let plan = simulation_model(bug);
             SEEDS.into_iter().any(|seed| plan.run(seed).is_err())
         };
         assert!(protocol.bugs.iter().any(is_caught), "{}", protocol.name);
     }
 }
 
-/// No random call clears the sum, so only a run that follows the scripts can meet the bug.
+/// No random client request clears the sum, so only a run that follows the scripts can meet the
+/// bug.
 #[test]
 fn some_runs_follow_the_scripts_although_calls_can_be_drawn() {
     let bug = Check::violates(LINEARIZABLE, || {
@@ -190,17 +191,17 @@ fn has_byzantine_sender(model: &DynModel) -> bool {
 fn each_byzantine_node_of_pbft_acts_in_a_run_that_reaches_a_third_view() {
     let begins_third_view = |action: &Action| {
         matches!(action.plain(), Action::Deliver(sent)
-            if matches!(sent.message.typed(), Message::NewView(it) if it.value.view >= 2))
+            if matches!(sent.message.typed(), Message::NewView(start) if start.value.view >= 2))
     };
     let is_forgery = |action: &Action| matches!(action.plain(), Action::Forge(_));
     let has_both =
         |run: &Run| run.path.iter().any(is_forgery) && run.path.iter().any(begins_third_view);
     let protocol = quorate_papers_models::pbft_paper::protocol();
     let mut models = protocol.models_to_simulate(Scaling::default());
-    models.retain(|it| has_byzantine_sender(&it.model()));
+    models.retain(|check| has_byzantine_sender(&check.model()));
     assert!(!models.is_empty());
     for check in models {
-        let plan = enlarged(check);
+        let plan = simulation_model(check);
         let is_met = SEEDS.into_iter().any(|seed| plan.with_run(seed, has_both));
         assert!(is_met, "{}", check.name());
     }

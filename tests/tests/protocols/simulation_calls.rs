@@ -1,4 +1,5 @@
-//! The calls of a `Simulation` that wait for their answers, as a user of the library makes them.
+//! The methods of a `Simulation` that make client requests and wait for their answers, as a user of
+//! the library calls them.
 
 use quorate_machine::protocol::Calls;
 use quorate_papers::strong_store::{self, Store};
@@ -56,7 +57,7 @@ fn a_request_that_is_repeated_until_it_has_a_reply_takes_effect_once() {
 fn time_passes_in_a_loop_of_refused_calls() {
     let mut cluster = Simulation::of_protocol(3, Store);
     let get = strong_store::Call::Get("x".into());
-    let mut attempts = (0..10_000).map(|it| cluster.call(NodeId(it % 3), get.clone()));
+    let mut attempts = (0..10_000).map(|index| cluster.call(NodeId(index % 3), get.clone()));
     assert!(attempts.any(|answer| answer == Answer::Reply(None)));
 }
 

@@ -249,11 +249,15 @@ fn all_members_of_a_side_find_that_same_side_even_if_links_work_one_way() {
     let all = NodeSet::first(3);
     for links in 0..1_u64 << 9 {
         let reachable = |node: NodeId| -> NodeSet {
-            let is_heard = |it: &NodeId| *it == node || links >> (3 * node.0 + it.0) & 1 == 1;
+            let is_heard =
+                |other: &NodeId| *other == node || links >> (3 * node.0 + other.0) & 1 == 1;
             all.iter().filter(is_heard).collect()
         };
         let side_of = |me| {
-            let reports = reachable(me).iter().map(|it| (it, reachable(it))).collect();
+            let reports = reachable(me)
+                .iter()
+                .map(|node| (node, reachable(node)))
+                .collect();
             let roster = of(&[0, 1, 2]);
             View {
                 me,
@@ -264,7 +268,7 @@ fn all_members_of_a_side_find_that_same_side_even_if_links_work_one_way() {
         };
         for side in all.iter().filter_map(side_of) {
             assert!(
-                side.iter().all(|it| side_of(it) == Some(side)),
+                side.iter().all(|node| side_of(node) == Some(side)),
                 "{links:09b}"
             );
         }

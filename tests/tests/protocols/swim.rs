@@ -1,7 +1,7 @@
 //! SWIM: the contract of every machine, the order of states, round-robin probes, and the bounds of
 //! its messages.
 
-mod promises;
+mod guarantees;
 
 use std::collections::BTreeSet;
 use std::ops::Range;
@@ -317,7 +317,7 @@ fn a_ping_among_1000_members_fits_a_datagram_and_needs_three_timers() {
         member
             .outputs
             .iter()
-            .filter(|it| matches!(it, Output::SetTimer(_)))
+            .filter(|output| matches!(output, Output::SetTimer(_)))
             .count(),
         3
     );
@@ -342,7 +342,11 @@ fn with_partial_views_every_member_is_at_most_four_pings_away() {
         let mut reached = BTreeSet::from([0]);
         for _ in 0..4 {
             for from in reached.clone() {
-                reached.extend(distances.iter().map(|it| (from + it.0) % count as u64));
+                reached.extend(
+                    distances
+                        .iter()
+                        .map(|distance| (from + distance.0) % count as u64),
+                );
             }
         }
         assert_eq!(reached.len(), count);
@@ -370,7 +374,7 @@ fn a_restarted_member_of_a_large_group_asks_for_views() {
     let sealed = boot(&machine(0, 100), Durable { next: 1 }).sealed;
     let asked = sealed
         .timers()
-        .filter(|it| matches!(it, Output::SetTimer(Timer::Announce { .. })));
+        .filter(|output| matches!(output, Output::SetTimer(Timer::Announce { .. })));
     assert_eq!(asked.count(), 2);
 }
 

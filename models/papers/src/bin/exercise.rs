@@ -5,17 +5,18 @@ use std::process::{Command, ExitCode};
 use std::{env, fs};
 
 use clap::{Parser, ValueEnum};
+use quorate_checker::drawing::terminal::{WIDTH_MAX, fit};
 use quorate_checker::drawing::text::wrap;
 use quorate_papers_models::exercises::{Attempt, EXERCISES, Error};
 
 /// The width to which questions and solutions are wrapped.
 const COLUMNS: usize = 80;
 
-/// In each exercise, the algorithm of a paper lacks one rule. Predict what fails, check, and mend.
+/// In each exercise, the algorithm of a paper lacks one rule. Predict what fails, check, and fix.
 ///
-/// The exit status of `check` is 0 if the code is mended, 1 if it is not, and 2 after an error.
+/// The exit status of `check` is 0 if the code is fixed, 1 if it is not, and 2 after an error.
 #[derive(Parser)]
-#[command(bin_name = "cargo exercise")]
+#[command(bin_name = "cargo exercise", max_term_width = WIDTH_MAX)]
 struct Arguments {
     /// The number of an exercise [default: list the exercises]
     number: Option<usize>,
@@ -28,7 +29,7 @@ struct Arguments {
     /// target/exercises, which `cargo clean` deletes]
     #[arg(long, value_name = "DIR")]
     folder: Option<PathBuf>,
-    /// The address on which `explore` listens [default: 127.0.0.1:3000]
+    /// The address on which `explore` listens [default: 127.0.0.1:3000, or a free port]
     #[arg(long, requires = "step")]
     address: Option<String>,
 }
@@ -45,7 +46,7 @@ enum Step {
 
 fn main() -> ExitCode {
     run(Arguments::parse()).unwrap_or_else(|error| {
-        eprintln!("cargo exercise: {error}");
+        eprintln!("{}", fit(&format!("cargo exercise: {error}")));
         ExitCode::from(2)
     })
 }
@@ -69,7 +70,11 @@ fn run(arguments: Arguments) -> Result<ExitCode, Error> {
         Some(Step::Check) => return examine(&attempt, &[]),
         Some(Step::Explore) => {
             let mut words = vec!["explore".to_owned()];
-            words.extend(arguments.address.map(|it| format!("--address={it}")));
+            words.extend(
+                arguments
+                    .address
+                    .map(|address| format!("--address={address}")),
+            );
             return examine(&attempt, &words);
         }
     }
@@ -78,7 +83,7 @@ fn run(arguments: Arguments) -> Result<ExitCode, Error> {
 
 /// The folder that `QUORATE_EXERCISES` names, or else `target/exercises`.
 fn default_folder() -> Result<PathBuf, Error> {
-    if let Some(folder) = env::var_os("QUORATE_EXERCISES").filter(|it| !it.is_empty()) {
+    if let Some(folder) = env::var_os("QUORATE_EXERCISES").filter(|folder| !folder.is_empty()) {
         return Ok(folder.into());
     }
     // This program is in `target/debug`, wherever `target` is.
@@ -108,14 +113,14 @@ fn ask(attempt: &Attempt, resets: bool) -> Result<(), Error> {
     let paper = exercise.paper;
     println!("Exercise {number}. {}: {}\n", paper.title, exercise.title);
     print_wrapped(exercise.question);
-    println!("Which of these promises breaks, and in what run?");
-    for promise in paper.promises {
-        println!("  - {promise}");
+    println!("Which of these properties is violated, and in what run?");
+    for property in paper.properties {
+        println!("  - {property}");
     }
-    println!("\nPredict first, and then check. Mend the code at the comment EXERCISE, in");
+    println!("\nPredict first, and then check. Fix the code at the comment EXERCISE, in");
     println!("  {}\n", place_to_edit(&file)?);
     for (step, purpose) in [
-        ("check", "prints a counterexample, until the code is mended"),
+        ("check", "prints a counterexample, until the code is fixed"),
         ("explore", "shows it in a browser"),
         ("solution", "prints the missing rule"),
     ] {
@@ -132,10 +137,12 @@ fn place_to_edit(file: &Path) -> Result<String, Error> {
     let text = fs::read_to_string(file).map_err(Error::at(file))?;
     let here = env::current_dir().unwrap_or_default();
     let file = file.strip_prefix(here).unwrap_or(file).display();
-    Ok(match text.lines().position(|it| it.contains("EXERCISE")) {
-        Some(at) => format!("{file}:{}", at + 1),
-        None => file.to_string(),
-    })
+    Ok(
+        match text.lines().position(|line| line.contains("EXERCISE")) {
+            Some(at) => format!("{file}:{}", at + 1),
+            None => file.to_string(),
+        },
+    )
 }
 
 fn solve(attempt: &Attempt) {

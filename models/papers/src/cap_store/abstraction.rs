@@ -14,13 +14,13 @@ pub use quorate_specs::QUORUM_REGISTER as SPECIFICATION;
 
 type Replica = Member<Cap>;
 
-/// The checker of each node's steps.
+/// Returns the check that each step of a node refines the specification.
 pub(super) fn refinement() -> Refinement<OneKey> {
     Refinement::new(&SPECIFICATION, |step: &Step<'_, Replica>| {
         let keys = keys(step).into_iter();
         keys.map(|key| OneKey::new(key, step)).collect::<Vec<_>>()
     })
-    .among_other_models()
+    .allow_untaken_actions()
 }
 
 /// The register of one key, during one step of one node.
@@ -32,10 +32,10 @@ pub(super) struct OneKey {
     /// True if the step's input is for this key. Then so are the answers that the step receives and
     /// sends, which name no key.
     is_addressed: bool,
-    /// The call that begins an operation on this key in the step, with that operation.
+    /// The client request that begins an operation on this key in the step, with that operation.
     called: Option<(Value, CallId, Call)>,
-    /// The operation that the step gives up. The specification has no action for that, so there the
-    /// operation stays pending, and never takes another step.
+    /// The operation that the node abandons in this step. The specification has no action for that,
+    /// so there the operation stays pending, and never takes another step.
     given_up: Option<u64>,
 }
 
@@ -60,7 +60,8 @@ impl OneKey {
 impl Abstraction for OneKey {
     type Machine = Replica;
 
-    /// A step knows only its own call, and leaves out an operation that it gives up.
+    /// Taken on trust: the abstraction of a step knows only that step's client request, and omits
+    /// an operation that the step abandons.
     const TRUSTED: &'static [Trusted] = &[
         Trusted::Name("client_puts"),
         Trusted::Name("client_gets"),
@@ -113,7 +114,8 @@ impl Abstraction for OneKey {
         let Answer::Reply(record) = answer else {
             return;
         };
-        // A reply in a step that concerns no key must be justified by every key, and so is refused.
+        // A reply in a step that concerns no key must be justified by every key, and so violates
+        // refinement.
         if !self.is_addressed && key_of_input(step).is_some() {
             return;
         }
@@ -205,7 +207,7 @@ fn value_of(value: Option<&str>) -> Value {
     hashed(&value)
 }
 
-/// The value that a call writes. To the specification, a delete is a put of `nothing`.
+/// The value that a client request writes. To the specification, a delete is a put of `nothing`.
 fn written(call: &Call) -> Option<Value> {
     match call {
         Call::Get(_) => None,
@@ -225,7 +227,10 @@ fn id_of(coordinator: NodeId, number: u64) -> Value {
 fn pending<'a>(
     state: &StateRef<'a, Replica>,
 ) -> impl Iterator<Item = (u64, &'a Operation)> + use<'a> {
-    let all = state.volatile.into_iter().flat_map(|it| &it.pending);
+    let all = state
+        .volatile
+        .into_iter()
+        .flat_map(|volatile| &volatile.pending);
     all.map(|(number, operation)| (*number, operation))
 }
 
@@ -248,7 +253,8 @@ fn key_of_request(message: &Message) -> Option<&Key> {
     }
 }
 
-/// The key of the step's call or message. An answer is for the key of its pending operation.
+/// The key of the step's client request or message. An answer is for the key of its pending
+/// operation.
 fn key_of_input<'a>(step: &Step<'a, Replica>) -> Option<&'a Key> {
     if let Some(Numbered(_, call)) = step.call {
         return Some(call.key());
@@ -266,7 +272,11 @@ fn key_of_input<'a>(step: &Step<'a, Replica>) -> Option<&'a Key> {
 /// Every key that occurs in the step.
 fn keys(step: &Step<'_, Replica>) -> BTreeSet<Key> {
     let mut keys = BTreeSet::from_iter(key_of_input(step));
-    keys.extend(step.sent.iter().filter_map(|(_, it)| key_of_request(it)));
+    keys.extend(
+        step.sent
+            .iter()
+            .filter_map(|(_, message)| key_of_request(message)),
+    );
     for state in [&step.before, &step.after] {
         keys.extend(state.durable.records.keys());
         keys.extend(pending(state).map(|(_, operation)| operation.call.key()));

@@ -1,12 +1,12 @@
-//! Seeded bugs of the CAP store. Most are mistakes of the textbook's chapter. Each is seeded from
-//! outside, so `cap.rs` has no switch for any. The checks in `mod.rs` describe them.
+//! Seeded bugs of the CAP store. Most are mistakes of the textbook's chapter. Each wraps the
+//! correct handlers, so `cap_store.rs` has no switch for any. The checks in `mod.rs` describe them.
 
 use quorate_checker::variant::Mutation;
 use quorate_machine::protocol::{Answer, Member, Numbered};
 use quorate_machine::{CallId, Input, Machine as _, NodeId, Outbox, Output, State};
 use quorate_papers::cap_store::{Call, Cap, Disk, Level, Memory, Message, Phase, Record, Timer};
 
-use crate::seeding::report_unknown_as_refused;
+use crate::bug_helpers::report_unknown_as_refused;
 
 type Replica = Member<Cap>;
 
@@ -108,7 +108,7 @@ impl Mutation<Replica> for Bug {
 }
 
 impl Bug {
-    /// Returns true if the bug has handled the call in place of the correct code.
+    /// Returns true if the bug has handled the client request in place of the correct code.
     fn on_call(
         self,
         correct: &Replica,
@@ -184,7 +184,7 @@ impl Bug {
                 out.send(from, Message::Stored { operation });
                 true
             }
-            // The model of this bug has only the call with id 1.
+            // The model of this bug has only the client request with id 1.
             (Self::AnswersTwice, Message::Stored { .. }) if state.volatile.pending.is_empty() => {
                 out.emit(Numbered(1, Answer::Reply(state.durable.record(super::KEY))));
                 true

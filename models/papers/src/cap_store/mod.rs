@@ -4,33 +4,34 @@
 //! Those with `ap` run the available mode, and each of their clients stays at one node.
 
 mod abstraction;
+pub(crate) mod availability;
 mod bugs;
-pub(crate) mod during_faults;
 mod obsolete;
-pub(crate) mod state_view;
 pub(crate) mod properties;
+pub(crate) mod state_view;
 
 use quorate_checker::action::Partition;
 use quorate_checker::calls::{
-    Calls, LINEARIZABLE, RETURNS, RETURNS_ONCE, SERVES_WHILE_PARTITION, TOLERATES, ModelOf,
+    Calls, LINEARIZABLE, ModelOf, RETURNS, RETURNS_ONCE, SERVES_WHILE_PARTITION, TOLERATES,
 };
 use quorate_checker::check::{Check, SoundnessCheck, Suite};
+use quorate_checker::model::{ClusterModel, DiskModel, kind};
 use quorate_checker::prefix::{N0, N1, N2};
 use quorate_checker::property::Property;
 use quorate_checker::refinement::REFINES;
 use quorate_checker::scope::observed;
 use quorate_checker::tooling::DynModel;
-use quorate_checker::model::{DiskModel, ClusterModel, kind};
 use quorate_machine::{NodeId, NodeSet};
 use quorate_papers::cap_store::{Call, Cap, Level, Phase, Timer};
 
-use crate::seeding::violates;
+use crate::bug_helpers::violates;
 pub use abstraction::SPECIFICATION;
+use availability::all_answer;
 use bugs::Bug;
-use during_faults::all_answer;
 use properties::{
-    CONVERGE, ENDS_WHILE_PARTITION, LOCALLY, MONOTONIC_READS, ON_A_MAJORITY, ONE_VALUE, READ_YOUR_WRITES,
-    SPREADS_WHILE_PARTITION, STAYS, WRITES_ARE_NEWER, is_linearizable, linearizable, of_sessions,
+    CONVERGE, ENDS_WHILE_PARTITION, LOCALLY, MONOTONIC_READS, ON_A_MAJORITY, ONE_VALUE,
+    READ_YOUR_WRITES, SPREADS_WHILE_PARTITION, STAYS, WRITES_ARE_NEWER, is_linearizable,
+    linearizable, of_sessions,
 };
 
 pub(crate) type Store = ModelOf<Cap>;
@@ -38,15 +39,15 @@ pub(crate) type Store = ModelOf<Cap>;
 const AVAILABLE: Property = Property {
     name: "available",
     meaning: "Every live node answers, though a partition lasts.",
-    // The consistent mode does not promise this.
+    // The consistent mode does not guarantee this.
 };
 const BOTH: Property = Property {
     name: "linearizable and available",
     meaning: "The replies are linearizable, and every live node answers though a partition lasts.",
-    // No mode promises this.
+    // No mode guarantees this.
 };
 
-/// The key of all calls, except in the models of two keys.
+/// The key of all client requests, except in the models of two keys.
 const KEY: &str = "x";
 
 pub(crate) fn put(value: &str) -> Call {
@@ -61,9 +62,10 @@ fn delete() -> Call {
     Call::Delete(KEY.into())
 }
 
-/// A model without faults, in which each client makes the calls of its script at any nodes.
+/// A model without faults, in which each client makes the requests of its script at any nodes.
 pub(crate) fn model(name: &str, count: usize, mode: Cap, scripts: &[&[Call]]) -> Store {
-    let mut model = ClusterModel::of(name, count, mode).state_view(move |node| state_view::draw(mode, node));
+    let mut model =
+        ClusterModel::of(name, count, mode).state_view(move |node| state_view::draw(mode, node));
     for script in scripts {
         model = model.client(script.to_vec());
     }
@@ -71,7 +73,7 @@ pub(crate) fn model(name: &str, count: usize, mode: Cap, scripts: &[&[Call]]) ->
         .with_ghost(Calls::<Cap>::record_clients)
         .drop_obsolete(obsolete::for_sender, obsolete::for_receiver)
         .random_calls(|draw| {
-            let keys = &[KEY, "y", "z"][..=draw.shape.any_place(3)];
+            let keys = &[KEY, "y", "z"][..=draw.shape.any_index(3)];
             let key = String::from(draw.rng.any_of(keys));
             match draw.rng.below(5) {
                 0 => Call::Delete(key),
@@ -81,7 +83,8 @@ pub(crate) fn model(name: &str, count: usize, mode: Cap, scripts: &[&[Call]]) ->
         })
 }
 
-/// Keeps the search small. The runs that check progress still give operations up.
+/// Disables the timeouts of operations, to keep the search small. They still fire in the fair,
+/// fault-free runs that check liveness.
 pub(crate) fn without_timeouts(model: Store) -> Store {
     model.timers_fire_if("no operation is given up", |_, timer| {
         !matches!(timer, Timer::GiveUp(_))
@@ -94,9 +97,9 @@ pub(crate) fn isolations() -> Vec<Partition> {
 
 // ---- The consistent mode ----
 
-/// A model of the consistent mode, in which a node may give an operation up at any moment.
+/// A model of the consistent mode, in which an operation may time out at any moment.
 fn impatient(name: &str, count: usize, scripts: &[&[Call]]) -> Store {
-    // The network repeats messages anyway, so retries matter only in the runs that check progress.
+    // The network repeats messages anyway, so retries matter only in the runs that check liveness.
     properties::of_consistent(model(name, count, Cap::CONSISTENT, scripts))
         .never(kind!(fire Timer::Retry))
 }
@@ -106,7 +109,7 @@ fn consistent(name: &str, count: usize, scripts: &[&[Call]]) -> Store {
     without_timeouts(impatient(name, count, scripts)).never(kind!(fire Timer::GiveUp))
 }
 
-/// True if some reply has a value, although the only put, which is call 1, has had no reply.
+/// True if some reply has a value, although the only put, which is request 1, has had no reply.
 fn reads_unanswered_put(calls: &Calls<Cap>) -> bool {
     let operations = calls.operations();
     let mut records = operations.iter().filter_map(|one| one.reply);
@@ -126,8 +129,8 @@ fn cp_two_gets() -> Store {
     consistent("cp-two-gets", 3, &[&[put("A")], &[get(), get()]])
         .describe("consistent: three nodes; one client puts, another gets twice")
         .sometimes("a get writes its record back", |model| {
-            let mut pending = model.running().flat_map(|(_, it)| &it.volatile.pending);
-            pending.any(|(_, it)| !it.call.is_write() && it.phase == Phase::Store)
+            let mut pending = model.running().flat_map(|(_, node)| &node.volatile.pending);
+            pending.any(|(_, request)| !request.call.is_write() && request.phase == Phase::Store)
         })
 }
 
@@ -137,7 +140,7 @@ fn cp_two_writers() -> Store {
         .sometimes("one node has two puts under way", |model| {
             model.running().any(|(_, node)| {
                 let pending = node.volatile.pending.values();
-                pending.filter(|it| it.call.is_write()).count() == 2
+                pending.filter(|request| request.call.is_write()).count() == 2
             })
         })
 }
@@ -192,8 +195,12 @@ fn cp_alone() -> Store {
 }
 
 fn cp_permanent_partitions() -> Store {
-    properties::consistent_under_partitions(consistent("cp-permanent-partitions", 3, &[&[put("A")], &[get()]]))
-        .describe("consistent: three nodes; a put and a get; then any partition lasts")
+    properties::consistent_under_partitions(consistent(
+        "cp-permanent-partitions",
+        3,
+        &[&[put("A")], &[get()]],
+    ))
+    .describe("consistent: three nodes; a put and a get; then any partition lasts")
 }
 
 // ---- The available mode ----
@@ -206,12 +213,12 @@ fn available(name: &str, count: usize, clients: &[(NodeId, &[Call])]) -> Store {
     }
     if count == 2 {
         // The network repeats the first `Spread` of a write anyway, and no third node needs it
-        // passed on. So anti-entropy matters only in the runs that check progress.
+        // passed on. So anti-entropy matters only in the runs that check liveness.
         model = model.never(kind!(fire Timer::AntiEntropy));
     }
     properties::of_available(model).sometimes("a write reaches another node", |model| {
         let mut disks = model.durable_states();
-        disks.any(|(node, disk)| disk.records.values().any(|it| it.writer != node))
+        disks.any(|(node, disk)| disk.records.values().any(|record| record.writer != node))
     })
 }
 
@@ -236,10 +243,14 @@ fn ap_two_nodes() -> Store {
 
 fn ap_crash_and_partition() -> Store {
     let second = [get(), put("B"), get()];
-    available("ap-crash-and-partition", 3, &[(N0, &[put("A")]), (N2, &second)])
-        .describe("available: three nodes, a crash and a partition; two clients put, and one gets")
-        .crashes(0..3, 1)
-        .partitions(Partition::all(3), 1)
+    available(
+        "ap-crash-and-partition",
+        3,
+        &[(N0, &[put("A")]), (N2, &second)],
+    )
+    .describe("available: three nodes, a crash and a partition; two clients put, and one gets")
+    .crashes(0..3, 1)
+    .partitions(Partition::all(3), 1)
 }
 
 fn ap_two_keys() -> Store {
@@ -268,6 +279,7 @@ pub fn protocol() -> Suite {
         name: "cap_store",
         summary: "the CAP store: consistent or available, and never both during a partition",
         models: vec![
+            // `cross_checked` also compares the state counts with those of a brute-force search.
             Check::holds(cp).cross_checked(),
             Check::holds(cp_two_gets),
             Check::holds_by_subsumption(cp_two_writers),
@@ -286,6 +298,7 @@ pub fn protocol() -> Suite {
             Check::holds(ap_permanent_partitions),
         ],
         bugs: bugs.into_iter().flatten().collect(),
+        // These check that the reductions of the search are sound.
         soundness_checks: vec![
             SoundnessCheck::obsolete("obsolete in the consistent mode", || {
                 impatient("", 2, &[&[put("A"), get()]]).crashes(0..1, 1)
@@ -502,8 +515,8 @@ fn broken_available_stores() -> Vec<Check> {
     ]
 }
 
-/// A model in which all calls are made while one node is isolated, and every live node must answer.
-/// If `property` is [`BOTH`], the replies must also be linearizable.
+/// A model in which all client requests are made while one node is isolated, and every live node
+/// must answer. If `property` is [`BOTH`], the replies must also be linearizable.
 fn during_a_partition(property: Property, mode: Cap, scripts: &[&[Call]]) -> Store {
     let make = || {
         without_timeouts(model("", 3, mode, scripts))
@@ -518,7 +531,7 @@ fn during_a_partition(property: Property, mode: Cap, scripts: &[&[Call]]) -> Sto
     })
 }
 
-/// The correct code, asked for what its mode does not promise.
+/// Checks in which the correct code violates a property that its mode does not guarantee.
 fn trade_offs() -> Vec<Check> {
     let moving = |scripts: &[&[Call]]| model("", 2, Cap::AVAILABLE, scripts);
     vec![
@@ -530,12 +543,16 @@ fn trade_offs() -> Vec<Check> {
         Check::violates(BOTH, || {
             during_a_partition(BOTH, Cap::CONSISTENT, &[&[put("A")], &[get()]])
                 .named("cp-is-not-both")
-                .describe("the consistent mode is linearizable during a partition, and not available")
+                .describe(
+                    "the consistent mode is linearizable during a partition, and not available",
+                )
         }),
         Check::violates(BOTH, || {
             during_a_partition(BOTH, Cap::AVAILABLE, &[&[put("A")], &[get()]])
                 .named("ap-is-not-both")
-                .describe("the available mode is available during a partition, and not linearizable")
+                .describe(
+                    "the available mode is available during a partition, and not linearizable",
+                )
         }),
         Check::violates(LOCALLY, || {
             properties::local(one_put())
@@ -560,7 +577,7 @@ fn trade_offs() -> Vec<Check> {
     ]
 }
 
-/// The correct code, without its assumption about disks.
+/// Checks in which the correct code fails, because a disk loses acknowledged writes.
 fn lying_disks() -> Vec<Check> {
     let lying = |model: Store| {
         let all = NodeSet::first(model.len());

@@ -20,7 +20,7 @@ fn awaits_stored(node: &Replica, number: u64, of: NodeId) -> bool {
     pending(node, number).is_some_and(|operation| !operation.holders.contains(of))
 }
 
-/// True if the sender has no use for an answer.
+/// True if the sender of this request no longer needs a response.
 pub(super) fn for_sender(sent: &Envelope<'_, Message>, sender: &Replica) -> bool {
     match *sent.message {
         Message::Query { operation, .. } => !awaits_answer(sender, operation, sent.to),

@@ -1,4 +1,4 @@
-//! The promises of the two modes of the CAP store.
+//! The properties of the two modes of the CAP store.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -60,16 +60,16 @@ pub(super) const SPREADS_WHILE_PARTITION: Property = Property {
         links leads.",
 };
 
-/// An operation is given up within 1.2 s. Anti-entropy crosses a link within a second, and a path
-/// among three nodes has at most two links.
+/// The time limit of the liveness properties. An operation times out within 1.2 s. Anti-entropy
+/// crosses a link within a second, and a path among three nodes has at most two links.
 pub(crate) const PATIENCE: Duration = Duration::from_secs(2);
-/// The id of a call that no script makes.
+/// The id of a client request that no script makes.
 const NEW_CALL: CallId = 1_000;
 
 pub(crate) type View<'a> = Snapshot<'a, MachineOf<Cap>, Calls<Cap>>;
 
 /// The sequential store that the replies are compared with. It returns the key's value after the
-/// call.
+/// client request.
 pub(crate) fn apply(values: &mut BTreeMap<Key, String>, call: &Call) -> Option<String> {
     match call {
         Call::Get(_) => {}
@@ -79,8 +79,9 @@ pub(crate) fn apply(values: &mut BTreeMap<Key, String>, call: &Call) -> Option<S
     values.get(call.key()).cloned()
 }
 
-/// True if the values in the replies are those of one store that executes each call at one moment
-/// before its return. A refused call must have no effect. The versions in the replies are ignored.
+/// True if the values in the replies are those of one store that executes each client request at
+/// one moment before its return. A refused request must have no effect. The versions in the replies
+/// are ignored.
 pub(crate) fn is_linearizable(calls: &Calls<Cap>) -> bool {
     let operations = calls.operations();
     let of_values: Vec<_> = operations
@@ -95,8 +96,9 @@ pub(crate) fn is_linearizable(calls: &Calls<Cap>) -> bool {
     report.verdict() == Verdict::Valid
 }
 
-/// True if `holds` for each call with a reply. It gets the call, the record in its reply, and the
-/// newest record of that key in the replies to its client's earlier calls that `count`.
+/// True if `holds` for each request with a reply. It gets the request, the record in its reply, and
+/// the newest record of that key in the replies to its client's earlier requests, among those for
+/// which `count` is true.
 fn each_reply(
     calls: &Calls<Cap>,
     count: fn(&Call) -> bool,
@@ -104,13 +106,13 @@ fn each_reply(
 ) -> bool {
     let operations = calls.operations();
     operations.iter().all(|one| {
-        let earlier = operations.iter().filter(|it| {
-            it.called_at < one.called_at
-                && it.call.key() == one.call.key()
-                && count(it.call)
-                && calls.client_of(it.id) == calls.client_of(one.id)
+        let earlier = operations.iter().filter(|operation| {
+            operation.called_at < one.called_at
+                && operation.call.key() == one.call.key()
+                && count(operation.call)
+                && calls.client_of(operation.id) == calls.client_of(one.id)
         });
-        let records = earlier.filter_map(|it| it.reply);
+        let records = earlier.filter_map(|operation| operation.reply);
         let newest = records.max_by_key(|record| record.version());
         let both = one.reply.zip(newest);
         both.is_none_or(|(record, newest)| holds(one.call, record, newest))
@@ -201,21 +203,21 @@ pub(super) fn local(model: Store) -> Store {
     model.always(observed(LOCALLY), |seen| nobody_waits(seen.clients))
 }
 
-/// Adds the promises about the calls of one client.
+/// Adds the properties about the requests of one client.
 pub(super) fn of_sessions(mut model: Store) -> Store {
     type Condition = fn(&Calls<Cap>) -> bool;
-    let promises: [(Promise, Condition); 3] = [
+    let properties: [(Property, Condition); 3] = [
         (READ_YOUR_WRITES, clients_read_their_writes),
         (MONOTONIC_READS, clients_read_monotonically),
         (WRITES_ARE_NEWER, clients_write_newer_records),
     ];
-    for (name, holds) in promises {
+    for (name, holds) in properties {
         model = model.always(observed(name), move |seen| holds(seen.ghost));
     }
     model
 }
 
-/// Adds the promises of the consistent mode.
+/// Adds the properties of the consistent mode.
 pub(super) fn of_consistent(model: Store) -> Store {
     let all = NodeSet::first(model.len());
     let model = linearizable(model)
@@ -229,7 +231,7 @@ pub(super) fn of_consistent(model: Store) -> Store {
     }
 }
 
-/// Adds the promises of the available mode. Each client of the model must stay at one node.
+/// Adds the properties of the available mode. Each client of the model must stay at one node.
 pub(super) fn of_available(model: Store) -> Store {
     let all = NodeSet::first(model.len());
     let homes: Vec<NodeSet> = model.clients().map(|(contacts, _)| contacts).collect();
@@ -238,9 +240,12 @@ pub(super) fn of_available(model: Store) -> Store {
         .always(STAYS, move |model| {
             replies_are_held(model, |one, holders| {
                 let client = model.ghost.client_of(one.id);
-                // The new client of a playground has no home.
-                let is_held =
-                    |client: usize| homes.get(client).is_none_or(|it| it.is_subset(holders));
+                // A client that is added in the playground is not tied to one node.
+                let is_held = |client: usize| {
+                    homes
+                        .get(client)
+                        .is_none_or(|client_homes| client_homes.is_subset(holders))
+                };
                 client.is_some_and(is_held)
             })
         })
@@ -252,8 +257,8 @@ pub(super) fn of_available(model: Store) -> Store {
         })
 }
 
-/// Requires of the consistent mode, under each partial partition, that no operation waits for ever, and
-/// that each node which is connected to a majority serves a new put.
+/// Requires of the consistent mode, under each partial partition, that no operation waits for ever,
+/// and that each node which is connected to a majority serves a new put.
 pub(super) fn consistent_under_partitions(model: Store) -> Store {
     let all = NodeSet::first(model.len());
     let nothing_is_pending = |model: &View<'_>, _: &Partition| {
@@ -286,8 +291,8 @@ pub(super) fn consistent_under_partitions(model: Store) -> Store {
         )
 }
 
-/// Requires of the available mode, under each partial partition, that each record reaches every node to
-/// which a path of working links leads.
+/// Requires of the available mode, under each partial partition, that each record reaches every
+/// node to which a path of working links leads.
 pub(super) fn available_under_partitions(model: Store) -> Store {
     let partitions = Partition::partial(NodeSet::first(model.len()));
     model.tolerates_partitions(

@@ -16,7 +16,7 @@ pub(super) fn draw(mode: Cap, node: &Drawn<'_, MachineOf<Cap>>) -> StateView {
     let pending = node
         .volatile
         .into_iter()
-        .flat_map(|it| it.pending.values())
+        .flat_map(|volatile| volatile.pending.values())
         .map(|operation| {
             let found = operation.record.value.as_deref().unwrap_or_default();
             let tile = match &operation.call {
@@ -39,7 +39,7 @@ pub(super) fn draw(mode: Cap, node: &Drawn<'_, MachineOf<Cap>>) -> StateView {
         .row_if_any("pending", pending)
 }
 
-/// The name of a level, as state views and the matrix print it.
+/// The name of a consistency level, as state views and the CAP matrix print it.
 pub(crate) fn name_of(level: Level) -> &'static str {
     match level {
         Level::Local => "local",

@@ -9,7 +9,7 @@ pub use quorate_specs::EPIDEMICS as SPECIFICATION;
 
 type Site = Member<Epidemics>;
 
-/// The oracle for each site's steps.
+/// Returns the check that each step of a site refines the specification.
 pub(super) fn refinement() -> Refinement<Database> {
     Refinement::new(&SPECIFICATION, |step: &Step<'_, Site>| {
         let write = match step.call {
@@ -18,21 +18,21 @@ pub(super) fn refinement() -> Refinement<Database> {
         };
         [Database { write }]
     })
-    .among_other_models()
+    .allow_untaken_actions()
 }
 
-/// The abstraction of one site. Which rumors are hot matters only for progress.
+/// The abstraction of one site. Which rumors are hot matters only for liveness.
 #[derive(Debug, Hash)]
 pub(super) struct Database {
-    /// The key and the value that the step's call writes. The specification is told of no other
-    /// call, so an old value cannot pass for an update by getting a new timestamp.
+    /// The key and the value that the step's client request writes. The specification is told of no
+    /// other request, so an old value cannot pass for an update by getting a new timestamp.
     write: Option<[Value; 2]>,
 }
 
 impl Abstraction for Database {
     type Machine = Site;
 
-    /// A step knows only its own call.
+    /// Taken on trust: the abstraction of a step knows only that step's client request.
     const TRUSTED: &'static [Trusted] = &[Trusted::Name("client_writes")];
 
     fn state(&self, state: &StateRef<'_, Site>, view: &mut View<'_>) {
@@ -55,7 +55,8 @@ impl Abstraction for Database {
         }
     }
 
-    /// A site replies in the step of the call. An update must then be stored as it was asked for.
+    /// A site replies in the step of the client request. An update must then be stored as it was
+    /// asked for.
     fn event(
         &self,
         Numbered(_, answer): &Numbered<Answer<Option<String>>>,
@@ -66,7 +67,7 @@ impl Abstraction for Database {
             return;
         };
         let (Call::Update(key, _) | Call::Read(key)) = call;
-        let latest = step.after.durable.get(key).map_or(0, |it| rank(it.t));
+        let latest = step.after.durable.get(key).map_or(0, |entry| rank(entry.t));
         view.fact("replied", (step.node, hashed(key), latest, hashed(reply)));
         if let Call::Update(_, value) = call {
             view.fact("entry", (hashed(key), latest, hashed(value)));
@@ -74,7 +75,7 @@ impl Abstraction for Database {
     }
 
     fn relation(&self, name: &str, arguments: &[Value]) -> Option<bool> {
-        (name == "client_writes").then(|| self.write.is_some_and(|it| it == arguments))
+        (name == "client_writes").then(|| self.write.is_some_and(|write| write == arguments))
     }
 
     fn function(&self, name: &str, arguments: &[Value]) -> Option<Value> {

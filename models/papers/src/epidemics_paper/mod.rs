@@ -2,15 +2,15 @@
 
 mod abstraction;
 mod bugs;
-mod state_view;
 mod properties;
+mod state_view;
 
 use quorate_checker::action::Partition;
 use quorate_checker::calls::ModelOf;
 use quorate_checker::check::{Check, Suite};
+use quorate_checker::model::{ClusterModel, kind};
 use quorate_checker::prefix::{N0, N1, N2};
 use quorate_checker::property::Property;
-use quorate_checker::model::{ClusterModel, kind};
 use quorate_machine::NodeId;
 use quorate_papers::epidemics::{Call, Epidemics, Timer};
 
@@ -18,8 +18,8 @@ pub use abstraction::SPECIFICATION;
 use abstraction::refinement;
 use bugs::Bug;
 use properties::{
-    CONVERGE, CONVERGE_WHILE_PARTITION, DIE_OUT, NEVER_RETURNS, STAYS, informed, nobody_is_infective,
-    promises, under_partitions,
+    CONVERGE, CONVERGE_WHILE_PARTITION, DIE_OUT, NEVER_RETURNS, STAYS, informed,
+    nobody_is_infective, under_partitions, with_properties,
 };
 
 type Sites = ModelOf<Epidemics>;
@@ -44,9 +44,9 @@ fn model(name: &str, count: usize, clients: &[(NodeId, &[Call])]) -> Sites {
     for (site, calls) in clients {
         model = model.client_at(*site, calls.to_vec());
     }
-    let model = promises(model).refines(refinement());
+    let model = with_properties(model).refines(refinement());
     model.random_calls(|draw| {
-        let keys = &["x", "y", "z"][..=draw.shape.any_place(3)];
+        let keys = &["x", "y", "z"][..=draw.shape.any_index(3)];
         let key = draw.rng.any_of(keys);
         let write = update(key, &draw.id.to_string());
         draw.rng
@@ -62,7 +62,8 @@ fn one_update(name: &str, count: usize) -> Sites {
 fn rumors() -> Sites {
     one_update("rumors", 3)
         .describe("three sites spread one update by rumors alone, which may leave a residue")
-        // Anti-entropy begins only in the fair suffix, and must then repair the residue.
+        // Anti-entropy begins only in the fair, fault-free run that checks liveness. It must then
+        // update the sites that the rumors have missed.
         .timers_fire_if("anti-entropy begins only once faults end", |_, timer| {
             *timer == Timer::Rumors
         })
@@ -145,7 +146,9 @@ fn three_sites() -> Sites {
 
 fn partitions() -> Sites {
     under_partitions(one_update("partitions", 3))
-        .describe("three sites and one update, with a partition that heals and a partition that lasts")
+        .describe(
+            "three sites and one update, with a partition that heals and a partition that lasts",
+        )
         .partitions(Partition::all(3), 1)
 }
 

@@ -1,4 +1,4 @@
-//! The promises of the epidemic algorithms.
+//! The properties of the epidemic algorithms.
 
 use std::time::Duration;
 
@@ -25,15 +25,17 @@ pub(super) const CONVERGE: Property = Property {
 };
 pub(super) const CONVERGE_WHILE_PARTITION: Property = Property {
     name: "connected sites converge while a partition lasts",
-    meaning: "While a partition lasts, any two sites whose link works come to have the same database.",
+    meaning: "While a partition lasts, any two sites whose link works come to have the same \
+              database.",
 };
 pub(super) const DIE_OUT: Property = Property {
     name: "rumors die out",
     meaning: "Once updates and faults end, every site stops spreading rumors.",
 };
 
-/// About twenty cycles of anti-entropy. With random partners no time is certain to suffice, so this
-/// is a bound for the one sequence of outcomes that a fair suffix follows.
+/// The time limit of the liveness properties: about twenty cycles of anti-entropy. With random
+/// partners no time is certain to suffice, so this is a bound for the one sequence of random
+/// choices that the liveness check uses.
 const PATIENCE: Duration = Duration::from_secs(20);
 
 pub(super) type View<'a> = Snapshot<'a, MachineOf<Epidemics>, Calls<Epidemics>>;
@@ -41,7 +43,7 @@ pub(super) type View<'a> = Snapshot<'a, MachineOf<Epidemics>, Calls<Epidemics>>;
 /// The value of a key as a client sees it. `None` stands for a key that is absent or deleted.
 type Value<'a> = Option<&'a str>;
 
-/// A call that has returned, with the site that answered it.
+/// A client request that has returned, with the site that answered it.
 struct Answered<'a> {
     site: NodeId,
     key: &'a Key,
@@ -49,7 +51,7 @@ struct Answered<'a> {
     is_update: bool,
 }
 
-/// The calls so far, in order.
+/// The client requests so far, in order.
 fn answered<'a>(model: &View<'a>) -> Vec<Answered<'a>> {
     let mut operations = model.ghost.operations();
     operations.sort_by_key(|operation| operation.called_at);
@@ -81,10 +83,11 @@ fn updates_stay(model: &View<'_>) -> bool {
     model.durable_states().all(|(site, database)| {
         updates.iter().all(|update| {
             let held = value_of(database, update.key);
-            let of_key = updates.iter().filter(|it| it.key == update.key);
-            let (own, others): (Vec<_>, Vec<_>) = of_key.partition(|it| it.site == site);
-            own.last()
-                .is_none_or(|last| last.value == held || others.iter().any(|it| it.value == held))
+            let of_key = updates.iter().filter(|other| other.key == update.key);
+            let (own, others): (Vec<_>, Vec<_>) = of_key.partition(|other| other.site == site);
+            own.last().is_none_or(|last| {
+                last.value == held || others.iter().any(|other| other.value == held)
+            })
         })
     })
 }
@@ -96,8 +99,8 @@ fn no_value_returns(model: &View<'_>) -> bool {
     model.durable_states().all(|(site, database)| {
         let own = || calls.iter().filter(move |call| call.site == site);
         own().all(|call| {
-            let of_key = own().filter(|it| it.key == call.key);
-            let mut seen: Vec<Value<'_>> = of_key.map(|it| it.value).collect();
+            let of_key = own().filter(|update| update.key == call.key);
+            let mut seen: Vec<Value<'_>> = of_key.map(|update| update.value).collect();
             seen.push(value_of(database, call.key));
             seen.dedup();
             let periods = seen.iter().filter(|value| **value == call.value);
@@ -115,17 +118,21 @@ fn agree(model: &View<'_>, must_agree: impl Fn(NodeId, NodeId) -> bool) -> bool 
 }
 
 pub(super) fn nobody_is_infective(model: &View<'_>) -> bool {
-    model.running().all(|(_, it)| it.volatile.hot.is_empty())
+    model
+        .running()
+        .all(|(_, site)| site.volatile.hot.is_empty())
 }
 
 /// The number of sites that have an entry for some key.
 pub(super) fn informed(model: &View<'_>) -> usize {
     let databases = model.durable_states();
-    databases.filter(|(_, it)| !it.is_empty()).count()
+    databases
+        .filter(|(_, database)| !database.is_empty())
+        .count()
 }
 
-/// Adds the promises to a model.
-pub(super) fn properties(model: ModelOf<Epidemics>) -> ModelOf<Epidemics> {
+/// Adds the properties to a model.
+pub(super) fn with_properties(model: ModelOf<Epidemics>) -> ModelOf<Epidemics> {
     let all = NodeSet::first(model.len());
     // The last of two sites has nobody to agree with, or to tell it that its rumor is old.
     let failures = all.len().saturating_sub(2);

@@ -14,7 +14,7 @@ pub(super) fn draw(site: &Drawn<'_, MachineOf<Epidemics>>) -> StateView {
             .note(timestamp)
             .settled(true)
     });
-    let hot = site.volatile.into_iter().flat_map(|it| &it.hot);
+    let hot = site.volatile.into_iter().flat_map(|volatile| &volatile.hot);
     StateView::default()
         .row_if_any("stores", stored)
         .row_if_any("rumors", hot.map(Tile::new))

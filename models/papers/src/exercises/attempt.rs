@@ -140,8 +140,8 @@ impl Attempt {
              extern crate self as quorate_papers;\n\
              #[path = {file}] pub mod {module};\n\
              #[path = {model}] mod model;\n\
-             #[path = {state_view}] mod state view;\n\
-             #[path = {seeding}] mod seeding;\n\
+             #[path = {state_view}] mod state_view;\n\
+             #[path = {bug_helpers}] mod bug_helpers;\n\
              use quorate_papers_models::exercises::examiner;\n\
              fn main() -> std::process::ExitCode {{\n\
              examiner::main(&model::protocol(), &{models:?}, {keeps_obsolete}, {property:?})\n\
@@ -150,7 +150,7 @@ impl Attempt {
             module = exercise.paper.module,
             model = literal(root().join(exercise.paper.model).join("mod.rs")),
             state_view = literal(root().join("models/papers/src/state_view.rs")),
-            seeding = literal(root().join("models/papers/src/seeding.rs")),
+            bug_helpers = literal(root().join("models/papers/src/bug_helpers.rs")),
             models = exercise.models,
             keeps_obsolete = exercise.keeps_obsolete,
             property = exercise.violates,
@@ -190,17 +190,26 @@ fn libraries() -> Result<Vec<OsString>, Error> {
         .collect();
     let mut arguments = Vec::new();
     for name in LIBRARIES {
-        let artifacts = messages.iter().filter(|it| it["target"]["name"] == name);
+        let artifacts = messages
+            .iter()
+            .filter(|message| message["target"]["name"] == name);
         let files = artifacts
-            .filter_map(|it| it["filenames"].as_array())
+            .filter_map(|artifact| artifact["filenames"].as_array())
             .flatten();
         let library = files
             .filter_map(|file| file.as_str().map(Path::new))
-            .find(|file| file.extension().is_some_and(|it| it == "rlib"))
+            .find(|file| {
+                file.extension()
+                    .is_some_and(|extension| extension == "rlib")
+            })
             .ok_or(Error::NoLibrary(name))?;
         arguments.push(joined(&format!("--extern={name}="), library));
         // The libraries that this one depends on are in the same folder.
-        arguments.extend(library.parent().map(|it| joined("-Ldependency=", it)));
+        arguments.extend(
+            library
+                .parent()
+                .map(|directory| joined("-Ldependency=", directory)),
+        );
     }
     Ok(arguments)
 }

@@ -9,10 +9,10 @@ pub struct Paper {
     pub title: &'static str,
     /// The name of its module, and so of its file.
     pub module: &'static str,
-    /// The folder of its model, from the root of the repository.
+    /// The folder of its models, from the root of the repository.
     pub model: &'static str,
     /// The properties among which the student chooses, each as its name and perhaps its meaning.
-    pub promises: &'static [&'static str],
+    pub properties: &'static [&'static str],
 }
 
 /// A paper's algorithm without one rule.
@@ -28,7 +28,7 @@ pub struct Exercise {
     pub patch: Patch,
     /// The behaviour of the patched code, and the model in which it runs.
     pub question: &'static str,
-    /// The models of the paper's model that a mend must pass. The patched code fails the first.
+    /// The paper's models that a fix must pass. The patched code fails the first.
     pub models: &'static [&'static str],
     /// True if the patched code acts on messages that correct code ignores. The models then keep
     /// those messages, which makes them larger.
@@ -43,7 +43,7 @@ const PAXOS: Paper = Paper {
     title: "Paxos",
     module: "paxos",
     model: "models/papers/src/paxos_paper",
-    promises: &[
+    properties: &[
         "only a single value is chosen: no two processes learn different values",
         "every call returns: once faults end, each client is told the value",
     ],
@@ -53,7 +53,7 @@ const RAFT: Paper = Paper {
     title: "Raft",
     module: "raft",
     model: "models/papers/src/raft_paper",
-    promises: &[
+    properties: &[
         "Election Safety: no two servers lead the same term",
         "Log Matching: logs that share an entry are equal up to it",
         "Leader Completeness: a leader has all entries that earlier terms committed",
@@ -66,7 +66,7 @@ const PBFT: Paper = Paper {
     title: "PBFT",
     module: "pbft",
     model: "models/papers/src/pbft_paper",
-    promises: &[
+    properties: &[
         "Agreement: correct replicas execute the same request at each number",
         "linearizable: the results are those of a single counter",
         "every call returns: once faults end, no client is left waiting",
@@ -77,7 +77,7 @@ const EPIDEMICS: Paper = Paper {
     title: "Epidemics",
     module: "epidemics",
     model: "models/papers/src/epidemics_paper",
-    promises: &[
+    properties: &[
         "a replaced value never returns: a site does not go back to an old value",
         "all sites converge: once updates and faults end, all copies become equal",
         "rumors die out: in the end, no site has a hot rumor",
@@ -87,8 +87,8 @@ const EPIDEMICS: Paper = Paper {
 const CAP: Paper = Paper {
     title: "The CAP store",
     module: "cap_store",
-    model: "models/papers/src/cap",
-    promises: &[
+    model: "models/papers/src/cap_store",
+    properties: &[
         "a version names one value: no two writes of a key get the same version",
         "linearizable: the replies are those of a single copy",
         "every call returns: once faults end, no client is left waiting",
@@ -192,7 +192,7 @@ pub static EXERCISES: [Exercise; 10] = [
         paper: &RAFT,
         patch: Patch(include_str!("patches/candidates.diff")),
         question: "A server gives its one vote of a term to the first candidate that asks. Three \
-            servers go through two terms, and a client makes one call. The mend must also hold \
+            servers go through two terms, and a client makes one call. The fix must also hold \
             in a second model, in which two leaders have left different entries behind.",
         models: &["two-terms", "figure-8"],
         keeps_obsolete: false,

@@ -13,7 +13,8 @@ use quorate_checker::property::Kind;
 use quorate_checker::refinement::REFINES;
 use quorate_checker::tooling::{DynModel, thousands};
 
-/// Ends the search of code that has endlessly many states, for example because it counts messages.
+/// The limit on the states of a search. Student code may have infinitely many, for example because
+/// it counts messages.
 const STATES_MAX: usize = 1_000_000;
 
 /// The result of searching one model.
@@ -58,7 +59,7 @@ pub fn main(suite: &Suite, names: &[&str], keeps_obsolete: bool, lesson: &str) -
             }
             Err(error) => format!("the model cannot be searched with this code: {error}"),
         };
-        println!("\nNot mended: {reason}.");
+        println!("\nNot fixed: {reason}.");
         return ExitCode::FAILURE;
     }
     if has_arguments {
@@ -66,7 +67,7 @@ pub fn main(suite: &Suite, names: &[&str], keeps_obsolete: bool, lesson: &str) -
         let check = Check::holds_by_subsumption(move || first.clone());
         return cli::main(&alone(suite, check));
     }
-    println!("\nMended: no run of these small models violates a property.");
+    println!("\nFixed: no run of these small models violates a property.");
     ExitCode::SUCCESS
 }
 
@@ -94,10 +95,10 @@ pub fn examine(model: &DynModel, lesson: &str) -> Result<Finding, CheckError> {
     }
     // The search has stopped at the first violation. That is usually a step that the specification
     // forbids, several steps before it does the harm that the student was asked to predict.
-    let all = || model.properties().iter().map(|it| it.name);
+    let all = || model.properties().iter().map(|property| property.name);
     let only_lesson: Vec<&str> = all().filter(|name| *name == lesson).collect();
-    let promises: Vec<&str> = all().filter(|name| *name != REFINES).collect();
-    for names in [only_lesson, promises] {
+    let all_but_refinement: Vec<&str> = all().filter(|name| *name != REFINES).collect();
+    for names in [only_lesson, all_but_refinement] {
         if !names.is_empty()
             && let harm @ Finding::Violated(_) = search(&model.clone().only(&names))?
         {
@@ -120,13 +121,13 @@ fn search(model: &DynModel) -> Result<Finding, CheckError> {
         search_with(model, options, &Workers::default(), &mut ignore_progress)?;
     let is_goal = |name| {
         let mut properties = model.properties().iter();
-        properties.any(|it| it.name == name && it.kind == Kind::Sometimes)
+        properties.any(|property| property.name == name && property.kind == Kind::Sometimes)
     };
     Ok(match verdict {
-        Verdict::Exhausted => Finding::Holds,
-        Verdict::Refuted { property } if is_goal(property) => Finding::Unreached(property),
-        Verdict::Refuted { property } => Finding::Violated(property),
-        Verdict::Bounded { .. } | Verdict::Sampled { .. } => Finding::TooLarge,
+        Verdict::Pass => Finding::Holds,
+        Verdict::Violation { property } if is_goal(property) => Finding::Unreached(property),
+        Verdict::Violation { property } => Finding::Violated(property),
+        Verdict::Inconclusive { .. } | Verdict::PassRandomRuns { .. } => Finding::TooLarge,
     })
 }
 
@@ -141,7 +142,7 @@ fn alone(suite: &Suite, check: Check) -> [Suite; 1] {
     }]
 }
 
-/// Prints the counterexample of a shortest counterexample. If there is none, the verdict stands without it.
+/// Prints a shortest counterexample. If there is none, the verdict stands without it.
 fn print_counterexample(suite: &Suite) {
     for check in suite.checks() {
         match check.trace(suite.name) {

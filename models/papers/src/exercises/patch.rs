@@ -59,6 +59,8 @@ impl Patch {
 
 /// The lines of a hunk that have this sign, together with those that both sides have.
 fn side(hunk: &[&str], sign: char) -> String {
-    let lines = hunk.iter().filter_map(|it| it.strip_prefix([sign, ' ']));
+    let lines = hunk
+        .iter()
+        .filter_map(|line| line.strip_prefix([sign, ' ']));
     lines.map(|line| format!("{line}\n")).collect()
 }

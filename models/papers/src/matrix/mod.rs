@@ -1,9 +1,9 @@
 //! The CAP matrix: the guarantees of a store, by the number of nodes that its gets and puts reach
 //! and by the fault. The checker computes every cell.
 //!
-//! Three nodes run [`quorate_papers::cap_store`], and clients change nodes as they like. A cell is a
-//! combination of a read level, a write level and a fault. A property holds in a cell if no
-//! reachable state of its models violates it; otherwise it is *refuted*, and [`protocol`] has the
+//! Three nodes run [`quorate_papers::cap_store`], and clients change nodes as they like. A cell is
+//! a combination of a read level, a write level and a fault. A property holds in a cell if no
+//! reachable state of its models violates it; otherwise it is *violated*, and [`protocol`] has the
 //! trace.
 //!
 //! | property | it holds if |
@@ -17,8 +17,8 @@
 //! *Sequential* is violated wherever *linearizable* is, because clients change nodes and remember
 //! nothing.
 //!
-//! No cell is both linearizable and available during a partition. This illustrates the theorem of Gilbert
-//! and Lynch, and does not prove it.
+//! No cell is both linearizable and available during a partition. This illustrates the theorem of
+//! Gilbert and Lynch, and does not prove it.
 
 use std::fmt::{self, Write as _};
 use std::num::NonZero;
@@ -27,32 +27,32 @@ use std::thread;
 use quorate_checker::calls::{LINEARIZABLE, RETURNS_ONCE};
 use quorate_checker::check::{Check, Suite};
 use quorate_checker::engine::{Options, ignore_progress, search};
-use quorate_checker::property::Property;
+use quorate_checker::property;
 use quorate_checker::scope::observed;
 use quorate_papers::cap_store::{Call, Cap, Level};
 
-use crate::cap_store::during_faults::all_answer;
-use crate::cap_store::state_view::name_of;
+use crate::cap_store::availability::all_answer;
 use crate::cap_store::properties::{
     ONE_VALUE, PATIENCE, READ_YOUR_WRITES, all_are_equal, clients_read_their_writes, linearizable,
 };
+use crate::cap_store::state_view::name_of;
 use crate::cap_store::{self, Store, get, isolations, put, without_timeouts};
 
-mod refuted;
 mod sequential;
+mod violations;
 
-pub use refuted::{REFUTED, Refutation};
 pub use sequential::is_sequential;
+pub use violations::{REFUTED, Refutation};
 
-const SEQUENTIAL: Property = Property {
+const SEQUENTIAL: property::Property = property::Property {
     name: "sequential",
     meaning: "All calls take effect in one order, which keeps each client's own order.",
 };
-const AVAILABLE: Property = Property {
+const AVAILABLE: property::Property = property::Property {
     name: "available",
     meaning: "Every live node answers, though the fault persists.",
 };
-const CONVERGENT: Property = Property {
+const CONVERGENT: property::Property = property::Property {
     name: "convergent",
     meaning: "Once faults have ended, all copies become equal.",
 };
@@ -92,7 +92,7 @@ const PROPERTIES: [Property; 5] = [
 ];
 
 impl Property {
-    fn promise(self) -> Property {
+    fn definition(self) -> property::Property {
         match self {
             Self::Linearizable => LINEARIZABLE,
             Self::Sequential => SEQUENTIAL,
@@ -151,11 +151,11 @@ impl fmt::Display for Place {
     }
 }
 
-/// One model of each cell.
+/// The clients and properties of one model, which is searched in each cell.
 struct Workload {
-    /// The calls of each client.
+    /// The requests of each client.
     scripts: Vec<Vec<Call>>,
-    /// The properties that are checked with these calls.
+    /// The properties that are checked with these client requests.
     properties: &'static [Property],
 }
 
@@ -193,7 +193,7 @@ fn model(place: Place, scripts: &[Vec<Call>], properties: &[Property]) -> Store 
     } = place;
     let scripts: Vec<&[Call]> = scripts.iter().map(Vec::as_slice).collect();
     let make = || {
-        // Timeouts would only add refusals, and no property concerns refusals.
+        // Timeouts would only add failed requests, and no property concerns those.
         let model = without_timeouts(cap_store::model("", 3, Cap { reads, writes }, &scripts))
             .only(&[ONE_VALUE.name, RETURNS_ONCE.name]);
         match fault {
@@ -203,7 +203,7 @@ fn model(place: Place, scripts: &[Vec<Call>], properties: &[Property]) -> Store 
         }
     };
     let add = |model: Store, property: &Property| {
-        let name = property.promise();
+        let name = property.definition();
         match property {
             Property::Linearizable => linearizable(model),
             Property::Sequential => model.always(observed(name), |seen| is_sequential(seen.ghost)),
@@ -228,7 +228,7 @@ pub struct Cell {
     verdicts: Vec<Verdict>,
 }
 
-/// A property, and its violation if it is refuted.
+/// A property, and its violation if it has one.
 #[derive(Clone, Copy, Debug)]
 struct Verdict {
     property: Property,
@@ -257,7 +257,8 @@ impl Cell {
                     continue;
                 };
                 let mut verdicts = verdicts.iter_mut();
-                let verdict = verdicts.find(|one| one.property.promise().name == finding.property);
+                let verdict =
+                    verdicts.find(|one| one.property.definition().name == finding.property);
                 let Some(Verdict { refuted, .. }) = verdict else {
                     panic!("{:?} is violated in {place}", finding.property);
                 };
@@ -287,7 +288,8 @@ pub struct Matrix(pub Vec<Cell>);
 ///
 /// # Panics
 ///
-/// Panics if a model is not exhausted, or violates a property that is not in the table.
+/// Panics if the search of a model is incomplete, or a model violates a property that is not in the
+/// table.
 pub fn matrix() -> Matrix {
     let threads = thread::available_parallelism().map_or(1, NonZero::get);
     let mut cells: Vec<(usize, Cell)> = thread::scope(|scope| {
@@ -308,7 +310,7 @@ pub fn matrix() -> Matrix {
 }
 
 fn bug_name(place: Place, property: Property) -> String {
-    format!("{place}-{}", property.promise().name.replace(' ', "-"))
+    format!("{place}-{}", property.definition().name.replace(' ', "-"))
 }
 
 fn describe(place: Place) -> String {
@@ -327,7 +329,7 @@ fn describe(place: Place) -> String {
     format!("a get needs {reads}, a put needs {writes}; {fault}")
 }
 
-/// A suite with one check for each refuted property of each cell. The checks are listed as seeded
+/// A suite with one check for each violated property of each cell. The checks are listed as seeded
 /// bugs, so that each has a trace.
 pub fn protocol() -> Suite {
     let all = Place::all().flat_map(|place| PROPERTIES.map(|property| (place, property)));
@@ -335,7 +337,7 @@ pub fn protocol() -> Suite {
         let name = bug_name(place, property);
         let Refutation { script, .. } = REFUTED.iter().find(|row| row.name == name)?;
         let Workload { scripts, .. } = workloads().into_iter().nth(*script)?;
-        Some(Check::violates(property.promise(), move || {
+        Some(Check::violates(property.definition(), move || {
             model(place, &scripts, &[property])
                 .named(&name)
                 .describe(&describe(place))
@@ -357,7 +359,7 @@ impl Matrix {
         self.0.iter().find(|cell| cell.place == place)
     }
 
-    /// The refuted properties, as in [`REFUTED`], each with the least number of steps to a
+    /// The violated properties, as in [`REFUTED`], each with the least number of steps to a
     /// violation.
     pub fn refuted(&self) -> Vec<(Refutation, usize)> {
         let cells = self.0.iter();
@@ -372,7 +374,7 @@ impl Matrix {
     }
 
     /// The table as text: the letter of each property that holds, and a dot for each that is
-    /// refuted.
+    /// violated.
     pub fn text(&self) -> String {
         let mut text = String::from("gets     puts      no fault    one crash   one partition\n");
         for cells in self.0.chunks(FAULTS.len()) {
@@ -392,8 +394,8 @@ impl Matrix {
             text.push_str(line.trim_end());
             text.push('\n');
         }
-        let names =
-            PROPERTIES.map(|property| format!("{} {}", property.letter(), property.promise().name));
+        let names = PROPERTIES
+            .map(|property| format!("{} {}", property.letter(), property.definition().name));
         let _ = writeln!(text, "\n{}; a dot is refuted", names.join(", "));
         text
     }

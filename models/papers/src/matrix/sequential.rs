@@ -8,15 +8,16 @@ use quorate_papers::cap_store::{Cap, Key};
 
 use crate::cap_store::properties::apply;
 
-/// True if there is one order of the calls in which every get returns the latest put, and the calls
-/// of each client keep their order. The order must contain every call that has returned. A call
-/// without a reply may take effect at any time, or never. `calls` must have recorded their clients.
+/// True if there is one order of the requests in which every get returns the latest put, and the
+/// requests of each client keep their order. The order must contain every request that has
+/// returned. A request without a reply may take effect at any time, or never. `calls` must have
+/// recorded their clients.
 pub fn is_sequential(calls: &Calls<Cap>) -> bool {
     can_follow(&BTreeMap::new(), &calls.operations(), calls)
 }
 
-/// True if the calls in `rest` have such an order, on a store that begins with `values`. Tries all
-/// orders, which is quick enough for the few calls of a model.
+/// True if the client requests in `rest` have such an order, on a store that begins with `values`.
+/// Tries all orders, which is quick enough for the few requests of a model.
 fn can_follow(
     values: &BTreeMap<Key, String>,
     rest: &[OperationOf<'_, Cap>],
@@ -30,12 +31,12 @@ fn can_follow(
         let mut values = values.clone();
         let value = apply(&mut values, next.call);
         let fits = next.reply.is_none_or(|record| {
-            let mut own =
-                returned().filter(|it| calls.client_of(it.id) == calls.client_of(next.id));
-            record.value == value && own.all(|it| next.called_at <= it.called_at)
+            let mut own = returned()
+                .filter(|operation| calls.client_of(operation.id) == calls.client_of(next.id));
+            record.value == value && own.all(|operation| next.called_at <= operation.called_at)
         });
         let mut others = rest.to_vec();
-        others.retain(|it| it.id != next.id);
+        others.retain(|operation| operation.id != next.id);
         fits && can_follow(&values, &others, calls)
     })
 }

@@ -7,14 +7,14 @@ use quorate_papers::paxos::{Message, Number, Paxos, Phase, Proposal};
 use quorate_prover::{Abstraction, Quorum, Refinement, Value, View, pair};
 pub use quorate_specs::PAXOS as SPECIFICATION;
 
-/// The oracle for each process's steps.
+/// Returns the check that each step of a process refines the specification.
 pub(super) fn refinement() -> Refinement<Roles> {
     Refinement::new(&SPECIFICATION, |step: &Step<'_, Member<Paxos>>| {
         [Roles {
             members: step.machine.members,
         }]
     })
-    .among_other_models()
+    .allow_untaken_actions()
 }
 
 /// The abstraction of one process.

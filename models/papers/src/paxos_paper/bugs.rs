@@ -1,4 +1,5 @@
-//! The classic mistakes in Paxos. Each is seeded from outside, so `paxos.rs` has no switch for any.
+//! The classic mistakes in Paxos. Each wraps the correct handlers, so `paxos.rs` has no switch for
+//! any.
 
 use quorate_checker::variant::Mutation;
 use quorate_machine::protocol::Member;
@@ -67,7 +68,9 @@ impl Mutation<Process> for Bug {
         out: &mut Outbox<Process>,
     ) -> Proposer {
         if *self == Self::PromiseForgotten {
-            stable.promised = stable.accepted.map_or(Number::default(), |it| it.number);
+            stable.promised = stable
+                .accepted
+                .map_or(Number::default(), |proposal| proposal.number);
         }
         if *self == Self::AcceptedForgotten {
             stable.accepted = None;

@@ -1,7 +1,8 @@
-//! The model of "Paxos Made Simple", `src/papers/src/paxos.rs`.
+//! The models of "Paxos Made Simple", `src/papers/src/paxos.rs`.
 //!
 //! Every model checks that one value is chosen, that clients are told just that value, that each
-//! step refines `paxos.spec`, and that calls return once faults end, even if a minority stays down.
+//! step refines `paxos.spec`, and that requests return once faults end, even if a minority stays
+//! down.
 
 mod abstraction;
 mod bugs;
@@ -27,8 +28,9 @@ struct Bounds {
     processes: usize,
     /// The value that each client proposes, at any process.
     values: &'static [Value],
-    /// A process that has promised this round does not time out. It may go further for a new call,
-    /// and in the runs that check progress.
+    /// The bound on the round of a proposal number: a process that has promised this round does not
+    /// time out. It may begin a later round for a new client request, and in the fair, fault-free
+    /// runs that check liveness.
     rounds: u64,
     crashes: u32,
 }
@@ -70,10 +72,11 @@ impl Bounds {
                 let phases = nodes
                     .iter()
                     .filter_map(|node| Some(&node.up()?.volatile.phase));
-                let learned = phases.filter(|it| matches!(it, Phase::Learned(_)));
+                let learned = phases.filter(|phase| matches!(phase, Phase::Learned(_)));
                 learned.collect::<BTreeSet<_>>().len() <= 1
             })
-            // The first call to take effect chooses its value, and all calls return that value.
+            // The first request to take effect chooses its value, and all requests return that
+            // value.
             .linearizable(|chosen: &mut Option<Value>, Call::Propose(value)| {
                 *chosen.get_or_insert(value)
             })
@@ -81,7 +84,7 @@ impl Bounds {
         for value in self.values {
             model = model.client([Call::Propose(*value)]);
         }
-        // The only process of a cluster chooses a value in the step of the call.
+        // The only process of a cluster chooses a value in the step of the client request.
         if self.processes > 1 {
             let bound = format!("no timeout after round {}", self.rounds);
             model = model.timers_fire_if(&bound, move |state, _| {
@@ -102,7 +105,8 @@ impl Bounds {
     }
 }
 
-/// A new call must be served while any one partition lasts that leaves some process a majority.
+/// A model in which a new client request must be served under each permanent partition that leaves
+/// some process connected to a majority.
 fn permanent_partitions() -> ModelOf<Paxos> {
     let model = Bounds {
         crashes: 0,
@@ -140,6 +144,7 @@ fn models() -> Vec<Check> {
             "3 processes, 1 value, 2 rounds, 1 crash",
             ONE_PROPOSER,
         ),
+        // `cross_checked` also compares the state counts with those of a brute-force search.
         holds("two-proposers", "3 processes, 2 values", TWO_PROPOSERS).cross_checked(),
         holds(
             "alone",

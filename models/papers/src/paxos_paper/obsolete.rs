@@ -6,9 +6,13 @@ use quorate_papers::paxos::{Message, Paxos, Phase};
 
 type Process = NodeState<MachineOf<Paxos>>;
 
-/// True if the sender has no use for an answer, because it has gone on from the request's phase.
+/// True if the sender of this request no longer needs a response, because it has gone on from the
+/// request's phase.
 pub(super) fn for_sender(sent: &Envelope<'_, Message>, sender: &Process) -> bool {
-    match (*sent.message, sender.up().map(|it| &it.volatile.phase)) {
+    match (
+        *sent.message,
+        sender.up().map(|process| &process.volatile.phase),
+    ) {
         (Message::Prepare(asked), Some(Phase::Preparing { number, .. })) => asked != *number,
         (Message::Accept(asked), Some(Phase::Proposing { proposal, .. })) => asked != *proposal,
         _ => true,
@@ -20,7 +24,10 @@ pub(super) fn for_receiver(sent: &Envelope<'_, Message>, receiver: &Process) -> 
     let Some(stable) = receiver.durable() else {
         return false;
     };
-    match (*sent.message, receiver.up().map(|it| &it.volatile.phase)) {
+    match (
+        *sent.message,
+        receiver.up().map(|process| &process.volatile.phase),
+    ) {
         (Message::Prepare(number), _) => number <= stable.promised,
         (Message::Accept(proposal), _) => {
             proposal.number < stable.promised || stable.accepted == Some(proposal)

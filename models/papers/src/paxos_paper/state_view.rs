@@ -22,7 +22,7 @@ pub(super) fn draw(process: &Drawn<'_, MachineOf<Paxos>>) -> StateView {
         let facts: Vec<String> = promise.into_iter().chain(answers).collect();
         StateView::new(facts.join(", ")).row("accepted", stable.accepted.map(numbered))
     };
-    match process.volatile.map(|it| &it.phase) {
+    match process.volatile.map(|volatile| &volatile.phase) {
         None | Some(Phase::Idle) => acceptor(None),
         Some(Phase::Preparing {
             number,

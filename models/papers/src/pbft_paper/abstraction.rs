@@ -14,7 +14,7 @@ use quorate_prover::{
 };
 pub use quorate_specs::PBFT as SPECIFICATION;
 
-/// Ties the replica to `pbft.spec`.
+/// Returns the check that each step of a replica refines `pbft.spec`.
 pub(super) fn refinement() -> Refinement<PaperAbstraction> {
     Refinement::new(&SPECIFICATION, |step: &Step<'_, Member<Pbft>>| {
         [PaperAbstraction {
@@ -23,7 +23,7 @@ pub(super) fn refinement() -> Refinement<PaperAbstraction> {
             byzantine: step.byzantine,
         }]
     })
-    .among_other_models()
+    .allow_untaken_actions()
 }
 
 /// The configuration on which the meaning of a step depends.
@@ -58,7 +58,7 @@ impl Abstraction for PaperAbstraction {
         for view_change in state
             .volatile
             .iter()
-            .flat_map(|it| it.view_changes.values())
+            .flat_map(|volatile| volatile.view_changes.values())
         {
             self.view_change(view_change, Standing::Claimed, view);
         }
@@ -72,11 +72,11 @@ impl Abstraction for PaperAbstraction {
             Standing::Received
         };
         match message {
-            Message::PrePrepare(it) => vote("prepare", it.by, &it.value.0, view),
-            Message::Prepare(it) => vote("prepare", it.by, &it.value.0, view),
-            Message::Commit(it) => vote("commit", it.by, &it.value.0, view),
-            Message::ViewChange(it) => self.view_change(it, standing, view),
-            Message::NewView(it) => self.new_view(it, standing, view),
+            Message::PrePrepare(signed) => vote("prepare", signed.by, &signed.value.0, view),
+            Message::Prepare(signed) => vote("prepare", signed.by, &signed.value.0, view),
+            Message::Commit(signed) => vote("commit", signed.by, &signed.value.0, view),
+            Message::ViewChange(signed) => self.view_change(signed, standing, view),
+            Message::NewView(signed) => self.new_view(signed, standing, view),
             Message::Request(_) | Message::Reply(_) => {}
         }
     }
@@ -94,8 +94,8 @@ impl Abstraction for PaperAbstraction {
         (name == "honest").then(|| byzantine.all(|node| arguments != [node.value()]))
     }
 
-    /// A new view may assign the same requests as the old one, so that leaving the old view looks
-    /// like a step in the wrong direction.
+    /// A new view may assign the same requests as the old one, so the refinement check would not
+    /// try the action that leaves the old view unless it is suggested.
     fn suggest(&self, step: &Step<'_, Member<Pbft>>, suggestions: &mut Suggestions<'_>) {
         if step.after.durable.view > step.before.durable.view {
             suggestions.action("advance", u64::from(step.after.durable.view));
@@ -103,7 +103,7 @@ impl Abstraction for PaperAbstraction {
     }
 }
 
-/// The relation of the checked replica to the certificates in a message.
+/// Whether the checked replica vouches for the certificates in a message, or only receives them.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Standing {
     /// The replica stores or sends the certificates, and so must justify all of them.
@@ -119,9 +119,12 @@ impl PaperAbstraction {
         let matching = certificate
             .prepares
             .iter()
-            .filter(|it| it.value.0 == *assignment);
+            .filter(|prepare| prepare.value.0 == *assignment);
         let proposer = certificate.pre_prepare.by;
-        let voters: NodeSet = matching.map(|it| it.by).chain([proposer]).collect();
+        let voters: NodeSet = matching
+            .map(|prepare| prepare.by)
+            .chain([proposer])
+            .collect();
         proposer == primary(self.members, assignment.view) && voters.len() >= quorum(self.members)
     }
 
@@ -134,12 +137,22 @@ impl PaperAbstraction {
             }
         }
         let next_view = u64::from(signed.value.view);
-        let assignments = || certificates.iter().map(|it| &it.pre_prepare.value.0);
-        let highest = assignments().map(|it| it.sequence).max().unwrap_or(0);
+        let assignments = || {
+            certificates
+                .iter()
+                .map(|certificate| &certificate.pre_prepare.value.0)
+        };
+        let highest = assignments()
+            .map(|assignment| assignment.sequence)
+            .max()
+            .unwrap_or(0);
         view.fact("ends", (signed.by, next_view, highest + 1));
         for sequence in 1..=highest {
-            let here = assignments().filter(|it| it.sequence == sequence);
-            let since = here.map(|it| u64::from(it.view) + 1).max().unwrap_or(0);
+            let here = assignments().filter(|assignment| assignment.sequence == sequence);
+            let since = here
+                .map(|assignment| u64::from(assignment.view) + 1)
+                .max()
+                .unwrap_or(0);
             view.fact("lacks", (signed.by, next_view, sequence, since));
         }
     }
@@ -182,14 +195,23 @@ fn log(durable: &Durable, view: &mut View<'_>) {
     }
 }
 
-fn vote(name: &str, by: NodeId, it: &Assignment, view: &mut View<'_>) {
+fn vote(name: &str, by: NodeId, assignment: &Assignment, view: &mut View<'_>) {
     view.fact(
         name,
-        (by, u64::from(it.view), it.sequence, hashed(&it.digest)),
+        (
+            by,
+            u64::from(assignment.view),
+            assignment.sequence,
+            hashed(&assignment.digest),
+        ),
     );
 }
 
-fn certified(it: &Assignment, view: &mut View<'_>) {
-    let arguments = (u64::from(it.view), it.sequence, hashed(&it.digest));
+fn certified(assignment: &Assignment, view: &mut View<'_>) {
+    let arguments = (
+        u64::from(assignment.view),
+        assignment.sequence,
+        hashed(&assignment.digest),
+    );
     view.fact("certificate", arguments);
 }

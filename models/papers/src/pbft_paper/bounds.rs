@@ -1,5 +1,5 @@
-//! The bounds that keep the models small, and the messages that the search may drop. Fair
-//! suffixes, which check progress, run replicas without any of these bounds.
+//! The bounds that keep the models small, and the messages that the search may drop. The fair,
+//! fault-free runs that check liveness have none of these bounds.
 
 use quorate_checker::calls::MachineOf;
 use quorate_checker::state::{Envelope, NodeState};
@@ -20,7 +20,7 @@ pub(super) fn members() -> NodeSet {
 /// The schedules that a model searches.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Bounds {
-    /// The view in which no replica suspects the primary.
+    /// The last view, in which no replica suspects the primary.
     pub(super) last_view: View,
     /// The highest sequence number. A primary that has assigned it gets no further request.
     pub(super) last_sequence: Sequence,
@@ -51,7 +51,7 @@ pub(super) enum Timeouts {
 const SUSPECT: Timer = Timer::Suspect(0);
 
 impl Bounds {
-    /// The bounds, as a verdict names them.
+    /// The bounds in words, for the checker's report.
     pub(super) fn describe(self) -> String {
         let votes = match self.votes {
             Votes::AnyTime => "",
@@ -76,7 +76,7 @@ impl Bounds {
         let is_awaited = |vote: &Assignment, phase| {
             self.votes == Votes::AnyTime
                 || durable.accepted(vote.sequence) == Some(vote)
-                    && durable.log.get(&vote.sequence).map(|it| it.phase) == Some(phase)
+                    && durable.log.get(&vote.sequence).map(|entry| entry.phase) == Some(phase)
         };
         let is_at_will = self.timeouts == Timeouts::AtWill;
         let is_primary = me == primary(members(), durable.view);
@@ -112,21 +112,25 @@ impl Bounds {
                 Message::Commit(_) | Message::Reply(_) => true,
             };
         };
-        let has_reached = |it: &Assignment, phase| {
-            let is_there = durable.accepted(it.sequence).is_some()
-                && durable.log.get(&it.sequence).map(|entry| entry.phase) >= Some(phase);
-            it.view < durable.view || it.view == durable.view && is_there
+        let has_reached = |assignment: &Assignment, phase| {
+            let is_there = durable.accepted(assignment.sequence).is_some()
+                && durable
+                    .log
+                    .get(&assignment.sequence)
+                    .map(|entry| entry.phase)
+                    >= Some(phase);
+            assignment.view < durable.view || assignment.view == durable.view && is_there
         };
         match sent.message {
             Message::Request(_) | Message::Reply(_) => false,
-            Message::PrePrepare(it) => has_reached(&it.value.0, Phase::Preparing),
-            Message::Prepare(it) => has_reached(&it.value.0, Phase::Prepared),
-            Message::Commit(it) => has_reached(&it.value.0, Phase::CommittedLocal),
-            Message::ViewChange(it) => {
-                durable.has_begun(it.value.view)
-                    || self.timeouts == Timeouts::AtWill && is_for_others(it.value.view)
+            Message::PrePrepare(signed) => has_reached(&signed.value.0, Phase::Preparing),
+            Message::Prepare(signed) => has_reached(&signed.value.0, Phase::Prepared),
+            Message::Commit(signed) => has_reached(&signed.value.0, Phase::CommittedLocal),
+            Message::ViewChange(signed) => {
+                durable.has_begun(signed.value.view)
+                    || self.timeouts == Timeouts::AtWill && is_for_others(signed.value.view)
             }
-            Message::NewView(it) => durable.has_begun(it.value.view),
+            Message::NewView(signed) => durable.has_begun(signed.value.view),
         }
     }
 }

@@ -108,7 +108,7 @@ impl Mutation<Replica> for Bug {
                     call.results.insert(PHANTOMS[0], reply.value.result);
                 }
             }
-            (Self::NeverJoins, Message::ViewChange(it)) if it.value.view > durable.view => {
+            (Self::NeverJoins, Message::ViewChange(signed)) if signed.value.view > durable.view => {
                 return None;
             }
             _ => {}
@@ -147,9 +147,10 @@ impl Bug {
         for pre_prepare in &mut new_view.pre_prepares {
             let PrePrepare(assignment) = &mut pre_prepare.value;
             let view_changes = new_view.view_changes.iter();
-            let certificates = view_changes.flat_map(|it| &it.value.prepared);
-            let prepared = certificates.map(|it| &it.pre_prepare.value.0);
-            let mut candidates = prepared.filter(|it| it.sequence == assignment.sequence);
+            let certificates = view_changes.flat_map(|view_change| &view_change.value.prepared);
+            let prepared = certificates.map(|certificate| &certificate.pre_prepare.value.0);
+            let mut candidates =
+                prepared.filter(|candidate| candidate.sequence == assignment.sequence);
             let chosen = if self == Self::FirstCertificateWins {
                 candidates.next()
             } else if self == Self::LastCertificateWins {

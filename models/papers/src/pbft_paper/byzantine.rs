@@ -27,9 +27,9 @@ pub(super) fn messages(me: NodeId, bounds: Bounds, operations: &[Operation]) -> 
     };
     let changes_views = bounds.last_view > 0;
     let leads_later = (1..=bounds.last_view).any(|view| primary(members(), view) == me);
-    let is_older = move |it: &Certificate| {
-        let prepares = it.prepares.iter().map(|prepare| &prepare.value.0);
-        let mut parts = prepares.chain([&it.pre_prepare.value.0]);
+    let is_older = move |certificate: &Certificate| {
+        let prepares = certificate.prepares.iter().map(|prepare| &prepare.value.0);
+        let mut parts = prepares.chain([&certificate.pre_prepare.value.0]);
         parts.all(|part| part.view < bounds.last_view)
     };
     Domains::new()
@@ -42,10 +42,16 @@ pub(super) fn messages(me: NodeId, bounds: Bounds, operations: &[Operation]) -> 
         .lengths::<BTreeSet<Signed<ViewChange>>>(if leads_later { 2..=3 } else { 0..=0 })
         .one_per_signer::<BTreeSet<Signed<ViewChange>>>()
         .lengths::<Vec<Signed<PrePrepare>>>(0..=usize::from(leads_later))
-        .only("no digest is null", |it: &Digest| *it != Digest::Null)
+        .only("no digest is null", |digest: &Digest| {
+            *digest != Digest::Null
+        })
         .only("no certificate has a part of the last view", is_older)
-        .only("nobody asks for view 0", |it: &ViewChange| it.view > 0)
-        .only("nobody begins view 0", |it: &NewView| it.view > 0)
+        .only("nobody asks for view 0", |view_change: &ViewChange| {
+            view_change.view > 0
+        })
+        .only("nobody begins view 0", |new_view: &NewView| {
+            new_view.view > 0
+        })
         .learns_if(
             "only the first request of a client, and these views and numbers, are of use",
             move |message| is_within(bounds, message),
@@ -56,54 +62,60 @@ pub(super) fn messages(me: NodeId, bounds: Bounds, operations: &[Operation]) -> 
         )
 }
 
-/// As [`messages`], in a model with correct clients. A write by `me` would be its right as a
-/// client, but no history would record it, and so the replies of the others would seem wrong.
+/// As [`messages`], in a model with correct clients. As a client, `me` would be entitled to write,
+/// but no history would record it, and so the replies of the others would seem wrong.
 pub(super) fn messages_of_reader(me: NodeId, bounds: Bounds) -> Domains<Message> {
-    messages(me, bounds, &[Operation::Read])
-        .never_signs(&format!("as a client, {me} only reads"), |it: &Request| {
-            it.operation != Operation::Read
-        })
+    messages(me, bounds, &[Operation::Read]).never_signs(
+        &format!("as a client, {me} only reads"),
+        |request: &Request| request.operation != Operation::Read,
+    )
 }
 
 /// Leaves out the certificates that are incomplete or mixed, which multiply the new views.
 pub(super) fn with_complete_certificates(messages: Domains<Message>) -> Domains<Message> {
     messages.lengths::<BTreeSet<Signed<Prepare>>>(2..=2).only(
         "the messages in a certificate match",
-        |it: &Certificate| {
-            let mut prepares = it.prepares.iter();
-            prepares.all(|prepare| prepare.value.0 == it.pre_prepare.value.0)
+        |certificate: &Certificate| {
+            let mut prepares = certificate.prepares.iter();
+            prepares.all(|prepare| prepare.value.0 == certificate.pre_prepare.value.0)
         },
     )
 }
 
-/// False for a message that only a random run has. From all of those, a replica could build more
-/// certificates than can be listed.
+/// False for a message beyond the bounds, which occurs only in random runs. From such messages, a
+/// Byzantine replica could build too many certificates to enumerate.
 fn is_within(bounds: Bounds, message: &Message) -> bool {
-    let is_early =
-        |it: &Assignment| it.view <= bounds.last_view && it.sequence <= bounds.last_sequence;
-    let is_short = |it: &ViewChange| {
-        let mut certificates = it.prepared.iter();
-        it.view <= bounds.last_view && certificates.all(|it| is_early(&it.pre_prepare.value.0))
+    let is_early = |assignment: &Assignment| {
+        assignment.view <= bounds.last_view && assignment.sequence <= bounds.last_sequence
+    };
+    let is_short = |view_change: &ViewChange| {
+        let mut certificates = view_change.prepared.iter();
+        view_change.view <= bounds.last_view
+            && certificates.all(|certificate| is_early(&certificate.pre_prepare.value.0))
     };
     match message {
-        Message::Request(it) => it.value.timestamp == 1,
-        Message::Reply(it) => it.value.timestamp == 1,
-        Message::PrePrepare(it) => is_early(&it.value.0),
-        Message::Prepare(it) => is_early(&it.value.0),
-        Message::Commit(it) => is_early(&it.value.0),
-        Message::ViewChange(it) => is_short(&it.value),
-        Message::NewView(it) => it.value.view_changes.iter().all(|it| is_short(&it.value)),
+        Message::Request(signed) => signed.value.timestamp == 1,
+        Message::Reply(signed) => signed.value.timestamp == 1,
+        Message::PrePrepare(signed) => is_early(&signed.value.0),
+        Message::Prepare(signed) => is_early(&signed.value.0),
+        Message::Commit(signed) => is_early(&signed.value.0),
+        Message::ViewChange(signed) => is_short(&signed.value),
+        Message::NewView(signed) => signed
+            .value
+            .view_changes
+            .iter()
+            .all(|view_change| is_short(&view_change.value)),
     }
 }
 
 fn signer(message: &Message) -> NodeId {
     match message {
-        Message::Request(it) => it.by,
-        Message::PrePrepare(it) => it.by,
-        Message::Prepare(it) => it.by,
-        Message::Commit(it) => it.by,
-        Message::Reply(it) => it.by,
-        Message::ViewChange(it) => it.by,
-        Message::NewView(it) => it.by,
+        Message::Request(signed) => signed.by,
+        Message::PrePrepare(signed) => signed.by,
+        Message::Prepare(signed) => signed.by,
+        Message::Commit(signed) => signed.by,
+        Message::Reply(signed) => signed.by,
+        Message::ViewChange(signed) => signed.by,
+        Message::NewView(signed) => signed.by,
     }
 }

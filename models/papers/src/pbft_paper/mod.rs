@@ -3,8 +3,8 @@
 //! Every model has four replicas, unless a simulation adds some, and each step of a correct one
 //! must refine `pbft.spec`, the specification of the full PBFT. The checker derives the messages
 //! of a Byzantine replica from the message type (`byzantine.rs`). `bounds.rs` limits views,
-//! sequence numbers and schedules. Most models with a view change begin after a fixed run that
-//! makes the view change matter.
+//! sequence numbers and schedules. Most models with a view change begin after a prefix of scripted
+//! steps, which sets up a state in which the view change matters.
 
 use std::convert::identity;
 
@@ -21,8 +21,8 @@ mod abstraction;
 mod bounds;
 mod bugs;
 mod byzantine;
-mod state_view;
 mod properties;
+mod state_view;
 
 pub use abstraction::SPECIFICATION;
 use bounds::{Bounds, Timeouts, Votes};
@@ -84,7 +84,7 @@ fn models() -> Vec<Check> {
         Check::holds(older_certificate_first),
         Check::holds(older_certificate_last),
         Check::holds(silent_primary),
-        Check::holds(lasting_faults),
+        Check::holds(permanent_faults),
     ]
 }
 
@@ -168,7 +168,7 @@ fn certificate_bugs() -> Vec<Check> {
     ]
 }
 
-/// The messages of a Byzantine n0, which is also the client of two rival requests.
+/// The messages of a Byzantine n0, which is also the client of two conflicting requests.
 fn rivals(bounds: Bounds) -> Domains<Message> {
     with_complete_certificates(messages(N0, bounds, &[Add(1), Add(2)]))
 }
@@ -213,7 +213,7 @@ fn ordered_twice() -> Model {
     };
     let messages = messages_of_reader(N0, bounds).only(
         "n0 orders only the request of n1",
-        |it: &Signed<Request>| it.by == N1,
+        |request: &Signed<Request>| request.by == N1,
     );
     answering(replicas("ordered-twice", bounds))
         .byzantine_from(N0, sparing_n3(messages))
@@ -225,13 +225,13 @@ fn ordered_twice() -> Model {
 /// The example in the protocol's documentation, in every order of its steps.
 fn example() -> Model {
     let is_sent = |to, message: &Message| match message {
-        Message::PrePrepare(it) => match &it.value.0.digest {
+        Message::PrePrepare(signed) => match &signed.value.0.digest {
             Digest::Of(request) => (request.value.operation == Add(2)) == (to == N1),
             Digest::Null => false,
         },
-        Message::Request(it) => it.value.operation == Add(2),
-        Message::Commit(it) => to == N3 || it.value.0.view == 1,
-        Message::ViewChange(it) => it.value.prepared.is_empty(),
+        Message::Request(signed) => signed.value.operation == Add(2),
+        Message::Commit(signed) => to == N3 || signed.value.0.view == 1,
+        Message::ViewChange(signed) => signed.value.prepared.is_empty(),
         Message::Prepare(_) | Message::Reply(_) | Message::NewView(_) => true,
     };
     let messages = rivals(TWO_VIEWS).sends_if(
@@ -245,7 +245,8 @@ fn example() -> Model {
         .describe("2 views, 2 requests; the first primary equivocates as in the documentation")
 }
 
-/// Fused steps leave only refinement as a property, from which *Agreement* follows by the proof.
+/// A model with step fusion, a reduction that merges each invisible step into the visible step that
+/// it leads to. Only refinement is checked, and *Agreement* follows from the specification's proof.
 fn fused_first_primary() -> Model {
     let messages = claiming_nothing(rivals(TWO_VIEWS));
     replicas("fused-byzantine-first-primary", TWO_VIEWS)
@@ -272,7 +273,8 @@ const fn time_out(node: NodeId) -> Step {
     fire(node, pattern!(Timer::Suspect(_)))
 }
 
-/// The call at n0 prepares at n0 and at the backups `one` and `other`, and only n0 executes it.
+/// The client request at n0 prepares at n0 and at the backups `one` and `other`, and only n0
+/// executes it.
 fn executed_at_n0(one: NodeId, other: NodeId) -> Vec<Step> {
     vec![
         client_calls(0, N0),
@@ -294,7 +296,7 @@ fn executed_and_suspected(one: NodeId, other: NodeId) -> Vec<Step> {
     steps
 }
 
-/// Narrows the messages to those that say that nothing has prepared.
+/// Narrows a Byzantine replica's messages to those that say that nothing has prepared.
 fn claiming_nothing(messages: Domains<Message>) -> Domains<Message> {
     messages
         .lengths::<BTreeSet<Certificate>>(0..=0)
@@ -308,11 +310,11 @@ fn second_primary(narrow: fn(Domains<Message>) -> Domains<Message>) -> Model {
             return true;
         };
         let mut view_changes = new_view.value.view_changes.iter();
-        to == N2 || view_changes.all(|it| it.by != N1)
+        to == N2 || view_changes.all(|view_change| view_change.by != N1)
     };
     let messages = with_complete_certificates(messages_of_reader(N1, TWO_VIEWS))
-        .only("n1 shows no prepare of n3", |it: &Signed<Prepare>| {
-            it.by != N3
+        .only("n1 shows no prepare of n3", |prepare: &Signed<Prepare>| {
+            prepare.by != N3
         })
         .sends_if(
             "only n2 gets new views that contain a view-change message of n1",
@@ -335,7 +337,7 @@ fn second_primary(narrow: fn(Domains<Message>) -> Domains<Message>) -> Model {
 /// A part of [`second_primary`] that is small enough for stateright.
 fn forged_new_view() -> Model {
     let narrow = |messages: Domains<Message>| {
-        let is_of_others = |it: &Signed<ViewChange>| it.by != N1;
+        let is_of_others = |view_change: &Signed<ViewChange>| view_change.by != N1;
         messages.only("n1 signs no view-change message", is_of_others)
     };
     second_primary(narrow)
@@ -373,7 +375,7 @@ fn gap() -> Model {
         deliver(
             N0,
             to,
-            pattern!(Message::PrePrepare(it) if it.value.0.sequence == 2),
+            pattern!(Message::PrePrepare(signed) if signed.value.0.sequence == 2),
         )
     };
     silent(filling_a_gap(answering(replicas("gap", bounds))), N3)
@@ -400,8 +402,8 @@ fn gap() -> Model {
         .describe("2 views, 2 calls; number 2 has prepared and number 1 has not")
 }
 
-/// Two calls prepare at one number: the first in view 0 at `behind` alone, and the second in view 1
-/// at the other replicas. `behind` and `ahead` are n0 and n3, in either order.
+/// Two client requests prepare at one number: the first in view 0 at `behind` alone, and the second
+/// in view 1 at the other replicas. `behind` and `ahead` are n0 and n3, in either order.
 ///
 /// A new-view message lists its view-change messages in the order of their senders. So the older
 /// certificate comes first if n0 is behind, and last if n3 is.
@@ -412,7 +414,7 @@ fn two_certificates(name: &str, behind: NodeId, ahead: NodeId) -> Model {
     };
     let view_change = |from| deliver(from, N1, pattern!(Message::ViewChange(_)));
     let new_view = |to| deliver(N1, to, pattern!(Message::NewView(_)));
-    // In view 0, the first call prepares at `behind` alone. A backup counts its own prepare.
+    // In view 0, the first request prepares at `behind` alone. A backup counts its own prepare.
     let mut steps = vec![
         client_calls(0, N0),
         pre_prepare(N0, N2),
@@ -420,7 +422,7 @@ fn two_certificates(name: &str, behind: NodeId, ahead: NodeId) -> Model {
         prepare(N2, behind),
     ];
     steps.extend((behind == N0).then_some(prepare(N3, N0)));
-    // View 1 begins without `behind`, and `ahead` executes the second call at the same number.
+    // View 1 begins without `behind`, and `ahead` executes the second request at the same number.
     steps.extend([
         time_out(ahead),
         time_out(N1),
@@ -440,7 +442,7 @@ fn two_certificates(name: &str, behind: NodeId, ahead: NodeId) -> Model {
         commit(N2, ahead),
     ]);
     steps.extend([ahead, N1, N2, behind, behind].map(time_out));
-    // The second call gets its reply only if view 2 carries it over.
+    // The second request gets its reply only if view 2 carries it over.
     answering(replicas(name, bounds))
         .client_at(N0, [Add(1)])
         .client_at(N1, [Add(2)])
@@ -474,7 +476,7 @@ fn silent_primary() -> Model {
         .describe("2 views, 1 call, the protocol's own timers; the first primary is silent")
 }
 
-fn lasting_faults() -> Model {
+fn permanent_faults() -> Model {
     tolerating(answering(replicas("lasting-faults", ONE_VIEW)))
         .client_at(N0, [Add(1)])
         .begins_after(
@@ -482,5 +484,7 @@ fn lasting_faults() -> Model {
             &executed_at_n0(N1, N2),
         )
         .never(CALLS)
-        .describe("4 correct replicas, 1 call; progress while a replica is down or a partition lasts")
+        .describe(
+            "4 correct replicas, 1 call; liveness while a replica is down or a partition lasts",
+        )
 }

@@ -48,14 +48,15 @@ pub(super) fn replicas(name: &str, bounds: Bounds) -> Model {
         .refines(refinement())
 }
 
-/// Adds the promises to clients: each call returns, once, and the results are linearizable.
+/// Adds the properties that clients observe: each request returns, once, and the results are
+/// linearizable.
 pub(super) fn answering(model: Model) -> Model {
     model
         .expects_answers()
         .linearizable(|counter, operation: Operation| operation.execute(counter))
 }
 
-/// Adds [`SERVES`] for a new call at n2, to a model whose only client is Byzantine.
+/// Adds [`SERVES`] for a new request at n2, to a model whose only client is Byzantine.
 pub(super) fn serving(model: Model) -> Model {
     let call = Numbered(1, Operation::Read);
     let is_reply = |event: &Numbered<Answer<u64>>| matches!(event.1, Answer::Reply(_));
@@ -101,11 +102,14 @@ pub(super) fn carrying_over(model: Model) -> Model {
     let name = "a request is executed in one view, and commits again in a later one";
     model.sometimes(of_nodes(name), |nodes| {
         for_some_pair(nodes, |one, other| {
-            let is_committed = |it: &Durable| {
-                let entry = it.log.get(&1);
+            let is_committed = |durable: &Durable| {
+                let entry = durable.log.get(&1);
                 entry.is_some_and(|entry| entry.phase == Phase::CommittedLocal)
             };
-            let prepared_in = one.prepared.get(&1).map(|it| it.pre_prepare.value.0.view);
+            let prepared_in = one
+                .prepared
+                .get(&1)
+                .map(|certificate| certificate.pre_prepare.value.0.view);
             !one.executed.is_empty()
                 && is_committed(other)
                 && prepared_in.is_some_and(|view| view < other.view)
@@ -116,17 +120,23 @@ pub(super) fn carrying_over(model: Model) -> Model {
 /// Requires a run in which a null request fills a gap, and the request after it is executed.
 pub(super) fn filling_a_gap(model: Model) -> Model {
     model.sometimes(of_nodes("a null request fills a gap"), |nodes| {
-        disks(nodes).any(|it| {
-            let nulls = it.executed.iter().map(|digest| *digest == Digest::Null);
+        disks(nodes).any(|durable| {
+            let nulls = durable
+                .executed
+                .iter()
+                .map(|digest| *digest == Digest::Null);
             nulls.eq([true, false])
         })
     })
 }
 
-/// Requires calls to return while any one replica stays down, and under each partial partition.
+/// Requires client requests to return while any one replica stays down, and under each partial
+/// partition.
 pub(super) fn tolerating(model: Model) -> Model {
     let partitions = Partition::partial(members());
-    model
-        .tolerates(members(), 1)
-        .serves_despite(partitions, Duration::from_secs(5), Operation::Read)
+    model.tolerates(members(), 1).serves_despite(
+        partitions,
+        Duration::from_secs(5),
+        Operation::Read,
+    )
 }

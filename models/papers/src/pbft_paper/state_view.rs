@@ -36,20 +36,28 @@ pub(super) fn draw(replica: &Drawn<'_, MachineOf<Pbft>>) -> StateView {
         let tile = request(&durable.accepted(*sequence)?.digest);
         Some((*sequence, tile.note(phase).settled(is_committed)))
     });
-    let certified = durable.prepared.values().map(|it| &it.pre_prepare.value.0);
-    let earlier = certified.filter(|it| it.view != durable.view).map(|it| {
-        let tile = request(&it.digest).note(format!("view{}", it.view));
-        (it.sequence, tile)
-    });
-    let executed = durable.executed.iter().map(|it| request(it).settled(true));
+    let certified = durable
+        .prepared
+        .values()
+        .map(|certificate| &certificate.pre_prepare.value.0);
+    let earlier = certified
+        .filter(|assignment| assignment.view != durable.view)
+        .map(|assignment| {
+            let tile = request(&assignment.digest).note(format!("view{}", assignment.view));
+            (assignment.sequence, tile)
+        });
+    let executed = durable
+        .executed
+        .iter()
+        .map(|digest| request(digest).settled(true));
     let memory = replica.volatile;
     let view_changes = memory
         .into_iter()
-        .flat_map(|it| &it.view_changes)
+        .flat_map(|volatile| &volatile.view_changes)
         .filter(|(sender, _)| **sender != replica.id)
-        .map(|(sender, it)| Tile::new(format!("{sender}:view{}", it.value.view)));
+        .map(|(sender, signed)| Tile::new(format!("{sender}:view{}", signed.value.view)));
     let results = memory
-        .and_then(|it| it.call.as_ref())
+        .and_then(|volatile| volatile.call.as_ref())
         .into_iter()
         .flat_map(|call| &call.results)
         .map(|(sender, result)| Tile::new(format!("{sender}:{result}")).colour(*result));

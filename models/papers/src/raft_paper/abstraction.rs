@@ -7,7 +7,7 @@ use quorate_papers::raft::{Index, Message, Raft, Role};
 use quorate_prover::{Abstraction, Quorum, Refinement, Suggestions, Value, View, hashed};
 pub use quorate_specs::RAFT as SPECIFICATION;
 
-/// The oracle for each server's steps.
+/// Returns the check that each step of a server refines the specification.
 pub(super) fn refinement() -> Refinement<Figure2> {
     Refinement::new(&SPECIFICATION, |step: &Step<'_, Member<Raft>>| {
         [Figure2 {
@@ -15,7 +15,7 @@ pub(super) fn refinement() -> Refinement<Figure2> {
             members: step.machine.members,
         }]
     })
-    .among_other_models()
+    .allow_untaken_actions()
 }
 
 /// The abstraction of one server.
@@ -131,8 +131,9 @@ impl Abstraction for Figure2 {
         (name == "majority").then(|| Quorum::at_least(self.members.majority(), self.members))
     }
 
-    /// The only server of a cluster wins a term in the step that begins it. Its vote may end as it
-    /// began, so the search does not see `advance` as progress.
+    /// The only server of a cluster wins a term in the step that begins it. Its vote may be the
+    /// same before and after that step, so the refinement check would not try the action `advance`
+    /// unless it is suggested.
     fn suggest(&self, step: &Step<'_, Member<Raft>>, suggestions: &mut Suggestions<'_>) {
         let term = step.after.durable.current_term;
         if self.members.len() == 1 && term > step.before.durable.current_term {

@@ -1,4 +1,5 @@
-//! The classic mistakes in Raft. Each is seeded from outside, so `raft.rs` has no switch for any.
+//! The classic mistakes in Raft. Each wraps the correct handlers, so `raft.rs` has no switch for
+//! any.
 
 use quorate_checker::variant::Mutation;
 use quorate_machine::protocol::{Answer, Member, Numbered};
@@ -137,7 +138,11 @@ fn commit_whatever_a_majority_holds(state: &mut State<Server>, majority: usize) 
     };
     for (n, entry) in (1..).zip(&state.durable.log).skip(volatile.commit_index) {
         let followers = leader.followers.values();
-        if 1 + followers.filter(|it| it.match_index >= n).count() >= majority {
+        if 1 + followers
+            .filter(|follower| follower.match_index >= n)
+            .count()
+            >= majority
+        {
             entry.command.apply(&mut volatile.variables);
             volatile.commit_index = n;
             volatile.last_applied = n;

@@ -1,14 +1,14 @@
-//! The model of Figure 2 of the Raft paper, `src/papers/src/raft.rs`.
+//! The models of Figure 2 of the Raft paper, `src/papers/src/raft.rs`.
 //!
 //! Every model checks the properties of Figure 3, linearizability, that each step refines
-//! `raft.spec`, and that calls return once faults end, even if a minority stays down. The models
-//! differ only in their [`Bounds`].
+//! `raft.spec`, and that client requests return once faults end, even if a minority stays down. The
+//! models differ only in their [`Bounds`].
 
 mod abstraction;
 mod bugs;
 mod obsolete;
-mod state_view;
 pub mod properties;
+mod state_view;
 
 use quorate_checker::calls::{REPLIES, SERVES_WHILE_PARTITION, TOLERATES};
 use quorate_checker::check::{SoundnessCheck, Suite};
@@ -29,17 +29,18 @@ use properties::{
 #[derive(Clone, Copy, Debug)]
 pub struct Bounds {
     pub servers: usize,
-    /// The last term of the search. The runs that check progress may go beyond it.
+    /// The highest term in the search. Liveness is checked by a fair, fault-free run from each
+    /// reachable state, and those runs may go beyond this term.
     pub terms: Term,
-    /// For each client, the calls that it makes one after the other, at any server.
+    /// For each client, the requests that it makes one after the other, at any server.
     pub clients: &'static [&'static [Command]],
     pub crashes: u32,
     /// The number of times that some server is cut off from the others.
     pub partitions: u32,
-    /// Whether a leader's timer fires in the search, and not only in the runs that check progress.
+    /// Whether a leader's timer fires in the search, and not only in the runs that check liveness.
     /// Without it, a follower learns of a commit only with the next entry.
     pub heartbeats: bool,
-    /// The fixed steps after which the search begins.
+    /// The prefix: scripted steps that lead to the state in which the search begins.
     pub beginning: &'static [PrefixStep<Message, Timer>],
 }
 
@@ -112,7 +113,7 @@ pub const FIGURE_8: Bounds = Bounds {
     ..ONE_CALL
 };
 
-/// Part (e) of Figure 8: a third call lets a later leader commit an old entry beneath a new one.
+/// Part (e) of Figure 8: a third request lets a later leader commit an old entry beneath a new one.
 const OLD_ENTRIES: Bounds = Bounds {
     clients: &[&[Set('x', 1), Set('x', 2), Get('x')]],
     ..FIGURE_8
@@ -141,9 +142,12 @@ impl Bounds {
     /// The model of this size, with all properties.
     pub fn model(self, name: &str) -> ModelOf<Raft> {
         let all = NodeSet::first(self.servers);
-        let mut timers = format!("terms end at {}", self.terms);
+        let mut timers = match self.terms {
+            1 => "1 term".to_owned(),
+            terms => format!("{terms} terms"),
+        };
         if !self.heartbeats {
-            timers += ", and leaders send no heartbeats";
+            timers += "; no heartbeats";
         }
         let mut model = ClusterModel::of(name, self.servers, Raft)
             .state_view(state_view::draw)
@@ -153,8 +157,9 @@ impl Bounds {
                 self.beginning,
             )
             .crashes(all, self.crashes)
+            // Requests for random runs. `draw` supplies the random choices.
             .random_calls(|draw| {
-                let names = &['x', 'y', 'z'][..=draw.shape.any_place(3)];
+                let names = &['x', 'y', 'z'][..=draw.shape.any_index(3)];
                 let name = draw.rng.any_of(names);
                 draw.rng.any_of(&[Set(name, draw.id), Get(name)])
             })
@@ -162,6 +167,7 @@ impl Bounds {
                 Timer::Election => state.durable.current_term < self.terms,
                 Timer::Heartbeat => self.heartbeats,
             })
+            // A reduction: a message is obsolete once its delivery can no longer have any effect.
             .drop_obsolete(
                 move |sent, sender| obsolete::for_sender(sent, sender, self.terms),
                 obsolete::for_receiver,
@@ -169,6 +175,7 @@ impl Bounds {
             .refines(abstraction::refinement())
             .linearizable(|variables: &mut Variables, command| command.apply(variables));
         for (name, holds) in FIGURE_3 {
+            // `of_nodes` declares that the property reads only the states of the nodes.
             model = model.always(of_nodes(name), move |nodes| {
                 properties::of_all_pairs(nodes, holds)
             });
@@ -180,12 +187,14 @@ impl Bounds {
             model = model.tolerates(all, self.servers - all.majority());
         }
         if self.clients.is_empty() {
+            // Without clients there are no replies, so this default property is removed.
             model = model.except(REPLIES);
         }
         if self.partitions > 0 {
             model = model.partitions(isolations(all), self.partitions);
         }
         if !self.heartbeats {
+            // `never` exempts a kind of step from the check that each kind changes some state.
             model = model.never(kind!(fire Timer::Heartbeat));
         }
         if self.beginning.is_empty() {
@@ -204,7 +213,7 @@ fn isolations(servers: NodeSet) -> Vec<Partition> {
     servers.iter().map(Partition::Isolate).collect()
 }
 
-/// A model in which a new call must be served while any one of the `partitions` lasts.
+/// A model in which a new client request must be served while any one of the `partitions` lasts.
 fn under_partitions(name: &str, partitions: Vec<Partition>) -> ModelOf<Raft> {
     let to_elect = Duration::from_secs(2);
     let summary = format!("{}; then a partition that lasts", TWO_TERMS.summary());
@@ -212,27 +221,29 @@ fn under_partitions(name: &str, partitions: Vec<Partition>) -> ModelOf<Raft> {
     model.serves_despite(partitions, to_elect, Get('x'))
 }
 
-/// A model that begins after [`TWO_LEADERS`]. Both writes have been called by then, and n0 has
-/// given up the first.
+/// A model that begins after [`TWO_LEADERS`]. Both writes have been requested by then, so the
+/// search has no such step. n0 has abandoned the first write, so `except` removes the property that
+/// it gets a reply.
 fn after_two_leaders(bounds: Bounds, name: &str) -> ModelOf<Raft> {
     let model = bounds.model(name).never(kind!(call Command::Set));
     model.except("Set('x', 1) [call 1] gets a reply")
 }
 
-/// The model of [`FIGURE_8`], with evidence that it reaches the danger: a leader has copied its old
-/// entry to a majority, and another server has been elected without that entry.
+/// The model of [`FIGURE_8`], with a check that it reaches the dangerous state: a leader has copied
+/// its old entry to a majority, and another server has been elected without that entry.
 fn figure_8() -> ModelOf<Raft> {
     let model = after_two_leaders(FIGURE_8, "figure-8");
     let danger = "a new leader lacks an entry that a majority holds";
     model.sometimes(danger, |model| {
         let servers = model.running().map(|(_, server)| server);
         let (holders, others): (Vec<_>, Vec<_>) =
-            servers.partition(|it| it.durable.term_at(1) == Some(1));
+            servers.partition(|server| server.durable.term_at(1) == Some(1));
         holders.len() == 2 && leads(others[0]) && others[0].durable.current_term == 4
     })
 }
 
-/// The model of [`OLD_ENTRIES`], with evidence that either of those entries can win.
+/// The model of [`OLD_ENTRIES`], with a check that either of the two entries at index 1 can be the
+/// one that is committed.
 fn old_entries() -> ModelOf<Raft> {
     let mut model = after_two_leaders(OLD_ENTRIES, "old-entries");
     for (name, term) in [
@@ -256,6 +267,7 @@ pub fn protocol() -> Suite {
             .into_iter()
             .flatten()
             .collect(),
+        // These check that the reductions of the search are sound.
         soundness_checks: vec![
             SoundnessCheck::obsolete("obsolete after a crash", || {
                 ONE_CALL_AND_CRASH.model("crash")
@@ -275,6 +287,7 @@ pub fn protocol() -> Suite {
 
 fn models() -> Vec<Check> {
     let holds = |name, bounds: Bounds| Check::holds(move || bounds.model(name));
+    // A search by subsumption skips a state if another one can do all that it can.
     let subsumed = |name, bounds: Bounds| Check::holds_by_subsumption(move || bounds.model(name));
     let partition = Bounds {
         partitions: 1,
@@ -299,6 +312,7 @@ fn models() -> Vec<Check> {
     vec![
         holds("elections", ELECTIONS),
         holds("two-terms", TWO_TERMS),
+        // `cross_checked` also compares the state counts with those of a brute-force search.
         holds("crash", CRASH).cross_checked(),
         holds("partition", partition),
         holds("two-clients", two_clients),
@@ -370,6 +384,7 @@ fn client_bugs() -> Vec<Check> {
             NEW_LEADER.with_bug("never-steps-back", Bug::NeverStepsBack, summary)
         }),
         Check::violates(SERVES_WHILE_PARTITION, || {
+            // A `Deaf` server can send, but receives nothing.
             let deaf = NodeSet::first(3).iter().map(Partition::Deaf).collect();
             under_partitions("deaf-server", deaf)
                 .describe("no bug: a server that hears nothing begins one election after another")

@@ -14,8 +14,9 @@ fn role_of(server: &Server) -> Option<&Role> {
     server.up().map(|state| &state.volatile.role)
 }
 
-/// True if the sender has no use for an answer. Even a refusal can tell the sender of a later term,
-/// so a request matters until its sender has reached the last term of the model.
+/// True if the sender of this request no longer needs a response. Even a rejection can tell the
+/// sender of a later term, so a request matters until its sender has reached the last term of the
+/// model.
 pub(super) fn for_sender(sent: &Envelope<'_, Message>, sender: &Server, last_term: Term) -> bool {
     match *sent.message {
         Message::RequestVote { term, .. } => {
@@ -33,9 +34,9 @@ pub(super) fn for_receiver(sent: &Envelope<'_, Message>, receiver: &Server) -> b
         return sent.message.term() < term_of(receiver);
     }
     match (sent.message, role_of(receiver)) {
-        (Message::RequestVote { .. }, _) => {
-            receiver.durable().is_some_and(|it| it.voted_for.is_some())
-        }
+        (Message::RequestVote { .. }, _) => receiver
+            .durable()
+            .is_some_and(|durable| durable.voted_for.is_some()),
         (Message::AppendEntries { .. }, _) => false,
         (Message::RequestVoteResult { vote_granted, .. }, Some(Role::Candidate(votes))) => {
             !vote_granted || votes.contains(sent.from)

@@ -32,7 +32,7 @@ pub const STATE_MACHINE_SAFETY: Property = Property {
 pub type Server = State<MachineOf<Raft>>;
 
 /// Each property with its condition.
-pub(super) const FIGURE_3: [(Promise, fn(&Server, &Server) -> bool); 4] = [
+pub(super) const FIGURE_3: [(Property, fn(&Server, &Server) -> bool); 4] = [
     (ELECTION_SAFETY, election_safety),
     (LOG_MATCHING, log_matching),
     (LEADER_COMPLETENESS, leader_completeness),

@@ -1,17 +1,17 @@
 //! Draws a server as Figure 8 of the paper does: its log, with each entry in the colour of its
-//! term. Entries that the server knows to be committed are settled.
+//! term. Entries that the server knows to be committed have a solid border.
 
 use quorate_checker::calls::MachineOf;
 use quorate_checker::state_view::{Drawn, StateView, Tile};
 use quorate_papers::raft::{Command, Raft, Role};
 
 pub(super) fn draw(server: &Drawn<'_, MachineOf<Raft>>) -> StateView {
-    let role = server.volatile.map(|it| match it.role {
+    let role = server.volatile.map(|volatile| match volatile.role {
         Role::Follower => "follower",
         Role::Candidate(_) => "candidate",
         Role::Leader(_) => "leader",
     });
-    let commit = server.volatile.map(|it| it.commit_index);
+    let commit = server.volatile.map(|volatile| volatile.commit_index);
     let facts = [
         role.map(str::to_owned),
         Some(format!("term {}", server.durable.current_term)),

@@ -1,7 +1,8 @@
 //! The meaning of the strong store's state and messages in the terms of `strong-store.spec`.
 //!
-//! Each key is an instance of the specification. Terms, roles and rounds are shared: a key sees the
-//! rounds of other keys as rounds that are skipped.
+//! Each key is an instance of the specification. Terms, roles and rounds (the numbers that a leader
+//! gives its operations) are shared: a key sees the rounds of other keys as rounds that are
+//! skipped.
 
 use std::collections::BTreeSet;
 
@@ -20,13 +21,13 @@ use super::properties::execute;
 
 type Replica = Member<Store>;
 
-/// The checker of each node's steps.
+/// Returns the check that each step of a node refines the specification.
 pub(super) fn refinement() -> Refinement<OneKey> {
     Refinement::new(&SPECIFICATION, |step: &Step<'_, Replica>| {
         let keys = keys(step).into_iter();
         keys.map(|key| OneKey::new(key, step)).collect::<Vec<_>>()
     })
-    .among_other_models()
+    .allow_untaken_actions()
 }
 
 /// One key, during one step of one node.
@@ -38,16 +39,18 @@ pub(super) struct OneKey {
     /// True if the step's input is for this key. Then so are the answers that the step receives and
     /// sends, which name no key.
     is_addressed: bool,
-    /// The call that the step may execute.
+    /// The client request that the step may execute.
     call: Option<Numbered<Call>>,
-    /// The newest record of the key that the node has had or been told: the one for that call.
+    /// The newest record of the key that the node has had or been told: the one for that client
+    /// request.
     newest: Record,
 }
 
 impl OneKey {
     fn new(key: Key, step: &Step<'_, Replica>) -> Self {
         let is_addressed = key_of_input(step) == Some(&key);
-        let answered = answered_operation(step).map(|(_, it)| Numbered(it.id, it.call.clone()));
+        let answered = answered_operation(step)
+            .map(|(_, operation)| Numbered(operation.id, operation.call.clone()));
         let mut newest = step.before.durable.record(&key);
         if let Some((_, Message::Answer { record, .. })) = step.received
             && is_addressed
@@ -112,7 +115,8 @@ impl OneKey {
 impl Abstraction for OneKey {
     type Machine = Replica;
 
-    /// A step knows only the one command that it may execute.
+    /// Taken on trust: the abstraction of a step knows only the one command that the step may
+    /// execute.
     const TRUSTED: &'static [Trusted] = &[Trusted::Name("does")];
 
     fn instance(&self) -> Value {
@@ -126,7 +130,10 @@ impl Abstraction for OneKey {
             view.local("voted", candidate);
             view.fact("vote", (self.me, term, candidate));
         }
-        match state.volatile.map_or(Role::Follower, |it| it.role) {
+        match state
+            .volatile
+            .map_or(Role::Follower, |volatile| volatile.role)
+        {
             // A follower can begin its next round only in a later term.
             Role::Follower => view.local("last", round_id(term + 1, 0)),
             Role::Candidate(votes) => {
@@ -200,7 +207,10 @@ impl Abstraction for OneKey {
     }
 
     fn relation(&self, name: &str, arguments: &[Value]) -> Option<bool> {
-        (name == "does").then(|| self.execution().is_some_and(|it| it == arguments))
+        (name == "does").then(|| {
+            self.execution()
+                .is_some_and(|execution| execution == arguments)
+        })
     }
 
     fn function(&self, name: &str, arguments: &[Value]) -> Option<Value> {
@@ -212,7 +222,7 @@ impl Abstraction for OneKey {
     }
 
     /// Some steps pass through states that they do not show. For example, in a cluster of one, a
-    /// round begins and ends in the step of its call.
+    /// round begins and ends in the step of its client request.
     fn suggest(&self, step: &Step<'_, Replica>, suggestions: &mut Suggestions<'_>) {
         for Numbered(id, answer) in &step.events {
             if *answer == Answer::Refused
@@ -221,7 +231,8 @@ impl Abstraction for OneKey {
                 suggestions.action("abandon", (round, *id));
             }
         }
-        let Some(Role::Leader { last_round }) = step.after.volatile.map(|it| it.role) else {
+        let Some(Role::Leader { last_round }) = step.after.volatile.map(|volatile| volatile.role)
+        else {
             return;
         };
         let term = step.after.durable.term;
@@ -234,7 +245,7 @@ impl Abstraction for OneKey {
         };
         let round = round_id(
             term,
-            answered_operation(step).map_or(last_round, |(it, _)| it),
+            answered_operation(step).map_or(last_round, |(round, _)| round),
         );
         if step.call.is_some() {
             suggestions.action("begin", (round, command));
@@ -273,13 +284,17 @@ fn round_id(term: Term, round: Round) -> Value {
 fn pending<'a>(
     state: &StateRef<'a, Replica>,
 ) -> impl Iterator<Item = (Round, &'a Operation)> + use<'a> {
-    let all = state.volatile.into_iter().flat_map(|it| &it.pending);
+    let all = state
+        .volatile
+        .into_iter()
+        .flat_map(|volatile| &volatile.pending);
     all.map(|(round, operation)| (*round, operation))
 }
 
-/// The id of the round of a pending call, if that call is for `key`.
+/// The id of the round of a pending request, if that request is for `key`.
 fn round_of(state: &StateRef<'_, Replica>, key: &Key, id: CallId) -> Option<Value> {
-    let (round, _) = pending(state).find(|(_, it)| it.id == id && it.call.key() == key)?;
+    let (round, _) =
+        pending(state).find(|(_, operation)| operation.id == id && operation.call.key() == key)?;
     Some(round_id(state.durable.term, round))
 }
 
@@ -307,19 +322,25 @@ fn key_of_request(message: &Message) -> Option<&Key> {
     }
 }
 
-/// The key of the step's call or message. An answer is for the key of its pending operation.
+/// The key of the step's client request or message. An answer is for the key of its pending
+/// operation.
 fn key_of_input<'a>(step: &Step<'a, Replica>) -> Option<&'a Key> {
     if let Some(Numbered(_, call)) = step.call {
         return Some(call.key());
     }
     let (_, message) = step.received?;
-    key_of_request(message).or_else(|| answered_operation(step).map(|(_, it)| it.call.key()))
+    key_of_request(message)
+        .or_else(|| answered_operation(step).map(|(_, operation)| operation.call.key()))
 }
 
 /// Every key that occurs in the step.
 fn keys(step: &Step<'_, Replica>) -> BTreeSet<Key> {
     let mut keys = BTreeSet::from_iter(key_of_input(step));
-    keys.extend(step.sent.iter().filter_map(|(_, it)| key_of_request(it)));
+    keys.extend(
+        step.sent
+            .iter()
+            .filter_map(|(_, message)| key_of_request(message)),
+    );
     for state in [&step.before, &step.after] {
         keys.extend(state.durable.records.keys());
         keys.extend(pending(state).map(|(_, operation)| operation.call.key()));

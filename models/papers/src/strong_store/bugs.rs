@@ -1,5 +1,6 @@
-//! Seeded bugs of the strong store. Most are mistakes of the textbook's chapter. Each is seeded
-//! from outside, so `store.rs` has no switch for any. The checks in `mod.rs` describe them.
+//! Seeded bugs of the strong store. Most are mistakes of the textbook's chapter. Each wraps the
+//! correct handlers, so `strong_store.rs` has no switch for any. The checks in `mod.rs` describe
+//! them.
 
 use quorate_checker::prefix::N0;
 use quorate_checker::variant::Mutation;
@@ -9,7 +10,7 @@ use quorate_papers::strong_store::{
     Call, Disk, Key, Memory, Message, Phase, Record, Role, Round, Store, Timer,
 };
 
-use crate::seeding::report_unknown_as_refused;
+use crate::bug_helpers::report_unknown_as_refused;
 
 type Replica = Member<Store>;
 
@@ -35,7 +36,7 @@ pub(super) enum Bug {
     ArrivalWins,
     NoDecisionLog,
     VersionsFromClock,
-    // Of calls that do not reach a majority.
+    // Of client requests that do not reach a majority.
     NoRetries,
     UnknownReportedAsFailed,
     AbortByKey,
@@ -126,7 +127,7 @@ impl Mutation<Replica> for Bug {
 }
 
 impl Bug {
-    /// Returns true if the bug has handled the call in place of the correct code.
+    /// Returns true if the bug has handled the client request in place of the correct code.
     fn on_call(
         self,
         state: &State<Replica>,

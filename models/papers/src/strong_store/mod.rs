@@ -1,29 +1,29 @@
 //! The models and seeded bugs of the chapter's strong store, `src/papers/src/strong_store.rs`.
 //!
-//! Every model checks the promises of `properties.rs`, that each step refines `strong-store.spec`, and
-//! that calls return once faults end, even if a minority stays down. The models differ in their
-//! [`Bounds`], their faults, and the calls of their clients.
+//! Every model checks the properties in `properties.rs`, that each step refines
+//! `strong-store.spec`, and that requests return once faults end, even if a minority stays down.
+//! The models differ in their [`Bounds`], their faults, and the requests of their clients.
 
 mod abstraction;
 mod bugs;
 mod obsolete;
-mod state_view;
 mod properties;
+mod state_view;
 
 use quorate_checker::calls::{SERVES_WHILE_PARTITION, TOLERATES};
 use quorate_checker::check::{SoundnessCheck, Suite};
+use quorate_checker::model::DiskModel;
 use quorate_checker::prefix::{N0, N1, N2, PrefixStep, client_calls, deliver, fire, pattern};
 use quorate_checker::prelude::*;
 use quorate_checker::tooling::DynModel;
-use quorate_checker::model::DiskModel;
 use quorate_papers::strong_store::{Call, Message, Store, Term, Timer};
 
-use crate::seeding::violates;
+use crate::bug_helpers::violates;
 pub use abstraction::SPECIFICATION;
 use bugs::Bug;
 use properties::{ONE_LEADER, ONE_VALUE, SURVIVES};
 
-/// The key of all calls, except in the model of two keys.
+/// The key of all client requests, except in the model of two keys.
 const KEY: &str = "x";
 
 fn get() -> Call {
@@ -42,13 +42,13 @@ fn swap(expected: Option<&str>, new: &str) -> Call {
     }
 }
 
-/// The size of a model. The runs that check progress are not limited by it.
+/// The size of a model. The fair, fault-free runs that check liveness are not limited by it.
 #[derive(Clone, Copy)]
 struct Bounds {
     nodes: usize,
     /// The last term.
     terms: Term,
-    /// Whether a leader may give an operation up at any moment.
+    /// Whether a leader's operation may time out at any moment.
     timeouts: bool,
 }
 
@@ -85,10 +85,10 @@ impl Bounds {
         Self { nodes, ..self }
     }
 
-    /// A model without crashes or cuts, in which each client makes its calls at any nodes.
+    /// A model without crashes or partitions, in which each client makes its requests at any nodes.
     fn model(self, name: &str, scripts: &[&[Call]]) -> ModelOf<Store> {
         let all = NodeSet::first(self.nodes);
-        let mut timers = format!("terms end at {}, and no heartbeat is repeated", self.terms);
+        let mut timers = format!("terms end at {}; no heartbeat is repeated", self.terms);
         let mut model = properties::safety(ClusterModel::of(name, self.nodes, Store));
         if !self.timeouts {
             timers += "; no call times out";
@@ -116,10 +116,10 @@ impl Bounds {
             .never(kind!(fire Timer::Heartbeat))
             .drop_obsolete(obsolete::for_sender, obsolete::for_receiver)
             .random_calls(|draw| {
-                let keys = &[KEY, "y", "z"][..=draw.shape.any_place(3)];
+                let keys = &[KEY, "y", "z"][..=draw.shape.any_index(3)];
                 let key = String::from(draw.rng.any_of(keys));
                 let new = draw.id.to_string();
-                // A swap can succeed only if it expects no value, or that of a recent call.
+                // A swap can succeed only if it expects no value, or that of a recent request.
                 let recent = draw.id.saturating_sub(1 + draw.rng.below(3));
                 let expected = draw.rng.any_of(&[None, Some(recent)]);
                 match draw.rng.below(7) {
@@ -148,7 +148,7 @@ impl Bounds {
     }
 }
 
-/// Two clients make a call each. The `first` has reached the leader n0, which may be replaced.
+/// Two clients make a request each. The `first` has reached the leader n0, which may be replaced.
 fn during_a_call(name: &str, first: Call, second: Call) -> ModelOf<Store> {
     let steps = [ELECTION_OF_N0, &[client_calls(0, N0)]].concat();
     TWO_TERMS
@@ -215,7 +215,8 @@ fn overlap() -> ModelOf<Store> {
             "a call builds on an uncommitted record",
             properties::prepares_overlap,
         )
-        // This is less than the timeout of a call, so a lost message must not cost the reply.
+        // This is less than the timeout of a client request, so a lost message must not cost the
+        // reply.
         .returns_within(Duration::from_millis(900))
 }
 
@@ -249,7 +250,7 @@ fn alone() -> ModelOf<Store> {
         .crashes(0..1, 1)
 }
 
-/// The leader n0 gets the call of client 0, and makes a record that no other node has yet.
+/// The leader n0 gets the request of client 0, and makes a record that no other node has yet.
 const FIRST_RECORD: &[PrefixStep<Message, Timer>] = &[
     client_calls(0, N0),
     deliver(N0, N1, pattern!(Message::Query { .. })),
@@ -263,8 +264,8 @@ const ELECTION_OF_N1: &[PrefixStep<Message, Timer>] = &[
     deliver(N2, N1, pattern!(Message::Vote { .. })),
 ];
 
-/// A model that begins after two swaps were given up: one that creates the key, and the first of
-/// the `calls`.
+/// A model that begins after two compare-and-swaps have timed out: one that creates the key, and
+/// the first of the `calls`.
 fn after_two_swaps(bounds: Bounds, name: &str, calls: &[Call]) -> ModelOf<Store> {
     let first = swap(None, "A");
     let replies = [
@@ -302,7 +303,7 @@ fn lost_versions() -> ModelOf<Store> {
     )
 }
 
-/// Two deposed leaders hold rival records, and a query of the third leader may find either.
+/// Two deposed leaders hold conflicting records, and a query of the third leader may find either.
 fn rival_records() -> ModelOf<Store> {
     const RIVAL_AND_THIRD_TERM: &[PrefixStep<Message, Timer>] = &[
         client_calls(1, N1),
@@ -329,7 +330,7 @@ fn rival_records() -> ModelOf<Store> {
     )
 }
 
-/// A model in which a new call must be served while `partition` affects any one node.
+/// A model in which a new client request must be served while `partition` affects any one node.
 fn under_partitions(name: &str, partition: fn(NodeId) -> Partition) -> ModelOf<Store> {
     let partitions = NodeSet::first(3).iter().map(partition).collect();
     let to_elect = Duration::from_secs(2);
@@ -353,6 +354,7 @@ pub fn protocol() -> Suite {
         summary: "the strong store: two phases, a majority, and terms that fence off old leaders",
         models: models().into_iter().chain(deep_models()).collect(),
         bugs: bugs.into_iter().flatten().collect(),
+        // These check that the reductions of the search are sound.
         soundness_checks: vec![
             SoundnessCheck::obsolete("obsolete among three nodes", || {
                 TIMEOUTS.model("", &[&[put("A")]])
@@ -375,6 +377,7 @@ fn models() -> Vec<Check> {
         Check::holds(put_then_get),
         Check::holds(two_swaps),
         Check::holds(crash),
+        // `cross_checked` also compares the state counts with those of a brute-force search.
         Check::holds(crash_and_partition).cross_checked(),
         Check::holds(overlap),
         Check::holds(timeouts),
@@ -617,7 +620,7 @@ fn timeout_bugs() -> Vec<Check> {
     ]
 }
 
-/// The correct code, under faults that it does not promise to tolerate.
+/// The correct code, under faults that it is not designed to tolerate.
 fn limits() -> Vec<Check> {
     vec![
         Check::violates(SURVIVES, || {

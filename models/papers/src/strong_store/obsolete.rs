@@ -28,7 +28,7 @@ fn awaits_prepared(node: &Replica, round: Round, of: NodeId) -> bool {
     pending(node, round).is_some_and(|operation| !operation.answered.contains(of))
 }
 
-/// True if the sender has no use for an answer.
+/// True if the sender of this request no longer needs a response.
 pub(super) fn for_sender(sent: &Envelope<'_, Message>, sender: &Replica) -> bool {
     let term = sent.message.term();
     if sender.durable().is_some_and(|disk| term < disk.term) {

@@ -1,4 +1,4 @@
-//! The promises of the strong store, and the situations that its models must reach.
+//! The properties of the strong store, and the situations that its models must reach.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -72,7 +72,7 @@ fn commits_are_on_a_majority(model: &View<'_>) -> bool {
     })
 }
 
-/// True if a leader works on a call, although another node leads a later term.
+/// True if a leader works on a client request, although another node leads a later term.
 pub(super) fn deposed_leader_is_called(model: &View<'_>) -> bool {
     let latest = terms_of_leaders(model).max();
     model
@@ -94,7 +94,7 @@ pub(super) fn leader_lacks_a_commit(model: &View<'_>) -> bool {
 
 /// True if a leader prepares a value again that an earlier leader has left uncommitted.
 pub(super) fn leader_finishes_a_write(model: &View<'_>) -> bool {
-    let mut pending = model.running().flat_map(|(_, it)| &it.volatile.pending);
+    let mut pending = model.running().flat_map(|(_, node)| &node.volatile.pending);
     pending.any(|(_, operation)| match &operation.phase {
         Phase::Query => false,
         Phase::Prepare { record, .. } => records(model).any(|(_, old)| {
@@ -107,7 +107,10 @@ pub(super) fn leader_finishes_a_write(model: &View<'_>) -> bool {
 pub(super) fn prepares_overlap(model: &View<'_>) -> bool {
     model.running().any(|(_, node)| {
         let pending = node.volatile.pending.values();
-        pending.filter(|it| it.phase != Phase::Query).count() > 1
+        pending
+            .filter(|operation| operation.phase != Phase::Query)
+            .count()
+            > 1
     })
 }
 

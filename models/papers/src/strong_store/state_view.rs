@@ -8,7 +8,7 @@ use quorate_papers::strong_store::{Call, Operation, Phase, Role, Store};
 use crate::state_view::written;
 
 pub(super) fn draw(node: &Drawn<'_, MachineOf<Store>>) -> StateView {
-    let role = node.volatile.map(|it| match it.role {
+    let role = node.volatile.map(|volatile| match volatile.role {
         Role::Follower => "follower",
         Role::Candidate(_) => "candidate",
         Role::Leader { .. } => "leader",
@@ -27,7 +27,10 @@ pub(super) fn draw(node: &Drawn<'_, MachineOf<Store>>) -> StateView {
                     .settled(record.is_committed)
             })
     };
-    let pending = node.volatile.into_iter().flat_map(|it| it.pending.values());
+    let pending = node
+        .volatile
+        .into_iter()
+        .flat_map(|volatile| volatile.pending.values());
     StateView::new(facts.into_iter().flatten().collect::<Vec<_>>().join(", "))
         .row_if_any("committed", records(true))
         .row_if_any("prepared", records(false))

@@ -5,7 +5,7 @@ use std::path::Path;
 use std::process::ExitCode;
 
 use clap::{Args as _, FromArgMatches as _};
-use quorate_checker::cli::Extras;
+use quorate_checker::cli::{Extras, with_simulations};
 use quorate_models::ROOT;
 use quorate_prover::cli::Prove;
 
@@ -20,7 +20,8 @@ fn main() -> ExitCode {
     registry.push(quorate_models::cap_matrix());
     let prove = Prove::augment_args(clap::Command::new("prove")).display_order(1);
     let parser = quorate_checker::cli::parser(&registry).subcommand(prove);
-    let matches = parser.get_matches();
+    let simulations = quorate_models::simulations();
+    let matches = quorate_checker::cli::parse(with_simulations(parser, &registry, &simulations));
     if let Some(("prove", matches)) = matches.subcommand() {
         let prove = Prove::from_arg_matches(matches).unwrap_or_else(|error| error.exit());
         return prove.run(
@@ -30,7 +31,7 @@ fn main() -> ExitCode {
     }
     let extras = Extras {
         gallery: Some(quorate_models::gallery),
-        subjects: &quorate_models::simulations(),
+        subjects: &simulations,
         traces: Some(&Path::new(ROOT).join("tests/traces")),
     };
     quorate_checker::cli::execute(&registry, &matches, extras)

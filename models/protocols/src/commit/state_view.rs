@@ -2,7 +2,8 @@
 //! transaction. The colour shows the outcome, so that nodes which disagree stand out.
 //!
 //! Any node can play any role, so the nodes have no kinds. The transaction `n0:1#2` is number 2 of
-//! coordinator n0 in its boot 1, and the ballot `b3@n0:1` is round 3 of leader n0 in its boot 1.
+//! coordinator n0 in its incarnation 1, and the ballot `b3@n0:1` is round 3 of leader n0 in its
+//! incarnation 1.
 
 use crate::common::state_view::{GREEN, RED, YELLOW, assignment, list, values};
 use quorate_checker::state_view::{Drawn, StateView, Tile, nodes};
@@ -10,15 +11,18 @@ use quorate_checker::variant::Variant;
 use quorate_protocols::commit::paxos_commit::{Ballot, Leading, PaxosCommit, Phase, Values};
 use quorate_protocols::commit::two_phase_commit::{Branch, Branches, Commit, Transaction};
 
-/// The state view of a node of two-phase commit. A coordinator first collects votes, and then keeps a
-/// commit record until all participants have acknowledged it. An abort leaves no record.
+/// The state view of a node of two-phase commit. A coordinator first collects votes, and then keeps
+/// a commit record until all participants have acknowledged it. An abort leaves no record.
 pub(crate) fn of_two_phase_commit(node: &Drawn<'_, Variant<Commit>>) -> StateView {
-    let voting = node.volatile.into_iter().flat_map(|it| &it.voting);
-    let voting = voting.map(|(transaction, voting)| {
-        let missing = voting.participants().difference(voting.yes);
-        let tile = Tile::new(format!("awaits{}", nodes(missing)));
-        tile.note(format!("{transaction:?}")).colour(YELLOW)
-    });
+    let voting = node
+        .volatile
+        .into_iter()
+        .flat_map(|volatile| &volatile.voting)
+        .map(|(transaction, voting)| {
+            let missing = voting.participants().difference(voting.yes);
+            let tile = Tile::new(format!("awaits{}", nodes(missing)));
+            tile.note(format!("{transaction:?}")).colour(YELLOW)
+        });
     let records = node.durable.commits.keys().map(|transaction| {
         let tile = Tile::new("commit").note(format!("{transaction:?}"));
         tile.colour(GREEN).settled(true)
@@ -29,11 +33,15 @@ pub(crate) fn of_two_phase_commit(node: &Drawn<'_, Variant<Commit>>) -> StateVie
 
 /// The state view of a node of Paxos Commit: its rows as a leader, and then those as an acceptor.
 pub(crate) fn of_paxos_commit(node: &Drawn<'_, Variant<PaxosCommit>>) -> StateView {
-    let leading = || node.volatile.into_iter().flat_map(|it| &it.leading);
+    let leading = || {
+        node.volatile
+            .into_iter()
+            .flat_map(|volatile| &volatile.leading)
+    };
     let acceptances = &node.durable.acceptances;
     let mut transactions = leading().map(|(id, _)| id).chain(acceptances.keys());
     let first = transactions.next();
-    let has_several = transactions.any(|it| Some(it) != first);
+    let has_several = transactions.any(|transaction| Some(transaction) != first);
     let note = |transaction: &Transaction, ballot: Ballot| {
         if has_several {
             format!("b{ballot:?}/{transaction:?}")
@@ -41,16 +49,17 @@ pub(crate) fn of_paxos_commit(node: &Drawn<'_, Variant<PaxosCommit>>) -> StateVi
             format!("b{ballot:?}")
         }
     };
-    let leads = leading().map(|(transaction, it)| phase(it).note(note(transaction, it.ballot)));
-    let answers = leading().flat_map(|(_, it)| answers(it));
+    let leads =
+        leading().map(|(transaction, lead)| phase(lead).note(note(transaction, lead.ballot)));
+    let answers = leading().flat_map(|(_, lead)| answers(lead));
     let promised = acceptances
         .iter()
-        .filter(|(_, it)| it.promised != it.accepted)
-        .map(|(id, it)| Tile::new(note(id, it.promised)).settled(true));
+        .filter(|(_, acceptance)| acceptance.promised != acceptance.accepted)
+        .map(|(id, acceptance)| Tile::new(note(id, acceptance.promised)).settled(true));
     let accepted = acceptances
         .iter()
-        .filter(|(_, it)| !it.values.instances().is_empty())
-        .map(|(id, it)| votes(it.values).note(note(id, it.accepted)));
+        .filter(|(_, acceptance)| !acceptance.values.instances().is_empty())
+        .map(|(id, acceptance)| votes(acceptance.values).note(note(id, acceptance.accepted)));
     let roles = vec![
         ("leads", leads.collect()),
         ("answers", answers.collect()),

@@ -18,10 +18,10 @@ pub const RETRIED: &str = "a retried command returns";
 pub const CONFLICT: &str = "a conflicting request id is refused";
 pub const FORGOTTEN: &str = "a client retries in an expired session";
 
-/// The offset between call ids: the retry of the call with id `n` has the id `n + RETRY`.
+/// The offset between call ids: the retry of the client request with id `n` has the id `n + RETRY`.
 pub const RETRY: CallId = 64;
 
-/// The ids of random calls. There are more of them than [`RETRY`], and none is a retry.
+/// The ids of random requests. There are more of them than [`RETRY`], and none is a retry.
 const DRAWN: Range<CallId> = 500..900;
 
 /// The operation id of a command, which its first attempt and its retry share.
@@ -34,19 +34,19 @@ pub fn operation_id(call_id: CallId) -> OperationId {
     single_attempt(first_attempt)
 }
 
-/// The operation id of a call that is no retry.
+/// The operation id of a request that is not a retry.
 pub fn single_attempt(call_id: CallId) -> OperationId {
     OperationId(u32::try_from(call_id).unwrap_or(u32::MAX))
 }
 
-/// The id for a random call, which [`operation_id`] takes for no retry.
+/// The id for a request of a random run. [`operation_id`] does not treat it as a retry.
 pub fn drawn_id(draw: &Draw) -> CallId {
     DRAWN.start + draw.id
 }
 
 /// A random operation on one of up to two keys. No two puts have the same value.
 pub fn any_operation(draw: &mut Draw) -> Operation {
-    let keys = &["x", "y"][..=draw.shape.any_place(2)];
+    let keys = &["x", "y"][..=draw.shape.any_index(2)];
     let key = draw.rng.any_of(keys).to_owned();
     let value = (10 * draw.id).to_string();
     match draw.rng.below(4) {
@@ -150,7 +150,7 @@ impl Specification for OneStore {
         }
     }
 
-    /// These hints let the search decide histories with many unknown outcomes.
+    /// These hints let the linearizability checker decide histories with many unknown outcomes.
     fn effect(call: &Operation, reply: Option<&Reply>) -> Effect<Option<String>> {
         match (call, reply) {
             (Operation::Get { .. }, _) | (_, Some(Reply::Conflict | Reply::Mismatched)) => {
@@ -177,7 +177,7 @@ impl Specification for OneStore {
     }
 }
 
-/// The calls of clients to a store, and its replies. A retry has the id of the first call.
+/// The requests of clients to a store, and its replies. A retry has the id of the first request.
 #[derive(Clone, PartialEq, Eq, Hash)]
 pub struct ClientHistory {
     history: History<Operation, Reply>,
@@ -210,7 +210,7 @@ impl fmt::Debug for ClientHistory {
 }
 
 impl ClientHistory {
-    /// Records a call, or a retry of an earlier call.
+    /// Records a client request, or a retry of an earlier request.
     pub fn asked(&mut self, id: OperationId, operation: Operation) {
         if self.history.called(id, operation).is_err() {
             self.retried.insert(id);
@@ -220,7 +220,7 @@ impl ClientHistory {
     /// Records a reply, and checks that the history is still linearizable.
     pub fn replied(&mut self, id: OperationId, reply: &Reply) {
         if *reply == Reply::Forgotten {
-            // The outcome stays unknown, as if the call had not returned.
+            // The outcome stays unknown, as if the client request had not returned.
             self.forgotten = true;
             return;
         }
@@ -234,8 +234,8 @@ impl ClientHistory {
     }
 
     /// Records a refusal, which says that this attempt has not taken effect and never will. The
-    /// call is removed from the history, unless it was retried, in which case another attempt may
-    /// still take effect.
+    /// client request is removed from the history, unless it was retried, in which case another
+    /// attempt may still take effect.
     pub fn refused(&mut self, id: OperationId) {
         if self.retried.contains(&id) {
             return;
@@ -255,7 +255,7 @@ impl ClientHistory {
         self.linearizable &= histories::linearizable(&OneStore, &self.history).is_ok();
     }
 
-    /// True if there are no calls.
+    /// True if there are no client requests.
     pub fn is_empty(&self) -> bool {
         self.history.is_empty()
     }

@@ -1,7 +1,7 @@
 //! The parts that the models of several families of quorate's protocols share.
 
 pub mod kv;
-pub mod state_view;
 pub mod prelude;
 pub mod probes;
+pub mod state_view;
 pub mod workload;

@@ -8,11 +8,11 @@ pub use std::time::Duration;
 pub use quorate_checker::action::Partition;
 pub use quorate_checker::check::{Check, SoundnessCheck, Suite};
 pub use quorate_checker::ghost::Ghost;
+pub use quorate_checker::model::{ClusterModel, DiskModel, TransitionKind, kind};
 pub use quorate_checker::property::{Property, Violations};
 pub use quorate_checker::scope::{observed, of_clients, of_nodes};
 pub use quorate_checker::state::{Envelope, NodeState, Snapshot, nobody_waits};
 pub use quorate_checker::variant::{Make, Mutation, Variant};
-pub use quorate_checker::model::{DiskModel, TransitionKind, ClusterModel, kind};
 pub use quorate_machine::{CallId, Input, Machine, Map, NodeId, NodeSet, Outbox, Output, State};
 pub use serde::{Deserialize, Serialize};
 
@@ -26,11 +26,14 @@ pub fn with<M: Machine>(bug: impl Mutation<M> + Copy) -> impl Fn(M) -> Variant<M
 /// `partition`.
 pub fn connected_to(server: NodeId, nodes: NodeSet, partition: &Partition) -> NodeSet {
     let others = nodes.difference(server.into()).iter();
-    others.filter(|node| partition.connects(*node, server)).collect()
+    others
+        .filter(|node| partition.connects(*node, server))
+        .collect()
 }
 
-/// Those of `all` that have a link to another node which works in both directions despite `partition`.
-/// Under a partition of one node or one link, or a bridge, paths of such links join all of them.
+/// Those of `all` that have a link to another node which works in both directions despite
+/// `partition`. If the partition cuts off one node or one link, or leaves one node as a bridge
+/// between two sides, paths of such links connect all the returned nodes.
 pub fn joined(partition: &Partition, all: NodeSet) -> NodeSet {
     let has_link = |node: &NodeId| !connected_to(*node, all, partition).is_empty();
     all.iter().filter(has_link).collect()

@@ -1,15 +1,15 @@
 //! Probes: properties that give an input to a copy of a node, and check the reaction.
 //!
-//! Correct members never send an invalid message, and no model (finite model) is large enough for a
-//! thousand pending calls. So the search alone would never run the code that refuses such inputs. A
-//! probe runs that code in every state that a node reaches in a model. The copy is then discarded,
-//! so a probe adds no states to the search.
+//! Correct members never send an invalid message, and no model is large enough for a
+//! thousand pending requests. So the search alone would never run the code that refuses such
+//! inputs. A probe runs that code in every state that a node reaches in a model. The copy is then
+//! discarded, so a probe adds no states to the search.
 //!
 //! The trace of a violation ends in the state in which the probe fails, and then shows the last
 //! steps of that probe.
 //!
-//! A probe states a promise, such as a documented refusal. It never computes the step a second
-//! time.
+//! A probe states a guarantee, such as that some request is refused. It never reimplements the
+//! handler in order to compare results.
 
 use std::cell::RefCell;
 use std::collections::HashMap;
@@ -29,14 +29,14 @@ pub const PROMPT: Property = Property {
 
 /// A node that is not a member in any model.
 pub const OUTSIDER: NodeId = NodeId(9);
-/// The id of a call in a probe. The scripted calls of clients all have smaller ids.
+/// The id of a request in a probe. The scripted requests of clients all have smaller ids.
 pub const CALL_ID: CallId = 1000;
 
 /// The number of a probe's last steps that a trace shows.
 const SHOWN_STEPS: usize = 3;
 
 thread_local! {
-    /// The steps of the present probe on this thread, as sentences, if a trace wants them.
+    /// The steps of the present probe on this thread, as sentences, if a trace is being printed.
     static STEPS: RefCell<Vec<String>> = const { RefCell::new(Vec::new()) };
 }
 

@@ -1,4 +1,5 @@
-//! The parts that the state views of several protocols share. A state view is narrow, so texts are short.
+//! The parts that the state views of several protocols share. A state view is narrow, so texts are
+//! short.
 
 use std::fmt::Display;
 use std::hash::Hash;
@@ -91,7 +92,7 @@ pub fn operation(operation: &Operation) -> String {
     short(&text)
 }
 
-/// A settled tile for each key and its value.
+/// A tile with a solid border, which marks final content, for each key and its value.
 pub fn values<K: AsRef<[u8]>>(entries: impl IntoIterator<Item = (K, K)>) -> Vec<Tile> {
     let text = |bytes: K| bytes.as_ref().escape_ascii().to_string();
     let tile = |(key, value)| Tile::new(assignment(&text(key), Some(&text(value)))).settled(true);

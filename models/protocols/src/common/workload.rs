@@ -1,6 +1,6 @@
 //! The clients of a [simulation](quorate_simulation), and the oracles for their replies.
 //!
-//! | object | workload | promise |
+//! | object | workload | property |
 //! |---|---|---|
 //! | a strong store | [`KeyValues`] | [linearizable](linearizable::check) |
 //! | a weak store | [`WeakStore`] | [a read returns nothing older than it must know](ordered) |
@@ -26,16 +26,16 @@ const KEYS: usize = 6;
 /// time, so they compete, and yet no key has so many unknown outcomes that its history is hard to
 /// decide.
 const OPERATIONS_PER_KEY: usize = 14;
-/// The factor between the number of a call and the value that it writes. Increments fit between two
-/// such values.
+/// The factor between the number of a client request and the value that it writes. Increments fit
+/// between two such values.
 const VALUE_STEP: i64 = 1_000_000;
 
 /// A kind of command.
 ///
-/// Every value is a number that only one call writes, and every [`Verb::Add`] adds a number of its
-/// own. So a reply shows which calls took effect, and a wrong one is unlikely to look right by
-/// chance. Only increments and deletes are the same in every call, as the commands of real clients
-/// often are.
+/// Every value is a number that only one request writes, and every [`Verb::Add`] adds a number of
+/// its own. So a reply shows which requests took effect, and a wrong one is unlikely to look right
+/// by chance. Only increments and deletes are the same in every request, as the commands of real
+/// clients often are.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Verb {
     Get,
@@ -55,8 +55,8 @@ enum Verb {
 }
 
 impl Verb {
-    /// The operation of the call with this number. The value is padded with dots to `width` bytes.
-    /// Only a swap uses `expected`.
+    /// The operation of the client request with this number. The value is padded with dots to
+    /// `width` bytes. Only a swap uses `expected`.
     fn operation(
         self,
         key: String,
@@ -105,19 +105,21 @@ impl Mix {
         }
     }
 
-    /// A random operation, which follows the `earlier` ones.
+    /// A random operation, to be issued after the `earlier` ones.
     fn draw<'a>(
         &self,
         rng: &mut Rng,
         earlier: impl ExactSizeIterator<Item = &'a Operation> + DoubleEndedIterator,
     ) -> Operation {
-        let key = key(earlier.len() / OPERATIONS_PER_KEY + rng.any_place(self.keys_at_a_time));
+        let key = key(earlier.len() / OPERATIONS_PER_KEY + rng.any_index(self.keys_at_a_time));
         let number = u32::try_from(earlier.len() + 1).unwrap_or(u32::MAX);
         // Some values are long, to reach limits on bytes.
         let width = rng.any_of(&[0, 0, 0, 0, 60, 250]);
         // The value that was sent last is the most likely one to match.
-        let written = earlier.rev().find(|it| *it.key() == key && !it.is_read());
-        let expected = written.and_then(|it| it.values().last()).cloned();
+        let written = earlier
+            .rev()
+            .find(|operation| *operation.key() == key && !operation.is_read());
+        let expected = written.and_then(|write| write.values().last()).cloned();
         rng.any_of(&self.verbs)
             .operation(key, number, width, expected)
     }
@@ -158,7 +160,7 @@ pub fn request_id<S: SystemUnderTest>(attempt: &Attempt<'_, S>) -> RequestId {
     }
 }
 
-/// The call that a store makes of an operation, here as when it is served.
+/// Converts an operation into the `Call` of a store, as the server does.
 ///
 /// # Panics
 ///
@@ -171,7 +173,7 @@ pub fn call<C: FromOperation>(call_id: CallId, operation: Operation, context: C:
 ///
 /// # Panics
 ///
-/// If the store takes a request id for that of another command, since no client reuses one.
+/// If the store reports that another command has the same request id. No client here reuses an id.
 pub fn reply(event: impl IntoReply) -> Option<Reply> {
     let reply = event.into_reply()?;
     assert_ne!(reply, Reply::Conflict, "a request id names one command");

@@ -3,7 +3,7 @@
 pub mod causal;
 pub mod database;
 pub mod gossip;
-mod state_view;
-pub mod rebalance;
-pub mod quorum_register;
 pub mod merkle_sync;
+pub mod quorum_register;
+pub mod rebalance;
+mod state_view;

@@ -1,10 +1,13 @@
 //! The parts that the state views of the stores share. A version has the colour of its value, and a
 //! tombstone, such as `x=∅`, is grey.
+//!
+//! A *state view* is the drawing of one node: a caption made of short *facts*, and rows of *tiles*
+//! (small labelled boxes), each of which may have a *note*.
 
 use crate::common::state_view::{assignment, short};
 use quorate_checker::state_view::{StateView, Tile, nodes};
 use quorate_machine::NodeSet;
-use quorate_protocols::storage::expired::Expired;
+use quorate_protocols::storage::expired_records::Expired;
 use quorate_protocols::values::kv::Records;
 
 /// A state view whose caption lists those of the facts that are present.

@@ -19,18 +19,18 @@ fn each_protocol_has_a_state_view_of_a_good_run_and_of_a_bug() {
         let page = fs::read_to_string(book.join(format!("protocols/{name}.md"))).unwrap();
         let folder = format!("](../diagrams/{name}/");
         let shown: Vec<&str> = between(&page, &folder, '.').collect();
-        let [model, bug] = shown[..] else {
+        let [passing, bug] = shown[..] else {
             panic!("{name}.md shows {shown:?}");
         };
         assert!(
-            protocol.models.iter().any(|it| it.name() == model),
-            "{name}/{model}"
+            protocol.models.iter().any(|check| check.name() == passing),
+            "{name}/{passing}"
         );
         // In a timed cluster the faults are timers too, so only a search finds a good run.
         let is_timed = ["failure_detector", "split_brain"].contains(&name);
-        let good_run = format!("{name} {model}") + if is_timed { "" } else { " --fault-free" };
+        let good_run = format!("{name} {passing}") + if is_timed { "" } else { " --fault-free" };
         let stored = format!("{ROOT}/tests/traces/{name}/{bug}.txt");
-        for (check, target) in [(model, good_run), (bug, stored)] {
+        for (check, target) in [(passing, good_run), (bug, stored)] {
             let output = model(&format!("trace {target} --format svg"));
             assert!(output.status.success(), "{name}/{check}: {output:?}");
             let file = book.join(format!("diagrams/{name}/{check}.svg"));

@@ -88,7 +88,7 @@ impl Browser {
         answer["result"]["value"].take()
     }
 
-    /// Takes a state view of the page, and returns it as a `data:` URL.
+    /// Takes a screenshot of the page, and returns it as a `data:` URL.
     pub(super) fn screenshot(&mut self) -> String {
         let answer = self.ask("Page.captureScreenshot", json!({ "format": "png" }));
         format!("data:image/png;base64,{}", answer["data"].as_str().unwrap())

@@ -28,7 +28,10 @@ fn every_trace_has_state_views_and_says_what_its_property_means() {
             lacking.push(format!("{name}: the meaning of {:?}", property.name));
         }
         let outcomes = run.all_steps().filter_map(|step| step.result.as_ref());
-        let mut states = run.nodes.iter().chain(outcomes.map(|it| &it.state));
+        let mut states = run
+            .nodes
+            .iter()
+            .chain(outcomes.map(|outcome| &outcome.state));
         let is_drawn = states.all(|state| match &state.state_view {
             Some(state_view) => !state_view.to_string().contains("the state view panics"),
             None => state.status == Status::Byzantine,
@@ -40,15 +43,15 @@ fn every_trace_has_state_views_and_says_what_its_property_means() {
     assert!(lacking.is_empty(), "{lacking:#?}");
 }
 
-/// The long runs in which the code is right, and does not promise the property in that model.
+/// The long runs in which the code is right, and does not guarantee the property in that model.
 const WITHOUT_A_BUG: [&str; 8] = [
     "backoff/fair-but-not-random",
-    "two_phase_commit/coordinator-stays-down",
     "database/last-writer-wins",
     "paxos_commit/majority-stays-down",
     "paxos_commit/only-acceptor-stays-down",
     "pbft/retry-signed-by-another",
     "pbft/three-need-three",
+    "two_phase_commit/coordinator-stays-down",
     "vsr/majority-forgets",
 ];
 
@@ -57,12 +60,15 @@ fn a_long_trace_marks_a_step_or_names_a_setting_unless_it_has_no_bug() {
     let mut runs = runs();
     runs.retain(|run| {
         let is_marked = |step: &Step| step.correct.is_some() || step.refusal.is_some();
-        let names_setting = run.findings.iter().any(|it| it.contains("These settings"));
+        let names_setting = run
+            .findings
+            .iter()
+            .any(|finding| finding.contains("These settings"));
         run.all_steps().count() >= 16 && !run.all_steps().any(is_marked) && !names_setting
     });
     let names = runs
         .iter()
-        .map(|it| format!("{}/{}", it.protocol, it.model));
+        .map(|run| format!("{}/{}", run.protocol, run.model));
     assert_eq!(names.collect::<Vec<_>>(), WITHOUT_A_BUG);
 }
 
@@ -83,8 +89,11 @@ fn no_guard_is_quoted_of_an_action_that_would_help_only_by_a_side_effect() {
     ] {
         let run = runs
             .iter()
-            .find(|it| it.protocol == protocol && it.model == bug);
-        let refusal = run.unwrap().all_steps().find_map(|it| it.refusal.as_ref());
+            .find(|run| run.protocol == protocol && run.model == bug);
+        let refusal = run
+            .unwrap()
+            .all_steps()
+            .find_map(|step| step.refusal.as_ref());
         let quoted = match &refusal.unwrap().rule {
             Some(BrokenRule::Guard { action, .. }) => Some(action.as_str()),
             Some(BrokenRule::Axiom { .. } | BrokenRule::Forgotten { .. }) | None => None,
@@ -170,10 +179,12 @@ impl Reader<'_> {
         // The ids of each part of a run count from 1.
         let number = |step: &Step| step.id.trim_start_matches(['p', 'r']).parse::<usize>();
         let part = |step: &Step| step.id.replace(char::is_numeric, "");
-        let previous = place.checked_sub(1).map(|it| self.steps[it]);
-        let previous = previous.filter(|previous| part(previous) == part(step));
+        let previous = place
+            .checked_sub(1)
+            .map(|index| self.steps[index])
+            .filter(|previous| part(previous) == part(step));
         if !self.is_timed {
-            let expected = previous.map_or(0, |it| number(it).unwrap()) + self.omitted + 1;
+            let expected = previous.map_or(0, |step| number(step).unwrap()) + self.omitted + 1;
             assert_eq!(number(step), Ok(expected), "{at}");
         }
         self.shown += 1;
@@ -205,7 +216,7 @@ impl Reader<'_> {
             } => {
                 places.clone().for_each(|place| self.step(diagram, place));
                 let mut rows = diagram.rows[places.clone()].iter();
-                assert!(rows.all(|it| it.mistake.is_empty()), "{}", self.name);
+                assert!(rows.all(|row| row.mistake.is_empty()), "{}", self.name);
                 assert_are_changes(&earlier, &self.nodes, changes, &self.name);
             }
             Line::Omitted { changes, .. } => {
@@ -251,7 +262,7 @@ fn a_timed_cluster_is_drawn_as_its_members_with_their_heartbeats() {
     for run in runs {
         let diagram = Diagram::of(&run);
         assert!(diagram.lanes.len() >= 2, "{}", run.model);
-        let has_heartbeat = diagram.arrows.iter().any(|it| it.name == "Heartbeat");
+        let has_heartbeat = diagram.arrows.iter().any(|arrow| arrow.name == "Heartbeat");
         assert!(has_heartbeat || run.steps.is_empty(), "{}", run.model);
     }
 }
@@ -268,9 +279,11 @@ fn every_narration_fits_the_steps_of_its_trace() {
         for bug in between(text, "\n## `", '`') {
             let run = runs
                 .iter()
-                .find(|it| it.protocol == protocol && it.model == bug);
+                .find(|run| run.protocol == protocol && run.model == bug);
             let narration = run.and_then(|run| run.narration.as_ref());
-            let fits = narration.is_some_and(|it| !it.remarks.is_empty() && !it.source.is_empty());
+            let fits = narration.is_some_and(|narration| {
+                !narration.remarks.is_empty() && !narration.source.is_empty()
+            });
             assert!(
                 fits,
                 "{path:?}: {bug} is no seeded bug, or lacks a quoted step"

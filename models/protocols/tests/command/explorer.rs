@@ -34,8 +34,12 @@ pub(super) fn visit<T>(
     command.args(["explore", "--address", "127.0.0.1:0"]);
     command.args(arguments.split(' ')).stdout(Stdio::piped());
     let mut explorer = Explorer(command.spawn().unwrap());
-    let mut lines = BufReader::new(explorer.0.stdout.as_mut().unwrap()).lines();
-    let line = lines.nth(1).expect(arguments).unwrap();
+    let mut lines = BufReader::new(explorer.0.stdout.as_mut().unwrap())
+        .lines()
+        .map(Result::unwrap);
+    let line = lines
+        .find(|line| line.starts_with("http"))
+        .expect(arguments);
     browser.open(line.split(' ').next().unwrap());
     let result = act(browser);
     // The page polls its server, and must not see it go.
@@ -84,12 +88,12 @@ fn figure_8_has_its_prefix_its_logs_and_its_changes_in_a_browser() {
 #[ignore = "needs Chromium"]
 fn the_controls_of_stateright_work_or_say_why_not_in_a_browser() {
     explore(
-        "register no-write-back",
+        "quorum_register no-write-back",
         include_str!("explorer/controls.js"),
     );
-    let script =
+    let assertion =
         "expect(all('.main-flex button')[0].disabled && all('#no-search')[0], 'no search');";
-    let script = [include_str!("explorer/page.js"), script].concat();
+    let script = [include_str!("explorer/page.js"), assertion].concat();
     let mut browser = Browser::start();
     visit(&mut browser, "quorum_register", |browser| {
         // That is the address of the playground, whose paths the Explorer beside it shows.
@@ -108,7 +112,10 @@ fn stored_traces_show_their_violation_and_nothing_blank_in_a_browser() {
         1
     } else {
         let one_in = std::env::var("SAMPLE_ONE_IN").ok();
-        20 * one_in.and_then(|it| it.parse().ok()).unwrap_or(1).max(1)
+        20 * one_in
+            .and_then(|text| text.parse().ok())
+            .unwrap_or(1)
+            .max(1)
     };
     let mut browser = Browser::start();
     let traces = files(format!("{ROOT}/tests/traces").as_ref(), "txt");

@@ -3,10 +3,10 @@
 mod book;
 mod browser;
 mod commands;
+mod counterexamples;
 mod explorer;
 mod playground;
 mod recording;
-mod counterexamples;
 mod without_state_views;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -37,10 +37,13 @@ static SITE: LazyLock<PathBuf> = LazyLock::new(|| {
 /// The texts of all files with this extension.
 fn files(folder: &Path, kind: &str) -> BTreeMap<PathBuf, String> {
     let mut found = BTreeMap::new();
-    for path in fs::read_dir(folder).unwrap().map(|it| it.unwrap().path()) {
+    for path in fs::read_dir(folder)
+        .unwrap()
+        .map(|entry| entry.unwrap().path())
+    {
         if path.is_dir() {
             found.extend(files(&path, kind));
-        } else if path.extension().is_some_and(|it| it == kind) {
+        } else if path.extension().is_some_and(|extension| extension == kind) {
             found.insert(path.clone(), fs::read_to_string(path).unwrap());
         }
     }
@@ -182,13 +185,25 @@ fn the_site_is_small_and_every_link_leads_somewhere() {
 }
 
 #[test]
+fn the_page_of_each_protocol_shows_its_documentation() {
+    for protocol in registry() {
+        let page = fs::read_to_string(SITE.join(protocol.name).join("index.html")).unwrap();
+        let heading = "The protocol and its properties";
+        assert!(page.contains(heading), "{}", protocol.name);
+    }
+}
+
+#[test]
 fn a_page_that_marks_a_step_shows_the_lines_of_its_bug() {
     let pages = files(&SITE, "html");
     let mut marked = 0;
     for protocol in registry() {
         for bug in &protocol.bugs {
             let path = SITE.join(format!("{}/{}.html", protocol.name, bug.name()));
-            let Some(html) = pages.get(&path).filter(|it| it.contains("class=deviation")) else {
+            let Some(html) = pages
+                .get(&path)
+                .filter(|page| page.contains("class=deviation"))
+            else {
                 continue;
             };
             marked += 1;
@@ -254,7 +269,7 @@ fn real_bugs_are_distinct_and_have_a_source_a_nearness_and_a_sentence() {
 }
 
 #[test]
-fn any_model_has_an_gallery_which_overwrites_nothing_else() {
+fn any_model_has_a_gallery_which_overwrites_nothing_else() {
     let model = quorate_models::published::two_phase(2)
         .named("../a <b>")
         .always("<i>", |state| state.messages().count() < 2);

@@ -13,7 +13,7 @@ use super::browser::Browser;
 use super::explorer::run_in;
 use super::model;
 
-/// The protocols whose playgrounds have no choice of calls, each with the reason.
+/// The protocols whose playgrounds have no choice of client requests, each with the reason.
 const WITHOUT_CHOICE: [(&str, &str); 3] = [
     ("backoff", "it has one call, without arguments"),
     ("clock", "its nodes act by timers"),
@@ -31,8 +31,10 @@ impl Server {
         let mut command = Command::new(env!("CARGO_BIN_EXE_model"));
         command.args(["explore", "--address", "127.0.0.1:0", protocol]);
         let mut process = command.stdout(Stdio::piped()).spawn().unwrap();
-        let mut lines = BufReader::new(process.stdout.as_mut().unwrap()).lines();
-        let line = lines.nth(1).expect(protocol).unwrap();
+        let mut lines = BufReader::new(process.stdout.as_mut().unwrap())
+            .lines()
+            .map(Result::unwrap);
+        let line = lines.find(|line| line.starts_with("http")).expect(protocol);
         let address = line.split('/').nth(2).unwrap().to_owned();
         Self { process, address }
     }
@@ -69,7 +71,7 @@ fn items(list: &Value) -> &[Value] {
 
 fn protocols() -> impl Iterator<Item = &'static str> {
     let registry = quorate_models::unpinned_registry().into_iter();
-    registry.map(|it| it.name)
+    registry.map(|protocol| protocol.name)
 }
 
 /// Opens the playground of a protocol, and runs a script there.
@@ -128,7 +130,7 @@ fn a_seeded_bug_is_shown_to_its_end_and_can_be_switched_off() {
     assert!(faults.is_empty(), "{faults:#?}");
 }
 
-/// No search makes these calls, so one could break a convention of a ghost.
+/// No search makes these client requests, so one could break a convention of a ghost.
 #[test]
 fn each_protocol_offers_a_choice_of_calls_that_raise_no_false_alarm() {
     for protocol in protocols() {
@@ -137,10 +139,13 @@ fn each_protocol_offers_a_choice_of_calls_that_raise_no_false_alarm() {
         let mut answer = server.ask(&format!("start/{model}"));
         let of_kind = |view: &Value, kind: &str| -> Vec<Value> {
             let actions = items(&view["actions"]).iter();
-            actions.filter(|it| it["kind"] == kind).cloned().collect()
+            actions
+                .filter(|action| action["kind"] == kind)
+                .cloned()
+                .collect()
         };
         let calls = of_kind(&answer["view"], "new_call");
-        let texts: BTreeSet<_> = calls.iter().map(|it| it["text"].as_str()).collect();
+        let texts: BTreeSet<_> = calls.iter().map(|call| call["text"].as_str()).collect();
         let is_excused = WITHOUT_CHOICE.iter().any(|(name, _)| *name == protocol);
         assert_eq!(texts.len() < 2, is_excused, "{protocol}: {texts:?}");
 
@@ -172,7 +177,7 @@ fn each_protocol_offers_a_choice_of_calls_that_raise_no_false_alarm() {
                 assert_eq!(property["holds"], true, "{protocol}: {property}");
             }
         }
-        // A replay must draw the same calls again.
+        // A replay must draw the same client requests again.
         if protocol == "raft" {
             let saved = server.try_ask(&format!("save/{model}/{}", answer["view"]["position"]));
             let (status, verdict) = replay(&saved.into());
@@ -222,7 +227,7 @@ fn a_crashed_leader_is_replaced_while_the_play_runs_in_a_browser() {
 
 #[test]
 #[ignore = "needs Chromium"]
-fn two_partition_links_make_the_minority_step_aside_in_a_browser() {
+fn two_cut_links_make_the_minority_step_aside_in_a_browser() {
     let saved = play("split_brain", include_str!("playground/minority.js"));
     let (status, verdict) = replay(&saved);
     assert_eq!(status, Some(0), "{verdict}");

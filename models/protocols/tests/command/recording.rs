@@ -1,10 +1,10 @@
-//! The README's moving state view, recorded from the playground:
+//! The README's animation, recorded from the playground:
 //!
 //! ```sh
 //! BLESS=1 cargo test -p quorate-models --test command -- --ignored recording::
 //! ```
 //!
-//! Without `BLESS`, the state view is only written to `target/tmp`. The gate skips this test.
+//! Without `BLESS`, the animation is only written to `target/tmp`. CI skips this test.
 
 use std::path::Path;
 use std::process::Command;
@@ -15,7 +15,7 @@ use quorate_models::ROOT;
 use super::browser::Browser;
 use super::explorer::visit;
 
-/// The limit of the state view's size. Every visitor of the README loads it.
+/// The limit of the animation's size. Every visitor of the README loads it.
 const BYTES_MAX: u64 = 600_000;
 
 /// The filters of ffmpeg. With one palette and no dithering, a frame stores only what has moved.
@@ -45,18 +45,18 @@ fn figure_8_is_recorded_for_the_readme() {
     let list = tempfile::NamedTempFile::new().unwrap();
     fs::write(&list, visit(&mut Browser::start(), "raft_paper", record)).unwrap();
 
-    let state_view = Path::new(env!("CARGO_TARGET_TMPDIR")).join("playground.gif");
+    let animation = Path::new(env!("CARGO_TARGET_TMPDIR")).join("playground.gif");
     let mut ffmpeg = Command::new("ffmpeg");
     ffmpeg.args("-y -v error -f concat -safe 0 -protocol_whitelist file,data -i".split(' '));
     ffmpeg.arg(list.path());
     ffmpeg.args(["-vf", FILTERS, "-final_delay", "10"]);
-    let status = ffmpeg.arg(&state_view).status();
+    let status = ffmpeg.arg(&animation).status();
     assert!(status.expect("ffmpeg is on the path").success());
 
-    let bytes = state_view.metadata().unwrap().len();
-    assert!(bytes <= BYTES_MAX, "the state view has {bytes} bytes");
+    let bytes = animation.metadata().unwrap().len();
+    assert!(bytes <= BYTES_MAX, "the animation has {bytes} bytes");
     if env::var_os("BLESS").is_some() {
         let kept = Path::new(ROOT).join("src/book/images/playground.gif");
-        fs::copy(state_view, kept).unwrap();
+        fs::copy(animation, kept).unwrap();
     }
 }

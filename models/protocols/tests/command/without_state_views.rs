@@ -9,12 +9,15 @@ use quorate_checker::drawing::{Counterexample, Node, html};
 use super::counterexamples::runs;
 
 fn without_state_views(mut run: Counterexample) -> Counterexample {
-    let suffix = run.fair_suffix.iter_mut().flat_map(|it| &mut it.steps);
+    let suffix = run
+        .fair_suffix
+        .iter_mut()
+        .flat_map(|suffix| &mut suffix.steps);
     for step in run.prefix.iter_mut().chain(&mut run.steps).chain(suffix) {
         for outcome in step.result.iter_mut().chain(&mut step.correct) {
             outcome.state.state_view = None;
         }
-        for updated in step.fold.iter_mut().flat_map(|it| &mut it.updated) {
+        for updated in step.fold.iter_mut().flat_map(|fold| &mut fold.updated) {
             updated.state.state_view = None;
         }
     }
@@ -53,7 +56,7 @@ fn assert_is_true(run: &Counterexample) {
     let [mut values, mut changes] = [(); 2].map(|()| Drawn::default());
     for (step, row) in run.all_steps().zip(&diagram.rows) {
         let at = format!("{}/{}, step {}", run.protocol, run.model, step.id);
-        for updated in step.fold.iter().flat_map(|it| &it.updated) {
+        for updated in step.fold.iter().flat_map(|fold| &fold.updated) {
             nodes[usize::try_from(updated.node).unwrap()] = &updated.state;
         }
         let Some((node, result)) = row.node.zip(step.result.as_ref()) else {
@@ -69,11 +72,11 @@ fn assert_is_true(run: &Counterexample) {
         }
         if let Some(correct) = &step.correct {
             let items = &row.mistake[0].items;
-            let is_named = items.iter().all(|it| !it.contains("in another order"));
+            let is_named = items.iter().all(|item| !item.contains("in another order"));
             assert!(is_named || correct.state == *after, "{at}: {items:?}");
             // "no message X" beside "the message X" would hide the difference.
-            let mut wrong = items.iter().filter_map(|it| it.strip_prefix("no "));
-            let is_hidden = wrong.any(|it| items.contains(&format!("the {it}")));
+            let mut wrong = items.iter().filter_map(|item| item.strip_prefix("no "));
+            let is_hidden = wrong.any(|name| items.contains(&format!("the {name}")));
             assert!(!is_hidden, "{at}: {items:?}");
         }
         nodes[node] = after;
@@ -97,7 +100,7 @@ fn assert_is_true(run: &Counterexample) {
         for cell in cells {
             let first = content(nodes[cell.nodes[0]]);
             assert!(
-                cell.nodes.iter().all(|it| content(nodes[*it]) == first),
+                cell.nodes.iter().all(|node| content(nodes[*node]) == first),
                 "{name}"
             );
         }

@@ -22,7 +22,7 @@ impl Cluster {
     fn of(count: usize) -> Self {
         let bind = |_| TcpListener::bind("127.0.0.1:0").unwrap();
         let listeners: Vec<_> = (0..count).map(bind).collect();
-        let address = |it: &TcpListener| it.local_addr().unwrap().to_string();
+        let address = |listener: &TcpListener| listener.local_addr().unwrap().to_string();
         Self {
             folder: tempfile::tempdir().unwrap(),
             addresses: listeners.iter().map(address).collect(),
@@ -52,7 +52,7 @@ impl Cluster {
         let children: Vec<_> = processes.iter().enumerate().map(start).collect();
         let outputs = children
             .into_iter()
-            .map(|it| it.wait_with_output().unwrap());
+            .map(|child| child.wait_with_output().unwrap());
         outputs.collect()
     }
 
@@ -66,7 +66,11 @@ impl Cluster {
         let mut paths = vec![self.folder.path().join("kept")];
         while let Some(path) = paths.pop() {
             if path.is_dir() {
-                paths.extend(fs::read_dir(path).unwrap().map(|it| it.unwrap().path()));
+                paths.extend(
+                    fs::read_dir(path)
+                        .unwrap()
+                        .map(|entry| entry.unwrap().path()),
+                );
             } else if !path.ends_with("lock") {
                 files.insert(path.clone(), fs::read(path).unwrap());
             }
@@ -90,7 +94,10 @@ fn facts(output: &Output) -> Vec<Value> {
     let errors = String::from_utf8_lossy(&output.stderr);
     assert!(!errors.contains("panicked"), "{errors}");
     let mut reports: Vec<Value> = serde_json::from_slice(&output.stdout).expect(&errors);
-    for report in reports.iter_mut().map(|it| it.as_object_mut().unwrap()) {
+    for report in reports
+        .iter_mut()
+        .map(|report| report.as_object_mut().unwrap())
+    {
         report.remove("seconds");
         report.remove("collision");
         for words in report["refines"].as_array_mut().unwrap() {
@@ -110,7 +117,8 @@ fn assert_refused(outputs: &[Output], reason: &str) {
     for output in outputs {
         let errors = String::from_utf8_lossy(&output.stderr);
         assert_eq!(output.status.code(), Some(2), "{errors}");
-        assert!(errors.contains(reason), "{errors}");
+        let unwrapped = errors.split_whitespace().collect::<Vec<_>>().join(" ");
+        assert!(unwrapped.contains(reason), "{errors}");
         assert!(!errors.contains("panicked"), "{errors}");
     }
 }
@@ -203,10 +211,15 @@ fn a_damaged_or_foreign_checkpoint_is_refused_and_not_changed() {
     assert_refused(&cluster.run(KEPT), "another list of hosts");
     cluster.addresses.reverse();
     assert_eq!(cluster.files(), sound);
-    assert!(cluster.run(KEPT).iter().all(|it| it.status.success()));
+    assert!(
+        cluster
+            .run(KEPT)
+            .iter()
+            .all(|output| output.status.success())
+    );
 }
 
-/// A process with the keys of another would skip states, and could call a wrong model exhausted.
+/// A process with the keys of another would skip states, and could call a wrong model correct.
 #[test]
 fn the_part_of_another_process_is_refused() {
     let cluster = Cluster::of(2);

@@ -79,10 +79,11 @@ expect_error() { # text, hosts...
     local host status
     for host in "${@:2}"; do
         wait "${pids[host]}" && status=0 || status=$?
-        ((status == 2)) && grep -q "$1" "$work/$host.log" || fail "process $host must say: $1"
+        ((status == 2)) && [[ $(tr '\n' ' ' <"$work/$host.log") =~ $1 ]] ||
+            fail "process $host must say: $1"
         ! grep -q panicked "$work/$host.log" || fail "process $host has panicked"
     done
-    tail -n 1 "$work/$2.log"
+    tail -n 2 "$work/$2.log"
 }
 
 start

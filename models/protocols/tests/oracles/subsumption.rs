@@ -124,13 +124,13 @@ fn finds_bug(check: &Check) -> Result<(), Failed> {
     let workers = Workers::default();
     let outcome = search_with(&check.model(), options, &workers, &mut ignore_progress)?;
     match outcome.verdict {
-        Verdict::Refuted { .. } => Ok(()),
-        Verdict::Bounded { waiting: 1.., .. } => Err(format!(
+        Verdict::Violation { .. } => Ok(()),
+        Verdict::Inconclusive { waiting: 1.., .. } => Err(format!(
             "the bug is not found within {states_max} states; if the bug or its model is new or \
              has changed, add it to costly_bugs.txt"
         )
         .into()),
-        Verdict::Exhausted | Verdict::Bounded { .. } | Verdict::Sampled { .. } => {
+        Verdict::Pass | Verdict::Inconclusive { .. } | Verdict::PassRandomRuns { .. } => {
             Err("the bug is not found".into())
         }
     }

@@ -54,7 +54,11 @@ proptest! {
             let Some(path) = path else {
                 continue;
             };
-            let property = model.properties().iter().find(|p| p.name == finding.property).expect("findings are of the properties of the model");
+            let property = model
+                .properties()
+                .iter()
+                .find(|property| property.name == finding.property)
+                .expect("findings are of the properties of the model");
             let decides = property.kind == Kind::Sometimes;
             let steps = replay(&model, &path);
             for (at, (state, _)) in steps.iter().enumerate() {
@@ -115,7 +119,7 @@ pub(crate) fn facts(outcome: &Outcome) -> String {
     let counts = (unique, generated, depth, cut_off, waiting);
     let results = (coverage, unknown_receivers, findings, verdict, trace);
     // A search that stops early has seen other states with each number of workers.
-    let idle = (*verdict == Verdict::Exhausted).then_some((without_effect, always_met));
+    let idle = (*verdict == Verdict::Pass).then_some((without_effect, always_met));
     format!("{counts:?} {results:?} {idle:?}")
 }
 
@@ -335,7 +339,7 @@ fn the_engine_has_the_counts_of_stateright_and_shortest_examples() {
     };
     let theirs = Reference::new(model()).checker().spawn_bfs().join();
     let ours = search(&model(), Options::default(), &mut ignore_progress);
-    assert_eq!(ours.verdict, Verdict::Exhausted);
+    assert_eq!(ours.verdict, Verdict::Pass);
     assert_eq!(ours.unique, theirs.unique_state_count());
     assert_eq!(ours.generated, theirs.state_count());
     assert_eq!(ours.depth, theirs.max_depth());
@@ -346,8 +350,8 @@ fn the_engine_has_the_counts_of_stateright_and_shortest_examples() {
     assert!(path.len() <= their_path.into_actions().len());
 }
 
-/// The new call of a fair suffix causes messages without end, which a call at the next contact may
-/// or may not stop.
+/// The new client request of a fair suffix causes messages without end, which a request at the next
+/// contact may or may not stop.
 #[test]
 fn endless_deliveries_after_a_new_call_are_a_violation_in_both() {
     let plan = Plan {

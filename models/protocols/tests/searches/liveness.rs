@@ -9,13 +9,13 @@ use proptest::prelude::*;
 use quorate_checker::action::{Action, Partition};
 use quorate_checker::engine::{Options, Outcome, Verdict, example, ignore_progress, search};
 use quorate_checker::ghost::Ghost;
+use quorate_checker::model::ClusterModel;
 use quorate_checker::property::Kind;
 use quorate_checker::saved_trace::{self, Ending};
 use quorate_checker::scope::of_clients;
 use quorate_checker::state::{ModelState, nobody_waits};
 use quorate_checker::trace::{self, Source, replay};
 use quorate_checker::value::fingerprint;
-use quorate_checker::model::ClusterModel;
 use quorate_machine::{CallId, Machine, NodeId, NodeSet, Outbox, State};
 use serde::{Deserialize, Serialize};
 
@@ -82,7 +82,7 @@ impl Machine for RandomMachine {
     }
 }
 
-/// No history: it only matches events with calls.
+/// No history: it only matches events with client requests.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 struct Calls;
 
@@ -285,7 +285,7 @@ fn random_models_satisfy_goals_and_violate_them_by_cycles_and_by_final_states() 
         let goals = model
             .properties()
             .iter()
-            .filter(|it| it.kind == Kind::Eventually);
+            .filter(|property| property.kind == Kind::Eventually);
         for property in goals.take(2) {
             let Some(path) = example(&model, property.name) else {
                 satisfied += 1;
@@ -395,7 +395,7 @@ fn corridor(keeps_right: bool) -> ClusterModel<Walker, Passed> {
 #[test]
 fn without_the_livelock_every_fair_run_reaches_the_goal() {
     let outcome = search(&corridor(true), Options::default(), &mut ignore_progress);
-    assert_eq!(outcome.verdict, Verdict::Exhausted, "{:?}", outcome.trace);
+    assert_eq!(outcome.verdict, Verdict::Pass, "{:?}", outcome.trace);
 }
 
 /// From every state somebody may get past, so no property of single states finds this livelock.
@@ -403,7 +403,7 @@ fn without_the_livelock_every_fair_run_reaches_the_goal() {
 fn a_livelock_violates_the_goal() {
     let model = corridor(false);
     let outcome = search(&model, Options::default(), &mut ignore_progress);
-    assert_eq!(outcome.verdict, Verdict::Refuted { property: PASSES });
+    assert_eq!(outcome.verdict, Verdict::Violation { property: PASSES });
     let path = outcome.trace.expect("a violation has a trace");
     let page = trace::page("corridor", &model, PASSES, &path, Source::Search);
     assert!(page.contains("repeat forever.\n\n 7  "), "{page}");

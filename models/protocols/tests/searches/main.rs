@@ -3,13 +3,13 @@
 
 mod engine;
 mod liveness;
+mod model;
 mod processes;
 mod random_models;
 mod reductions;
 mod simulation;
 mod subsumption;
 mod symmetry;
-mod model;
 
 /// The allocator of `cargo model`. Searches make and drop many small values.
 #[global_allocator]

@@ -9,13 +9,13 @@ use quorate_checker::action::{Action, Partition};
 use quorate_checker::brute_force::count;
 use quorate_checker::engine::{Options, Outcome, Stop, Verdict, ignore_progress, search};
 use quorate_checker::ghost::NoGhost;
+use quorate_checker::model::{Byzantine, ClusterModel, DiskModel, NO_PANIC};
 use quorate_checker::prefix::{N1, PrefixStep, fire, pattern};
 use quorate_checker::reference::Reference;
 use quorate_checker::state::{Envelope, FailureKind, ModelState};
 use quorate_checker::tooling::DynModel;
 use quorate_checker::trace::{Source, page, replay};
 use quorate_checker::value::{DynValue, fingerprint};
-use quorate_checker::model::{Byzantine, DiskModel, NO_PANIC, ClusterModel};
 use quorate_machine::{Machine, NodeId, NodeSet, Outbox, State};
 use quorate_models::published::{Message, Stage, Timer, TwoPhase, two_phase};
 use stateright::{Checker as _, Model as _};
@@ -32,7 +32,7 @@ fn refute(model: &DynModel) -> Outcome {
 /// The distinct states and the transitions.
 fn states(model: &DynModel) -> (usize, usize) {
     let outcome = search(model, Options::default(), &mut ignore_progress);
-    assert_eq!(outcome.verdict, Verdict::Exhausted);
+    assert_eq!(outcome.verdict, Verdict::Pass);
     (outcome.unique, outcome.generated)
 }
 
@@ -137,7 +137,7 @@ fn no_message_crosses_a_partition_until_it_heals() {
         .expect("a timer that is set can fire");
     let partition = model
         .apply(&prepared, &Action::Partition(0))
-        .expect("the network can be cut");
+        .expect("the network can be partitioned");
     let delivers = |state| {
         model
             .actions(state)
@@ -208,7 +208,7 @@ fn a_panic_is_a_violation_with_a_trace() {
     let outcome = refute(&model);
     assert_eq!(
         outcome.verdict,
-        Verdict::Refuted {
+        Verdict::Violation {
             property: NO_PANIC.name
         }
     );
@@ -239,9 +239,11 @@ fn loses_writes(disk: DiskModel) -> bool {
             largest <= stored
         });
     match refute(&model).verdict {
-        Verdict::Exhausted => false,
-        Verdict::Refuted { property } => property == STORED,
-        Verdict::Bounded { .. } | Verdict::Sampled { .. } => panic!("the model has no boundary"),
+        Verdict::Pass => false,
+        Verdict::Violation { property } => property == STORED,
+        Verdict::Inconclusive { .. } | Verdict::PassRandomRuns { .. } => {
+            panic!("the model has no boundary")
+        }
     }
 }
 
@@ -257,7 +259,9 @@ fn transitions_across_a_boundary_are_counted() {
         state.messages().count() < 3
     });
     let outcome = search(&model, Options::default(), &mut ignore_progress);
-    assert!(matches!(outcome.verdict, Verdict::Bounded { cut_off, waiting: 0 } if 0 < cut_off));
+    assert!(
+        matches!(outcome.verdict, Verdict::Inconclusive { cut_off, waiting: 0 } if 0 < cut_off)
+    );
 }
 
 #[test]
@@ -267,7 +271,7 @@ fn a_sometimes_that_is_never_true_is_violated() {
         state.durable_states().any(|(_, count)| count.0 == 4)
     });
     let outcome = search(&model, Options::default(), &mut ignore_progress);
-    assert_eq!(outcome.verdict, Verdict::Refuted { property });
+    assert_eq!(outcome.verdict, Verdict::Violation { property });
 }
 
 #[test]
@@ -282,8 +286,8 @@ fn recovers_holds_from_every_state_or_is_violated() {
                 });
         refute(&model).verdict
     };
-    assert_eq!(verdict(3), Verdict::Exhausted);
-    assert_eq!(verdict(4), Verdict::Refuted { property });
+    assert_eq!(verdict(3), Verdict::Pass);
+    assert_eq!(verdict(4), Verdict::Violation { property });
 }
 
 /// Forges to node 0 the largest count that it received, plus one.
@@ -314,12 +318,12 @@ fn a_byzantine_node_sends_everything_that_it_can_forge_and_nothing_else() {
     };
     assert_eq!(
         verdict(4),
-        Verdict::Refuted { property },
+        Verdict::Violation { property },
         "it receives 3, and forges 4"
     );
     assert_eq!(
         verdict(5),
-        Verdict::Exhausted,
+        Verdict::Pass,
         "it does not receive what it forges"
     );
 }

@@ -78,8 +78,14 @@ fn together(model: &DynModel, options: Options, count: usize, threads: usize) ->
     let all: Vec<Workers> = (0..count).map(connect).collect();
     std::thread::scope(|scope| {
         let run = |workers| search_with(model, options, workers, &mut ignore_progress).unwrap();
-        let running: Vec<_> = all.iter().map(|it| scope.spawn(move || run(it))).collect();
-        running.into_iter().map(|it| it.join().unwrap()).collect()
+        let running: Vec<_> = all
+            .iter()
+            .map(|process| scope.spawn(move || run(process)))
+            .collect();
+        running
+            .into_iter()
+            .map(|thread| thread.join().unwrap())
+            .collect()
     })
 }
 

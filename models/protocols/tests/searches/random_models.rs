@@ -8,11 +8,11 @@ use quorate_checker::action::Partition;
 use quorate_checker::brute_force::states_up_to;
 use quorate_checker::engine::Options;
 use quorate_checker::ghost::Ghost;
+use quorate_checker::model::{Byzantine, ClusterModel, DiskModel};
 use quorate_checker::scope::{observed, of_clients, of_nodes};
 use quorate_checker::state::{Envelope, Snapshot, nobody_waits};
 use quorate_checker::tooling::DynModel;
 use quorate_checker::value::fingerprint;
-use quorate_checker::model::{Byzantine, DiskModel, ClusterModel};
 use quorate_machine::{CallId, Machine, NodeId, NodeSet, Outbox, State};
 use serde::{Deserialize, Serialize};
 
@@ -132,7 +132,7 @@ pub(crate) struct Digest(u64);
 
 impl Ghost<RandomMachine> for Digest {
     fn call_id(call: &CallId) -> Option<CallId> {
-        // Some calls have no reply.
+        // Some client requests have no reply.
         (!call.is_multiple_of(3)).then_some(*call)
     }
 
@@ -268,7 +268,10 @@ impl Plan {
         };
         let mut model = ClusterModel::new("random", machines.collect(), Digest::default())
             .crashes(NodeSet::first(2), self.crashes)
-            .partitions(Partition::all(nodes), if 1 < nodes { self.partitions } else { 0 })
+            .partitions(
+                Partition::all(nodes),
+                if 1 < nodes { self.partitions } else { 0 },
+            )
             .disk(disk);
         for (client, script) in self.clients.iter().enumerate() {
             model = if client == 0 {
@@ -336,7 +339,7 @@ impl Plan {
         let model = self.bare(self.messages_max.is_multiple_of(2));
         let model = if self.messages_max == 5 {
             model.within("no value is 2", |state| {
-                state.running().all(|(_, it)| it.volatile.value != 2)
+                state.running().all(|(_, node)| node.volatile.value != 2)
             })
         } else {
             model
@@ -349,7 +352,9 @@ impl Plan {
         Self::with_fair_suffixes(model, |state| state.ghost.0 != 0)
     }
 
-    fn with_invariants(model: ClusterModel<RandomMachine, Digest>) -> ClusterModel<RandomMachine, Digest> {
+    fn with_invariants(
+        model: ClusterModel<RandomMachine, Digest>,
+    ) -> ClusterModel<RandomMachine, Digest> {
         model
             .always(observed("digest is not 2"), |seen| seen.ghost.0 != 2)
             .sometimes(observed("digest is 1"), |seen| seen.ghost.0 == 1)
@@ -361,10 +366,12 @@ impl Plan {
     }
 
     /// Adds a goal that must last, and where there are links, one under partitions.
-    fn with_permanent_partitions(model: ClusterModel<RandomMachine, Digest>) -> ClusterModel<RandomMachine, Digest> {
+    fn with_permanent_partitions(
+        model: ClusterModel<RandomMachine, Digest>,
+    ) -> ClusterModel<RandomMachine, Digest> {
         let all = NodeSet::first(model.len());
         let first_value = |state: &Snapshot<'_, RandomMachine, Digest>| {
-            state.running().next().map(|(_, it)| it.volatile.value)
+            state.running().next().map(|(_, node)| node.volatile.value)
         };
         let model = model.recovers_with(
             "the goal lasts",

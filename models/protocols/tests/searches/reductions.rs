@@ -14,12 +14,12 @@ use quorate_checker::engine::{
     Options, Outcome, Verdict, check_dropped, example, ignore_progress, search,
 };
 use quorate_checker::ghost::NoGhost;
+use quorate_checker::model::ClusterModel;
 use quorate_checker::prefix::{N0, N2, deliver, pattern};
-use quorate_checker::state::{AnyEnvelope, Envelope, ModelState};
+use quorate_checker::state::{DynEnvelope, Envelope, ModelState};
 use quorate_checker::tooling::DynModel;
 use quorate_checker::trace::replay;
 use quorate_checker::value::{Shared, fingerprint};
-use quorate_checker::model::ClusterModel;
 use quorate_checker::{fusion, obsolete_messages, symmetry};
 use quorate_machine::{Machine, NodeId, NodeSet, Outbox, State};
 use quorate_models::published::paxos::{
@@ -84,7 +84,7 @@ fn the_audit_refutes_what_brute_force_refutes() {
         // effect.
         let is_strict = audit
             .as_ref()
-            .is_err_and(|it| it.to_string().contains("cannot be forged"));
+            .is_err_and(|error| error.to_string().contains("cannot be forged"));
         assert!(
             is_strict || oracle.is_ok() == audit.is_ok(),
             "{plan:?}: {oracle:?}, {audit:?}"
@@ -156,7 +156,7 @@ fn obsolete_messages_are_dropped_however_many_are_distinct() {
     let outcome = search_all(&model);
     assert_eq!(
         (outcome.unique as u64, outcome.verdict),
-        (COUNT_MAX + 1, Verdict::Exhausted)
+        (COUNT_MAX + 1, Verdict::Pass)
     );
 }
 
@@ -185,9 +185,10 @@ fn fusion_despite_partitions_is_refuted() {
     let refusal = fusion::check_soundness(|| DynModel::from(model()).fused_despite_partitions())
         .expect_err("a partition may come between the fused steps");
     assert!(refusal.to_string().contains("cannot wait"), "{refusal}");
-    // Sound fusion defers nothing before the last cut, which is possible in every state: no gain.
+    // Sound fusion defers nothing before the last partition, which is possible in every state: no
+    // gain.
     let checked = fusion::check_soundness(|| model().fuse_invisible_steps())
-        .expect("fusion waits for the last cut");
+        .expect("fusion waits for the last partition");
     assert_eq!(checked.reduced, checked.states);
 }
 
@@ -257,7 +258,7 @@ fn an_audit_says_how_far_it_went_and_refutes_wrong_declarations() {
 /// stateright's actors, and of most models.
 fn states_with_a_lossy_multiset(model: &DynModel) -> usize {
     /// A state without messages, and its messages, sorted.
-    type Whole = (ModelState, Vec<Shared<AnyEnvelope>>);
+    type Whole = (ModelState, Vec<Shared<DynEnvelope>>);
     let initial = model.initial();
     let messages = initial.network.to_vec();
     let first: Whole = (initial.without_messages(), messages);

@@ -24,7 +24,9 @@ fn simulate(model: &DynModel, sampling: &Sampling) -> Result<Report, CheckError>
 /// The number of steps of one kind in all runs.
 fn times(report: &Report, kind: &str) -> u64 {
     let mut coverage = report.coverage.iter();
-    coverage.find(|it| it.kind == kind).map_or(0, |it| it.times)
+    coverage
+        .find(|row| row.kind == kind)
+        .map_or(0, |row| row.times)
 }
 
 #[test]
@@ -52,8 +54,8 @@ fn a_trace_has_no_unneeded_steps() {
 }
 
 state! {
-    /// n0 counts the calls of all nodes. If both the count and the caller's id reach the `limit`, a
-    /// coin decides whether the reply is wrong.
+    /// n0 counts the client requests of all nodes. If both the count and the caller's id reach the
+    /// `limit`, a coin decides whether the reply is wrong.
     struct Counter { limit: u64 }
     enum Message { Ask(CallId), Counted(CallId, u64) }
     #[derive(Default)]
@@ -79,7 +81,12 @@ impl Protocol for Counter {
                 if !node.durable.0.contains(&id) {
                     node.durable.0.push(id);
                 }
-                let count = node.durable.0.iter().take_while(|it| **it != id).count() as u64;
+                let count = node
+                    .durable
+                    .0
+                    .iter()
+                    .take_while(|other| **other != id)
+                    .count() as u64;
                 let is_wrong = from.0.min(count) >= self.limit && node.choose(2) == 1;
                 node.send(
                     from,
@@ -149,7 +156,7 @@ fn a_size_that_a_model_cannot_have_is_refused() {
         let report = simulate(model, &sampling(nodes, rounds, 0..1));
         report.unwrap_err().to_string()
     };
-    assert!(refusal(&counter(0), Some(1), None).contains("choose 2 to 64"));
+    assert!(refusal(&counter(0), Some(1), None).contains("choose 2 to 63"));
     assert!(refusal(&counter(0), None, Some(0)).contains("choose 1 to 100"));
     assert!(refusal(&two_phase(2), Some(9), None).contains("`ClusterModel::of`"));
     assert!(refusal(&two_phase(2), None, Some(2)).contains("choose one round"));
@@ -167,7 +174,7 @@ impl Protocol for Resigns {
     type Message = ();
     type Timer = Tired;
     type Durable = ();
-    /// The number of calls so far, or `None` once the node has resigned.
+    /// The number of client requests so far, or `None` once the node has resigned.
     type Volatile = Option<u8>;
 
     fn on_start(&self, node: &mut Node<Self>) {
@@ -196,7 +203,7 @@ fn without_timeouts(calls: u8) -> ModelOf<Resigns> {
         .never(kind!(fire Tired))
         .recovers("it leads", Duration::from_secs(1), move |model| {
             let mut running = model.running();
-            running.all(|(_, node)| node.volatile.is_some_and(|it| it < calls))
+            running.all(|(_, node)| node.volatile.is_some_and(|count| count < calls))
         })
 }
 

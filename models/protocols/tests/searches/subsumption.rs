@@ -147,8 +147,8 @@ fn whatever_may_not_be_monotone_is_named_and_every_state_is_visited() {
         (never, Obstacle::Property("never")),
         (conditional, Obstacle::Property("conditional")),
         (
-            model().within("few messages are in flight", |it| {
-                it.messages().count() < 100
+            model().within("few messages are in flight", |state| {
+                state.messages().count() < 100
             }),
             Obstacle::Boundary,
         ),
@@ -169,14 +169,16 @@ fn whatever_may_not_be_monotone_is_named_and_every_state_is_visited() {
 
     let reached = model().sometimes("reached", |state| state.messages().count() > 2);
     let outcome = subsume(&reached.within("a node runs", |state| state.running().count() > 0));
-    assert!(outcome.subsumed.is_some() && outcome.verdict == Verdict::Exhausted);
+    assert!(outcome.subsumed.is_some() && outcome.verdict == Verdict::Pass);
 }
 
 /// Searches by subsumption, and stops the breadth-first search for a shortest trace at once.
 fn without_shortest_trace(model: &DynModel) -> Outcome {
     let mut has_trace = false;
     search(model, subsuming(), &mut |progress: &Progress| {
-        has_trace |= progress.violation.is_some_and(|it| it.has_trace);
+        has_trace |= progress
+            .violation
+            .is_some_and(|violation| violation.has_trace);
         if has_trace {
             ControlFlow::Break(())
         } else {
@@ -198,12 +200,16 @@ fn a_violation_that_is_too_deep_for_a_shortest_trace_has_a_longer_one() {
     let models = plans().take(150).filter_map(|plan| small(&plan));
     for model in models.flat_map(each_alone) {
         let outcome = without_shortest_trace(&model);
-        let (Verdict::Refuted { property }, Some(trace)) = (outcome.verdict, outcome.trace) else {
+        let (Verdict::Violation { property }, Some(trace)) = (outcome.verdict, outcome.trace)
+        else {
             continue;
         };
         let states = replay(&model, &trace);
         assert_eq!(states.len(), trace.len() + 1);
-        let property = model.properties().iter().find(|it| it.name == property);
+        let property = model
+            .properties()
+            .iter()
+            .find(|candidate| candidate.name == property);
         assert!(!model.satisfies(property.unwrap(), &states.last().unwrap().0));
         long += usize::from(!outcome.is_trace_shortest);
     }
@@ -243,7 +249,7 @@ fn a_violation_is_announced_and_keeps_a_trace_if_the_search_for_a_shortest_one_i
     };
     let mut announced = Vec::new();
     let mut watch = |progress: &Progress| {
-        announced.extend(progress.violation.map(|it| it.has_trace));
+        announced.extend(progress.violation.map(|violation| violation.has_trace));
         if announced.len() < 2 {
             ControlFlow::Continue(())
         } else {
@@ -262,10 +268,12 @@ fn keeping_going_in_a_large_model_loses_no_violation_of_its_first_states() {
         let model = two_phase(7).only(&[]).always("nobody commits", |state| {
             state
                 .running()
-                .all(|(_, it)| it.volatile != Stage::Committed)
+                .all(|(_, node)| node.volatile != Stage::Committed)
         });
         model.always("nobody aborts", |state| {
-            state.running().all(|(_, it)| it.volatile != Stage::Aborted)
+            state
+                .running()
+                .all(|(_, node)| node.volatile != Stage::Aborted)
         })
     };
     let settings = Settings {
@@ -309,7 +317,12 @@ fn a_longer_trace_has_no_needless_step_and_says_that_it_may_not_be_shortest() {
     );
     let trace = report.trace.expect("the bug is found");
     assert!(trace.contains("others may be shorter"), "{trace}");
-    assert_eq!(report.counterexample.map(|it| it.steps.len()), Some(16));
+    assert_eq!(
+        report
+            .counterexample
+            .map(|counterexample| counterexample.steps.len()),
+        Some(16)
+    );
 }
 
 #[test]
@@ -397,7 +410,7 @@ fn a_search_by_subsumption_resumes_with_any_number_of_workers() {
     for (threads, states) in [(3, usize::MAX), (1, 0)] {
         let outcome = resume(threads, states);
         assert_eq!(outcome.subsumed, whole.subsumed);
-        assert_eq!(outcome.verdict, Verdict::Exhausted);
+        assert_eq!(outcome.verdict, Verdict::Pass);
     }
     let files = fs::read_dir(folder.path().join("subsumption")).unwrap();
     assert_eq!(files.count(), 2, "the manifest and the lock");

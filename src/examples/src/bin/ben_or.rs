@@ -86,7 +86,7 @@ impl BenOr {
             && node.volatile.heard.len() + 1 >= n - t
         {
             let bits: Vec<_> = node.volatile.heard.values().chain([&own.bit]).collect();
-            let count = |bit| bits.iter().filter(|it| ***it == Some(bit)).count();
+            let count = |bit| bits.iter().filter(|heard| ***heard == Some(bit)).count();
             let with_more_than = |votes| [false, true].into_iter().find(|bit| count(*bit) > votes);
             match own.phase {
                 // Step 2. Two majorities overlap, so a round proposes at most one of the bits.

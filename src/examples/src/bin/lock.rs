@@ -7,7 +7,7 @@ state! {
     enum Call { Acquire }
     enum Message { Acquire(CallId), Granted(CallId, usize) }
     enum Timer { Retry(CallId), Expire }
-    // `granted` has the token of each call. Tokens count from 0.
+    // `granted` has the token of each client request. Tokens count from 0.
     #[derive(Default)] struct Durable { granted: Map<CallId, usize>, is_held: bool }
 }
 
@@ -17,7 +17,7 @@ impl Protocol for Lock {
     type Message = Message;
     type Timer = Timer;
     type Durable = Durable;
-    type Volatile = BTreeSet<CallId>; // The calls that wait.
+    type Volatile = BTreeSet<CallId>; // The client requests that wait.
 
     fn on_start(&self, node: &mut Node<Self>) {
         if node.durable.is_held && self.expires {

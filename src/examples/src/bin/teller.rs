@@ -2,7 +2,7 @@
 //! input, such as `Deposit 1 5`. Any other arguments are an operator's, such as `teller init try`.
 
 mod accounts;
-mod limited;
+mod limited_bank;
 
 use std::{env, error::Error, path::Path, process::ExitCode, time::Duration};
 
@@ -16,9 +16,9 @@ fn main() -> ExitCode {
     let outcome = match &arguments.iter().map(String::as_str).collect::<Vec<_>>()[..] {
         ["run", file] => run::<accounts::Bank>(file.as_ref()),
         // This stands for the program's next release.
-        ["run-version-2", file] => run::<limited::LimitedBank>(file.as_ref()),
+        ["run-version-2", file] => run::<limited_bank::LimitedBank>(file.as_ref()),
         _ => {
-            let bank = state_machine::service::<limited::LimitedBank>("bank");
+            let bank = state_machine::service::<limited_bank::LimitedBank>("bank");
             return command::main("teller", &[bank]);
         }
     };

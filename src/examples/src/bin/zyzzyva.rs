@@ -19,7 +19,7 @@ state! {
     #[derive(Copy)] enum Zyzzyva { CertificateWins, LaterViewWins }
 
     #[derive(Copy)] struct Vote { view: u32, value: char }
-    /// The property of a replica that it has stored a certificate for this vote.
+    /// A replica's acknowledgement that it has stored a certificate for this vote.
     struct Commit(Vote);
     /// The latest vote and certificate of a replica when it enters `view`.
     struct Report { view: u32, vote: Option<Vote>, certificate: Option<Votes> }
@@ -51,7 +51,7 @@ state! {
     struct Volatile {
         /// At a leader that has yet to order: the requested value, and the reports so far.
         leading: Option<(char, Reports)>,
-        /// At a client: the calls that wait, and the answers of the replicas in this view.
+        /// At a client: the requests that wait, and the answers of the replicas in this view.
         waiting: BTreeMap<CallId, char>,
         votes: Votes,
         commits: Commits,
@@ -124,16 +124,16 @@ fn leader(node: &Node<Zyzzyva>, view: u32) -> NodeId {
 /// The statement in `signed`, if there is only one, and `count` nodes have signed it.
 fn attested<T: Data>(signed: &BTreeSet<Signed<T>>, count: usize) -> Option<&T> {
     let statement = &signed.first()?.value;
-    let signers: NodeSet = signed.iter().map(|it| it.by).collect();
-    let is_unanimous = signed.iter().all(|it| it.value == *statement);
+    let signers: NodeSet = signed.iter().map(|copy| copy.by).collect();
+    let is_unanimous = signed.iter().all(|copy| copy.value == *statement);
     (is_unanimous && signers.len() >= count).then_some(statement)
 }
 
 /// The signatures in `signed` of this statement.
 fn matching<T: Data>(signed: &BTreeSet<Signed<T>>, statement: &T) -> BTreeSet<Signed<T>> {
-    let equal = signed.iter().filter(|it| it.value == *statement);
+    let equal = signed.iter().filter(|copy| copy.value == *statement);
     // A Byzantine node can sign one statement in many ways, and must still count only once.
-    let by_signer: BTreeMap<NodeId, &Signed<T>> = equal.map(|it| (it.by, it)).collect();
+    let by_signer: BTreeMap<NodeId, &Signed<T>> = equal.map(|copy| (copy.by, copy)).collect();
     by_signer.into_values().cloned().collect()
 }
 
@@ -192,7 +192,7 @@ impl Zyzzyva {
         let Some((wish, mut reports)) = node.volatile.leading.take() else {
             return;
         };
-        if report.value.view == view && reports.iter().all(|it| it.by != report.by) {
+        if report.value.view == view && reports.iter().all(|known| known.by != report.by) {
             reports.insert(report);
         }
         if reports.len() == quorum(node) {
@@ -208,11 +208,14 @@ impl Zyzzyva {
         let reports = || reports.iter().map(|report| &report.value);
         // The slow track leaves a certificate in every quorum.
         let certificates = reports().filter_map(|report| report.certificate.as_ref());
-        let slow = certificates.filter_map(|it| attested(it, quorum)).max();
+        let slow = certificates
+            .filter_map(|certificate| attested(certificate, quorum))
+            .max();
         // The fast track leaves F + 1 votes for its value, of its own view or of later ones.
         let votes = || reports().filter_map(|report| report.vote);
-        let supports = |it: &Vote, vote: &Vote| it.value == vote.value && it.view >= vote.view;
-        let fast = votes().filter(|vote| votes().filter(|it| supports(it, vote)).count() > F);
+        let supports =
+            |other: &Vote, vote: &Vote| other.value == vote.value && other.view >= vote.view;
+        let fast = votes().filter(|vote| votes().filter(|other| supports(other, vote)).count() > F);
         match (slow, fast.max()) {
             (Some(slow), Some(fast)) if self == Self::LaterViewWins && fast.view > slow.view => {
                 Some(fast.value)
@@ -223,11 +226,14 @@ impl Zyzzyva {
     }
 
     fn on_order(self, node: &mut Node<Self>, from: NodeId, vote: Vote, reports: &Reports) {
-        let current = reports.iter().filter(|it| it.value.view == vote.view);
+        let current = reports
+            .iter()
+            .filter(|report| report.value.view == vote.view);
         let signers: NodeSet = current.map(|report| report.by).collect();
         let has_quorum = signers.len() == quorum(node) && reports.len() == quorum(node);
         let safe = self.safe_value(reports, quorum(node));
-        let is_justified = vote.view == 0 || has_quorum && safe.is_none_or(|it| it == vote.value);
+        let is_justified =
+            vote.view == 0 || has_quorum && safe.is_none_or(|safe_value| safe_value == vote.value);
         if from == leader(node, vote.view) && is_justified && node.durable.may_vote(vote.view) {
             enter(node, vote.view);
             node.durable.vote = Some(vote);
@@ -294,19 +300,22 @@ fn domains(last_view: u32) -> Domains<Message> {
         .only("the votes in a set are equal", |votes: &Votes| {
             attested(votes, 3).is_some()
         })
-        .only("n0 sends only its own reports", |it: &Signed<Report>| {
-            it.by == N0
-        })
+        .only(
+            "n0 sends only its own reports",
+            |report: &Signed<Report>| report.by == N0,
+        )
 }
 
 /// A part of the attacks with two view changes that is small enough for CI.
 fn two_changes() -> Domains<Message> {
-    let is_recent = |report: &Report| report.vote.is_some_and(|it| it.view + 1 == report.view);
+    let is_recent = |report: &Report| report.vote.is_some_and(|vote| vote.view + 1 == report.view);
     let is_sent = |to: NodeId, message: &Message| match message {
         Message::Order(vote, _) => (vote.value == 'b') == (to == NodeId(3)),
         Message::Request(wish) => wish.value == 'b',
         Message::Report(report) => to == NodeId(report.value.view.into()),
-        Message::FastTrack(votes) => votes.iter().all(|it| to == NodeId(it.value.view.into())),
+        Message::FastTrack(votes) => votes
+            .iter()
+            .all(|vote| to == NodeId(vote.value.view.into())),
         _ => false,
     };
     domains(2)
@@ -353,8 +362,10 @@ fn deciding_in(last_view: u32, model: ModelOf<Zyzzyva>) -> ModelOf<Zyzzyva> {
 /// True if `message` can never again affect a replica in this state, or n0, which has no state.
 fn is_obsolete(message: &Message, receiver: Option<&Durable>) -> bool {
     match message {
-        Message::Order(vote, _) => receiver.is_none_or(|it| !it.may_vote(vote.view)),
-        Message::Report(report) => receiver.is_some_and(|it| !it.may_vote(report.value.view)),
+        Message::Order(vote, _) => receiver.is_none_or(|replica| !replica.may_vote(vote.view)),
+        Message::Report(report) => {
+            receiver.is_some_and(|replica| !replica.may_vote(report.value.view))
+        }
         _ => false,
     }
 }
@@ -370,7 +381,7 @@ fn main() -> ExitCode {
             Check::violates(AGREEMENT, || {
                 attacked("paper", CertificateWins, two_changes())
             }),
-            Check::holds(|| deciding_in(2, attacked("mended", LaterViewWins, two_changes()))),
+            Check::holds(|| deciding_in(2, attacked("fixed", LaterViewWins, two_changes()))),
             Check::holds(|| deciding_in(0, attacked("first-view", LaterViewWins, domains(0)))),
         ])
 }

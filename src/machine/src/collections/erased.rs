@@ -18,9 +18,9 @@ impl<T: Clone + Send + Sync + 'static> Element for T {}
 
 /// A value of any type.
 #[derive(Clone)]
-pub(super) struct AnyElement(Arc<dyn Any + Send + Sync>);
+pub(super) struct DynElement(Arc<dyn Any + Send + Sync>);
 
-impl AnyElement {
+impl DynElement {
     pub(super) fn new<T: Element>(value: T) -> Self {
         Self(Arc::new(value))
     }
@@ -47,7 +47,7 @@ impl AnyElement {
 }
 
 /// Compares addresses only. Two elements with equal values in different allocations are unequal.
-impl PartialEq for AnyElement {
+impl PartialEq for DynElement {
     fn eq(&self, other: &Self) -> bool {
         Arc::ptr_eq(&self.0, &other.0)
     }
@@ -55,7 +55,7 @@ impl PartialEq for AnyElement {
 
 /// A key of any type.
 #[derive(Clone)]
-pub(super) struct AnyKey(Arc<dyn Probe + Send + Sync>);
+pub(super) struct DynKey(Arc<dyn Probe + Send + Sync>);
 
 /// A value that can be compared with the keys of a map: either a stored key, or the borrowed form
 /// of a key that is being looked up.
@@ -125,7 +125,7 @@ impl PartialEq for dyn Probe + '_ {
 
 impl Eq for dyn Probe + '_ {}
 
-impl AnyKey {
+impl DynKey {
     pub(super) fn new<K: Element + Ord>(key: K) -> Self {
         Self(Arc::new(Stored(key)))
     }
@@ -135,13 +135,13 @@ impl AnyKey {
     }
 }
 
-impl<'a> Borrow<dyn Probe + 'a> for AnyKey {
+impl<'a> Borrow<dyn Probe + 'a> for DynKey {
     fn borrow(&self) -> &(dyn Probe + 'a) {
         &*self.0
     }
 }
 
-impl Ord for AnyKey {
+impl Ord for DynKey {
     fn cmp(&self, other: &Self) -> Ordering {
         let one: &dyn Probe = self.borrow();
         let other: &dyn Probe = other.borrow();
@@ -149,16 +149,16 @@ impl Ord for AnyKey {
     }
 }
 
-impl PartialOrd for AnyKey {
+impl PartialOrd for DynKey {
     fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
         Some(self.cmp(other))
     }
 }
 
-impl PartialEq for AnyKey {
+impl PartialEq for DynKey {
     fn eq(&self, other: &Self) -> bool {
         self.cmp(other) == Ordering::Equal
     }
 }
 
-impl Eq for AnyKey {}
+impl Eq for DynKey {}

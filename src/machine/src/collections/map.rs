@@ -12,7 +12,7 @@ use core::slice;
 
 use super::erased::Element;
 use super::tree::{Tree, TreeCursor, typed};
-use crate::derived::OldValue;
+use crate::derive_support::OldValue;
 use crate::{Durable, Value};
 use im::ordmap::DiffItem;
 use serde::de::{Error, MapAccess, Visitor};

@@ -4,8 +4,8 @@ use core::fmt::{self, Debug};
 use core::hash::{Hash, Hasher};
 use core::marker::PhantomData;
 
-use super::erased::{AnyElement, Element};
-use crate::derived::OldValue;
+use super::erased::{DynElement, Element};
+use crate::derive_support::OldValue;
 use crate::{Durable, Value};
 use serde::de::{SeqAccess, Visitor};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
@@ -26,7 +26,7 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 /// assert_eq!(log.suffix(1).collect::<Vec<_>>(), [&"three"]);
 /// assert_eq!(before.last(), Some(&"two"));
 /// ```
-pub struct Seq<T>(im::Vector<AnyElement>, PhantomData<T>);
+pub struct Seq<T>(im::Vector<DynElement>, PhantomData<T>);
 
 impl<T> Clone for Seq<T> {
     fn clone(&self) -> Self {
@@ -52,17 +52,17 @@ impl<T: Element> Seq<T> {
 
     /// The element at `index`, from 0.
     pub fn get(&self, index: usize) -> Option<&T> {
-        self.0.get(index).map(AnyElement::get)
+        self.0.get(index).map(DynElement::get)
     }
 
     /// The first element.
     pub fn first(&self) -> Option<&T> {
-        self.0.front().map(AnyElement::get)
+        self.0.front().map(DynElement::get)
     }
 
     /// The last element.
     pub fn last(&self) -> Option<&T> {
-        self.0.back().map(AnyElement::get)
+        self.0.back().map(DynElement::get)
     }
 
     /// The elements from first to last.
@@ -77,17 +77,17 @@ impl<T: Element> Seq<T> {
 
     /// Adds an element at the back.
     pub fn push(&mut self, value: T) {
-        self.0.push_back(AnyElement::new(value));
+        self.0.push_back(DynElement::new(value));
     }
 
     /// Removes the first element.
     pub fn pop_front(&mut self) -> Option<T> {
-        self.0.pop_front().map(AnyElement::into_inner)
+        self.0.pop_front().map(DynElement::into_inner)
     }
 
     /// Removes the last element.
     pub fn pop_back(&mut self) -> Option<T> {
-        self.0.pop_back().map(AnyElement::into_inner)
+        self.0.pop_back().map(DynElement::into_inner)
     }
 
     /// Drops all but the first `len` elements.
@@ -290,13 +290,13 @@ impl<'a, T: Element> IntoIterator for &'a Seq<T> {
 }
 
 /// Iterates over a [`Seq`] from first to last.
-pub struct SeqIter<'a, T>(im::vector::Iter<'a, AnyElement>, PhantomData<T>);
+pub struct SeqIter<'a, T>(im::vector::Iter<'a, DynElement>, PhantomData<T>);
 
 impl<'a, T: Element> Iterator for SeqIter<'a, T> {
     type Item = &'a T;
 
     fn next(&mut self) -> Option<&'a T> {
-        self.0.next().map(AnyElement::get)
+        self.0.next().map(DynElement::get)
     }
 
     fn size_hint(&self) -> (usize, Option<usize>) {
@@ -306,7 +306,7 @@ impl<'a, T: Element> Iterator for SeqIter<'a, T> {
 
 impl<T: Element> DoubleEndedIterator for SeqIter<'_, T> {
     fn next_back(&mut self) -> Option<Self::Item> {
-        self.0.next_back().map(AnyElement::get)
+        self.0.next_back().map(DynElement::get)
     }
 }
 

@@ -8,18 +8,18 @@ use core::ptr;
 
 use im::OrdMap;
 
-use super::erased::{AnyElement, AnyKey, Element, Probe, Sought};
+use super::erased::{DynElement, DynKey, Element, Probe, Sought};
 
 /// An entry as the tree stores it.
-type AnyEntry<'a> = (&'a AnyKey, &'a AnyElement);
+type DynEntry<'a> = (&'a DynKey, &'a DynElement);
 
 /// A tree whose code is compiled once for all types of keys and values. In return, each comparison
 /// follows a pointer and makes a dynamic call.
 #[derive(Clone)]
-pub(super) struct Tree<K, V>(OrdMap<AnyKey, AnyElement>, PhantomData<fn() -> (K, V)>);
+pub(super) struct Tree<K, V>(OrdMap<DynKey, DynElement>, PhantomData<fn() -> (K, V)>);
 
 /// Gives an entry its types back.
-pub(super) fn typed<K: Element + Ord, V: Element>((key, value): AnyEntry<'_>) -> (&K, &V) {
+pub(super) fn typed<K: Element + Ord, V: Element>((key, value): DynEntry<'_>) -> (&K, &V) {
     (key.get(), value.get())
 }
 
@@ -28,7 +28,7 @@ impl<K: Element + Ord, V: Element> Tree<K, V> {
         Self(OrdMap::new(), PhantomData)
     }
 
-    pub(super) fn entries(&self) -> &OrdMap<AnyKey, AnyElement> {
+    pub(super) fn entries(&self) -> &OrdMap<DynKey, DynElement> {
         &self.0
     }
 
@@ -37,7 +37,7 @@ impl<K: Element + Ord, V: Element> Tree<K, V> {
         K: Borrow<Q>,
     {
         let key: &dyn Probe = &Sought::<K, Q>::new(key);
-        self.0.get(key).map(AnyElement::get)
+        self.0.get(key).map(DynElement::get)
     }
 
     #[expect(
@@ -52,30 +52,30 @@ impl<K: Element + Ord, V: Element> Tree<K, V> {
 
     pub(super) fn get_mut(&mut self, key: &K) -> Option<&mut V> {
         let key: &dyn Probe = &Sought::<K, K>::new(key);
-        self.0.get_mut(key).map(AnyElement::get_mut)
+        self.0.get_mut(key).map(DynElement::get_mut)
     }
 
     pub(super) fn insert(&mut self, key: K, value: V) -> Option<V> {
-        let old = self.0.insert(AnyKey::new(key), AnyElement::new(value));
-        old.map(AnyElement::into_inner)
+        let old = self.0.insert(DynKey::new(key), DynElement::new(value));
+        old.map(DynElement::into_inner)
     }
 
     pub(super) fn remove(&mut self, key: &K) -> Option<V> {
         let key: &dyn Probe = &Sought::<K, K>::new(key);
-        self.0.remove(key).map(AnyElement::into_inner)
+        self.0.remove(key).map(DynElement::into_inner)
     }
 }
 
 /// An iterator over a range of a tree. It is boxed, so that the far more frequent iterator over a
 /// small map stays cheap to move.
 pub(super) struct TreeCursor<'a> {
-    entries: &'a OrdMap<AnyKey, AnyElement>,
+    entries: &'a OrdMap<DynKey, DynElement>,
     /// Used for iterating forwards only.
-    forwards: im::ordmap::Iter<'a, AnyKey, AnyElement>,
+    forwards: im::ordmap::Iter<'a, DynKey, DynElement>,
     /// The lower bound of the keys that have not been returned yet.
-    start: Bound<&'a AnyKey>,
+    start: Bound<&'a DynKey>,
     /// The greatest entry that has not been returned yet, or `None` at the end of the iteration.
-    last: Option<AnyEntry<'a>>,
+    last: Option<DynEntry<'a>>,
 }
 
 impl<'a> TreeCursor<'a> {
@@ -84,7 +84,7 @@ impl<'a> TreeCursor<'a> {
         reason = "each generic caller would repeat the boxing"
     )]
     fn within<'q>(
-        entries: &'a OrdMap<AnyKey, AnyElement>,
+        entries: &'a OrdMap<DynKey, DynElement>,
         bounds: (Bound<&(dyn Probe + 'q)>, Bound<&(dyn Probe + 'q)>),
     ) -> Box<Self> {
         let range = || entries.range::<_, dyn Probe>(bounds);
@@ -98,7 +98,7 @@ impl<'a> TreeCursor<'a> {
         })
     }
 
-    pub(super) fn next(&mut self) -> Option<AnyEntry<'a>> {
+    pub(super) fn next(&mut self) -> Option<DynEntry<'a>> {
         let (last_key, _) = self.last?;
         let (key, value) = self.forwards.next()?;
         self.start = Bound::Excluded(key);
@@ -109,12 +109,12 @@ impl<'a> TreeCursor<'a> {
         Some((key, value))
     }
 
-    pub(super) fn next_back(&mut self) -> Option<AnyEntry<'a>> {
+    pub(super) fn next_back(&mut self) -> Option<DynEntry<'a>> {
         let (key, value) = self.last?;
         // A new iterator for each step: `im` finds the last entry of a range correctly, but skips
         // entries when it steps back further in a tree of three levels.
         let rest = (self.start, Bound::Excluded(key));
-        self.last = self.entries.range::<_, AnyKey>(rest).next_back();
+        self.last = self.entries.range::<_, DynKey>(rest).next_back();
         Some((key, value))
     }
 }

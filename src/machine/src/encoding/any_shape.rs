@@ -1,4 +1,5 @@
-//! Lets the checker take a field whose type needs a format with names.
+//! Lets the checker take a field whose type needs a self-describing format, that is, one with the
+//! names of fields and variants.
 //!
 //! The checker renames nodes and copies states through postcard, which cannot read what
 //! `skip_serializing_if`, `flatten`, `tag` and `untagged` write. With this attribute, such a field
@@ -20,15 +21,16 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use super::{encode, read};
 use crate::Value;
 
-/// A plain value stands as itself, so that the checker still sees the node ids in it.
+/// A value that survives a round trip through postcard is *plain*. It is written as itself, so that
+/// the checker still sees the node ids in it.
 #[derive(Serialize, Deserialize)]
 enum Form<T> {
     Plain(T),
     Named(Vec<u8>),
 }
 
-/// Writes the field. A value that no format gives back is written as a plain one, so that the test
-/// of the whole type can say where it differs.
+/// Writes the field. A value that survives a round trip through neither format is written as a
+/// plain one, so that the test of the whole type can say where it differs.
 ///
 /// # Errors
 ///

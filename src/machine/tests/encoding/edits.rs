@@ -7,7 +7,7 @@ use quorate_machine::{Durable, Map, NodeId, Seq, Signature, Signed, state};
 
 use crate::{assert_refused, read_as};
 
-const PAGE: &str = include_str!("../../../book/tutorial/edits.md");
+const PAGE: &str = include_str!("../../../book/tutorial/editing-types.md");
 
 /// The value as the new program reads it: as a whole, and from a journal, which holds the old
 /// default and the changes since then.

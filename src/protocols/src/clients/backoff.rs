@@ -10,7 +10,7 @@
 //! forever, without any crash or lost message: they move in *lockstep*. So each client draws its
 //! wait at random, from zero up to the current bound, which is called *full jitter*. No state holds
 //! a random number. The wait is a timer: the checker tries every order in which timers can fire,
-//! and the adapter draws the delay from [`Machine::delay`].
+//! and on a real network the adapter picks a random delay from [`Machine::delay`].
 //!
 //! - **Source.** Metcalfe and Boggs, *Ethernet: Distributed Packet Switching for Local Computer
 //!   Networks*, CACM 19(7), 1976 (binary exponential back-off, drawn at random); Brooker,
@@ -24,8 +24,8 @@
 //! - **Leaves out.** Giving up, deadlines and budgets, which [`crate::clients::retries`] has; more
 //!   than one server.
 //!
-//! The book's page `src/book/protocols/backoff.md` has the promises and the limits of the
-//! check, and says what frees each thing that a node stores.
+//! The book's page `src/book/protocols/backoff.md` has the properties and the limits of the
+//! check, and says when each kind of stored state is garbage-collected.
 //!
 //! # An example
 //!
@@ -42,9 +42,9 @@
 //! 48  n1 tries alone. Its request is executed at 58.
 //! ```
 //!
-//! Had both always waited for the whole bound, their requests would have met at 30, at 80, and so
-//! on. A client that gets no answer backs off in the same way, when [`Timer::Lost`] fires. If its
-//! request had been executed, the server finds it in [`Durable::done`], and only answers again.
+//! Had both always waited for the whole bound, their requests would have collided at 30, at 80, and
+//! so on. A client that gets no answer backs off in the same way, when [`Timer::Lost`] fires. If
+//! its request had been executed, the server finds it in [`Durable::done`], and only answers again.
 //!
 //! # The code
 //!
@@ -92,7 +92,7 @@ pub struct Backoff {
     pub doublings_max: u32,
 }
 
-/// A request of the local application at a client.
+/// A request from the local application at a client.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[expect(missing_docs, reason = "the types of the fields explain them")]
 pub struct Call {
@@ -104,17 +104,17 @@ pub struct Call {
 pub enum Message {
     /// From a client: a request.
     Try {
-        /// The id of the call at the client.
+        /// The id of the request at the client.
         call_id: CallId,
     },
     /// From the server: the request was executed.
     Done {
-        /// The id of the call at the client.
+        /// The id of the request at the client.
         call_id: CallId,
     },
     /// From the server: the request overlapped with another one, and neither was executed.
     Overlapped {
-        /// The id of the call at the client.
+        /// The id of the request at the client.
         call_id: CallId,
     },
 }
@@ -124,8 +124,8 @@ pub enum Message {
 pub enum Timer {
     /// At the server: ends the slot.
     Slot,
-    /// At a client: retries a call. The fields are the call's id and the number of doublings so
-    /// far.
+    /// At a client: retries a request. The fields are the request's id and the number of doublings
+    /// so far.
     Retry(u64, u32),
     /// At a client: treats the request with this call id, or its answer, as lost.
     Lost(u64),
@@ -139,7 +139,7 @@ pub enum Event {
     Tried {
         /// The client that sent the request.
         from: NodeId,
-        /// The id of the call at the client.
+        /// The id of the request at the client.
         call_id: CallId,
         /// The number of requests in the slot.
         together: u32,
@@ -152,10 +152,10 @@ pub enum Event {
         /// The number of doublings of the longest wait.
         doublings: u32,
     },
-    /// The reply to a call: it was executed.
+    /// The reply to a client request: it was executed.
     Returned { call_id: CallId },
-    /// The reply to a call that was not tried: this node is the server, or a client with another
-    /// call in progress.
+    /// The reply to a client request that was not tried: this node is the server, or a client with
+    /// another request in progress.
     Refused { call_id: CallId },
 }
 
@@ -173,11 +173,11 @@ quorate_machine::state! {
 pub struct Volatile {
     /// At the server: the requests in the present slot.
     pub slot: BTreeSet<(NodeId, u64)>,
-    /// At a client: the call in progress, and its stage.
+    /// At a client: the request in progress, and its stage.
     pub call: Option<(u64, Stage)>,
 }
 
-/// The stage of a call.
+/// The stage of a client request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum Stage {
     /// The request has been sent. The field is the number of doublings so far.
@@ -273,7 +273,7 @@ impl Machine for Backoff {
 }
 
 impl Backoff {
-    /// A node with the settings of a deployment: n0 is the server, and a slot lasts 10 ms.
+    /// A node with the default settings: n0 is the server, and a slot lasts 10 ms.
     pub fn new(me: NodeId) -> Self {
         Self {
             me,
@@ -339,8 +339,8 @@ impl Backoff {
         out.emit(Event::Returned { call_id });
     }
 
-    /// Starts waiting after the call's current attempt has failed or was lost. Does nothing if the
-    /// call is not the one in progress, or is already waiting.
+    /// Starts waiting after the client request's current attempt has failed or was lost. Does
+    /// nothing if the request is not the one in progress, or is already waiting.
     fn back_off(volatile: &mut Volatile, call_id: CallId, out: &mut Outbox<Self>) {
         let Some((under_way, Stage::Tries(doublings))) = volatile.call else {
             return;

@@ -17,23 +17,24 @@
 //!   `max.in.flight.requests.per.connection=1`. Nagle, *Congestion Control in IP/TCP
 //!   Internetworks*, RFC 896, 1984: data that arrives while a packet is in flight is sent together.
 //! - **Guarantees.** No item is appended twice, whatever is sent again and whichever node crashes.
-//!   The items of one batcher are appended in the order of its calls, and each call gets the
-//!   outcome of its own item. Once faults end, every call at a live batcher returns.
+//!   The items of one batcher are appended in the order of its client requests, and each request
+//!   gets the outcome of its own item. Once faults end, every request at a live batcher returns.
 //! - **Assumes.** The server's disk keeps what it acknowledged, and a batcher's disk its
-//!   incarnation. A batcher that crashes forgets its calls, whose outcome is then unknown. An
-//!   application that repeats such a call needs request ids
+//!   incarnation. A batcher that crashes forgets its requests, whose outcome is then unknown. An
+//!   application that repeats such a request needs request ids
 //!   ([`crate::clients::retries::Sessions`]).
 //! - **Leaves out.** Several batches in flight, for which the server has to refuse those out of
 //!   order; giving up, after which a batcher needs a new incarnation; forgetting batchers that are
 //!   gone. Compression is a matter of the transport.
 //!
-//! The book's page `src/book/protocols/batch.md` has the promises and the limits of the check,
-//! and says what frees each thing that a node stores.
+//! The book's page `src/book/protocols/batch.md` has the properties and the limits of the check,
+//! and says when each kind of stored state is garbage-collected.
 //!
 //! # An example
 //!
 //! A batch holds three items ([`Batch::items_max`]), and the server has room for two at a time
-//! ([`Batch::room`]). A batcher numbers its items from 1, and these *serials* reveal a repetition.
+//! ([`Batch::room`]). A batcher numbers its items from 1, and these sequence numbers (*serials*)
+//! reveal duplicates.
 //!
 //! ```text
 //! queue    log
@@ -47,8 +48,8 @@
 //! D        A B C D  This batch begins at serial 4, so the server drops the earlier outcomes.
 //! ```
 //!
-//! Had the first answer arrived, the calls of A and B would have returned, and C would have begun
-//! the next batch. A batcher that restarts numbers its items from 1 again, in a higher
+//! Had the first answer arrived, the requests to append A and B would have returned, and C would
+//! have begun the next batch. A batcher that restarts numbers its items from 1 again, in a higher
 //! *incarnation*.
 //!
 //! # The code
@@ -58,7 +59,7 @@
 //! | a batcher queues an item | `on_call` | [`Volatile::queue`] |
 //! | it sends a batch, or sends it again | [`Batch::send`] | [`Volatile::in_flight`] |
 //! | the server appends the new items | [`Batch::on_items`] | [`Durable::log`], and a [`Batcher`] for each sender |
-//! | the batcher answers the calls | [`Batch::on_taken`] | [`Volatile::first`] |
+//! | the batcher answers the client requests | [`Batch::on_taken`] | [`Volatile::first`] |
 
 use alloc::string::String;
 use alloc::vec::Vec;
@@ -143,7 +144,7 @@ crate::timeouts! {
     }
 }
 
-/// Requests of the local application.
+/// Requests from the local application.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[expect(missing_docs, reason = "the types of the fields explain them")]
 pub enum Call {
@@ -245,11 +246,11 @@ pub enum Event {
         /// The item's index in the log, or the reason why the item was not appended.
         outcome: Outcome,
     },
-    /// The reply to a call that was not executed.
+    /// The reply to a client request that was not executed.
     Refused { call_id: CallId, refusal: Refusal },
 }
 
-/// The reason why a call was refused.
+/// The reason why a client request was refused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum Refusal {
     /// The item has more bytes than a batch may have.
@@ -294,7 +295,7 @@ pub struct Batcher {
 pub struct Volatile {
     /// At a batcher: the serial of the first item in the queue.
     pub first: u64,
-    /// At a batcher: the unanswered items, each with the id of its call.
+    /// At a batcher: the unanswered items, each with the id of its client request.
     pub queue: Seq<(u64, String)>,
     /// At a batcher: the number of items in flight, from the front of the queue.
     pub in_flight: u32,
@@ -439,7 +440,7 @@ fn count(number: u32) -> usize {
 }
 
 impl Batch {
-    /// A node with the settings of a deployment: the first member is the server, and the others
+    /// A node with the default settings: the first member is the server, and the others
     /// batch.
     pub fn new(me: NodeId, members: NodeSet) -> Self {
         let server = members.iter().next().unwrap_or(me);
@@ -496,7 +497,8 @@ impl Batch {
             .enumerate()
             .take_while(|(place, value)| {
                 total += value.len();
-                // The first item is returned whatever its size, or no reader would ever get past it.
+                // The first item is returned whatever its size, or no reader would ever get past
+                // it.
                 *place == 0 || total <= self.page_bytes_max
             })
             .map(|(_, value)| value.clone())
@@ -620,8 +622,8 @@ impl Batch {
         out.send(from, taken);
     }
 
-    /// Handles the server's answer at a batcher: answers the calls of the items that have an
-    /// outcome.
+    /// Handles the server's answer at a batcher: answers the client requests of the items that have
+    /// an outcome.
     fn on_taken(
         &self,
         state: &mut State<Self>,
@@ -673,6 +675,6 @@ mod tests {
     fn the_linger_time_can_be_set_by_name() {
         let mut machine = Batch::new(NodeId(0), NodeSet::first(2));
         let timeouts = machine.timeouts_by_name();
-        assert!(timeouts.iter().any(|it| it.name == "linger_ms"));
+        assert!(timeouts.iter().any(|timeout| timeout.name == "linger_ms"));
     }
 }

@@ -15,15 +15,15 @@
 //! - **Guarantees.** A value is never staler than its answer says, nor older than the lifetime or
 //!   the larger bound that its caller allowed. Once a put is reported to be everywhere, no later
 //!   get returns anything older. No get at a cache returns an older value than an earlier get
-//!   there. A put is executed at most once, and every call ends.
+//!   there. A put is executed at most once, and every client request ends.
 //! - **Assumes.** The store's disk keeps what it acknowledged, and a cache's disk its incarnation.
 //!   Ticks are counted on the cache's clock alone, so clocks need not agree. But time for which a
 //!   cache is frozen together with its clock does not count towards the age of a value.
 //! - **Leaves out.** Eviction: a dropped value is fetched again, which is always correct. Retries
 //!   of puts and gets (see [`crate::clients::retries`]). A store of several nodes.
 //!
-//! The book's page `src/book/protocols/cache.md` has the promises and the limits of the check,
-//! and says what frees each thing that a node stores.
+//! The book's page `src/book/protocols/cache.md` has the properties and the limits of the check,
+//! and says when each kind of stored state is garbage-collected.
 //!
 //! # An example
 //!
@@ -80,9 +80,9 @@ pub use reader::{Entry, Fetch, Waiting};
 
 /// The default length of a tick, in milliseconds. A paused cache does not count ticks.
 pub const TICK_MS: u32 = 250;
-/// The deployed lifetime of cached values: one second, with the default tick.
+/// The default lifetime of cached values: one second, with the default tick.
 pub const LIFETIME_TICKS: u32 = 4;
-/// The deployed age at which values are discarded: one minute, with the default tick.
+/// The default age at which values are discarded: one minute, with the default tick.
 pub const KEPT_TICKS: u32 = 240;
 
 /// One node: the store, or a cache.
@@ -119,16 +119,16 @@ pub struct Cache {
     pub kept_ticks: u32,
     /// The length of a tick, in milliseconds.
     pub tick_ms: u32,
-    /// The maximum number of calls in progress at a cache. Further calls are refused. This is also
-    /// the number of requests by which a put may be overtaken, so the store must not be restarted
-    /// with a larger value while old messages are in flight.
+    /// The maximum number of client requests in progress at a cache. Further ones are refused. This
+    /// is also the size of the window in which the store detects duplicate puts, so the store must
+    /// not be restarted with a larger value while old messages are in flight.
     pub waiting_max: usize,
     /// Delays of the timers, except for the tick.
     pub timeouts: Timeouts,
 }
 
 crate::timeouts! {
-    /// The timeouts of calls. Safety depends on none of them.
+    /// The timeouts of client requests. Safety depends on none of them.
     pub struct Timeouts {
         /// The time for which a cache waits for the store, plus up to 50% at random. Nothing is
         /// resent within that time. With a value below one round trip, every cache miss fails; a
@@ -143,7 +143,7 @@ crate::timeouts! {
 }
 
 impl Cache {
-    /// Creates a node with the settings of a deployment. The member with the lowest id is the
+    /// Creates a node with the default settings. The member with the lowest id is the
     /// store, and the others are caches.
     pub fn new(me: NodeId, members: NodeSet) -> Self {
         let store = members.iter().next().unwrap_or(me);
@@ -207,7 +207,7 @@ impl fmt::Debug for Version {
 /// The freshness that a get requires.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum Need {
-    /// The store's value at the time of the call, or a later one.
+    /// The store's value at the time of the client request, or a later one.
     Current,
     /// A cached value within its lifetime.
     Cached,
@@ -231,7 +231,7 @@ pub struct Demand {
     pub fallback: Fallback,
 }
 
-/// Requests of the local application at a cache.
+/// Requests from the local application at a cache.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[expect(missing_docs, reason = "the types of the fields explain them")]
 pub enum Call {
@@ -335,7 +335,7 @@ pub enum Reach {
 pub enum Timer {
     /// At a cache: ages every value by one tick.
     Tick,
-    /// At a cache: ends the call with this id, because the store has not answered.
+    /// At a cache: ends the client request with this id, because the store has not answered.
     Timeout(u64),
     /// At the store: stops waiting for the caches to invalidate older versions.
     Settle(String, Version),
@@ -378,15 +378,15 @@ pub enum Event {
     },
     /// The reply to a put with an unknown outcome. It may take effect later.
     Unknown { call_id: CallId },
-    /// The reply to a call that was not executed, because too many calls are in progress, a call
-    /// with this id is in progress, or this node is not a cache.
+    /// The reply to a client request that was not executed, because too many requests are in
+    /// progress, a request with this id is in progress, or this node is not a cache.
     Refused { call_id: CallId },
 }
 
 /// A bound on the staleness of an answer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum Age {
-    /// The store answered a request that was sent after the call.
+    /// The store answered a fetch that was sent after the get began.
     Current,
     /// The value was requested this many ticks ago. With `Ticks(n)`, it was the store's current
     /// value less than n + 1 ticks ago.
@@ -413,9 +413,9 @@ pub struct Volatile {
     pub requests: u64,
     /// At a cache: the cached values, by key.
     pub entries: Map<String, Entry>,
-    /// At a cache: the fetches in progress, by key. Several calls may wait for one.
+    /// At a cache: the fetches in progress, by key. Several client requests may wait for one.
     pub fetches: Map<String, Fetch>,
-    /// At a cache: the calls in progress, by id.
+    /// At a cache: the client requests in progress, by id.
     pub waiting: Map<u64, Waiting>,
     /// At the store: the invalidations in progress, by key and version.
     pub invalidations: Map<(String, Version), Invalidation>,
@@ -559,6 +559,6 @@ mod tests {
     fn the_length_of_a_tick_can_be_set_by_name() {
         let mut machine = Cache::new(NodeId(0), NodeSet::first(2));
         let timeouts = machine.timeouts_by_name();
-        assert!(timeouts.iter().any(|it| it.name == "tick_ms"));
+        assert!(timeouts.iter().any(|timeout| timeout.name == "tick_ms"));
     }
 }

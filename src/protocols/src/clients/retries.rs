@@ -23,15 +23,15 @@
 //! - **Assumes.** The server's disk keeps what it acknowledged. A caller that crashes forgets its
 //!   calls; its application then tries again with the same request id, through any caller. An
 //!   answer names only its call, so a caller is never given one call id twice, even after a crash.
-//! - **Leaves out.** Several servers: a cluster counts as one server here, and its host chooses
-//!   the member that answers. A replicated server needs bounded records that are part of the
-//!   replicated state: [`crate::values::kv::Records`]. Forgetting clients: the server keeps a
-//!   session for each that ever called. Randomness: the adapter draws delays from
+//! - **Leaves out.** Several servers: a cluster counts as one server here, and the program that
+//!   runs it chooses the member that answers. A replicated server needs bounded records that are
+//!   part of the replicated state: [`crate::values::kv::Records`]. Forgetting clients: the server
+//!   keeps a session for each that ever called. Randomness: the adapter draws delays from
 //!   [`Machine::delay`], and the checker tries every order of timers ([`crate::clients::backoff`]
 //!   shows why delays must be random).
 //!
-//! The book's page `src/book/protocols/retries.md` has the promises and the limits of the
-//! check, and says what frees each thing that a node stores.
+//! The book's page `src/book/protocols/retries.md` has the properties and the limits of the
+//! check, and says when each kind of stored state is garbage-collected.
 //!
 //! # An example
 //!
@@ -692,8 +692,12 @@ impl<W: Work> Service<W> {
         (call_id, attempt): (u64, u32),
         out: &mut Outbox<Self>,
     ) {
-        let pending = volatile.pending.get(&call_id).cloned();
-        let Some(pending) = pending.filter(|pending| pending.attempt == attempt) else {
+        let Some(pending) = volatile
+            .pending
+            .get(&call_id)
+            .cloned()
+            .filter(|pending| pending.attempt == attempt)
+        else {
             return;
         };
         if volatile.breaker.failed(pending.permit, self.breaker) {
@@ -723,7 +727,7 @@ impl<W: Work> Service<W> {
 }
 
 impl Service {
-    /// A node with the settings of a deployment: n0 is the server, and keeps a sum.
+    /// A node with the default settings: n0 is the server, and keeps a sum.
     pub fn new(me: NodeId) -> Self {
         Self {
             work: Counting,

@@ -19,14 +19,14 @@
 //! - **Guarantees.** The safety of two-phase commit. In addition, every participant that stays up
 //!   decides, if at most F acceptors stay down.
 //! - **Assumes.** A disk keeps what it acknowledged. Nodes crash and restart, and are not
-//!   Byzantine. Safety assumes nothing of the network or of time. Progress requires that leaders do
+//!   Byzantine. Safety assumes nothing of the network or of time. Liveness requires that leaders do
 //!   not preempt each other forever, which their randomized delays make unlikely.
 //! - **Leaves out.** Forgetting outcomes: acceptors and participants keep a record of every
 //!   transaction. *Faster Paxos Commit* (§4.3), which saves one message delay at the cost of more
 //!   messages. Reads, and waiting for locks.
 //!
-//! The book's page `src/book/protocols/paxos_commit.md` has the promises, assumptions and
-//! limits, and says what frees each thing that a node stores.
+//! The book's page `src/book/protocols/paxos_commit.md` has the properties, assumptions and
+//! limits, and says when each kind of stored state is garbage-collected.
 //!
 //! # An example
 //!
@@ -66,7 +66,7 @@
 //! This file has the coordinator and the participant, `acceptor.rs` has the acceptor, and
 //! `leader.rs` has the leader. There, [`Leading::promised`] chooses what to propose, and
 //! [`Leading::outcome`] decides. `src/book/proofs/paxos-commit.md` explains the specification,
-//! of which it is proved for any size that all commit or none does. Progress is only checked.
+//! of which it is proved for any size that all commit or none does. Liveness is only checked.
 
 use core::ops::Range;
 use core::time::Duration;
@@ -233,7 +233,7 @@ impl Volatile {
 /// A transaction whose coordinator does not know the outcome.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Pending {
-    /// The call that began the transaction.
+    /// The client request that began the transaction.
     pub call_id: CallId,
     /// The writes of each participant.
     pub branches: Map<NodeId, Writes>,
@@ -528,7 +528,8 @@ impl PaxosCommit {
         self.learn(state, transaction, participants, outcome, out);
     }
 
-    /// Applies the outcome, answers the call if this node is the coordinator, and stops leading.
+    /// Applies the outcome, answers the client request if this node is the coordinator, and stops
+    /// leading.
     fn learn(
         &self,
         state: &mut State<Self>,
@@ -625,7 +626,11 @@ mod tests {
             state.volatile.leading.insert(transaction, leading);
             let state = step(&machine, state, Input::Timer(Timer::Lead(transaction))).state;
             assert_eq!(
-                state.volatile.leading.get(&transaction).map(|it| it.ballot),
+                state
+                    .volatile
+                    .leading
+                    .get(&transaction)
+                    .map(|leading| leading.ballot),
                 Some(led(next, 0, 1))
             );
         }

@@ -21,8 +21,8 @@
 //!   and waiting for locks: a participant votes no if a key is locked, or if its application has
 //!   put a [veto](Call::Veto) on it. Forgetting outcomes: a participant keeps them all.
 //!
-//! The book's page `src/book/protocols/two_phase_commit.md` has the promises, assumptions and limits,
-//! and says what frees each thing that a node stores.
+//! The book's page `src/book/protocols/two_phase_commit.md` has the properties, assumptions and
+//! limits, and says when each kind of stored state is garbage-collected.
 //!
 //! # An example
 //!
@@ -63,7 +63,7 @@
 //!
 //! A participant's votes, locks and values are in `branches.rs`, which Paxos Commit uses too.
 //! `src/book/proofs/two-phase-commit.md` explains the specification, of which it is proved for
-//! any size that all commit or none does. Locks and progress are only checked.
+//! any size that all commit or none does. Locks and liveness are only checked.
 
 use alloc::string::String;
 use alloc::vec::Vec;
@@ -84,7 +84,7 @@ pub use branches::{
     BRANCH_BYTES_MAX, BRANCH_KEYS_MAX, Branch, Branches, Outcome, Transaction, Vote, Writes,
 };
 
-/// The maximum number of undecided transactions that one node coordinates at once. Further calls
+/// The maximum number of undecided transactions that one node coordinates at once. Further requests
 /// are refused with [`Refusal::Busy`].
 pub const VOTING_MAX: usize = 1024;
 
@@ -138,7 +138,7 @@ crate::timeouts! {
     }
 }
 
-/// Requests of the local application.
+/// Requests from the local application.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[expect(missing_docs, reason = "the types of the fields explain them")]
 pub enum Call {
@@ -148,11 +148,12 @@ pub enum Call {
         /// The writes of each participant.
         branches: Map<NodeId, Writes>,
     },
-    /// Reads the committed value of a key at this participant. The call is refused while the key is
-    /// locked, because the transaction in doubt may have committed already.
+    /// Reads the committed value of a key at this participant. The request is refused while
+    /// the key is locked, because the transaction in doubt may have committed already.
     Get { call_id: CallId, key: String },
     /// Makes this participant vote no on each transaction that writes a key, until the veto is
-    /// lifted. The call is refused while the key is locked, because a yes cannot be taken back.
+    /// lifted. The request is refused while the key is locked, because a yes cannot be taken
+    /// back.
     Veto { call_id: CallId, key: String },
     /// Lifts the veto on a key.
     Allow { call_id: CallId, key: String },
@@ -203,7 +204,7 @@ pub enum Timer {
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[expect(missing_docs, reason = "the types of the fields explain them")]
 pub enum Event {
-    /// The coordinator began a transaction for a call.
+    /// The coordinator began a transaction for a client request.
     Begun {
         call_id: CallId,
         transaction: Transaction,
@@ -222,7 +223,7 @@ pub enum Event {
     },
     /// A node stopped waiting for votes.
     TimedOut { transaction: Transaction },
-    /// The reply to a call: the transaction's outcome.
+    /// The reply to a client request: the transaction's outcome.
     Done {
         call_id: CallId,
         transaction: Transaction,
@@ -233,16 +234,16 @@ pub enum Event {
         call_id: CallId,
         value: Option<String>,
     },
-    /// The reply to a call that has no effect.
+    /// The reply to a client request that has no effect.
     Refused { call_id: CallId, refusal: Refusal },
 }
 
-/// The reason why a call was refused.
+/// The reason why a client request was refused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum Refusal {
     /// [`VOTING_MAX`] transactions are under way at this node.
     Busy,
-    /// The call has no branches.
+    /// The client request has no branches.
     Empty,
     /// A branch is addressed to a node that is not a member.
     NotAMember,
@@ -282,7 +283,7 @@ pub struct Volatile {
 /// A transaction that its coordinator has not decided.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Voting {
-    /// The call that began the transaction.
+    /// The client request that began the transaction.
     pub call_id: CallId,
     /// The writes of each participant.
     pub branches: Map<NodeId, Writes>,
@@ -458,7 +459,7 @@ impl Machine for Commit {
 }
 
 impl Commit {
-    /// A node with the settings of a deployment.
+    /// A node with the default settings.
     pub fn new(me: NodeId, members: NodeSet) -> Self {
         Self {
             me,
@@ -531,7 +532,7 @@ impl Commit {
         if state.durable.branches.prepared(transaction).is_some() {
             out.set_timer(Timer::Inquire(transaction));
         }
-        // The vote leaves the node only once it is durable: see `Sealed`.
+        // The vote leaves the node only once it is durable, like every output of a step.
         out.send(from, Message::Vote { transaction, vote });
     }
 

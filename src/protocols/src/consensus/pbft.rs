@@ -18,7 +18,7 @@
 //! # Three layers
 //!
 //! 1. `models/specs/pbft.spec` is the specification. It is proved, for any size,
-//!    that correct replicas agree. Linearizability and progress are only checked.
+//!    that correct replicas agree. Linearizability and liveness are only checked.
 //! 2. `src/papers/src/pbft.rs` is the paper's algorithm in one file, without checkpoints or
 //!    extensions.
 //! 3. This module is the full PBFT: the paper's algorithm with checkpoints, batches,
@@ -99,11 +99,11 @@
 //! | file | extension |
 //! |---|---|
 //! | `batching.rs` | several requests at one sequence number, and limits on their size |
-//! | `reading.rs` | read-only requests, which are answered without an order (§5.1) |
+//! | `reading.rs` | read-only requests, which are answered without being ordered (§5.1) |
 //! | `repair.rs` | status messages and retransmission (thesis §5.2) |
 //! | `tree.rs` | the tree of digests, with which a checkpoint hashes only changes (thesis §5.3.1) |
 //! | `transfer.rs`, `fetching.rs` | state transfer to a replica that lags (thesis §5.3.2) |
-//! | `deployment.rs` | real signatures, watermarks that suit a datagram, and calls at any replica |
+//! | `deployment.rs` | real signatures, watermarks that suit a datagram, and any replica as a client's proxy |
 
 use core::ops::Range;
 use core::time::Duration;

@@ -14,7 +14,7 @@
 //! - **Guarantees.** The five properties of the paper's Figure 3. Clients see one linearizable
 //!   store, in which a retried command takes effect once.
 //! - **Assumes.** Disks keep what they acknowledged, and no member is Byzantine. Only leases rely
-//!   on clocks for safety. Progress needs a majority, and timely messages.
+//!   on clocks for safety. Liveness needs a majority, and timely messages.
 //! - **Leaves out.** Messages that refuse a vote, incremental snapshots, and relaying through other
 //!   members. The book has the full lists and the limits of the check, in
 //!   `src/book/protocols/raft.md`.
@@ -22,9 +22,9 @@
 //! # Three layers
 //!
 //! 1. `models/specs/raft.spec` is the specification. It is proved, for any size,
-//!    that all members apply the same log. Linearizability and progress are only checked.
+//!    that all members apply the same log. Linearizability and liveness are only checked.
 //! 2. `src/papers/src/raft.rs` is the paper's algorithm in one file, without extensions.
-//! 3. This module is the Raft that is served: the paper's algorithm with the thesis's extensions.
+//! 3. This module is the full Raft: the paper's algorithm with the thesis's extensions.
 //!    Its steps are checked against the specification.
 //!
 //! # An example
@@ -101,14 +101,14 @@
 //! | `pre_vote.rs` | pre-votes, which keep a returning node from deposing a leader (thesis §9.6) |
 //! | `quorum_check.rs` | a leader that no majority answers steps down (thesis §6.2) |
 //! | `backoff.rs` | election timeouts that grow after failed elections |
-//! | `hint.rs` | skipping a whole term after a conflict (§5.3) |
-//! | `flow.rs` | pipelining and flow control (thesis §10.2.2) |
+//! | `conflict_hints.rs` | skipping a whole term after a conflict (§5.3) |
+//! | `flow_control.rs` | pipelining and flow control (thesis §10.2.2) |
 //! | `snapshot.rs` | log compaction and `InstallSnapshot` (§7) |
 //! | `membership.rs`, `catch_up.rs` | membership changes (§6), and learners (thesis §4.2.1) |
 //! | `reading.rs`, `lease.rs` | reads without a log entry (thesis §6.4) |
 //! | `transfer.rs` | leadership transfer (thesis §3.10) |
-//! | `server.rs` | Raft as `quorate serve` runs it: any member forwards calls to the leader |
-//! | `state_machine.rs`, `whole.rs` | a state machine of your own, and its upgrades |
+//! | `server.rs` | Raft as `quorate serve` runs it: any member forwards client requests to the leader |
+//! | `state_machine.rs`, `user_application.rs` | a state machine of your own, and its upgrades |
 //! | `obsolete.rs` | the messages that the model checker may drop |
 
 use alloc::string::String;
@@ -122,10 +122,10 @@ use quorate_machine::{CallId, Machine, NodeId, Outbox, State};
 mod backoff;
 mod catch_up;
 mod commitment;
+mod conflict_hints;
 mod durable;
 mod election;
-mod flow;
-mod hint;
+mod flow_control;
 mod interface;
 mod lease;
 mod log;
@@ -143,13 +143,13 @@ mod state_machine;
 mod store;
 mod transfer;
 pub mod unchecked;
+mod user_application;
 mod volatile;
-mod whole;
 
 pub use crate::values::kv::{Operation, Reply, RequestId};
 pub use catch_up::CatchUp;
 pub use durable::{Change, Durable};
-pub use flow::{InFlight, NO_WINDOW, Pace};
+pub use flow_control::{InFlight, NO_WINDOW, Pace};
 pub use interface::{Call, Event, Refusal, Request, Timer};
 pub use lease::Lease;
 pub use log::{Command, Entry, Index, Log, Position, Term};
@@ -164,8 +164,8 @@ pub use snapshot::{Ahead, Chunk, Cursor, Piece, Receiving, Sending, Snapshot};
 pub use state_machine::{Encoded, Previous, StateMachine};
 pub use store::{AddPart, Application, KeyValues, Parts, Store};
 pub use transfer::{Outcome, Transfer};
+pub use user_application::{Applied, Guard, Instruction, Panicked, Unguarded, UserApplication};
 pub use volatile::{Leader, Progress, Role, Volatile};
-pub use whole::{Applied, Guard, Instruction, Panicked, Unguarded, Whole};
 
 use election::Campaign;
 use replication::AppendBody;
@@ -189,7 +189,8 @@ impl<A: Application> Machine for Raft<A> {
             store: snapshot.store.clone(),
             members: self.members_at(durable, durable.log.last().index),
             receiving: None,
-            // A promise not to vote is not durable, so assume that one was made before the crash.
+            // With leases, a follower promises its leader not to vote. That promise is not durable,
+            // so assume that one was made before the crash.
             promised: self.reads.by_lease(),
             doublings: 0,
         }
@@ -411,8 +412,8 @@ impl<A: Application> Raft<A> {
     /// The paper always answers. With plain elections that is unnecessary: the node with the higher
     /// term will campaign, or announce its term if it has no vote. The other settings need the
     /// answer. Pre-votes do not spread terms, a leader that checks its quorum should not have to
-    /// wait, and a member that promised a leader not to vote ignores requests for votes. Without
-    /// the answer, a member of a higher term could neither follow nor lead.
+    /// wait, and a member that promised a leader not to vote (for a lease) ignores requests for
+    /// votes. Without the answer, a member of a higher term could neither follow nor lead.
     fn answers_stale(&self) -> bool {
         self.elections == Elections::PreVote
             || self.leadership == Leadership::CheckQuorum
@@ -427,7 +428,8 @@ impl<A: Application> Raft<A> {
         self.make_lease_promise(state);
     }
 
-    /// Becomes a follower, of `leader` if one is known. A former leader abandons its calls.
+    /// Becomes a follower, of `leader` if one is known. A former leader abandons its client
+    /// requests.
     fn become_follower(
         &self,
         state: &mut State<Self>,
@@ -440,7 +442,7 @@ impl<A: Application> Raft<A> {
         let Role::Leader(mut former) = before else {
             return;
         };
-        // A later leader may still commit these entries, so the calls are not refused.
+        // A later leader may still commit these entries, so the client requests are not refused.
         for call_id in former.waiting.values() {
             out.emit(Event::Abandoned { call_id: *call_id });
         }

@@ -10,17 +10,17 @@
 //! - **Source.** Liskov and Cowling, *Viewstamped Replication Revisited*, MIT-CSAIL-TR-2012-021.
 //!   This module uses that paper's names and section numbers, and corrects two errors in it.
 //! - **Guarantees.** However many replicas crash, the store is linearizable, and committed
-//!   operations survive into each later view. Calls return while at most f replicas are down or
-//!   recovering.
-//! - **Assumes.** The disk keeps one number, the count of boots. Progress needs a view change to
+//!   operations survive into each later view. Client requests return while at most f replicas are
+//!   down or recovering.
+//! - **Assumes.** The disk keeps one number, the count of boots. Liveness needs a view change to
 //!   take under a second. **If more than f replicas are down or recovering at once, the store may
 //!   stop permanently.**
 //! - **Leaves out.** Reconfiguration (§7), the optimizations of §6, and checkpoints (§5.1): the log
 //!   only grows, and view change and recovery send it in one message, so they fail once it outgrows
 //!   what the transport carries. On plain UDP, that is the case after about 1,000 short requests.
 //!
-//! The book's page `src/book/protocols/vsr.md` has the promises, assumptions and limits, and
-//! says what frees each thing that a node stores.
+//! The book's page `src/book/protocols/vsr.md` has the properties, assumptions and limits, and
+//! says when each kind of stored state is garbage-collected.
 //!
 //! # An example
 //!
@@ -188,10 +188,11 @@ state! {
         pub client_table: BTreeMap<NodeId, (RequestNumber, Reply)>,
         pub crashes: CrashVector,
         pub store: Map<String, String>,
-        /// The local calls that wait for a reply. The first is this client's only outstanding
-        /// request.
+        /// The local client requests that wait for a reply. The first is this client's only
+        /// outstanding request.
         pub calls: VecDeque<(CallId, Operation)>,
-        /// The number of calls answered since this boot, which numbers the outstanding request.
+        /// The number of client requests answered since this boot, which numbers the outstanding
+        /// request.
         pub answered: u64,
         /// The replicas known to have timed out: this one, and those whose `Suspect` has arrived
         /// since its own timeout. The set is empty while this replica receives its primary's

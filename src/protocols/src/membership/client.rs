@@ -1,4 +1,7 @@
 //! The client requests of [`Membership`] and their replies, for [`Calls`].
+//!
+//! A *worker* is a node that may run the singleton service, and the *resource* is the node to which
+//! that service writes.
 
 use alloc::string::String;
 

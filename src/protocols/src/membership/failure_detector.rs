@@ -25,8 +25,8 @@
 //!   timeout to heartbeat interval matters. Broken links: a node is suspected for as long as the
 //!   link from it is down.
 //!
-//! The book's page `src/book/protocols/failure_detector.md` has the promises and the limits of the
-//! check, and says what frees each thing that a node stores.
+//! The book's page `src/book/protocols/failure_detector.md` has the properties and the limits of
+//! the check, and says when each kind of stored state is garbage-collected.
 //!
 //! # An example
 //!
@@ -337,7 +337,7 @@ impl Machine for Detector {
 }
 
 impl Detector {
-    /// A node with the settings of a deployment: it suspects a peer after half a second of silence,
+    /// A node with the default settings: it suspects a peer after half a second of silence,
     /// and after up to ten times as long if it was mistaken before.
     pub fn new(me: NodeId, members: NodeSet) -> Self {
         Self {

@@ -18,8 +18,8 @@
 //!   locking*, 2016 (fencing).
 //! - **Guarantees.** No two nodes hold the lease at once, while clocks stay within the allowed
 //!   drift. Whatever the clocks do, once a later holder has written, no write of an earlier one is
-//!   accepted. Once faults end, every call returns, and a node that alone asks for the lease gets
-//!   it.
+//!   accepted. Once faults end, every client request returns, and a node that alone asks for the
+//!   lease gets it.
 //! - **Assumes.** Disks keep what they acknowledged. Nodes crash and restart, and are not
 //!   Byzantine. Only the first guarantee depends on clocks: while the authority's clock counts a
 //!   term `T`, a holder's counts at least `T` less the allowed drift, and a timer fires no later
@@ -27,8 +27,8 @@
 //! - **Leaves out.** Releasing a lease before its term is over; reads of the resource; a replicated
 //!   authority, which would be a replicated log with the messages of this machine as its commands.
 //!
-//! The book's page `src/book/protocols/lease.md` has the promises and the limits of the check,
-//! and says what frees each thing that a node stores.
+//! The book's page `src/book/protocols/lease.md` has the properties and the limits of the check,
+//! and says when each kind of stored state is garbage-collected.
 //!
 //! # An example
 //!
@@ -62,7 +62,7 @@
 //! |---|---|---|
 //! | `authority.rs` | [`Authority`], on disk | granting, renewing and ending a lease |
 //! | `resource.rs` | [`Resource`], on disk | fencing |
-//! | `holder.rs` | [`Holder`], lost in a crash | timing a term, the three calls, and their retries |
+//! | `holder.rs` | [`Holder`], lost in a crash | timing a term, the three client requests, and their retries |
 
 use alloc::string::String;
 use alloc::vec::Vec;
@@ -136,7 +136,7 @@ pub struct Lease {
     /// authority's during one term. It must be less than the term. Too small a value lets two nodes
     /// hold the lease at once, and a larger one shortens each lease for its holder.
     pub drift_ms: u32,
-    /// The maximum number of requests that one [`Call::Acquire`] makes before it gives up. A call
+    /// The maximum number of requests that one [`Call::Acquire`] makes before it gives up. It
     /// always makes at least one.
     pub attempts: u32,
 }
@@ -150,11 +150,11 @@ pub enum Part {
     Resource,
     /// May hold the lease.
     Holder,
-    /// Plays no role. The node ignores messages and refuses calls.
+    /// Plays no role. The node ignores messages and refuses client requests.
     Other,
 }
 
-/// Requests of the local application at a holder.
+/// Requests from the local application at a holder.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[expect(missing_docs, reason = "the types of the fields explain them")]
 pub enum Call {
@@ -271,11 +271,11 @@ pub enum Event {
         /// The token of the writer's lease.
         epoch: Epoch,
     },
-    /// The reply to a call.
+    /// The reply to a client request.
     Done { call_id: CallId, outcome: Outcome },
 }
 
-/// The outcome of a call.
+/// The outcome of a client request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum Outcome {
     /// The node holds the lease with this token.
@@ -293,7 +293,8 @@ pub enum Outcome {
     Unknown,
     /// Nothing was done: the node does not hold the lease.
     NotHolding,
-    /// Nothing was done: a call of this kind is in progress, or the node holds the lease already.
+    /// Nothing was done: a client request of this kind is in progress, or the node holds the lease
+    /// already.
     Busy,
     /// Nothing was done: the value is longer than [`VALUE_BYTES_MAX`].
     TooLong,
@@ -459,7 +460,7 @@ impl Machine for Lease {
 }
 
 impl Lease {
-    /// A node with the settings of a deployment, in which a lease lasts ten seconds. The last
+    /// A node with the default settings, in which a lease lasts ten seconds. The last
     /// member is the resource, the one before it the authority, and all others may hold the lease.
     /// So there must be at least three members.
     pub fn new(me: NodeId, members: NodeSet) -> Self {

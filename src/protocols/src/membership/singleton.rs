@@ -19,23 +19,23 @@
 //!   faults end the service runs again. With pings, it also moves away from a worker that is cut
 //!   off from the authority or the resource.
 //! - **Assumes.** Disks keep what they acknowledged. Nodes crash and restart, and are not
-//!   Byzantine. Safety assumes nothing of time or of the detectors. Progress needs detectors that
+//!   Byzantine. Safety assumes nothing of time or of the detectors. Liveness needs detectors that
 //!   are right eventually.
 //! - **Leaves out.** The detector. Any detector will do if it calls [`Call::ViewChanged`] whenever
 //!   its view changes: that of [`split_brain`](crate::membership::split_brain), or SWIM, as
-//!   composed in [`membership`](super). Releasing the lease: a node that steps aside lets it run
-//!   out. Links that work only now and then: the service may move each time that one fails or
-//!   returns.
+//!   composed in [`membership`](super). Releasing the lease: a node that stops running the service
+//!   lets the lease expire. Links that work only now and then: the service may move each time that
+//!   one fails or returns.
 //!
-//! The book's page `src/book/protocols/singleton.md` has the promises and the limits of the
-//! check, and says what frees each thing that a node stores.
+//! The book's page `src/book/protocols/singleton.md` has the properties and the limits of the
+//! check, and says when each kind of stored state is garbage-collected.
 //!
 //! # An example
 //!
-//! The workers stand in a *line*, in the cyclic order of their ids, at first from the lowest. The
-//! one that should run is the first in line on its side that is not *passed over*. Workers ping the
-//! authority and the resource ([`Singleton::ping_ms`]), and one that does not reach both is passed
-//! over.
+//! The workers have an order of succession, the *line*: the cyclic order of their ids, at first
+//! from the lowest. The one that should run is the first in line on its side that is not *passed
+//! over*. Workers ping the authority and the resource ([`Singleton::ping_ms`]), and one that does
+//! not reach both is passed over.
 //!
 //! Here three workers see each other throughout, so the detector reports nothing. The columns show
 //! the authority's state, and `e1` is the token 1.
@@ -88,7 +88,7 @@ pub struct Singleton {
     /// milliseconds. Too short a time moves the service because of views that are about to change.
     /// A longer time delays each takeover.
     pub settle_ms: u32,
-    /// The time that a side with the second turn ([`Turn::Second`]) waits before it asks for the
+    /// The time that a side without a majority ([`Turn::Second`]) waits before it asks for the
     /// lease, in milliseconds. Too short a time lets that side overtake the preferred one. A longer
     /// time delays the takeover when the preferred side is down.
     pub turn_ms: u32,
@@ -96,8 +96,8 @@ pub struct Singleton {
     /// [`REQUESTS_UNBOUNDED`]. A bound keeps models finite; once it is reached, the lease expires.
     pub requests_max: u32,
     /// The interval at which a worker pings the authority and the resource, in milliseconds. A
-    /// worker gives way to the next one if more than [`UNANSWERED_MAX`] pings in a row are not
-    /// answered, so a round trip must take fewer intervals than that.
+    /// worker leaves the service to the next one (*gives way*) if more than [`UNANSWERED_MAX`]
+    /// pings in a row are not answered, so a round trip must take fewer intervals than that.
     ///
     /// With `None` no worker gives way and the line never moves. The service then runs nowhere
     /// while the lowest worker is too slow, or is cut off from the authority or from the resource.
@@ -344,7 +344,8 @@ impl Machine for Singleton {
 }
 
 impl Singleton {
-    /// Cancels a pending second turn, and waits for the new view to become stable.
+    /// Cancels a delayed request for the lease (`Role::Second`), and waits for the new view to
+    /// become stable.
     fn begin_settling(out: &mut Outbox<Self>) {
         out.cancel_timer(Timer::Turn);
         out.set_timer(Timer::Settle);

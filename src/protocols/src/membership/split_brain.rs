@@ -4,9 +4,9 @@
 //! two copies of a service that must be unique. Here every node decides locally whether its side
 //! stays active, from the heartbeats that it receives and from the reachability that they report.
 //! The rule for that decision is the *resolver*, a pure function of one node's view: [`resolve`]. A
-//! node that stops serving is said to *step aside*. A node that stays *takes over* from the
-//! unreachable nodes, but only after a *margin* that is long enough for all of them to have stepped
-//! aside.
+//! node that stops serving is said to *step aside* (in Akka, it downs itself). A node that stays
+//! *takes over* from the unreachable nodes, but only after a takeover delay, the *margin*, which is
+//! long enough for all of them to have stepped aside.
 //!
 //! - **Source.** Akka's and Pekko's split brain resolver (*Split Brain Resolver*, Pekko
 //!   documentation, and `DowningStrategy.scala`): strategies, stability window,
@@ -30,15 +30,16 @@
 //!   broken link leaves no majority of three nodes until it heals. [`membership`](super) has no
 //!   such limit, because SWIM probes around the link and a lease excludes a second side.
 //!
-//! The book's page `src/book/protocols/split_brain.md` has the promises and the limits of the
-//! check, and says what frees each thing that a node stores.
+//! The book's page `src/book/protocols/split_brain.md` has the properties and the limits of the
+//! check, and says when each kind of stored state is garbage-collected.
 //!
 //! # An example
 //!
-//! Three nodes use [`Strategy::KeepMajority`]. Each heartbeat has a *report*: the nodes that its
-//! sender hears. The sender marks its report as *settled* once that has not changed for the
-//! settling time, and a node decides only if all reports in its view are settled. The columns show
-//! each node's [`Status`]. A node serves in every status but `Aside`.
+//! Three nodes use [`Strategy::KeepMajority`]. Each heartbeat has a *report*, its sender's view of
+//! reachability: the nodes that it receives heartbeats from. The sender marks its report as
+//! *settled* (stable) once it has not changed for the *settling time*, Akka's stability window, and
+//! a node decides only if all reports in its view are settled. The columns show each node's
+//! [`Status`]. A node serves in every status but `Aside`.
 //!
 //! ```text
 //! n0, n1     n2
@@ -53,9 +54,9 @@
 //!
 //! n0 and n1 cannot see that n2 has stepped aside. They rely on time, in two ways:
 //!
-//! 1. n2 cannot decide to stay while their decision stands. Its side would need n0 or n1, which
-//!    would have to settle on another report. That takes so long that every copy of the old report
-//!    has timed out, and with it every decision that rested on it.
+//! 1. n2 cannot decide to stay while their decision stands. Its side would need n0 or n1, whose
+//!    report would have to change and become settled again. That takes so long that every copy of
+//!    the old report has timed out, and with it every decision that rested on it.
 //! 2. n2 cannot serve for long without a decision. Even if its view never settles,
 //!    [`Timer::Limit`] makes it step aside before their margin is over.
 //!
@@ -138,9 +139,9 @@ pub struct Timing {
     /// The longest time for which a node with an incomplete view serves without a decision. Too
     /// short a limit stops all nodes while the network flaps. A longer limit needs a longer margin.
     pub limit_ms: u64,
-    /// The time from the decision to stay until the takeover. If the margin is shorter than
-    /// [`Timing::is_sound`] requires, two sides may serve at once. A longer margin delays each
-    /// takeover.
+    /// The takeover delay, or *margin*: the time from the decision to stay active until the
+    /// takeover. If the margin is shorter than [`Timing::is_sound`] requires, two sides may serve
+    /// at once. A longer margin delays each takeover.
     pub margin_ms: u64,
 }
 
@@ -154,8 +155,9 @@ impl Timing {
     /// - The margin outlasts the limit, whose timer may also fire one interval late.
     ///
     /// The other two conditions are for availability: a heartbeat is due before it is missed,
-    /// and a report can settle within the limit. They are not enough if flights vary, since two
-    /// heartbeats can then arrive two intervals apart. So let `missing_ms` be several intervals.
+    /// and a report can settle within the limit. They are not enough if message delays vary, since
+    /// two heartbeats can then arrive two intervals apart. So let `missing_ms` be several
+    /// intervals.
     pub fn is_sound(&self) -> bool {
         let two_intervals = self.heartbeat_ms.saturating_mul(2);
         self.missing_ms.saturating_add(two_intervals) < self.settle_ms
@@ -165,7 +167,7 @@ impl Timing {
     }
 }
 
-/// Requests of the local application.
+/// Requests from the local application.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[expect(missing_docs, reason = "the types of the fields explain them")]
 pub enum Call {
@@ -209,9 +211,9 @@ pub enum Timer {
     Missing(NodeId),
     /// Marks this node's report as settled, because it has not changed for the settling time.
     Settle,
-    /// Steps aside, because the view has not settled within the limit.
+    /// Stops serving, because the view has not become stable within `limit_ms`.
     Limit,
-    /// Takes over, because the margin is over.
+    /// Takes over, because the takeover delay (`margin_ms`) is over.
     TakeOver,
 }
 
@@ -221,11 +223,11 @@ pub enum Timer {
 pub enum Event {
     /// The node's status changed.
     StatusChanged(Status),
-    /// The reply to a call.
+    /// The reply to a client request.
     Answered { call_id: CallId, answer: Answer },
 }
 
-/// The answer to a call.
+/// The answer to a client request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum Answer {
     /// The node may serve.
@@ -452,7 +454,7 @@ impl Machine for SplitBrain {
 }
 
 impl SplitBrain {
-    /// A node with the settings of a deployment: the side with a majority stays active, and takes
+    /// A node with the default settings: the side with a majority stays active, and takes
     /// over about six seconds after a partition. No heartbeat may be in flight for over 200 ms.
     /// No further node is [admissible](Self::admissible).
     pub fn new(me: NodeId, members: NodeSet) -> Self {

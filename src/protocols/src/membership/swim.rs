@@ -28,8 +28,8 @@
 //!   Addresses, and forgetting dead members. Inquiries with partial views: a member that wrongly
 //!   believes another one dead, and has no link to it, may keep that belief until the link heals.
 //!
-//! The book's page `src/book/protocols/swim.md` has the promises and the limits of the check,
-//! and says what frees each thing that a node stores.
+//! The book's page `src/book/protocols/swim.md` has the properties and the limits of the check,
+//! and says when each kind of stored state is garbage-collected.
 //!
 //! # An example
 //!
@@ -588,7 +588,8 @@ impl Machine for Swim {
             health,
             ..
         } = &state.volatile;
-        let is_live = |node| node != self.me && view.get(&node).is_some_and(|it| it.is_live());
+        let is_live =
+            |node| node != self.me && view.get(&node).is_some_and(|member| member.is_live());
         let mine = view.get(&self.me);
         let targets = probe.iter().map(|probe| probe.target);
         mine.is_some_and(|mine| {
@@ -622,7 +623,7 @@ impl Machine for Swim {
 }
 
 impl Swim {
-    /// Creates a member with the parameters of a deployment, for a network with round trips below
+    /// Creates a member with the default parameters, for a network with round trips below
     /// 40 ms.
     ///
     /// The parameters grow with L = ⌈log₂ N⌉ (but at least 3) for N members, and are fixed from

@@ -8,7 +8,7 @@
 //! be delivered in any order. If they write the same key, all nodes keep the same winner.
 //!
 //! A client may move between nodes. It carries a session *token*, which is the vector of the
-//! updates that it has seen, and a node that has delivered less makes the call wait.
+//! updates that it has seen, and a node that has delivered less makes the client wait.
 //!
 //! - **Source.** Birman, Schiper, Stephenson, *Lightweight Causal and Atomic Group Multicast*, ACM
 //!   TOCS 9(3), 1991, §5.1 (the delay) and §5.3 (stability); Lloyd, Freedman, Kaminsky, Andersen,
@@ -24,8 +24,8 @@
 //! - **Leaves out.** Changing the members: one unreachable member keeps every log from shrinking.
 //!   Deletes and transactions. A put that a client retries may be executed twice.
 //!
-//! The book's page `src/book/protocols/causal.md` has the promises, assumptions and limits,
-//! and says what frees each thing that a node stores.
+//! The book's page `src/book/protocols/causal.md` has the properties, assumptions and limits,
+//! and says when each kind of stored state is garbage-collected.
 //!
 //! # An example
 //!
@@ -56,7 +56,7 @@
 //! | stable messages (§5.3) | [`Durable::stable`]; the others are in [`Durable::log`] |
 //! | convergent conflict handling (COPS) | the version with the larger [`Version::rank`] wins |
 //!
-//! This file has the calls and the delivery. Begin with [`Causal::answer`] and
+//! This file has the client requests and the delivery. Begin with [`Causal::answer`] and
 //! [`Causal::on_update`].
 //!
 //! | file | subject |
@@ -64,7 +64,7 @@
 //! | `update.rs` | updates, their order, and the condition for delivery |
 //! | `durable.rs` | the disk |
 //! | `resending.rs` | the repair of losses, and the catching up of a member that is far behind |
-//! | `stability.rs` | acknowledgements, and the *inquiries* that carry acknowledgements around a broken link |
+//! | `stability.rs` | acknowledgements, and *inquiries*, which ask third nodes for the acknowledgements that a broken link loses |
 
 use alloc::string::String;
 use alloc::vec::Vec;
@@ -91,8 +91,8 @@ pub use durable::Durable;
 pub use resending::Backlog;
 pub use update::{COUNT_MAX, KEY_BYTES_MAX, Update, VALUE_BYTES_MAX, Version};
 
-/// The maximum number of calls that wait at one node. While that many wait, further calls are
-/// refused with [`Refusal::Busy`].
+/// The maximum number of client requests that wait at one node. While that many wait, further
+/// requests are refused with [`Refusal::Busy`].
 pub const WAITING_MAX: usize = 1024;
 /// The default for [`Causal::pushed_max`].
 pub const PUSHED_MAX: usize = 32;
@@ -160,9 +160,10 @@ crate::timeouts! {
         /// healthy cluster sends needless inquiries. A larger value lets the logs grow longer while
         /// a link is down.
         inquire_ms = 500,
-        /// The time for which a call waits until its node has everything that the client's session
-        /// has seen, plus up to 20% at random. Too short a time refuses clients that have just
-        /// moved from another member. A longer one keeps clients waiting during a partition.
+        /// The time for which a client request waits until its node has everything that the
+        /// client's session has seen, plus up to 20% at random. Too short a time refuses clients
+        /// that have just moved from another member. A longer one keeps clients waiting during a
+        /// partition.
         give_up_ms = 2_000,
     }
 }
@@ -187,9 +188,9 @@ impl Timeouts {
     }
 }
 
-/// An operation that the local application requests. The event that answers the call carries the
+/// An operation that the local application requests. The event that answers it carries the
 /// same `call_id`. Pass the token from the client's last answer, or an empty vector for its first
-/// call.
+/// request.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[expect(missing_docs, reason = "the types of the fields explain them")]
 pub enum Call {
@@ -240,7 +241,7 @@ pub enum Message {
 pub enum Timer {
     /// Resends updates that some member may lack.
     Push,
-    /// Refuses a call that has waited too long.
+    /// Refuses a client request that has waited too long.
     GiveUp(u64),
     /// Sends an inquiry, because the log has updates and none has become stable for a while.
     Inquire,
@@ -257,7 +258,7 @@ pub enum Event {
     /// The put is on this node's disk.
     Done {
         call_id: CallId,
-        /// The client's new session token, to be sent with its next call.
+        /// The client's new session token, to be sent with its next request.
         token: Vector,
     },
     /// The get returned.
@@ -265,24 +266,24 @@ pub enum Event {
         call_id: CallId,
         /// The value; `None` if nobody has written the key.
         value: Option<String>,
-        /// The client's new session token, to be sent with its next call.
+        /// The client's new session token, to be sent with its next request.
         token: Vector,
     },
-    /// The call was refused. It has no effect, now or later.
+    /// The client request was refused. It has no effect, now or later.
     Refused { call_id: CallId, refusal: Refusal },
 }
 
-/// Reason to refuse a call.
+/// Reason to refuse a client request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum Refusal {
     /// The key or the value is too long.
     TooLong,
     /// The token counts updates of a node that is not a member.
     UnknownMember,
-    /// [`WAITING_MAX`] calls wait at this node.
+    /// [`WAITING_MAX`] client requests wait at this node.
     Busy,
     /// The node did not catch up in time with the updates that the client has seen. Another node
-    /// may be able to serve the call.
+    /// may be able to serve the client request.
     Behind,
     /// The node has made [`COUNT_MAX`] updates.
     Exhausted,
@@ -294,14 +295,14 @@ pub struct Volatile {
     /// The hold-back queue: updates with missing causes, sorted so that causes precede their
     /// effects.
     pub held: Map<Stamp, Update>,
-    /// Calls whose clients have seen more than this node has delivered.
+    /// Requests whose clients have seen more than this node has delivered.
     pub waiting: Seq<Call>,
     /// The members that may lack more updates than the push timer resends at once.
     pub backlogs: Map<NodeId, Backlog>,
 }
 
 impl Call {
-    /// Identifier of the call.
+    /// Identifier of the client request.
     pub fn call_id(&self) -> u64 {
         let (Self::Put { call_id, .. } | Self::Get { call_id, .. }) = self;
         *call_id
@@ -323,7 +324,7 @@ impl Call {
     }
 }
 
-/// The store has no call that deletes. A delete writes the empty value, which reads as absent.
+/// The store has no `Call` that deletes. A delete writes the empty value, which reads as absent.
 impl FromOperation for Call {
     /// The client's session token.
     type Context = Vector;
@@ -367,7 +368,7 @@ impl IntoReply for Event {
         match self {
             Self::Done { .. } => Some(Reply::Done),
             // A delete has left the empty value.
-            Self::Got { value, .. } => Some(Reply::Value(value.filter(|it| !it.is_empty()))),
+            Self::Got { value, .. } => Some(Reply::Value(value.filter(|value| !value.is_empty()))),
             Self::Refused { .. } | Self::Sent(_) | Self::Delivered(_) => None,
         }
     }
@@ -495,7 +496,7 @@ impl Machine for Causal {
 }
 
 impl Causal {
-    /// A node with the settings of a deployment.
+    /// A node with the default settings.
     pub fn new(me: NodeId, members: NodeSet) -> Self {
         Self {
             me,
@@ -578,8 +579,8 @@ impl Causal {
         self.learn(&mut state.durable, from, &update.version.stamp);
         self.deliver(state, update, out);
         self.deliver_held(state, out);
-        // Broadcast, so that no other member resends the update to this node. `Sealed` releases the
-        // acknowledgement once the updates are on disk.
+        // Broadcast, so that no other member resends the update to this node. Like every output,
+        // the acknowledgement leaves only once the updates are on disk.
         let acknowledgement = self.acknowledgement(&state.durable.clock);
         out.broadcast(self.others(), &acknowledgement);
         self.answer_waiting(state, out);
@@ -615,7 +616,7 @@ impl Causal {
         }
     }
 
-    /// Answers the waiting calls that are ready, in order of arrival.
+    /// Answers the waiting client requests that are ready, in order of arrival.
     fn answer_waiting(&self, state: &mut State<Self>, out: &mut Outbox<Self>) {
         let clock = state.durable.clock.clone();
         let is_ready = |call: &&Call| clock.dominates(call.token());
@@ -628,7 +629,8 @@ impl Causal {
         }
     }
 
-    /// Executes a call. This node must have delivered every update that the call's token counts.
+    /// Executes a client request. This node must have delivered every update that the request's
+    /// token counts.
     fn answer(&self, state: &mut State<Self>, call: Call, out: &mut Outbox<Self>) {
         let durable = &mut state.durable;
         match call {

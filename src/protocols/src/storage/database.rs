@@ -2,17 +2,18 @@
 //!
 //! A key-value store in the style of Dynamo and Cassandra. Each key has as many replicas as the
 //! replication factor says, and each replica stores a *cell* for the key: its value or tombstone,
-//! with version information. Any node can coordinate a call. For a write, the coordinator assigns
-//! one *stamp* (timestamp) and sends the write to all replicas of its keys. For a read, it asks all
-//! replicas. The call returns once as many replicas have answered as its consistency [`Level`]
-//! requires. That number is computed from the replication factor, never from the nodes that are up.
+//! with version information. Any node can coordinate a client request. For a write, the coordinator
+//! assigns one *stamp* (timestamp) and sends the write to all replicas of its keys. For a read, it
+//! asks all replicas. The request returns once as many replicas have answered as its consistency
+//! [`Level`] requires. That number is computed from the replication factor, never from the nodes
+//! that are up.
 //!
 //! Replicas converge by *read repair*, by *hints* and by *anti-entropy*. Of two concurrent writes,
 //! either the one with the larger stamp wins, or both stay as siblings. Neither rule provides
 //! consensus. A cluster that needs it is set to [agreement](Conflicts::Agreement), and then has no
-//! such reads and writes at all: every command runs in a *transaction* on one key, decided by Paxos
-//! among the key's replicas. To learn how, first read their specification, which is proved:
-//! `models/specs/database.spec`.
+//! plain reads and writes at all: every command runs in a *transaction* on one key, decided by
+//! Paxos among the key's replicas. To learn how transactions work, first read their proved
+//! specification: `models/specs/database.spec`.
 //!
 //! - **Source.** DeCandia et al., *Dynamo: Amazon's Highly Available Key-value Store*, SOSP 2007,
 //!   §4.5 to §4.7 and §5; Lakshman and Malik, *Cassandra: A Decentralized Structured Storage
@@ -32,13 +33,13 @@
 //!   [`Level::One`] may miss even its own client's write. Clock drift is not bounded, so without
 //!   agreement a later write at another coordinator may get an older stamp, and lose.
 //!
-//! The book's page `src/book/protocols/database.md` has the promises, assumptions and limits,
-//! and says what frees each thing that a node stores.
+//! The book's page `src/book/protocols/database.md` has the properties, assumptions and limits,
+//! and says when each kind of stored state is garbage-collected.
 //!
 //! # An example
 //!
-//! A key has the three replicas n0, n1 and n2, so a call at [`Level::Quorum`] needs two of them.
-//! `A@1` is the value A with stamp 1.
+//! A key has the three replicas n0, n1 and n2, so a client request at [`Level::Quorum`] needs two
+//! of them. `A@1` is the value A with stamp 1.
 //!
 //! ```text
 //! n0    n1    n2
@@ -59,7 +60,7 @@
 //! | the context (§4.1) | the field `context` of [`Event::Read`] and [`Call::Write`] |
 //! | the first N nodes of the preference list (§4.3) | [`Placement::replicas`] |
 //! | versions with vector clocks (§4.4) | [`Cell::Siblings`]; Cassandra's timestamps are [`Cell::Last`] |
-//! | R and W (§4.5) | the [`Level`] of each call |
+//! | R and W (§4.5) | the [`Level`] of each client request |
 //!
 //! | Paxos Made Simple | here |
 //! |---|---|
@@ -81,17 +82,17 @@
 //! | `anti_entropy.rs` | comparing Merkle trees (§4.7) |
 //! | `transaction.rs`, `acceptor.rs` | Paxos, at the coordinator and at a replica |
 //! | `commands.rs` | executing the commands of a transaction, each at most once |
-//! | `operation.rs` | what all calls share at their coordinator: admission, retries and failure |
+//! | `operation.rs` | what all client requests share at their coordinator: admission, retries and failure |
 //!
 //! Each extension and each option has its own file:
 //!
 //! | file | subject |
 //! |---|---|
 //! | `siblings.rs`, `sloppy.rs` | keeping concurrent writes (§4.4); sloppy quorums (§4.6) |
-//! | `collection.rs`, `leftovers.rs` | removing tombstones, and finding them |
-//! | `recall.rs` | request ids whose records a key has expired |
-//! | `queue.rs`, `turns.rs` | contention for a key: shared ballots at one coordinator, turns among several |
-//! | `orphans.rs` | finishing the proposals of dead coordinators |
+//! | `tombstone_collection.rs`, `cleanup_index.rs` | removing tombstones, and finding them |
+//! | `expired_request_ids.rs` | recognizing retries after a key has dropped its record of the request |
+//! | `queue.rs`, `turn_taking.rs` | contention for a key: shared ballots at one coordinator, turns among several |
+//! | `orphaned_proposals.rs` | finishing the proposals of dead coordinators |
 //! | `ring_change.rs`, `view.rs` | the database's part in [`crate::storage::rebalance`] |
 //!
 //! The data types are in `message.rs`, `state.rs`, `table.rs`, `level.rs`, `placement.rs` and
@@ -107,19 +108,18 @@ use quorate_machine::{CallId, Machine, NodeId, Outbox, State, protocol};
 
 mod acceptor;
 mod anti_entropy;
-mod collection;
+mod cleanup_index;
 mod commands;
+mod expired_request_ids;
 mod hints;
-mod leftovers;
 mod level;
 mod message;
 mod operation;
-mod orphans;
+mod orphaned_proposals;
 mod placement;
 mod queue;
 mod read;
 mod read_repair;
-mod recall;
 mod replica;
 mod ring_change;
 mod settings;
@@ -127,16 +127,16 @@ mod siblings;
 mod sloppy;
 mod state;
 mod table;
+mod tombstone_collection;
 mod transaction;
-mod turns;
+mod turn_taking;
 pub(super) mod view;
 mod write;
 
 pub use acceptor::{Accepted, Bid, Promise};
-pub use collection::{Backlog, Collection, Fence, may_be_deleted};
+pub use cleanup_index::Leftovers;
 pub use commands::{Command, Proposal};
 pub use hints::{Cleanup, Hint};
-pub use leftovers::Leftovers;
 pub use level::{Level, UnknownLevel};
 pub use message::{Call, CallContext, Event, Failure, Message, OperationId, Refusal, Reply, Timer};
 pub use operation::{Pending, Task};
@@ -148,8 +148,9 @@ pub use settings::{
 };
 pub use state::{Durable, Volatile};
 pub use table::{Cell, Lineage, Stamp, Table, Value, Version, moment, physical};
+pub use tombstone_collection::{Backlog, Collection, Fence, may_be_deleted};
 pub use transaction::{Phase, Promised, Transaction};
-pub use turns::{Answer, Ticket};
+pub use turn_taking::{Answer, Ticket};
 pub use write::Write;
 
 /// The key of a value.
@@ -187,7 +188,7 @@ pub const WRITE_KEYS_MAX: usize = 16;
 #[doc(alias = "DistributedDatabase")]
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Database {
-    /// This node. It can coordinate any call, and need not be a replica.
+    /// This node. It can coordinate any client request, and need not be a replica.
     pub me: NodeId,
     /// Placement of keys on nodes.
     pub placement: Placement,
@@ -209,9 +210,9 @@ pub struct Database {
     pub promises: Promises,
     /// Whether replicas make the coordinators of one key take turns.
     pub turns: Turns,
-    /// The number of retries after which a call fails. With `None`, a call is retried forever. When
-    /// a transaction first proposes its change, it gets back the retries that it has used beyond
-    /// half of this number.
+    /// The number of retries after which a client request fails. With `None`, a request is retried
+    /// forever. When a transaction first proposes its change, it gets back the retries that it has
+    /// used beyond half of this number.
     pub retries_max: Option<u32>,
     /// The maximum number of clients whose last command each key remembers, to recognize retries.
     /// With 0, commands with request ids are refused.
@@ -274,11 +275,20 @@ impl Machine for Database {
     fn delay(&self, timer: &Timer) -> Range<Duration> {
         let timeouts = &self.timeouts;
         match timer {
-            // A single replica waits for no answer, and only lets other steps in between.
+            // A single replica waits for no answer. Its timer only lets other steps run between two
+            // collections.
             Timer::Resume(group) if group.len() == 1 => spread(1, 100),
             Timer::Retry(_) | Timer::Resume(_) => spread(timeouts.retry_ms, 100),
-            Timer::Turn(_) => spread(timeouts.retry_ms.saturating_mul(turns::TURN_RETRIES), 100),
-            Timer::Pardon => spread(timeouts.retry_ms.saturating_mul(turns::PARDON_RETRIES), 100),
+            Timer::Turn(_) => spread(
+                timeouts.retry_ms.saturating_mul(turn_taking::TURN_RETRIES),
+                100,
+            ),
+            Timer::Pardon => spread(
+                timeouts
+                    .retry_ms
+                    .saturating_mul(turn_taking::PARDON_RETRIES),
+                100,
+            ),
             Timer::Deliver => spread(timeouts.deliver_hints_ms, 100),
             Timer::Expire => spread_by_fraction(timeouts.expire_hints_ms, 1, 180),
             Timer::Compare(_) => spread(timeouts.compare_ms, 100),
@@ -325,7 +335,7 @@ impl Machine for Database {
 }
 
 impl Database {
-    /// Begins the operation that a call asks for, or refuses the call.
+    /// Begins the operation that a client request asks for, or refuses the request.
     fn begin_call(&self, state: &mut State<Self>, call: Call, out: &mut Outbox<Self>) {
         let (call_id, begun) = match call {
             Call::Write {

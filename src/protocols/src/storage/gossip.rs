@@ -1,13 +1,13 @@
 //! # Gossip
 //!
-//! An eventually consistent, fully replicated key-value store. A node answers each call at once
-//! from its own copy, and propagates writes afterwards. A write is *pushed* at once along a
+//! An eventually consistent, fully replicated key-value store. A node answers each client request
+//! at once from its own copy, and propagates writes afterwards. A write is *pushed* at once along a
 //! spanning tree that is rooted at the node that made it, its *origin*. Pushes may be lost, so
 //! twice a second a node also compares *digests* with one peer, and both fetch what they lack
 //! (*anti-entropy*). A delete writes a *tombstone*, which stays until every member is known to have
 //! seen all writes up to its time. That time is then called *stable*.
 //!
-//! This is the protocol that is served. To learn the idea, first read
+//! This is the full protocol. To learn the idea, first read
 //! `src/papers/src/epidemics.rs`, which has the algorithm of Demers et al. in one file.
 //!
 //! - **Source.** Demers et al., *Epidemic Algorithms for Replicated Database Maintenance*, PODC
@@ -18,16 +18,16 @@
 //!   1992, §5: summary vectors of times, and acknowledgement; Shapiro, Preguiça, Baquero, Zawirski,
 //!   *Conflict-free Replicated Data Types*, SSS 2011: strong eventual consistency.
 //! - **Guarantees.** Nodes that have received the same writes have the same state, and nothing that
-//!   was overwritten or deleted comes back. No call waits. Once every node is up and faults have
-//!   ended, all nodes store the same values, and no tombstone is left.
+//!   was overwritten or deleted comes back. No client request waits. Once every node is up and
+//!   faults have ended, all nodes store the same values, and no tombstone is left.
 //! - **Assumes.** The members are known, a [`Group`] of up to 1,000. They crash and restart, and
 //!   their disks keep what they acknowledged. Safety assumes nothing about the network or time.
 //! - **Leaves out.** Changing the members, and sessions: a client that moves between nodes may read
 //!   an older value than before, which [`crate::storage::causal`] prevents. All siblings of a key
 //!   travel in one message, and more than about 100 of the largest size do not fit a datagram.
 //!
-//! The book's page `src/book/protocols/gossip.md` has the promises, assumptions and limits,
-//! and says what frees each thing that a node stores. [`Gossip::new`] states the costs.
+//! The book's page `src/book/protocols/gossip.md` has the properties, assumptions and limits,
+//! and says when each kind of stored state is garbage-collected. [`Gossip::new`] states the costs.
 //!
 //! # An example
 //!
@@ -66,11 +66,11 @@
 //! | `tree.rs` | pushes, and bypassing a child that does not acknowledge them |
 //! | `exchange.rs` | anti-entropy: comparing digests |
 //! | `repair.rs` | fetching the missing writes, in batches |
-//! | `sweep.rs` | removing tombstones, by acknowledgements over one tree |
-//! | `poll.rs` | removing tombstones while that tree is broken |
-//! | `strays.rs` | comparing the writes that a digest does not cover |
+//! | `tombstone_sweep.rs` | removing tombstones, by acknowledgements over one spanning tree (a *sweep*) |
+//! | `tombstone_poll.rs` | removing tombstones while that tree is broken |
+//! | `stray_writes.rs` | comparing *strays*: stored writes that a digest does not cover |
 //! | `view.rs` | partial views, for large groups |
-//! | `message.rs`, `settings.rs` | calls, messages, timers and events; the deployed settings |
+//! | `message.rs`, `settings.rs` | client requests, messages, timers and events; the default settings |
 
 use alloc::collections::BTreeSet;
 use alloc::string::String;
@@ -88,22 +88,22 @@ use quorate_machine::{CallId, Machine, Map, NodeId, Outbox, State};
 pub mod client;
 mod exchange;
 mod message;
-mod poll;
 mod repair;
 mod settings;
 mod store;
-mod strays;
-mod sweep;
+mod stray_writes;
+mod tombstone_poll;
+mod tombstone_sweep;
 mod tree;
 mod view;
 
 pub use exchange::{Digest, Exchange};
 pub use message::{Call, Event, Message, Overwrites, Refusal, Timer, Update};
-pub use poll::Tally;
 pub use repair::{BATCH_BYTES_MAX, Batch, Cursor, Repair};
 pub use settings::{Conflicts, Timeouts};
 pub use store::{Cell, Durable, Index, KEY_BYTES_MAX, SIBLINGS_MAX, VALUE_BYTES_MAX, stamp};
-pub use sweep::{Side, Sweep};
+pub use tombstone_poll::Tally;
+pub use tombstone_sweep::{Side, Sweep};
 
 /// A key of the store, at most [`KEY_BYTES_MAX`] bytes long.
 pub type Key = String;
@@ -161,8 +161,9 @@ pub struct Gossip {
     /// The maximum number of children that are bypassed at a time. The subtrees of further
     /// unresponsive children get their writes by anti-entropy.
     pub bypassed_max: usize,
-    /// True if a node polls its peers when its sweep is overdue. Without polls, one broken link in
-    /// the tree of the sweeps prevents the removal of all tombstones.
+    /// True if a node polls its peers when its *sweep* (the gathering of acknowledgements over a
+    /// spanning tree) is overdue. Without polls, one broken link in that tree prevents the removal
+    /// of all tombstones.
     pub has_polls: bool,
     /// Delays of the timers.
     pub timeouts: Timeouts,
@@ -354,7 +355,7 @@ impl Gossip {
             cells: alloc::vec![(key, cell)],
         };
         self.advance(state, self.me, dot.counter, out);
-        // `Sealed` releases the reply once the write is on disk.
+        // Like every output, the reply leaves only once the write is on disk.
         out.emit(Event::Done { call_id, dot, past });
         self.forward(&mut state.volatile, &update, out);
     }
@@ -376,7 +377,10 @@ impl Gossip {
                 return Err(Refusal::UnknownMember);
             }
             let cell = durable.cell(key);
-            let unread = cell.versions().iter().filter(|it| !context.covers(it.dot));
+            let unread = cell
+                .versions()
+                .iter()
+                .filter(|version| !context.covers(version.dot));
             if self.conflicts == Conflicts::Siblings && unread.count() >= SIBLINGS_MAX {
                 return Err(Refusal::TooManySiblings);
             }
@@ -386,7 +390,8 @@ impl Gossip {
             .map_err(|Exhausted| Refusal::Exhausted)
     }
 
-    /// Stores the cells of an update. Returns true if any of them changed the store.
+    /// Stores the *cells* of an update: the versions of each of its keys. Returns true if any of
+    /// them changed the store.
     fn store(&self, state: &mut State<Self>, update: &Update, out: &mut Outbox<Self>) -> bool {
         let mut is_new = false;
         for (key, cell) in &update.cells {
@@ -405,8 +410,8 @@ impl Gossip {
         out: &mut Outbox<Self>,
     ) -> bool {
         let State { durable, volatile } = state;
-        let is_unseen = |it: &Version<Value>| {
-            it.dot.counter <= volatile.sweep.stable && !durable.seen.covers(it.dot)
+        let is_unseen = |version: &Version<Value>| {
+            version.dot.counter <= volatile.sweep.stable && !durable.seen.covers(version.dot)
         };
         if versions.iter().any(is_unseen) {
             return false; // Invalid: this node has seen all writes up to the stable time.
@@ -436,7 +441,7 @@ impl Gossip {
             && update.cells.iter().all(|(key, cell)| {
                 cell.versions()
                     .iter()
-                    .all(|it| store::is_sound(&self.members, key, it))
+                    .all(|version| store::is_sound(&self.members, key, version))
             })
     }
 
@@ -450,10 +455,12 @@ impl Gossip {
         stable <= wanted
             && looked_at.all(|cell| {
                 let versions = cell.versions();
-                let mut tombstones = versions.iter().filter(|it| it.value.is_none());
+                let mut tombstones = versions.iter().filter(|version| version.value.is_none());
                 (versions.len() == 1 || self.conflicts == Conflicts::Siblings)
                     && !versions.is_empty()
-                    && tombstones.all(|it| it.dot.counter > stable && it.dot.counter <= wanted)
+                    && tombstones.all(|tombstone| {
+                        tombstone.dot.counter > stable && tombstone.dot.counter <= wanted
+                    })
             })
     }
 }

@@ -17,8 +17,8 @@
 //! - **Leaves out.** Collecting tombstones, which takes proof that all replicas have them: see
 //!   [`crate::storage::gossip`]. Membership changes: peers are fixed.
 //!
-//! The book's page `src/book/protocols/merkle_sync.md` has the promises, assumptions and limits, and
-//! says what frees each thing that a node stores.
+//! The book's page `src/book/protocols/merkle_sync.md` has the properties, assumptions and limits,
+//! and says when each kind of stored state is garbage-collected.
 //!
 //! # An example
 //!
@@ -123,19 +123,19 @@ crate::timeouts! {
     }
 }
 
-/// Calls of the local application.
+/// Requests from the local application.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[expect(missing_docs, reason = "the types of the fields explain them")]
 pub enum Call {
     /// Reads a key at this replica.
     Get {
-        /// Identifies the call. The event that answers it carries the same id.
+        /// Identifies the client request. The event that answers it carries the same id.
         call_id: CallId,
         key: String,
     },
     /// Writes or deletes a key.
     Put {
-        /// Identifies the call. The event that answers it carries the same id.
+        /// Identifies the client request. The event that answers it carries the same id.
         call_id: CallId,
         /// The key to write, at most [`KEY_BYTES_MAX`] bytes long.
         key: String,
@@ -284,8 +284,12 @@ impl<H: KeyHasher> Machine for Sync<H> {
                 key,
                 value,
             } => {
-                let time = state.durable.time.checked_add(1);
-                let Some(time) = time.filter(|_| fits(&key, value.as_ref())) else {
+                let Some(time) = state
+                    .durable
+                    .time
+                    .checked_add(1)
+                    .filter(|_| fits(&key, value.as_ref()))
+                else {
                     return out.emit(Event::Refused { call_id });
                 };
                 let version = Stamp {
@@ -371,7 +375,7 @@ impl<H: KeyHasher> Machine for Sync<H> {
 }
 
 impl<H: KeyHasher> Sync<H> {
-    /// A replica with the settings of a deployment, which compares its tree with all other members.
+    /// A replica with the default settings, which compares its tree with all other members.
     pub fn new(me: NodeId, members: NodeSet, hasher: H) -> Self {
         Self {
             me,

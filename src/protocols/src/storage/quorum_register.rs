@@ -10,14 +10,15 @@
 //!   42(1), 1995; several writers as in Lynch and Shvartsman, *Robust Emulation of Shared Memory
 //!   Using Dynamic Quorum-Acknowledged Broadcasts*, FTCS 1997, §3.
 //! - **Guarantees.** With [`Reads::Atomic`], each put and get of a key takes effect at one moment
-//!   between its call and its return. Calls return at every node that is connected to a quorum.
+//!   between its invocation and its return. Client requests return at every node that is connected
+//!   to a quorum.
 //! - **Assumes.** Read and write quorums intersect. Disks keep what they acknowledged. Members
 //!   crash and restart, and are not Byzantine. Nothing is assumed about the network or about time.
 //! - **Leaves out.** Changing the members, deleting a key, and compare-and-swap, which needs
 //!   consensus.
 //!
-//! The book's page `src/book/protocols/quorum_register.md` has the promises, assumptions and limits,
-//! and says what frees each thing that a node stores.
+//! The book's page `src/book/protocols/quorum_register.md` has the properties, assumptions and
+//! limits, and says when each kind of stored state is garbage-collected.
 //!
 //! # An example
 //!
@@ -47,9 +48,9 @@
 //! | the coordinator keeps the newest answer | [`Register::on_answer`] |
 //! | with a read quorum, it chooses what to store, and sends [`Message::Store`] | [`Register::end_query`] |
 //! | a replica stores the version unless it has a newer one, and acknowledges | [`Register::on_store`] |
-//! | with a write quorum, the call returns | [`Register::end_store`] |
+//! | with a write quorum, the client request returns | [`Register::end_store`] |
 //!
-//! `src/book/proofs/quorum_register.md` explains the specification, which is proved for any size.
+//! `src/book/proofs/quorum-register.md` explains the specification, which is proved for any size.
 
 use alloc::string::String;
 use core::fmt;
@@ -72,7 +73,7 @@ pub mod client;
 pub const KEY_BYTES_MAX: usize = 128;
 /// The maximum length of a value, in bytes.
 pub const VALUE_BYTES_MAX: usize = 768;
-/// The maximum number of operations that one node coordinates at once. Further calls are refused
+/// The maximum number of operations that one node coordinates at once. Further requests are refused
 /// with [`Refusal::Busy`].
 pub const PENDING_MAX: usize = 1024;
 
@@ -131,7 +132,7 @@ pub enum Reads {
     Regular,
 }
 
-/// An operation that the local application requests. The [`Event`] that answers the call carries
+/// An operation that the local application requests. The [`Event`] that answers it carries
 /// the same `call_id`.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[expect(missing_docs, reason = "the types of the fields explain them")]
@@ -251,7 +252,7 @@ pub enum Timer {
     Retry(u64),
 }
 
-/// Replies to calls.
+/// Replies to client requests.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[expect(missing_docs, reason = "the types of the fields explain them")]
 pub enum Event {
@@ -263,7 +264,7 @@ pub enum Event {
         /// The value; `None` if nobody has written.
         value: Option<String>,
     },
-    /// The call did not start and has no effect.
+    /// The client request did not start and has no effect.
     Refused { call_id: CallId, refusal: Refusal },
 }
 
@@ -277,7 +278,7 @@ impl IntoReply for Event {
     }
 }
 
-/// Reason to refuse a call.
+/// Reason to refuse a client request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum Refusal {
     /// [`PENDING_MAX`] operations are pending at this node.
@@ -493,7 +494,7 @@ impl Machine for Register {
 }
 
 impl Register {
-    /// A node with the settings of a deployment, whose gets are linearizable.
+    /// A node with the default settings, whose gets are linearizable.
     pub fn new(me: NodeId, quorums: Quorums) -> Self {
         Self {
             me,
@@ -537,7 +538,7 @@ impl Register {
         }
         // Messages may arrive late or twice, so only a newer version replaces the present one.
         state.durable.keep(key, version);
-        // `Sealed` releases the acknowledgement once the version is on disk.
+        // Like every output, the acknowledgement leaves only once the version is on disk.
         out.send(from, Message::Stored { operation });
     }
 
@@ -648,8 +649,8 @@ impl Register {
         self.end_store(state, number, out);
     }
 
-    /// Completes the operation and answers its call if a write quorum has stored the version.
-    /// Returns true if the operation completed.
+    /// Completes the operation and answers its client request if a write quorum has stored the
+    /// version. Returns true if the operation completed.
     fn end_store(&self, state: &mut State<Self>, number: u64, out: &mut Outbox<Self>) -> bool {
         let Some(pending) = state.volatile.pending.get(&number) else {
             return false;

@@ -3,8 +3,9 @@
 //! The [`database`] on a ring that nodes join and leave while clients read and write. This is the
 //! machine that `quorate serve` runs as its database. The ring assigns each key to its replicas, so
 //! a change of the ring moves keys. A quorum of the old replicas need not intersect a quorum of the
-//! new ones. A change therefore takes three steps, *announced*, *switched* and *settled*, such that
-//! the quorums of consecutive steps do intersect. The members agree on the steps in a [`Log`].
+//! new ones. A change therefore takes three steps, *announced*, *switched* and *settled*: writes go
+//! to both rings, then reads move to the new ring, and then the old ring is dropped. The quorums of
+//! consecutive steps do intersect. The members agree on the steps in a [`Log`].
 //!
 //! - **Source.** Apache Cassandra, CEP-21 *Transactional Cluster Metadata*, 2022, and reports of
 //!   failures without it, ScyllaDB's issues 2308, 4208, 5252, 6126, 6305 and 20458; DeCandia et
@@ -21,12 +22,13 @@
 //! - **Leaves out.** Aborting a change by a timeout: an operator decides that a joining node is
 //!   lost. Siblings and sloppy quorums. A ring that can change collects no tombstones.
 //!
-//! The book's page `src/book/protocols/rebalance.md` has the promises, assumptions and limits,
-//! and says what frees each thing that a node stores.
+//! The book's page `src/book/protocols/rebalance.md` has the properties, assumptions and limits,
+//! and says when each kind of stored state is garbage-collected.
 //!
 //! # An example
 //!
-//! A key lives on n0, n1 and n2. When n3 joins, it moves to n1, n2 and n3. Calls are at QUORUM.
+//! A key lives on n0, n1 and n2. When n3 joins, it moves to n1, n2 and n3. Client requests are at
+//! QUORUM.
 //!
 //! ```text
 //! step        reads ask   writes need
@@ -158,15 +160,15 @@ crate::timeouts! {
     }
 }
 
-/// Calls of the local application.
+/// Requests from the local application.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[expect(missing_docs, reason = "the types of the fields explain them")]
 pub enum Call {
-    /// Call of the database.
+    /// A client request to the database.
     Database(database::Call),
     /// Changes the ring. Proposing the opposite of an announced change aborts that change.
     Change {
-        /// Identifies the call. The event that answers it carries the same id.
+        /// Identifies the client request. The event that answers it carries the same id.
         call_id: CallId,
         proposal: Proposal,
     },
@@ -301,11 +303,11 @@ pub enum Event {
         /// Stage of the change.
         stage: Stage,
     },
-    /// The members have chosen the next step, for which this call had made a proposal.
+    /// The members have chosen the next step, for which this request had made a proposal.
     Decided {
         /// The [`Call::Change`] that this event answers.
         call_id: CallId,
-        /// True if the step is the proposed one. Otherwise the call has no effect.
+        /// True if the step is the proposed one. Otherwise the client request has no effect.
         is_chosen: bool,
     },
 }
@@ -345,7 +347,7 @@ pub struct Volatile {
     pub stream: Stream,
     /// At the log: nodes that have done their part of the stage.
     pub ready: NodeSet,
-    /// A call whose proposed change is waiting for the next step to be chosen.
+    /// A client request whose proposed change is waiting for the next step to be chosen.
     pub call: Option<PendingChange>,
     /// Progress of this node's ballot, while it knows of no later one.
     pub round: Option<Round>,

@@ -31,7 +31,7 @@
 //!   has seen their last events; interval tree clocks, for members without ids; packing a hybrid
 //!   time into 64 bits.
 //!
-//! The book's page `src/book/protocols/clock.md` has the promises and the limits of the check.
+//! The book's page `src/book/protocols/clock.md` has the properties and the limits of the check.
 //!
 //! # An example
 //!

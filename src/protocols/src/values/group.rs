@@ -74,7 +74,7 @@ impl Group {
         self.0
             .iter()
             .copied()
-            .filter(|it| !others.contains(*it))
+            .filter(|node| !others.contains(*node))
             .collect()
     }
 
@@ -164,7 +164,7 @@ mod tests {
         for count in (1..40).chain([216, 217, 1_000]) {
             let group = Group::first(count);
             let me = NodeId(count as u64 / 3);
-            let depth = (0..5).find(|it| count <= 6_usize.pow(*it)).unwrap();
+            let depth = (0..5).find(|depth| count <= 6_usize.pow(*depth)).unwrap();
             let mut level = vec![me];
             let mut all = vec![me];
             for _ in 0..depth {
@@ -173,7 +173,7 @@ mod tests {
                     assert!(
                         children
                             .iter()
-                            .all(|it| group.parent(6, me, *it) == Some(parent))
+                            .all(|child| group.parent(6, me, *child) == Some(parent))
                     );
                     level.extend(children);
                 }
@@ -186,8 +186,8 @@ mod tests {
                 .flat_map(|root| group.children(6, *root, me))
                 .collect();
             assert!(view.len() <= 19.min(5 * depth as usize));
-            let tour = successors(group.next_peer(me, None), |it| {
-                group.next_peer(me, Some(*it))
+            let tour = successors(group.next_peer(me, None), |peer| {
+                group.next_peer(me, Some(*peer))
             });
             assert_eq!(
                 tour.take(count - 1)

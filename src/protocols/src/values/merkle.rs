@@ -25,7 +25,7 @@
 //!   merge delay of Certificate Transparency. Proofs for several entries at once. Proofs of
 //!   absence, which need a tree sorted by key.
 //!
-//! The book's page `src/book/protocols/merkle.md` has the promises and the limits of the
+//! The book's page `src/book/protocols/merkle.md` has the properties and the limits of the
 //! check, and says what is stored.
 //!
 //! # An example
@@ -156,7 +156,7 @@ mod tests {
         let last_four = "6b47aaf29ee3c2af9af889bc1fb9254dabd31177f16232dd6aab035ca39bf6e4";
         let first = "6e340b9cffb37a989ca544e6bb780a2c78901d3fb33738768511a30617afa01d";
         let of =
-            |path: &[&str]| -> Vec<Sha256Digest> { path.iter().map(|it| digest(it)).collect() };
+            |path: &[&str]| -> Vec<Sha256Digest> { path.iter().map(|hex| digest(hex)).collect() };
         let head = |size| log.head(&Sha256, size).expect("the log has eight");
 
         let paths: [(u64, u64, &[&str]); 5] = [

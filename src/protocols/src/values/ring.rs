@@ -335,8 +335,10 @@ impl Ring {
         let tokens: Vec<Token> = self.tokens().map(|(token, _)| token).collect();
         let kept =
             ranges_between(&tokens).filter(|range| self.replica_set(range.up_to).contains(node));
-        let kept = moves::merged(kept.map(|range| (range, ())));
-        kept.into_iter().map(|(range, ())| range).collect()
+        moves::merged(kept.map(|range| (range, ())))
+            .into_iter()
+            .map(|(range, ())| range)
+            .collect()
     }
 
     /// Returns the ring of the next epoch, in which `node` has joined.

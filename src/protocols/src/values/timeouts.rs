@@ -4,7 +4,7 @@
 //! Others, such as the membership protocols, keep their delays among their other settings.
 //!
 //! When the checker checks safety, it lets a timer fire at any moment. The safety results therefore
-//! hold for any timeouts, unless a protocol says that it relies on clocks. Progress is not checked
+//! hold for any timeouts, unless a protocol says that it relies on clocks. Liveness is not checked
 //! for the values that a deployment chooses.
 
 use core::ops::Range;
@@ -59,7 +59,7 @@ macro_rules! timeouts {
         }
 
         impl $name {
-            /// The timeouts with which the protocol is checked and served.
+            /// The timeouts with which the protocol is checked and deployed.
             pub const DEFAULT: Self = Self { $($field: $default,)+ };
 
             /// Returns every timeout with its name, so that a caller can list or change the

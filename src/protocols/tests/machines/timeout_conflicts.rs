@@ -30,16 +30,34 @@ fn membership() -> Membership {
 fn a_timeout_outlasts_the_retry_that_it_waits_for() {
     let default = &causal::Timeouts::DEFAULT;
     let conflict = causal::Timeouts::conflict;
-    assert_boundary(default, conflict, |it| &mut it.inquire_ms, 201, 200);
-    assert_boundary(default, conflict, |it| &mut it.give_up_ms, 201, 200);
-
-    let default = &gossip::Timeouts::DEFAULT;
-    let conflict = gossip::Timeouts::conflict;
-    assert_boundary(default, conflict, |it| &mut it.overdue_ms, 1_001, 1_000);
     assert_boundary(
         default,
         conflict,
-        |it| &mut it.overdue_partial_ms,
+        |timeouts| &mut timeouts.inquire_ms,
+        201,
+        200,
+    );
+    assert_boundary(
+        default,
+        conflict,
+        |timeouts| &mut timeouts.give_up_ms,
+        201,
+        200,
+    );
+
+    let default = &gossip::Timeouts::DEFAULT;
+    let conflict = gossip::Timeouts::conflict;
+    assert_boundary(
+        default,
+        conflict,
+        |timeouts| &mut timeouts.overdue_ms,
+        1_001,
+        1_000,
+    );
+    assert_boundary(
+        default,
+        conflict,
+        |timeouts| &mut timeouts.overdue_partial_ms,
         1_001,
         1_000,
     );
@@ -53,14 +71,14 @@ fn replicas_outwait_coordinators_and_hints_outlast_their_delivery() {
     assert_boundary(
         default,
         conflict,
-        |it| &mut it.timeouts.finish_ms,
+        |database| &mut database.timeouts.finish_ms,
         4_200,
         4_199,
     );
     assert_boundary(
         default,
         conflict,
-        |it| &mut it.timeouts.expire_hints_ms,
+        |database| &mut database.timeouts.expire_hints_ms,
         1_001,
         1_000,
     );
@@ -72,17 +90,29 @@ fn a_put_outlasts_its_invalidations_and_ticks_are_long_enough_to_count() {
     assert_boundary(
         default,
         Cache::conflict,
-        |it| &mut it.timeouts.call_ms,
+        |cache| &mut cache.timeouts.call_ms,
         151,
         150,
     );
-    assert_boundary(default, Cache::conflict, |it| &mut it.tick_ms, 100, 99);
+    assert_boundary(
+        default,
+        Cache::conflict,
+        |cache| &mut cache.tick_ms,
+        100,
+        99,
+    );
 }
 
 #[test]
 fn a_period_can_be_divided_by_five() {
     let conflict = Membership::conflict;
-    assert_boundary(&membership(), conflict, |it| &mut it.swim.period_ms, 5, 4);
+    assert_boundary(
+        &membership(),
+        conflict,
+        |membership| &mut membership.swim.period_ms,
+        5,
+        4,
+    );
 }
 
 #[test]

@@ -15,7 +15,8 @@ use crate::common::redis::Redis;
 
 /// The port that `quorate init` gives the first node. Each further node has the next one.
 const FIRST_CLIENT_PORT: u16 = 6379;
-/// The time in which the nodes finish the work that follows a reply, such as a round of `sync`.
+/// The time in which the nodes finish the work that follows a reply, such as a round of
+/// `merkle_sync`.
 const SETTLING: Duration = Duration::from_millis(500);
 /// The longest wait for a reply, or for a node that takes writes.
 const WAIT_MAX: Duration = Duration::from_secs(30);

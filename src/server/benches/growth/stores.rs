@@ -19,7 +19,7 @@ pub(crate) struct Store {
     pub(crate) node_count: u16,
     /// The command that writes, with the placeholders `KEY` and `VALUE`.
     write: &'static str,
-    /// The default sizes, in keys or past calls.
+    /// The default sizes, in keys or past client requests.
     pub(crate) sizes: [u32; 2],
     /// The most clients that the protocol can serve at once.
     pub(crate) clients_max: usize,

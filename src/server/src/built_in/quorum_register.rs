@@ -24,16 +24,20 @@ struct Settings {
 }
 
 pub(super) fn service() -> Service {
-    Service::with_settings("quorum_register", 1..=64, |name, settings: Settings, founders| {
-        let members = NodeSet::first(founders);
-        let read = settings.read_quorum.unwrap_or(members.majority());
-        let write = settings.write_quorum.unwrap_or(members.majority());
-        let quorums =
-            Quorums::new(members, read, write).map_err(|error| BadSettings(error.to_string()))?;
-        let register = move |me, _| Register::new(me, quorums);
-        let deployment = settings.timeouts.deploy(name, founders, register)?;
-        Ok(fallible(deployment.parameters(&(read, write))).keys(execute))
-    })
+    Service::with_settings(
+        "quorum_register",
+        1..=64,
+        |name, settings: Settings, founders| {
+            let members = NodeSet::first(founders);
+            let read = settings.read_quorum.unwrap_or(members.majority());
+            let write = settings.write_quorum.unwrap_or(members.majority());
+            let quorums = Quorums::new(members, read, write)
+                .map_err(|error| BadSettings(error.to_string()))?;
+            let register = move |me, _| Register::new(me, quorums);
+            let deployment = settings.timeouts.deploy(name, founders, register)?;
+            Ok(fallible(deployment.parameters(&(read, write))).keys(execute))
+        },
+    )
 }
 
 fn execute(node: &Handle<Register>, command: KeyCommand) -> Result<KeyReply, Failure> {

@@ -6,7 +6,7 @@ use quorate_machine::{Machine, NodeId, NodeSet};
 use quorate_protocols::clients::{batch::Batch, cache::Cache};
 use quorate_protocols::membership::Membership;
 use quorate_protocols::storage::{causal::Causal, gossip::Gossip};
-use quorate_protocols::storage::{rebalance::Rebalance, quorum_register::Register};
+use quorate_protocols::storage::{quorum_register::Register, rebalance::Rebalance};
 use quorate_protocols::values::timeouts::Timeout;
 use quorate_udp::Deployment;
 use serde::Deserialize;

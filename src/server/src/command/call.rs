@@ -23,14 +23,15 @@ Exit status:
 
 #[derive(Args)]
 pub(super) struct Call {
-    /// The call
+    /// The request
     #[arg(allow_negative_numbers = true)]
     words: Vec<String>,
     #[command(flatten)]
     config: ConfigFile,
     /// Tries only this node, once. By default, the config's node is tried first, and the others
-    /// follow for as long as the call is known to have had no effect. A protocol whose calls are
-    /// about the node itself, such as `commit` or `swim`, is called only at the config's node
+    /// follow for as long as the request is known to have had no effect. A protocol whose requests
+    /// are about the node itself, such as `two_phase_commit` or `swim`, is called only at the
+    /// config's node
     #[arg(long, value_name = "NODE", value_parser = node_id)]
     at: Option<u64>,
     /// The time for which the command waits for a reply, and after which it tries no other node

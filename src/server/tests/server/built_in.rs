@@ -292,8 +292,8 @@ fn the_keys_of_the_database_move_with_its_ring() {
 fn bad_settings_are_explained() {
     let cluster = Cluster::empty();
     for (flags, words) in [
-        ("register --set read_quorum=1", "need not meet"),
-        ("register --set write_quorum=4", "at most 3"),
+        ("quorum_register --set read_quorum=1", "need not meet"),
+        ("quorum_register --set write_quorum=4", "at most 3"),
         ("database --set replication_factor=0", "from 1 to 3"),
         (
             "database --set replication_factor=3 --set spares=1",

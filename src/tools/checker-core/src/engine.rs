@@ -1,13 +1,14 @@
-//! The search engine: breadth-first over every reachable state of a [`ClusterModel`](crate::model::ClusterModel),
-//! or [by subsumption](crate::subsumption) over only the states that no other state
-//! covers with more messages in flight. `stages.rs` chooses between the two, and `blame.rs` finds
-//! the worst fault if progress has failed. `run_statistics.rs` gives random runs the same kind of
-//! outcome.
+//! The checker's search engine (*the engine*): breadth-first over every reachable state of a
+//! [`ClusterModel`](crate::model::ClusterModel), or [by subsumption](crate::subsumption) over only
+//! the states that no other state subsumes by having more messages in flight. `search_passes.rs`
+//! chooses between the two, and `liveness_diagnosis.rs` checks whether a liveness violation hides a
+//! safety violation. `run_statistics.rs` gives random runs the same kind of outcome.
 //!
 //! The engine finds the same states as a naive search that calls
 //! [`DynModel::apply`](crate::tooling::DynModel::apply) for every action; a test compares the two
 //! on random models. A state is a short vector of numbers, each of which stands for a node, a
-//! message or the environment (see `space.rs`). The engine
+//! message or the *environment*: the clients, history variables and fault budget (see `space.rs`).
+//! The engine
 //!
 //! - computes each distinct step of a node once, and evaluates each property once for each distinct
 //!   value of the part of the state that the property reads;
@@ -44,15 +45,15 @@
 //! and `workers` (threads, processes and checkpoints). `outcome.rs` defines the options and the
 //! results, which all of them share.
 
-mod blame;
 mod coverage;
 pub(crate) mod hosts;
+mod liveness_diagnosis;
 mod outcome;
 pub(crate) mod properties;
 pub(crate) mod run_statistics;
 mod search;
+mod search_passes;
 mod space;
-mod stages;
 mod storage;
 mod successors;
 pub(crate) mod symmetry_images;
@@ -69,16 +70,16 @@ pub use crate::engine::outcome::{
 use crate::engine::properties::cycles;
 pub use crate::engine::properties::obsolescence_audit::check_dropped;
 use crate::engine::search::Search;
+use crate::engine::search_passes::actions;
 pub use crate::engine::space::Sizes;
 use crate::engine::space::Space;
-use crate::engine::stages::actions;
 pub use crate::engine::workers::Workers;
 pub use crate::engine::workers::processes::Processes;
 use crate::error::CheckError;
+use crate::models::DynModel;
 use crate::nodes::panics::{guarded, raise};
 use crate::properties::property::Kind;
 use crate::states::action::Action;
-use crate::models::DynModel;
 
 const READABLE: &str = "states on disk can be read back";
 
@@ -86,7 +87,7 @@ const READABLE: &str = "states on disk can be read back";
 ///
 /// If a [fair suffix](crate::fair_suffix) violates a safety property, the verdict names
 /// that property, and the trace ends in the state from which the fair suffix starts. Such a
-/// violation is reported only if the search finds none in its own states. A lack of progress is
+/// violation is reported only if the search finds none in its own states. A liveness violation is
 /// reported only if a search for safety alone finds nothing in its first 500,000 states.
 ///
 /// # Panics
@@ -112,7 +113,7 @@ pub fn search_with(
     workers: &Workers,
     watch: &mut Watch<'_>,
 ) -> Result<Outcome, CheckError> {
-    let outcome = guarded(|| blame::run(model, options, workers, watch))
+    let outcome = guarded(|| liveness_diagnosis::run(model, options, workers, watch))
         .and_then(|outcome| outcome.map_err(CheckError::Search));
     if let (Err(error), Some(processes)) = (&outcome, &workers.processes) {
         processes.link.abort(error.to_string());

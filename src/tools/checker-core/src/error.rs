@@ -15,7 +15,7 @@ pub enum CheckError {
     /// The model contradicts itself, for example by naming a node that it does not have.
     #[error("{0}")]
     InvalidModel(String),
-    /// The protocol, or a declaration of its model, breaks a rule that every verdict rests on.
+    /// The protocol, or a declaration of its model, breaks a rule that every verdict depends on.
     #[error("{}\n{}", .evidence, .rule.advice())]
     Broken {
         /// The rule that is broken.
@@ -254,7 +254,7 @@ impl Rule {
                 "Narrow the conditions of `.drop_obsolete(..)`, so that this message is kept."
             }
             Self::ProvedSpecification => {
-                "To follow a specification shows nothing unless that is safe. Mend the \
+                "Refinement shows nothing unless the specification is safe. Fix the \
                  specification or its proof, until the command `prove` accepts them."
             }
             Self::OneMeaning => {

@@ -37,6 +37,8 @@ pub mod reference;
 
 pub use faults::network::Network;
 #[doc(inline)]
+pub use models::{calls, model, prefix, state_view};
+#[doc(inline)]
 pub use nodes::{bounds, clocks, variant};
 #[doc(inline)]
 pub use oracles::{brute_force, contract};
@@ -51,5 +53,3 @@ pub use states::{action, ghost, state};
 pub use steps::fair_suffix;
 #[doc(inline)]
 pub use values::value;
-#[doc(inline)]
-pub use models::{calls, state_view, prefix, model};

@@ -4,19 +4,20 @@
 //! fill in, which all later modules read. `calls.rs` adds the methods for clients that wait for
 //! answers.
 
-pub(crate) mod dyn_model;
-pub(crate) mod describe_bounds;
 pub(crate) mod builder;
 pub mod calls;
+pub(crate) mod describe_bounds;
+pub(crate) mod dyn_model;
 mod linearizability;
-mod members;
-pub mod state_view;
+pub(crate) mod mode;
+pub mod model;
 pub(crate) mod playground_calls;
 pub mod prefix;
 pub(crate) mod random_calls;
+pub mod state_view;
 pub(crate) mod step_cache;
+mod timed_members;
 pub(crate) mod validation;
-pub mod model;
 
 pub(crate) use dyn_model::DynModel;
 pub(crate) use model::ClusterModel;

@@ -9,6 +9,6 @@ pub mod clocks;
 pub(crate) mod input;
 pub(crate) mod node;
 pub(crate) mod panics;
-pub(crate) mod suspension;
 pub mod variant;
+pub(crate) mod variant_switches;
 pub(crate) mod watchdog;

@@ -1,4 +1,5 @@
-//! The reductions, which make a search smaller, and their soundness checks.
+//! The reductions, which make a search smaller, and the tests that each reduction is sound: that it
+//! changes no verdict.
 
 pub mod fusion;
 pub mod obsolete_messages;

@@ -12,8 +12,8 @@ use crate::state::ModelState;
 use crate::tooling::{DynModel, sentence_in};
 use stateright::{Checker as _, Expectation, HasDiscoveries, Model, Path, Property};
 
-/// A model as a stateright model. Symmetry and the fusion of steps are ignored: each permutation of
-/// a state is a separate state, and each step a separate transition.
+/// A [`DynModel`] as a stateright [`Model`]. Symmetry and the fusion of steps are ignored: each
+/// permutation of a state is a separate state, and each step a separate transition.
 pub struct Reference {
     model: DynModel,
     /// A bit for each property that already has a discovery, which is stateright's term for a
@@ -192,7 +192,8 @@ pub fn search(
     let discovered = checker.discoveries();
     let first = |is_wanted: &dyn Fn(Kind, bool) -> bool| {
         let mut properties = model.model.properties().iter();
-        let found = properties.find(|it| is_wanted(it.kind, discovered.contains_key(it.name)));
+        let found = properties
+            .find(|property| is_wanted(property.kind, discovered.contains_key(property.name)));
         found.map(|property| property.name)
     };
     let violated = first(&|kind, is_discovered| kind != Kind::Sometimes && is_discovered);
@@ -210,15 +211,15 @@ pub fn search(
     }
 }
 
-/// True if stateright can take these actions in the model's `Model`, and the model's `always`
-/// property of this name is false in the state that they lead to.
+/// True if stateright can take these actions in the [`Reference`] of the model, and the model's
+/// `always` property of this name is false in the state that they lead to.
 pub fn is_counterexample(model: DynModel, property: &str, actions: &[Action]) -> bool {
     let model = Reference::new(model);
     let path = Path::from_actions(&model, model.model.initial(), actions);
     let property = model
         .properties()
         .into_iter()
-        .find(|it| it.name == property);
+        .find(|candidate| candidate.name == property);
     path.zip(property).is_some_and(|(path, property)| {
         property.expectation == Expectation::Always
             && !(property.condition)(&model, path.last_state())

@@ -3,6 +3,6 @@
 //! Begin with `run.rs`. `scaling.rs` makes the larger copy of a model that a simulation runs,
 //! and `playground.rs` the copy in which a person plays.
 
-pub(crate) mod scaling;
 pub(crate) mod playground;
 pub(crate) mod run;
+pub(crate) mod scaling;

@@ -12,30 +12,31 @@ pub mod network {
 
 // A model and its parts, with their types erased.
 pub use crate::faults::budget::Faults;
+pub use crate::models::builder::bounds::Assumption;
+pub use crate::models::describe_bounds::BoundsSummary;
+pub use crate::models::dyn_model::DynModel;
 pub use crate::nodes::input::NodeInput;
 pub use crate::nodes::node::{DynNode, Effect};
-pub use crate::properties::property::dyn_property::{Condition, Pairs, Plan, DynProperty, Scope};
+pub use crate::properties::property::dyn_property::{Condition, DynProperty, Pairs, Plan, Scope};
 pub use crate::states::ghost::dyn_ghost::DynGhost;
 pub use crate::states::state::parts::Parts;
-pub use crate::models::dyn_model::DynModel;
-pub use crate::models::builder::bounds::Assumption;
 
 // Single runs, for simulations and the playground.
 pub use crate::engine::run_statistics::Sample;
-pub use crate::runs::scaling::Scaling;
 pub use crate::runs::playground::Switches;
 pub use crate::runs::run::{Outputs, Run, Shrunk, shrink};
+pub use crate::runs::scaling::Scaling;
 
 // The material of reports and counterexamples.
 pub use crate::nodes::clocks::recording::Happening;
-pub use crate::nodes::suspension::as_correct;
+pub use crate::nodes::variant_switches::as_correct;
 pub use crate::properties::explanation::collection::explanations;
 pub use crate::states::transition_kind::expression_for;
-pub use crate::steps::deviation::Conduct;
-pub use crate::steps::narration::{failure, network_changes, outputs, sentence_in};
+pub use crate::steps::correct_step_comparison::Conduct;
 pub use crate::steps::fair_suffix::log::{Cause, Log, Taken};
+pub use crate::steps::narration::{failure, network_changes, outputs, sentence_in};
 
 // The guards around the user's code.
 pub use crate::nodes::panics::{Panic, guarded, quietly};
 pub use crate::nodes::watchdog::resident_megabytes;
-pub use crate::steps::inspector::SAMPLES;
+pub use crate::steps::rule_inspector::SAMPLES;

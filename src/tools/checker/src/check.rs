@@ -1,24 +1,28 @@
 //! A [`Check`] pairs a model or a seeded bug with its expected result. A [`Suite`] holds the checks
 //! of one protocol. Running a check gives a [`Report`].
 //!
-//! A *model* is a finite model of a protocol. A count is *pinned* if the check
+//! A count is *pinned* if the check
 //! [records](Check::pinned) it, so that any other count fails the check.
+//!
+//! A search *by subsumption* skips a state if another one differs from it only by having more
+//! messages in flight. A *fair suffix* is the fair run, once faults end, that checks a `recovers`
+//! property.
 
 mod assertions;
 mod audit;
 mod counts;
 mod random_runs;
+mod reduction_savings;
 mod report;
-mod savings;
 mod search;
 mod second_opinion;
 mod simulated_models;
 mod soundness;
 mod specification;
 mod suite;
+mod trace_search;
 mod vacuity;
 mod verdict;
-mod witness;
 
 use std::fmt;
 use std::panic::Location;
@@ -30,13 +34,13 @@ use serde::Serialize;
 pub use crate::check::assertions::Assertions;
 pub use crate::check::counts::{Counts, RecountError};
 pub use crate::check::random_runs::{FailingRun, Runs, Sampling};
+pub use crate::check::reduction_savings::{Count, Reductions};
 pub use crate::check::report::{Engine, Report};
-pub use crate::check::savings::{Count, Reductions};
 pub use crate::check::search::Settings;
 pub use crate::check::second_opinion::Confirmation;
 pub use crate::check::soundness::SoundnessCheck;
 pub use crate::check::suite::{KinderNetwork, Suite};
-pub(crate) use crate::check::witness::Violation;
+pub(crate) use crate::check::trace_search::Violation;
 use crate::engine::{Outcome, Subsumed};
 use crate::property::Property;
 pub use crate::traces::trace::Trace;
@@ -45,7 +49,7 @@ pub use crate::traces::trace::Trace;
 /// example for determinism.
 const SAMPLES_MIN: usize = 50;
 
-/// The number of runs from which on it is a failure that something has never happened.
+/// With at least this many random runs, a check fails if something expected never happens.
 pub(crate) const RUNS_MIN: u64 = 50;
 
 /// The expected result of a check.
@@ -279,11 +283,14 @@ impl Check {
     }
 
     /// Builds the model with this property alone, whatever the check expects. Returns `None` if the
-    /// model has no such property. For example, this shows at which step a seeded bug first leaves
-    /// the [specification](crate::refinement).
+    /// model has no such property. For example, this shows at which step a seeded bug first
+    /// violates the [specification](crate::refinement).
     pub fn model_with_only(&self, property: &str) -> Option<DynModel> {
         let model = self.whole_model();
-        let has_it = model.properties().iter().any(|it| it.name == property);
+        let has_it = model
+            .properties()
+            .iter()
+            .any(|declared| declared.name == property);
         has_it.then(|| model.only(&[property]))
     }
 
@@ -297,7 +304,8 @@ impl Check {
         self.model().summary().to_owned()
     }
 
-    /// True if the check's pinned size makes its model a [scenario](DynModel::is_scenario).
+    /// True if the check's pinned size makes its model a [scenario](DynModel::is_scenario): a
+    /// script with little branching.
     pub fn is_scenario(&self) -> bool {
         matches!(self.expected, Expected::Holds(size) if self.model().is_scenario(size.states()))
     }

@@ -1,10 +1,11 @@
 //! Checks distributed protocols in every interleaving, crash, partition and Byzantine behaviour of
 //! a finite model.
 //!
-//! A [`ClusterModel`](model::ClusterModel) consists of nodes that run a [`quorate_machine::Machine`], clients
-//! with scripts, a budget of faults, and properties. [`engine::search()`] visits every reachable
-//! state, or only the states with the largest sets of messages in flight ([`subsumption`]), and
-//! gives one of three verdicts:
+//! A [`ClusterModel`](model::ClusterModel) consists of nodes that run a
+//! [`quorate_machine::Machine`], clients with scripts, a budget of faults, and properties.
+//! The checker's search engine, [`engine::search()`], visits every reachable state, or only the
+//! states with the largest sets of messages in flight ([`subsumption`]), and gives one of three
+//! verdicts:
 //!
 //! - PASS: every property holds in the whole model.
 //! - INCONCLUSIVE: no violation was found, but the search was cut short.
@@ -50,13 +51,14 @@
 //! model(1).assert_violates(LINEARIZABLE);
 //! ```
 //!
-//! For a protocol of your own, begin at [`ClusterModel::of`](model::ClusterModel::of). The module [`tooling`] is
-//! for other tools, such as the simulations and the gallery.
+//! For a protocol of your own, begin at [`ClusterModel::of`](model::ClusterModel::of). The module
+//! [`tooling`] is for other tools, such as the simulations and the gallery.
 //!
 //! # From the command to the verdict
 //!
-//! This is the way of `check raft` through the source. Each folder's own file says what else is in
-//! that folder. `core/` stands for `quorate-checker-core`, the crate that runs once for each state.
+//! This is the path that `check raft` takes through the source. Each folder's own file says what
+//! else is in that folder. `core/` stands for `quorate-checker-core`, the crate that runs once for
+//! each state.
 //!
 //! 1. **`cli`** has a file for each command, with its output and its exit status. Their flags are
 //!    in `cli/arguments.rs`. `cli/check.rs` runs each chosen [`Check`](check::Check).
@@ -69,14 +71,14 @@
 //!    the tests that this is sound, are in **`core/reductions`**.
 //! 4. For each state (**`core/states`**), `core/steps/transitions.rs` defines the possible actions
 //!    and their results. **`core/steps`** also has the fair suffix, which is the fair schedule
-//!    that tests progress, and the inspector, which tests determinism. The engine's `successors`
+//!    that tests liveness, and the inspector, which tests determinism. The engine's `successors`
 //!    and `properties` implement the same rules again for speed, so a change must be made in both.
 //! 5. Most actions concern one node. `core/nodes/node.rs` calls the user's handler, and keeps the
 //!    node's disk across a crash. The rest of **`core/nodes`** puts a seeded bug, a bound or a
 //!    clock around the handler. **`core/values`** holds and hashes the results.
 //! 6. **`check`** judges the outcome: `verdict.rs` compares it with the expected one, and
-//!    `vacuity.rs` refuses a model in which nothing happened. The result is a
-//!    [`Report`](check::Report), which `cli/verdict.rs` prints.
+//!    `vacuity.rs` fails a model in which nothing happened. The result is a
+//!    [`Report`](check::Report), which `cli/results.rs` prints.
 //! 7. **`traces`** describes the path to a violation as data, and follows a saved one.
 //!    `core/steps/narration.rs` words each step. The crate `quorate-drawing` lays the path out:
 //!    `text.rs` has the format that is printed and saved, and `html.rs` the diagram.
@@ -86,7 +88,7 @@
 //! Three other searches can replace step 3. `core/reference.rs` hands the same steps to
 //! stateright. **`core/oracles`** searches by brute force, to test the engine. For `simulate`,
 //! `check/random_runs.rs` takes runs (**`core/runs`**) of a larger copy of the model. Their steps
-//! and faults are drawn by `enlarged/walk.rs` in the crate `quorate-simulation`.
+//! and faults are chosen at random by `simulation_model/walk.rs` in the crate `quorate-simulation`.
 
 // Each of these modules imports only from those above it. The test `tidy` checks that.
 mod traces;
@@ -105,11 +107,11 @@ pub use cli::main;
 #[doc(inline)]
 pub use quorate_checker_core::{
     Network, action, bounds, brute_force, calls, causality, clocks, contract, engine, error,
-    explanation, fusion, ghost, histories, obsolete_messages, state_view, prefix, property,
-    fair_suffix, reference, refinement, scope, state, subsumption, symmetry, value, variant,
-    model,
+    explanation, fair_suffix, fusion, ghost, histories, model, obsolete_messages, prefix, property,
+    reference, refinement, scope, state, state_view, subsumption, symmetry, value, variant,
 };
-/// The forms in which a [counterexample] is shown: its counterexample and its steps, as text and as HTML.
+/// The forms in which a [counterexample] is shown: a diagram and a list of steps, as text and as
+/// HTML.
 pub use quorate_drawing as drawing;
 #[doc(no_inline)]
 pub use quorate_simulation as simulation;

@@ -15,13 +15,13 @@ pub use serde;
 
 pub use crate::Network;
 pub use crate::action::Partition;
-pub use crate::calls::{LINEARIZABLE, MachineOf, RETURNS, TOLERATES, ModelOf};
+pub use crate::calls::{LINEARIZABLE, MachineOf, ModelOf, RETURNS, TOLERATES};
 pub use crate::check::{Assertions, Check};
 pub use crate::cli::Main;
 pub use crate::ghost::{Ghost, NoGhost};
-pub use crate::state_view::{StateView, Tile};
+pub use crate::model::{Byzantine, ClusterModel, Domains, TransitionKind, kind};
 pub use crate::property::Property;
 pub use crate::refinement::REFINES;
 pub use crate::scope::{observed, of_clients, of_nodes};
 pub use crate::state::Envelope;
-pub use crate::model::{Byzantine, Domains, TransitionKind, ClusterModel, kind};
+pub use crate::state_view::{StateView, Tile};

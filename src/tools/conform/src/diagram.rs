@@ -10,9 +10,9 @@ use quorate_prover::Value;
 use quorate_prover::conformance::{Judge, State, Step};
 use quorate_prover::toolkit::{Kind, SymbolId, System};
 
+use crate::formatting::at_most;
 use crate::reader::Reader;
 use crate::report::Finding;
-use crate::words::at_most;
 
 /// The most facts of a message that are drawn.
 const FACTS_MAX: usize = 6;
@@ -38,7 +38,7 @@ impl Window {
             capacity,
             first_states: NodeSet::first(node_count)
                 .iter()
-                .map(|it| (it, None))
+                .map(|node| (node, None))
                 .collect(),
             steps: VecDeque::new(),
         }
@@ -98,7 +98,9 @@ impl Window {
             network: Some("the program's own".to_owned()),
             specification: Some(finding.specification.to_owned()),
             names: reader.node_names(),
-            nodes: states.map(|it| node(it.as_ref(), reader, system)).collect(),
+            nodes: states
+                .map(|state| node(state.as_ref(), reader, system))
+                .collect(),
             steps,
             ..Counterexample::default()
         }
@@ -158,7 +160,7 @@ impl Logged {
             }),
             actions: actions
                 .iter()
-                .map(|it| system.actions[*it].name.clone())
+                .map(|action| system.actions[*action].name.clone())
                 .collect(),
             ..drawing::Step::default()
         }

@@ -1,16 +1,16 @@
 //! `conform`: tells at which line the log of a program first breaks a rule of a specification.
 //!
-//! This program only reads and prints. `line.rs` has the format of a line, and `reader.rs` turns it
-//! into a step for the prover's [`Judge`]. `session.rs` follows the runs of a log, `report.rs`
-//! words the verdicts, and `diagram.rs` draws the steps before a refusal.
+//! This program only reads and prints. `log_line.rs` has the format of a line, and `reader.rs`
+//! turns it into a step for the prover's [`Judge`]. `session.rs` follows the runs of a log,
+//! `report.rs` writes the verdicts, and `diagram.rs` draws the steps before a violation.
 
 mod diagram;
-mod expectations;
-mod line;
+mod formatting;
+mod log_line;
 mod reader;
 mod report;
 mod session;
-mod words;
+mod symbol_list;
 
 use std::fs::File;
 use std::io::{self, BufRead, BufReader, Write};
@@ -24,7 +24,7 @@ use quorate_prover::conformance::Judge;
 use crate::session::Session;
 
 /// The exit status for a mistake in the arguments, the log or the specification.
-const MISTAKE: u8 = 2;
+const ERROR: u8 = 2;
 
 /// The specifications that have been tried on the logs of other programs.
 static BUILT_IN: [&Specification; 3] = [
@@ -37,8 +37,8 @@ static BUILT_IN: [&Specification; 3] = [
 #[derive(Parser)]
 #[command(name = "conform", version, arg_required_else_help = true)]
 #[command(
-    after_help = "Exit status: 0 if all steps are allowed, 1 if one is refused, 2 for a \
-                        mistake in the input, and 3 if there is no verdict."
+    after_help = "Exit status: 0 for PASS, 1 for a VIOLATION, 2 for an error in the input, \
+                  and 3 if the result is INCONCLUSIVE."
 )]
 struct Arguments {
     /// raft, paxos, two-phase-commit, or the path of a .spec file
@@ -64,7 +64,7 @@ struct Arguments {
 fn main() -> ExitCode {
     ExitCode::from(run(&Arguments::parse()).unwrap_or_else(|mistake| {
         eprintln!("error: {}", mistake.trim_start_matches("error: "));
-        MISTAKE
+        ERROR
     }))
 }
 
@@ -75,17 +75,19 @@ fn print(text: &str) {
 
 fn run(arguments: &Arguments) -> Result<u8, String> {
     let Some(name) = &arguments.specification else {
-        print(&line::schema());
+        print(&log_line::schema());
         return Ok(0);
     };
-    let built_in = BUILT_IN.into_iter().find(|it| it.name() == name);
+    let built_in = BUILT_IN
+        .into_iter()
+        .find(|specification| specification.name() == name);
     let specification = match built_in {
         Some(specification) => specification,
         None => &read(name)?,
     };
     let mut judge = Judge::new(specification).map_err(|error| error.to_string())?;
     let Some(path) = &arguments.log else {
-        print(&expectations::list(specification, judge.system())?);
+        print(&symbol_list::list(specification, judge.system())?);
         return Ok(0);
     };
     judge.hears_everything = arguments.hear_everything;
@@ -102,7 +104,7 @@ fn run(arguments: &Arguments) -> Result<u8, String> {
         line.clear();
     }
     let status = session.finish()?;
-    if built_in.is_none() && status == report::PASSED {
+    if built_in.is_none() && status == report::PASS {
         let name = specification.name();
         print(&format!(
             "Only the prover tells whether {name}.spec keeps its properties.\n"
@@ -120,7 +122,7 @@ fn read(name: &str) -> Result<Specification, String> {
             "`{name}` cannot judge a log: it is neither a file, nor one of {}.\nquorate's other \
              specifications, such as raft-members and pbft, have been tried only on its own code. \
              To try one anyway, give the path of its .spec file.",
-            words::enumeration(&BUILT_IN.map(Specification::name))
+            formatting::enumeration(&BUILT_IN.map(Specification::name))
         )
     })
 }

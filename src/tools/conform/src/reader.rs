@@ -8,8 +8,8 @@ use quorate_prover::toolkit::{Kind, NODE, SortId, Symbol, SymbolId, System};
 use quorate_prover::{Quorum, Value, pair};
 use serde_json::Value as Json;
 
-use crate::line::{Line, Row};
-use crate::words::enumeration;
+use crate::formatting::enumeration;
+use crate::log_line::{Line, Row};
 
 /// The most nodes of a run: those that fit into a [`NodeSet`].
 const NODES_MAX: usize = 64;
@@ -27,10 +27,10 @@ pub(crate) struct Reader<'a> {
 
 /// The JSON of a value, cut off if it is long.
 fn quoted(json: &Json) -> String {
-    cut(json.to_string())
+    truncated(json.to_string())
 }
 
-fn cut(text: String) -> String {
+fn truncated(text: String) -> String {
     match text.char_indices().nth(QUOTED_MAX) {
         Some((end, _)) => format!("{}…", &text[..end]),
         None => text,
@@ -41,7 +41,9 @@ fn cut(text: String) -> String {
 fn bare(json: &Json) -> String {
     let is_in_word = |letter: char| letter.is_alphanumeric() || "-_.:".contains(letter);
     match json.as_str() {
-        Some(word) if !word.is_empty() && word.chars().all(is_in_word) => cut(word.to_owned()),
+        Some(word) if !word.is_empty() && word.chars().all(is_in_word) => {
+            truncated(word.to_owned())
+        }
         Some(_) | None => quoted(json),
     }
 }
@@ -59,7 +61,7 @@ fn node_name(json: &Json) -> String {
 fn is_rounded(json: &Json) -> bool {
     match json {
         Json::Number(number) => {
-            number.is_f64() && number.as_f64().is_some_and(|it| it.abs() > 9e15)
+            number.is_f64() && number.as_f64().is_some_and(|float| float.abs() > 9e15)
         }
         Json::Array(items) => items.iter().any(is_rounded),
         Json::Object(fields) => fields.values().any(is_rounded),
@@ -134,7 +136,7 @@ impl<'a> Reader<'a> {
         let mut seen = HashSet::new();
         let facts = facts
             .iter()
-            .filter(|it| seen.insert((it.symbol, &it.values)));
+            .filter(|fact| seen.insert((fact.symbol, &fact.values)));
         let words = facts.map(|Atom { symbol, values }| {
             let name = &self.system.vocabulary.symbols[*symbol].name;
             format!("{name}({})", self.cells(*symbol, values).join(", "))
@@ -225,7 +227,7 @@ impl<'a> Reader<'a> {
         if sorts.len() != cells.len() {
             let sorts = sorts
                 .iter()
-                .map(|it| &*self.system.vocabulary.sorts[*it].name);
+                .map(|sort| &*self.system.vocabulary.sorts[*sort].name);
             return Err(format!(
                 "`{name}` needs the values ({}), but has {}",
                 sorts.collect::<Vec<_>>().join(", "),
@@ -245,17 +247,17 @@ impl<'a> Reader<'a> {
         let symbols = &self.system.vocabulary.symbols;
         let found = symbols
             .iter()
-            .position(|it| it.name == name && it.kind == kind);
+            .position(|symbol| symbol.name == name && symbol.kind == kind);
         found.ok_or_else(|| {
             let of_kind = symbols
                 .iter()
-                .filter(|it| it.kind == kind)
-                .map(|it| &*it.name);
-            let quorums = self.system.quorums.iter().map(|it| &*it.name);
+                .filter(|symbol| symbol.kind == kind)
+                .map(|symbol| &*symbol.name);
+            let quorums = self.system.quorums.iter().map(|quorum| &*quorum.name);
             let known: Vec<&str> = of_kind
                 .chain(quorums.filter(|_| kind == Kind::Immutable))
                 .collect();
-            let name = cut(name.to_owned());
+            let name = truncated(name.to_owned());
             format!(
                 "`{field}` cannot have `{name}`, but only {}",
                 enumeration(&known)
@@ -301,7 +303,7 @@ impl<'a> Reader<'a> {
             })
             .collect::<Result<_, _>>()?;
         let mut results = HashMap::new();
-        for (result, arguments) in atoms.iter().filter_map(|it| it.values.split_last()) {
+        for (result, arguments) in atoms.iter().filter_map(|atom| atom.values.split_last()) {
             if declared.is_function && *results.entry(arguments).or_insert(result) != result {
                 return Err(format!(
                     "`{}` has two results for the same arguments",
@@ -366,7 +368,12 @@ impl<'a> Reader<'a> {
     pub(crate) fn give(&mut self, line: &Line, judge: &mut Judge<'_>) -> Result<(), String> {
         for row in line.given.iter().flatten() {
             let (name, cells) = split(row, "given")?;
-            let given = match self.system.quorums.iter().position(|it| it.name == name) {
+            let given = match self
+                .system
+                .quorums
+                .iter()
+                .position(|quorum| quorum.name == name)
+            {
                 None => {
                     judge.give(&self.atom(self.symbol(name, Kind::Immutable, "given")?, cells)?)
                 }

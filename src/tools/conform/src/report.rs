@@ -1,19 +1,19 @@
-//! The words for a step that is not accepted, and for the verdict on a whole log.
+//! The messages for a step that is not accepted, and for the verdict on a whole log.
 
 use quorate_drawing::text::wrap;
 use quorate_prover::conformance::{Explanation, Judge, Step};
 
+use crate::formatting::{WIDTH, at_most, counted, enumeration, paragraph};
 use crate::reader::Reader;
-use crate::words::{WIDTH, at_most, counted, enumeration, paragraph};
 
 /// The most facts or changes that a report lists in one place.
 const ITEMS_MAX: usize = 12;
 /// The most effects that a sentence names.
 const EFFECTS_MAX: usize = 4;
 
-pub(crate) const PASSED: u8 = 0;
-const REFUSED: u8 = 1;
-const NO_VERDICT: u8 = 3;
+pub(crate) const PASS: u8 = 0;
+const VIOLATION: u8 = 1;
+const INCONCLUSIVE: u8 = 3;
 
 /// The counts for a whole log.
 #[derive(Default)]
@@ -21,7 +21,7 @@ pub(crate) struct Tally {
     pub(crate) runs: usize,
     /// The steps that were accepted.
     pub(crate) steps: usize,
-    /// The runs that have ended with a refusal.
+    /// The runs that have ended with a step that violates the specification.
     pub(crate) refused: usize,
     /// The runs that have ended because the search gave up.
     pub(crate) given_up: usize,
@@ -117,9 +117,11 @@ impl Finding<'_> {
                 .invariant
                 .iter()
                 .chain([&explanation.rule])
-                .map(|it| &*it.text),
+                .map(|excerpt| &*excerpt.text),
         );
-        self.advice().iter().for_each(|it| text += &paragraph(it));
+        self.advice()
+            .iter()
+            .for_each(|advice| text += &paragraph(advice));
         text + "\n"
     }
 
@@ -156,26 +158,30 @@ pub(crate) fn summary(name: &str, tally: &Tally, judge: &Judge<'_>) -> (String, 
     } = *tally;
     let (runs, steps) = (counted(tally.runs, "run"), counted(tally.steps, "step"));
     let (mut sentences, status) = if refused > 0 {
-        let words = format!("VIOLATION: {refused} of {runs}. {name}.spec allows the {steps} before.");
-        (vec![words], REFUSED)
+        let words =
+            format!("VIOLATION: {refused} of {runs}. {name}.spec allows the {steps} before.");
+        (vec![words], VIOLATION)
     } else if given_up > 0 {
         (
             vec![format!("INCONCLUSIVE: {name}.spec allows {steps}.")],
-            NO_VERDICT,
+            INCONCLUSIVE,
         )
     } else if tally.steps == 0 {
-        return (paragraph("INCONCLUSIVE: the log has no steps."), NO_VERDICT);
+        return (
+            paragraph("INCONCLUSIVE: the log has no steps."),
+            INCONCLUSIVE,
+        );
     } else if !judge.has_decided() {
         let words = format!(
-            "INCONCLUSIVE: {name}.spec allows the {steps} of {runs}, but nothing is decided in them. \
-             Let the runs go on for longer, and let the nodes say what they decide."
+            "INCONCLUSIVE: {name}.spec allows the {steps} of {runs}, but nothing is decided \
+             in them. Let the runs go on for longer, and let the nodes say what they decide."
         );
-        (vec![words], NO_VERDICT)
+        (vec![words], INCONCLUSIVE)
     } else {
         let words = format!(
             "PASS: {name}.spec allows the {steps} of {runs}. Other runs may still break it."
         );
-        (vec![words], PASSED)
+        (vec![words], PASS)
     };
     for cause in &tally.causes {
         let (runs, line) = (counted(cause.runs, "run"), cause.first_line);
@@ -185,7 +191,7 @@ pub(crate) fn summary(name: &str, tally: &Tally, judge: &Judge<'_>) -> (String, 
         sentences.push(format!("The search gave up in {given_up} of {runs}."));
     }
     let listed = |words: &str, names: &[&str]| {
-        let is_shown = status != REFUSED && !names.is_empty();
+        let is_shown = status != VIOLATION && !names.is_empty();
         is_shown.then(|| format!("{words}: {}.", enumeration(names)))
     };
     sentences.extend(listed(
@@ -197,5 +203,11 @@ pub(crate) fn summary(name: &str, tally: &Tally, judge: &Judge<'_>) -> (String, 
         &judge.untested_properties(),
     ));
     sentences.extend(listed("Facts that no step has said", &judge.unsaid_facts()));
-    (sentences.iter().map(|it| paragraph(it)).collect(), status)
+    (
+        sentences
+            .iter()
+            .map(|sentence| paragraph(sentence))
+            .collect(),
+        status,
+    )
 }

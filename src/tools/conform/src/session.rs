@@ -4,7 +4,7 @@ use quorate_drawing::text;
 use quorate_prover::conformance::{Judge, Objection, Step};
 
 use crate::diagram::{self, Window};
-use crate::line::Line;
+use crate::log_line::Line;
 use crate::reader::Reader;
 use crate::report::{self, Cause, Finding, Tally};
 use crate::{Arguments, print};
@@ -148,7 +148,7 @@ impl<'a> Session<'a> {
             explanation: &explanation,
         };
         let (words, causes) = (finding.cause(), &mut self.tally.causes);
-        if let Some(known) = causes.iter_mut().find(|it| it.words == words) {
+        if let Some(known) = causes.iter_mut().find(|cause| cause.words == words) {
             known.runs += 1;
             return Ok(());
         }
@@ -163,7 +163,7 @@ impl<'a> Session<'a> {
         let drawn = run
             .window
             .as_ref()
-            .map(|it| it.draw(&finding, self.judge.system()));
+            .map(|window| window.draw(&finding, self.judge.system()));
         if let Some(drawn) = drawn.as_ref().filter(|_| self.arguments.steps.is_some()) {
             print(&(text::counterexample(drawn) + "\n"));
         }

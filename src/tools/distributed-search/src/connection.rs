@@ -78,7 +78,10 @@ pub(crate) fn open(hosts: &Hosts) -> Result<Sockets, NetworkError> {
                 ));
             }
             Err(_) => {
-                let names: Vec<_> = suspects.clone().map(|it| hosts.name(it)).collect();
+                let names: Vec<_> = suspects
+                    .clone()
+                    .map(|process| hosts.name(process))
+                    .collect();
                 return Err(NetworkError::Absent {
                     missing: names.join(" or "),
                     waited: CONNECT_TIMEOUT,
@@ -121,14 +124,14 @@ impl Drop for Diversion {
     }
 }
 
-/// A connection that reports its failure to the courier (the thread that runs the timely worker),
-/// where timely would panic.
+/// A connection that reports its failure to the communication thread (which runs the timely
+/// worker), where timely would panic.
 #[derive(Clone)]
 pub(crate) struct Connection {
     pub(crate) socket: Arc<TcpStream>,
     pub(crate) process: usize,
     pub(crate) failures: Sender<(usize, io::Error)>,
-    pub(crate) courier: Thread,
+    pub(crate) communication_thread: Thread,
     /// Set once the timely worker has been dropped. A reading thread waits for this before it
     /// panics, so that the panic cannot poison the worker.
     pub(crate) closed: Arc<OnceLock<()>>,
@@ -145,7 +148,7 @@ impl Read for Connection {
             }
         };
         drop(self.failures.send((self.process, error)));
-        self.courier.unpark();
+        self.communication_thread.unpark();
         self.closed.wait();
         // timely's reading thread has no way to end but a panic. This one prints nothing.
         resume_unwind(Box::new(()))

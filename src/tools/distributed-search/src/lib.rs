@@ -5,8 +5,8 @@
 //! process has reached the barrier and every earlier batch has arrived.
 //!
 //! timely does not notice a silent process, and panics when a connection ends. `connection.rs` and
-//! the heartbeats of `courier.rs` turn both cases into errors that name the lost process. "Long
-//! searches" in the book says how to run a search.
+//! the heartbeats of `communication_thread.rs` turn both cases into errors that name the lost
+//! process. "Long searches" in the book says how to run a search.
 //!
 //! A program that checks models installs the network at the start of `main`:
 //!
@@ -14,15 +14,15 @@
 //! quorate_distributed_search::install();
 //! ```
 
+mod communication_thread;
 mod connection;
-mod courier;
 
 use std::sync::mpsc::{Sender, channel};
 use std::thread::{self, JoinHandle};
 
 use quorate_checker::tooling::network::{Connector, Deliver, Hosts, Link, NetworkError};
 
-use courier::Command;
+use communication_thread::Command;
 
 /// Makes `check --hosts` available. Call this before the command line is parsed. With the
 /// feature `distributed-search` of the crate `quorate`, the `main` of its prelude calls it
@@ -45,7 +45,7 @@ impl Connector for Timely {
         let own = hosts.clone();
         let thread = thread::Builder::new()
             .name("courier".into())
-            .spawn(move || courier::run(&own, sockets, &inbox, deliver))
+            .spawn(move || communication_thread::run(&own, sockets, &inbox, deliver))
             .map_err(|error| connection::setup_failed(hosts, &error))?;
         Ok(Box::new(Handle {
             commands,
@@ -54,7 +54,7 @@ impl Connector for Timely {
     }
 }
 
-/// The search's handle to the courier, which is the thread of the timely worker.
+/// The search's handle to the communication thread, which runs the timely worker.
 struct Handle {
     commands: Sender<Command>,
     thread: Option<JoinHandle<()>>,
@@ -62,8 +62,8 @@ struct Handle {
 
 impl Handle {
     fn tell(&self, command: Command) {
-        // Sending fails only if the courier has ended, and then the search has already been told
-        // why.
+        // Sending fails only if the communication thread has ended, and then the search has already
+        // been told why.
         drop(self.commands.send(command));
         if let Some(thread) = &self.thread {
             thread.thread().unpark();

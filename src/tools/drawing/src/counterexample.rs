@@ -16,7 +16,7 @@ pub struct Counterexample {
     pub model: String,
     /// A description of the model in one sentence.
     pub summary: String,
-    /// The property that is violated or reached. Null for a run that decides none.
+    /// The property that is violated or reached. Null if the run neither violates nor reaches one.
     pub property: Option<Property>,
     /// The result and the length of the run, as a sentence without its full stop.
     pub headline: String,
@@ -31,11 +31,11 @@ pub struct Counterexample {
     pub network: Option<String>,
     /// The name of the specification whose actions the steps name, if the model refines one.
     pub specification: Option<String>,
-    /// The names that a foreign program has for the nodes n0, n1 and so on. Usually empty.
+    /// The names that an external implementation has for the nodes n0, n1 and so on. Usually empty.
     pub names: Vec<String>,
     /// The nodes after their first boot.
     pub nodes: Vec<Node>,
-    /// The scripted steps after which the search begins.
+    /// The scripted steps that lead to the state in which the search begins.
     pub prefix: Vec<Step>,
     /// The steps that the search found.
     pub steps: Vec<Step>,
@@ -46,21 +46,23 @@ pub struct Counterexample {
     pub fair_suffix: Option<FairSuffix>,
     /// Sentences about the last state: the property's own explanation, or the goal that is missed.
     pub findings: Vec<String>,
-    /// The values for which the property is false: those that conflict, or the calls that wait.
+    /// The values for which the property is false: those that conflict, or the client requests that
+    /// are unanswered.
     pub witnesses: Vec<Witness>,
-    /// An account of the run that somebody has written, if there is one.
+    /// A hand-written explanation of the run, if there is one.
     pub narration: Option<Narration>,
     /// Sentences that explain how the protocol prints its values. May be empty.
     pub notation: String,
     /// The history variable in the last state. Empty if the model has none.
     pub history: String,
-    /// True if the model's only node simulates a whole cluster with a common clock.
+    /// True if the model's only node simulates a *timed cluster*: several members with a common
+    /// clock.
     pub is_cluster: bool,
     /// For such a cluster, the same run as the steps of its members. Diagrams show that run. Its
     /// step `5.2` is the second thing that happens in step 5 of the cluster.
     pub members: Option<Box<Counterexample>>,
-    /// True in the run of the members. Each of its steps says where its message comes from, and
-    /// which of its own messages are lost.
+    /// True if this run is the `members` of a timed cluster. Each of its steps says where its
+    /// message comes from, and which of its own messages are lost.
     pub is_timed: bool,
     /// The file, line and column of the panic with which the run ends, if it ends with one.
     #[serde(skip)]
@@ -77,12 +79,12 @@ pub struct Witness {
     pub node: u64,
     /// The id of the step in which an event is emitted. Null for the other kinds.
     pub step: Option<String>,
-    /// The place of the value.
+    /// The source of the value: a field, an event, a message or a client request.
     pub kind: WitnessKind,
-    /// The path of a field, the call that an event answers, or the receiver of a message. May be
-    /// empty.
+    /// The path of a field, the client request that an event answers, or the receiver of a message.
+    /// May be empty.
     pub subject: String,
-    /// The content of the field, or the event, the message or the call, as `Debug` prints it.
+    /// The content of the field, or the event, the message or the request, as `Debug` prints it.
     pub value: String,
 }
 
@@ -96,7 +98,7 @@ pub enum WitnessKind {
     Event,
     /// A message that has been sent.
     Message,
-    /// A call that is still unanswered when the run ends.
+    /// A client request that is still unanswered when the run ends.
     Unanswered,
 }
 
@@ -117,13 +119,13 @@ impl Witness {
 /// A hand-written account of a counterexample.
 #[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
 pub struct Narration {
-    /// The name by which the mistake is known.
+    /// The name by which the bug is known.
     pub title: String,
     /// The papers and the reports that describe it.
     pub source: String,
     /// The reason why the run goes wrong. Backticks mark code, and two asterisks mark emphasis.
     pub why: String,
-    /// Remarks on single steps. Empty if they were written for another run of the same mistake.
+    /// Remarks on single steps. Empty if they were written for another run of the same bug.
     pub remarks: Vec<Remark>,
 }
 
@@ -150,7 +152,7 @@ pub struct Property {
 impl Property {
     /// The meaning with a label, so that nobody takes it for a fact about a run that violates it.
     /// Empty if the property has no meaning.
-    pub fn property(&self) -> String {
+    pub fn labelled_meaning(&self) -> String {
         if self.meaning.is_empty() {
             String::new()
         } else {
@@ -173,7 +175,8 @@ pub enum PropertyKind {
     Eventually,
 }
 
-/// A fair schedule, after the last fault or under a permanent partition, that fails.
+/// The fair run that follows the last fault, perhaps under a permanent partition, and that violates
+/// liveness or safety.
 #[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
 pub struct FairSuffix {
     /// Sentences that say which faults remain, and what becomes of the messages in flight.
@@ -184,9 +187,10 @@ pub struct FairSuffix {
     pub down: Vec<u64>,
     /// The partition that lasts throughout the schedule, as a sentence without its full stop.
     pub partition: Option<String>,
-    /// The steps, up to the last one. Those that repeat earlier ones are folded away.
+    /// The steps, up to the last one. Those that repeat earlier ones are omitted, and counted in
+    /// the `fold` of the next step.
     pub steps: Vec<Step>,
-    /// The reason why the schedule is given up.
+    /// The reason why the checker has ended the schedule.
     pub end: String,
     /// The panic, or the violation of safety, that ends the schedule, if one does.
     pub failure: Option<String>,
@@ -195,8 +199,8 @@ pub struct FairSuffix {
 /// One action. It changes at most one node.
 #[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
 pub struct Step {
-    /// The number of the step, counted from 1. In the prefix it follows a `p`, and in a fair
-    /// suffix an `r`.
+    /// The number of the step, counted from 1. `p3` is the third step of the prefix, and `r13` the
+    /// thirteenth of the recovery, that is, of the fair suffix.
     pub id: String,
     /// The steps of a fair suffix that are left out right before this one.
     pub fold: Option<Fold>,
@@ -204,14 +208,16 @@ pub struct Step {
     pub kind: StepKind,
     /// The action as a sentence.
     pub text: String,
-    /// The node at which the action happens. Null for a partition, its healing, a reset and a tick.
+    /// The node at which the action happens. Null for a partition, its healing, a connection reset
+    /// and a clock tick.
     pub node: Option<u64>,
-    /// The sender of a message that is delivered or forged, or the peer that a notice is about.
+    /// The sender of a message that is delivered or forged, or the peer that a disconnect
+    /// notification is about.
     pub from: Option<u64>,
-    /// The index of the client that calls. Null for the extra call that a progress property makes
-    /// once faults have ended, since no scripted client makes that call.
+    /// The index of the client that makes the request. Null for the extra request that a liveness
+    /// property makes once faults have ended, since no scripted client makes that one.
     pub client: Option<usize>,
-    /// The call, the message or the timer.
+    /// The client request, the message or the timer.
     pub input: Option<String>,
     /// The effect at the node.
     pub result: Option<Outcome>,
@@ -220,7 +226,8 @@ pub struct Step {
     pub correct: Option<Outcome>,
     /// The names of the specification's actions of which the step consists.
     pub actions: Vec<String>,
-    /// The reason why the specification does not allow the step. Only the first such step has one.
+    /// The refinement violation: why the specification does not allow the step. Only the first such
+    /// step has one.
     pub refusal: Option<Refusal>,
     /// Further sentences, such as the messages that the step makes an ordered link lose.
     pub remarks: Vec<String>,
@@ -232,20 +239,23 @@ pub struct Step {
     pub lost_to: Vec<u64>,
 }
 
-/// The reason why a specification does not allow a step.
+/// A refinement violation: the reason why a specification does not allow a step.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Refusal {
-    /// Sentences for the author of the abstraction: what no actions achieve, and guesses at why.
+    /// Sentences for the author of the abstraction (the refinement mapping): the effects of the
+    /// step that no actions of the specification produce, and the likely causes.
     pub diagnosis: String,
     /// The rule that the step breaks. Null if no single one stands out.
     pub rule: Option<BrokenRule>,
 }
 
-/// A part of a specification that a step contradicts. A value is a phrase, as `n = n0`.
+/// A part of a specification that a step contradicts. Each of the `values` is a text such as
+/// `n = n0`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum BrokenRule {
-    /// But for this guard, this action would explain the whole step, and no other is as likely to.
+    /// The action would explain the whole step if this one guard held, and no other action is as
+    /// likely.
     Guard {
         /// The name of the action.
         action: String,
@@ -270,7 +280,7 @@ pub enum BrokenRule {
     },
 }
 
-/// A refusal that names no rule.
+/// A refinement violation that names no rule.
 impl From<String> for Refusal {
     fn from(diagnosis: String) -> Self {
         let rule = None;
@@ -279,7 +289,7 @@ impl From<String> for Refusal {
 }
 
 impl Step {
-    /// The node whose message the step receives. A notice of a broken connection has none.
+    /// The node whose message the step receives. A disconnect notification has none.
     pub(crate) fn sender(&self) -> Option<u64> {
         self.from.filter(|_| self.kind != StepKind::Notice)
     }
@@ -289,8 +299,9 @@ impl Step {
         let Some((to, message)) = delivery.node.zip(delivery.input.as_ref()) else {
             return false;
         };
-        let mut sent = self.result.iter().flat_map(|it| &it.sent);
-        self.node == delivery.from && sent.any(|it| it.message == *message && it.to.contains(&to))
+        let mut sent = self.result.iter().flat_map(|outcome| &outcome.sent);
+        self.node == delivery.from
+            && sent.any(|sent| sent.message == *message && sent.to.contains(&to))
     }
 }
 
@@ -336,9 +347,12 @@ pub enum StepKind {
 }
 
 impl StepKind {
-    /// True for the doing of an adversary or of bad luck.
+    /// True for a forged message, a crash, a partition or a connection reset.
     pub(crate) fn is_fault(self) -> bool {
-        matches!(self, Self::Forge | Self::Crash | Self::Partition | Self::Reset)
+        matches!(
+            self,
+            Self::Forge | Self::Crash | Self::Partition | Self::Reset
+        )
     }
 }
 
@@ -379,7 +393,7 @@ pub struct Node {
     pub volatile: Option<String>,
     /// The timers that are set.
     pub timers: Option<String>,
-    /// The protocol's own state view of this state, if it draws one.
+    /// The protocol's own drawing of this state, if it provides one.
     pub state_view: Option<StateView>,
 }
 
@@ -419,11 +433,11 @@ impl Sent {
 impl Counterexample {
     /// The steps of the prefix, of the search and of the fair suffix.
     pub fn all_steps(&self) -> impl Iterator<Item = &Step> {
-        let suffix = self.fair_suffix.iter().flat_map(|it| &it.steps);
+        let suffix = self.fair_suffix.iter().flat_map(|suffix| &suffix.steps);
         self.prefix.iter().chain(&self.steps).chain(suffix)
     }
 
-    /// The step at a place in [`Self::all_steps`], which must exist.
+    /// The step at an index into [`Self::all_steps`], which must exist.
     pub(crate) fn step(&self, place: usize) -> &Step {
         let step = self.all_steps().nth(place);
         step.expect("a place is that of a step of the run")
@@ -436,7 +450,9 @@ impl Counterexample {
 
     /// Such as `n0`.
     pub(crate) fn name_of(&self, node: u64) -> String {
-        let own = usize::try_from(node).ok().and_then(|it| self.names.get(it));
+        let own = usize::try_from(node)
+            .ok()
+            .and_then(|index| self.names.get(index));
         if let Some(name) = own {
             name.clone()
         } else if self.is_cluster {
@@ -449,17 +465,17 @@ impl Counterexample {
     /// True if the step emits one of the values that violate the property.
     pub(crate) fn is_witness(&self, step: &Step) -> bool {
         let mut witnesses = self.witnesses.iter();
-        witnesses.any(|it| it.step.as_ref() == Some(&step.id))
+        witnesses.any(|witness| witness.step.as_ref() == Some(&step.id))
     }
 
     /// Every state of a node that the run has, or would have without the seeded bug.
     pub(crate) fn all_states(&self) -> impl Iterator<Item = &Node> {
         let of_steps = self.all_steps().flat_map(|step| {
-            let folded = step.fold.iter().flat_map(|it| &it.updated);
+            let folded = step.fold.iter().flat_map(|fold| &fold.updated);
             let outcomes = step.result.iter().chain(&step.correct);
             folded
-                .map(|it| &it.state)
-                .chain(outcomes.map(|it| &it.state))
+                .map(|updated| &updated.state)
+                .chain(outcomes.map(|outcome| &outcome.state))
         });
         self.nodes.iter().chain(of_steps)
     }
@@ -474,20 +490,22 @@ impl Counterexample {
         }
     }
 
-    /// The place in [`Self::all_steps`] of the step that has last sent the message which the step
-    /// at `place` receives. Returns `None` if that step may be folded away.
+    /// The index in [`Self::all_steps`] of the step that has last sent the message which the step
+    /// at `place` receives. Returns `None` if that step may be among the omitted ones.
     pub(crate) fn sender_of(&self, place: usize) -> Option<usize> {
         let steps: Vec<&Step> = self.all_steps().take(place + 1).collect();
-        let step = steps.get(place).filter(|it| it.kind == StepKind::Deliver)?;
+        let step = steps
+            .get(place)
+            .filter(|step| step.kind == StepKind::Deliver)?;
         if self.is_timed {
             return steps
                 .iter()
-                .rposition(|it| Some(&it.id) == step.sent_in.as_ref());
+                .rposition(|earlier| Some(&earlier.id) == step.sent_in.as_ref());
         }
         let sender = steps[..place]
             .iter()
-            .rposition(|it| it.sends_input_of(step))?;
-        let is_folded = steps[sender + 1..].iter().any(|it| it.fold.is_some());
+            .rposition(|earlier| earlier.sends_input_of(step))?;
+        let is_folded = steps[sender + 1..].iter().any(|later| later.fold.is_some());
         (!is_folded).then_some(sender)
     }
 
@@ -499,13 +517,15 @@ impl Counterexample {
         }
         let steps: Vec<&Step> = self.all_steps().take(place + 1).collect();
         let since = &steps[self.sender_of(place).unwrap_or(place)..place];
-        since.iter().any(|it| it.text == steps[place].text)
+        since
+            .iter()
+            .any(|earlier| earlier.text == steps[place].text)
     }
 
     /// True if the run shows a property to be false.
     pub fn is_violation(&self) -> bool {
         let property = self.property.as_ref();
-        property.is_some_and(|it| it.kind != PropertyKind::Sometimes)
+        property.is_some_and(|property| property.kind != PropertyKind::Sometimes)
     }
 
     /// The headings that stand before the step at `place`, or after the last step. Each is a title
@@ -522,7 +542,7 @@ impl Counterexample {
         }
         if place == 0 && !self.prefix.is_empty() {
             headings.push(("The prefix.", "These steps are given, and set the scene."));
-        } else if self.cycle.is_some() && self.cycle == searched.map(|it| it + 1) {
+        } else if self.cycle.is_some() && self.cycle == searched.map(|place| place + 1) {
             headings.push(("A cycle.", "The steps from here on repeat forever."));
         } else if searched == Some(0) && !self.prefix.is_empty() && !self.steps.is_empty() {
             headings.push(("After the prefix.", "From here on, any step is possible."));

@@ -1,7 +1,7 @@
 //! A run as a sequence diagram: a lane for each node, and a line for each step.
 //!
-//! The terminal, the Explorer, the gallery and the book all draw this one [`Diagram`]. It keeps three
-//! rules, so that a reader can trust it:
+//! The terminal, the Explorer, the gallery and the book all draw this one [`Diagram`]. It keeps
+//! three rules, so that a reader can trust it:
 //!
 //! - A line shows the change that its own steps make, and no other.
 //! - No step is missing without a mark. In a long run, consecutive routine steps are *folded* into
@@ -15,8 +15,8 @@ mod sentences;
 use std::collections::HashSet;
 use std::ops::Range;
 
+use crate::compact_debug::{KEY_VALUE_MAX, abbreviate};
 use crate::counterexample::{Counterexample, Node, Status, Step, StepKind};
-use crate::words::{KEY_VALUE_MAX, abbreviate};
 pub use change::Piece;
 pub use fields::{Clause, Fields};
 use sentences::Values;
@@ -111,7 +111,7 @@ pub struct Row {
     pub from: Option<usize>,
     /// The name of the message or of the timer, or a word such as "crash", for the lane.
     pub label: String,
-    /// The call, the message or the timer, as [`Row::sentence`] has it.
+    /// The client request, the message or the timer, as [`Row::sentence`] has it.
     pub input: Option<String>,
     /// The step in full, such as `n0→n1 Vote(term=2)`.
     pub sentence: String,
@@ -121,9 +121,10 @@ pub struct Row {
     pub change: Vec<Piece>,
     /// The status of each node after the step.
     pub statuses: Vec<Status>,
-    /// The faults of this step. Empty unless the seeded bug acts, or the specification forbids it.
+    /// The things that are wrong with this step. Empty unless the seeded bug acts, or the
+    /// specification forbids it.
     pub mistake: Vec<Charge>,
-    /// The narration's remarks on this step.
+    /// The hand-written remarks on this step.
     pub remarks: Vec<String>,
     /// True if the step emits one of the values that violate the property.
     pub is_witness: bool,
@@ -147,8 +148,8 @@ pub struct Arrow {
     pub from: usize,
     /// The receiver's lane.
     pub to: usize,
-    /// The place of the step that sends the message. If the run lists none, as for a forgery or a
-    /// message of the first boot, this is the place of the step that receives it.
+    /// The place of the step that sends the message. If the run lists none, as for a forged message
+    /// or a message of the first boot, this is the place of the step that receives it.
     pub sent: usize,
     /// The place of the step that receives the message. `None` if it never arrives.
     pub received: Option<usize>,
@@ -192,14 +193,14 @@ impl Diagram {
             name: run.name_of(node as u64),
             kind: run.kind_of(node),
         });
-        let marked = (0..rows.len()).filter(|it| !rows[*it].mistake.is_empty());
+        let marked = (0..rows.len()).filter(|row| !rows[*row].mistake.is_empty());
         let layout = Layout {
             run,
             steps: &steps,
             rows: &rows,
             first: &first,
             frames: &frames,
-            causes: marked.map(|it| run.sender_of(it)).collect(),
+            causes: marked.map(|row| run.sender_of(row)).collect(),
         };
         let mut diagram = Self {
             lanes: lanes.collect(),
@@ -245,13 +246,18 @@ impl Diagram {
             return String::new();
         }
         let named = self.lanes.iter().filter(|lane| !lane.kind.is_empty());
-        let kinds: Vec<String> = named.map(|it| format!("{} {}", it.name, it.kind)).collect();
+        let kinds: Vec<String> = named
+            .map(|lane| format!("{} {}", lane.name, lane.kind))
+            .collect();
         kinds.join(", ")
     }
 
     /// The names of the nodes of a cell, as in `n0, n2`.
     pub(crate) fn names(&self, cell: &Cell) -> String {
-        let names = cell.nodes.iter().map(|it| self.lanes[*it].name.as_str());
+        let names = cell
+            .nodes
+            .iter()
+            .map(|lane| self.lanes[*lane].name.as_str());
         names.collect::<Vec<_>>().join(", ")
     }
 }
@@ -272,7 +278,7 @@ fn frames<'a>(run: &'a Counterexample, first: &Frame<'a>) -> Vec<Frames<'a>> {
     let mut now = first.clone();
     let mut all = Vec::new();
     for step in run.all_steps() {
-        for updated in step.fold.iter().flat_map(|it| &it.updated) {
+        for updated in step.fold.iter().flat_map(|fold| &fold.updated) {
             update(&mut now, updated.node, &updated.state);
         }
         let before = now.clone();
@@ -294,11 +300,11 @@ fn row(
 ) -> Row {
     let step = run.step(place);
     let node = step.node.and_then(|node| lane(run, node));
-    let change = node.map(|it| change::between(before[it], after[it]));
+    let change = node.map(|node| change::between(before[node], after[node]));
     let remarks = run
         .narration
         .iter()
-        .flat_map(|it| &it.remarks)
+        .flat_map(|narration| &narration.remarks)
         .filter(|remark| remark.step == step.id);
     Row {
         id: step.id.clone(),
@@ -333,7 +339,7 @@ impl Layout<'_> {
         let constant = self.constant_fields();
         // It goes without saying that a collection is empty at first.
         let mut evident = common_fields(self.first.iter().copied());
-        evident.retain(|it| !self.steps.is_empty() && fields::is_absent(it));
+        evident.retain(|line| !self.steps.is_empty() && fields::is_absent(line));
         let mut lines = Vec::from_iter(state("At first.", self.first, &(&constant | &evident)));
         let mut place = 0;
         loop {
@@ -346,7 +352,9 @@ impl Layout<'_> {
                 break;
             };
             if let Some(fold) = &step.fold {
-                let earlier = place.checked_sub(1).map(|it| &self.frames[it].after);
+                let earlier = place
+                    .checked_sub(1)
+                    .map(|previous| &self.frames[previous].after);
                 lines.push(Line::Omitted {
                     before: place,
                     text: fold.text.clone(),
@@ -363,7 +371,7 @@ impl Layout<'_> {
             }
         }
         let last = self.frames.last();
-        lines.extend(last.and_then(|it| state("In the end.", &it.after, &constant)));
+        lines.extend(last.and_then(|frame| state("In the end.", &frame.after, &constant)));
         lines
     }
 
@@ -371,7 +379,7 @@ impl Layout<'_> {
     /// nodes, both at first and in the end. A run without steps has nothing else to show, and keeps
     /// them.
     fn constant_fields(&self) -> HashSet<Fields> {
-        let last = self.frames.last().map(|it| &it.after);
+        let last = self.frames.last().map(|frame| &frame.after);
         common_fields(
             last.into_iter()
                 .flat_map(|last| self.first.iter().chain(last))
@@ -386,7 +394,7 @@ impl Layout<'_> {
                 || self.steps[place].fold.is_none() && self.run.headings(place).is_empty()
         };
         let places = start..self.steps.len();
-        let count = places.take_while(|it| is_joined(*it) && self.is_routine(*it));
+        let count = places.take_while(|later| is_joined(*later) && self.is_routine(*later));
         start..start + count.count()
     }
 
@@ -406,7 +414,7 @@ impl Layout<'_> {
             || place + 1 == self.rows.len()
             || row
                 .node
-                .is_some_and(|it| change::is_more_than_counting(before[it], after[it]));
+                .is_some_and(|node| change::is_more_than_counting(before[node], after[node]));
         self.rows.len() > UNFOLDED_MAX
             && matches!(
                 row.kind,
@@ -477,7 +485,7 @@ fn common_fields<'a>(states: impl Iterator<Item = &'a Node>) -> HashSet<Fields> 
 fn state(title: &'static str, frame: &Frame<'_>, hidden: &HashSet<Fields>) -> Option<Line> {
     let cells = cells(frame.iter().map(|node| {
         let mut pieces = change::whole(node);
-        pieces.retain(|it| !matches!(it, Piece::Fields(line) if hidden.contains(line)));
+        pieces.retain(|piece| !matches!(piece, Piece::Fields(line) if hidden.contains(line)));
         pieces
     }));
     (!cells.is_empty()).then_some(Line::State { title, cells })
@@ -493,7 +501,7 @@ fn arrows(run: &Counterexample, steps: &[&Step]) -> Vec<Arrow> {
                 to,
                 sent,
                 received,
-                name: crate::words::name(message),
+                name: crate::compact_debug::name(message),
             }));
         }
     };
@@ -505,8 +513,8 @@ fn arrows(run: &Counterexample, steps: &[&Step]) -> Vec<Arrow> {
     }
     // A fair schedule loses nothing, though the steps in which its messages arrive may be omitted.
     // And the messages of the last step have had no time to arrive.
-    // A run that decides no property leaves out the messages that would change nothing.
-    // The members of a timed cluster say for themselves which messages are lost.
+    // A run that neither violates nor reaches a property leaves out the messages that would change
+    // nothing. The members of a timed cluster say for themselves which messages are lost.
     let may_be_lost = match &run.fair_suffix {
         _ if run.is_timed => steps.len(),
         _ if run.property.is_none() => 0,
@@ -526,7 +534,7 @@ fn arrows(run: &Counterexample, steps: &[&Step]) -> Vec<Arrow> {
                         && later.input.as_ref() == Some(&sent.message)
                 };
                 // A Byzantine node hears every message without a step.
-                let receiver = lane(run, to).map(|it| run.nodes[it].status);
+                let receiver = lane(run, to).map(|index| run.nodes[index].status);
                 let is_lost = if run.is_timed {
                     step.lost_to.contains(&to)
                 } else {

@@ -1,7 +1,7 @@
 // Steps through the sequence diagram `run`, closes its folds, and selects its first mistake.
-// `onMove(id)` is called when the reader selects a step; the id is null for the state before the first
-// step. Returns the `ids` of the steps, `show(id)`, which selects one, and `reveal()`, which scrolls
-// to the selected one.
+// `onMove(id)` is called when the reader selects a step; the id is null for the state before the
+// first step. Returns the `ids` of the steps, `show(id)`, which selects one, and `reveal()`, which
+// scrolls to the selected one.
 function stepper(run, onMove) {
   "use strict";
   const one = (selector, within = run) => within.querySelector(selector);
@@ -18,7 +18,7 @@ function stepper(run, onMove) {
         const whole = latest.get(key).cloneNode(true);
         for (const gone of all("del", whole)) gone.remove();
         for (const added of all("ins", whole)) added.replaceWith(...added.childNodes);
-        for (const field of all("p", part)) all("p", whole).find(it => it.firstChild.isEqualNode(field.firstChild))?.replaceWith(field);
+        for (const field of all("p", part)) all("p", whole).find(old => old.firstChild.isEqualNode(field.firstChild))?.replaceWith(field);
         part.replaceWith(whole);
         part = whole;
       }
@@ -32,7 +32,7 @@ function stepper(run, onMove) {
     const button = one("button", line), row = rowOf(line);
     return { button, row, last: row + Number(button.dataset.steps) };
   });
-  const closedAround = row => folds.find(it => it.button.ariaExpanded === "false" && it.row < row && row <= it.last);
+  const closedAround = row => folds.find(group => group.button.ariaExpanded === "false" && group.row < row && row <= group.last);
   const arrows = all(".arrows svg[class]").map(svg => ({ svg, rows: [svg.style.gridRowStart, svg.style.gridRowEnd].map(Number) }));
   function fold(chosen, isOpen) {
     for (const { button } of chosen) button.ariaExpanded = isOpen;
@@ -43,7 +43,7 @@ function stepper(run, onMove) {
       svg.style.gridRow = rows.map((row, end) => ends[end]?.row ?? row).join("/");
     }
   }
-  for (const it of folds) it.button.onclick = () => fold([it], it.button.ariaExpanded === "false");
+  for (const group of folds) group.button.onclick = () => fold([group], group.button.ariaExpanded === "false");
   fold(folds, false);
 
   let at = -1;
@@ -51,11 +51,11 @@ function stepper(run, onMove) {
 
   function select(place) {
     at = Math.max(-1, Math.min(place, steps.length - 1));
-    const step = steps[at], states = [...firstStates], state_views = [...firstStateViews];
+    const step = steps[at], states = [...firstStates], stateViews = [...firstStateViews];
     let history = "";
     for (const earlier of steps.slice(0, at + 1)) {
       for (const state of all(".state", earlier)) states[state.dataset.node] = state;
-      for (const state_view of all(".state_view", earlier)) state_views[state_view.dataset.node] = state_view;
+      for (const stateView of all(".state_view", earlier)) stateViews[stateView.dataset.node] = stateView;
       history = one(".history", earlier)?.textContent ?? history;
     }
     for (const other of steps) other.ariaCurrent = other === step ? "step" : null;
@@ -65,7 +65,7 @@ function stepper(run, onMove) {
         one("h3 em", box).textContent = state.dataset.status ?? "";
       }
       one(".state", nodes[node]).replaceWith(state.cloneNode(true));
-      one(".state_view", frames[node]).replaceWith(state_views[node].cloneNode(true));
+      one(".state_view", frames[node]).replaceWith(stateViews[node].cloneNode(true));
     });
     one("#effects .details").replaceChildren(...(step ? all(".details > *", step) : []).map(line => line.cloneNode(true)));
     one("#place").textContent = step ? `After step ${id(step)}` : "At the start";

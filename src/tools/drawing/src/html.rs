@@ -14,8 +14,8 @@ pub const STYLE: &str = include_str!("drawing.css");
 /// The script that steps through a [`page`]. It defines the function `stepper`.
 pub const SCRIPT: &str = include_str!("drawing.js");
 
-/// Draws a run as one element of the class `counterexample`. Its second part, of the class `run`, is the
-/// sequence diagram.
+/// Draws a run as one element of the class `counterexample`. Its second part, of the class `run`,
+/// is the sequence diagram.
 pub fn page(run: &Counterexample) -> String {
     let run = run.drawn();
     let diagram = Diagram::of(run);
@@ -61,12 +61,12 @@ fn verdict(run: &Counterexample, diagram: &Diagram) -> String {
     let evidence = diagram
         .evidence
         .iter()
-        .map(|it| format!("<li>{}", escape(it)));
+        .map(|sentence| format!("<li>{}", escape(sentence)));
     format!(
         "<div class=\"verdict violation\"><h2><small>Violated</small> {}</h2><p>{}</p>\
          <ul>{}</ul></div><p class=headline>{}.</p>",
         escape(&capitalized(&property.name)),
-        escape(&property.property()),
+        escape(&property.labelled_meaning()),
         evidence.collect::<String>(),
         escape(&run.headline)
     )

@@ -5,25 +5,30 @@
 //! draws the same sequence [`diagram`]. States and messages arrive as the strings that `Debug`
 //! prints, so a protocol has nothing to implement. Each step is then drawn with the fields that it
 //! changes, by their paths. A protocol may add a [`StateView`] of a node's state instead.
+//!
+//! The commands of the checker and of the prover also share their [`terminal`] output, and their
+//! [`suggestions`] for a mistyped name.
 
-mod contrast;
+mod bug_effects;
+mod compact_debug;
 mod counterexample;
 pub mod diagram;
 pub mod html;
 mod state_view;
+pub mod suggestions;
 pub mod svg;
+pub mod terminal;
 pub mod text;
 mod value;
-mod words;
 
-pub use contrast::without_the_bug;
+pub use bug_effects::without_the_bug;
+pub use compact_debug::name;
 pub use counterexample::{
-    BrokenRule, Counterexample, Fold, Narration, Node, Outcome, Property, PropertyKind,
-    FairSuffix, Refusal, Remark, Sent, Status, Step, StepKind, Updated, Witness, WitnessKind,
+    BrokenRule, Counterexample, FairSuffix, Fold, Narration, Node, Outcome, Property, PropertyKind,
+    Refusal, Remark, Sent, Status, Step, StepKind, Updated, Witness, WitnessKind,
 };
 pub use state_view::{StateView, Tile};
 pub use value::{Change, Edit, Element, Field, changes, differing_fields, fields};
-pub use words::name;
 
 /// Escapes text for the content of an element of HTML or SVG.
 fn escape(text: &str) -> String {

@@ -1,4 +1,4 @@
-//! A protocol's own state view of a node's state.
+//! State views: a protocol's own drawing of a node's state, which replaces the list of its fields.
 
 use std::fmt::{self, Display};
 
@@ -10,8 +10,8 @@ use crate::escape;
 /// The number of colours that the style sheet has for tiles.
 const COLOURS: u64 = 8;
 
-/// A state view of one node's state: a caption, and rows of tiles. The state views of all nodes are drawn
-/// below each other, so that equal positions line up as in Figure 8 of the Raft paper.
+/// A drawing of one node's state: a caption, and rows of tiles. The state views of all nodes are
+/// drawn below each other, so that equal positions line up as in Figure 8 of the Raft paper.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[must_use]
 pub struct StateView {
@@ -101,7 +101,7 @@ impl StateView {
     }
 
     pub(crate) fn has_fact(&self, fact: &str) -> bool {
-        self.facts().any(|it| it == fact)
+        self.facts().any(|own| own == fact)
     }
 
     /// Draws the state view as the content of an element of the class `state_view`.

@@ -1,7 +1,8 @@
 //! A [`Diagram`] as an SVG file, which is narrow enough to be read on a phone.
 //!
 //! The lanes are on the left, and the words on the right. All text has a monospaced font, so its
-//! width is known here. Lengths are pixels. Folds stay closed.
+//! width is known here. Lengths are pixels. A *fold* (a group of routine steps) stays collapsed
+//! into one line.
 
 use crate::counterexample::{Counterexample, Status, StepKind};
 use crate::diagram::{Arrow, Cell, Diagram, Line, Piece, Row};
@@ -48,10 +49,18 @@ pub fn file(run: &Counterexample) -> String {
     };
     canvas.headings();
     diagram.lines.iter().for_each(|line| canvas.line(line));
-    let arrows: String = diagram.arrows.iter().map(|it| canvas.arrow(it)).collect();
+    let arrows: String = diagram
+        .arrows
+        .iter()
+        .map(|arrow| canvas.arrow(arrow))
+        .collect();
     if let Some(property) = run.property.as_ref().filter(|_| run.is_violation()) {
         let top = canvas.top;
-        let verdict = format!("Violated: {}. {}", property.name, property.property());
+        let verdict = format!(
+            "Violated: {}. {}",
+            property.name,
+            property.labelled_meaning()
+        );
         let characters = (canvas.width - 2 * GAP) * 10 / TEN_CHARACTERS;
         canvas.top += GAP;
         canvas.text("verdict", GAP, characters, &verdict);
@@ -67,7 +76,7 @@ pub fn file(run: &Counterexample) -> String {
         marks,
         ..
     } = canvas;
-    // A page shrinks the state view to fit. On a wide one, it is a quarter larger than its units.
+    // A page shrinks the image to fit. On a wide one, it is a quarter larger than its units.
     format!(
         "<svg xmlns=\"http://www.w3.org/2000/svg\" width=\"{}\" height=\"{}\" \
          viewBox=\"0 0 {width} {height}\">\n\
@@ -231,7 +240,9 @@ impl Canvas<'_> {
                 self.words("instead", &format!("- {item}"));
             }
         }
-        row.remarks.iter().for_each(|it| self.words("note", it));
+        row.remarks
+            .iter()
+            .for_each(|remark| self.words("note", remark));
         let class = match (row.mistake.is_empty(), row.is_witness) {
             (false, _) => "mistake",
             (true, true) => "witness",
@@ -250,7 +261,8 @@ impl Canvas<'_> {
     fn pieces(&mut self, names: Option<String>, pieces: &[Piece]) {
         let names = names.map(|names| ("", names + ":", None));
         let parts = Piece::parts(pieces);
-        let pieces = parts.flat_map(|part| (1..).zip(part).map(|(at, it)| (it, at == part.len())));
+        let pieces =
+            parts.flat_map(|part| (1..).zip(part).map(|(at, piece)| (piece, at == part.len())));
         let items = pieces.map(|(piece, is_last)| match piece {
             Piece::Fact(fact) if is_last => ("fact", fact.clone(), None),
             Piece::Fact(fact) => ("fact", format!("{fact},"), None),
@@ -290,7 +302,10 @@ impl Canvas<'_> {
     }
 
     fn tile(&mut self, tile: &Tile, is_new: bool, x: usize, width: usize) {
-        let colour = tile.colour.map(|it| format!(" c{it}")).unwrap_or_default();
+        let colour = tile
+            .colour
+            .map(|colour| format!(" c{colour}"))
+            .unwrap_or_default();
         let settled = if tile.settled { " settled" } else { "" };
         let pale = if is_new { "" } else { " pale" };
         self.marks += &format!(
@@ -304,7 +319,7 @@ impl Canvas<'_> {
     fn arrow(&self, arrow: &Arrow) -> String {
         let (start, goal) = (self.middle(arrow.from), self.middle(arrow.to));
         let top = self.dots[arrow.sent];
-        let is_folded = self.dots.iter().filter(|it| **it == top).count() > 1;
+        let is_folded = self.dots.iter().filter(|dot| **dot == top).count() > 1;
         let (class, x, y) = match arrow.received {
             Some(at) if self.diagram.rows[at].kind == StepKind::Forge => ("forged", goal, top),
             Some(at) if !is_folded || self.dots[at] != top => ("sent", goal, self.dots[at]),

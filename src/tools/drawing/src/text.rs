@@ -1,5 +1,5 @@
-//! A counterexample as text: its [`counterexample`] for the terminal, and a [`page`] with all effects of
-//! its steps for files.
+//! A counterexample as text: a [diagram](counterexample()) for the terminal, and a [`page`] with
+//! all effects of its steps for files.
 //!
 //! ```text
 //! # raft/late-vote: a vote of an earlier term is counted
@@ -15,7 +15,7 @@
 
 mod counterexample;
 
-use crate::contrast::without_the_bug;
+use crate::bug_effects::without_the_bug;
 use crate::counterexample::{Counterexample, Node, Nodes, Status, Step};
 use crate::value::{changes, summary};
 pub use counterexample::counterexample;
@@ -164,7 +164,10 @@ fn add_forgeries(page: &mut Page, forgeries: &[Vec<u8>]) {
 /// out.
 pub fn forgeries(page: &str) -> Vec<Vec<u8>> {
     let decode = |message: &str| {
-        let digits: Vec<char> = message.chars().filter(|it| !it.is_whitespace()).collect();
+        let digits: Vec<char> = message
+            .chars()
+            .filter(|character| !character.is_whitespace())
+            .collect();
         digits
             .chunks(2)
             .map(|pair| u8::from_str_radix(&String::from_iter(pair), 16).ok())
@@ -179,8 +182,8 @@ fn add_step<'a>(page: &mut Page, run: &Counterexample, step: &'a Step, nodes: &m
         page.line("... ", &fold.text);
         for updated in &fold.updated {
             let before = nodes.update(updated.node, &updated.state);
-            let line =
-                before.and_then(|it| changed(&run.name_of(updated.node), it, &updated.state));
+            let line = before
+                .and_then(|before| changed(&run.name_of(updated.node), before, &updated.state));
             line.inspect(|line| page.line(DETAIL, line));
         }
     }
@@ -204,8 +207,8 @@ fn add_step<'a>(page: &mut Page, run: &Counterexample, step: &'a Step, nodes: &m
             );
         }
     }
-    let first_deviation = run.all_steps().find(|it| it.correct.is_some());
-    if first_deviation.is_some_and(|it| it.id == step.id)
+    let first_deviation = run.all_steps().find(|step| step.correct.is_some());
+    if first_deviation.is_some_and(|first| first.id == step.id)
         && let Some((actual, correct)) = step.result.as_ref().zip(step.correct.as_ref())
     {
         let instead = without_the_bug(actual, correct).join("; ");
@@ -236,7 +239,7 @@ pub fn effects(step: &Step, node: &str, before: Option<&Node>) -> Vec<String> {
         result
             .failure
             .iter()
-            .flat_map(|it| it.lines().map(String::from)),
+            .flat_map(|failure| failure.lines().map(String::from)),
     );
     lines
 }
@@ -257,7 +260,7 @@ fn add_node(page: &mut Page, name: &str, node: &Node) {
         .state_view
         .as_ref()
         .filter(|_| node.durable.is_some())
-        .map(|it| format!(": {it}"));
+        .map(|view| format!(": {view}"));
     page.line(
         "  ",
         &format!("{name}{status}{}", state_view.unwrap_or_default()),
@@ -307,4 +310,14 @@ pub fn head(page: &str) -> String {
 /// Replaces each run of spaces and line breaks by one space, which undoes the wrapping of lines.
 pub fn with_single_spaces(text: &str) -> String {
     text.split_whitespace().collect::<Vec<_>>().join(" ")
+}
+
+/// Joins items as a sentence does: "a, b and c". Without any item, the result is "nothing".
+pub fn enumeration(items: &[impl AsRef<str>]) -> String {
+    let items: Vec<&str> = items.iter().map(AsRef::as_ref).collect();
+    match items.split_last() {
+        None => "nothing".to_owned(),
+        Some((only, [])) => (*only).to_owned(),
+        Some((last, others)) => format!("{} and {last}", others.join(", ")),
+    }
 }

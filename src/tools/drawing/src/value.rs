@@ -435,7 +435,7 @@ pub struct Field<'a> {
 /// use quorate_drawing::{Node, fields};
 ///
 /// let node = Node { durable: Some("Disk { term: 1, log: [A] }".into()), ..Node::default() };
-/// let found: Vec<_> = fields(&node).into_iter().map(|it| (it.path, it.value)).collect();
+/// let found: Vec<_> = fields(&node).into_iter().map(|field| (field.path, field.value)).collect();
 /// assert_eq!(found, [("term".to_owned(), "1"), ("log".to_owned(), "[A]")]);
 /// ```
 pub fn fields(node: &Node) -> Vec<Field<'_>> {
@@ -485,7 +485,7 @@ pub(crate) fn summary(text: &str) -> String {
     let fields: Vec<String> = tree
         .children
         .iter()
-        .filter(|it| is_short || !it.is_empty())
+        .filter(|child| is_short || !child.is_empty())
         .map(|field| field.label() + &field.without_empty_fields())
         .collect();
     fields.join(", ")

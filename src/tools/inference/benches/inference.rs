@@ -16,7 +16,12 @@ use std::time::Instant;
 use quorate_prover::{SearchOptions, Specification, Verdict};
 
 const SEEDS: [u64; 3] = [1, 2, 3];
-const SHIPPED: [&str; 4] = ["two-phase-commit", "quorum-register", "pbft", "paxos-commit"];
+const SHIPPED: [&str; 4] = [
+    "two-phase-commit",
+    "quorum-register",
+    "pbft",
+    "paxos-commit",
+];
 const REQUIRED: [&str; 3] = ["two-phase-commit", "quorum-register", "pbft"];
 const PROVED_MIN: usize = 31;
 
@@ -50,7 +55,7 @@ fn measure(specification: &Specification) -> bool {
         let finding = quorate_inference::search(specification, &options);
         let name = specification.name();
         let seconds = started.elapsed().as_secs_f64();
-        match finding.map(|it| (it.report.verdict(), it.invariants)) {
+        match finding.map(|finding| (finding.report.verdict(), finding.invariants)) {
             Ok((Verdict::Proved, count)) => {
                 println!("{name}, seed {seed}: {seconds:.1} s for {count} invariants");
                 return true;
@@ -60,7 +65,7 @@ fn measure(specification: &Specification) -> bool {
         }
         false
     });
-    is_proved.iter().all(|it| *it)
+    is_proved.iter().all(|proved| *proved)
 }
 
 fn main() -> ExitCode {

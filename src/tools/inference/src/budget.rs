@@ -22,7 +22,7 @@ pub(crate) struct Budget<'a> {
     name: &'a str,
     options: &'a SearchOptions,
     next_notice: Cell<u64>,
-    /// The units after which the grace is over, once it has begun.
+    /// The units after which the extra work of [`GRACE`] is over, once it has begun.
     grace_ends: Cell<Option<u64>>,
 }
 

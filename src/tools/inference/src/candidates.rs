@@ -1,21 +1,22 @@
 //! The formulas that the search takes for invariants, and which of them rests on which.
 //!
 //! The *support* of a candidate is a set of others that keep it true in every step. A candidate is
-//! *needed* if a property rests on it, through supports. Only those have to be inductive, so a
-//! candidate that is true but useless costs little.
+//! *needed* if a safety property rests on it, through supports. Only those have to be inductive, so
+//! a candidate that is true but useless costs little.
 
 use std::ops::{Index, IndexMut, Range};
 
 use crate::cube::Cube;
 use crate::features::{Feature, Hazard};
 
-/// The number of a candidate. The first ones are the properties and the invariants of the author, in
-/// the order of the text. They are *given*, and the others are *found*.
+/// The number of a candidate. The first ones are the safety properties and the invariants of the
+/// author, in the order of the text. They are *given*, and the others are *found*.
 pub(crate) type CandidateId = usize;
 
 #[derive(Default)]
 pub(crate) struct Candidate {
-    /// The cube that a found candidate forbids, and `None` for a given one.
+    /// The cube (conjunction of literals) that a found candidate forbids, and `None` for a given
+    /// one.
     pub(crate) cube: Option<Cube>,
     pub(crate) is_dropped: bool,
     /// True for a given candidate that the prover accepts as the author has written it. The search
@@ -24,7 +25,8 @@ pub(crate) struct Candidate {
     pub(crate) support: Vec<CandidateId>,
     /// The number of instances, from the first on, in which the support is known to suffice.
     pub(crate) checked: usize,
-    /// The hazards that its support must not have, since the prover has given up on one that did.
+    /// The hazards (kinds of formula that are hard to decide) that its support must not have, since
+    /// the prover has given up on one that did.
     pub(crate) shunned: Vec<Hazard>,
     /// The hazards without which no support was found.
     pub(crate) tolerated: Vec<Hazard>,

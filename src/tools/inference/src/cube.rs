@@ -41,13 +41,13 @@ pub(crate) struct Cube {
 impl Cube {
     /// True if the invariant has one of these hazards.
     pub(crate) fn has_any(&self, features: &[Feature], hazards: &[Hazard]) -> bool {
-        let mut traits = self.literals.iter().map(|it| it.traits(features));
+        let mut traits = self.literals.iter().map(|literal| literal.traits(features));
         traits.any(|traits| traits.has_any(hazards))
     }
 
     /// True if the invariant says that something exists.
     pub(crate) fn is_existential(&self, features: &[Feature]) -> bool {
-        let mut traits = self.literals.iter().map(|it| it.traits(features));
+        let mut traits = self.literals.iter().map(|literal| literal.traits(features));
         traits.any(|traits| traits.is_existential)
     }
 
@@ -57,7 +57,9 @@ impl Cube {
 
     /// Each argument of each literal.
     fn uses_mut(&mut self) -> impl Iterator<Item = &mut Variable> {
-        self.literals.iter_mut().flat_map(|it| &mut it.arguments)
+        self.literals
+            .iter_mut()
+            .flat_map(|literal| &mut literal.arguments)
     }
 
     /// The cubes in which some of the uses of one variable are a new variable. One split of
@@ -66,7 +68,7 @@ impl Cube {
         let new_variable = self.sorts.len();
         let mut splits = Vec::new();
         for (variable, sort) in self.sorts.iter().enumerate() {
-            let arguments = self.literals.iter().flat_map(|it| &it.arguments);
+            let arguments = self.literals.iter().flat_map(|literal| &literal.arguments);
             let count = arguments.filter(|used| **used == variable).count();
             // The last use keeps the old variable, so that no split is made twice.
             for subset in 1..1_usize << count.saturating_sub(1) {

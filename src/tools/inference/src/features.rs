@@ -1,4 +1,5 @@
-//! The formulas from which invariants are built. All are read off the text of the specification.
+//! *Features*: the formulas from which invariants are built. All are read off the text of the
+//! specification.
 //!
 //! The atoms and comparisons alone would give only invariants without `exists` and without quorums.
 //! The other features supply those, so that the search itself needs only "for all". A consensus in
@@ -13,12 +14,12 @@
 //! | projection | `exists V. vote(N, V)` |
 //! | wide projection, held in reserve | `exists N, V. vote(N, V)` |
 //!
-//! `causes.rs` adds what must have been true for an atom to become true. `traits.rs` judges how
+//! `causes.rs` adds what must have been true for an atom to become true. `difficulty.rs` judges how
 //! much trouble each feature gives the prover.
 
 mod causes;
+mod difficulty;
 mod possibility;
-mod traits;
 
 use std::collections::{BTreeSet, HashSet};
 use std::ops::RangeBounds;
@@ -31,7 +32,7 @@ use quorate_prover::toolkit::{
 use crate::rewriting::{
     all, at_most, equal, substituted, symbols_of, variable_of, variables_in_order,
 };
-pub(crate) use traits::{Hazard, Traits, functions_of_members};
+pub(crate) use difficulty::{Hazard, Traits, functions_of_members};
 
 /// A feature with more parameters would have too many rows.
 const PARAMETERS_MAX: usize = 5;
@@ -134,13 +135,18 @@ pub(crate) fn derive(system: &mut System) -> Vec<Feature> {
 fn compared_sorts(system: &System) -> BTreeSet<SortId> {
     let vocabulary = &system.vocabulary;
     let mut sorts = BTreeSet::new();
-    for column in vocabulary.symbols.iter().flat_map(|it| &it.columns) {
+    for column in vocabulary.symbols.iter().flat_map(|symbol| &symbol.columns) {
         if column.extent != Extent::Exact {
             sorts.insert(column.sort);
         }
     }
     let mut formulas: Vec<&Formula> = system.axioms.iter().map(|axiom| &axiom.body).collect();
-    formulas.extend(system.invariants.iter().map(|it| &it.formula.body));
+    formulas.extend(
+        system
+            .invariants
+            .iter()
+            .map(|invariant| &invariant.formula.body),
+    );
     let mut updates: Vec<&Update> = system.init.iter().collect();
     for action in &system.actions {
         formulas.extend(action.guards.iter().map(|guard| &guard.formula));
@@ -243,7 +249,7 @@ impl<'a> Builder<'a> {
     /// A text that two formulas share if they differ only in the names of their variables.
     fn shape(&self, formula: &Formula) -> String {
         let order = variables_in_order(formula);
-        let number = |variable: &VariableId| order.iter().position(|it| it == variable);
+        let number = |variable: &VariableId| order.iter().position(|known| known == variable);
         let mut shape = String::new();
         formula.visit(true, &mut |part, _| {
             let renumber = &mut |term: &Term| number(&variable_of(term)?).map(Term::Variable);
@@ -255,7 +261,8 @@ impl<'a> Builder<'a> {
                 Formula::And(parts) => format!("&{}", parts.len()),
                 Formula::Or(parts) => format!("|{}", parts.len()),
                 Formula::Quantified(binder, bound, _) => {
-                    let kinds: Vec<usize> = binder.quorums().iter().map(|it| it.kind).collect();
+                    let kinds: Vec<usize> =
+                        binder.quorums().iter().map(|quorum| quorum.kind).collect();
                     let bound: Vec<_> = bound.iter().map(number).collect();
                     format!("{}{kinds:?}{bound:?}", *binder == Binder::Exists)
                 }
@@ -271,7 +278,12 @@ impl<'a> Builder<'a> {
         let Formula::Quantified(Binder::Exists, bound, _) = &feature.body else {
             return false;
         };
-        let is_parameter_sort = |sort| feature.parameters.iter().any(|it| self.sorts[*it] == sort);
+        let is_parameter_sort = |sort| {
+            feature
+                .parameters
+                .iter()
+                .any(|parameter| self.sorts[*parameter] == sort)
+        };
         let mut sought = bound.iter().map(|variable| self.sorts[*variable]);
         feature.side == Side::Conclusion
             && sought.any(|sort| self.is_ordered(sort) && is_parameter_sort(sort))
@@ -304,7 +316,10 @@ impl<'a> Builder<'a> {
             if symbol.is_function
                 && let Some((result, arguments)) = symbol.columns.split_last()
             {
-                let row = arguments.iter().map(|it| self.fresh(it.sort)).collect();
+                let row = arguments
+                    .iter()
+                    .map(|column| self.fresh(column.sort))
+                    .collect();
                 self.add_zero(&Term::Apply(id, row), result.sort);
             }
         }
@@ -363,9 +378,12 @@ impl<'a> Builder<'a> {
         if writes.len() < 2 {
             return None;
         }
-        let Write { action, update } = writes.into_iter().find(|it| self.is_forgery(*it))?;
+        let Write { action, update } = writes.into_iter().find(|write| self.is_forgery(*write))?;
         let actor = Term::Variable(action.parameters[0]);
-        let speaker = &row[update.arguments.iter().position(|it| *it == actor)?];
+        let speaker = &row[update
+            .arguments
+            .iter()
+            .position(|argument| *argument == actor)?];
         let is_byzantine = substituted(&action.guards[0].formula, &actor, speaker);
         Some(is_byzantine.opposite())
     }
@@ -424,10 +442,15 @@ impl<'a> Builder<'a> {
     /// Adds "for some values of so many parameters", of each relation and of each "for all".
     fn add_projections(&mut self, counts: impl RangeBounds<usize>) {
         let mut projections = Vec::new();
-        for feature in self.features.iter().filter(|it| self.has_projections(it)) {
+        for feature in self
+            .features
+            .iter()
+            .filter(|feature| self.has_projections(feature))
+        {
             for subset in 0..1_u32 << feature.parameters.len() {
                 let places = (0..feature.parameters.len()).filter(|place| subset >> place & 1 == 1);
-                let bound: Vec<VariableId> = places.map(|it| feature.parameters[it]).collect();
+                let bound: Vec<VariableId> =
+                    places.map(|place| feature.parameters[place]).collect();
                 if counts.contains(&bound.len()) {
                     projections.push(feature.body.clone().quantified(Binder::Exists, bound));
                 }
@@ -495,7 +518,10 @@ impl<'a> Builder<'a> {
     fn writes(&self, symbol: SymbolId) -> Vec<Write<'a>> {
         let mut writes = Vec::new();
         for action in &self.system.actions {
-            let updates = action.updates.iter().filter(|it| it.symbol == symbol);
+            let updates = action
+                .updates
+                .iter()
+                .filter(|update| update.symbol == symbol);
             writes.extend(updates.map(|update| Write { action, update }));
         }
         writes

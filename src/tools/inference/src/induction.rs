@@ -1,7 +1,9 @@
-//! Asks the SAT solver whether one step of a small instance can break a candidate.
+//! Asks the SAT solver whether one step of a small instance (sorts of fixed sizes) can break a
+//! candidate invariant.
 //!
 //! One solver answers all questions about an instance, so that it keeps what it has learnt. Each
-//! candidate has two switches there, and a question is the list of the switches that are on.
+//! candidate has two *switches* (selector literals) there, and a question is the list of the
+//! switches that are on.
 
 use std::collections::BTreeMap;
 
@@ -60,7 +62,7 @@ impl Induction {
         })
     }
 
-    /// Adds the candidate that a cube is false.
+    /// Adds the candidate that a cube (a conjunction of literals) is false.
     ///
     /// It holds before the step if some literal is false for *each* row of values. It fails after
     /// the step if all literals are true for *some* row, which the solver picks.
@@ -69,7 +71,11 @@ impl Induction {
             holds_before: self.solver.fresh(),
             fails_after: self.solver.fresh(),
         };
-        let sizes: Vec<usize> = cube.sorts.iter().map(|it| self.layout.sizes[*it]).collect();
+        let sizes: Vec<usize> = cube
+            .sorts
+            .iter()
+            .map(|sort| self.layout.sizes[*sort])
+            .collect();
         // For each variable and each value, whether the solver picks that value.
         let mut is_picked: Vec<Vec<Lit>> = Vec::new();
         for &size in &sizes {

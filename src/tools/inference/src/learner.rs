@@ -1,4 +1,5 @@
-//! Finds a shortest cube that is true in one given state, and in no sample.
+//! Finds a shortest *cube* (conjunction of literals) that is true in one given state, and in no
+//! *sample* (a state that counts as reachable). The cube's negation is a candidate invariant.
 //!
 //! The members of the given state's sorts serve as the variables. So the answer is a subset of the
 //! literals that are true there. Each sample in which a subset is true yields a *difference*: the
@@ -46,7 +47,7 @@ type LiteralId = usize;
 /// An index into [`Learner::demands`].
 type DemandId = usize;
 
-/// A test of a cube (a conjunction of literals). If it passes, no better cube is sought.
+/// A test of a cube. If it passes, no better cube is sought.
 pub(crate) type Accept<'a> = dyn FnMut(&Cube) -> bool + 'a;
 
 /// A state, as the literals that are true in it. Each member of each sort is a variable.
@@ -132,7 +133,9 @@ impl<'a> Learner<'a> {
             }
         }
         Self {
-            light: Set::of(&literals, |it| !it.traits(features).is_existential),
+            light: Set::of(&literals, |literal| {
+                !literal.traits(features).is_existential
+            }),
             features,
             samples,
             sorts,
@@ -253,7 +256,11 @@ impl<'a> Learner<'a> {
         if let Some(company) = Company::needed_by(self.features, literal, self.is_loose) {
             for &variable in &literal.arguments {
                 let id = self.demand_for(company, variable);
-                if !self.chosen.iter().any(|it| self.demands[id].contains(*it)) {
+                if !self
+                    .chosen
+                    .iter()
+                    .any(|literal| self.demands[id].contains(*literal))
+                {
                     still_unmet.push(id);
                 }
             }
@@ -285,7 +292,9 @@ impl<'a> Learner<'a> {
             });
             values[variable] = best?;
         }
-        Some(Set::of(&self.literals, |it| !sample.satisfies(it, &values)))
+        Some(Set::of(&self.literals, |literal| {
+            !sample.satisfies(literal, &values)
+        }))
     }
 
     /// Offers the chosen literals to the caller. Returns true if it accepts them.

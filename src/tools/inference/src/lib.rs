@@ -52,7 +52,7 @@
 //! 4. They have to stay true as well. The third needs the first as its support, or `cast` would let
 //!    a node vote again. No step breaks the other two.
 //!
-//! This loop is `search.rs`. Its result holds for two nodes and two values. So `inquiry.rs` shows
+//! This loop is `search.rs`. Its result holds for two nodes and two values. So `driver.rs` shows
 //! it to the prover, in the words of `proof.rs`, and here the prover accepts it for any size. If
 //! the prover objects, the search goes on in a larger instance, or looks for a proof that is easier
 //! to decide. `budget.rs` ends the search after a fixed amount of work.
@@ -67,16 +67,16 @@
 mod budget;
 mod candidates;
 mod cube;
+mod driver;
 mod features;
 mod induction;
-mod inquiry;
 mod learner;
 mod proof;
 mod rewriting;
 mod samples;
 mod search;
 mod sizes;
-mod stop;
+mod stop_reason;
 
 use quorate_prover::toolkit::{self, Meter};
 use quorate_prover::{
@@ -84,7 +84,7 @@ use quorate_prover::{
 };
 
 use budget::Budget;
-use inquiry::Inquiry;
+use driver::Driver;
 use search::Search;
 use sizes::Sizes;
 
@@ -121,5 +121,5 @@ pub fn search(
     };
     let budget = Budget::new(specification.name(), options);
     let search = Search::new(specification, &system, &features, &budget, options.seed);
-    Inquiry::new(options.effort, search, sizes).conclude(first)
+    Driver::new(options.effort, search, sizes).conclude(first)
 }

@@ -1,12 +1,13 @@
-//! Writes candidates as the lines of a proof.
+//! Writes candidate invariants as the lines of a proof. That text is a *draft* until the prover
+//! accepts it. The *support* of a candidate is the set of others that keep it true in every step.
 //!
 //! The search never changes what the author has written. It adds invariants, the ghosts and
 //! definitions that they need, and sometimes a line such as `safety [agreement] using one_vote`,
 //! which lets the proof of a given invariant assume more.
 
 mod clauses;
+mod formatting;
 mod ghosts;
-mod words;
 mod writer;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -19,7 +20,7 @@ use crate::cube::Cube;
 use crate::search::Search;
 use writer::{Writer, Written};
 
-/// One property or invariant of a draft.
+/// One safety property or invariant of a draft.
 struct Entry {
     name: String,
     /// The formula, or `None` if the author has written it.
@@ -50,7 +51,10 @@ impl Entry {
             formula: Some(formula),
             comment,
             support,
-            ghosts: writer.ghosts_of(cube.features().map(|it| &search.features[it].body)),
+            ghosts: writer.ghosts_of(
+                cube.features()
+                    .map(|feature| &search.features[feature].body),
+            ),
         }
     }
 }
@@ -73,7 +77,7 @@ pub(crate) struct Draft<'a> {
 }
 
 impl<'a> Draft<'a> {
-    /// Words the candidates `ids`, which must include their supports.
+    /// Writes the candidates `ids`, which must include their supports.
     pub(crate) fn new(
         search: &Search<'a>,
         ids: &[CandidateId],
@@ -97,7 +101,7 @@ impl<'a> Draft<'a> {
         &self.entries[&id].name
     }
 
-    /// The property or invariant of the author, if this candidate is one.
+    /// The safety property or invariant of the author, if this candidate is one.
     fn given(&self, id: CandidateId) -> Option<&'a Invariant> {
         self.system.invariants.get(id)
     }
@@ -108,7 +112,7 @@ impl<'a> Draft<'a> {
         self.ghosts.len() + found.count()
     }
 
-    /// Gives each new invariant a comment that says which action and which promise need it.
+    /// Gives each new invariant a comment that says which action and which safety property need it.
     pub(crate) fn explain(&mut self, search: &mut Search<'_>) {
         let needed = search.candidates.needed();
         for &id in &self.order {
@@ -135,7 +139,7 @@ impl<'a> Draft<'a> {
                 format!("{action} may need this to keep `{goal}`.")
             };
             if let Some(entry) = self.entries.get_mut(&id) {
-                entry.comment = words::comment(&comment);
+                entry.comment = formatting::comment(&comment);
             }
         }
     }
@@ -167,14 +171,14 @@ impl<'a> Draft<'a> {
             let uses = self.uses(id, is_narrowed, ids);
             let using = |head: &str| match (uses.is_empty(), is_narrowed) {
                 (true, _) => String::new(),
-                (false, true) => words::list(&format!("{head}using only"), &uses),
-                (false, false) => words::list(&format!("{head}using"), &uses),
+                (false, true) => formatting::list(&format!("{head}using only"), &uses),
+                (false, false) => formatting::list(&format!("{head}using"), &uses),
             };
             if let Some(formula) = &entry.formula {
                 if comments == Comments::With {
                     invariants += &entry.comment;
                 }
-                invariants += &words::declaration(&format!("invariant [{name}]"), formula);
+                invariants += &formatting::declaration(&format!("invariant [{name}]"), formula);
                 invariants += &using("    ");
             } else if self.system.invariants[id].is_safety {
                 further_uses += &using(&format!("safety [{name}] "));

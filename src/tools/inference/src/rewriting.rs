@@ -1,4 +1,5 @@
-//! Small rewritings of formulas, from which the features are derived.
+//! Small rewritings of formulas, by which the *features* (the formulas from which invariants are
+//! built) are derived.
 
 use quorate_prover::toolkit::{Binder, Comparison, Formula, SymbolId, Term, VariableId};
 
@@ -31,7 +32,10 @@ pub(crate) fn weakened(
             };
             let body = weakened(body, truth, weaken);
             let free = body.free_variables();
-            let used = variables.iter().copied().filter(|it| free.contains(it));
+            let used = variables
+                .iter()
+                .copied()
+                .filter(|variable| free.contains(variable));
             body.quantified(binder, used.collect())
         }
     }
@@ -108,7 +112,7 @@ pub(crate) fn equal(left: &Term, right: &Term) -> Formula {
 }
 
 pub(crate) fn substituted(formula: &Formula, old: &Term, new: &Term) -> Formula {
-    formula.map_terms(&mut |it| (it == old).then(|| new.clone()))
+    formula.map_terms(&mut |term| (term == old).then(|| new.clone()))
 }
 
 pub(crate) fn variable_of(term: &Term) -> Option<VariableId> {
@@ -160,7 +164,7 @@ pub(crate) fn map_leaves(
     formula: &Formula,
     change: &dyn Fn(&Formula) -> Option<Formula>,
 ) -> Formula {
-    let each = |parts: &[Formula]| parts.iter().map(|it| map_leaves(it, change)).collect();
+    let each = |parts: &[Formula]| parts.iter().map(|part| map_leaves(part, change)).collect();
     match formula {
         Formula::Atom(..) | Formula::Compare(..) => {
             change(formula).unwrap_or_else(|| formula.clone())

@@ -1,7 +1,9 @@
-//! States of small instances that no invariant may rule out, and the search for a cube in them.
+//! *Samples*: states of small instances that no invariant may rule out. This file searches them for
+//! a *cube*, the conjunction of literals that a candidate invariant forbids.
 //!
-//! A sample is known only by the truths of the features in it. 64 samples form a block, with one
-//! machine word for each feature and each row of arguments. So one `&` tests a literal in all 64.
+//! A sample is known only by the truth values of the *features*, the formulas from which invariants
+//! are built. 64 samples form a block, with one machine word for each feature and each row of
+//! arguments. So one `&` tests a literal in all 64. The bit of one sample is its *lane*.
 
 use quorate_prover::toolkit::{Block, LANES, Lanes, Meter, SortId, System};
 
@@ -129,7 +131,8 @@ impl Layout {
         let mut stages: Vec<Stage<'l>> = Vec::new();
         let mut rest = literals.to_vec();
         while !rest.is_empty() {
-            let has_value = |variable: &Variable| stages.iter().any(|it| it.variable == *variable);
+            let has_value =
+                |variable: &Variable| stages.iter().any(|stage| stage.variable == *variable);
             rest.sort_by_key(|literal| {
                 let needs_value = !literal.arguments.iter().all(has_value);
                 // Most atoms are false, and the atoms precede the quantified features.

@@ -1,4 +1,8 @@
-//! Grows a set of candidates until the properties are inductive in some small instances.
+//! Grows a set of candidate invariants until the safety properties are inductive in some small
+//! *instances*, whose sorts have fixed sizes. The *support* of a candidate is the set of others
+//! that keep it true. A candidate is *given* if the author has written it, and *needed* if a given
+//! one rests on it. *Samples* are states that count as reachable, and a *cube* is a conjunction of
+//! literals.
 //!
 //! A step that breaks a needed candidate begins in some state. If a short cube tells that state
 //! from all samples, its negation is a new candidate. If none does, then no set of short invariants
@@ -20,7 +24,7 @@ use crate::features::{Feature, FeatureId, predicates};
 use crate::induction::{Induction, Steps};
 use crate::learner::{Diagram, Learner};
 use crate::samples::{Layout, Samples};
-use crate::stop::Stop;
+use crate::stop_reason::Stop;
 
 /// An attempt that has tried this many candidates has most likely gone astray among false ones.
 /// Each later attempt may try a quarter of all earlier ones more.
@@ -53,7 +57,8 @@ pub(crate) struct Search<'a> {
     samples: Vec<Samples>,
     runs: Vec<RandomRuns<'a>>,
     instances: Vec<Instance>,
-    /// A feature that no new candidate may have, until the next restart.
+    /// A feature (a formula from which invariants are built) that no new candidate may have, until
+    /// the next restart.
     omitted: Option<FeatureId>,
     /// True once no invariant without the features in reserve has ruled out some step that breaks a
     /// given candidate.
@@ -121,7 +126,11 @@ impl<'a> Search<'a> {
 
     /// Makes random runs with these sizes, unless that was done.
     pub(crate) fn sample(&mut self, sizes: &[usize]) -> Result<SampledId, Stop> {
-        if let Some(known) = self.samples.iter().position(|it| it.layout.sizes == sizes) {
+        if let Some(known) = self
+            .samples
+            .iter()
+            .position(|samples| samples.layout.sizes == sizes)
+        {
             return Ok(known);
         }
         self.tick()?;
@@ -251,8 +260,9 @@ impl<'a> Search<'a> {
         Ok(())
     }
 
-    /// Finds a support in the first instance for each settled candidate on which a found one rests.
-    /// That tells which found ones are true even if the proof as a whole fails.
+    /// Finds a support in the first instance for each settled candidate (a given one that the
+    /// prover accepts as it is) on which a found one rests. That tells which found ones are true
+    /// even if the proof as a whole fails.
     pub(crate) fn support_settled(&mut self) {
         let needed = self.candidates.needed();
         let mut found = needed.clone();
@@ -411,7 +421,7 @@ impl<'a> Search<'a> {
         let proof = [self.candidates[id].support.as_slice(), &[id]].concat();
         let cubes = self.candidates.cubes(&proof);
         let mut features: Vec<FeatureId> = cubes.flat_map(Cube::features).collect();
-        features.retain(|it| matches!(self.features[*it].body, Formula::Quantified(..)));
+        features.retain(|feature| matches!(self.features[*feature].body, Formula::Quantified(..)));
         self.rng.choice(features)
     }
 

@@ -1,5 +1,6 @@
-//! Runs several search strategies on one problem, taking turns. No single strategy is enough: each
-//! takes exponential time on some history that another decides at once.
+//! Runs several strategies of the search for a linearization on one problem, taking turns. No
+//! single strategy is enough: each takes exponential time on some history that another decides at
+//! once.
 
 use std::rc::Rc;
 

@@ -417,12 +417,12 @@ type StoreReply = CasReply<Option<u8>>;
 
 fn store_turns() -> impl Strategy<Value = Vec<Turn<StoreCall, StoreReply>>> {
     let value = || proptest::option::of(0..2_u8);
-    let call = prop_oneof![
+    let register_call = prop_oneof![
         Just(CasCall::Get),
         value().prop_map(CasCall::Put),
         (value(), value()).prop_map(|(expected, new)| CasCall::CompareAndSwap { expected, new }),
     ];
-    let call = (0..2_u8, call).prop_map(|(key, call)| KeyValueCall { key, call });
+    let call = (0..2_u8, register_call).prop_map(|(key, call)| KeyValueCall { key, call });
     let reply = prop_oneof![
         Just(CasReply::Done),
         value().prop_map(CasReply::Value),

@@ -52,7 +52,7 @@ pub struct Finding {
     pub addition: String,
     /// The number of invariants in the addition.
     pub invariants: usize,
-    /// The prover's report on the proof with that addition, or a run that breaks a property.
+    /// The prover's report on the proof with that addition, or a run that breaks a safety property.
     pub report: Report,
     /// The part of the search that remains, if it has found neither a proof nor such a run.
     pub unfinished: Option<Unfinished>,

@@ -1,17 +1,18 @@
 //! From the text of a specification to its [meaning](crate::logic).
 //!
 //! `syntax.rs` has the grammar. `declarations.rs`, `statements.rs` and `formulas.rs` resolve names
-//! and infer sorts in `context.rs`. `rules.rs` says what each kind of formula may read.
-//! `reach.rs` demands brackets. `foreign.rs` names the features that the language lacks.
+//! and infer sorts in `context.rs`. `read_rules.rs` says what each kind of formula may read.
+//! `quantifier_scope.rs` demands brackets. `syntax_hints.rs` names the features that the language
+//! lacks.
 
 mod context;
 mod declarations;
-mod foreign;
 mod formulas;
-mod reach;
-mod rules;
+mod quantifier_scope;
+mod read_rules;
 mod statements;
 mod syntax;
+mod syntax_hints;
 
 use crate::logic::System;
 use crate::source::{File, Mistake, Source};
@@ -22,8 +23,8 @@ pub(crate) fn read(source: &Source) -> Result<System, Mistake> {
     let mut context = Context::new(source);
     for file in [File::Specification, File::Proof] {
         for declaration in syntax::parse(source, file)? {
-            for formula in declaration.it.formulas() {
-                reach::check(source, formula)?;
+            for formula in declaration.value.formulas() {
+                quantifier_scope::check(source, formula)?;
             }
             context.declare(&declaration)?;
         }

@@ -46,7 +46,7 @@
 //! };
 //! assert_eq!(verdict(ELECTION, PROOF), Verdict::Proved);
 //! assert_eq!(verdict(ELECTION, ""), Verdict::NotProved);
-//! assert_eq!(verdict(&ELECTION.replace("!voted(n)", "true"), ""), Verdict::Unsafe);
+//! assert_eq!(verdict(&ELECTION.replace("!voted(n)", "true"), ""), Verdict::Violation);
 //! assert_eq!(verdict(&ELECTION.replace("!voted(n)", "false"), PROOF), Verdict::Vacuous);
 //! ```
 //!
@@ -61,7 +61,6 @@ pub mod cli;
 mod finding;
 mod language;
 mod logic;
-mod meter;
 mod prover;
 #[cfg(feature = "refinement")]
 mod refinement;
@@ -71,6 +70,7 @@ mod runs;
 mod source;
 mod specification;
 pub mod toolkit;
+mod work_meter;
 
 pub use finding::{Finding, Search, SearchOptions, Unfinished};
 pub use prover::Effort;

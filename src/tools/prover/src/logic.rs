@@ -4,14 +4,14 @@
 //! variables of its own, so a substitution never captures a variable. Copies of a formula, as for
 //! `<->` or `else`, share their bound variables, but no copy ever stands inside another.
 
-mod parts;
-mod replacing;
+mod decomposition;
+mod substitution;
 mod text;
 
 use std::collections::BTreeSet;
 
 use crate::source::Span;
-pub(crate) use parts::Side;
+pub(crate) use decomposition::Side;
 
 /// An index into [`Vocabulary::sorts`].
 pub type SortId = usize;
@@ -276,9 +276,10 @@ pub struct NamedFormula {
 pub struct Invariant {
     /// The claim that is to hold in every reachable state.
     pub formula: NamedFormula,
-    /// True for a property, and false for an invariant that only serves the proof.
+    /// True for a safety property, and false for an invariant that only serves the proof.
     pub is_safety: bool,
-    /// True if the author says that the property holds even without the guards of the actions.
+    /// True if the author says that the safety property holds even without the guards of the
+    /// actions.
     pub is_by_construction: bool,
     /// True if other proofs may use the invariant only by naming it. This keeps an invariant that
     /// asks for many new elements out of the proofs that do not need it.
@@ -324,7 +325,8 @@ pub struct Action {
 pub struct Guard {
     pub span: Span,
     pub formula: Formula,
-    /// The reason why the guard stays, if the proof says that it does not need the guard.
+    /// The author's reason for keeping the guard, if the proof says that it does not need the
+    /// guard.
     pub excuse: Option<String>,
 }
 
@@ -468,7 +470,7 @@ impl Formula {
             Self::Atom(..) | Self::Compare(..) => {}
             Self::Not(body) => body.visit(!is_positive, visit),
             Self::And(parts) | Self::Or(parts) => {
-                parts.iter().for_each(|it| it.visit(is_positive, visit));
+                parts.iter().for_each(|part| part.visit(is_positive, visit));
             }
             // Every binder keeps the sign, those of quorums too: if the body is true for more
             // values, the whole can only become true.
@@ -523,7 +525,7 @@ impl System {
     /// The updates of an action, without those of ghosts.
     pub fn effects<'a>(&'a self, action: &'a Action) -> impl Iterator<Item = &'a Update> {
         let updates = action.updates.iter();
-        updates.filter(|it| self.vocabulary.symbols[it.symbol].kind != Kind::Ghost)
+        updates.filter(|update| self.vocabulary.symbols[update.symbol].kind != Kind::Ghost)
     }
 }
 
@@ -539,7 +541,7 @@ impl Update {
     /// True if the update makes some row true, whatever the state.
     pub fn is_always_true(&self) -> bool {
         self.path().is_empty()
-            && matches!(&self.value, Assigned::Formula(it) if *it == Formula::TRUE)
+            && matches!(&self.value, Assigned::Formula(formula) if *formula == Formula::TRUE)
     }
 
     /// Calls `visit` for each symbol that the update reads.

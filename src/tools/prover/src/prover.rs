@@ -1,8 +1,9 @@
 //! Proves that the invariants of a specification are inductive, for sorts of any size.
 //!
-//! A proof passes through four files: `lowering.rs` removes functions and quorums, `obligations.rs`
-//! says what has to be shown, `normal_form.rs` moves negations inward, and `grounding.rs` turns
-//! instances into clauses for the SAT solver.
+//! A proof passes through four files: `lowering.rs` removes functions and quorums (which leaves
+//! *flat* formulas), `obligations.rs` says what has to be shown, `normal_form.rs` moves negations
+//! inward, and `grounding.rs` turns instances of quantified formulas into clauses for the SAT
+//! solver.
 //!
 //! None of them loses a counterexample. If a step leads from a state with all invariants to one
 //! without, then the first state satisfies the flat formulas of some obligation, hence their normal
@@ -14,33 +15,33 @@
 //! contradiction that rests on a limit of the sizes.
 //!
 //! An induction that succeeds is not yet PROVED: `vacuity.rs` and the [runs](crate::runs) must show
-//! that it is about something, and `needs.rs` says what it rests on. If it fails, the runs try to
-//! tell why.
+//! that it is not vacuous, and `dependencies.rs` says what it rests on. If it fails, the runs try
+//! to tell why.
 
 mod conjuncts;
 mod counterexample;
-mod flat;
+mod dependencies;
+mod flat_formula;
 mod grounding;
 mod instances;
 mod lowering;
-mod needs;
 mod normal_form;
 mod obligations;
 mod smtlib;
 mod solver;
 mod structure;
 mod vacuity;
-mod work;
+mod work_limit;
 
 use crate::logic::System;
-use crate::meter::Meter;
 use crate::remarks::Remark;
 use crate::report::{Cause, Counterexample, Failure, GuardReport, Report, Run};
 use crate::runs::{self, Evidence, Refutation};
 use crate::source::Source;
+use crate::work_meter::Meter;
+use dependencies::Dependencies;
 use grounding::Clauses;
 use lowering::Theory;
-use needs::Needs;
 use obligations::Obligation;
 use solver::Answer;
 pub use solver::Effort;
@@ -59,7 +60,7 @@ pub(crate) struct Prover<'a> {
     /// The work on all obligations together.
     meter: Meter,
     /// The premises that the obligations so far have needed, if remarks are wanted.
-    needs: Option<Needs>,
+    needs: Option<Dependencies>,
 }
 
 impl<'a> Prover<'a> {
@@ -81,10 +82,10 @@ impl<'a> Prover<'a> {
         Self { meter, ..self }
     }
 
-    /// Tries the induction, and then either shows that it says something, or looks for a run that
+    /// Tries the induction, and then either shows that it is not vacuous, or looks for a run that
     /// explains why it fails.
     pub(crate) fn prove(mut self) -> Report {
-        self.needs = Some(Needs::default());
+        self.needs = Some(Dependencies::default());
         let source = self.source;
         let system = self.system;
         self.prove_or(|_| runs::refute(source, system))
@@ -98,9 +99,9 @@ impl<'a> Prover<'a> {
     }
 
     /// As [`Prover::prove`], but reports only the first obligation that fails, and looks for no
-    /// run that breaks a property.
+    /// run that breaks a safety property.
     pub(crate) fn prove_up_to_failure(mut self) -> Report {
-        self.needs = Some(Needs::default());
+        self.needs = Some(Dependencies::default());
         self.prove_or(|first| Refutation {
             broken: vec![first.clone()],
             gave_up: None,
@@ -144,11 +145,14 @@ impl<'a> Prover<'a> {
             evidence.seek_details();
             report.runs = evidence.count();
             report.remarks = evidence.remarks();
-            // A vacuous promise needs nothing, and to list all that would bury the cause.
+            // A vacuous safety property needs nothing, and to list all that would bury the cause.
             if report.failures.is_empty() {
                 report.remarks.extend(needs.remarks(source, system));
             }
-            let marked = system.invariants.iter().filter(|it| it.is_by_construction);
+            let marked = system
+                .invariants
+                .iter()
+                .filter(|invariant| invariant.is_by_construction);
             let names = marked.map(|property| property.formula.name.clone());
             report.remarks.extend(names.map(Remark::ByConstruction));
             report.remarks.sort();
@@ -171,8 +175,14 @@ impl<'a> Prover<'a> {
         let obligations = obligations::all(self.system, &mut self.theory);
         self.meter
             .add(obligations.len() as u64 * STEPS_PER_OBLIGATION);
-        let mut own = obligations.iter().filter(|it| it.formula.name == name);
-        own.find_map(|it| self.attempt_and_shrink(it).err().map(|failure| *failure))
+        let mut own = obligations
+            .iter()
+            .filter(|obligation| obligation.formula.name == name);
+        own.find_map(|obligation| {
+            self.attempt_and_shrink(obligation)
+                .err()
+                .map(|failure| *failure)
+        })
     }
 
     pub(crate) fn induction_alone(&mut self) -> Report {
@@ -214,9 +224,15 @@ impl<'a> Prover<'a> {
         // An invariant that joins several by `&` has an obligation for each, but fails only once.
         failures.dedup_by(|later, first| later.headline() == first.headline());
         failures.extend(gave_up);
-        let safety = self.system.invariants.iter().filter(|it| it.is_safety);
+        let safety = self
+            .system
+            .invariants
+            .iter()
+            .filter(|invariant| invariant.is_safety);
         Report {
-            safety: safety.map(|it| it.formula.name.clone()).collect(),
+            safety: safety
+                .map(|invariant| invariant.formula.name.clone())
+                .collect(),
             obligations: obligations.len(),
             runs: 0,
             limited_sorts: Vec::new(),

@@ -1,23 +1,25 @@
 //! Checks that each step of a real node is a sequence of actions of a specification.
 //!
-//! An [`Abstraction`] maps the node's state to local state and facts, and each message to facts. A
-//! step refines the specification if some actions lead from the old local state to the new one, use
-//! only the facts of the old state and of the input, and emit the facts of the new state and of the
-//! outputs. By induction over a run, every fact that any state or message claims has then been
-//! emitted, and so the run is one of the specification.
+//! An [`Abstraction`] is the refinement mapping. It maps the node's state to the specification's
+//! local state and *facts*, and each message to facts. A fact is something that a message has said,
+//! such as a vote, and never becomes false. A step refines the specification if some actions lead
+//! from the old local state to the new one, use only the facts of the old state and of the input,
+//! and emit the facts of the new state and of the outputs. By induction over a run, every fact that
+//! any state or message claims has then been emitted, and so the run is one of the specification.
 //!
 //! The check reads one node and no history. That is sound because of the rules in
-//! `language/rules.rs`. Nobody has to name the actions of a step: `search.rs` finds them.
+//! `language/read_rules.rs`. Nobody has to name the actions of a step: `search.rs` finds them.
 //!
 //! The induction also needs all steps to give the same meaning to a state, a message or an
-//! immutable symbol. In a check of a model, `ledger.rs` compares them.
+//! immutable symbol. In a check of a model, `cross_step_checks.rs` compares them, in a record
+//! called the *ledger*.
 //!
-//! [`conformance`] puts the same search in front of the logged steps of a foreign program.
+//! [`conformance`] applies the same search to the logged steps of an external implementation.
 
 pub mod conformance;
+mod cross_step_checks;
 mod diagnosis;
 mod evaluation;
-mod ledger;
 pub(crate) mod program;
 mod query;
 mod relaxation;
@@ -39,9 +41,9 @@ use crate::logic::{SortId, System};
 use crate::report::Verdict;
 use crate::source::SpecificationError;
 use crate::specification::Specification;
+pub use cross_step_checks::Trusted;
+use cross_step_checks::{End, Ledger, Recorder, is_trusted, lock};
 use evaluation::{Evaluator, Immutables};
-pub use ledger::Trusted;
-use ledger::{End, Ledger, Recorder, is_trusted, lock};
 use program::Program;
 use search::{Point, Search};
 pub use values::{Argument, Arguments, Quorum, Value, hashed, pair};
@@ -67,7 +69,7 @@ pub trait Abstraction: Hash + Send + 'static {
     /// The machine whose steps are checked.
     type Machine: Machine;
 
-    /// The specification's actions for nodes that lie. An immutable relation must tell which nodes
+    /// The specification's actions for Byzantine nodes. An immutable relation must tell which nodes
     /// those are. Their steps are not checked, so no step has to take these actions. If there are
     /// none, every step in a model with a Byzantine node fails.
     const LIES: &'static [&'static str] = &[];
@@ -140,10 +142,11 @@ impl<A: Abstraction> Immutables for A {
     }
 }
 
-/// The oracle for `ClusterModel::refines` and for the simulation: a specification with an abstraction.
+/// The refinement check, as `ClusterModel::refines` and the simulation take it: a specification
+/// with an abstraction.
 pub struct Refinement<A: Abstraction> {
     instances: Arc<dyn Fn(&Step<'_, A::Machine>) -> Vec<A> + Send + Sync>,
-    is_among_other_models: bool,
+    allows_untaken_actions: bool,
     erased: Erased,
 }
 
@@ -160,25 +163,25 @@ impl<A: Abstraction> Refinement<A> {
     ) -> Self {
         Self {
             instances: Arc::new(move |step| instances(step).into_iter().collect()),
-            is_among_other_models: false,
+            allows_untaken_actions: false,
             erased: Erased::new::<A>(specification, None),
         }
     }
 
-    /// Lets each model leave out any actions, without [`ClusterModel::never_reaches`]. Its verdict still
-    /// names them. This suits a protocol with very many small models, which then needs a test that
-    /// searches them and ends with [`Specification::untaken_actions`].
+    /// Lets each model leave out any actions, without [`ClusterModel::never_reaches`]. Its verdict
+    /// still names them. This suits a protocol with very many small models, which then needs a test
+    /// that searches them and ends with [`Specification::untaken_actions`].
     ///
-    /// [`ClusterModel::never_reaches`]: quorate_checker_core::model::Model::never_reaches
+    /// [`ClusterModel::never_reaches`]: quorate_checker_core::model::ClusterModel::never_reaches
     #[must_use]
-    pub fn among_other_models(self) -> Self {
+    pub fn allow_untaken_actions(self) -> Self {
         Self {
-            is_among_other_models: true,
+            allows_untaken_actions: true,
             ..self
         }
     }
 
-    /// An oracle that asks this one and then `other`, for a machine that follows two
+    /// A check that runs this one and then `other`, for a machine that follows two
     /// specifications.
     pub fn and<J: Oracle<A::Machine>>(self, other: J) -> impl Oracle<A::Machine> {
         Both {
@@ -201,8 +204,9 @@ impl<A: Abstraction> Refinement<A> {
         let instances = (self.instances)(step);
         let Some(ledger) = self.erased.ledger.as_ref().filter(|_| names.is_none()) else {
             let mut instances = instances.iter();
-            return instances
-                .try_for_each(|it| self.check_instance(it, it, step, names.as_deref_mut()));
+            return instances.try_for_each(|instance| {
+                self.check_instance(instance, instance, step, names.as_deref_mut())
+            });
         };
         for abstraction in &instances {
             let recorder = Recorder::new(abstraction, step.node, A::TRUSTED);
@@ -301,7 +305,7 @@ impl<A: Abstraction> Refinement<A> {
         instance.check(
             &mut before,
             &mut after,
-            &|it| abstraction.suggest(step, it),
+            &|suggestions| abstraction.suggest(step, suggestions),
             names,
         )?;
         crash.map_err(|refusal| Refusal {
@@ -324,7 +328,8 @@ impl<A: Abstraction> Oracle<A::Machine> for Refinement<A> {
     }
 
     fn check(&self, step: &Step<'_, A::Machine>) -> Result<(), String> {
-        self.check_step(step, None).map_err(|it| it.diagnosis)
+        self.check_step(step, None)
+            .map_err(|failure| failure.diagnosis)
     }
 
     fn explain(&self, step: &Step<'_, A::Machine>) -> Result<Vec<String>, Refusal> {
@@ -338,7 +343,7 @@ impl<A: Abstraction> Oracle<A::Machine> for Refinement<A> {
         let ledger = self.erased.open_ledger()?;
         Ok(Some(Arc::new(Self {
             instances: Arc::clone(&self.instances),
-            is_among_other_models: self.is_among_other_models,
+            allows_untaken_actions: self.allows_untaken_actions,
             erased: Erased::new::<A>(self.erased.specification, Some(ledger)),
         })))
     }
@@ -351,8 +356,8 @@ impl<A: Abstraction> Oracle<A::Machine> for Refinement<A> {
             specification: self.specification().to_owned(),
             properties: ledger.applicable_properties(),
             unreached: ledger.conclude(&self.erased.specification.source)?,
-            is_among_other_models: self.is_among_other_models,
-            trusted: A::TRUSTED.iter().map(|it| it.describe()).collect(),
+            allows_untaken_actions: self.allows_untaken_actions,
+            trusted: A::TRUSTED.iter().map(|part| part.describe()).collect(),
         }])
     }
 }
@@ -372,7 +377,9 @@ impl<M: Machine> Oracle<M> for Both<M> {
     }
 
     fn check(&self, step: &Step<'_, M>) -> Result<(), String> {
-        self.oracles.iter().try_for_each(|it| it.check(step))
+        self.oracles
+            .iter()
+            .try_for_each(|oracle| oracle.check(step))
     }
 
     fn explain(&self, step: &Step<'_, M>) -> Result<Vec<String>, Refusal> {
@@ -415,7 +422,7 @@ pub enum AxiomError {
 
 impl Specification {
     /// Tests the axioms on the immutable symbols of an abstraction, in a cluster of these `nodes`.
-    /// For example, this shows that the quorums of the real code meet.
+    /// For example, this shows that the quorums of the real code intersect.
     ///
     /// A variable of another sort than `node` takes the values in `samples`, and 0 if the sort is
     /// ordered. Every checked step runs the same test with the values that it uses, and a check of
@@ -431,15 +438,15 @@ impl Specification {
         samples: &[Value],
     ) -> Result<(), AxiomError> {
         let (system, program) = (self.system()?, self.program()?);
-        let is_excused = |axiom: &str| is_trusted(A::TRUSTED, axiom);
-        diagnosis::check_testable(&self.source, system, program, is_excused)
+        let is_exempt = |axiom: &str| is_trusted(A::TRUSTED, axiom);
+        diagnosis::check_testable(&self.source, system, program, is_exempt)
             .map_err(AxiomError::Untestable)?;
         let in_sort = |sort| samples.iter().map(move |value| (sort, *value));
         let samples: Vec<_> = program.sorts_of_axioms().flat_map(in_sort).collect();
         let mut evaluator = Evaluator::new(system, abstraction, nodes, Vec::new());
         evaluator.add_to_domains(&samples);
         diagnosis::check_axioms(&self.source, program, &mut evaluator)
-            .map_err(|it| AxiomError::Unsatisfied(it.diagnosis))
+            .map_err(|failure| AxiomError::Unsatisfied(failure.diagnosis))
     }
 }
 
@@ -491,8 +498,10 @@ impl Erased {
             return Err(Rule::ProvedSpecification.broken(format!("{name}.spec: {report}")));
         }
         self.check_names(system)?;
-        diagnosis::check_testable(source, system, program, |it| is_trusted(self.trusted, it))
-            .map_err(|words| Rule::TrueAxioms.broken(words))?;
+        diagnosis::check_testable(source, system, program, |name| {
+            is_trusted(self.trusted, name)
+        })
+        .map_err(|words| Rule::TrueAxioms.broken(words))?;
         Ok(Ledger::new(system, program, self.trusted))
     }
 
@@ -505,17 +514,17 @@ impl Erased {
             )))
         };
         for lie in self.lies {
-            if system.actions.iter().all(|it| it.name != *lie) {
+            if system.actions.iter().all(|action| action.name != *lie) {
                 return unknown("LIES", lie, "action");
             }
         }
-        let symbols = system.vocabulary.symbols.iter().map(|it| &it.name);
-        let quorums = system.quorums.iter().map(|it| &it.name);
-        let axioms = system.axioms.iter().map(|it| &it.name);
+        let symbols = system.vocabulary.symbols.iter().map(|symbol| &symbol.name);
+        let quorums = system.quorums.iter().map(|quorum| &quorum.name);
+        let axioms = system.axioms.iter().map(|axiom| &axiom.name);
         let known: Vec<&String> = symbols.chain(quorums).chain(axioms).collect();
         for part in self.trusted {
             if let Trusted::Name(name) = part
-                && known.iter().all(|it| it != name)
+                && known.iter().all(|known_name| known_name != name)
             {
                 return unknown("TRUSTED", name, "symbol, quorum or axiom");
             }
@@ -530,7 +539,10 @@ impl Erased {
         step: &Step<'_, A::Machine>,
     ) -> Result<Instance<'a>, String> {
         let (system, program) = compiled(self.specification)?;
-        let ledger = self.ledger.as_ref().map(|it| (it, abstraction.instance()));
+        let ledger = self
+            .ledger
+            .as_ref()
+            .map(|ledger| (ledger, abstraction.instance()));
         // Instances may share a verdict. But each must show the ledger the values that it uses.
         let id = ledger.map(|(_, id)| id);
         Ok(Instance {
@@ -625,7 +637,7 @@ impl Instance<'_> {
         let mut search = Search::new(self.program, &mut evaluator, self.node, after.tables());
         let verdict = search
             .explain(before.tables(), suggested)
-            .map_err(|it| diagnosis::describe(source, &mut search, &it));
+            .map_err(|dead_end| diagnosis::describe(source, &mut search, &dead_end));
         if let Ok(end) = &verdict {
             match names {
                 Some(names) => {
@@ -659,11 +671,13 @@ impl Instance<'_> {
         let mut arguments = Vec::new();
         for call in &end.calls {
             let parameters = self.system.actions[call.action].parameters.iter();
-            let sorts = parameters.map(|it| self.system.vocabulary.sort_of(*it));
+            let sorts = parameters.map(|parameter| self.system.vocabulary.sort_of(*parameter));
             arguments.extend(sorts.zip(call.arguments.iter().copied()));
         }
         arguments.retain(|(sort, value)| {
-            self.program.sorts_of_axioms().any(|it| it == *sort)
+            self.program
+                .sorts_of_axioms()
+                .any(|axiom_sort| axiom_sort == *sort)
                 && !evaluator.domain(*sort).contains(value)
         });
         arguments
@@ -683,10 +697,10 @@ impl Instance<'_> {
     fn record_actions(&self, search: &mut Search<'_, '_>, before: &View<'_>, end: &Point) {
         let of_process = &self.program.taken;
         let of_check = self.ledger.map_or(of_process, |(ledger, _)| &ledger.taken);
-        let needed = search.needed_actions(before.tables(), end, |it| !of_check.has(it));
-        // The steps of a node that lies are not checked, so none could ever need these actions.
+        let needed = search.needed_actions(before.tables(), end, |action| !of_check.has(action));
+        // The steps of a Byzantine node are not checked, so none could ever need these actions.
         let actions = self.system.actions.iter().enumerate();
-        let lies = actions.filter(|(_, it)| self.erased.lies.contains(&&*it.name));
+        let lies = actions.filter(|(_, action)| self.erased.lies.contains(&&*action.name));
         for action in needed.into_iter().chain(lies.map(|(index, _)| index)) {
             of_check.mark(action);
             of_process.mark(action);

@@ -1,17 +1,18 @@
 //! Runs of a specification in small clusters. They tell what an induction cannot.
 //!
 //! - An induction also succeeds if nothing can ever happen. So a proof needs runs as *evidence*:
-//!   one that takes each action, and in `unguarded.rs` one that breaks each property once the
-//!   guards are gone. What else the runs never reach becomes a [`Remark`].
+//!   one that takes each action, and in `unguarded.rs` one that breaks each safety property once
+//!   the guards are gone. What else the runs never reach becomes a [`Remark`].
 //! - An induction fails in the same way for a wrong protocol and for a weak invariant. A run that
 //!   breaks a property or an invariant tells them apart.
 //!
-//! `instance.rs` and `transitions.rs` turn a specification with small sorts into a circuit, and
-//! `axioms.rs` chooses the quorums and the immutable symbols. `search.rs` then looks for the
-//! `goals.rs`, by the random runs of `simulation.rs` and by the hand-written ones of `written.rs`.
+//! `instance.rs` and `transitions.rs` turn a specification with small sorts of fixed sizes (an
+//! *instance*) into a Boolean circuit, and `axioms.rs` chooses the quorums and the immutable
+//! symbols. `search.rs` then looks for the `goals.rs`, by the random runs of `simulation.rs` and by
+//! the hand-written ones of `written_runs.rs`.
 //!
 //! The induction trusts none of this. A mistake here could hide that a proof is vacuous, but could
-//! not prove a false promise. The random numbers have a fixed seed, and the limits count work and
+//! not prove a false property. The random numbers have a fixed seed, and the limits count work and
 //! not time, so a verdict does not depend on the machine.
 //!
 //! Refinement has an evaluator of its own. That one reads the state of one real node, and knows
@@ -21,13 +22,13 @@ pub(crate) mod axioms;
 pub(crate) mod circuit;
 pub(crate) mod goals;
 pub(crate) mod instance;
+pub(crate) mod run_text;
 pub(crate) mod sat;
 pub(crate) mod search;
 pub(crate) mod simulation;
 pub(crate) mod transitions;
 pub(crate) mod unguarded;
-pub(crate) mod wording;
-pub(crate) mod written;
+pub(crate) mod written_runs;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -60,7 +61,8 @@ const FOR_EVIDENCE: [Shape; 4] = [
 /// runs get deep quickly.
 const FOR_DETAILS: [Shape; 2] = [shape(3, 2, 3, true), shape(2, 2, 4, true)];
 
-/// The instances in which a broken property is sought. A run of the first is the easiest to believe.
+/// The instances in which a broken safety property is sought. A run of the first is the easiest to
+/// believe.
 const FOR_BUGS: [Shape; 6] = [
     shape(3, 2, 3, true),
     shape(2, 2, 3, false),
@@ -95,12 +97,13 @@ impl GaveUp {
             }
             Self::AllTooLarge => {
                 "Even a small cluster has too many moves or atoms. Split the actions and the\n\
-                 promises that have the most variables."
+                 properties that have the most variables."
                     .into()
             }
             Self::SomeTooLarge => {
                 "A `run` may need a larger cluster than could be tried, because that has too many \
-                 moves\nor atoms. Split the actions and the properties that have the most variables."
+                 moves\nor atoms. Split the actions and the properties that have the most \
+                 variables."
                     .into()
             }
             Self::TooHard { run } => format!(
@@ -144,40 +147,44 @@ pub(crate) fn has_cluster(system: &System) -> bool {
     axioms::least(system, axioms::Cluster::Any).is_some()
 }
 
-/// The result of a search for runs that break a property or another invariant.
+/// The result of a search for runs that break a safety property or another invariant.
 #[derive(Clone, Debug, Default)]
 pub struct Refutation {
-    /// A failure for each property that a run breaks or, if there is none, for each such invariant.
+    /// A failure for each safety property that a run breaks or, if there is none, for each such
+    /// invariant.
     pub broken: Vec<Failure>,
-    /// The limit that the search has met, unless it has broken a property all the same.
+    /// The limit that the search has met, unless it has broken a safety property all the same.
     pub gave_up: Option<Failure>,
 }
 
-/// Looks for runs that break a property or, failing that, another invariant.
+/// Looks for runs that break a safety property or, failing that, another invariant.
 pub(crate) fn refute(source: &Source, system: &System) -> Refutation {
     let mut search = Search::new(system, Purpose::Refutation);
     // The other goals draw the runs to where something happens. So does a false invariant, which is
-    // often the first half of a broken property.
+    // often the first half of a broken safety property.
     search.add_goals(Goal::required(system, &[]));
     search.add_goals(broken_properties(system));
     search.add_goals(Goal::premises(system, &[]));
-    let others = (0..system.invariants.len()).filter(|it| !system.invariants[*it].is_safety);
+    let others = (0..system.invariants.len()).filter(|index| !system.invariants[*index].is_safety);
     search.add_goals(others.map(Goal::Broken));
-    let is_unsafe = |it: &Search<'_>| broken_properties(system).any(|goal| it.has_reached(&goal));
+    let is_unsafe =
+        |search: &Search<'_>| broken_properties(system).any(|goal| search.has_reached(&goal));
     search.explore(&shapes(system, &FOR_BUGS), &is_unsafe);
     let limit = search.gave_up().filter(|_| !is_unsafe(&search));
     Refutation {
         broken: broken(source, system, &mut search),
-        gave_up: limit.map(|it| it.failure(system, "whether a run breaks a property")),
+        gave_up: limit.map(|limit| limit.failure(system, "whether a run breaks a property")),
     }
 }
 
 fn broken_properties(system: &System) -> impl Iterator<Item = Goal> {
-    let properties = (0..system.invariants.len()).filter(|it| system.invariants[*it].is_safety);
+    let properties =
+        (0..system.invariants.len()).filter(|index| system.invariants[*index].is_safety);
     properties.map(Goal::Broken)
 }
 
-/// A failure for each property that the search has broken or, if there is none, for each invariant.
+/// A failure for each safety property that the search has broken or, if there is none, for each
+/// invariant.
 fn broken(source: &Source, system: &System, search: &mut Search<'_>) -> Vec<Failure> {
     let is_unsafe = broken_properties(system).any(|goal| search.has_reached(&goal));
     let mut runs = Vec::new();
@@ -194,21 +201,27 @@ fn broken(source: &Source, system: &System, search: &mut Search<'_>) -> Vec<Fail
 
 fn run_to(source: &Source, search: &mut Search<'_>, goal: &Goal) -> Option<Run> {
     let (model, trace) = search.run_to(goal)?;
-    Some(wording::tell(source, model, trace, goal))
+    Some(run_text::tell(source, model, trace, goal))
 }
 
-/// The immutable symbols that no action, promise or axiom reads.
+/// The immutable symbols that no action, safety property or axiom reads.
 fn unread_immutables(system: &System) -> Vec<Remark> {
     let mut read = BTreeSet::new();
-    let mut note = |it: Mention<'_>| _ = read.insert(it.symbol);
-    let properties = system.invariants.iter().filter(|it| it.is_safety);
-    for formula in properties.map(|it| &it.formula).chain(&system.axioms) {
+    let mut note = |mention: Mention<'_>| _ = read.insert(mention.symbol);
+    let properties = system
+        .invariants
+        .iter()
+        .filter(|invariant| invariant.is_safety);
+    for formula in properties
+        .map(|property| &property.formula)
+        .chain(&system.axioms)
+    {
         formula.body.mentions(&mut note);
     }
-    for guard in system.actions.iter().flat_map(|it| &it.guards) {
+    for guard in system.actions.iter().flat_map(|action| &action.guards) {
         guard.formula.mentions(&mut note);
     }
-    let updates = system.actions.iter().flat_map(|it| &it.updates);
+    let updates = system.actions.iter().flat_map(|action| &action.updates);
     for update in updates.chain(&system.init) {
         update.mentions(&mut note);
     }
@@ -217,7 +230,7 @@ fn unread_immutables(system: &System) -> Vec<Remark> {
         .enumerate()
         .filter(|(id, _)| !read.contains(id))
         .filter(|(_, symbol)| symbol.kind == Kind::Immutable)
-        .map(|(_, it)| Remark::Unread(it.name.clone()))
+        .map(|(_, symbol)| Remark::Unread(symbol.name.clone()))
         .collect()
 }
 
@@ -244,7 +257,8 @@ impl<'a> Evidence<'a> {
         };
         let mut search = Search::new(system, Purpose::Evidence);
         search.add_goals(needed.iter().cloned());
-        // The induction has succeeded, so a broken property here would show a bug of the prover.
+        // The induction has succeeded, so a broken safety property here would show a bug of the
+        // prover.
         search.add_goals(broken_properties(system));
         search.explore(&shapes(system, &FOR_EVIDENCE), &is_complete);
         if !is_complete(&search) {
@@ -268,8 +282,8 @@ impl<'a> Evidence<'a> {
         }
     }
 
-    /// Goes on for a while, to meet the premises of the properties and to use all parts of the
-    /// actions. What is still missing then becomes the [`Evidence::remarks`].
+    /// Goes on for a while, to meet the premises of the safety properties and to use all parts of
+    /// the actions. What is still missing then becomes the [`Evidence::remarks`].
     pub(crate) fn seek_details(&mut self) {
         self.wanted = Goal::premises(self.system, self.alarms);
         self.wanted.extend(Goal::details(self.system, self.alarms));
@@ -288,8 +302,8 @@ impl<'a> Evidence<'a> {
         self.search.explore(&shapes, &has_all);
     }
 
-    /// The goals whose runs are shown: those of the actions, and the last premise of each property
-    /// that was reached. Of `A & B -> C`, the very last is `A & B`.
+    /// The goals whose runs are shown: those of the actions, and the last premise of each safety
+    /// property that was reached. Of `A & B -> C`, the very last is `A & B`.
     fn shown(&self) -> Vec<Goal> {
         let is_reached = |goal: &&Goal| self.search.has_reached(goal);
         let mut premises = BTreeMap::new();
@@ -311,7 +325,7 @@ impl<'a> Evidence<'a> {
     pub(crate) fn runs(&mut self) -> Vec<Run> {
         let goals = self.shown().into_iter();
         goals
-            .filter_map(|it| run_to(self.source, &mut self.search, &it))
+            .filter_map(|goal| run_to(self.source, &mut self.search, &goal))
             .collect()
     }
 
@@ -339,7 +353,7 @@ impl<'a> Evidence<'a> {
             }
         }
         let mut remarks = Vec::new();
-        // A ghost of the proof cannot change what a property means.
+        // A ghost of the proof cannot change what a safety property means.
         let symbols = &self.system.vocabulary.symbols[..self.system.symbols_of_specification];
         for (id, symbol) in symbols.iter().enumerate() {
             let is_alarm = self.alarms.iter().any(|alarm| alarm.symbol == id);
@@ -347,7 +361,10 @@ impl<'a> Evidence<'a> {
                 remarks.push(Remark::Unchanged(symbol.name.clone()));
             }
         }
-        for update in idle.iter().filter(|it| changed.contains(&it.symbol)) {
+        for update in idle
+            .iter()
+            .filter(|update| changed.contains(&update.symbol))
+        {
             remarks.push(Remark::IdleStatement(Quote::new(self.source, update.span)));
         }
         for goal in &self.wanted {
@@ -375,7 +392,10 @@ impl<'a> Evidence<'a> {
                 && !self.search.has_reached(goal)
             {
                 remarks.push(Remark::UnmetPremise {
-                    property: self.system.invariants[premise.property].formula.name.clone(),
+                    property: self.system.invariants[premise.property]
+                        .formula
+                        .name
+                        .clone(),
                     formula: self.system.text(&premise.formula),
                 });
             }
@@ -383,7 +403,8 @@ impl<'a> Evidence<'a> {
         remarks
     }
 
-    /// The sides that no action has needed, without those that stand within another such side.
+    /// The sides (disjuncts) that no action has needed, without those that stand within another
+    /// such side.
     fn idle_sides(&self) -> Vec<Remark> {
         let mut remarks = Vec::new();
         let mut goals = self.wanted.iter();
@@ -410,11 +431,14 @@ impl<'a> Evidence<'a> {
         for (run, possible) in self.system.runs.iter().zip(&self.search.possible_steps) {
             failures.extend(self.impossible_step(run, *possible));
         }
-        let missing = self.needed.iter().filter(|it| !self.search.has_reached(it));
+        let missing = self
+            .needed
+            .iter()
+            .filter(|goal| !self.search.has_reached(goal));
         failures.extend(
             missing
                 .filter_map(Goal::action)
-                .map(|it| self.missing_run(it)),
+                .map(|action| self.missing_run(action)),
         );
         failures
     }

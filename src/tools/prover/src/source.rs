@@ -8,9 +8,9 @@ use annotate_snippets::{AnnotationKind, Group, Level, Renderer, Snippet};
 /// One of the two files of a specification.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum File {
-    /// `NAME.spec`, which says what the protocol does and promises. A reader has to trust it.
+    /// `NAME.spec`, which says what the protocol does and guarantees. A reader has to trust it.
     Specification,
-    /// `NAME.proof`, which says why the properties hold. The prover checks all of it.
+    /// `NAME.proof`, which says why the safety properties hold. The prover checks all of it.
     Proof,
 }
 

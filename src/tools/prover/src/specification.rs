@@ -56,7 +56,7 @@ pub(crate) fn stem(path: &Path) -> String {
     let path = path.to_string_lossy();
     let mut stems = [".spec", ".proof"]
         .into_iter()
-        .filter_map(|it| path.strip_suffix(it));
+        .filter_map(|suffix| path.strip_suffix(suffix));
     stems.next().unwrap_or(&path).into()
 }
 
@@ -146,8 +146,12 @@ impl Specification {
     ///
     /// If the text has a mistake.
     pub fn properties(&self) -> Result<Vec<&str>, SpecificationError> {
-        let properties = self.system()?.invariants.iter().filter(|it| it.is_safety);
-        Ok(properties.map(|it| &*it.formula.name).collect())
+        let properties = self
+            .system()?
+            .invariants
+            .iter()
+            .filter(|invariant| invariant.is_safety);
+        Ok(properties.map(|property| &*property.formula.name).collect())
     }
 
     /// The names of the actions, in the order of the text.
@@ -156,12 +160,17 @@ impl Specification {
     ///
     /// If the text has a mistake.
     pub fn actions(&self) -> Result<Vec<&str>, SpecificationError> {
-        Ok(self.system()?.actions.iter().map(|it| &*it.name).collect())
+        Ok(self
+            .system()?
+            .actions
+            .iter()
+            .map(|action| &*action.name)
+            .collect())
     }
 
     /// Tries to prove that the axioms are satisfiable, that the invariants hold at first, and that
     /// every action keeps them. If so, looks for the [`Specification::runs`] which show that the
-    /// proof is not vacuous. If not, looks for a run that breaks a property or an invariant.
+    /// proof is not vacuous. If not, looks for a run that breaks a safety property or an invariant.
     ///
     /// # Errors
     ///
@@ -184,7 +193,7 @@ impl Specification {
     }
 
     /// Runs of small clusters, as far as they are found: one that takes each action, and one that
-    /// meets a premise of each property. No step can be dropped from any of them.
+    /// meets a premise of each safety property. No step can be dropped from any of them.
     ///
     /// # Errors
     ///
@@ -256,7 +265,7 @@ impl Specification {
 impl Specification {
     /// The actions that no step has needed so far, in any check or simulation of this process. This
     /// is the test for a [`Refinement`](crate::Refinement) whose actions no single model reaches:
-    /// see [`among_other_models`](crate::Refinement::among_other_models).
+    /// see [`allow_untaken_actions`](crate::Refinement::allow_untaken_actions).
     ///
     /// # Errors
     ///
@@ -269,7 +278,7 @@ impl Specification {
     }
 
     pub(crate) fn program(&self) -> Result<&Program, SpecificationError> {
-        let compile = || Program::new(self.system()?).map_err(|it| self.source.error(it));
+        let compile = || Program::new(self.system()?).map_err(|error| self.source.error(error));
         self.program
             .get_or_init(compile)
             .as_ref()

@@ -10,7 +10,8 @@
 //! | the work that all this has taken | [`Meter`] |
 //!
 //! A specification whose sorts have fixed sizes is an *instance*. A search never sees how the
-//! states of an instance are encoded. It names some [`Predicate`]s, and is told their truths.
+//! states of an instance are encoded. It names some [`Predicate`]s, and is told their truth values,
+//! or *truths* for short.
 //!
 //! The types follow the language of specifications, so they change whenever that does.
 
@@ -21,10 +22,10 @@ pub use crate::logic::{
     Action, Assigned, Binder, Column, Comparison, Definition, Extent, Formula, Invariant, Kind,
     NODE, SortId, Symbol, SymbolId, System, Term, Update, VariableId, Vocabulary,
 };
-pub use crate::meter::Meter;
 pub use crate::runs::Refutation;
 pub use crate::runs::circuit::{LANES, Lanes};
 pub use crate::runs::instance::{TooLarge, rows};
+pub use crate::work_meter::Meter;
 pub use random_runs::{Block, RandomRuns};
 pub use symbolic_step::{BeforeAndAfter, Lit, Step, SymbolicStep};
 
@@ -77,7 +78,7 @@ pub fn try_invariant(
     prover.metered(meter).try_invariant(name)
 }
 
-/// Looks for runs that break a property or, failing that, another invariant, as
+/// Looks for runs that break a safety property or, failing that, another invariant, as
 /// [`Specification::prove`] does if the induction fails.
 pub fn refute(specification: &Specification, system: &System) -> Refutation {
     runs::refute(&specification.source, system)

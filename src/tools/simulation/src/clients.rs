@@ -1,4 +1,4 @@
-//! The clients of a cluster of any system under test, and the checks of their calls and answers.
+//! The clients of a cluster of any system under test, and the checks of their requests and answers.
 
 use std::collections::BTreeMap;
 use std::fmt::Debug;
@@ -11,15 +11,15 @@ use quorate_machine::protocol::Answer;
 use quorate_machine::{CallId, NodeId, NodeSet};
 
 use crate::Rng;
-use crate::erased::AnyInput;
+use crate::erased::DynInput;
 use crate::monitor::Monitor;
 use crate::ms;
-use crate::nemesis::AnyAdversary;
-use crate::network::AnySimulation;
+use crate::nemesis::DynAdversary;
+use crate::network::DynSimulation;
 use crate::recording::Recording;
-use crate::system_under_test::{Properties, Retries, Tolerance};
+use crate::system_under_test::{Guarantees, Retries, Tolerance};
 use crate::wait::Wait;
-use crate::workload::{AnyWorkload, Record};
+use crate::workload::{DynWorkload, Record};
 
 /// The time on a right clock when a simulation begins, in milliseconds. Wrong clocks can be behind.
 const CLOCK_AT_START: u64 = 1_000_000;
@@ -57,7 +57,7 @@ struct Open {
 }
 
 /// An [`Attempt`](crate::Attempt) of any system under test.
-pub(crate) struct AnyAttempt {
+pub(crate) struct DynAttempt {
     pub(crate) call_id: CallId,
     pub(crate) now: u64,
     pub(crate) operation: DynValue,
@@ -69,11 +69,11 @@ pub(crate) struct AnyAttempt {
 
 /// The clients of a [`Cluster`](crate::Cluster), which dereferences to them.
 pub struct Clients {
-    /// The properties of the cluster.
-    pub properties: Properties,
+    /// The guarantees of the cluster.
+    pub guarantees: Guarantees,
     /// The calls and answers so far, each as a line, if they are to be kept.
     pub log: Option<Vec<String>>,
-    pub(crate) workload: Box<dyn AnyWorkload>,
+    pub(crate) workload: Box<dyn DynWorkload>,
     /// The event that has answered each call.
     pub(crate) answers: BTreeMap<CallId, DynValue>,
     /// The error of each wrong clock, in milliseconds.
@@ -89,9 +89,9 @@ pub struct Clients {
 }
 
 impl Clients {
-    pub(crate) fn new(properties: Properties, workload: Box<dyn AnyWorkload>) -> Self {
+    pub(crate) fn new(guarantees: Guarantees, workload: Box<dyn DynWorkload>) -> Self {
         Self {
-            properties,
+            guarantees,
             log: None,
             workload,
             answers: BTreeMap::new(),
@@ -111,7 +111,10 @@ impl Clients {
 
     /// The first reply to a request, if it has any.
     pub(crate) fn first_reply(&self, request: usize) -> Option<&DynValue> {
-        self.requests[request].reply.as_ref().map(|(_, it)| it)
+        self.requests[request]
+            .reply
+            .as_ref()
+            .map(|(_, reply)| reply)
     }
 
     /// Sets the clock of a node ahead by so many milliseconds, or back.
@@ -133,9 +136,9 @@ impl Clients {
 /// the system's types. Those without a description ask the
 /// [`SystemUnderTest`](crate::SystemUnderTest) or its [`Observer`](crate::Observer), and a node
 /// that they are given must be up.
-pub(crate) trait AnyCluster: DerefMut<Target = Clients> {
-    fn simulation(&self) -> &(dyn AnySimulation + 'static);
-    fn simulation_mut(&mut self) -> &mut (dyn AnySimulation + 'static);
+pub(crate) trait DynCluster: DerefMut<Target = Clients> {
+    fn simulation(&self) -> &(dyn DynSimulation + 'static);
+    fn simulation_mut(&mut self) -> &mut (dyn DynSimulation + 'static);
 
     /// Boots all machines, on empty disks.
     fn start_all(&mut self);
@@ -150,7 +153,7 @@ pub(crate) trait AnyCluster: DerefMut<Target = Clients> {
 
     fn accepts(&self, node: NodeId, operation: &DynValue) -> bool;
     fn position(&self, node: NodeId, operation: &DynValue) -> u64;
-    fn call_of(&self, attempt: &AnyAttempt) -> DynValue;
+    fn call_of(&self, attempt: &DynAttempt) -> DynValue;
     fn reply_in(&self, event: &DynValue) -> Option<DynValue>;
     fn operators_call(&self, rng: &mut Rng, node: NodeId, call_id: CallId) -> Option<DynValue>;
     fn replaceable(&self) -> NodeSet;
@@ -158,14 +161,14 @@ pub(crate) trait AnyCluster: DerefMut<Target = Clients> {
     fn tolerance(&self) -> Tolerance;
     fn unfinished(&self) -> Option<String>;
     fn unrepaired(&self) -> Option<String>;
-    fn adversary(&self) -> Option<AnyAdversary>;
+    fn adversary(&self) -> Option<DynAdversary>;
     fn observe_call(&mut self, session: u64, call: &DynValue);
     fn observe_event(&mut self, node: NodeId, event: &DynValue);
     fn observe_rest(&self);
 }
 
 /// The methods of [`Cluster`](crate::Cluster) with the same names are described there.
-impl dyn AnyCluster + '_ {
+impl dyn DynCluster + '_ {
     pub(crate) fn now(&self) -> Duration {
         self.simulation().now
     }
@@ -193,7 +196,7 @@ impl dyn AnyCluster + '_ {
         if self.workload.has_sessions() {
             let session = rng.below(SESSIONS);
             let mut open = self.owed().filter_map(|(_, call)| call.request);
-            if !open.any(|it| self.requests[it].session == session) {
+            if !open.any(|request| self.requests[request].session == session) {
                 drop(open);
                 self.requests[request].session = session;
             }
@@ -212,9 +215,11 @@ impl dyn AnyCluster + '_ {
     /// is none, `node` has to refuse it.
     fn taker(&self, node: NodeId, operation: &DynValue) -> NodeId {
         let mut circle = self.simulation().live_nodes();
-        let before = circle.partition_point(|it| *it < node);
+        let before = circle.partition_point(|other| *other < node);
         circle.rotate_left(before);
-        let taker = circle.into_iter().find(|it| self.accepts(*it, operation));
+        let taker = circle
+            .into_iter()
+            .find(|candidate| self.accepts(*candidate, operation));
         taker.unwrap_or(node)
     }
 
@@ -238,7 +243,7 @@ impl dyn AnyCluster + '_ {
             session: SESSIONS + number as u64,
             since: self.position(node, &operation),
             may_be_retried: may_be_retried
-                && self.properties.retries != Retries::Never
+                && self.guarantees.retries != Retries::Never
                 && !self.workload.only_reads(&operation),
             operation,
             attempts: 0,
@@ -263,13 +268,13 @@ impl dyn AnyCluster + '_ {
 
     /// The call must have the id that `next_call_id` returns.
     pub(crate) fn send(&mut self, node: NodeId, operation: Option<DynValue>, call: DynValue) {
-        let request = operation.map(|it| self.add_request(node, it, false));
+        let request = operation.map(|operation| self.add_request(node, operation, false));
         self.open_call(node, request);
         self.hand_over(node, call);
     }
 
     pub(crate) fn retry(&mut self, mut node: NodeId, request: usize) -> Option<CallId> {
-        if self.properties.retries == Retries::AtSameNode {
+        if self.guarantees.retries == Retries::AtSameNode {
             node = self.requests[request].node;
         }
         let is_live = self.simulation().is_live(node);
@@ -284,12 +289,12 @@ impl dyn AnyCluster + '_ {
         let session = request.session;
         let earlier = self.requests[..number]
             .iter()
-            .filter(|it| it.session == session);
-        let answered = earlier.filter_map(|it| {
-            let answer = self.answers.get(&it.replied_to?)?;
-            Some((it.operation.clone(), answer.clone()))
+            .filter(|request| request.session == session);
+        let answered = earlier.filter_map(|request| {
+            let answer = self.answers.get(&request.replied_to?)?;
+            Some((request.operation.clone(), answer.clone()))
         });
-        let call = self.call_of(&AnyAttempt {
+        let call = self.call_of(&DynAttempt {
             session: answered.collect(),
             call_id,
             now: (CLOCK_AT_START + elapsed).saturating_add_signed(error),
@@ -328,7 +333,7 @@ impl dyn AnyCluster + '_ {
 
     fn hand_over(&mut self, node: NodeId, call: DynValue) {
         self.note(|| format!("{node} is called with {call:?}"));
-        self.simulation_mut().give(node, AnyInput::Call(call));
+        self.simulation_mut().give(node, DynInput::Call(call));
     }
 
     /// The calls whose nodes still owe an answer.
@@ -358,10 +363,10 @@ impl dyn AnyCluster + '_ {
         for (time, node, event) in &events {
             self.on_event(*time, *node, event);
         }
-        let Some(deadline) = self.properties.deadline else {
+        let Some(deadline) = self.guarantees.deadline else {
             return;
         };
-        for (id, call) in self.owed().filter(|(_, it)| it.request.is_some()) {
+        for (id, call) in self.owed().filter(|(_, call)| call.request.is_some()) {
             assert!(
                 self.now() < call.since + deadline,
                 "a node answers in time: {} has not answered call {id} within {deadline:?}",
@@ -380,7 +385,7 @@ impl dyn AnyCluster + '_ {
         };
         self.note(|| format!("{node} has answered with {event:?}"));
         self.answers.insert(call_id, event.clone());
-        let call = self.open.remove(&call_id).filter(|it| it.node == node);
+        let call = self.open.remove(&call_id).filter(|call| call.node == node);
         let Some(call) = call else {
             panic!("a call returns at most once, at its own node: {node} answers call {call_id}");
         };
@@ -429,15 +434,16 @@ impl dyn AnyCluster + '_ {
         let history: Vec<_> = self
             .requests
             .iter()
-            .filter_map(|it| {
-                let may_have_effect = it.attempts > 0 && !self.workload.only_reads(&it.operation);
-                (may_have_effect || it.reply.is_some()).then(|| Record {
-                    node: it.node,
-                    session: it.session,
-                    operation: it.operation.clone(),
-                    called: it.called,
-                    reply: it.reply.clone(),
-                    is_final: it.is_final,
+            .filter_map(|request| {
+                let may_have_effect =
+                    request.attempts > 0 && !self.workload.only_reads(&request.operation);
+                (may_have_effect || request.reply.is_some()).then(|| Record {
+                    node: request.node,
+                    session: request.session,
+                    operation: request.operation.clone(),
+                    called: request.called,
+                    reply: request.reply.clone(),
+                    is_final: request.is_final,
                 })
             })
             .collect();

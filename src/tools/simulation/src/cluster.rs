@@ -14,10 +14,10 @@ use quorate_machine::protocol::Answer;
 use quorate_machine::{CallId, Machine, NodeId, NodeSet};
 
 use crate::Rng;
-use crate::clients::{AnyAttempt, AnyCluster, Clients};
+use crate::clients::{Clients, DynAttempt, DynCluster};
 use crate::monitor::Monitor;
-use crate::nemesis::AnyAdversary;
-use crate::network::{AnySimulation, FAST};
+use crate::nemesis::DynAdversary;
+use crate::network::{DynSimulation, FAST};
 use crate::recording::Recording;
 use crate::simulation::{Rules, Simulation};
 use crate::system_under_test::{
@@ -30,9 +30,10 @@ use crate::workload;
 /// A simulated cluster of a [`SystemUnderTest`], with [`Clients`].
 ///
 /// Whatever a test does to the cluster, a [`Monitor`] checks every step. Besides, each call must
-/// get at most one answer, at its own node and within the promised time, and a repeated operation
+/// get at most one answer, at its own node and within the guaranteed time, and a repeated operation
 /// must get its first reply. The system's observer sees each call and each event. When the
-/// cluster is dropped, the workload's oracle checks all replies.
+/// cluster is dropped, the workload checks the history of all replies, for linearizability for
+/// example.
 pub struct Cluster<'a, S: SystemUnderTest> {
     /// The nodes and their links. Run them only through the methods of the cluster.
     pub simulation: Simulation<S::Machine>,
@@ -83,13 +84,13 @@ impl<'a, S: SystemUnderTest> Cluster<'a, S> {
             simulation,
             system,
             observer: S::Observer::default(),
-            clients: Clients::new(system.properties(&machines[0]), workload::erase(workload)),
+            clients: Clients::new(system.guarantees(&machines[0]), workload::erase(workload)),
             machines,
             is_checked_at_drop: false,
         }
     }
 
-    pub(crate) fn erased(&mut self) -> &mut (dyn AnyCluster + 'a) {
+    pub(crate) fn erased(&mut self) -> &mut (dyn DynCluster + 'a) {
         self
     }
 
@@ -140,12 +141,12 @@ impl<'a, S: SystemUnderTest> Cluster<'a, S> {
 
     /// The ids of the calls that their nodes have yet to answer.
     pub fn unanswered(&self) -> Vec<CallId> {
-        <dyn AnyCluster>::unanswered(self)
+        <dyn DynCluster>::unanswered(self)
     }
 
     /// True if a node has yet to answer an attempt at this request.
     pub fn is_waiting(&self, request: usize) -> bool {
-        <dyn AnyCluster>::is_waiting(self, request)
+        <dyn DynCluster>::is_waiting(self, request)
     }
 
     /// The first reply to a request, if it has any.
@@ -178,12 +179,12 @@ impl<S: SystemUnderTest> Drop for Cluster<'_, S> {
     }
 }
 
-impl<S: SystemUnderTest> AnyCluster for Cluster<'_, S> {
-    fn simulation(&self) -> &(dyn AnySimulation + 'static) {
+impl<S: SystemUnderTest> DynCluster for Cluster<'_, S> {
+    fn simulation(&self) -> &(dyn DynSimulation + 'static) {
         &self.simulation
     }
 
-    fn simulation_mut(&mut self) -> &mut (dyn AnySimulation + 'static) {
+    fn simulation_mut(&mut self) -> &mut (dyn DynSimulation + 'static) {
         &mut self.simulation
     }
 
@@ -218,7 +219,7 @@ impl<S: SystemUnderTest> AnyCluster for Cluster<'_, S> {
         self.system.position(member, operation.typed())
     }
 
-    fn call_of(&self, attempt: &AnyAttempt) -> DynValue {
+    fn call_of(&self, attempt: &DynAttempt) -> DynValue {
         let mut session = Vec::new();
         for (operation, event) in &attempt.session {
             session.push((operation.typed(), event.typed()));
@@ -264,7 +265,7 @@ impl<S: SystemUnderTest> AnyCluster for Cluster<'_, S> {
         self.system.unrepaired(&self.simulation)
     }
 
-    fn adversary(&self) -> Option<AnyAdversary> {
+    fn adversary(&self) -> Option<DynAdversary> {
         self.system
             .adversary(&self.machines[0])
             .as_ref()
@@ -286,9 +287,9 @@ impl<S: SystemUnderTest> AnyCluster for Cluster<'_, S> {
     }
 }
 
-fn erase_adversary<M: Machine>(adversary: &Adversary<M>) -> AnyAdversary {
+fn erase_adversary<M: Machine>(adversary: &Adversary<M>) -> DynAdversary {
     let Adversary { lie, invent, .. } = *adversary;
-    AnyAdversary {
+    DynAdversary {
         candidates: adversary.candidates,
         count: adversary.count,
         lie: Rc::new(move |from, message| {

@@ -33,7 +33,7 @@ impl<S: SystemUnderTest> Cluster<'_, S> {
         limit: Duration,
         call_id: CallId,
     ) -> <S::Machine as Machine>::Event {
-        self.within(limit, |it| it.answers.contains_key(&call_id));
+        self.within(limit, |cluster| cluster.answers.contains_key(&call_id));
         self.answers[&call_id]
             .typed::<<S::Machine as Machine>::Event>()
             .clone()

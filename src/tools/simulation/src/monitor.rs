@@ -5,14 +5,14 @@ use std::fmt;
 use quorate_checker_core::value::DynValue;
 use quorate_machine::{NodeId, NodeSet};
 
-use crate::erased::{AnyInput, AnyOutput};
+use crate::erased::{DynInput, DynOutput};
 use crate::tally::{Tally, kind_of};
 
 /// A step that a node has taken, as it looks from outside. Without an input, it is the node's boot.
 pub(crate) struct Observed<'a> {
     pub(crate) node: NodeId,
-    pub(crate) input: Option<&'a AnyInput>,
-    pub(crate) outputs: &'a [AnyOutput],
+    pub(crate) input: Option<&'a DynInput>,
+    pub(crate) outputs: &'a [DynOutput],
 }
 
 /// Prints the cause of the step, as a clause.
@@ -20,18 +20,18 @@ impl fmt::Display for Observed<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let node = self.node;
         match self.input {
-            Some(AnyInput::Call(call)) => write!(f, "{node} is called with {call:?}"),
-            Some(AnyInput::Message { from, message }) => {
+            Some(DynInput::Call(call)) => write!(f, "{node} is called with {call:?}"),
+            Some(DynInput::Message { from, message }) => {
                 write!(f, "{node} receives {message:?} from {from}")
             }
-            Some(AnyInput::Timer(timer)) => write!(f, "{node} handles its timer {timer:?}"),
+            Some(DynInput::Timer(timer)) => write!(f, "{node} handles its timer {timer:?}"),
             None => write!(f, "{node} starts"),
         }
     }
 }
 
 /// The same step from inside: the questions about it that need the type of the machine.
-pub(crate) trait AnyTaken {
+pub(crate) trait DynTaken {
     /// Appends the step's changes to the node's journal. Returns true if there are any.
     fn write_journal(&mut self) -> bool;
     fn has_changed_memory(&self) -> bool;
@@ -41,7 +41,7 @@ pub(crate) trait AnyTaken {
     fn fits(&self, message: &DynValue) -> bool;
     /// True if the node's invariant holds after the step.
     fn holds(&self) -> bool;
-    /// A [promise](crate::Rules::violated_property) that the step has broken, if there is any.
+    /// A [property](crate::Rules::violated_property) that the step has violated, if there is any.
     fn violated_property(&self) -> Option<&'static str>;
     /// The verdict of the specification, if there is one.
     fn refines(
@@ -57,11 +57,12 @@ pub(crate) trait AnyTaken {
 ///
 /// - The step refines the specification, and so would a crash right after it.
 /// - The node keeps its [invariant](quorate_machine::Machine::holds).
-/// - It keeps the properties that its protocol makes about a node.
+/// - It satisfies its protocol's properties of a single node.
 /// - Its messages are within the limits of its settings.
 /// - The changes that it writes to its journal restore its disk.
 pub struct Monitor {
-    /// False for a machine with a seeded bug, so that a property to its users has to catch the bug.
+    /// False for a machine with a seeded bug, so that a property that users can observe has to
+    /// catch the bug.
     pub checks_invariant: bool,
     /// All nodes that exist.
     pub nodes: NodeSet,
@@ -82,7 +83,7 @@ impl Monitor {
         }
     }
 
-    pub(crate) fn check(&mut self, step: &Observed<'_>, taken: &mut dyn AnyTaken) {
+    pub(crate) fn check(&mut self, step: &Observed<'_>, taken: &mut dyn DynTaken) {
         let node = step.node;
         let has_written = taken.write_journal();
         if self.byzantine.contains(node) {
@@ -91,15 +92,15 @@ impl Monitor {
         let mut has_spoken = false;
         for output in step.outputs {
             match output {
-                AnyOutput::Send { message, .. } => {
+                DynOutput::Send { message, .. } => {
                     self.tally.count(&kind_of("message", message));
                     assert!(
                         taken.fits(message),
                         "messages are within their limits: {node} sends {message:?}"
                     );
                 }
-                AnyOutput::Event(event) => self.tally.count(&kind_of("event", event)),
-                AnyOutput::SetTimer(_) | AnyOutput::CancelTimer(_) => continue,
+                DynOutput::Event(event) => self.tally.count(&kind_of("event", event)),
+                DynOutput::SetTimer(_) | DynOutput::CancelTimer(_) => continue,
             }
             has_spoken = true;
         }

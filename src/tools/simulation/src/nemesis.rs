@@ -9,9 +9,9 @@ use quorate_checker_core::value::DynValue;
 use quorate_machine::{NodeId, NodeSet};
 
 use crate::Rng;
-use crate::erased::{AnyInput, DynSent};
+use crate::erased::{DynInput, DynSent};
 use crate::ms;
-use crate::network::{AnySimulation, FAST, Faults, Network};
+use crate::network::{DynSimulation, FAST, Faults, Network};
 use crate::schedule::Action;
 use crate::tally::kind_of;
 
@@ -38,7 +38,7 @@ fn any_partition(rng: &mut Rng, node: NodeId, all: NodeSet) -> Option<Partition>
 
 /// An [`Adversary`](crate::Adversary) of any machine.
 #[derive(Clone)]
-pub(crate) struct AnyAdversary {
+pub(crate) struct DynAdversary {
     pub(crate) candidates: NodeSet,
     pub(crate) count: usize,
     pub(crate) lie: Rc<Lie>,
@@ -68,7 +68,7 @@ struct Old {
 struct Links {
     rng: Rng,
     byzantine: NodeSet,
-    adversary: Option<AnyAdversary>,
+    adversary: Option<DynAdversary>,
     manners: BTreeMap<NodeId, Manner>,
     /// The kinds of messages that are lost, each with the receivers that miss them.
     lost_kinds: Vec<(String, NodeSet)>,
@@ -96,17 +96,17 @@ impl Links {
         if self.old_messages.len() < OLD_MESSAGES_MAX {
             self.old_messages.push(sent());
         } else if self.rng.one_in(4) {
-            let place = self.rng.any_place(OLD_MESSAGES_MAX);
+            let place = self.rng.any_index(OLD_MESSAGES_MAX);
             self.old_messages[place] = sent();
         }
-        let mut lost = self.lost_kinds.iter().filter(|it| it.1.contains(to));
+        let mut lost = self.lost_kinds.iter().filter(|lost| lost.1.contains(to));
         if lost.any(|(kind, _)| *kind == kind_of("message", &message)) {
             return Vec::new();
         }
         let lie = self
             .adversary
             .as_ref()
-            .map(|it| &it.lie)
+            .map(|adversary| &adversary.lie)
             .filter(|_| self.byzantine.contains(from));
         match lie.zip(self.manners.get(&to)) {
             Some((lie, Manner::Lie)) => vec![lie(from, &message)],
@@ -131,7 +131,7 @@ impl Nemesis {
         network: &mut Network,
         nodes: NodeSet,
         byzantine: NodeSet,
-        adversary: Option<AnyAdversary>,
+        adversary: Option<DynAdversary>,
         rng: Rng,
     ) -> Self {
         let links = Rc::new(RefCell::new(Links {
@@ -152,8 +152,11 @@ impl Nemesis {
     /// The node that has sent most of the latest messages.
     pub(crate) fn busiest(&self) -> NodeId {
         let senders = &self.links.borrow().senders;
-        let sent = |node: &&NodeId| senders.iter().filter(|it| it == node).count();
-        senders.iter().max_by_key(sent).map_or(NodeId(0), |it| *it)
+        let sent = |node: &&NodeId| senders.iter().filter(|sender| sender == node).count();
+        senders
+            .iter()
+            .max_by_key(sent)
+            .map_or(NodeId(0), |sender| *sender)
     }
 
     /// A node for a fault to hit. Half of the time it is the busiest.
@@ -166,7 +169,7 @@ impl Nemesis {
     /// the caller.
     pub(crate) fn inject(
         &self,
-        simulation: &mut (dyn AnySimulation + 'static),
+        simulation: &mut (dyn DynSimulation + 'static),
         fault: Action,
         node: NodeId,
         rng: &mut Rng,
@@ -241,7 +244,7 @@ impl Nemesis {
     }
 
     /// Ends the faults of nodes and links. Byzantine nodes keep lying.
-    fn heal(&self, simulation: &mut (dyn AnySimulation + 'static)) -> String {
+    fn heal(&self, simulation: &mut (dyn DynSimulation + 'static)) -> String {
         simulation.heal();
         simulation.speed = FAST;
         self.links.borrow_mut().lost_kinds.clear();
@@ -290,7 +293,7 @@ impl Nemesis {
         let mut count = 0;
         for old in links.old_messages.iter().filter(|_| rng.one_in(6)) {
             let DynSent { from, to, message } = old.sent.clone();
-            network.give(to, AnyInput::Message { from, message });
+            network.give(to, DynInput::Message { from, message });
             count += 1;
         }
         (count > 0).then(|| format!("{count} old messages arrive again"))
@@ -316,7 +319,7 @@ impl Nemesis {
             None => (links.adversary.as_ref()?.invent)(rng, from),
         };
         let done = format!("{from} sends {to} {message:?}");
-        network.give(to, AnyInput::Message { from, message });
+        network.give(to, DynInput::Message { from, message });
         Some(done)
     }
 }

@@ -16,7 +16,7 @@ use quorate_checker_core::value::DynValue;
 use quorate_machine::{Coins, NodeId, NodeSet};
 
 use crate::Rng;
-use crate::erased::{AnyInput, AnyOutput};
+use crate::erased::{DynInput, DynOutput};
 use crate::monitor::Monitor;
 use crate::recording::{Happening, Recording};
 use crate::tally::kind_of;
@@ -80,14 +80,14 @@ pub struct Traffic {
 }
 
 /// The settings and the disk of a node that is down. Only its typed simulation can read them.
-pub(crate) type AnyStopped = Box<dyn Any>;
+pub(crate) type DynStopped = Box<dyn Any>;
 
 /// An [`Interceptor`](crate::Interceptor) of any machine.
-pub(crate) type AnyInterceptor = Box<dyn FnMut(NodeId, NodeId, DynValue) -> Vec<DynValue>>;
+pub(crate) type DynInterceptor = Box<dyn FnMut(NodeId, NodeId, DynValue) -> Vec<DynValue>>;
 
 /// The result of a step.
 pub(crate) struct Stepped {
-    pub(crate) outputs: Vec<AnyOutput>,
+    pub(crate) outputs: Vec<DynOutput>,
     /// True if the step was asked to compare the disk, and has changed it.
     pub(crate) needs_flush: bool,
 }
@@ -98,7 +98,7 @@ pub(crate) struct Emitted {
     pub(crate) events: Vec<DynValue>,
 }
 
-/// All that the adapter would keep for one boot of a node.
+/// All that the adapter (the event loop of a deployed node) would keep for one boot of a node.
 struct Process {
     /// A number that no other boot of any node has.
     boot: u64,
@@ -132,8 +132,9 @@ pub struct Network {
     pub now: Duration,
     /// Decides the fate of messages and the delays of timers. A test may use it too.
     pub rng: Rng,
-    /// The interceptor of a nemesis. It sees what the interceptor of a test has let pass.
-    pub(crate) nemesis: Option<AnyInterceptor>,
+    /// The interceptor of the nemesis, which injects a random test's faults. It sees what the
+    /// interceptor of a test has let pass.
+    pub(crate) nemesis: Option<DynInterceptor>,
     /// The steps of all nodes, if they are to be kept.
     pub(crate) recording: Option<Recording>,
     /// Decides the machines' own random choices.
@@ -146,9 +147,9 @@ pub struct Network {
     /// The time until which each link with a limited rate is busy.
     busy_links: BTreeMap<(NodeId, NodeId), Duration>,
     /// The members that have crashed and may restart.
-    crashed: BTreeMap<NodeId, AnyStopped>,
+    crashed: BTreeMap<NodeId, DynStopped>,
     /// The inputs that nodes have yet to receive, in order of time.
-    agenda: BTreeMap<Moment, (NodeId, AnyInput)>,
+    agenda: BTreeMap<Moment, (NodeId, DynInput)>,
 }
 
 impl Network {
@@ -195,21 +196,21 @@ impl Network {
     /// The time at which the last message that is under way will arrive, if any is.
     pub(crate) fn last_arrival(&self) -> Option<Duration> {
         let mut inputs = self.agenda.iter();
-        let last = inputs.rfind(|(_, (_, input))| matches!(input, AnyInput::Message { .. }));
+        let last = inputs.rfind(|(_, (_, input))| matches!(input, DynInput::Message { .. }));
         last.map(|(moment, _)| moment.time)
     }
 
     /// Gives a node an input at this time, or at once if that has passed, whatever the faults.
-    pub(crate) fn give_at(&mut self, time: Duration, node: NodeId, input: AnyInput) {
+    pub(crate) fn give_at(&mut self, time: Duration, node: NodeId, input: DynInput) {
         self.schedule(time.max(self.now), node, input);
     }
 
     /// Gives a node an input at the current time, whatever the faults.
-    pub(crate) fn give(&mut self, node: NodeId, input: AnyInput) {
+    pub(crate) fn give(&mut self, node: NodeId, input: DynInput) {
         self.schedule(self.now, node, input);
     }
 
-    fn schedule(&mut self, time: Duration, node: NodeId, input: AnyInput) -> Moment {
+    fn schedule(&mut self, time: Duration, node: NodeId, input: DynInput) -> Moment {
         self.serial += 1;
         let serial = self.serial;
         let moment = Moment { time, serial };
@@ -222,16 +223,17 @@ impl Network {
     }
 
     /// Decides whether the node of a step with these outputs is ambushed.
-    fn is_ambushed(&mut self, outputs: &[AnyOutput]) -> bool {
+    fn is_ambushed(&mut self, outputs: &[DynOutput]) -> bool {
         let Some(count) = self.faults.ambush_one_in else {
             return false;
         };
         let sent = outputs.iter().filter_map(|output| match output {
-            AnyOutput::Send { message, .. } => Some(message),
-            AnyOutput::SetTimer(_) | AnyOutput::CancelTimer(_) | AnyOutput::Event(_) => None,
+            DynOutput::Send { message, .. } => Some(message),
+            DynOutput::SetTimer(_) | DynOutput::CancelTimer(_) | DynOutput::Event(_) => None,
         });
         let kinds = &self.faults.ambushed_kinds;
-        let hit = sent.filter(|it| kinds.is_empty() || kinds.contains(&kind_of("message", it)));
+        let hit =
+            sent.filter(|message| kinds.is_empty() || kinds.contains(&kind_of("message", message)));
         hit.count() > 1 && self.rng.one_in(count)
     }
 
@@ -255,7 +257,7 @@ impl Network {
         let is_ambushed = self
             .faults
             .ambushed
-            .is_some_and(|it| it == from || it == to);
+            .is_some_and(|node| node == from || node == to);
         if is_ambushed || self.faults.partitions.contains(&(from, to)) {
             return;
         }
@@ -274,7 +276,7 @@ impl Network {
             if self.happens(self.faults.lost_percent) {
                 continue;
             }
-            let input = AnyInput::Message { from, message };
+            let input = DynInput::Message { from, message };
             if self.happens(self.faults.repeated_percent) {
                 let time = self.rng.any_duration(late.clone());
                 self.schedule(time, to, input.clone());
@@ -295,7 +297,7 @@ impl Network {
     fn set_timer(&mut self, node: NodeId, timer: DynValue, delay: Range<Duration>) {
         self.cancel_timer(node, &timer);
         let delay = self.rng.any_duration(delay);
-        let moment = self.schedule(self.now + delay, node, AnyInput::Timer(timer.clone()));
+        let moment = self.schedule(self.now + delay, node, DynInput::Timer(timer.clone()));
         self.process(node).timers.insert(timer, moment);
     }
 }
@@ -303,22 +305,22 @@ impl Network {
 /// A [`Simulation`](crate::Simulation) of any machine. The required methods are those that need the
 /// machine's type. Unless a method says otherwise, its node must be up.
 ///
-/// Values are erased as in a model. States are not, since a model copies and hashes a node at each
-/// step, whereas a simulation changes it in place, and lets tests read and change it.
-pub(crate) trait AnySimulation: DerefMut<Target = Network> {
+/// Values are type-erased as in a model. States are not, since a model copies and hashes a node at
+/// each step, whereas a simulation changes it in place, and lets tests read and change it.
+pub(crate) trait DynSimulation: DerefMut<Target = Network> {
     /// The nodes that are up, in order. There can be more than a [`NodeSet`] holds.
     fn live_nodes(&self) -> Vec<NodeId>;
     /// True if the node, which may be any, is up.
     fn is_live(&self, node: NodeId) -> bool;
     /// Boots a node that is down, and shows that step to the monitor.
-    fn boot(&mut self, node: NodeId, stopped: AnyStopped) -> Vec<AnyOutput>;
+    fn boot(&mut self, node: NodeId, stopped: DynStopped) -> Vec<DynOutput>;
     /// Lets a node handle an input, and shows that step to the monitor. The disk is compared with
     /// its earlier content only if `compares_disk` is true, because that is slow.
-    fn handle(&mut self, node: NodeId, input: &AnyInput, compares_disk: bool) -> Stepped;
+    fn handle(&mut self, node: NodeId, input: &DynInput, compares_disk: bool) -> Stepped;
     /// Removes a node from the members.
-    fn stop(&mut self, node: NodeId) -> AnyStopped;
+    fn stop(&mut self, node: NodeId) -> DynStopped;
     /// The settings of a node, with an empty disk.
-    fn replacement(&self, node: NodeId) -> AnyStopped;
+    fn replacement(&self, node: NodeId) -> DynStopped;
     /// The range of delays of a node's timer.
     fn delay(&self, node: NodeId, timer: &DynValue) -> Range<Duration>;
     /// Shows a message to the test. Returns the messages that travel in its place.
@@ -328,14 +330,14 @@ pub(crate) trait AnySimulation: DerefMut<Target = Network> {
     fn check_journal(&self, node: NodeId);
     /// The [footprint](crate::Member::footprint) of a node.
     fn footprint(&self, node: NodeId) -> usize;
-    /// A copy of a node's disk, for [`AnySimulation::describe_write`].
+    /// A copy of a node's disk, for [`DynSimulation::describe_write`].
     fn disk(&self, node: NodeId) -> Box<dyn Any>;
     /// Says what a node's disk had and what it has, if it differs from the earlier copy.
     fn describe_write(&self, node: NodeId, earlier: &dyn Any) -> Option<String>;
 }
 
 /// The methods of [`Simulation`](crate::Simulation) with the same names are described there.
-impl dyn AnySimulation {
+impl dyn DynSimulation {
     pub(crate) fn live(&self) -> NodeSet {
         self.live_nodes().into_iter().collect()
     }
@@ -345,7 +347,7 @@ impl dyn AnySimulation {
         self.is_live(node).then(|| self.processes[&node].boot)
     }
 
-    pub(crate) fn start(&mut self, node: NodeId, stopped: AnyStopped) -> Vec<DynValue> {
+    pub(crate) fn start(&mut self, node: NodeId, stopped: DynStopped) -> Vec<DynValue> {
         self.crash(node);
         self.crashed.remove(&node);
         self.record(node, || Happening::Boot);
@@ -399,11 +401,15 @@ impl dyn AnySimulation {
     /// Runs until a step emits events, and returns those. Returns `None` at the time `end`.
     pub(crate) fn next_events(&mut self, end: Duration) -> Option<Emitted> {
         let mut timers_at_once = 0;
-        while let Some(first) = self.agenda.first_entry().filter(|it| it.key().time < end) {
+        while let Some(first) = self
+            .agenda
+            .first_entry()
+            .filter(|entry| entry.key().time < end)
+        {
             let (moment, (node, input)) = first.remove_entry();
             if self.now < moment.time {
                 timers_at_once = 0;
-            } else if let AnyInput::Timer(timer) = &input {
+            } else if let DynInput::Timer(timer) = &input {
                 timers_at_once += 1;
                 assert!(
                     timers_at_once < TIMERS_AT_ONCE_MAX,
@@ -421,12 +427,12 @@ impl dyn AnySimulation {
     }
 
     /// Lets a node take a step at once, and returns its events.
-    pub(crate) fn step(&mut self, node: NodeId, input: &AnyInput) -> Vec<DynValue> {
+    pub(crate) fn step(&mut self, node: NodeId, input: &DynInput) -> Vec<DynValue> {
         if !self.is_live(node) {
             return Vec::new();
         }
         self.record(node, || Happening::Input(input.clone()));
-        if let AnyInput::Timer(timer) = input {
+        if let DynInput::Timer(timer) = input {
             self.process(node).timers.remove(timer);
         }
         // A change joins a flush that has not begun yet, or follows the one under way.
@@ -435,7 +441,7 @@ impl dyn AnySimulation {
         if stepped.needs_flush {
             self.occupy_disk(node, self.speed.flush);
         }
-        if !matches!(input, AnyInput::Timer(_)) && self.is_ambushed(&stepped.outputs) {
+        if !matches!(input, DynInput::Timer(_)) && self.is_ambushed(&stepped.outputs) {
             self.faults.ambushed = Some(node);
         }
         self.perform(node, stepped.outputs)
@@ -448,18 +454,18 @@ impl dyn AnySimulation {
     }
 
     /// Sends the messages and sets the timers among a node's outputs. Returns the events.
-    fn perform(&mut self, node: NodeId, outputs: Vec<AnyOutput>) -> Vec<DynValue> {
+    fn perform(&mut self, node: NodeId, outputs: Vec<DynOutput>) -> Vec<DynValue> {
         let departure = self.processes[&node].flushed.max(self.now);
         let mut events = Vec::new();
         for output in outputs {
             match output {
-                AnyOutput::Send { to, message } => self.send(node, to, message, departure),
-                AnyOutput::SetTimer(timer) => {
+                DynOutput::Send { to, message } => self.send(node, to, message, departure),
+                DynOutput::SetTimer(timer) => {
                     let delay = self.delay(node, &timer);
                     self.set_timer(node, timer, delay);
                 }
-                AnyOutput::CancelTimer(timer) => self.cancel_timer(node, &timer),
-                AnyOutput::Event(event) => events.push(event),
+                DynOutput::CancelTimer(timer) => self.cancel_timer(node, &timer),
+                DynOutput::Event(event) => events.push(event),
             }
         }
         events

@@ -16,8 +16,8 @@ const SHRINKING_RUNS_MAX: usize = 300;
 pub struct Failure {
     /// The seed of the run.
     pub seed: u64,
-    /// The property that was broken, and after a colon what was seen. For a system under test that
-    /// has panicked, this is the message of the panic.
+    /// The property that was violated, and after a colon what was seen. For a system under test
+    /// that has panicked, this is the message of the panic.
     pub violation: String,
     /// The settings, faults, calls and answers of a system's run, a line each, once it is shrunk.
     pub log: Vec<String>,
@@ -26,7 +26,7 @@ pub struct Failure {
 }
 
 impl Failure {
-    /// The property that was broken.
+    /// The property that was violated.
     pub fn property(&self) -> &str {
         self.violation.split(':').next().unwrap_or_default()
     }
@@ -63,7 +63,7 @@ impl Path {
     }
 }
 
-/// A random test. Each seed draws a schedule of about a hundred faults and calls.
+/// A random test. Each seed draws a schedule of about a hundred faults and client requests.
 pub trait Plan: Sync {
     /// The number of steps in the schedule of a seed.
     fn steps(&self, seed: u64) -> usize;
@@ -80,7 +80,7 @@ pub trait Plan: Sync {
         is_explained: bool,
     ) -> Result<Tally, Failure>;
 
-    /// Runs one seed. The tally also has the rare events that a search is expected to meet.
+    /// Runs one seed. The tally also has the rare events that a search is expected to reach.
     ///
     /// # Errors
     ///
@@ -89,13 +89,15 @@ pub trait Plan: Sync {
         self.follow(seed, &|_| true, false)
     }
 
-    /// Deletes steps of a failing run for as long as the same property is broken, first in large
+    /// Deletes steps of a failing run for as long as the same property is violated, first in large
     /// pieces and then in small ones, until no single step can go. Returns the failure of the
     /// remaining steps.
     fn shrink(&self, failure: &Failure) -> Failure {
         let follow = |kept: &[usize], is_explained| {
             let outcome = self.follow(failure.seed, &|at| kept.contains(&at), is_explained);
-            outcome.err().filter(|it| it.property() == failure.property())
+            outcome
+                .err()
+                .filter(|other| other.property() == failure.property())
         };
         let count = self.steps(failure.seed);
         let mut kept: Vec<usize> = (0..count).collect();

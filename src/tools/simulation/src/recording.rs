@@ -1,4 +1,4 @@
-//! The run of a system under test as a path of a model, so that the Explorer can show it.
+//! The run of a system under test as a path of a model, so that stateright's Explorer can show it.
 //!
 //! The model is made for that one run. Each call is a client of its own, and the Byzantine nodes
 //! can send exactly the messages that they have sent. Everything else is possible in any model: its
@@ -8,21 +8,21 @@ use std::sync::Arc;
 
 use quorate_checker_core::action::Action;
 use quorate_checker_core::ghost::NoGhost;
+use quorate_checker_core::model::{Byzantine, ClusterModel};
 use quorate_checker_core::refinement::Oracle;
 use quorate_checker_core::state::Envelope;
 use quorate_checker_core::tooling::{DynModel, Run};
 use quorate_checker_core::variant::{Mutation, Variant};
-use quorate_checker_core::model::{Byzantine, ClusterModel};
 use quorate_machine::{Machine, NodeId, NodeSet};
 
-use crate::erased::{AnyInput, DynSent};
+use crate::erased::{DynInput, DynSent};
 use crate::plan::Path;
 
 /// A step of a node, as a recording has it.
 pub(crate) enum Happening {
     Boot,
     Crash,
-    Input(AnyInput),
+    Input(DynInput),
 }
 
 /// The steps of the correct nodes of a run, in order.
@@ -52,7 +52,7 @@ impl Recording {
     fn forgeries(&self) -> Forgeries {
         let mut forged = Vec::new();
         for (node, happening) in &self.steps {
-            if let Happening::Input(AnyInput::Message { from, message }) = happening
+            if let Happening::Input(DynInput::Message { from, message }) = happening
                 && self.byzantine.contains(*from)
             {
                 forged.push(DynSent {
@@ -76,13 +76,13 @@ impl Recording {
     ) -> DynModel {
         let variants = machines
             .iter()
-            .map(|it| Variant::with(it.clone(), bug.cloned()));
+            .map(|machine| Variant::with(machine.clone(), bug.cloned()));
         let correct = NodeSet::first(machines.len()).difference(self.byzantine);
         let mut model = ClusterModel::new(&self.name, variants.collect(), NoGhost)
             .describe("the calls and faults of one simulation")
             .crashes(correct, u32::MAX);
         for (node, happening) in &self.steps {
-            if let Happening::Input(AnyInput::Call(call)) = happening {
+            if let Happening::Input(DynInput::Call(call)) = happening {
                 model = model.client_at(*node, [call.typed::<M::Call>().clone()]);
             }
         }
@@ -105,15 +105,15 @@ impl Recording {
             let action = match happening {
                 Happening::Boot => Action::Restart { node, lost: 0 },
                 Happening::Crash => Action::Crash(node),
-                Happening::Input(AnyInput::Call(_)) => Action::Call {
+                Happening::Input(DynInput::Call(_)) => Action::Call {
                     client: clients.next().unwrap_or_default(),
                     node,
                 },
-                Happening::Input(AnyInput::Timer(timer)) => Action::Fire {
+                Happening::Input(DynInput::Timer(timer)) => Action::Fire {
                     node,
                     timer: timer.clone(),
                 },
-                Happening::Input(AnyInput::Message { from, message }) => {
+                Happening::Input(DynInput::Message { from, message }) => {
                     let is_forged = self.byzantine.contains(*from);
                     Action::arrival(*from, node, message.clone(), is_forged)
                 }
@@ -136,8 +136,8 @@ impl<M: Machine> Byzantine<M> for Forgeries {
         me: NodeId,
         _: &mut dyn Iterator<Item = Envelope<'_, M::Message>>,
     ) -> Vec<(NodeId, M::Message)> {
-        let own = self.0.iter().filter(|it| it.from == me);
-        own.map(|it| (it.to, it.message.typed::<M::Message>().clone()))
+        let own = self.0.iter().filter(|envelope| envelope.from == me);
+        own.map(|envelope| (envelope.to, envelope.message.typed::<M::Message>().clone()))
             .collect()
     }
 }

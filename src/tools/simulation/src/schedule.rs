@@ -1,4 +1,4 @@
-//! The faults and calls that a seed draws.
+//! The faults and client requests that a seed draws.
 //!
 //! A schedule is a list of steps, each with its own time and its own generator. So any steps can be
 //! deleted without changing the others, which is how a failing run is shrunk.
@@ -115,8 +115,8 @@ pub(crate) fn draw(rng: &mut Rng, has_byzantine: bool) -> Vec<Step> {
         faults.push(Action::Equivocate);
         calls.extend([Action::Meddle; 4]);
     }
-    // A partition loses whole exchanges. It takes one of these in every period to leave many of them half
-    // done, and then few other faults, or nothing would get far enough.
+    // A partition loses whole exchanges. It takes one of these in every period to leave many of
+    // them half done, and then few other faults, or nothing would get far enough.
     let mut lasting = vec![None, None, Some(Action::HeavyLoss)];
     lasting.extend([Some(Action::Ambush), Some(Action::AmbushKinds)].repeat(3));
     let lasting = rng.any_of(&lasting);
@@ -125,8 +125,8 @@ pub(crate) fn draw(rng: &mut Rng, has_byzantine: bool) -> Vec<Step> {
     } else {
         &[2, 2, 4, 4]
     });
-    // An ambush at every broadcast of a kind always has a victim. Only a heal lets all nodes meet
-    // what the victims have left behind.
+    // An ambush at every broadcast of a kind always has a victim. Only a heal lets all nodes see
+    // the half-finished work of the victims.
     let heals_one_in = if lasting == Some(Action::AmbushKinds) {
         1
     } else {

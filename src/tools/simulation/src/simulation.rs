@@ -16,7 +16,7 @@ use quorate_checker_core::action::Partition;
 use quorate_checker_core::calls::Answers as _;
 use quorate_checker_core::refinement::{Oracle, StateRef, Step};
 use quorate_checker_core::value::DynValue;
-use quorate_checker_core::variant::{Mutation, handle_modified};
+use quorate_checker_core::variant::{Mutation, handle_mutated};
 use quorate_machine::protocol::{self, Answer, CallIds, Calls, Protocol};
 use quorate_machine::{
     CallId, Durable, Input, Machine, NodeId, NodeSet, Outbox, Output, State, handle,
@@ -24,9 +24,9 @@ use quorate_machine::{
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use crate::erased::{AnyInput, AnyOutput};
-use crate::monitor::{AnyTaken, Monitor, Observed};
-use crate::network::{AnySimulation, AnyStopped, FAST, Network, Speed, Stepped};
+use crate::erased::{DynInput, DynOutput};
+use crate::monitor::{DynTaken, Monitor, Observed};
+use crate::network::{DynSimulation, DynStopped, FAST, Network, Speed, Stepped};
 use crate::wait::Wait;
 
 /// The simulated time for which [`Simulation::call`] waits for an answer: 30 seconds.
@@ -79,9 +79,9 @@ struct Stopped<M: Machine> {
     disk: M::Durable,
 }
 
-/// The properties about each step of a machine, which a [`Monitor`] checks.
+/// The properties of each step of a machine, which a [`Monitor`] checks.
 pub struct Rules<M: Machine> {
-    /// The tie to the protocol's specification, if it has one.
+    /// The refinement check against the protocol's specification, if it has one.
     pub oracle: Option<Arc<dyn Oracle<M>>>,
     /// True if the machine may send this message, which must fit its transport.
     pub fits: fn(&M, &M::Message) -> bool,
@@ -190,7 +190,7 @@ impl<M: Machine> Simulation<M> {
         simulation
     }
 
-    pub(crate) fn erased(&mut self) -> &mut (dyn AnySimulation + 'static) {
+    pub(crate) fn erased(&mut self) -> &mut (dyn DynSimulation + 'static) {
         self
     }
 
@@ -204,7 +204,7 @@ impl<M: Machine> Simulation<M> {
 
     /// The members that are up.
     pub fn live(&self) -> NodeSet {
-        <dyn AnySimulation>::live(self)
+        <dyn DynSimulation>::live(self)
     }
 
     /// Boots a member from a disk, in place of any member with that id. Returns the events of its
@@ -280,7 +280,7 @@ impl<M: Machine> Simulation<M> {
     /// Like [`Simulation::inject`], at a later time.
     pub fn inject_at(&mut self, time: Duration, from: NodeId, to: NodeId, message: M::Message) {
         let message = DynValue::new(message);
-        self.give_at(time, to, AnyInput::Message { from, message });
+        self.give_at(time, to, DynInput::Message { from, message });
     }
 
     /// Calls a node, and runs until it answers. This is for every [`Protocol`], and for Raft. Other
@@ -346,7 +346,7 @@ impl<M: Machine> Simulation<M> {
     /// from a new id, which is also returned.
     pub fn submit(&mut self, node: NodeId, build: impl FnOnce(CallId) -> M::Call) -> CallId {
         let id = self.serial;
-        self.give(node, AnyInput::Call(DynValue::new(build(id))));
+        self.give(node, DynInput::Call(DynValue::new(build(id))));
         id
     }
 
@@ -370,7 +370,9 @@ impl<M: Machine> Simulation<M> {
     /// Runs for a while, and returns the events, each with its node.
     pub fn run_for(&mut self, duration: Duration) -> Vec<(NodeId, M::Event)> {
         let mut events = Vec::new();
-        self.run_until(self.now + duration, |_, node, it| events.push((node, it)));
+        self.run_until(self.now + duration, |_, node, event| {
+            events.push((node, event));
+        });
         events
     }
 
@@ -387,7 +389,11 @@ impl<M: Machine> Simulation<M> {
     ) -> Vec<(NodeId, M::Event)> {
         let mut events = Vec::new();
         let wait = Wait::at_most(limit).in_steps_of(limit / 50);
-        let time = wait.until(self, |it, step| events.extend(it.run_for(step)), goal);
+        let time = wait.until(
+            self,
+            |simulation, step| events.extend(simulation.run_for(step)),
+            goal,
+        );
         assert!(time.is_some(), "not within {limit:?}");
         events
     }
@@ -395,35 +401,35 @@ impl<M: Machine> Simulation<M> {
     /// Lets a node take a step at once, and returns its events.
     pub(crate) fn step(&mut self, node: NodeId, input: Input<M>) -> Vec<M::Event> {
         let input = match input {
-            Input::Call(call) => AnyInput::Call(DynValue::new(call)),
-            Input::Message { from, message } => AnyInput::Message {
+            Input::Call(call) => DynInput::Call(DynValue::new(call)),
+            Input::Message { from, message } => DynInput::Message {
                 from,
                 message: DynValue::new(message),
             },
-            Input::Timer(timer) => AnyInput::Timer(DynValue::new(timer)),
+            Input::Timer(timer) => DynInput::Timer(DynValue::new(timer)),
         };
         let events = self.erased().step(node, &input);
         events.iter().map(DynValue::typed).cloned().collect()
     }
 }
 
-fn erase_outputs<M: Machine>(mut out: Outbox<M>) -> Vec<AnyOutput> {
+fn erase_outputs<M: Machine>(mut out: Outbox<M>) -> Vec<DynOutput> {
     let mut outputs = Vec::new();
     for output in out.drain() {
         outputs.push(match output {
-            Output::Send { to, message } => AnyOutput::Send {
+            Output::Send { to, message } => DynOutput::Send {
                 to,
                 message: DynValue::new(message),
             },
-            Output::SetTimer(timer) => AnyOutput::SetTimer(DynValue::new(timer)),
-            Output::CancelTimer(timer) => AnyOutput::CancelTimer(DynValue::new(timer)),
-            Output::Event(event) => AnyOutput::Event(DynValue::new(event)),
+            Output::SetTimer(timer) => DynOutput::SetTimer(DynValue::new(timer)),
+            Output::CancelTimer(timer) => DynOutput::CancelTimer(DynValue::new(timer)),
+            Output::Event(event) => DynOutput::Event(DynValue::new(event)),
         });
     }
     outputs
 }
 
-impl<M: Machine> AnySimulation for Simulation<M> {
+impl<M: Machine> DynSimulation for Simulation<M> {
     fn live_nodes(&self) -> Vec<NodeId> {
         self.members.keys().copied().collect()
     }
@@ -432,7 +438,7 @@ impl<M: Machine> AnySimulation for Simulation<M> {
         self.members.contains_key(&node)
     }
 
-    fn boot(&mut self, node: NodeId, stopped: AnyStopped) -> Vec<AnyOutput> {
+    fn boot(&mut self, node: NodeId, stopped: DynStopped) -> Vec<DynOutput> {
         let Stopped::<M> { machine, disk } = *stopped.downcast().expect(ONE_MACHINE);
         let mut durable = disk.clone();
         let mut out = self.coins.outbox();
@@ -465,24 +471,24 @@ impl<M: Machine> AnySimulation for Simulation<M> {
         outputs
     }
 
-    fn handle(&mut self, node: NodeId, input: &AnyInput, compares_disk: bool) -> Stepped {
+    fn handle(&mut self, node: NodeId, input: &DynInput, compares_disk: bool) -> Stepped {
         let member = self.members.get_mut(&node).expect("a live node");
         let disk_before = member.state.durable.clone();
         // This copy is not free, so only a monitor gets it.
         let is_watched = self.network.monitor.is_some();
         let memory_before = is_watched.then(|| member.state.volatile.clone());
         let own_input = match input {
-            AnyInput::Call(call) => Input::Call(call.typed::<M::Call>().clone()),
-            AnyInput::Message { from, message } => Input::Message {
+            DynInput::Call(call) => Input::Call(call.typed::<M::Call>().clone()),
+            DynInput::Message { from, message } => Input::Message {
                 from: *from,
                 message: message.typed::<M::Message>().clone(),
             },
-            AnyInput::Timer(timer) => Input::Timer(timer.typed::<M::Timer>().clone()),
+            DynInput::Timer(timer) => Input::Timer(timer.typed::<M::Timer>().clone()),
         };
         let Member { machine, state, .. } = member;
         let mut out = self.network.coins.outbox();
         match &self.bug {
-            Some(bug) => handle_modified(machine, &**bug, state, own_input, &mut out),
+            Some(bug) => handle_mutated(machine, &**bug, state, own_input, &mut out),
             None => handle(machine, state, own_input, &mut out),
         }
         let outputs = erase_outputs(out);
@@ -506,13 +512,13 @@ impl<M: Machine> AnySimulation for Simulation<M> {
         }
     }
 
-    fn stop(&mut self, node: NodeId) -> AnyStopped {
+    fn stop(&mut self, node: NodeId) -> DynStopped {
         let Member { machine, state, .. } = self.members.remove(&node).expect("a live node");
         let disk = state.durable;
         Box::new(Stopped { machine, disk })
     }
 
-    fn replacement(&self, node: NodeId) -> AnyStopped {
+    fn replacement(&self, node: NodeId) -> DynStopped {
         Box::new(Stopped {
             machine: self.members[&node].machine.clone(),
             disk: M::Durable::default(),
@@ -586,7 +592,7 @@ struct Taken<'a, M: Machine> {
     member: &'a mut Member<M>,
 }
 
-impl<M: Machine> AnyTaken for Taken<'_, M> {
+impl<M: Machine> DynTaken for Taken<'_, M> {
     fn write_journal(&mut self) -> bool {
         let changes = self.member.state.durable.changes_since(self.disk_before);
         for change in &changes {
@@ -642,17 +648,17 @@ impl<M: Machine> AnyTaken for Taken<'_, M> {
             may_crash,
         };
         match observed.input {
-            Some(AnyInput::Call(call)) => step.call = Some(call.typed()),
-            Some(AnyInput::Message { from, message }) => {
+            Some(DynInput::Call(call)) => step.call = Some(call.typed()),
+            Some(DynInput::Message { from, message }) => {
                 step.received = Some((*from, message.typed()));
             }
-            Some(AnyInput::Timer(_)) | None => {}
+            Some(DynInput::Timer(_)) | None => {}
         }
         for output in observed.outputs {
             match output {
-                AnyOutput::Send { to, message } => step.sent.push((*to, message.typed())),
-                AnyOutput::Event(event) => step.events.push(event.typed()),
-                AnyOutput::SetTimer(_) | AnyOutput::CancelTimer(_) => {}
+                DynOutput::Send { to, message } => step.sent.push((*to, message.typed())),
+                DynOutput::Event(event) => step.events.push(event.typed()),
+                DynOutput::SetTimer(_) | DynOutput::CancelTimer(_) => {}
             }
         }
         Some(oracle.check(&step))

@@ -1,8 +1,8 @@
 //! The random test of a [`SystemUnderTest`].
 //!
-//! A seed draws the machines, and a schedule of faults and calls. After those, the cluster must
-//! answer all calls, serve new ones, free its garbage under load, come to rest, and survive a
-//! lasting failure.
+//! A seed draws the machines, and a schedule of faults and client requests. After those, the
+//! cluster must answer all calls, serve new ones, collect its garbage under load, become idle, and
+//! survive a permanent failure.
 
 use std::ops::Range;
 use std::time::Duration;
@@ -12,10 +12,10 @@ use quorate_checker_core::tooling::quietly;
 use quorate_machine::{NodeId, NodeSet};
 
 use crate::Rng;
-use crate::clients::AnyCluster;
+use crate::clients::DynCluster;
 use crate::cluster::Cluster;
 use crate::ms;
-use crate::nemesis::{AnyAdversary, Nemesis};
+use crate::nemesis::{DynAdversary, Nemesis};
 use crate::plan::{Failure, Plan};
 use crate::recording::Recording;
 use crate::schedule::{self, Action, Step};
@@ -85,21 +85,26 @@ impl<S: SystemUnderTest> Simulated for S {
     }
 
     fn bug_names(&self) -> Vec<(&'static str, &'static str)> {
-        self.bugs().iter().map(|it| (it.name, it.about)).collect()
+        self.bugs()
+            .iter()
+            .map(|bug| (bug.name, bug.about))
+            .collect()
     }
 
     fn prove(&self) -> Result<Option<String>, CheckError> {
         let Some(oracle) = self.oracle() else {
             return Ok(None);
         };
-        Ok(oracle.for_check()?.map(|it| it.specification().to_owned()))
+        Ok(oracle
+            .for_check()?
+            .map(|oracle| oracle.specification().to_owned()))
     }
 
     fn plan(&self, options: Options<'_>) -> Box<dyn Plan + '_> {
         let mut bugs = self.bugs().into_iter();
         let bug = bugs
             .find(|bug| Some(bug.name) == options.bug)
-            .map(|it| it.mutation);
+            .map(|bug| bug.mutation);
         let members = options.members;
         let swarm = Swarm {
             has_bug: bug.is_some(),
@@ -115,7 +120,7 @@ impl<S: SystemUnderTest> Simulated for S {
 }
 
 /// Makes the cluster of a seed, in which no node has booted yet. The generator draws its machines.
-type DrawCluster<'a> = dyn Fn(&mut Rng, u64) -> Box<dyn AnyCluster + 'a> + Sync + 'a;
+type DrawCluster<'a> = dyn Fn(&mut Rng, u64) -> Box<dyn DynCluster + 'a> + Sync + 'a;
 
 struct Swarm<'a> {
     cluster: Box<DrawCluster<'a>>,
@@ -125,7 +130,7 @@ struct Swarm<'a> {
 
 /// All that a seed draws for its cluster before the run begins.
 struct Drawn {
-    adversary: Option<AnyAdversary>,
+    adversary: Option<DynAdversary>,
     /// The f nodes whose failure a Byzantine protocol tolerates. They crash once the faults end.
     doomed: NodeSet,
     /// The doomed nodes, or none.
@@ -141,7 +146,7 @@ impl<'a> Swarm<'a> {
         Box::new(self)
     }
 
-    fn draw(&self, seed: u64) -> (Box<dyn AnyCluster + 'a>, Drawn) {
+    fn draw(&self, seed: u64) -> (Box<dyn DynCluster + 'a>, Drawn) {
         let mut rng = Rng::of_run(seed);
         let cluster = (self.cluster)(&mut rng.fork(), seed);
         let adversary = cluster.adversary();
@@ -164,8 +169,8 @@ impl<'a> Swarm<'a> {
         (cluster, drawn)
     }
 
-    /// Enters the events into a tally that some run must meet.
-    fn expect(&self, tally: &mut Tally, cluster: &dyn AnyCluster, drawn: &Drawn) {
+    /// Marks in a tally the events that must occur in some run.
+    fn expect(&self, tally: &mut Tally, cluster: &dyn DynCluster, drawn: &Drawn) {
         let mut kinds = vec!["replies", "histories valid"];
         kinds.extend(self.rare_events);
         let mut actions = Action::FAULTS.to_vec();
@@ -173,18 +178,20 @@ impl<'a> Swarm<'a> {
         if cluster.has_oracle() {
             kinds.push("steps refined");
         }
-        let properties = cluster.properties;
-        if properties.retries != Retries::Never {
+        let guarantees = cluster.guarantees;
+        if guarantees.retries != Retries::Never {
             kinds.push("replies repeated");
         }
-        if properties.collection.is_some() {
+        if guarantees.collection.is_some() {
             kinds.push("loads under which garbage levels off");
         }
         if drawn.adversary.is_some() {
             actions.extend([Action::Equivocate, Action::Meddle, Action::LoseDisk]);
         }
         kinds.iter().for_each(|kind| tally.expect(kind));
-        actions.iter().for_each(|it| tally.expect(&it.kind()));
+        actions
+            .iter()
+            .for_each(|action| tally.expect(&action.kind()));
     }
 }
 
@@ -221,7 +228,12 @@ impl Plan for Swarm<'_> {
         let mut run = Run { cluster, nemesis };
         let outcome = quietly(&mut || {
             run.cluster.start_all();
-            for (_, step) in drawn.steps.iter().enumerate().filter(|it| is_kept(it.0)) {
+            for (_, step) in drawn
+                .steps
+                .iter()
+                .enumerate()
+                .filter(|(index, _)| is_kept(*index))
+            {
                 run.take(step);
             }
             run.end(drawn.doomed, &mut drawn.rng);
@@ -232,7 +244,7 @@ impl Plan for Swarm<'_> {
             return Ok(tally);
         };
         let recording = run.cluster.simulation_mut().recording.take();
-        let path = recording.map(|it| it.path(run.cluster.model(&it)));
+        let path = recording.map(|recording| recording.path(run.cluster.model(&recording)));
         Err(Failure {
             seed,
             violation: panic.message,
@@ -244,7 +256,7 @@ impl Plan for Swarm<'_> {
 
 /// A cluster that follows a schedule.
 struct Run<'a> {
-    cluster: Box<dyn AnyCluster + 'a>,
+    cluster: Box<dyn DynCluster + 'a>,
     nemesis: Nemesis,
 }
 
@@ -307,7 +319,7 @@ impl Run<'_> {
             .request_count()
             .checked_sub(age)
             .filter(|_| self.is_usable(node))
-            .and_then(|it| self.cluster.retry(node, it))
+            .and_then(|request| self.cluster.retry(node, request))
             .is_some()
     }
 
@@ -334,7 +346,7 @@ impl Run<'_> {
         true
     }
 
-    /// Ends the faults, and checks progress and the whole history. Clocks stay wrong. The `doomed`
+    /// Ends the faults, and checks liveness and the whole history. Clocks stay wrong. The `doomed`
     /// nodes are as many as a Byzantine protocol tolerates.
     fn end(&mut self, doomed: NodeSet, rng: &mut Rng) {
         self.act(Action::Heal, rng);
@@ -345,7 +357,8 @@ impl Run<'_> {
         cluster.assert_all_answered();
         cluster.assert_serves(all, 1);
         if !doomed.is_empty() {
-            // Byzantine nodes could keep the others busy for ever, so only their end brings rest.
+            // Byzantine nodes could keep the others busy for ever, so the cluster must become idle
+            // only once they have crashed.
             cluster.note(|| format!("{doomed} crash for good"));
             for node in doomed {
                 cluster.simulation_mut().crash(node);

@@ -17,7 +17,7 @@ pub(crate) type OperationOf<S> = <<S as SystemUnderTest>::Workload as Workload>:
 pub(crate) type ReplyOf<S> = <<S as SystemUnderTest>::Workload as Workload>::Reply;
 
 /// A protocol, as the simulation knows it: its limits, its calls and answers, its operator's
-/// actions, and its properties. The faults, the clients and the checks are the simulation's.
+/// actions, and its guarantees. The faults, the clients and the checks are the simulation's.
 pub trait SystemUnderTest: Sync {
     /// The machine of a node.
     type Machine: Machine;
@@ -40,10 +40,10 @@ pub trait SystemUnderTest: Sync {
     /// the number of members, unless that is given.
     fn machines(&self, rng: &mut Rng, members: Option<usize>) -> Vec<Self::Machine>;
 
-    /// The properties of a cluster with this machine.
-    fn properties(&self, machine: &Self::Machine) -> Properties;
+    /// The guarantees of a cluster with this machine.
+    fn guarantees(&self, machine: &Self::Machine) -> Guarantees;
 
-    /// The tie to the protocol's specification, if it has one.
+    /// The refinement check against the protocol's specification, if it has one.
     fn oracle(&self) -> Option<Arc<dyn Oracle<Self::Machine>>> {
         None
     }
@@ -53,7 +53,8 @@ pub trait SystemUnderTest: Sync {
         true
     }
 
-    /// The position of the store, as this member would put it into a new request id.
+    /// The progress of the store as this member knows it, such as Raft's commit index. A new
+    /// request id carries this position.
     fn position(&self, _: &Member<Self::Machine>, _: &OperationOf<Self>) -> u64 {
         0
     }
@@ -85,15 +86,15 @@ pub trait SystemUnderTest: Sync {
         cluster.live()
     }
 
-    /// The lasting failure that the cluster must survive, as it is now.
+    /// The permanent failure that the cluster must survive, as it is now.
     fn tolerance(&self, cluster: &Simulation<Self::Machine>) -> Tolerance;
 
-    /// Describes something that the cluster has yet to finish, to copy or to free, if there is
-    /// anything. Without faults and calls, there must soon be nothing.
+    /// Describes something that the cluster has yet to finish, to copy or to garbage-collect, if
+    /// there is anything. Without faults and calls, there must soon be nothing.
     fn unfinished(&self, cluster: &Simulation<Self::Machine>) -> Option<String>;
 
     /// Describes something that the survivors of a crash have yet to learn or to copy, if there is
-    /// anything. They get the time of [`Properties::repair`].
+    /// anything. They get the time of [`Guarantees::repair`].
     fn unrepaired(&self, _: &Simulation<Self::Machine>) -> Option<String> {
         None
     }
@@ -103,9 +104,9 @@ pub trait SystemUnderTest: Sync {
         true
     }
 
-    /// Names a property about one node that a step has broken, if there is any: a limit on what the
-    /// node stores, for example. The arguments are the node's machine, its disk before the step,
-    /// and its state afterwards.
+    /// Names a property about one node that a step has violated, if there is any: a limit on what
+    /// the node stores, for example. The arguments are the node's machine, its disk before the
+    /// step, and its state afterwards.
     fn violated_property(
         _: &Self::Machine,
         _: &<Self::Machine as Machine>::Durable,
@@ -134,7 +135,7 @@ pub trait Observer<M: Machine>: Default {
     /// Sees an event of a node, just after the step that has emitted it.
     fn on_event(&mut self, _: &Simulation<M>, _: NodeId, _: &M::Event) {}
 
-    /// Sees a cluster that has come to rest.
+    /// Sees a cluster that has come to rest: it has finished all its work, and is idle.
     fn at_rest(&self, _: &Simulation<M>) {}
 }
 
@@ -159,9 +160,9 @@ pub struct Attempt<'a, S: SystemUnderTest + ?Sized> {
     pub may_be_retried: bool,
 }
 
-/// The properties of a cluster about time and retries.
+/// The guarantees of a cluster about time and retries.
 #[derive(Clone, Copy, Debug)]
-pub struct Properties {
+pub struct Guarantees {
     /// The time after the last fault within which the cluster serves, and then comes to rest.
     pub recovery: Duration,
     /// The time within which a cluster at rest replies, on [fast](crate::FAST) links.
@@ -174,15 +175,16 @@ pub struct Properties {
     pub idle_interval: Option<Duration>,
     /// The nodes that recognise a repeated operation.
     pub retries: Retries,
-    /// The time within which the others get over the crash of any one node, if they promise that:
+    /// The time within which the others get over the crash of any one node, if they guarantee that:
     /// see [`SystemUnderTest::unrepaired`].
     pub repair: Option<Duration>,
-    /// The freeing of garbage under load, if all that the nodes keep besides live data is freed.
+    /// The guarantee of garbage collection under load, if the nodes collect all that they keep
+    /// besides live data.
     pub collection: Option<Collection>,
 }
 
-impl Properties {
-    /// The properties of a cluster that is silent when idle, and promises only these two times.
+impl Guarantees {
+    /// The guarantees of a cluster that is silent when idle, and states only these two times.
     pub fn new(recovery: Duration, latency: Duration) -> Self {
         Self {
             recovery,
@@ -196,7 +198,7 @@ impl Properties {
     }
 }
 
-/// The property that garbage levels off under a load that never pauses.
+/// The guarantee that garbage levels off under a load that never pauses.
 #[derive(Clone, Copy, Debug)]
 pub struct Collection {
     /// The time within which a piece of garbage is freed, on fast links.
@@ -225,7 +227,8 @@ pub enum Tolerance {
     Nothing,
     /// Any one of these nodes may crash.
     Crash(NodeSet),
-    /// Any one of these nodes may crash, turn deaf or mute, or lose one of its links.
+    /// Any one of these nodes may crash, become unable to receive or unable to send, or lose one of
+    /// its links.
     Partition(NodeSet),
 }
 

@@ -1,4 +1,5 @@
-//! The counts of what has happened, by which a search shows that it was not empty.
+//! Coverage counts, by which a random test shows that its runs have reached the faults, messages
+//! and events of interest.
 
 use std::collections::BTreeMap;
 use std::fmt::{self, Write as _};
@@ -14,7 +15,7 @@ impl Tally {
         self.0.get(kind).copied().unwrap_or(0)
     }
 
-    /// Notes that some run of a search must meet this kind.
+    /// Notes that this kind must occur in some run of a search.
     pub fn expect(&mut self, kind: &str) {
         self.count_many(kind, 0);
     }
@@ -52,7 +53,9 @@ impl fmt::Display for Tally {
         let mut counts: Vec<_> = self.0.iter().map(|(kind, count)| (*count, kind)).collect();
         counts.retain(|(count, _)| *count > 0);
         counts.sort_unstable();
-        let counts = counts.iter().map(|(count, kind)| format!("{count} {kind}"));
+        let counts = counts
+            .iter()
+            .map(|(count, kind)| format!("{kind}: {count}"));
         f.write_str(&counts.collect::<Vec<_>>().join(", "))
     }
 }
@@ -93,7 +96,10 @@ pub fn kind_of(noun: &str, value: &dyn fmt::Debug) -> String {
         let (name, rest) = text.split_at(end.unwrap_or(text.len()));
         kind.push(' ');
         kind += name;
-        let field = || rest.split(',').find_map(|it| it.strip_prefix(" message: "));
+        let field = || {
+            rest.split(',')
+                .find_map(|field| field.strip_prefix(" message: "))
+        };
         text = rest.strip_prefix('(').or_else(field).unwrap_or_default();
     }
     kind

@@ -43,7 +43,7 @@ pub trait Workload: 'static {
     ///
     /// # Errors
     ///
-    /// The calls that contradict what the object promises.
+    /// The calls that contradict what the object guarantees.
     fn check(
         &self,
         history: &[Record<Self::Operation, Self::Reply>],
@@ -52,7 +52,7 @@ pub trait Workload: 'static {
 }
 
 /// A [`Workload`] of any type, which remembers the earlier operations itself.
-pub(crate) trait AnyWorkload {
+pub(crate) trait DynWorkload {
     /// Adds an operation to the earlier ones.
     fn remember(&mut self, operation: &DynValue);
     fn any(&self, rng: &mut Rng) -> DynValue;
@@ -75,14 +75,14 @@ struct Remembering<W: Workload> {
 }
 
 /// Erases the type of a workload, of which no operation has been made yet.
-pub(crate) fn erase(workload: impl Workload) -> Box<dyn AnyWorkload> {
+pub(crate) fn erase(workload: impl Workload) -> Box<dyn DynWorkload> {
     Box::new(Remembering {
         workload,
         earlier: Vec::new(),
     })
 }
 
-impl<W: Workload> AnyWorkload for Remembering<W> {
+impl<W: Workload> DynWorkload for Remembering<W> {
     fn remember(&mut self, operation: &DynValue) {
         self.earlier.push(operation.typed::<W::Operation>().clone());
     }

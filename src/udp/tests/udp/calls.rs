@@ -1,19 +1,19 @@
-//! The outcomes of calls, their retries, and the bounds of the queues.
+//! The outcomes of client requests, their retries, and the bounds of the queues.
 
 use std::collections::BTreeSet;
 
 use quorate_machine::protocol::Answer::{self, Refused, Reply, Unknown};
 use quorate_udp::CallError;
 
+use crate::harness::Harness;
 use crate::ms;
-use crate::puppet::{Action, Call, reply, send};
-use crate::rig::Rig;
+use crate::scripted_machine::{Action, Call, reply, send};
 
-/// The outcome of a call whose attempts get these answers. The last answer repeats.
-fn outcome(rig: &mut Rig, answers: &[Answer<()>]) -> Result<(), CallError> {
-    let pending = rig.handle.call(vec![Action::Answer(answers.into())]);
+/// The outcome of a client request whose attempts get these answers. The last answer repeats.
+fn outcome(harness: &mut Harness, answers: &[Answer<()>]) -> Result<(), CallError> {
+    let pending = harness.handle.call(vec![Action::Answer(answers.into())]);
     loop {
-        rig.turn_after(ms(10));
+        harness.turn_after(ms(10));
         if let Some(outcome) = pending.try_wait() {
             return outcome;
         }
@@ -22,89 +22,94 @@ fn outcome(rig: &mut Rig, answers: &[Answer<()>]) -> Result<(), CallError> {
 
 #[test]
 fn a_call_without_a_request_id_is_made_once() {
-    let mut rig = Rig::new();
-    assert_eq!(outcome(&mut rig, &[Reply(())]), Ok(()));
-    assert_eq!(outcome(&mut rig, &[Refused]), Err(CallError::Refused));
-    assert_eq!(outcome(&mut rig, &[Unknown]), Err(CallError::Unknown));
-    assert_eq!(rig.node.state().volatile.calls.len(), 3);
+    let mut harness = Harness::new();
+    assert_eq!(outcome(&mut harness, &[Reply(())]), Ok(()));
+    assert_eq!(outcome(&mut harness, &[Refused]), Err(CallError::Refused));
+    assert_eq!(outcome(&mut harness, &[Unknown]), Err(CallError::Unknown));
+    assert_eq!(harness.node.state().volatile.calls.len(), 3);
 }
 
 #[test]
 fn a_retry_repeats_the_call_with_its_request_id() {
-    let mut rig = Rig::new();
-    assert_eq!(outcome(&mut rig, &[Refused, Unknown, Reply(())]), Ok(()));
-    let calls = &rig.node.state().volatile.calls;
+    let mut harness = Harness::new();
+    assert_eq!(
+        outcome(&mut harness, &[Refused, Unknown, Reply(())]),
+        Ok(())
+    );
+    let calls = &harness.node.state().volatile.calls;
     assert_eq!(*calls, vec![calls[0].clone(); 3]);
-    assert_eq!(rig.node.next_turn(), None);
+    assert_eq!(harness.node.next_turn(), None);
 }
 
 #[test]
 fn a_refusal_after_an_unknown_outcome_is_no_failure() {
-    let mut rig = Rig::new();
+    let mut harness = Harness::new();
     assert_eq!(
-        outcome(&mut rig, &[Refused, Refused]),
+        outcome(&mut harness, &[Refused, Refused]),
         Err(CallError::Refused)
     );
     assert_eq!(
-        outcome(&mut rig, &[Unknown, Refused]),
+        outcome(&mut harness, &[Unknown, Refused]),
         Err(CallError::Unknown)
     );
 }
 
-/// A node of Raft without a leader refuses a call only after more than half of the timeout.
+/// A node of Raft without a leader refuses a client request only after more than half of the
+/// timeout.
 #[test]
 fn a_slow_refusal_is_not_retried_into_an_unknown_outcome() {
     for (attempt_ms, expected) in [(2700, Err(CallError::Refused)), (2000, Ok(()))] {
-        let mut rig = Rig::new();
+        let mut harness = Harness::new();
         let answers = Action::Answer(vec![Refused, Reply(())]);
-        let pending = rig.handle.call(vec![answers, Action::Take(attempt_ms)]);
-        rig.turn();
-        rig.turn_after(ms(20));
+        let pending = harness.handle.call(vec![answers, Action::Take(attempt_ms)]);
+        harness.turn();
+        harness.turn_after(ms(20));
         assert_eq!(pending.try_wait(), Some(expected));
     }
 }
 
 #[test]
 fn an_unanswered_call_times_out_as_unknown() {
-    let mut rig = Rig::new();
-    let pending = rig.handle.call(Vec::new());
-    rig.turn();
-    rig.turn_after(ms(4999));
+    let mut harness = Harness::new();
+    let pending = harness.handle.call(Vec::new());
+    harness.turn();
+    harness.turn_after(ms(4999));
     assert_eq!(pending.try_wait(), None);
-    rig.turn_after(ms(1));
+    harness.turn_after(ms(1));
     assert_eq!(pending.try_wait(), Some(Err(CallError::Unknown)));
 }
 
 #[test]
 fn a_call_without_an_id_ends_with_its_turn() {
-    let mut rig = Rig::new();
-    let pending = rig.handle.call_with(|_, _| Call {
+    let mut harness = Harness::new();
+    let pending = harness.handle.call_with(|_, _| Call {
         id: None,
         request_id: (0, 0),
         actions: vec![Action::Store(1)],
     });
-    rig.turn();
+    harness.turn();
     assert_eq!(pending.try_wait(), Some(Ok(None)));
 }
 
 #[test]
 fn request_ids_never_repeat_and_their_clients_are_few() {
-    let mut rig = Rig::new();
+    let mut harness = Harness::new();
     let mut request_ids = Vec::new();
     for _ in 0..2 {
         for _ in 0..10 {
-            let _concurrent = [(); 3].map(|()| rig.handle.call(vec![reply()]));
-            rig.turn();
+            let _concurrent = [(); 3].map(|()| harness.handle.call(vec![reply()]));
+            harness.turn();
         }
         request_ids.extend(
-            rig.node
+            harness
+                .node
                 .state()
                 .volatile
                 .calls
                 .iter()
                 .map(|call| call.request_id),
         );
-        rig = rig.restart();
+        harness = harness.restart();
     }
     let clients: BTreeSet<_> = request_ids.iter().map(|(client, _)| client).collect();
     assert_eq!(request_ids.iter().collect::<BTreeSet<_>>().len(), 60);
@@ -113,28 +118,31 @@ fn request_ids_never_repeat_and_their_clients_are_few() {
 
 #[test]
 fn queued_calls_and_calls_in_progress_are_bounded() {
-    let mut rig = Rig::new();
-    rig.turn();
-    let _unanswered: Vec<_> = (0..4096).map(|_| rig.handle.call(Vec::new())).collect();
-    assert_eq!(rig.handle.call(vec![reply()]).wait(), Err(CallError::Busy));
+    let mut harness = Harness::new();
+    harness.turn();
+    let _unanswered: Vec<_> = (0..4096).map(|_| harness.handle.call(Vec::new())).collect();
+    assert_eq!(
+        harness.handle.call(vec![reply()]).wait(),
+        Err(CallError::Busy)
+    );
 
-    while rig.node.state().volatile.calls.len() < 4096 {
-        rig.turn();
+    while harness.node.state().volatile.calls.len() < 4096 {
+        harness.turn();
     }
-    assert_eq!(outcome(&mut rig, &[Reply(())]), Err(CallError::Busy));
-    rig.turn_after(ms(5000));
-    assert_eq!(outcome(&mut rig, &[Reply(())]), Ok(()));
+    assert_eq!(outcome(&mut harness, &[Reply(())]), Err(CallError::Busy));
+    harness.turn_after(ms(5000));
+    assert_eq!(outcome(&mut harness, &[Reply(())]), Ok(()));
 }
 
 #[test]
 fn a_subscriber_that_lags_is_disconnected_rather_than_skipped() {
-    let mut rig = Rig::new();
-    let lagging = rig.handle.events().unwrap();
+    let mut harness = Harness::new();
+    let lagging = harness.handle.events().unwrap();
     for _ in 0..3 {
-        rig.tell(vec![send(0, "event"); 2000]);
-        rig.turn();
+        harness.tell(vec![send(0, "event"); 2000]);
+        harness.turn();
         assert!(!lagging.is_disconnected());
-        assert_eq!(rig.turn().len(), 2000);
+        assert_eq!(harness.turn().len(), 2000);
     }
     assert_eq!(lagging.iter().count(), 4096);
 }

@@ -39,7 +39,7 @@ fn each_increment_takes_effect_once_while_nodes_and_the_whole_cluster_restart() 
     let mut nodes = bootstrap_all(&raft, &options);
     let mut replies = Vec::new();
     for round in 0..6 {
-        // Each node is restarted twice, while another has calls in progress.
+        // Each node is restarted twice, while another has client requests in progress.
         let victim = round % 3;
         let caller = &nodes[(victim + 1) % 3];
         let pending: Vec<_> = (0..50).map(|_| caller.call(increment())).collect();

@@ -6,7 +6,7 @@ use quorate_machine::NodeId;
 use quorate_udp::{Options, Received, Transport, Udp, Unsendable};
 use tempfile::TempDir;
 
-use crate::puppet::{Action, Event, puppet, reply, send};
+use crate::scripted_machine::{Action, Event, deployment, reply, send};
 use crate::{PATIENCE, cluster};
 
 const FINGERPRINT: u32 = 0x0403_0201;
@@ -105,8 +105,8 @@ fn a_node_counts_what_it_drops_and_goes_on() {
     let folder = TempDir::new().unwrap();
     let options = cluster(2, folder.path());
     let [n0, n1] = [0, 1].map(|id| {
-        puppet().bootstrap(&options[id]).unwrap();
-        puppet().start(&options[id], Udp::bind).unwrap()
+        deployment().bootstrap(&options[id]).unwrap();
+        deployment().start(&options[id], Udp::bind).unwrap()
     });
     let events = n1.events().unwrap();
     // This also makes sure that the subscription has begun.

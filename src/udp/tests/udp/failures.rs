@@ -1,36 +1,40 @@
-//! Failures that stop a node. `Rig::failing_turn` checks that nothing of the last turn has left.
+//! Failures that stop a node. `Harness::failing_turn` checks that nothing of the last turn has
+//! left.
 
 use quorate_machine::NodeId;
 use quorate_udp::{CallError, Stop, Udp};
 use tempfile::TempDir;
 
-use crate::puppet::{Action, Message, puppet, reply, send};
-use crate::rig::{FLUSH, Rig};
+use crate::harness::{FLUSH, Harness};
+use crate::scripted_machine::{Action, Message, deployment, reply, send};
 use crate::{cluster, ms};
 
-/// Takes a turn in which a harmless call is followed by `action`.
-fn stop_by(rig: &mut Rig, action: Action) -> Stop {
-    let harmless = rig.handle.call(vec![send(1, "early"), reply()]);
-    rig.tell([Action::Store(7), action]);
-    let stop = rig.failing_turn();
+/// Takes a turn in which a harmless client request is followed by `action`.
+fn stop_by(harness: &mut Harness, action: Action) -> Stop {
+    let harmless = harness.handle.call(vec![send(1, "early"), reply()]);
+    harness.tell([Action::Store(7), action]);
+    let stop = harness.failing_turn();
     assert_eq!(harmless.try_wait(), None);
     stop
 }
 
 #[test]
 fn a_failed_flush_stops_the_node() {
-    let mut rig = Rig::new();
+    let mut harness = Harness::new();
     FLUSH.set(None);
-    assert!(matches!(stop_by(&mut rig, send(1, "late")), Stop::Disk(_)));
+    assert!(matches!(
+        stop_by(&mut harness, send(1, "late")),
+        Stop::Disk(_)
+    ));
 }
 
 #[test]
 fn a_message_that_cannot_be_read_back_stops_its_sender() {
     let lossy = |value| Action::Send(NodeId(1), Message::Lossy(value));
-    let stop = stop_by(&mut Rig::new(), lossy(Some(())));
+    let stop = stop_by(&mut Harness::new(), lossy(Some(())));
     assert!(matches!(stop, Stop::Unencodable(_)));
 
-    let mut twin = Rig::new();
+    let mut twin = Harness::new();
     twin.tell([lossy(None)]);
     twin.turn();
 }
@@ -42,34 +46,34 @@ fn a_panic_a_broken_invariant_and_a_remedy_stop_the_node_before_it_writes() {
         (Action::BreakInvariant, "invariant is violated"),
         (Action::NeedRemedy, "upgrade"),
     ] {
-        let mut rig = Rig::new();
-        let stop = stop_by(&mut rig, action).to_string();
+        let mut harness = Harness::new();
+        let stop = stop_by(&mut harness, action).to_string();
         assert!(stop.contains(expected), "{stop}");
-        assert_eq!(rig.restart().node.state().durable, 0);
+        assert_eq!(harness.restart().node.state().durable, 0);
     }
 }
 
 #[test]
 fn an_expensive_invariant_is_sampled_but_a_remedy_is_not() {
     let slowed = || {
-        let mut rig = Rig::new();
+        let mut harness = Harness::new();
         for _ in 0..2 {
-            rig.tell([Action::SlowInvariant]);
-            rig.turn();
+            harness.tell([Action::SlowInvariant]);
+            harness.turn();
         }
-        rig
+        harness
     };
     assert!(matches!(
         stop_by(&mut slowed(), Action::NeedRemedy),
         Stop::Remedy(_)
     ));
 
-    let mut rig = slowed();
-    rig.tell([Action::BreakInvariant]);
-    rig.turn_after(ms(50));
-    rig.turn_after(ms(50));
+    let mut harness = slowed();
+    harness.tell([Action::BreakInvariant]);
+    harness.turn_after(ms(50));
+    harness.turn_after(ms(50));
     assert!(matches!(
-        stop_by(&mut rig, send(1, "late")),
+        stop_by(&mut harness, send(1, "late")),
         Stop::Invariant
     ));
 }
@@ -78,8 +82,8 @@ fn an_expensive_invariant_is_sampled_but_a_remedy_is_not() {
 fn the_handle_of_a_failed_node_ends_all_calls_and_gives_the_reason() {
     let folder = TempDir::new().unwrap();
     let options = &cluster(1, folder.path())[0];
-    puppet().bootstrap(options).unwrap();
-    let node = puppet().start(options, Udp::bind).unwrap();
+    deployment().bootstrap(options).unwrap();
+    let node = deployment().start(options, Udp::bind).unwrap();
     let events = node.events().unwrap();
     let unanswered = node.call(Vec::new());
     assert_eq!(
@@ -97,6 +101,6 @@ fn the_handle_of_a_failed_node_ends_all_calls_and_gives_the_reason() {
     assert!(events.is_disconnected());
 
     // The address and the journal are free, although the old handle still exists.
-    let restarted = puppet().start(options, Udp::bind).unwrap();
+    let restarted = deployment().start(options, Udp::bind).unwrap();
     assert_eq!(restarted.call(vec![reply()]).wait(), Ok(()));
 }

@@ -4,8 +4,8 @@ mod calls;
 mod clusters;
 mod datagrams;
 mod failures;
-mod puppet;
-mod rig;
+mod harness;
+mod scripted_machine;
 mod starting;
 mod turns;
 

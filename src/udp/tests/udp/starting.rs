@@ -10,7 +10,7 @@ use quorate_machine::{CallId, NodeId};
 use quorate_udp::{Deployment, Options, PublicKey, SecretKey, StartError, Udp};
 use tempfile::TempDir;
 
-use crate::puppet::{Puppet, puppet};
+use crate::scripted_machine::{ScriptedMachine, deployment};
 use crate::{add_keys, cluster};
 
 fn problem<T>(result: Result<T, StartError>) -> Problem {
@@ -24,11 +24,11 @@ fn problem<T>(result: Result<T, StartError>) -> Problem {
 fn a_node_starts_only_from_its_own_journal() {
     let folder = TempDir::new().unwrap();
     let options = &cluster(2, folder.path())[0];
-    let start = |options: &Options| puppet().start(options, Udp::bind);
+    let start = |options: &Options| deployment().start(options, Udp::bind);
     assert!(matches!(problem(start(options)), Problem::Missing));
-    puppet().bootstrap(options).unwrap();
+    deployment().bootstrap(options).unwrap();
     assert!(matches!(
-        problem(puppet().bootstrap(options)),
+        problem(deployment().bootstrap(options)),
         Problem::Exists
     ));
 
@@ -53,9 +53,9 @@ fn a_node_starts_only_from_its_own_journal() {
         refusal(|edited| edited.founders = 1),
         Problem::OtherParameters
     ));
-    let other_settings = puppet().parameters(&5).start(options, Udp::bind);
+    let other_settings = deployment().parameters(&5).start(options, Udp::bind);
     assert!(matches!(problem(other_settings), Problem::OtherParameters));
-    let other_name = Deployment::machine("other", |_, _| Puppet).start(options, Udp::bind);
+    let other_name = Deployment::machine("other", |_, _| ScriptedMachine).start(options, Udp::bind);
     assert!(matches!(problem(other_name), Problem::OtherProtocol(_)));
 }
 
@@ -66,11 +66,14 @@ fn a_new_version_keeps_the_journal_but_has_another_fingerprint() {
     let fingerprint = |id: usize, version| {
         let mut seen = None;
         let bind = |options: &Options, fingerprint| Udp::bind(options, *seen.insert(fingerprint));
-        puppet().version(version).start(&options[id], bind).unwrap();
+        deployment()
+            .version(version)
+            .start(&options[id], bind)
+            .unwrap();
         seen
     };
     for options in &options {
-        puppet().bootstrap(options).unwrap();
+        deployment().bootstrap(options).unwrap();
     }
     assert_eq!(fingerprint(0, 1), fingerprint(1, 1));
     assert_ne!(fingerprint(0, 1), fingerprint(0, 2));
@@ -112,14 +115,14 @@ fn each_mistake_in_the_options_has_its_error_and_creates_nothing() {
     for (edit, expected) in mistakes {
         let mut edited = options[0].clone();
         edit(&mut edited);
-        let error = puppet().bootstrap(&edited).unwrap_err().to_string();
+        let error = deployment().bootstrap(&edited).unwrap_err().to_string();
         assert!(error.contains(expected), "{error}");
         assert!(!edited.data.exists());
     }
 
-    puppet().bootstrap(&options[0]).unwrap();
+    deployment().bootstrap(&options[0]).unwrap();
     let _taken = UdpSocket::bind(options[0].peers[&NodeId(0)]).unwrap();
-    let started = puppet().start(&options[0], Udp::bind);
+    let started = deployment().start(&options[0], Udp::bind);
     assert!(matches!(started, Err(StartError::Bind(..))));
 }
 
@@ -171,7 +174,7 @@ fn a_signature_is_valid_for_one_statement_signer_protocol_and_cluster() {
         let shared = Arc::clone(&slot);
         let deployment = Deployment::signing(name, move |_, _, signer| {
             *shared.lock().unwrap() = Some(signer);
-            Puppet
+            ScriptedMachine
         });
         let _ = deployment.bootstrap(options);
         slot.lock().unwrap().take()

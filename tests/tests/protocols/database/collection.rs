@@ -1,4 +1,4 @@
-//! The promises that hold after tombstones have been collected, with the deployed settings.
+//! The guarantees that hold after tombstones have been collected, with the deployed settings.
 
 use quorate_machine::{Input, NodeId, NodeSet};
 use quorate_protocols::storage::database::{Call, Database, Event, Level, Message, Timer};
@@ -10,27 +10,27 @@ use quorate_simulation::Manual;
 use crate::prelude::*;
 
 pub(super) const DELETED: &str = "the deleted key";
-/// A node that coordinates calls, and is no replica.
+/// A node that coordinates client requests, and is no replica.
 pub(super) const OUTSIDER: u64 = 3;
 
 /// Three replicas of every key, and the outsider.
 pub(super) fn members() -> Manual<Database> {
-    members_like(served())
+    members_like(deployed())
 }
 
 /// Like [`members`], in a cluster that agrees on every command.
 pub(super) fn agreeing_members() -> Manual<Database> {
-    members_like(served().with_agreement())
+    members_like(deployed().with_agreement())
 }
 
-fn served() -> Rebalance {
+fn deployed() -> Rebalance {
     Rebalance::new(NodeId(0), NodeSet::first(3), NodeSet::EMPTY).expect("there is a member")
 }
 
-fn members_like(served: Rebalance) -> Manual<Database> {
+fn members_like(deployed: Rebalance) -> Manual<Database> {
     Manual::new(4, |me| Database {
         me: NodeId(me),
-        ..served.database.clone()
+        ..deployed.database.clone()
     })
 }
 
@@ -49,7 +49,8 @@ pub(super) fn replies(events: Vec<Event>) -> Vec<Reply> {
     pick!(events, Event::Replied { reply, .. } => reply)
 }
 
-/// Makes a call at `node` while the member `away`, if any, is cut off. Returns the answers.
+/// Makes a client request at `node` while the member `away`, if any, is cut off. Returns the
+/// answers.
 pub(super) fn ask(
     network: &mut Manual<Database>,
     node: u64,
@@ -108,7 +109,7 @@ fn collect(network: &mut Manual<Database>) {
 }
 
 /// Delivers the messages to the nodes that `reaches` accepts, and lets `node` retry, until its
-/// calls have ended.
+/// client requests have ended.
 pub(super) fn finish(network: &mut Manual<Database>, node: u64, reaches: impl Fn(u64) -> bool) {
     for _ in 0..100 {
         network.deliver(|_, to, _| reaches(to));
@@ -186,8 +187,8 @@ fn a_node_whose_clock_is_behind_a_collection_fails_one_write_at_most() {
     assert_eq!(read(&mut network, 0, None, "new"), Some(vec!["B".into()]));
 }
 
-/// Makes a call, holds its messages back while [`DELETED`] is deleted and collected, and then lets
-/// it end. Passes the network and the answer to `judge`.
+/// Makes a client request, holds its messages back while [`DELETED`] is deleted and collected, and
+/// then lets it end. Passes the network and the answer to `judge`.
 ///
 /// This is repeated at a replica and at the outsider, for each number of messages that arrive
 /// before the collection, and with the answers from before it arriving first or last.

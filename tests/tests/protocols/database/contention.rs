@@ -1,6 +1,6 @@
 //! Coordinators that compete for one key, with the deployed settings, in simulated time.
 //!
-//! No model can require progress here, because a turn may time out at any moment, and two
+//! No model can require liveness here, because a turn may time out at any moment, and two
 //! coordinators of Paxos may then preempt each other forever. These tests have realistic timers.
 
 use std::time::Duration;
@@ -90,10 +90,10 @@ fn deployed(me: NodeId, members: NodeSet) -> Database {
         .database
 }
 
-/// Asserts that no call has failed, and that all clients have had about equal shares.
+/// Asserts that no request has failed, and that all clients have had about equal shares.
 #[track_caller]
 fn assert_fair(all: &[Outcomes], clients: &[usize]) {
-    let total: usize = all.iter().map(|it| it.done).sum();
+    let total: usize = all.iter().map(|client| client.done).sum();
     let share = total / clients.iter().sum::<usize>();
     assert!(share > 0, "{clients:?}: {all:?}");
     for (outcomes, count) in all.iter().zip(clients) {
@@ -173,7 +173,11 @@ fn a_key_that_is_written_all_the_time_can_be_read_on_a_very_slow_network() {
         }
         events.extend(simulation.run_for(Duration::from_millis(50)));
     }
-    assert!(events.iter().any(|it| matches!(it.1, Event::Read { .. })));
+    assert!(
+        events
+            .iter()
+            .any(|event| matches!(event.1, Event::Read { .. }))
+    );
 }
 
 /// With one replica down, no other answer can make up for a lost one.
@@ -189,13 +193,13 @@ fn no_call_fails_although_a_replica_is_down_and_messages_are_lost() {
 }
 
 /// A coordinator that hears nothing begins ballots and ends none, so each of its turns expires.
-/// The others wait for that, so they are slower, and a few of their calls may fail.
+/// The others wait for that, so they are slower, and a few of their client requests may fail.
 #[test]
 fn a_deaf_coordinator_leaves_the_key_to_the_others_and_gets_its_share_once_it_hears() {
     let clients = [2, 2, 12];
     // The measure is the rate of the other clients when they have the key to themselves.
     let alone = compete(&mut start(&[2, 2, 0], NEAR, 1), 2);
-    let healthy: usize = alone.iter().map(|it| it.done).sum();
+    let healthy: usize = alone.iter().map(|client| client.done).sum();
     let mut simulation = start(&clients, NEAR, 1);
     compete(&mut simulation, 2);
     let deaf = NodeId(2);
@@ -212,7 +216,7 @@ fn a_deaf_coordinator_leaves_the_key_to_the_others_and_gets_its_share_once_it_he
 }
 
 /// A queue that is too long for the deadline costs errors, but none that leaves a client in doubt.
-/// The calls that have failed keep no places in it, so every member is still served.
+/// The client requests that have failed keep no places in it, so every member is still served.
 #[test]
 fn calls_that_wait_too_long_fail_without_effect() {
     for (clients, speed, seconds) in [(200, NEAR, 8), (40, FAR, 20)] {
@@ -222,7 +226,7 @@ fn calls_that_wait_too_long_fail_without_effect() {
         }
         let all = compete(&mut simulation, seconds);
         assert!(all[0].without_effect > 0, "{all:?}");
-        assert!(all.iter().all(|it| it.done >= 10), "{all:?}");
-        assert!(all.iter().all(|it| it.unknown == 0), "{all:?}");
+        assert!(all.iter().all(|client| client.done >= 10), "{all:?}");
+        assert!(all.iter().all(|client| client.unknown == 0), "{all:?}");
     }
 }

@@ -1,8 +1,8 @@
-//! Calls whose messages are lost or late at the worst moment.
+//! Client requests whose messages are lost or late at the worst moment.
 
 use quorate_machine::Input;
 use quorate_protocols::storage::database::{Call, Database, Event, Level, Message, Timer};
-use quorate_protocols::storage::expired::Expired;
+use quorate_protocols::storage::expired_records::Expired;
 use quorate_protocols::values::kv::{Operation, Reply, RequestId};
 use quorate_simulation::Manual;
 
@@ -70,7 +70,8 @@ fn is_acceptance(message: &Message) -> bool {
     matches!(message, Message::Accepted { .. })
 }
 
-/// Each call finds a value that only one replica has, and whose stamp is ahead of its own clock.
+/// Each client request finds a value that only one replica has, and whose stamp is ahead of its own
+/// clock.
 #[test]
 fn a_call_outlasts_the_loss_of_its_first_messages_and_fails_if_all_are_lost() {
     let read_all = Call::Read {
@@ -148,7 +149,9 @@ fn a_repeated_reservation_takes_no_further_place_and_holds_nobody_up() {
     network.give(0, Input::Call(swap(10, None, "A")));
     network.give(0, Input::Call(swap(11, Some("A"), "B")));
     let is_reservation = |message: &Message| matches!(message, Message::Reserve { .. });
-    network.deliver(|_, _, it| matches!(it, Message::Prepare { .. } | Message::Promised { .. }));
+    network.deliver(|_, _, message| {
+        matches!(message, Message::Prepare { .. } | Message::Promised { .. })
+    });
     let mut reservations = network.in_flight.clone();
     reservations.retain(|(_, _, message)| is_reservation(message));
     network.in_flight.extend(reservations.clone());
@@ -236,9 +239,10 @@ fn commands_that_share_a_ballot_get_their_own_replies_after_others_have_finished
     for call in [bare(1), bare(2), increment(7), increment(7), bare(3)] {
         network.give(OUTSIDER, Input::Call(call));
     }
-    network.deliver(
-        |_, _, it| !matches!(it, Message::Accepted { operation, .. } if operation.number > 0),
-    );
+    network.deliver(|_, _, message| {
+        !matches!(message, Message::Accepted { operation, .. }
+            if operation.number > 0)
+    });
     network.in_flight.clear();
     assert_eq!(replies(network.events.clone()), [number(1)]);
     expire_turns(&mut network);

@@ -1,5 +1,5 @@
-//! A served node refuses what exceeds its limits, and takes no harm from messages that no correct
-//! node would send. No model has such calls or messages.
+//! A deployed node refuses what exceeds its limits, and takes no harm from messages that no correct
+//! node would send. No model has such client requests or messages.
 
 use quorate_machine::{Input, Machine, Map, NodeId, NodeSet, Output, State, boot};
 use quorate_protocols::storage::database::{
@@ -27,8 +27,8 @@ const STAMP: Stamp = Stamp {
 
 /// The first of some members, and its state after its first boot.
 fn node(members: usize) -> (Database, State<Database>) {
-    let served = Rebalance::new(NodeId(0), NodeSet::first(members), NodeSet::EMPTY);
-    let machine = served.expect("there is a member").database;
+    let deployed = Rebalance::new(NodeId(0), NodeSet::first(members), NodeSet::EMPTY);
+    let machine = deployed.expect("there is a member").database;
     let state = boot(&machine, Durable::default()).state;
     (machine, state)
 }
@@ -61,7 +61,7 @@ fn command(operation: Operation) -> Call {
     super::collection::command(1, operation)
 }
 
-/// A node like `machine`, in a cluster that takes this kind of call.
+/// A node like `machine`, in a cluster that takes this kind of client request.
 fn taking(call: &Call, machine: &Database) -> Database {
     let mut machine = machine.clone();
     if let Call::Transact { .. } = call {
@@ -70,7 +70,7 @@ fn taking(call: &Call, machine: &Database) -> Database {
     machine
 }
 
-/// Makes a call, and returns its refusal, if any. A refused call must have no effect.
+/// Makes a client request, and returns its refusal, if any. A refused request must have no effect.
 fn refusal(machine: &Database, state: &mut State<Database>, call: Call) -> Option<Refusal> {
     let before = state.clone();
     let outputs = give(&taking(&call, machine), state, Input::Call(call));
@@ -84,7 +84,9 @@ fn refusal(machine: &Database, state: &mut State<Database>, call: Call) -> Optio
 
 #[test]
 fn a_call_is_malformed_exactly_beyond_the_documented_sizes() {
-    let names: Vec<String> = (0..=WRITE_KEYS_MAX).map(|it| it.to_string()).collect();
+    let names: Vec<String> = (0..=WRITE_KEYS_MAX)
+        .map(|index| index.to_string())
+        .collect();
     let cells: Vec<(&str, usize)> = names.iter().map(|key| (key.as_str(), 1)).collect();
     let half = WRITE_BYTES_MAX / 2;
     for excess in [0, 1] {
@@ -168,7 +170,7 @@ fn a_node_whose_peers_are_silent_keeps_a_bounded_number_of_calls_and_hints() {
         .durable
         .hints
         .values()
-        .map(|it| it.writes.len())
+        .map(|hint| hint.writes.len())
         .collect();
     assert_eq!(left, [2], "only the batch stays");
 

@@ -1,4 +1,4 @@
-//! The promises of settings that a user of the library can choose, and that no served node has.
+//! The guarantees of settings that a user of the library can choose, and that no deployed node has.
 
 use quorate_machine::{Input, NodeId, NodeSet};
 use quorate_protocols::storage::database::{
@@ -10,10 +10,10 @@ use quorate_simulation::Manual;
 
 use super::collection::{OUTSIDER, agreeing_members, ask, command, finish, quorum_read, write};
 
-/// Three replicas of every key and the outsider, with the served settings except for `change`.
+/// Three replicas of every key and the outsider, with the deployed settings except for `change`.
 pub(super) fn members_with(change: impl Fn(&mut Database)) -> Manual<Database> {
-    let served = Rebalance::new(NodeId(0), NodeSet::first(3), NodeSet::EMPTY);
-    let mut database = served.expect("there is a member").database;
+    let deployed = Rebalance::new(NodeId(0), NodeSet::first(3), NodeSet::EMPTY);
+    let mut database = deployed.expect("there is a member").database;
     change(&mut database);
     Manual::new(4, |me| Database {
         me: NodeId(me),
@@ -35,7 +35,8 @@ fn a_sloppy_write_succeeds_exactly_if_enough_nodes_have_it_as_a_replica_or_as_a_
                     to < reachable || to == coordinator
                 });
                 let disks = network.states().map(|state| &state.durable);
-                let copies = disks.filter(|it| it.table.has_value("k") || !it.hints.is_empty());
+                let copies =
+                    disks.filter(|disk| disk.table.has_value("k") || !disk.hints.is_empty());
                 assert_eq!(
                     matches!(network.events[..], [Event::Wrote { .. }]),
                     copies.count() >= 2,
@@ -82,7 +83,7 @@ fn a_call_with_unlimited_retries_outlasts_a_long_partition() {
     assert!(matches!(network.events[..], [Event::Read { .. }]));
 }
 
-/// Asserts that the only answer is that the settings of the node rule the call out.
+/// Asserts that the only answer is that the settings of the node rule the client request out.
 pub(super) fn assert_not_here(answers: &[Event]) {
     let refusal = Refusal::NotHere;
     let call_id = 0;

@@ -14,7 +14,7 @@ use quorate_simulation::{FAST, Manual, Simulation};
 
 use super::collection::{quorum_read, write};
 use super::interruptions::swap;
-use super::upkeep::{disk, stamp};
+use super::maintenance::{disk, stamp};
 use crate::prelude::*;
 
 const SPARE: NodeId = NodeId(4);
@@ -47,7 +47,7 @@ fn write_alone(cluster: &mut Simulation<Rebalance>, replica: NodeId, key: &str) 
 pub(super) fn copies(cluster: &Simulation<Rebalance>, key: &str) -> usize {
     let members = cluster.members.values();
     members
-        .filter(|it| it.state.durable.database.table.has_value(key))
+        .filter(|member| member.state.durable.database.table.has_value(key))
         .count()
 }
 
@@ -164,8 +164,8 @@ fn a_new_replica_honours_the_promises_and_proposals_of_all_its_sources() {
             let from = NodeId(0);
             let message = Message::Database { stage, message };
             let outputs = give(&machine, &mut state, Input::Message { from, message });
-            let sent = pick!(outputs, Output::Send { message, .. } => message);
-            let sent = pick!(sent, Message::Database { message, .. } => message);
+            let messages = pick!(outputs, Output::Send { message, .. } => message);
+            let sent = pick!(messages, Message::Database { message, .. } => message);
             assert_eq!(
                 pick!(sent, database::Message::Promised { accepted, .. } => accepted),
                 expected
@@ -197,7 +197,7 @@ fn a_change_settles_only_once_no_moving_key_has_an_old_majority_that_is_unaware_
         let is_safe = view
             .moves()
             .iter()
-            .all(|it| it.old.difference(aware).len() < 2);
+            .all(|range| range.old.difference(aware).len() < 2);
         assert_eq!(is_settled, is_safe, "{aware}");
     }
 }

@@ -5,7 +5,7 @@ use quorate_machine::{Map, NodeSet};
 use quorate_protocols::storage::database::{
     Accepted, Call, Cell, Fence, Level, Lineage, Message, OperationId, Reply, Stamp, Timer, Version,
 };
-use quorate_protocols::storage::expired::Excerpt;
+use quorate_protocols::storage::expired_records::Excerpt;
 use quorate_protocols::values::clock::{HybridTime, Vector};
 use quorate_protocols::values::merkle::keyed::Place;
 
@@ -36,7 +36,8 @@ pub(crate) fn stamp() -> impl Strategy<Value = Stamp> {
 }
 
 fn lineage() -> impl Strategy<Value = Lineage> {
-    let made = vec(stamp().prop_map(|it| (it.writer, it.time)), 0..3).prop_map(Map::from_iter);
+    let made =
+        vec(stamp().prop_map(|stamp| (stamp.writer, stamp.time)), 0..3).prop_map(Map::from_iter);
     any_of! { Lineage { made: made, swept: option::of(stamp()), completions: kv::records() } }
 }
 

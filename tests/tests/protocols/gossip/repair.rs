@@ -58,7 +58,10 @@ pub(super) fn write(cluster: &mut Simulation<Gossip>, node: NodeId, key: &str) {
 pub(super) fn agree_within(cluster: &mut Simulation<Gossip>, seconds: u64, keys: usize) -> bool {
     (0..seconds).any(|_| {
         cluster.run_for(Duration::from_secs(1));
-        let mut stores = cluster.members.values().map(|it| &it.state.durable.cells);
+        let mut stores = cluster
+            .members
+            .values()
+            .map(|member| &member.state.durable.cells);
         let first = stores.next().unwrap();
         first.len() == keys && stores.all(|store| store == first)
     })
@@ -183,7 +186,9 @@ fn repeated_fetches_do_not_multiply_while_the_origin_keeps_writing() {
     cluster.speed.round_trip = Duration::from_millis(40);
     cluster.faults.repeated_percent = 100;
     cluster.faults.lateness_max = Duration::from_millis(40);
-    let fetches = count(&mut cluster, |it| matches!(it, Message::Fetch { .. }));
+    let fetches = count(&mut cluster, |message| {
+        matches!(message, Message::Fetch { .. })
+    });
     for _ in 0..600 {
         cluster.submit(ORIGIN, |call_id| put(call_id, "x", "A", Overwrites::Local));
         cluster.run_for(Duration::from_millis(4));
@@ -205,7 +210,9 @@ fn a_dead_peer_is_asked_no_more_often_than_the_retries_allow() {
         cluster.restart(LAGGARD);
         write(&mut cluster, ORIGIN, "shows the gap");
         cluster.crash(ORIGIN);
-        let fetches = count(&mut cluster, |it| matches!(it, Message::Fetch { .. }));
+        let fetches = count(&mut cluster, |message| {
+            matches!(message, Message::Fetch { .. })
+        });
         cluster.run_for(Duration::from_secs(100));
         assert_eq!(fetches.get(), 1 + usize::from(retries_max));
     }
@@ -216,7 +223,9 @@ fn a_dead_peer_is_asked_no_more_often_than_the_retries_allow() {
 fn tallies_stop_travelling_while_a_member_is_down_even_if_deletes_continue() {
     let mut cluster = start(&settings(4));
     cluster.crash(NodeId(3));
-    let tallies = count(&mut cluster, |it| matches!(it, Message::Tally { .. }));
+    let tallies = count(&mut cluster, |message| {
+        matches!(message, Message::Tally { .. })
+    });
     let mut tallies_in_ten_seconds = || {
         for node in [0, 1, 2, 0, 1].map(NodeId) {
             cluster.submit(node, |call_id| delete(call_id, "x"));

@@ -45,10 +45,12 @@ fn collect(value: &Value<'_>, path: &str, kinds: &mut Kinds) {
         Value::Bool(flag) => drop(choose(&flag.to_string())),
         Value::Option(None) => drop(choose("None")),
         Value::Option(Some(inner)) => collect(inner, &choose("Some"), kinds),
-        Value::Enum(it) => collect_fields(&it.data, &choose(&it.variant), kinds),
-        Value::Struct(it) => collect_fields(&it.data, path, kinds),
+        Value::Enum(enumeration) => {
+            collect_fields(&enumeration.data, &choose(&enumeration.variant), kinds);
+        }
+        Value::Struct(structure) => collect_fields(&structure.data, path, kinds),
         Value::Seq(items) | Value::Tuple(items) => {
-            items.iter().for_each(|it| collect(it, path, kinds));
+            items.iter().for_each(|item| collect(item, path, kinds));
         }
         Value::Map(entries) => {
             for (key, value) in entries {
@@ -64,7 +66,7 @@ fn collect_fields(data: &Data<'_>, path: &str, kinds: &mut Kinds) {
     match data {
         Data::Unit => {}
         Data::NewType { value } => collect(value, path, kinds),
-        Data::Tuple { values } => values.iter().for_each(|it| collect(it, path, kinds)),
+        Data::Tuple { values } => values.iter().for_each(|value| collect(value, path, kinds)),
         Data::Struct { fields } => {
             for (name, value) in fields {
                 collect(value, &join(path, name), kinds);
@@ -115,7 +117,7 @@ impl Tracer<'_> {
     fn choose(&self, names: &[&'static str]) -> &'static str {
         let kind = |name: &&str| join(&self.path, name);
         self.found.borrow_mut().extend(names.iter().map(kind));
-        let toward_goal = names.iter().find(|it| is_within(self.goal, &kind(it)));
+        let toward_goal = names.iter().find(|name| is_within(self.goal, &kind(name)));
         toward_goal.unwrap_or(&names[0])
     }
 

@@ -17,7 +17,9 @@ macro_rules! limits {
     ($settings:ty: $($first:ident $(.$rest:ident)*),+ $(,)?) => {
         vec![$(Limit::<$settings> {
             name: concat!(stringify!($first) $(, ".", stringify!($rest))*),
-            raise: |it| it.$first$(.$rest)* = it.$first$(.$rest)*.saturating_add(100),
+            raise: |settings| {
+                settings.$first$(.$rest)* = settings.$first$(.$rest)*.saturating_add(100);
+            },
         }),+]
     };
 }
@@ -33,8 +35,10 @@ impl<S: Clone + Debug> Limit<S> {
     pub(super) fn kinds(limits: &[Self], settings: &S) -> Kinds {
         // Settings have no encoding, so only their `Debug` text lists their fields.
         let text = format!("{settings:?}");
-        let fields = text.split(' ').filter_map(|it| it.strip_suffix("_max:"));
-        let named = fields.map(|it| format!("limit {it}_max"));
+        let fields = text
+            .split(' ')
+            .filter_map(|word| word.strip_suffix("_max:"));
+        let named = fields.map(|field| format!("limit {field}_max"));
         named.chain(limits.iter().map(Self::kind)).collect()
     }
 

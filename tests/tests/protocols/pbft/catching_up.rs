@@ -106,7 +106,7 @@ fn interfere(cluster: &mut Replicas) {
     let stable = |node| cluster.state(node).durable.stable.as_ref();
     let mut forged = signed(LAGGARD, stable(me).unwrap().checkpoint);
     forged.signature = Signature::default();
-    let replayed = stable(LAGGARD).map(|it| signed(LAGGARD, it.checkpoint));
+    let replayed = stable(LAGGARD).map(|stable| signed(LAGGARD, stable.checkpoint));
     for vote in replayed.into_iter().chain([forged]) {
         for source in [NodeId(0), NodeId(1)] {
             let vote = Message::Checkpoint(vote.clone());
@@ -138,7 +138,7 @@ fn assert_catches_up_under_load(settings: Replica, duration_ms: u64) {
         }
         for (from, to, message) in cluster.tick() {
             let loan = cluster.state(from).volatile.loans.get(&to);
-            let is_later_round = loan.is_some_and(|it| it.base.is_some());
+            let is_later_round = loan.is_some_and(|loan| loan.base.is_some());
             if let Message::Fetch {
                 checkpoint, wanted, ..
             } = message
@@ -154,7 +154,7 @@ fn assert_catches_up_under_load(settings: Replica, duration_ms: u64) {
                 on_their_way.push((ms + 80, from, to, message));
             }
         }
-        for (_, from, to, page) in on_their_way.extract_if(.., |it| it.0 == ms) {
+        for (_, from, to, page) in on_their_way.extract_if(.., |in_flight| in_flight.0 == ms) {
             cluster.simulation.inject(from, to, page);
         }
     }
@@ -199,7 +199,7 @@ fn a_source_that_keeps_sending_outdated_states_loses_its_turn() {
 
 /// The laggard hears the checkpoint votes of only f + 1 replicas, more often than `resend_ms`.
 #[test]
-fn a_replica_catches_up_under_load_although_one_link_is_partition() {
+fn a_replica_catches_up_under_load_although_one_link_is_cut() {
     let mut cluster = Replicas::new(small());
     cluster.simulation.isolate(LAGGARD);
     cluster.write(0..8, 10);
@@ -253,8 +253,8 @@ fn a_transfer_survives_a_view_change() {
             .simulation
             .lose(|_, _, message| is_page(message) || matches!(message, Message::Commit(_)));
         cluster.call(cluster.client(), increment());
-        cluster.expect_within(400, "the next view starts", |it| {
-            it.state(LAGGARD).durable.stable.is_some()
+        cluster.expect_within(400, "the next view starts", |cluster| {
+            cluster.state(LAGGARD).durable.stable.is_some()
         });
         if writes > 0 {
             send_to_laggard(&mut cluster, state);

@@ -117,7 +117,7 @@ fn a_signed_message_with_a_flipped_bit_has_no_effect() {
 }
 
 /// The primary orders a different write at each backup, and votes for it in the name of every
-/// replica. In the same way it answers each call falsely.
+/// replica. In the same way it answers each client request falsely.
 #[test]
 fn each_increment_takes_effect_once_despite_a_byzantine_primary() {
     let mut cluster = Simulation::of(4, |me, _| replica(me.0));

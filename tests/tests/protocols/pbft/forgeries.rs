@@ -29,7 +29,7 @@ fn with<T: Clone>(value: &T, change: impl FnOnce(&mut T)) -> T {
 }
 
 fn garbled<T: Clone>(genuine: &Signed<T>) -> Signed<T> {
-    with(genuine, |it| it.signature = Signature::default())
+    with(genuine, |forged| forged.signature = Signature::default())
 }
 
 /// The statement with a false signature, as signed by each of `unfit`, and with each of the
@@ -41,21 +41,21 @@ fn spoiled<T: Statement + Clone>(
 ) -> impl Iterator<Item = Signed<T>> {
     let mut all = vec![garbled(genuine)];
     all.extend(unfit.iter().map(|by| signed(*by, genuine.value.clone())));
-    all.extend(defects.into_iter().map(|it| signed(genuine.by, it)));
+    all.extend(defects.into_iter().map(|defect| signed(genuine.by, defect)));
     all.into_iter()
 }
 
 fn false_proofs(proof: &Proof) -> [Proof; 4] {
     [
-        with(proof, |it| it.0.push(it.0[0].clone())),
-        with(proof, |it| it.0.truncate(1)),
-        with(proof, |it| it.0[0] = it.0[1].clone()),
-        with(proof, |it| it.0[0].1 = Signature::default()),
+        with(proof, |proof| proof.0.push(proof.0[0].clone())),
+        with(proof, |proof| proof.0.truncate(1)),
+        with(proof, |proof| proof.0[0] = proof.0[1].clone()),
+        with(proof, |proof| proof.0[0].1 = Signature::default()),
     ]
 }
 
 fn false_stables(stable: &Stable) -> [Stable; 4] {
-    false_proofs(&stable.proof).map(|proof| with(stable, |it| it.proof = proof))
+    false_proofs(&stable.proof).map(|proof| with(stable, |stable| stable.proof = proof))
 }
 
 const FALSE_NODES: [Node; 2] = [
@@ -67,9 +67,9 @@ const FALSE_NODES: [Node; 2] = [
 fn false_parts(parts: &[Part]) -> impl Iterator<Item = Vec<Part>> {
     (0..parts.len()).flat_map(|index| {
         FALSE_NODES.map(|node| {
-            with(&parts.to_vec(), |it| {
-                it[index].node = node;
-                it[index].kept = 0;
+            with(&parts.to_vec(), |parts| {
+                parts[index].node = node;
+                parts[index].kept = 0;
             })
         })
     })
@@ -77,23 +77,25 @@ fn false_parts(parts: &[Part]) -> impl Iterator<Item = Vec<Part>> {
 
 fn too_large(request: &Request) -> Request {
     let key = "k".repeat(OPERATION_BYTES_MAX + 1);
-    with(request, |it| it.operation = Operation::Get { key })
+    with(request, |request| {
+        request.operation = Operation::Get { key }
+    })
 }
 
 fn answers_to_other_calls(answer: &Answer) -> [Answer; 3] {
     [
-        with(answer, |it| it.client = OUTSIDER),
-        with(answer, |it| it.request_id.serial -= 1),
-        with(answer, |it| it.of = kv::Digest(7)),
+        with(answer, |answer| answer.client = OUTSIDER),
+        with(answer, |answer| answer.request_id.serial -= 1),
+        with(answer, |answer| answer.of = kv::Digest(7)),
     ]
 }
 
 /// A view has the same primary as the view that is four later.
 fn other_assignments(assignment: &Assignment) -> [Assignment; 3] {
     [
-        with(assignment, |it| it.view.0 += 4),
-        with(assignment, |it| it.sequence.0 += 100),
-        with(assignment, |it| it.digest = FALSE_DIGEST),
+        with(assignment, |assignment| assignment.view.0 += 4),
+        with(assignment, |assignment| assignment.sequence.0 += 100),
+        with(assignment, |assignment| assignment.digest = FALSE_DIGEST),
     ]
 }
 
@@ -101,7 +103,11 @@ fn false_orders(receiver: &Replica, order: &Signed<PrePrepare>, batch: &Batch) -
     let unfit = [NodeId((order.by.0 + 1) % 4), OUTSIDER];
     let defects = other_assignments(&order.value.0).map(PrePrepare);
     let orders = spoiled(order, &unfit, defects).map(|order| (order, batch.clone()));
-    let puts = |count, bytes| (0..count).map(|it| request(it, 1, put(0, bytes))).collect();
+    let puts = |count, bytes| {
+        (0..count)
+            .map(|client| request(client, 1, put(0, bytes)))
+            .collect()
+    };
     let malformed = [
         vec![request(0, 1, get()), garbled(&request(1, 1, get()))],
         puts(u64::from(receiver.batch_requests_max) + 1, 1),
@@ -109,8 +115,8 @@ fn false_orders(receiver: &Replica, order: &Signed<PrePrepare>, batch: &Batch) -
         puts(1, OPERATION_BYTES_MAX),
     ];
     let batches = malformed.map(Batch).map(|batch| {
-        let assignment = with(&order.value.0, |it| {
-            it.digest = receiver.keys.digest(&batch);
+        let assignment = with(&order.value.0, |assignment| {
+            assignment.digest = receiver.keys.digest(&batch);
         });
         (signed(order.by, PrePrepare(assignment)), batch)
     });
@@ -144,21 +150,24 @@ fn false_view_changes(change: &ViewChange) -> Vec<ViewChange> {
         certificate(0, low, [1, 2]),
         certificate(0, low + 100, [1, 2]),
         certificate(change.view.0, low + 1, [2, 3]),
-        with(&valid, |it| it.pre_prepare = Signature::default()),
+        with(&valid, |certificate| {
+            certificate.pre_prepare = Signature::default();
+        }),
     ];
     let proofs = false_proofs(&valid.prepares);
-    unproved.extend(proofs.map(|proof| with(&valid, |it| it.prepares = proof)));
+    unproved.extend(proofs.map(|proof| with(&valid, |certificate| certificate.prepares = proof)));
     let later = certificate(0, low + 2, [1, 2]);
     let mut lists: Vec<_> = unproved
         .into_iter()
-        .map(|it| vec![it, later.clone()])
+        .map(|certificate| vec![certificate, later.clone()])
         .collect();
     // Copies would make the new view too large to send.
     lists.push(vec![valid.clone(), later.clone(), later]);
     lists.push(vec![valid.clone(), valid]);
     let lists = lists.into_iter();
-    let changes = lists.map(|list| with(change, |it| it.prepared = list));
-    let stables = false_stables(stable).map(|stable| with(change, |it| it.stable = Some(stable)));
+    let changes = lists.map(|list| with(change, |change| change.prepared = list));
+    let stables =
+        false_stables(stable).map(|stable| with(change, |change| change.stable = Some(stable)));
     changes.chain(stables).collect()
 }
 
@@ -188,72 +197,88 @@ fn false_new_views(receiver: &Replica, primary: NodeId, start: &NewView) -> Vec<
     };
     let (node, change) = start.changes.last().unwrap();
     let mut defects = false_view_changes(&change.value);
-    defects.push(with(&change.value, |it| it.view = it.view.next()));
+    defects.push(with(&change.value, |change| {
+        change.view = change.view.next();
+    }));
     let counted_twice = start.changes.first().unwrap().1.clone();
     let replacements = spoiled(change, &[OUTSIDER], defects).chain([counted_twice]);
-    let replaced = |change| with(&start.changes, |it| drop(it.insert(*node, change)));
+    let replaced = |change| {
+        with(&start.changes, |changes| {
+            drop(changes.insert(*node, change));
+        })
+    };
     let mut all: Vec<_> = replacements.map(replaced).map(from_changes).collect();
-    let too_few = with(&start.changes, |it| it.retain(|other, _| other != node));
+    let too_few = with(&start.changes, |changes| {
+        changes.retain(|other, _| other != node);
+    });
     all.push(from_changes(too_few));
 
     let last = start.pre_prepares.len() - 1;
     let (assignment, _) = start.pre_prepares[last];
     for other in other_assignments(&assignment) {
-        all.push(with(start, |it| it.pre_prepares[last] = order(other)));
-        all.push(with(start, |it| it.pre_prepares[last].0 = other));
-        all.push(with(start, |it| it.pre_prepares.push(order(other))));
+        all.push(with(start, |start| start.pre_prepares[last] = order(other)));
+        all.push(with(start, |start| start.pre_prepares[last].0 = other));
+        all.push(with(start, |start| start.pre_prepares.push(order(other))));
     }
-    all.push(with(start, |it| it.pre_prepares.truncate(last)));
-    all.push(with(start, |it| it.pre_prepares[last].1.0.clear()));
+    all.push(with(start, |start| start.pre_prepares.truncate(last)));
+    all.push(with(start, |start| start.pre_prepares[last].1.0.clear()));
     all
 }
 
 fn forgeries(receiver: &Replica, message: &Message) -> Vec<Message> {
     match message.clone() {
-        Message::Request(it) => {
-            let all = spoiled(&it, &[], [too_large(&it.value)]);
+        Message::Request(request) => {
+            let all = spoiled(&request, &[], [too_large(&request.value)]);
             all.map(Message::Request).collect()
         }
-        Message::Read(it) => {
-            let write = with(&it.value, |it| it.operation = increment());
-            let all = spoiled(&it, &[], [too_large(&it.value), write]);
+        Message::Read(read) => {
+            let write = with(&read.value, |request| request.operation = increment());
+            let all = spoiled(&read, &[], [too_large(&read.value), write]);
             all.map(Message::Read).collect()
         }
         Message::PrePrepare { order, batch } => false_orders(receiver, &order, &batch),
-        Message::Prepare(it) => {
+        Message::Prepare(prepare) => {
             let unfit = [
                 OUTSIDER,
                 receiver.me,
-                receiver.sizes.primary(it.value.0.view),
+                receiver.sizes.primary(prepare.value.0.view),
             ];
-            let all = spoiled(&it, &unfit, other_assignments(&it.value.0).map(Prepare));
+            let all = spoiled(
+                &prepare,
+                &unfit,
+                other_assignments(&prepare.value.0).map(Prepare),
+            );
             all.map(Message::Prepare).collect()
         }
-        Message::Commit(it) => {
-            let all = spoiled(&it, &[OUTSIDER], other_assignments(&it.value.0).map(Commit));
+        Message::Commit(commit) => {
+            let all = spoiled(
+                &commit,
+                &[OUTSIDER],
+                other_assignments(&commit.value.0).map(Commit),
+            );
             all.map(Message::Commit).collect()
         }
-        Message::Answer(it) => {
-            let all = spoiled(&it, &[OUTSIDER], answers_to_other_calls(&it.value));
+        Message::Answer(answer) => {
+            let all = spoiled(&answer, &[OUTSIDER], answers_to_other_calls(&answer.value));
             all.map(Message::Answer).collect()
         }
-        Message::Reading(it) => {
-            let others = answers_to_other_calls(&it.value.0).map(Reading);
-            let all = spoiled(&it, &[OUTSIDER], others);
+        Message::Reading(reading) => {
+            let others = answers_to_other_calls(&reading.value.0).map(Reading);
+            let all = spoiled(&reading, &[OUTSIDER], others);
             all.map(Message::Reading).collect()
         }
-        Message::Checkpoint(it) => {
-            let between: Checkpoint = with(&it.value, |it| it.sequence.0 += 1);
-            let all = spoiled(&it, &[OUTSIDER], [between]);
+        Message::Checkpoint(vote) => {
+            let between: Checkpoint = with(&vote.value, |checkpoint| checkpoint.sequence.0 += 1);
+            let all = spoiled(&vote, &[OUTSIDER], [between]);
             all.map(Message::Checkpoint).collect()
         }
-        Message::ViewChange(it) => {
-            let all = spoiled(&it, &[OUTSIDER], false_view_changes(&it.value));
+        Message::ViewChange(change) => {
+            let all = spoiled(&change, &[OUTSIDER], false_view_changes(&change.value));
             all.map(Message::ViewChange).collect()
         }
-        Message::NewView(it) => {
-            let defects = false_new_views(receiver, it.by, &it.value);
-            let all = spoiled(&it, &[NodeId(0), OUTSIDER], defects);
+        Message::NewView(start) => {
+            let defects = false_new_views(receiver, start.by, &start.value);
+            let all = spoiled(&start, &[NodeId(0), OUTSIDER], defects);
             all.map(Message::NewView).collect()
         }
         Message::Status { .. } | Message::Fetch { .. } => Vec::new(),
@@ -276,10 +301,10 @@ fn false_parts_of_states(message: &Message) -> Vec<Message> {
             base: *base,
             parts,
         };
-        let false_roots = FALSE_NODES.map(|node| with(root, |it| it.node = node));
-        all.extend(false_stables(stable).map(|it| state(it, root.clone(), parts.clone())));
-        all.extend(false_roots.map(|it| state(stable.clone(), it, parts.clone())));
-        all.extend(false_parts(parts).map(|it| state(stable.clone(), root.clone(), it)));
+        let false_roots = FALSE_NODES.map(|node| with(root, |root| root.node = node));
+        all.extend(false_stables(stable).map(|stable| state(stable, root.clone(), parts.clone())));
+        all.extend(false_roots.map(|root| state(stable.clone(), root, parts.clone())));
+        all.extend(false_parts(parts).map(|parts| state(stable.clone(), root.clone(), parts)));
     } else if let &Message::Parts {
         checkpoint,
         ref parts,
@@ -351,7 +376,7 @@ fn a_replayed_message_or_one_with_any_defect_has_no_effect() {
         }
         overheard
             .iter()
-            .for_each(|it| assert_replay_is_futile(cluster, it));
+            .for_each(|message| assert_replay_is_futile(cluster, message));
     };
     step(&mut cluster, get(), 6);
     cluster.simulation.crash(NodeId(3));

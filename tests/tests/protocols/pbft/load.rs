@@ -36,8 +36,8 @@ fn a_primary_that_ignores_one_request_loses_its_view_however_many_others_it_serv
     for (censors, pause_ms) in [(1, 1_000), (2, 10)] {
         let mut cluster = Replicas::new(small());
         cluster.simulation.lose(move |_, to, message| {
-            let is_ignored =
-                matches!(message, Message::Request(it) if it.value.operation == increment());
+            let is_ignored = matches!(message, Message::Request(signed)
+                if signed.value.operation == increment());
             is_ignored && to.0 < censors
         });
         // A request for a distant view must not get into the start of the next one.
@@ -51,8 +51,10 @@ fn a_primary_that_ignores_one_request_loses_its_view_however_many_others_it_serv
         cluster.expect_answers_within(1);
         // The client has learned who the primary is, and reads need none.
         cluster.write(0..1, 10);
-        cluster.expect_within(10, "the next view serves", |it| {
-            it.states().all(|state| state.durable.view == View(censors))
+        cluster.expect_within(10, "the next view serves", |cluster| {
+            cluster
+                .states()
+                .all(|state| state.durable.view == View(censors))
         });
         cluster.simulation.crash(NodeId(censors));
         cluster.call(NodeId(3), get());
@@ -70,7 +72,9 @@ fn a_request_at_just_enough_backups_replaces_a_dead_primary() {
             let request = Message::Request(request(0, 1, put(0, 1)));
             cluster.simulation.inject(OUTSIDER, NodeId(backup), request);
         }
-        cluster.expect_within(260, "it is executed", |it| it.executed() == Sequence(1));
+        cluster.expect_within(260, "it is executed", |cluster| {
+            cluster.executed() == Sequence(1)
+        });
     }
 }
 
@@ -167,7 +171,10 @@ fn a_flood_during_a_standstill_costs_bounded_memory_and_few_long_messages() {
     let pauses = 420 / cluster.settings.timeouts.resend_long_ms as usize;
     for link in [(0, 1), (1, 0), (1, 3), (2, 0)] {
         let mut bytes = 0;
-        for (_, _, message) in sent.iter().filter(|it| (it.0.0, it.1.0) == link) {
+        for (_, _, message) in sent
+            .iter()
+            .filter(|envelope| (envelope.0.0, envelope.1.0) == link)
+        {
             if let Message::PrePrepare { batch, .. } = message {
                 bytes += batch.bytes();
             } else if let Message::Request(request) = message {

@@ -1,4 +1,5 @@
-//! The replicas of PBFT in a simulated cluster, and the calls that directed tests make there.
+//! The replicas of PBFT in a simulated cluster, and the client requests that directed tests make
+//! there.
 
 use std::collections::BTreeMap;
 use std::ops::{Deref, DerefMut};
@@ -78,7 +79,7 @@ pub(super) fn request(client: u64, serial: u64, operation: Operation) -> Signed<
 pub(super) struct Replicas {
     cluster: Cluster<'static, SimulatedPbft>,
     pub(super) settings: Replica,
-    /// The node and the client of each call.
+    /// The node and the client of each request.
     clients: BTreeMap<CallId, (NodeId, u64)>,
 }
 
@@ -134,18 +135,18 @@ impl Replicas {
 
     /// The last sequence number that any of those has executed.
     pub(super) fn executed(&self) -> Sequence {
-        let all = self.states().map(|it| it.durable.service.executed);
+        let all = self.states().map(|state| state.durable.service.executed);
         all.max().unwrap_or_default()
     }
 
-    /// Makes a call for the first client of the node that has none in progress. Replicas keep a
-    /// record of each client, so a new one for each call would make their states grow.
+    /// Makes a request for the first client of the node that has none in progress. Replicas keep a
+    /// record of each client, so a new one for each request would make their states grow.
     pub(super) fn call(&mut self, node: NodeId, operation: Operation) {
         let unanswered = self.unanswered();
         self.clients
             .retain(|call_id, _| unanswered.contains(call_id));
         let mut client = 0;
-        while self.clients.values().any(|it| *it == (node, client)) {
+        while self.clients.values().any(|busy| *busy == (node, client)) {
             client += 1;
         }
         let since = self.executed().0;
@@ -176,12 +177,20 @@ impl Replicas {
     pub(super) fn expect_within(&mut self, ms: u32, what: &str, is_true: impl Fn(&Self) -> bool) {
         self.tick();
         let wait = Wait::at_most((ms - 1) * TICK).in_steps_of(TICK);
-        if wait.until(self, |it, _| drop(it.tick()), is_true).is_some() {
+        if wait
+            .until(self, |cluster, _| drop(cluster.tick()), is_true)
+            .is_some()
+        {
             return;
         }
-        let places = self
-            .states()
-            .map(|State { durable: it, .. }| (it.view, it.status, it.low(), it.service.executed));
+        let places = self.states().map(|State { durable, .. }| {
+            (
+                durable.view,
+                durable.status,
+                durable.low(),
+                durable.service.executed,
+            )
+        });
         panic!(
             "not within {ms} ms: {what}; {:?}",
             places.collect::<Vec<_>>()
@@ -190,24 +199,24 @@ impl Replicas {
 
     #[track_caller]
     pub(super) fn expect_answers_within(&mut self, ms: u32) {
-        self.expect_within(ms, "all calls are answered", |it| {
-            it.unanswered().is_empty()
+        self.expect_within(ms, "all calls are answered", |cluster| {
+            cluster.unanswered().is_empty()
         });
     }
 
     #[track_caller]
     pub(super) fn expect_one_state_within(&mut self, ms: u32) {
         self.expect_within(ms, "the replicas have one state", |cluster| {
-            let mut services = cluster.states().map(|it| &it.durable.service);
+            let mut services = cluster.states().map(|state| &state.durable.service);
             let first = services.next().unwrap();
-            services.all(|it| it == first)
+            services.all(|service| service == first)
         });
     }
 
     #[track_caller]
     pub(super) fn expect_rest_in(&mut self, view: View) {
         assert_eq!(self.run(500), [], "an idle cluster is silent");
-        assert!(self.states().all(|it| it.durable.view == view));
+        assert!(self.states().all(|state| state.durable.view == view));
     }
 
     /// Writes a long value to each key in turn. Each write must be answered within `ms`.

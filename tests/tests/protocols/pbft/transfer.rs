@@ -88,7 +88,7 @@ impl Transfer {
         // The laggard is cut off during the first second.
         for (from, _, mut message) in sent
             .into_iter()
-            .filter(|it| it.1 == LAGGARD && now.as_secs() > 0)
+            .filter(|envelope| envelope.1 == LAGGARD && now.as_secs() > 0)
         {
             if let Some(delay) = (self.fault)(now.as_secs(), from, &mut message) {
                 let bytes = u32::try_from(encoded_bytes(&message)).unwrap();
@@ -135,8 +135,14 @@ impl Transfer {
         let lag = self.lag();
         assert!(lag <= 1, "{lag} batches behind, after {installed} states");
         assert_eq!(self.installed, installed);
-        let stable = |state: &State<Replica>| state.durable.stable.as_ref().map(|it| it.checkpoint);
-        for state in self.simulation.members.values().map(|it| &it.state) {
+        let stable = |state: &State<Replica>| {
+            state
+                .durable
+                .stable
+                .as_ref()
+                .map(|stable| stable.checkpoint)
+        };
+        for state in self.simulation.members.values().map(|member| &member.state) {
             assert_eq!(state.durable.view, View(0));
             assert_eq!(stable(state), stable(self.state(NodeId(0))));
             assert!(state.volatile.loans.is_empty() && state.volatile.source.is_none());
@@ -200,6 +206,6 @@ fn a_source_that_is_just_fast_enough_to_avoid_timeouts_is_replaced() {
     });
     cluster.write_for(12);
     let source = cluster.state(LAGGARD).volatile.source.as_ref();
-    assert!(source.is_some_and(|it| it.node == NodeId(0) && it.rounds > 3));
+    assert!(source.is_some_and(|source| source.node == NodeId(0) && source.rounds > 3));
     cluster.assert_catches_up_within(24);
 }

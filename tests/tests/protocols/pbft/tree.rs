@@ -224,7 +224,7 @@ fn a_source_builds_no_node_twice_and_none_that_the_receiver_has() {
         let message = Message::Fetch {
             checkpoint: stable(&store),
             base: Some(base),
-            wanted: paths.iter().map(|it| Path(it.to_vec())).collect(),
+            wanted: paths.iter().map(|path| Path(path.to_vec())).collect(),
         };
         let input = Input::Message {
             from: LAGGARD,
@@ -279,7 +279,11 @@ fn a_compacted_journal_has_each_entry_once_and_recovers_it_once() {
     store.restart_laggard_from(replayed(Durable::default(), durable));
     let state = &store.0.members[&LAGGARD].state;
     let current = &state.durable.service.values;
-    let snapshots = state.durable.snapshots.values().map(|it| &it.service);
+    let snapshots = state
+        .durable
+        .snapshots
+        .values()
+        .map(|snapshot| &snapshot.service);
     for service in snapshots.chain(state.volatile.trees.values().map(StateTree::service)) {
         let copied: usize = service
             .values
@@ -287,7 +291,7 @@ fn a_compacted_journal_has_each_entry_once_and_recovers_it_once() {
             .filter(|(name, value)| {
                 current
                     .get(*name)
-                    .is_none_or(|it| it.as_ptr() != value.as_ptr())
+                    .is_none_or(|held| held.as_ptr() != value.as_ptr())
             })
             .map(|(_, value)| value.len())
             .sum();

@@ -69,7 +69,9 @@ fn during_a_transfer(configure: impl Fn(&mut Server)) -> (Cluster, [NodeId; 3]) 
     write(&mut cluster, KEYS, 4);
     cluster.simulation.speed.round_trip = ms(30);
     cluster.simulation.restart(lagging);
-    cluster.within(ms(1000), |it| it.overhead(lagging) > STORE_BYTES / 10);
+    cluster.within(ms(1000), |cluster| {
+        cluster.overhead(lagging) > STORE_BYTES / 10
+    });
     (cluster, roles)
 }
 
@@ -83,7 +85,11 @@ fn one_snapshot_is_enough_while_writes_go_on() {
             .raft
             .snapshots;
     };
-    for configure in COMPACTIONS.map(|it| it.0).into_iter().chain([deployed]) {
+    for configure in COMPACTIONS
+        .map(|compaction| compaction.0)
+        .into_iter()
+        .chain([deployed])
+    {
         // A new leader sends its latest snapshot, whereas the first one may send an older one.
         for has_new_leader in [false, true] {
             let (mut cluster, [mut leader, other, lagging]) = during_a_transfer(configure);
@@ -132,9 +138,11 @@ fn heartbeats_alone_keep_the_leader_in_office_during_a_transfer() {
 fn a_follower_that_restarts_late_in_a_transfer_gets_the_snapshot_at_full_speed() {
     let (mut cluster, [_, _, lagging]) =
         during_a_transfer(|server| server.raft.snapshots = every(5));
-    cluster.within(ms(1000), |it| it.overhead(lagging) > STORE_BYTES * 3 / 4);
+    cluster.within(ms(1000), |cluster| {
+        cluster.overhead(lagging) > STORE_BYTES * 3 / 4
+    });
     cluster.simulation.restart(lagging);
-    cluster.within(ms(1500), |it| it.is_level(lagging));
+    cluster.within(ms(1500), |cluster| cluster.is_level(lagging));
 }
 
 #[test]
@@ -145,9 +153,9 @@ fn a_follower_keeps_no_second_copy_of_a_repeated_chunk() {
         server.raft.window_bytes_max = 2000;
     });
     cluster.simulation.faults.repeated_percent = 100;
-    cluster.within(ms(2000), |it| {
-        assert!(it.overhead(lagging) < STORE_BYTES * 5 / 4);
-        it.is_level(lagging)
+    cluster.within(ms(2000), |cluster| {
+        assert!(cluster.overhead(lagging) < STORE_BYTES * 5 / 4);
+        cluster.is_level(lagging)
     });
 }
 
@@ -162,7 +170,7 @@ fn small_values_share_a_chunk() {
     cluster.run(ms(10));
     let before = cluster.simulation.traffic.messages;
     cluster.make(MemberChange::AddLearner(learner));
-    cluster.within(ms(200), |it| it.is_level(learner));
+    cluster.within(ms(200), |cluster| cluster.is_level(learner));
     assert!(cluster.simulation.traffic.messages - before < 30);
 }
 
@@ -179,7 +187,7 @@ fn an_installed_snapshot_does_not_double_the_memory_of_a_recovery() {
         cluster.run(ms(4));
     }
     cluster.simulation.heal();
-    cluster.within(ms(1000), |it| it.installed_snapshots() > 0);
+    cluster.within(ms(1000), |cluster| cluster.installed_snapshots() > 0);
 
     // Recovery holds the state so far together with the next change.
     let after = &cluster.state(lagging).durable;
@@ -201,7 +209,7 @@ fn a_follower_that_receives_a_snapshot_keeps_its_leader_in_office() {
         let term = cluster.state(leader).durable.term;
         let read = cluster.read(lagging);
         cluster.await_reply(ms(200), read);
-        cluster.within(ms(2000), |it| it.is_level(lagging));
+        cluster.within(ms(2000), |cluster| cluster.is_level(lagging));
         assert!(cluster.leads(leader) && cluster.state(leader).durable.term == term);
     }
 }
@@ -224,7 +232,7 @@ fn an_interrupted_transfer_ends_soon_and_sends_little_twice() {
             interrupt(&mut cluster, roles);
             cluster.run(ms(200));
             cluster.simulation.heal();
-            cluster.within(ms(2000), |it| it.commit(lagging) > KEYS);
+            cluster.within(ms(2000), |cluster| cluster.commit(lagging) > KEYS);
             let store = |node| &cluster.state(node).volatile.raft.store;
             assert_eq!(store(lagging), store(cluster.find_leader().unwrap()));
             let bytes = cluster.simulation.traffic.bytes - before;
@@ -249,7 +257,7 @@ fn chunks_are_repeated_rarely_and_then_a_whole_window_at_once() {
     let bytes = cluster.simulation.traffic.bytes - before;
     assert!(bytes < 2 * WINDOW_BYTES as usize, "{bytes} bytes");
     cluster.simulation.interceptor = None;
-    cluster.within(ms(700), |it| it.is_level(lagging));
+    cluster.within(ms(700), |cluster| cluster.is_level(lagging));
 }
 
 /// A snapshot on its way keeps an old version of the whole store alive.
@@ -264,7 +272,7 @@ fn a_follower_that_dies_during_a_transfer_holds_nothing_back() {
             assert!(cluster.state(node).durable.log.entries().count() < 20);
         }
         cluster.simulation.restart(lagging);
-        cluster.within(ms(1000), |it| it.installed_snapshots() > 0);
+        cluster.within(ms(1000), |cluster| cluster.installed_snapshots() > 0);
         let age = cluster.commit(leader) - cluster.commit(lagging);
         assert!(age < 20, "the leader kept a snapshot for {age} entries");
     }
@@ -357,7 +365,7 @@ fn a_follower_that_lags_a_little_needs_no_snapshot_even_from_a_new_leader() {
         cluster.transfer(leader, successor);
         cluster.run(ms(100));
         cluster.simulation.restart(lagging);
-        cluster.within(ms(200), |it| it.is_level(lagging));
+        cluster.within(ms(200), |cluster| cluster.is_level(lagging));
         assert_eq!(cluster.installed_snapshots(), 0);
     }
 }
@@ -373,7 +381,7 @@ fn the_snapshot_of_an_empty_store_arrives_too() {
         };
     });
     cluster.make(MemberChange::AddLearner(SPARE));
-    cluster.within(ms(200), |it| it.is_level(SPARE));
+    cluster.within(ms(200), |cluster| cluster.is_level(SPARE));
 }
 
 /// The leader then sends entries that the follower has applied and compacted.
@@ -387,5 +395,5 @@ fn a_follower_that_compacts_sooner_than_its_leader_survives_lost_replies() {
     write(&mut cluster, 10, 4);
     cluster.simulation.interceptor = None;
     write(&mut cluster, 1, 4);
-    cluster.within(ms(200), |it| it.is_level(follower));
+    cluster.within(ms(200), |cluster| cluster.is_level(follower));
 }

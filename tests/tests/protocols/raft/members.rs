@@ -1,4 +1,5 @@
-//! The served members of Raft in a simulated cluster, and the calls that directed tests make there.
+//! The members of full Raft in a simulated cluster, and the client requests that directed tests
+//! make there.
 
 use std::time::Duration;
 
@@ -83,7 +84,7 @@ impl Members for Cluster {
     }
 
     fn await_leader(&mut self, limit: Duration) -> NodeId {
-        self.within(limit, |it| it.find_leader().is_some());
+        self.within(limit, |cluster| cluster.find_leader().is_some());
         self.find_leader().unwrap()
     }
 

@@ -9,7 +9,7 @@ use quorate_protocols::consensus::raft::server::{Call, Event, Request, Server};
 use quorate_protocols::consensus::raft::{
     Application, BATCH_BYTES_MAX, Chunk, Command, CurrentMembership, Durable, Encoded, Entry,
     Index, Instruction, KeyValues, Membership, Message, Operation, Piece, Position, Refusal, Reply,
-    RequestId, Rest, StateMachine, Term, Whole,
+    RequestId, Rest, StateMachine, Term, UserApplication,
 };
 use quorate_protocols::values::kv::{Digest, Presence, Record};
 use quorate_simulation::{Answer, Simulation, ms};
@@ -106,10 +106,10 @@ fn no_entry_or_piece_is_longer_than_its_reported_size() {
     for operation in operations {
         assert_operation_is_bounded::<KeyValues>(operation);
     }
-    assert_operation_is_bounded::<Whole<Notes>>(Instruction::Upgrade(u32::MAX));
+    assert_operation_is_bounded::<UserApplication<Notes>>(Instruction::Upgrade(u32::MAX));
     let mut first = Encoded::new_in(u32::MAX, &long()).unwrap();
-    <Whole<Notes>>::default().admits(&mut first);
-    assert_operation_is_bounded::<Whole<Notes>>(Instruction::Command(first));
+    <UserApplication<Notes>>::default().admits(&mut first);
+    assert_operation_is_bounded::<UserApplication<Notes>>(Instruction::Command(first));
 
     let record = Record {
         serial: u64::MAX,
@@ -119,7 +119,7 @@ fn no_entry_or_piece_is_longer_than_its_reported_size() {
     };
     assert_piece_is_bounded::<KeyValues>(&Piece::Value(long(), long()));
     assert_piece_is_bounded::<KeyValues>(&Piece::Session(u64::MAX, record));
-    assert_piece_is_bounded::<Whole<Notes>>(&Piece::Value(
+    assert_piece_is_bounded::<UserApplication<Notes>>(&Piece::Value(
         u64::MAX,
         [0xff; 1024].as_slice().into(),
     ));
@@ -202,7 +202,7 @@ fn the_batches_and_chunks_of_a_key_value_store_fit_a_datagram() {
 #[test]
 fn the_batches_and_chunks_of_a_state_machine_fit_a_datagram() {
     for (length, count) in [(0, 1000), (200, 1000), (21_000, 20), (63_900, 8)] {
-        catch_up::<Whole<Notes>>(note, length, count);
+        catch_up::<UserApplication<Notes>>(note, length, count);
     }
 }
 

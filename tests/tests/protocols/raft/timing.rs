@@ -34,7 +34,7 @@ const NEAR: Speed = Speed {
     ..LOOPBACK
 };
 
-/// Three members, with the numbers of their calls, replies and elections.
+/// Three members, with the numbers of their client requests, replies and elections.
 struct Trio {
     simulation: Simulation<Server>,
     calls: u64,
@@ -167,8 +167,8 @@ impl Trio {
     /// The time until a follower has applied every entry that the leader has now.
     fn catch_up(&mut self, follower: NodeId, limit: Duration) -> Option<Duration> {
         let commit = self.state(self.leader()?).volatile.raft.commit;
-        self.time_until(limit, |it| {
-            commit <= it.state(follower).volatile.raft.commit
+        self.time_until(limit, |cluster| {
+            commit <= cluster.state(follower).volatile.raft.commit
         })
     }
 }
@@ -215,14 +215,17 @@ fn failover_is_fast_again_after_slow_elections_and_a_long_partition() {
         cluster.simulation.speed = LOOPBACK;
         NodeSet::first(3)
             .iter()
-            .for_each(|it| cluster.simulation.isolate(it));
+            .for_each(|node| cluster.simulation.isolate(node));
         cluster.run(30 * SECOND);
         cluster.simulation.faults.partitions.clear();
         let healed = cluster.time_until(10 * SECOND, Trio::has_committing_leader);
         cluster.run(SECOND);
         // One timeout of at most 300 ms, or two after a split vote.
         for time in [healed, cluster.fail_over()] {
-            assert!(time.is_some_and(|it| it < ms(620)), "seed {seed}: {time:?}");
+            assert!(
+                time.is_some_and(|time| time < ms(620)),
+                "seed {seed}: {time:?}"
+            );
         }
     }
 }
@@ -283,7 +286,7 @@ fn a_steady_load_commits_in_little_more_than_a_round_trip() {
             cluster.put(bytes);
             cluster.run(SECOND / per_second);
         }
-        // The calls of the last 30 ms may be unanswered.
+        // The client requests of the last 30 ms may be unanswered.
         let unanswered = cluster.calls - cluster.replies;
         let messages = received.get().messages;
         println!("{per_second} a second: {unanswered} unanswered, {messages} messages");
@@ -323,7 +326,10 @@ fn reordering_neither_stalls_a_snapshot_nor_multiplies_its_bytes() {
         let received = cluster.watch(follower, 0);
         let time = cluster.catch_up(follower, 60 * SECOND);
         let bytes = received.get().bytes;
-        assert!(time.is_some_and(|it| it < ms(500)), "seed {seed}: {time:?}");
+        assert!(
+            time.is_some_and(|time| time < ms(500)),
+            "seed {seed}: {time:?}"
+        );
         assert!(bytes < 2_200_000, "seed {seed}: {bytes} bytes");
     }
 }

@@ -50,7 +50,9 @@ fn propose(cluster: &mut Cluster, node: u64, proposal: Proposal) {
 }
 
 fn lose(cluster: &mut Cluster, is_lost: fn(&Message) -> bool) {
-    cluster.simulation.lose(move |_, _, it| is_lost(it));
+    cluster
+        .simulation
+        .lose(move |_, _, message| is_lost(message));
 }
 
 /// Ends all faults, and requires that the ring then settles with this member.
@@ -58,8 +60,8 @@ fn lose(cluster: &mut Cluster, is_lost: fn(&Message) -> bool) {
 fn assert_joins(cluster: &mut Cluster, joiner: u64) {
     cluster.simulation.heal();
     cluster.simulation.interceptor = None;
-    cluster.within(cluster.promises.recovery, |it| {
-        let view = view(it, joiner);
+    cluster.within(cluster.guarantees.recovery, |cluster| {
+        let view = view(cluster, joiner);
         matches!(view, View::Settled(_)) && view.members().contains(NodeId(joiner))
     });
     cluster.assert_all_answered();
@@ -71,13 +73,17 @@ fn assert_joins(cluster: &mut Cluster, joiner: u64) {
 fn a_proposal_that_arrives_late_does_not_replace_the_chosen_change() {
     let mut cluster = start(5, 3, 0);
     cluster.simulation.sent = Some(Vec::new());
-    lose(&mut cluster, |it| matches!(it, Message::Accept { .. }));
+    lose(&mut cluster, |message| {
+        matches!(message, Message::Accept { .. })
+    });
     propose(&mut cluster, 0, join(5));
     let sent = cluster.simulation.sent.take().into_iter().flatten();
     let withheld: Vec<_> = sent
-        .filter(|it| matches!(it.2, Message::Accept { .. }))
+        .filter(|envelope| matches!(envelope.2, Message::Accept { .. }))
         .collect();
-    lose(&mut cluster, |it| matches!(it, Message::Learn { .. }));
+    lose(&mut cluster, |message| {
+        matches!(message, Message::Learn { .. })
+    });
     cluster.simulation.isolate(NodeId(0));
     propose(&mut cluster, 1, join(6));
     for (from, to, message) in withheld {
@@ -92,7 +98,9 @@ fn a_proposal_that_arrives_late_does_not_replace_the_chosen_change() {
 #[test]
 fn a_chosen_change_ends_although_its_proposer_is_lost_and_all_others_restart() {
     let mut cluster = start(4, 3, 0);
-    lose(&mut cluster, |it| matches!(it, Message::Learn { .. }));
+    lose(&mut cluster, |message| {
+        matches!(message, Message::Learn { .. })
+    });
     propose(&mut cluster, 0, join(4));
     assert!(view(&cluster, 0).next().members().contains(NodeId(4)));
     cluster.simulation.members.remove(&NodeId(0));
@@ -109,7 +117,7 @@ fn each_replica_streams_a_key_about_once() {
     for number in 0..KEYS {
         let (key, value) = (number.to_string(), "value".into());
         let put = cluster.ask(NodeId(number % 3), Operation::Put { key, value });
-        cluster.await_reply(cluster.promises.latency, put);
+        cluster.await_reply(cluster.guarantees.latency, put);
     }
     cluster.simulation.speed.round_trip = ms(100);
     propose(&mut cluster, 0, join(3));
@@ -122,7 +130,9 @@ fn each_replica_streams_a_key_about_once() {
 #[test]
 fn the_ring_can_change_after_a_spare_has_crashed_in_the_middle_of_its_ballot() {
     let mut cluster = start(3, 3, 0);
-    lose(&mut cluster, |it| matches!(it, Message::Accept { .. }));
+    lose(&mut cluster, |message| {
+        matches!(message, Message::Accept { .. })
+    });
     propose(&mut cluster, 3, join(3));
     cluster.simulation.restart(NodeId(3));
     cluster.simulation.interceptor = None;
@@ -138,7 +148,7 @@ fn after_the_switch_a_change_needs_only_the_old_replicas_of_the_keys_that_move()
     let mut cluster = start(3, 1, 0);
     lose(
         &mut cluster,
-        |it| matches!(it, Message::Learn { stage, .. } if stage.step == Step::Switched),
+        |message| matches!(message, Message::Learn { stage, .. } if stage.step == Step::Switched),
     );
     let proposal = Proposal::Join {
         node: NodeId(3),
@@ -166,6 +176,8 @@ fn a_member_can_leave_a_large_ring_over_slow_links() {
         cluster.simulation.speed.round_trip = ms(250);
         let node = NodeId(1);
         propose(&mut cluster, 0, Proposal::Leave { node });
-        cluster.within(ms(15_000), |it| !view(it, 0).members().contains(node));
+        cluster.within(ms(15_000), |cluster| {
+            !view(cluster, 0).members().contains(node)
+        });
     }
 }

@@ -56,7 +56,10 @@ pub(crate) fn print(bounds: Bounds, model: &DynModel, path: &[Action]) -> Outcom
             ))
         })
         .collect();
-    println!("   VIOLATION: at log position 1, {}.", firsts.join(", but "));
+    println!(
+        "   VIOLATION: at log position 1, {}.",
+        firsts.join(", but ")
+    );
     Ok(())
 }
 

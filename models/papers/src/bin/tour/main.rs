@@ -39,7 +39,7 @@ fn main() -> ExitCode {
     ]
     .map(|suite| Table::stored().pin(suite));
     let prove = Prove::augment_args(clap::Command::new("prove")).display_order(1);
-    let matches = cli::parser(&registry).subcommand(prove).get_matches();
+    let matches = cli::parse(cli::parser(&registry).subcommand(prove));
     if let Some(("prove", matches)) = matches.subcommand() {
         let prove = Prove::from_arg_matches(matches).unwrap_or_else(|error| error.exit());
         return prove.run(&specifications(), None);

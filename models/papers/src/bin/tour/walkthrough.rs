@@ -85,16 +85,11 @@ fn check(suite: &Suite) -> Outcome {
         if let Some(mismatch) = report.mismatch {
             return Err(format!("{mismatch}\n{}", report.trace.unwrap_or_default()).into());
         }
-        print_row(
-            &check.summary(),
-            &thousands(report.unique),
-            "PASS",
-            "PASS",
-        );
+        print_row(&check.summary(), &thousands(report.unique), "PASS", "PASS");
     }
     let model = find(suite, LARGE_MODEL)?.model().without_liveness();
     let outcome = search(&model, Options::default(), &mut ignore_progress);
-    if outcome.verdict != engine::Verdict::Exhausted {
+    if outcome.verdict != engine::Verdict::Pass {
         let advice = format!("`cargo tour check raft_paper {LARGE_MODEL}` shows why");
         return Err(format!("the model {LARGE_MODEL} is {}: {advice}", outcome.verdict).into());
     }

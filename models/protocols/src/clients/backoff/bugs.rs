@@ -20,7 +20,7 @@ pub(super) enum Bug {
     NoTimeout,
     /// Delays double without a bound.
     UnboundedDelay,
-    /// The server executes every request of a slot.
+    /// The server executes every request of a time slot, even if several collide in it.
     ExecutesCollisions,
 }
 

@@ -41,13 +41,13 @@ const OVERLAPS_END: Property = Property {
 const SERVES: Property = Property {
     name: "serves while a partition lasts",
     meaning: "While a partition lasts, every client that still reaches the server gets its answer.",
-    // A new call at such a client is answered too.
+    // A new request at such a client is answered too.
 };
 
 const SERVER: NodeId = NodeId(0);
 const DOUBLINGS_MAX: u32 = 3;
 
-/// The maximum number of timers that may fire between the last fault and the goal of a progress
+/// The maximum number of timers that may fire between the last fault and the goal of a liveness
 /// property. Each slot takes one timer for each client and one for the server.
 const ROUNDS: u32 = 60;
 
@@ -102,7 +102,7 @@ impl<M: Machine<Call = Call, Event = Event>> Ghost<M> for History {
 type Model = ClusterModel<Variant<Backoff>, History>;
 
 /// A model of a server and `clients` clients. There is one further node for each client, and each
-/// client makes one call.
+/// client makes one request.
 fn model(name: &str, clients: usize, make: Make<'_, Backoff>) -> Model {
     let nodes = NodeSet::first(1 + clients);
     let machines = nodes.iter().map(|me| {
@@ -122,6 +122,8 @@ fn model(name: &str, clients: usize, make: Make<'_, Backoff>) -> Model {
         model = model.client([Call { call_id }]);
     }
     for property in [ALONE, DONE_ONCE, BOUNDED] {
+        // `observed`: the property reads only the history variable, the clients and the remaining
+        // faults.
         model = model.always(observed(property), move |seen| {
             !seen.ghost.violated.of(property)
         });
@@ -152,8 +154,8 @@ fn correct(name: &str, clients: usize) -> Model {
         })
 }
 
-/// Adds the property [`SERVES`] to a model of two clients, under every partition of one link or one node
-/// that leaves a client connected to the server.
+/// Adds the property [`SERVES`] to a model of two clients, under every partition that cuts one link
+/// or isolates one node that leaves a client connected to the server.
 fn under_partitions(model: Model) -> Model {
     let nodes = NodeSet::first(3);
     let connected = move |partition: &Partition| connected_to(SERVER, nodes, partition);
@@ -170,11 +172,11 @@ fn under_partitions(model: Model) -> Model {
             clients.all(|(_, node)| node.volatile.call.is_none())
         },
         |suffix, partition| {
-            suffix
-                .without_history()
-                .then_serves(connected(partition), Call { call_id: 99 }, |event| {
-                    matches!(event, Event::Returned { call_id: 99 })
-                })
+            suffix.without_history().then_serves(
+                connected(partition),
+                Call { call_id: 99 },
+                |event| matches!(event, Event::Returned { call_id: 99 }),
+            )
         },
     )
 }
@@ -200,14 +202,19 @@ fn models() -> Vec<Check> {
         Check::holds(|| {
             model("one-client", 1, &Variant::correct)
                 .describe("a server and one client")
+                // `except` removes a property from the model.
                 .except(OVERLAPS_END)
+                // `of_clients`: the property reads only the clients.
                 .eventually(of_clients(SERVED_IF_FAIR), nobody_waits)
                 .sometimes(observed("everything is done"), |seen| {
                     seen.ghost.done.len() == 1
                 })
         }),
-        Check::holds(|| under_partitions(correct("two-clients", 2)).describe("a server and two clients"))
-            .cross_checked(),
+        Check::holds(|| {
+            under_partitions(correct("two-clients", 2)).describe("a server and two clients")
+        })
+        // Also compare the state counts with those of a brute-force search.
+        .cross_checked(),
         Check::holds(|| {
             correct("three-clients", 3)
                 .describe("a server and three clients; requests time out in fair suffixes only")

@@ -1,5 +1,5 @@
-//! Draws the server with the requests of the present slot and the executed ones, each in the colour
-//! of its client, and a client with the stage of its call.
+//! Draws the server with the requests of the current time slot and the executed ones, each in the
+//! colour of its client, and a client with the stage of its request.
 
 use crate::common::state_view::{unless_zero, with_facts};
 use quorate_checker::state_view::{Drawn, StateView, Tile};
@@ -10,14 +10,21 @@ use crate::common::prelude::*;
 pub(super) fn draw(node: &Drawn<'_, Variant<Backoff>>) -> StateView {
     if node.id == node.machine.machine().server {
         let request = |(client, _): &(NodeId, u64)| Tile::new(client).colour(client.0);
-        let slot = node.volatile.into_iter().flat_map(|it| &it.slot);
+        let slot = node
+            .volatile
+            .into_iter()
+            .flat_map(|volatile| &volatile.slot);
         let state_view = StateView::default().of_kind("server");
-        let executed = node.durable.done.keys().map(|it| request(it).settled(true));
+        let executed = node
+            .durable
+            .done
+            .keys()
+            .map(|request_id| request(request_id).settled(true));
         return state_view
             .row("slot", slot.map(request))
             .row_if_any("executed", executed);
     }
-    let (stage, doublings) = match node.volatile.and_then(|it| it.call.as_ref()) {
+    let (stage, doublings) = match node.volatile.and_then(|volatile| volatile.call.as_ref()) {
         Some((_, Stage::Tries(doublings))) => ("request sent", *doublings),
         Some((_, Stage::Waits(doublings))) => ("backs off", *doublings),
         None => ("no call", 0),

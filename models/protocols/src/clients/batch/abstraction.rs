@@ -1,6 +1,8 @@
-//! The meaning of the states, messages and replies of batching in the terms of `batch.spec`.
+//! The refinement mapping: the meaning of the states, messages and replies of batching in the terms
+//! of `batch.spec`.
 //!
-//! A batch is a row of the fact `sent` for each of its items, so its limits have no meaning there.
+//! A batch maps to one tuple of the relation `sent` for each of its items, so the specification
+//! knows nothing of limits on batches.
 
 use quorate_checker::refinement::{StateRef, Step};
 use quorate_machine::NodeId;
@@ -8,12 +10,12 @@ use quorate_protocols::clients::batch::{Batch, Call, Event, Message, Outcome};
 use quorate_prover::{Abstraction, Refinement, Suggestions, Trusted, Value, View, hashed};
 pub use quorate_specs::BATCH as SPECIFICATION;
 
-/// Ties [`Batch`] to [`SPECIFICATION`], for any batchers and limits.
+/// Checks that [`Batch`] refines [`SPECIFICATION`], for any batchers and limits.
 pub fn refinement() -> Refinement<OneStep> {
     Refinement::new(&SPECIFICATION, |step: &Step<'_, Batch>| {
         [OneStep::new(step)]
     })
-    .among_other_models()
+    .allow_untaken_actions()
 }
 
 /// The log and its batchers, during one step of one node.
@@ -22,7 +24,7 @@ pub struct OneStep {
     me: NodeId,
     server: NodeId,
     /// The id and the item of the append that caused the step. The specification is told of no
-    /// other call, so an item can be queued only in the step of its call.
+    /// other client request, so an item can be queued only in the step that receives its request.
     append: Option<[Value; 2]>,
 }
 
@@ -43,7 +45,7 @@ impl OneStep {
 impl Abstraction for OneStep {
     type Machine = Batch;
 
-    /// A step knows only its own call.
+    /// A step knows only its own client request.
     const TRUSTED: &'static [Trusted] = &[Trusted::Name("client_appends")];
 
     fn state(&self, state: &StateRef<'_, Batch>, view: &mut View<'_>) {
@@ -121,7 +123,7 @@ impl Abstraction for OneStep {
     }
 
     fn relation(&self, name: &str, arguments: &[Value]) -> Option<bool> {
-        (name == "client_appends").then(|| self.append.is_some_and(|it| it == arguments))
+        (name == "client_appends").then(|| self.append.is_some_and(|append| append == arguments))
     }
 
     fn function(&self, name: &str, _: &[Value]) -> Option<Value> {
@@ -144,10 +146,10 @@ fn add_outcome(batcher: NodeId, epoch: u64, serial: u64, outcome: Outcome, view:
 }
 
 /// The serial of the item for which an [`Event::Returned`] of the step replies. The first reply is
-/// for the front of the queue, and so on. The specification checks that the item is that call's.
+/// for the front of the queue, and so on. The specification checks that the item is that request's.
 fn serial_of_reply(reply: &Event, step: &Step<'_, Batch>) -> u64 {
     let events = step.events.iter();
-    let earlier = events.take_while(|it| !std::ptr::eq(**it, reply));
-    let replies = earlier.filter(|it| matches!(it, Event::Returned { .. }));
-    step.before.volatile.map_or(0, |it| it.first) + replies.count() as u64
+    let earlier = events.take_while(|event| !std::ptr::eq(**event, reply));
+    let replies = earlier.filter(|event| matches!(event, Event::Returned { .. }));
+    step.before.volatile.map_or(0, |volatile| volatile.first) + replies.count() as u64
 }

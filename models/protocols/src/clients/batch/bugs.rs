@@ -1,4 +1,6 @@
 //! Seeded bugs of batching.
+//!
+//! A *batcher* collects the items that clients append, and sends them to the server in batches.
 
 #![expect(
     clippy::wildcard_enum_match_arm,
@@ -18,7 +20,7 @@ pub(super) enum Bug {
     RequeuesAtTheEnd,
     /// A batcher mistakes the answer to an earlier batch for the answer to the current batch.
     AcceptsStaleReply,
-    /// A batcher replies to its calls once for each answer that arrives.
+    /// A batcher replies to its client requests once for each answer that arrives.
     RepliesTwice,
     /// A batcher sends its whole queue in one batch.
     UnboundedBatch,

@@ -7,14 +7,14 @@ use quorate_protocols::clients::batch::{Batch, Call, Event, Message, Outcome, Re
 use super::bugs::Bug;
 use super::history::Reached;
 use super::{
-    Model, ONE, SERVER, Scripts, TIDY, TWO, any_call, buggy, is_obsolete, reaches, model_of,
+    Model, ONE, SERVER, Scripts, TIDY, TWO, any_call, buggy, is_obsolete, model_of, reaches,
 };
 use crate::common::prelude::*;
 
 const SERVES: Property = Property {
     name: "serves while a partition lasts",
-    meaning: "While a partition lasts, each batcher that reaches the server empties its queue, and can \
-        append.",
+    meaning: "While a partition lasts, each batcher that reaches the server empties its queue, and \
+        can append.",
 };
 
 fn machine(me: NodeId, members: NodeSet, room: u32) -> Variant<Batch> {
@@ -30,7 +30,7 @@ fn machine(me: NodeId, members: NodeSet, room: u32) -> Variant<Batch> {
     })
 }
 
-fn served(name: &str, batchers: usize, room: u32, scripts: Scripts) -> Model {
+fn deployed(name: &str, batchers: usize, room: u32, scripts: Scripts) -> Model {
     let members = NodeSet::first(1 + batchers);
     let machines = members.iter().map(|me| machine(me, members, room));
     model_of(name, machines.collect(), batchers, scripts).drop_obsolete(|_, _| true, is_obsolete)
@@ -46,7 +46,7 @@ fn read(call_id: CallId, first: u64, count: u32) -> Call {
 
 fn bytes() -> Model {
     let scripts: Scripts = &[&["a"], &["bbb"], &["cc"], &["dddd", "eeeee"]];
-    let model = served("deployed-bytes", 1, 9, scripts);
+    let model = deployed("deployed-bytes", 1, 9, scripts);
     let model = reaches(model, "the server refuses an item", Reached::TooLong);
     let model = reaches(
         model,
@@ -57,7 +57,7 @@ fn bytes() -> Model {
         "the first batch has waited for a second item",
         |model| {
             let mut nodes = model.running();
-            nodes.any(|(_, it)| it.volatile.first == 1 && it.volatile.in_flight == 2)
+            nodes.any(|(_, node)| node.volatile.first == 1 && node.volatile.in_flight == 2)
         },
     )
 }
@@ -71,7 +71,7 @@ fn pages(name: &str, scripts: Scripts) -> Model {
         read(102, 0, 1),
         read(103, 9, 9),
     ];
-    let model = served(name, 1, 9, scripts).client_at(SERVER, reads);
+    let model = deployed(name, 1, 9, scripts).client_at(SERVER, reads);
     reaches(model, "something is read", Reached::Page)
 }
 
@@ -80,12 +80,12 @@ fn crash() -> Model {
         call_id: 100,
         value: "x".into(),
     };
-    let model = served("deployed-crash", 2, 1, TWO)
+    let model = deployed("deployed-crash", 2, 1, TWO)
         .client_at(SERVER, [append])
         .random_calls(|draw| any_call(draw, TWO.len()))
         .crashes(NodeSet::first(3), 1)
         .sometimes("the server is at its capacity", |model| {
-            model.running().any(|(_, it)| it.volatile.taken == 1)
+            model.running().any(|(_, node)| node.volatile.taken == 1)
         });
     reaches(
         model,
@@ -99,7 +99,13 @@ fn crash() -> Model {
 fn repeats() -> Model {
     let members = NodeSet::first(2);
     let machines = members.iter().map(|me| machine(me, members, 9));
-    model_of("deployed-repeats", machines.collect(), 1, &[&["a", "b", "c"]]).crashes(members, 1)
+    model_of(
+        "deployed-repeats",
+        machines.collect(),
+        1,
+        &[&["a", "b", "c"]],
+    )
+    .crashes(members, 1)
 }
 
 /// A batcher that sends malformed batches.
@@ -160,8 +166,8 @@ fn misfits() -> Model {
     )
 }
 
-/// Adds the property [`SERVES`] to a model of two batchers, under every partition of one link or one node
-/// that leaves a batcher connected to the server.
+/// Adds the property [`SERVES`] to a model of two batchers, under every partition that cuts one
+/// link or isolates one node that leaves a batcher connected to the server.
 fn under_partitions(model: Model) -> Model {
     let members = NodeSet::first(3);
     let connected = move |partition: &Partition| connected_to(SERVER, members, partition);
@@ -194,7 +200,7 @@ fn under_partitions(model: Model) -> Model {
 pub(super) fn models() -> Vec<Check> {
     vec![
         Check::holds(|| {
-            under_partitions(served("deployed-partition", 2, 1, TWO))
+            under_partitions(deployed("deployed-partition", 2, 1, TWO))
                 .describe("two batchers compete for a capacity of one item, and a partition lasts")
         }),
         Check::holds(|| {

@@ -1,5 +1,5 @@
-//! The history variable (ghost) of the batching model. It records the calls, the server's log, and
-//! the replies.
+//! The history variable (ghost) of the batching model. It records the client requests, the server's
+//! log, and the replies.
 
 use quorate_protocols::clients::batch::{Batch, Call, Event, Outcome, Refusal};
 
@@ -11,7 +11,7 @@ pub(super) struct History {
     /// The settings, as the server has them.
     pub(super) settings: Batch,
     items: Map<u64, String>,
-    /// The calls of each batcher, in the order in which it queued them.
+    /// The client requests of each batcher, in the order in which it queued them.
     queued: Map<NodeId, Vec<u64>>,
     log: Vec<String>,
     pub(super) returned: BTreeSet<u64>,
@@ -23,7 +23,7 @@ pub(super) struct History {
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(super) enum Reached {
     FullBatch,
-    /// A call returned while another one waits.
+    /// A client request returned while another one waits.
     Partial,
     TooLong,
     Page,

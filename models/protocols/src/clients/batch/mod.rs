@@ -3,16 +3,16 @@
 //! A *batcher* collects the items that clients append, and sends them in batches to a *server*,
 //! which appends them to its log. A read returns a *page* of that log.
 
-use quorate_checker::state::Snapshot;
 use quorate_checker::model::Draw;
+use quorate_checker::state::Snapshot;
 use quorate_protocols::clients::batch::{Batch, Call, Event, Message};
 
 mod abstraction;
 mod bugs;
-mod history;
-mod state_view;
 mod deployed;
+mod history;
 mod simulation;
+mod state_view;
 
 pub use abstraction::{SPECIFICATION, refinement};
 pub use simulation::SimulatedLog;
@@ -60,7 +60,7 @@ const CALLS_RETURN: Property = Property {
 
 const SERVER: NodeId = NodeId(0);
 
-/// The maximum number of timers that may fire between the last fault and the goal of a progress
+/// The maximum number of timers that may fire between the last fault and the goal of a liveness
 /// property. Each item takes one timer that sends it, and one that restores the server's capacity.
 const ROUNDS: u32 = 12;
 
@@ -96,7 +96,8 @@ fn model(name: &str, batchers: usize, room: u32, scripts: Scripts, make: Make<'_
         .random_calls(move |draw| any_call(draw, scripts.len()))
 }
 
-/// A random call. The first clients are `writers`, and any further one reads at the server.
+/// A random client request. The first clients are `writers`, and any further one reads at the
+/// server.
 fn any_call(draw: &mut Draw, writers: usize) -> Call {
     let call_id = draw.id;
     if writers <= draw.client {
@@ -137,6 +138,8 @@ fn model_of(name: &str, machines: Vec<Variant<Batch>>, batchers: usize, scripts:
         }));
     }
     for property in [DONE_ONCE, ORDER, ANSWERED_ONCE, ITS_OWN, BOUNDS, READ] {
+        // `observed`: the property reads only the history variable, the clients and the remaining
+        // faults.
         model = model.always(observed(property), move |seen| {
             !seen.ghost.violated.of(property)
         });
@@ -224,7 +227,10 @@ pub fn protocol() -> Suite {
     Suite {
         name: "batch",
         summary: "batching: each item is appended once, in order, and answered once",
-        models: [models(), deployed::models()].into_iter().flatten().collect(),
+        models: [models(), deployed::models()]
+            .into_iter()
+            .flatten()
+            .collect(),
         bugs: [bugs(), deployed::bugs(), weakened()]
             .into_iter()
             .flatten()
@@ -265,6 +271,7 @@ fn models() -> Vec<Check> {
                 )
                 .crashes(NodeSet::first(2), 2)
         })
+        // Also compare the state counts with those of a brute-force search.
         .cross_checked(),
     ]
 }

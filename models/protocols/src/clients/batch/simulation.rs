@@ -5,7 +5,7 @@ use std::sync::Arc;
 use quorate_checker::refinement::Oracle;
 use quorate_protocols::clients::batch::{Batch, Call, Event, Outcome};
 use quorate_simulation::{
-    Attempt, Bug, Observer, Properties, Rng, Simulation, SystemUnderTest, Tolerance, ms,
+    Attempt, Bug, Guarantees, Observer, Rng, Simulation, SystemUnderTest, Tolerance, ms,
 };
 
 use super::{Bug as Seeded, refinement};
@@ -51,12 +51,12 @@ impl SystemUnderTest for SimulatedLog {
             .collect()
     }
 
-    fn properties(&self, batch: &Batch) -> Properties {
+    fn guarantees(&self, batch: &Batch) -> Guarantees {
         // A timeout is up to twice its setting. Each item that waits may need a retry of its own.
         let retry = 2 * ms(batch.timeouts.retry_ms.into());
         let waiting = u32::try_from(batch.batchers.len() * batch.queue_max).unwrap_or(u32::MAX);
         // An item may find the server's capacity used up by the one before it.
-        Properties::new(retry * (waiting + 1), retry + retry / 4)
+        Guarantees::new(retry * (waiting + 1), retry + retry / 4)
     }
 
     fn oracle(&self) -> Option<Arc<dyn Oracle<Batch>>> {
@@ -99,7 +99,7 @@ impl SystemUnderTest for SimulatedLog {
 
     fn serving(&self, cluster: &Simulation<Batch>) -> NodeSet {
         let any = cluster.members.values().next();
-        any.map_or(NodeSet::EMPTY, |it| it.machine.batchers)
+        any.map_or(NodeSet::EMPTY, |member| member.machine.batchers)
     }
 
     fn tolerance(&self, cluster: &Simulation<Batch>) -> Tolerance {
@@ -111,7 +111,7 @@ impl SystemUnderTest for SimulatedLog {
 
     fn unfinished(&self, cluster: &Simulation<Batch>) -> Option<String> {
         let mut members = cluster.members.iter();
-        let (node, busy) = members.find(|(_, it)| !it.state.volatile.queue.is_empty())?;
+        let (node, busy) = members.find(|(_, member)| !member.state.volatile.queue.is_empty())?;
         Some(format!("{node} has {:?}", busy.state.volatile))
     }
 
@@ -131,13 +131,13 @@ impl SystemUnderTest for SimulatedLog {
     }
 }
 
-/// The promises of the log besides its content: the order of each batcher's items, and the limits
+/// The guarantees of the log besides its content: the order of each batcher's items, and the limits
 /// on batches and on pages.
 #[derive(Debug, Default)]
 pub struct Appends {
-    /// The last call with each item.
+    /// The last client request with each item.
     calls: BTreeMap<String, CallId>,
-    /// The call of the last item from each batcher.
+    /// The client request of the last item from each batcher.
     last: BTreeMap<NodeId, CallId>,
 }
 

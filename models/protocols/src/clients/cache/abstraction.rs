@@ -1,4 +1,5 @@
-//! The meaning of the cache's states, messages and replies in the terms of `cache.spec`.
+//! The refinement mapping: the meaning of the cache's states, messages and replies in the terms of
+//! `cache.spec`.
 
 use quorate_checker::refinement::{StateRef, Step};
 use quorate_machine::{CallId, NodeId};
@@ -8,14 +9,14 @@ use quorate_protocols::clients::cache::{
 use quorate_prover::{Abstraction, Refinement, Suggestions, Trusted, Value, View, hashed, pair};
 pub use quorate_specs::CACHE as SPECIFICATION;
 
-/// Ties [`Cache`] to [`SPECIFICATION`], for any caches, keys and limits.
+/// Checks that [`Cache`] refines [`SPECIFICATION`], for any caches, keys and limits.
 pub fn refinement() -> Refinement<OneStep> {
     Refinement::new(&SPECIFICATION, |step: &Step<'_, Cache>| {
         let cache = step.machine.clone();
         let call = step.call.cloned();
         [OneStep { cache, call }]
     })
-    .among_other_models()
+    .allow_untaken_actions()
 }
 
 /// The store and its caches, during one step of one node.
@@ -23,15 +24,15 @@ pub fn refinement() -> Refinement<OneStep> {
 pub struct OneStep {
     /// The settings of the node.
     cache: Cache,
-    /// The call that caused the step. The specification is told of no other call, so a get or a put
-    /// can begin only in the step of its call.
+    /// The client request that caused the step. The specification is told of no other client
+    /// request, so a get or a put can begin only in the step that receives its request.
     call: Option<Call>,
 }
 
 impl Abstraction for OneStep {
     type Machine = Cache;
 
-    /// A step knows only its own call.
+    /// A step knows only its own client request.
     const TRUSTED: &'static [Trusted] = &[
         Trusted::Name("client_puts"),
         Trusted::Name("client_gets"),
@@ -96,7 +97,9 @@ impl Abstraction for OneStep {
             // A key without a value or a fetch has no age that a tick could change.
             Event::Ticked => {
                 let memories = step.before.volatile.into_iter();
-                for key in memories.flat_map(|it| it.entries.keys().chain(it.fetches.keys())) {
+                for key in memories
+                    .flat_map(|volatile| volatile.entries.keys().chain(volatile.fetches.keys()))
+                {
                     view.fact("ticked", (me, hashed(key)));
                 }
             }
@@ -218,7 +221,7 @@ impl OneStep {
         }
     }
 
-    /// Adds a cache's calls in progress.
+    /// Adds a cache's client requests in progress.
     fn add_calls(&self, incarnation: u64, volatile: &Volatile, view: &mut View<'_>) {
         for (call_id, waiting) in &volatile.waiting {
             match waiting {
@@ -233,7 +236,7 @@ impl OneStep {
                 } => {
                     view.local("getting", (*call_id, hashed(key)));
                     let fetch = volatile.fetches.get(key);
-                    if *need == Need::Current && fetch.is_some_and(|it| *since <= it.number) {
+                    if *need == Need::Current && fetch.is_some_and(|fetch| *since <= fetch.number) {
                         view.local("covered", (*call_id, hashed(key)));
                     }
                     if let Some(age) = self.oldest(*need, *fallback) {
@@ -285,7 +288,10 @@ fn present(value: &str) -> Value {
 
 /// The key of the get to which the step replies. Without such a get, no action gives the reply.
 fn key_of_get(call_id: CallId, step: &Step<'_, Cache>) -> Value {
-    let waiting = step.before.volatile.and_then(|it| it.waiting.get(&call_id));
+    let waiting = step
+        .before
+        .volatile
+        .and_then(|volatile| volatile.waiting.get(&call_id));
     match (waiting, step.call) {
         (Some(Waiting::Get { key, .. }), _) | (None, Some(Call::Get { key, .. })) => hashed(key),
         (Some(Waiting::Put { .. }), _) | (None, Some(Call::Put { .. }) | None) => 0,
@@ -294,7 +300,11 @@ fn key_of_get(call_id: CallId, step: &Step<'_, Cache>) -> Value {
 
 /// The id of the put to which the step replies. Without such a put, no action gives the reply.
 fn id_of_put(call_id: CallId, step: &Step<'_, Cache>) -> Value {
-    match step.before.volatile.and_then(|it| it.waiting.get(&call_id)) {
+    match step
+        .before
+        .volatile
+        .and_then(|volatile| volatile.waiting.get(&call_id))
+    {
         Some(Waiting::Put { number }) => pair(step.before.durable.incarnation, *number),
         Some(Waiting::Get { .. }) | None => 0,
     }

@@ -1,4 +1,7 @@
 //! Seeded bugs of the cache.
+//!
+//! A *fetch* is a cache's request for a value from the store. Caches count the age of a value in
+//! *ticks* of a timer.
 
 #![expect(
     clippy::wildcard_enum_match_arm,
@@ -26,7 +29,7 @@ pub(super) enum Bug {
     IncarnationForgotten,
     /// A cache accepts the answer to any earlier fetch.
     AcceptsStaleReply,
-    /// A get of the current value shares a fetch that was sent before the call.
+    /// A get of the current value shares a fetch that was sent before the client request.
     JoinsRunningFetch,
     /// The store executes repeated puts.
     NoDeduplication,

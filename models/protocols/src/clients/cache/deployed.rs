@@ -9,15 +9,16 @@ use super::bugs::Bug;
 use super::history::Reached;
 use super::{
     ANSWERS_FIT, GET, GET_AND_FRESH, GET_CURRENT, HITS, KEY, Model, Operation, PUT, PUT_ALONE,
-    PUT_AND_GETS, STORE, Scripts, buggy, obsolete_at_receiver, obsolete_at_sender, reaches,
-    value_of, model_of,
+    PUT_AND_GETS, STORE, Scripts, buggy, model_of, obsolete_at_receiver, obsolete_at_sender,
+    reaches, value_of,
 };
 use crate::common::prelude::*;
 use crate::common::probes::{self, CALL_ID, Probe};
 
 const SERVES: Property = Property {
     name: "serves while a partition lasts",
-    meaning: "While a partition lasts, all calls end, and each cache that reaches the store can put.",
+    meaning: "While a partition lasts, all calls end, and each cache that reaches the store can \
+              put.",
 };
 const FREED: Property = Property {
     name: "cached values are freed",
@@ -43,7 +44,7 @@ fn machine(me: NodeId, members: NodeSet) -> Variant<Cache> {
     })
 }
 
-fn served(name: &str, caches: usize, scripts: Scripts) -> Model {
+fn deployed(name: &str, caches: usize, scripts: Scripts) -> Model {
     let members = NodeSet::first(1 + caches);
     let machines = members.iter().map(|me| machine(me, members));
     model_of(name, machines.collect(), scripts)
@@ -51,7 +52,7 @@ fn served(name: &str, caches: usize, scripts: Scripts) -> Model {
 }
 
 fn ages() -> Model {
-    let model = served("deployed-ages", 1, &[&[PUT], &[GET, GET, GET_STALE]]);
+    let model = deployed("deployed-ages", 1, &[&[PUT], &[GET, GET, GET_STALE]]);
     let model = reaches(model, "a get falls back", Reached::FellBack);
     reaches(
         model,
@@ -63,14 +64,14 @@ fn ages() -> Model {
 /// A model in which a get falls back to a cached value. No tick passes during a fetch, so a value
 /// ages only while it is in the cache.
 fn fallback() -> Model {
-    let model = served("deployed-fallback", 1, GET_AND_FRESH)
+    let model = deployed("deployed-fallback", 1, GET_AND_FRESH)
         .timers_fire_if("no tick passes during a fetch", |state, timer| {
             *timer != Timer::Tick || state.volatile.fetches.is_empty()
         })
         .sometimes("a value is kept as long as allowed", |model| {
             let mut entries = model
                 .running()
-                .flat_map(|(_, it)| it.volatile.entries.values());
+                .flat_map(|(_, node)| node.volatile.entries.values());
             model.ghost.has_ticks() && entries.any(|entry| entry.ticks == KEPT_TICKS)
         });
     reaches(model, "a get falls back", Reached::FellBack)
@@ -91,12 +92,12 @@ fn busy() -> Model {
         value: value_of(50),
     };
     let scripts: Scripts = &[&[PUT], &[GET_CURRENT], &[Operation::GetOther]];
-    let model = served("deployed-busy", 1, scripts).client_at(STORE, [at_store]);
+    let model = deployed("deployed-busy", 1, scripts).client_at(STORE, [at_store]);
     reaches(model, "a cache is busy", Reached::Busy)
 }
 
 /// A model in which a node that is not a member forges requests and answers. Their request ids
-/// match those of the client's calls, so only their sender gives them away.
+/// match those of the client's requests, so only their sender gives them away.
 fn stranger() -> Model {
     let members = NodeSet::first(3);
     let machines = NodeSet::first(4).iter().map(|me| machine(me, members));
@@ -142,7 +143,7 @@ fn keeps_its_tick(node: &Probe<Cache>) -> bool {
         || !node.clone().call(miss).started.contains(&Timer::Tick)
 }
 
-/// Two caches: a client puts at the first, and another gets at the second. Progress is checked
+/// Two caches: a client puts at the first, and another gets at the second. Liveness is checked
 /// under each permanent partition.
 fn under_partitions(name: &str, make: Make<'_, Cache>) -> Model {
     let members = NodeSet::first(3);
@@ -207,7 +208,9 @@ pub(super) fn models() -> Vec<Check> {
         Check::holds(|| {
             under_partitions("deployed-partition", &Variant::correct)
                 .drop_obsolete(obsolete_at_sender, obsolete_at_receiver)
-                .describe("two caches; a put at one races with a get at the other, and a partition lasts")
+                .describe(
+                    "two caches; a put at one races with a get at the other, and a partition lasts",
+                )
         }),
         Check::holds(|| {
             ages().describe("one cache; one client puts; another gets twice, then accepts any age")

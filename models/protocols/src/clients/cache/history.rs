@@ -16,7 +16,7 @@ use crate::common::prelude::*;
 pub(super) struct History {
     /// The settings, as the store has them.
     pub(super) settings: Cache,
-    /// The calls without an answer, at nodes that have not crashed since.
+    /// The client requests without an answer, at nodes that have not crashed since.
     open: Map<CallId, Open>,
     /// The store's value under each version.
     stored: Map<Version, String>,
@@ -32,14 +32,14 @@ pub(super) struct History {
     pub(super) reached: BTreeSet<Reached>,
 }
 
-/// A call without an answer.
+/// A client request without an answer.
 #[derive(Clone, Copy, PartialEq, Eq, Hash)]
 struct Open {
     node: NodeId,
     answer: Answer,
 }
 
-/// The kind of answer that a call must get.
+/// The kind of answer that a client request must get.
 #[derive(Clone, Copy, PartialEq, Eq, Hash)]
 enum Answer {
     OfGet,
@@ -47,8 +47,8 @@ enum Answer {
     Refusal,
 }
 
-/// A get in progress. `current` is the store's version at the time of the call, and `everywhere` is
-/// the history's field of that name at the same time.
+/// A get in progress. `current` is the store's version at the time of the client request, and
+/// `everywhere` is the history's field of that name at the same time.
 #[derive(Clone, Copy, PartialEq, Eq, Hash)]
 struct Get {
     is_of_other_key: bool,
@@ -67,7 +67,7 @@ pub(super) enum Reached {
     Unanswered,
     Everywhere,
     NotEverywhere,
-    /// A cache refused a call.
+    /// A cache refused a client request.
     Busy,
 }
 
@@ -182,7 +182,7 @@ impl History {
         }
     }
 
-    /// True if this call is a get in progress that accepts a cached value.
+    /// True if this client request is a get in progress that accepts a cached value.
     pub(super) fn accepts_cached(&self, call_id: CallId) -> bool {
         self.gets
             .get(&call_id)
@@ -195,7 +195,7 @@ impl History {
         !self.ticks.is_empty()
     }
 
-    /// Ends the call that an event answers, if it answers one.
+    /// Ends the client request that an event answers, if it answers one.
     fn close(&mut self, node: NodeId, event: &Event) {
         let (call_id, answer) = match *event {
             Event::Got { call_id, .. } | Event::Unanswered { call_id } => (call_id, Answer::OfGet),
@@ -236,8 +236,10 @@ impl History {
         };
         let is_fresh = get.need == Need::Cached && ticks <= self.settings.lifetime_ticks;
         violated.note(!is_fresh && !is_allowed, BOUND);
-        let then = self.ticks.get(&node);
-        let then = then.and_then(|then| then.get(ticks as usize));
+        let then = self
+            .ticks
+            .get(&node)
+            .and_then(|then| then.get(ticks as usize));
         violated.note(then.is_some_and(|then| version < *then), AGE);
         if !is_fresh {
             self.reached.insert(Reached::FellBack);

@@ -12,10 +12,10 @@ use quorate_protocols::clients::cache::{
 
 mod abstraction;
 mod bugs;
-mod history;
-mod state_view;
 mod deployed;
+mod history;
 mod simulation;
+mod state_view;
 
 pub use abstraction::{SPECIFICATION, refinement};
 pub use simulation::SimulatedCache;
@@ -59,8 +59,9 @@ const ANSWERS_FIT: Property = Property {
     name: "answers fit their calls",
     meaning: "Each call gets at most one fitting answer, and a put succeeds only if it was \
         stored.",
-    // The answer is of the call's own kind, and comes at its own node. A call is refused exactly if
-    // its node is not a cache, or has too many calls in progress.
+    // The answer matches the kind of the request, and comes from the node that got the request. A
+    // request is refused if and only if its node is not a cache, or has too many requests in
+    // progress.
 };
 const HITS: Property = Property {
     name: "hits do not wait",
@@ -80,8 +81,9 @@ const OVERTAKEN: Property = Property {
 const STORE: NodeId = NodeId(0);
 const KEY: &str = "k";
 
-/// The maximum number of timers that may fire between the last fault and the goal of a progress
-/// property. These are the ticks while a call is in progress, and the timeout of each call.
+/// The maximum number of timers that may fire between the last fault and the goal of a liveness
+/// property. These are the ticks while a client request is in progress, and the timeout of each
+/// request.
 const ROUNDS: u32 = 40;
 
 type Model = ClusterModel<Variant<Cache>, History>;
@@ -102,7 +104,7 @@ const GET_OR_OLD: Operation = Operation::Get(Need::Current, Fallback::Within(1))
 /// A get of the current value, which may fall back to a cached value that is zero ticks old.
 const GET_OR_FRESH: Operation = Operation::Get(Need::Current, Fallback::Within(0));
 
-/// The calls of each client, one after the other.
+/// The requests of each client, one after the other.
 type Scripts = &'static [&'static [Operation]];
 
 const PUT_AND_GETS: Scripts = &[&[PUT], &[GET, GET]];
@@ -116,7 +118,7 @@ const TWO_PUTS: Scripts = &[&[PUT], &[PUT]];
 const PUT_ALONE: Scripts = &[&[PUT]];
 const TWO_CURRENT: Scripts = &[&[PUT], &[GET_CURRENT, GET_CURRENT]];
 
-/// The value that a call puts.
+/// The value that a client request puts.
 fn value_of(call_id: CallId) -> String {
     format!("put{call_id}")
 }
@@ -185,6 +187,8 @@ fn model_of(name: &str, machines: Vec<Variant<Cache>>, scripts: Scripts) -> Mode
         ANSWERS_FIT,
     ];
     for property in properties {
+        // `observed`: the property reads only the history variable, the clients and the remaining
+        // faults.
         model = model.always(observed(property), move |seen| {
             !seen.ghost.violated.of(property)
         });
@@ -221,7 +225,8 @@ fn no_hit_waits(model: &Snapshot<'_, Variant<Cache>, History>) -> bool {
                 return false;
             };
             let entry = state.volatile.entries.get(key);
-            model.ghost.accepts_cached(*call_id) && entry.is_some_and(|it| it.ticks <= lifetime)
+            model.ghost.accepts_cached(*call_id)
+                && entry.is_some_and(|entry| entry.ticks <= lifetime)
         };
         !state.volatile.waiting.iter().any(is_hit)
     })
@@ -315,7 +320,10 @@ pub fn protocol() -> Suite {
     Suite {
         name: "cache",
         summary: "a read-through cache: values of known age, and stale ones only if allowed",
-        models: [models(), deployed::models()].into_iter().flatten().collect(),
+        models: [models(), deployed::models()]
+            .into_iter()
+            .flatten()
+            .collect(),
         bugs: [bugs(), deployed::bugs(), weakened()]
             .into_iter()
             .flatten()

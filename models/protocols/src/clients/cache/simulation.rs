@@ -8,7 +8,7 @@ use quorate_protocols::clients::cache::{
     Age, Cache, Call, Demand, Durable, Event, Fallback, Need, Reach, Timer,
 };
 use quorate_simulation::{
-    Attempt, Bug, Collection, Observer, Properties, Rng, Simulation, SystemUnderTest, Tolerance, ms,
+    Attempt, Bug, Collection, Guarantees, Observer, Rng, Simulation, SystemUnderTest, Tolerance, ms,
 };
 
 use super::{Bug as Seeded, refinement};
@@ -52,19 +52,19 @@ impl SystemUnderTest for SimulatedCache {
             .collect()
     }
 
-    fn properties(&self, cache: &Cache) -> Properties {
+    fn guarantees(&self, cache: &Cache) -> Guarantees {
         let call = cache.delay(&Timer::Timeout(0)).end;
         let kept = cache.delay(&Timer::Tick).end * (cache.kept_ticks + 1);
         // While a cache is down, the put at each other one waits for it.
         let caches = u32::try_from(cache.caches.len()).unwrap_or(u32::MAX);
-        Properties {
+        Guarantees {
             deadline: Some(call),
             collection: Some(Collection {
                 within: kept,
                 frees_deleted_keys: false,
                 survives_a_broken_link: true,
             }),
-            ..Properties::new(
+            ..Guarantees::new(
                 caches * call + kept,
                 ms(cache.timeouts.settle_ms.into()) / 2,
             )
@@ -117,7 +117,7 @@ impl SystemUnderTest for SimulatedCache {
 
     fn serving(&self, cluster: &Simulation<Cache>) -> NodeSet {
         let any = cluster.members.values().next();
-        any.map_or(NodeSet::EMPTY, |it| it.machine.caches)
+        any.map_or(NodeSet::EMPTY, |member| member.machine.caches)
     }
 
     fn tolerance(&self, cluster: &Simulation<Cache>) -> Tolerance {
@@ -164,8 +164,8 @@ impl SystemUnderTest for SimulatedCache {
     }
 }
 
-/// The promises about the age of an answer: it is no staler than its get allows, and no staler than
-/// it says. The specification counts ticks, so only this check measures an age in real time.
+/// The guarantees about the age of an answer: it is no staler than its get allows, and no staler
+/// than it says. The specification counts ticks, so only this check measures an age in real time.
 #[derive(Debug, Default)]
 pub struct Ages {
     calls: BTreeMap<CallId, Call>,
@@ -206,7 +206,7 @@ impl Observer<Cache> for Ages {
                 "an answer is as fresh as its get asks: {event:?}"
             );
             let next = usize::try_from(version.0).unwrap_or(usize::MAX);
-            let replaced = self.stored_at.get(key).and_then(|it| it.get(next));
+            let replaced = self.stored_at.get(key).and_then(|times| times.get(next));
             let stale_for = replaced.map_or(Duration::ZERO, |at| cluster.now.saturating_sub(*at));
             assert!(
                 stale_for < cache.delay(&Timer::Tick).end * (ticks + 1),

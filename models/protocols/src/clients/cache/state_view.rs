@@ -1,5 +1,6 @@
 //! Draws the store with its values and the invalidations that it awaits, and a cache with its
-//! values, its fetches and its calls. A value has the colour of its version. Ages are in ticks.
+//! values, its fetches and its client requests. A value has the colour of its version. Ages are in
+//! ticks.
 
 use crate::common::state_view::assignment;
 use quorate_checker::state_view::{Drawn, StateView, Tile, nodes};
@@ -21,26 +22,27 @@ fn of_store(durable: &Durable, volatile: Option<&Volatile>) -> StateView {
         tile.colour(version.0).settled(true)
     });
     let state_view = StateView::default().of_kind("store").row("values", values);
-    let invalidations = volatile.into_iter().flat_map(|it| &it.invalidations).map(
-        |((key, version), invalidation)| {
+    let invalidations = volatile
+        .into_iter()
+        .flat_map(|volatile| &volatile.invalidations)
+        .map(|((key, version), invalidation)| {
             let tile = Tile::new(format!("{key}:v{}", version.0)).colour(version.0);
             tile.note(format!("awaits{}", nodes(invalidation.missing)))
-        },
-    );
+        });
     state_view.row_if_any("invalidating", invalidations)
 }
 
 fn of_cache(volatile: Option<&Volatile>) -> StateView {
     let entries = volatile
         .into_iter()
-        .flat_map(|it| &it.entries)
+        .flat_map(|volatile| &volatile.entries)
         .map(|(key, entry)| {
             let tile = Tile::new(assignment(key, entry.value.as_deref())).colour(entry.version.0);
             tile.note(format!("v{},age{}", entry.version.0, entry.ticks))
         });
     let fetches = volatile
         .into_iter()
-        .flat_map(|it| &it.fetches)
+        .flat_map(|volatile| &volatile.fetches)
         .map(|(key, fetch)| {
             let note = match fetch.floor.0 {
                 0 => format!("age{}", fetch.ticks),
@@ -50,7 +52,7 @@ fn of_cache(volatile: Option<&Volatile>) -> StateView {
         });
     let calls = volatile
         .into_iter()
-        .flat_map(|it| it.waiting.values())
+        .flat_map(|volatile| volatile.waiting.values())
         .map(|call| match call {
             Waiting::Get { key, need, .. } => Tile::new(format!("get:{key}")).note(match need {
                 Need::Current => "current",

@@ -1,7 +1,9 @@
-//! The meaning of the service's states, messages and replies in the terms of `retries.spec`.
+//! The refinement mapping: the meaning of the service's states, messages and replies in the terms
+//! of `retries.spec`.
 //!
-//! The breaker, the budget and the bulkhead have no meaning there. They only decide whether an
-//! attempt is made, and the specification allows any number of attempts.
+//! The circuit breaker, the retry budget and the bulkhead (a limit on concurrent calls) have no
+//! meaning there. They only decide whether an attempt is made, and the specification allows any
+//! number of attempts.
 
 use quorate_checker::refinement::{StateRef, Step};
 use quorate_machine::{CallId, NodeId};
@@ -11,12 +13,12 @@ use quorate_protocols::clients::retries::{
 use quorate_prover::{Abstraction, Refinement, Trusted, Value, View, hashed, pair};
 pub use quorate_specs::RETRIES as SPECIFICATION;
 
-/// Ties [`Service`] to [`SPECIFICATION`], for any callers and limits.
+/// Checks that [`Service`] refines [`SPECIFICATION`], for any callers and limits.
 pub fn refinement() -> Refinement<OneStep> {
     Refinement::new(&SPECIFICATION, |step: &Step<'_, Service>| {
         [OneStep::new(step)]
     })
-    .among_other_models()
+    .allow_untaken_actions()
 }
 
 /// The service, during one step of one node.
@@ -41,8 +43,10 @@ impl OneStep {
     /// A part of the request of a call. For any call but the step's own, this is a value that no
     /// request has.
     fn content(&self, call: Value, part: fn(Request) -> Value) -> Value {
-        let own = self.call.filter(|it| call_of(self.me, it.call_id) == call);
-        own.map_or(hashed("unknown"), |it| part(it.request))
+        let own = self
+            .call
+            .filter(|own| call_of(self.me, own.call_id) == call);
+        own.map_or(hashed("unknown"), |own| part(own.request))
     }
 }
 
@@ -68,7 +72,11 @@ impl Abstraction for OneStep {
         for (client, floor) in sessions.floors() {
             view.local("floor", (client, floor));
         }
-        for (call_id, pending) in state.volatile.iter().flat_map(|it| it.pending.iter()) {
+        for (call_id, pending) in state
+            .volatile
+            .iter()
+            .flat_map(|volatile| volatile.pending.iter())
+        {
             let call = call_of(self.me, *call_id);
             let request = pending.request;
             let operation = number(request.operation.by);
@@ -133,9 +141,9 @@ impl Abstraction for OneStep {
             // These two undo `id`.
             ("client", [id]) => id >> 64,
             ("serial", [id]) => id & Value::from(u64::MAX),
-            ("id_of", &[call]) => self.content(call, |it| id(it.request_id)),
-            ("operation_of", &[call]) => self.content(call, |it| number(it.operation.by)),
-            ("mark_of", &[call]) => self.content(call, |it| it.acknowledged.into()),
+            ("id_of", &[call]) => self.content(call, |request| id(request.request_id)),
+            ("operation_of", &[call]) => self.content(call, |request| number(request.operation.by)),
+            ("mark_of", &[call]) => self.content(call, |request| request.acknowledged.into()),
             _ => return None,
         })
     }
@@ -166,7 +174,7 @@ fn add_outcome(facts: &Outcomes, call: Value, outcome: Outcome, view: &mut View<
         Outcome::Declined => view.fact(facts.result, (call, hashed(&None::<i64>))),
         Outcome::Conflict => view.fact(facts.conflict, call),
         Outcome::Collected => view.fact(facts.too_old, call),
-        // This promises nothing, since another copy of the request may be executed.
+        // This guarantees nothing, since another copy of the request may be executed.
         Outcome::Full => {}
     }
 }

@@ -1,4 +1,8 @@
 //! Seeded bugs of the service and its callers.
+//!
+//! A *caller* is the node that sends the requests (*calls*) of clients to the server. Each caller
+//! has a circuit *breaker*, a budget for retries, and a *bulkhead* that limits each tenant to a
+//! *share* of the calls in progress.
 
 #![expect(
     clippy::wildcard_enum_match_arm,

@@ -5,8 +5,8 @@
 //! progress. The breaker's *generation* is a counter of its changes of state, by which it
 //! recognises answers to outdated attempts.
 
-use quorate_checker::refinement::REFINES;
 use quorate_checker::model::Draw;
+use quorate_checker::refinement::REFINES;
 use quorate_protocols::clients::retries::{
     Add, BreakerLimits, Call, Counting, Event, Message, Outcome, Request, RequestId, RetryLimits,
     Service, Stage, Tenant, Timeouts,
@@ -89,7 +89,7 @@ const SERVES: Property = Property {
 
 const SERVER: NodeId = NodeId(0);
 
-/// The maximum number of timers that may fire between the last fault and the goal of a progress
+/// The maximum number of timers that may fire between the last fault and the goal of a liveness
 /// property: one for each attempt, and one for each time that the breaker opens.
 const ROUNDS: u32 = 12;
 
@@ -252,7 +252,7 @@ fn any_call(draw: &mut Draw) -> Call {
         amounts[(place % 3) as usize],
     );
     Call {
-        // The calls that check progress have the id 99.
+        // The calls that check liveness have the id 99.
         call_id: 100 + draw.id,
         tenant: draw.rng.any_of(&[Tenant(0), Tenant(0), Tenant(1)]),
         again: draw.rng.one_in(5),
@@ -288,11 +288,14 @@ fn model(name: &str, setup: Setup, scripts: Scripts, make: Make<'_, Service>) ->
         PAID,
     ];
     for property in properties {
+        // `observed`: the property reads only the history variable, the clients and the remaining
+        // faults.
         model = model.always(observed(property), move |seen| {
             !seen.ghost.violated.of(property)
         });
     }
     model
+        // `of_clients`: the property reads only the clients.
         .recovers(of_clients(CALLS_RETURN), ROUNDS, nobody_waits)
         .recovers_with(NOTHING_LEFT, ROUNDS, nothing_is_left, |suffix| {
             let new = Call {
@@ -331,7 +334,8 @@ fn nothing_is_left(snapshot: &Snapshot<'_, Variant<Service>, History>) -> bool {
     })
 }
 
-/// Adds the property [`SERVES`] to a model of two callers, under every partition of one link or one node.
+/// Adds the property [`SERVES`] to a model of two callers, under every partition that cuts one link
+/// or isolates one node.
 fn under_partitions(model: Model) -> Model {
     let nodes = NodeSet::first(3);
     model.tolerates_partitions(
@@ -438,7 +442,6 @@ pub fn protocol() -> Suite {
     .narrated(include_str!("narrations.md"))
 }
 
-#[expect(clippy::too_many_lines, reason = "a list of checks")]
 fn models() -> Vec<Check> {
     let probes = |model| {
         let model = reaches(model, "a probe closes the breaker", Reached::Closed);
@@ -468,6 +471,7 @@ fn models() -> Vec<Check> {
                 .describe("two callers; a client repeats a request that it has acknowledged");
             reaches(model, "a result is no longer kept", Reached::Collected)
         })
+        // Also compare the state counts with those of a brute-force search.
         .cross_checked(),
         Check::holds(|| {
             declines(correct("declined", SESSIONS, TOO_MUCH))
@@ -599,6 +603,7 @@ fn caller_bugs() -> Vec<Check> {
                 .describe("every call is tried three times, however many fail")
         }),
         Check::violates(SERVES, || {
+            // `except` removes a property from the model.
             under_partitions(buggy(Bug::PermitLeaks, COMPOSED, TWO).except(NOTHING_LEFT))
                 .named("permit-leaks-under-a-partition")
                 .describe("the calls of a caller that is cut off stay in its bulkhead")

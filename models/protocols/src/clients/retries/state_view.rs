@@ -51,7 +51,9 @@ fn of_caller(memory: &Volatile) -> StateView {
         .into_iter()
         .filter(|(_, count)| *count > 0)
         .map(|(tenant, count)| Tile::new(format!("tenant{tenant}×{count}")));
-    state_view.row("calls", calls).row_if_any("bulkhead", bulkhead)
+    state_view
+        .row("calls", calls)
+        .row_if_any("bulkhead", bulkhead)
 }
 
 /// The number of retries that the budget pays for.

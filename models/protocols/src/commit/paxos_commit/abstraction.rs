@@ -23,9 +23,10 @@ const NO: Value = 0;
 /// messages stay readable: round 3 of n2 in its first incarnation prints as `3.2000001`.
 const INCARNATIONS: Value = 1_000_000;
 
-/// Returns the oracle that checks each step of [`PaxosCommit`] against [`SPECIFICATION`].
+/// Returns the refinement check, which tests each step of [`PaxosCommit`] against
+/// [`SPECIFICATION`].
 pub fn refinement() -> Refinement<OneTransaction> {
-    Refinement::new(&SPECIFICATION, instances).among_other_models()
+    Refinement::new(&SPECIFICATION, instances).allow_untaken_actions()
 }
 
 /// One transaction, as one node sees it.
@@ -50,12 +51,12 @@ pub(super) fn instances(step: &Step<'_, PaxosCommit>) -> Vec<OneTransaction> {
         Some(&after.durable.acceptances),
     ));
     all.extend(changed(
-        before.volatile.map(|it| &it.pending),
-        after.volatile.map(|it| &it.pending),
+        before.volatile.map(|volatile| &volatile.pending),
+        after.volatile.map(|volatile| &volatile.pending),
     ));
     all.extend(changed(
-        before.volatile.map(|it| &it.leading),
-        after.volatile.map(|it| &it.leading),
+        before.volatile.map(|volatile| &volatile.leading),
+        after.volatile.map(|volatile| &volatile.leading),
     ));
     let instance = |transaction| OneTransaction {
         node,
@@ -109,7 +110,7 @@ fn group(nodes: NodeSet) -> Value {
     nodes.iter().map(|node| 1_u128 << node.0).sum()
 }
 
-/// Each instance that has a value, with that value.
+/// Each Paxos instance (there is one per participant) that has a value, with that value.
 fn votes(values: Values) -> impl Iterator<Item = (NodeId, Value)> {
     let prepared = values.prepared.iter().map(|instance| (instance, YES));
     prepared.chain(values.aborted.iter().map(|instance| (instance, NO)))
@@ -216,7 +217,8 @@ impl OneTransaction {
         accepted(view, self.node, acceptance.accepted, acceptance.values);
     }
 
-    /// The smallest sets of acceptors that the real code takes for enough. Only their size counts.
+    /// The smallest sets of acceptors that the implementation accepts as a quorum. Only their size
+    /// counts.
     fn threshold(&self, is_enough: fn(&Quorums, NodeSet) -> bool) -> Option<Quorum> {
         let all = self.acceptors.members();
         let suffices = |size: &usize| is_enough(&self.acceptors, all.iter().take(*size).collect());
@@ -241,7 +243,7 @@ impl Abstraction for OneTransaction {
         if is_used {
             view.local("id_used", ());
         }
-        if let Some(pending) = state.volatile.and_then(|it| it.pending.get(id)) {
+        if let Some(pending) = state.volatile.and_then(|volatile| volatile.pending.get(id)) {
             view.fact("participants", group(pending.participants()));
         }
         if let Some(acceptance) = state.durable.acceptances.get(id) {
@@ -258,7 +260,7 @@ impl Abstraction for OneTransaction {
             Some(Branch::Committed | Branch::Aborted) => true,
             None => is_used,
         };
-        match state.volatile.and_then(|it| it.leading.get(id)) {
+        match state.volatile.and_then(|volatile| volatile.leading.get(id)) {
             Some(leading) => leader(leading, view),
             None if is_done => view.local("retired", ()),
             None => {}

@@ -17,7 +17,7 @@ pub(super) struct Cluster {
     pub(super) participants: usize,
     pub(super) coordinator: Coordinator,
     pub(super) acceptors: Acceptors,
-    /// The last round in which ballots begin.
+    /// The highest round number that a ballot may have.
     pub(super) rounds: u64,
     pub(super) crashes: u32,
     /// The sizes of the phase 1 and phase 2 quorums. `None` means majorities.
@@ -202,8 +202,8 @@ impl Cluster {
     }
 }
 
-/// The last round in which ballots begin. Only a timer begins a ballot, so bounding the timers is
-/// enough.
+/// The highest round number that a ballot may have. Only a timer begins a ballot, so bounding the
+/// timers is enough.
 #[derive(Debug)]
 struct LastRound(u64);
 

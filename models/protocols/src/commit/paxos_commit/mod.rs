@@ -1,9 +1,9 @@
-//! The model of [`quorate_protocols::commit::paxos_commit`].
+//! The models of [`quorate_protocols::commit::paxos_commit`].
 //!
-//! Leaders may preempt each other forever, so a model has a last round, and no ballot begins after
-//! that round. The search reaches every state within this bound. Progress is checked without the
-//! bound: from each of these states, the machine continues in a fair, fault-free run with as many
-//! rounds as it needs.
+//! Leaders may preempt each other forever, so a model bounds the round number of a ballot. The
+//! search reaches every state within this bound. Liveness is checked without the bound: from each
+//! of these states, the machine continues in a fair, fault-free run with as many rounds as it
+//! needs.
 
 use quorate_checker::prefix::{N0, N1, PrefixStep, client_calls, deliver, pattern};
 use quorate_checker::refinement::REFINES;
@@ -37,7 +37,7 @@ type Member = NodeState<Participant>;
 type Model = ClusterModel<Participant, History>;
 
 /// The kind of step in which the retry timer fires. The step normally changes no state, because a
-/// retry repeats messages that are already in the network. It matters only when progress is
+/// retry repeats messages that are already in the network. It matters only when liveness is
 /// checked.
 const RETRY: TransitionKind = kind!(fire Timer::Retry);
 
@@ -52,8 +52,10 @@ fn reduced(model: Model, cluster: Cluster) -> Model {
 }
 
 fn correct(name: &str, cluster: Cluster, clients: &[Script]) -> Model {
-    let model = restarting(name, cluster, clients, &Variant::correct);
-    let model = reduced(model, cluster);
+    let model = reduced(
+        restarting(name, cluster, clients, &Variant::correct),
+        cluster,
+    );
     if clients.concat().len() < 2 {
         model.never(RETRY)
     } else {
@@ -118,9 +120,13 @@ fn models() -> Vec<Check> {
             )
         }),
         Check::holds_by_subsumption(|| {
-            correct("crash-and-partition", PAIR.with_crashes(1), &[&[Transact("A")]])
-                .describe("the same, with one crash and one partition")
-                .partitions(Partition::all(3), 1)
+            correct(
+                "crash-and-partition",
+                PAIR.with_crashes(1),
+                &[&[Transact("A")]],
+            )
+            .describe("the same, with one crash and one partition")
+            .partitions(Partition::all(3), 1)
         })
         .deep(),
         Check::holds_by_subsumption(|| {
@@ -152,8 +158,8 @@ fn models() -> Vec<Check> {
     ]
 }
 
-/// A fixed run from which models begin. At its end both participants have voted yes, and they are
-/// the only acceptors that have accepted the votes.
+/// A prefix: scripted steps after which some models begin. At its end both participants have voted
+/// yes, and they are the only acceptors that have accepted the votes.
 const VOTED: [PrefixStep<Message, Timer>; 4] = [
     client_calls(0, N0),
     deliver(N0, N1, pattern!(Message::Prepare { .. })),
@@ -503,8 +509,10 @@ fn soundness_checks() -> Vec<SoundnessCheck> {
             correct("", TWO_ACCEPTORS, &[&[Transact("A")]])
         }),
         SoundnessCheck::new("refines the problem of atomic commit", || {
-            let model = QUARTET.model("", &[&[Transact("A")]], &Variant::correct);
-            let model = reduced(model, QUARTET);
+            let model = reduced(
+                QUARTET.model("", &[&[Transact("A")]], &Variant::correct),
+                QUARTET,
+            );
             refines(&model, |state| {
                 model.view(state, |snapshot| {
                     let participants = snapshot.durable_states().take(QUARTET.participants);

@@ -1,4 +1,4 @@
-//! The properties of Paxos Commit: those of two-phase commit, and *AC5*.
+//! The properties of Paxos Commit: those of two-phase commit, and *AC5* (non-blocking).
 
 use quorate_checker::refinement::Step;
 use quorate_protocols::commit::paxos_commit::{Ballot, PaxosCommit, Phase};
@@ -10,8 +10,8 @@ use super::{Member, Model, Participant};
 use crate::commit::two_phase_commit::script::Op::Transact;
 use crate::commit::two_phase_commit::script::Script;
 use crate::commit::two_phase_commit::{
-    AC3, AC5, ALIVE, CALLS_RETURN, CrashStop, FINISHED, History, UNDER_PARTITIONS, then_commits,
-    with_properties,
+    AC3, AC5, CALLS_RETURN, CrashStop, FINISHED, History, NEVER_CRASHED, UNDER_PARTITIONS,
+    then_commits, with_properties,
 };
 use crate::common::prelude::*;
 
@@ -20,15 +20,15 @@ pub(super) const VOTES_KEPT: Property = Property {
     meaning: "A participant remembers each transaction for which it voted yes.",
 };
 
-/// The maximum number of timers that may fire between the last fault and the goal of a progress
+/// The maximum number of timers that may fire between the last fault and the goal of a liveness
 /// property. For each of two transactions, a coordinator resends its requests up to twenty times
 /// before it begins a ballot. Each node in doubt also begins a ballot, and may be preempted.
-pub(super) const ROUNDS: u32 = 80;
+pub(super) const TIMER_FIRINGS_MAX: u32 = 80;
 
 /// A model of this cluster, with the properties that hold whether or not crashed nodes restart.
 fn model(name: &str, cluster: Cluster, clients: &[Script], make: Make<'_, PaxosCommit>) -> Model {
-    let model = cluster.model(name, clients, make);
-    let model = with_properties(model, clients, |durable| &durable.branches)
+    let bare = cluster.model(name, clients, make);
+    let model = with_properties(bare, clients, |durable| &durable.branches)
         // A crash alone causes no abort, unlike in two-phase commit.
         .always(observed(AC3), |seen| seen.ghost.aborts_have_causes())
         .sometimes(
@@ -59,14 +59,19 @@ pub(super) fn restarting(
 ) -> Model {
     model(name, cluster, clients, make)
         .always(VOTES_KEPT, every_vote_is_kept)
-        .recovers_with(FINISHED, ROUNDS, everything_is_settled, |suffix| {
-            let others = cluster.all().difference(cluster.acceptors());
-            suffix
-                .without_history()
-                .despite_if_any(cluster.tolerated(), cluster.acceptors())
-                .despite_if_any(1, others)
-        })
-        .recovers(of_clients(CALLS_RETURN), ROUNDS, nobody_waits)
+        .recovers_with(
+            FINISHED,
+            TIMER_FIRINGS_MAX,
+            all_transactions_finished,
+            |suffix| {
+                let others = cluster.all().difference(cluster.acceptors());
+                suffix
+                    .without_history()
+                    .despite_if_any(cluster.tolerated(), cluster.acceptors())
+                    .despite_if_any(1, others)
+            },
+        )
+        .recovers(of_clients(CALLS_RETURN), TIMER_FIRINGS_MAX, nobody_waits)
 }
 
 /// Adds [`UNDER_PARTITIONS`] to a model in which every node is an acceptor.
@@ -78,7 +83,7 @@ pub(super) fn with_permanent_partitions(model: Model) -> Model {
         Partition::partial(all),
         move |state, partition| {
             let mut able = partition.with_majority(all).iter();
-            able.all(|id| state.node(id).is_some_and(is_settled))
+            able.all(|id| state.node(id).is_some_and(has_decided_all))
         },
         |suffix, partition| {
             // The coordinator must reach every participant. The participants need not reach each
@@ -112,16 +117,16 @@ pub(super) fn stopping(
     };
     // The checker boots a stopped node, but such a boot stands for no step of the real machine.
     let until_stopped = Refinement::new(&SPECIFICATION, |step: &Step<'_, PaxosCommit>| {
-        if step.after.durable.incarnation == ALIVE {
+        if step.after.durable.incarnation == NEVER_CRASHED {
             instances(step)
         } else {
             Vec::new()
         }
     })
-    .among_other_models();
+    .allow_untaken_actions();
     model(name, cluster, &[&[Transact("A")]], make)
         .refines(until_stopped)
-        .recovers_with(AC5, ROUNDS, survivors_are_settled, |suffix| {
+        .recovers_with(AC5, TIMER_FIRINGS_MAX, survivors_have_decided, |suffix| {
             suffix
                 .without_history()
                 .without_calls()
@@ -136,7 +141,7 @@ pub(super) fn stopping(
                 let mut coordinators = cluster.contacts().iter();
                 coordinators.all(|id| has_crashed(snapshot, id))
                     && snapshot.running().any(|(_, state)| {
-                        state.durable.incarnation == ALIVE
+                        state.durable.incarnation == NEVER_CRASHED
                             && state.durable.branches.in_doubt().next().is_some()
                     })
             },
@@ -171,11 +176,11 @@ fn every_vote_is_kept(snapshot: &Snapshot<'_, Participant, History>) -> bool {
 /// True if the node runs and has never crashed.
 pub(super) fn is_alive(node: &Member) -> bool {
     node.up()
-        .is_some_and(|state| state.durable.incarnation == ALIVE)
+        .is_some_and(|state| state.durable.incarnation == NEVER_CRASHED)
 }
 
 /// True if the node runs, is not in doubt, and waits for no outcome.
-fn is_settled(node: &Member) -> bool {
+fn has_decided_all(node: &Member) -> bool {
     node.up().is_some_and(|state| {
         state.durable.branches.in_doubt().next().is_none()
             && state.volatile.pending.is_empty()
@@ -183,18 +188,18 @@ fn is_settled(node: &Member) -> bool {
     })
 }
 
-/// The goal of the property *transactions finish*: no client waits, and every node that runs is
-/// settled.
-fn everything_is_settled(snapshot: &Snapshot<'_, Participant, History>) -> bool {
+/// The goal of the property *transactions finish*: no client waits, and no running node is in doubt
+/// or waits for an outcome.
+fn all_transactions_finished(snapshot: &Snapshot<'_, Participant, History>) -> bool {
     nobody_waits(snapshot.clients)
         && snapshot
             .nodes()
-            .all(|node| node.up().is_none() || is_settled(node))
+            .all(|node| node.up().is_none() || has_decided_all(node))
 }
 
-/// Goal of *AC5*: every node that has never crashed is settled.
-fn survivors_are_settled(snapshot: &Snapshot<'_, Participant, History>) -> bool {
+/// Goal of *AC5*: no node that has never crashed is in doubt or waits for an outcome.
+fn survivors_have_decided(snapshot: &Snapshot<'_, Participant, History>) -> bool {
     snapshot
         .nodes()
-        .all(|node| !is_alive(node) || is_settled(node))
+        .all(|node| !is_alive(node) || has_decided_all(node))
 }

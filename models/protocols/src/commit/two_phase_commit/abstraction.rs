@@ -12,9 +12,9 @@ pub use quorate_specs::TWO_PHASE_COMMIT as SPECIFICATION;
 use super::transactions::{Ids, changed, mentioned, subject};
 use crate::common::prelude::*;
 
-/// Returns the oracle that checks each step of [`Commit`] against [`SPECIFICATION`].
+/// Returns the refinement check, which tests each step of [`Commit`] against [`SPECIFICATION`].
 pub fn refinement() -> Refinement<OneTransaction> {
-    Refinement::new(&SPECIFICATION, instances).among_other_models()
+    Refinement::new(&SPECIFICATION, instances).allow_untaken_actions()
 }
 
 /// One transaction, as one node sees it.
@@ -37,12 +37,12 @@ fn instances(step: &Step<'_, Commit>) -> Vec<OneTransaction> {
         Some(&after.durable.commits),
     ));
     all.extend(changed(
-        before.volatile.map(|it| &it.voting),
-        after.volatile.map(|it| &it.voting),
+        before.volatile.map(|volatile| &volatile.voting),
+        after.volatile.map(|volatile| &volatile.voting),
     ));
     all.extend(changed(
-        before.volatile.map(|it| &it.unacknowledged),
-        after.volatile.map(|it| &it.unacknowledged),
+        before.volatile.map(|volatile| &volatile.unacknowledged),
+        after.volatile.map(|volatile| &volatile.unacknowledged),
     ));
     let instance = |transaction| OneTransaction { node, transaction };
     all.into_iter().map(instance).collect()
@@ -87,7 +87,7 @@ impl OneTransaction {
         if ids(self.node, state).is_used(*id) {
             view.local("begun", ());
         }
-        if let Some(voting) = state.volatile.and_then(|it| it.voting.get(id)) {
+        if let Some(voting) = state.volatile.and_then(|volatile| volatile.voting.get(id)) {
             view.local("counting", ());
             asked(view, voting.participants());
             facts(view, "voted_yes", voting.yes);
@@ -96,11 +96,15 @@ impl OneTransaction {
             view.local("has_record", ());
             view.fact("outcome_commit", ());
             asked(view, *others);
-            // The record leaves out the coordinator, which takes part if it has a branch.
+            // The record leaves out the coordinator, which is a participant if it has a branch (its
+            // own part of the transaction).
             if state.durable.branches.known.contains_key(id) {
                 asked(view, self.node.into());
             }
-            if let Some(missing) = state.volatile.and_then(|it| it.unacknowledged.get(id)) {
+            if let Some(missing) = state
+                .volatile
+                .and_then(|volatile| volatile.unacknowledged.get(id))
+            {
                 facts(view, "committed", others.difference(*missing));
             }
         }

@@ -4,7 +4,7 @@ use quorate_checker::variant::Mutation;
 use quorate_machine::{Input, Machine, Outbox, State};
 
 /// The incarnation of a node that has not crashed.
-pub(crate) const ALIVE: u64 = 1;
+pub(crate) const NEVER_CRASHED: u64 = 1;
 const STOPPED: u64 = 2;
 
 /// Makes a machine do nothing once it has crashed, as in the crash model of Babaoğlu and Toueg. The
@@ -35,7 +35,7 @@ impl<M: Machine<Volatile: Default>> Mutation<M> for CrashStop<M> {
         input: Input<M>,
         _: &mut Outbox<M>,
     ) -> Option<Input<M>> {
-        (*(self.0)(&mut state.durable) == ALIVE).then_some(input)
+        (*(self.0)(&mut state.durable) == NEVER_CRASHED).then_some(input)
     }
 
     fn holds(&self, _: &M, state: &State<M>) -> Option<bool> {

@@ -53,7 +53,7 @@ impl Record {
 #[derive(Clone, PartialEq, Eq, Hash, Default)]
 #[expect(clippy::struct_excessive_bools, reason = "they are independent facts")]
 pub struct History {
-    /// The calls that have not become a transaction yet.
+    /// The client requests that have not become a transaction yet.
     calls: Map<u64, Map<NodeId, Writes>>,
     records: Map<Transaction, Record>,
     /// For each pair `(first, second)` of conflicting transactions, the nodes at which `first`
@@ -63,9 +63,11 @@ pub struct History {
     is_unstable: bool,
     /// True once a node has crashed.
     pub(super) has_crashed: bool,
-    /// The call of an application that is being answered. A node answers in the step of the call.
+    /// The request of an application that is being answered. A node answers in the step of the
+    /// request.
     local_call: Option<Call>,
-    /// The vetoes of which an application has been told that they hold, each with its node.
+    /// The vetoes that a node has acknowledged to its application, as node and key. A veto obliges
+    /// the node to vote no on that key.
     vetoes: BTreeSet<(NodeId, String)>,
     /// True once a node has voted yes in spite of a veto.
     pub(super) has_ignored_veto: bool,
@@ -187,15 +189,16 @@ impl History {
     /// yet to commit at this node comes last, since it still holds the lock.
     fn committed_value(&self, node: NodeId, key: &String) -> Option<&String> {
         let records = self.records.iter();
-        let writers =
-            records.filter(|(_, it)| !it.committed.is_empty() && it.value(node, key).is_some());
+        let writers = records.filter(|(_, record)| {
+            !record.committed.is_empty() && record.value(node, key).is_some()
+        });
         let rank = |(id, record): &(&Transaction, &Record)| {
             let pairs = self.order.iter();
             let earlier = pairs.filter(|((first, second), nodes)| {
                 let first = self.records.get(first);
                 second == *id
                     && nodes.contains(node)
-                    && first.is_some_and(|it| it.value(node, key).is_some())
+                    && first.is_some_and(|writer| writer.value(node, key).is_some())
             });
             (!record.committed.contains(node), earlier.count())
         };

@@ -1,8 +1,12 @@
-//! The model of [`quorate_protocols::commit::two_phase_commit`], and the parts that
+//! The models of [`quorate_protocols::commit::two_phase_commit`], and the parts that
 //! [`crate::commit::paxos_commit`] shares.
+//!
+//! AC1 to AC5 are the properties of atomic commit. A participant is *in doubt* from its yes vote
+//! until it learns the outcome. A *veto* is a local application's way to make its participant vote
+//! no on a key.
 
-use quorate_checker::property::FairSuffix;
 use quorate_checker::model::Draw;
+use quorate_checker::property::FairSuffix;
 use quorate_protocols::commit::two_phase_commit::{
     Branches, Call, Commit, Event, Outcome, Timeouts, Timer, Writes,
 };
@@ -18,7 +22,7 @@ pub(crate) mod transactions;
 
 pub use abstraction::{OneTransaction, SPECIFICATION, refinement};
 use bugs::Bug;
-pub(crate) use crash_stop::{ALIVE, CrashStop};
+pub(crate) use crash_stop::{CrashStop, NEVER_CRASHED};
 pub use history::History;
 use obsolete::{obsolete_at_receiver, obsolete_at_sender};
 use specification::{Stage, refines};
@@ -82,10 +86,10 @@ pub(crate) const UNDER_PARTITIONS: Property = Property {
         transaction.",
 };
 
-/// The maximum number of timers that may fire between the last fault and the goal of a progress
+/// The maximum number of timers that may fire between the last fault and the goal of a liveness
 /// property. It covers the inquiries of each node in doubt, the retries of each decision, and the
 /// timeout of a vote, during which retries continue.
-const ROUNDS: u32 = 24;
+const TIMER_FIRINGS_MAX: u32 = 24;
 
 type Model = ClusterModel<Variant<Commit>, History>;
 type Member = NodeState<Variant<Commit>>;
@@ -95,34 +99,40 @@ type Member = NodeState<Variant<Commit>>;
 #[derive(Clone, Copy)]
 struct Cluster {
     participants: usize,
-    coordinators_apart: usize,
+    /// 1 if the coordinator is a separate node, and 0 if any participant may coordinate.
+    separate_coordinators: usize,
 }
 
+/// Three participants and a separate coordinator.
 const THREE: Cluster = Cluster {
     participants: 3,
-    coordinators_apart: 1,
+    separate_coordinators: 1,
 };
-const THREE_OF_THREE: Cluster = Cluster {
-    coordinators_apart: 0,
+/// Three participants, any of which may coordinate.
+const THREE_PEERS: Cluster = Cluster {
+    separate_coordinators: 0,
     ..THREE
 };
+/// Two participants and a separate coordinator.
 const TWO: Cluster = Cluster {
     participants: 2,
     ..THREE
 };
-const TWO_OF_TWO: Cluster = Cluster {
-    coordinators_apart: 0,
+/// Two participants, either of which may coordinate.
+const TWO_PEERS: Cluster = Cluster {
+    separate_coordinators: 0,
     ..TWO
 };
 
 impl Cluster {
     fn all(self) -> NodeSet {
-        NodeSet::first(self.participants + self.coordinators_apart)
+        NodeSet::first(self.participants + self.separate_coordinators)
     }
 
+    /// The nodes to which clients send transactions, and which therefore coordinate.
     fn contacts(self) -> NodeSet {
         let participants = NodeSet::first(self.participants);
-        match self.coordinators_apart {
+        match self.separate_coordinators {
             0 => participants,
             _ => self.all().difference(participants),
         }
@@ -155,9 +165,9 @@ pub(crate) fn with_clients<M: Machine<Call = Call, Event = Event>>(
         model = model.client(calls.collect::<Vec<_>>());
     }
     model.random_calls(move |draw| {
-        let keys = &["x", "y", "z"][..=draw.shape.any_place(3)];
+        let keys = &["x", "y", "z"][..=draw.shape.any_index(3)];
         if draw.rng.one_in(4) {
-            // The check of progress needs a transaction on *x* to commit, so no veto is on that.
+            // The liveness check needs a transaction on *x* to commit, so *x* is never vetoed.
             return local_call(draw, &["y", "z"]);
         }
         let all = NodeSet::first(participants);
@@ -167,7 +177,8 @@ pub(crate) fn with_clients<M: Machine<Call = Call, Event = Event>>(
     })
 }
 
-/// A transaction that writes its id under one of the `keys` at each of the `participants`.
+/// A transaction that writes its id under one of the `keys` at each of the `participants`. `draw`
+/// supplies the random choices.
 fn transaction(draw: &mut Draw, participants: NodeSet, keys: &[&str]) -> Call {
     let call_id = draw.id;
     let branch = |node| {
@@ -179,7 +190,7 @@ fn transaction(draw: &mut Draw, participants: NodeSet, keys: &[&str]) -> Call {
     Call::Begin { call_id, branches }
 }
 
-/// A random call of a node's application, on one of these keys. Most vetoes are soon lifted.
+/// A random request of a node's application, on one of these keys. Most vetoes are soon lifted.
 fn local_call(draw: &mut Draw, keys: &[&str]) -> Call {
     let call_id = draw.id;
     let key = draw.rng.any_of(keys).to_owned();
@@ -190,7 +201,7 @@ fn local_call(draw: &mut Draw, keys: &[&str]) -> Call {
     }
 }
 
-/// Extends a progress check: once its goal is reached, a new transaction of these participants must
+/// Extends a liveness check: once its goal is reached, a new transaction of these participants must
 /// commit. The transaction writes the same key as the scripts, so their locks must have been
 /// released.
 pub(crate) fn then_commits<M: Machine<Call = Call, Event = Event>>(
@@ -219,6 +230,8 @@ pub(crate) fn with_properties<M: Machine<Call = Call, Event = Event>>(
     branches: fn(&M::Durable) -> &Branches,
 ) -> ClusterModel<M, History> {
     let model = model
+        // `observed`, `of_nodes` and `of_clients` declare which part of the state a property reads.
+        // `ghost` is the history variable.
         .always(observed(AC1), |seen| seen.ghost.agrees())
         .always(observed(AC2), |seen| seen.ghost.is_unanimous())
         .always(observed(AC4), |seen| seen.ghost.is_stable())
@@ -242,6 +255,8 @@ pub(crate) fn with_properties<M: Machine<Call = Call, Event = Event>>(
         })
 }
 
+/// A model with all properties.
+/// `make` wraps each correct machine in a `Variant`, with or without a seeded bug.
 fn model(
     name: &str,
     cluster: Cluster,
@@ -257,18 +272,18 @@ fn model(
             timeouts: Timeouts::DEFAULT,
         })
     });
-    let model = ClusterModel::new(name, machines.collect(), History::default())
+    let members_only = ClusterModel::new(name, machines.collect(), History::default())
         .state_view(crate::commit::state_view::of_two_phase_commit)
         .contacts(cluster.contacts())
         .crashes(members, crashes)
         .refines(refinement());
-    let model = with_clients(model, cluster.participants, clients);
+    let model = with_clients(members_only, cluster.participants, clients);
     with_properties(model, clients, |durable| &durable.branches)
         .always(observed(AC3), |seen| {
             seen.ghost.has_crashed || seen.ghost.aborts_have_causes()
         })
-        .recovers(FINISHED, ROUNDS, everything_is_settled)
-        .recovers(of_clients(CALLS_RETURN), ROUNDS, nobody_waits)
+        .recovers(FINISHED, TIMER_FIRINGS_MAX, all_transactions_finished)
+        .recovers(of_clients(CALLS_RETURN), TIMER_FIRINGS_MAX, nobody_waits)
         .sometimes(
             observed("a participant that was asked by another votes no"),
             |seen| seen.ghost.has_no_vote(),
@@ -277,9 +292,9 @@ fn model(
 
 /// The goal of the property *transactions finish*: no node counts votes, is in doubt or has a
 /// commit record.
-fn everything_is_settled(snapshot: &Snapshot<'_, Variant<Commit>, History>) -> bool {
+fn all_transactions_finished(snapshot: &Snapshot<'_, Variant<Commit>, History>) -> bool {
     snapshot.nodes().all(|node| {
-        is_settled(node)
+        has_decided_all(node)
             && node
                 .durable()
                 .is_some_and(|durable| durable.commits.is_empty())
@@ -287,24 +302,25 @@ fn everything_is_settled(snapshot: &Snapshot<'_, Variant<Commit>, History>) -> b
 }
 
 /// Goal of *AC5*: no node that has never crashed counts votes or is in doubt.
-fn survivors_are_settled(snapshot: &Snapshot<'_, Variant<Commit>, History>) -> bool {
+fn survivors_have_decided(snapshot: &Snapshot<'_, Variant<Commit>, History>) -> bool {
     let mut nodes = snapshot.nodes();
     nodes.all(|node| {
         let is_survivor = node
             .up()
-            .is_some_and(|state| state.durable.incarnation == ALIVE);
-        !is_survivor || is_settled(node)
+            .is_some_and(|state| state.durable.incarnation == NEVER_CRASHED);
+        !is_survivor || has_decided_all(node)
     })
 }
 
-fn is_settled(node: &Member) -> bool {
+fn has_decided_all(node: &Member) -> bool {
     node.up().is_some_and(|state| {
         state.volatile.voting.is_empty() && state.durable.branches.in_doubt().next().is_none()
     })
 }
 
 /// Adds [`UNDER_PARTITIONS`] to a model of [`TWO`]. No participant can learn the outcome from a
-/// coordinator that cannot receive, cannot send or is isolated, so these three cuts are left out.
+/// coordinator that cannot receive, cannot send or is isolated, so these three partitions are left
+/// out.
 fn with_permanent_partitions(model: Model) -> Model {
     let all = TWO.all();
     let coordinator = NodeId(2);
@@ -319,7 +335,7 @@ fn with_permanent_partitions(model: Model) -> Model {
         partitions,
         move |state, partition| {
             let mut able = partition.with_majority(all).iter();
-            able.all(|id| state.node(id).is_some_and(is_settled))
+            able.all(|id| state.node(id).is_some_and(has_decided_all))
         },
         |suffix, partition| {
             let reached = all.iter().filter(|id| partition.connects(coordinator, *id));
@@ -348,7 +364,7 @@ fn with_application(model: Model) -> Model {
     model
         .client_at(NodeId(0), calls)
         .random_calls(|draw| {
-            let keys = &["x", "y", "z"][..=draw.shape.any_place(3)];
+            let keys = &["x", "y", "z"][..=draw.shape.any_index(3)];
             match draw.client {
                 0 => transaction(draw, NodeSet::first(TWO.participants), keys),
                 _ => local_call(draw, keys),
@@ -362,7 +378,8 @@ fn correct(name: &str, cluster: Cluster, clients: &[Script], crashes: u32) -> Mo
     model(name, cluster, clients, crashes, &Variant::correct)
         .drop_obsolete(obsolete_at_sender, obsolete_at_receiver)
         // A retry only repeats messages that are already in the network, so retries matter only
-        // when progress is checked.
+        // when liveness is checked. `never` exempts a kind of step from the check that each kind
+        // changes some state.
         .never(kind!(fire Timer::Retry))
 }
 
@@ -381,13 +398,13 @@ fn crash_stop(name: &str) -> Model {
         )
     })
     .except(FINISHED)
-    // A client may call a node that has stopped.
+    // A client may call a node that has stopped, so this property is removed too.
     .except(CALLS_RETURN)
     .never(kind!(fire Timer::Retry))
     .recovers_with(
         AC5,
-        ROUNDS,
-        survivors_are_settled,
+        TIMER_FIRINGS_MAX,
+        survivors_have_decided,
         FairSuffix::without_messages,
     )
 }
@@ -398,10 +415,15 @@ pub fn protocol() -> Suite {
         name: "two_phase_commit",
         summary: "two-phase commit: all or nothing, unless the coordinator stays down",
         models: models(),
-        bugs: [vote_bugs(), decision_bugs(), lock_bugs(), weakened()]
-            .into_iter()
-            .flatten()
-            .collect(),
+        bugs: [
+            vote_bugs(),
+            decision_bugs(),
+            lock_bugs(),
+            broken_assumptions(),
+        ]
+        .into_iter()
+        .flatten()
+        .collect(),
         soundness_checks: soundness_checks(),
     }
     .narrated(include_str!("narrations.md"))
@@ -418,9 +440,11 @@ fn single_transactions() -> Vec<Check> {
         Check::holds(|| {
             correct("crash", THREE, &[&[Transact("A")]], 1)
                 .describe("three participants and a coordinator; one transaction, one crash")
-                .eventually(TERMINATION, everything_is_settled)
+                .eventually(TERMINATION, all_transactions_finished)
         })
+        // `cross_checked` also compares the state counts with those of a brute-force search.
         .cross_checked(),
+        // The search skips a state if another one differs only by having more messages in flight.
         Check::holds_by_subsumption(|| {
             correct("crash-and-partition", THREE, &[&[Transact("A")]], 1)
                 .describe("the same, with one crash and one partition")
@@ -429,7 +453,7 @@ fn single_transactions() -> Vec<Check> {
         Check::holds(|| {
             correct(
                 "coordinator-takes-part",
-                THREE_OF_THREE,
+                THREE_PEERS,
                 &[&[Transact("A")]],
                 1,
             )
@@ -444,7 +468,7 @@ fn conflicts_and_permanent_partitions() -> Vec<Check> {
         Check::holds(|| {
             correct(
                 "two-transactions-crash",
-                TWO_OF_TWO,
+                TWO_PEERS,
                 &[&[Transact("A")], &[Transact("B")]],
                 1,
             )
@@ -454,7 +478,7 @@ fn conflicts_and_permanent_partitions() -> Vec<Check> {
         Check::holds_by_subsumption(|| {
             correct(
                 "two-of-three-crash",
-                THREE_OF_THREE,
+                THREE_PEERS,
                 &[&[Transact("A")], &[Transact("B")]],
                 1,
             )
@@ -462,8 +486,10 @@ fn conflicts_and_permanent_partitions() -> Vec<Check> {
         })
         .deep(),
         Check::holds(|| {
-            with_permanent_partitions(correct("permanent-partitions", TWO, &[&[Transact("A")]], 1)).describe(
-                "two participants and a coordinator; one transaction, one crash; then a partition lasts",
+            let model = correct("permanent-partitions", TWO, &[&[Transact("A")]], 1);
+            with_permanent_partitions(model).describe(
+                "two participants and a coordinator; one transaction, one crash; then a partition \
+                 lasts",
             )
         }),
         Check::holds(|| {
@@ -555,7 +581,7 @@ fn decision_bugs() -> Vec<Check> {
                 .describe(
                     "nobody in doubt asks, and the coordinator forgets the transaction in a crash",
                 )
-                .eventually(TERMINATION, everything_is_settled)
+                .eventually(TERMINATION, all_transactions_finished)
         }),
     ]
 }
@@ -573,7 +599,7 @@ fn lock_bugs() -> Vec<Check> {
         Check::violates(AC3, || {
             buggy(
                 Bug::AbortByKey,
-                TWO_OF_TWO,
+                TWO_PEERS,
                 &[&[Transact("A")], &[Transact("B")]],
                 0,
             )
@@ -582,7 +608,7 @@ fn lock_bugs() -> Vec<Check> {
         Check::violates(ONE_LOCK, || {
             buggy(
                 Bug::LocksNothing,
-                TWO_OF_TWO,
+                TWO_PEERS,
                 &[&[Transact("A")], &[Transact("B")]],
                 0,
             )
@@ -591,7 +617,7 @@ fn lock_bugs() -> Vec<Check> {
         Check::violates(ONE_ORDER, || {
             buggy(
                 Bug::LocksNothing,
-                TWO_OF_TWO,
+                TWO_PEERS,
                 &[&[Transact("A")], &[Transact("B")]],
                 0,
             )
@@ -602,7 +628,7 @@ fn lock_bugs() -> Vec<Check> {
 }
 
 /// Models in which the correct machine fails, because one of its assumptions does not hold.
-fn weakened() -> Vec<Check> {
+fn broken_assumptions() -> Vec<Check> {
     vec![
         Check::violates(AC5, || {
             crash_stop("coordinator-stays-down").describe(
@@ -612,7 +638,7 @@ fn weakened() -> Vec<Check> {
         Check::violates(TERMINATION, || {
             crash_stop("blocked-for-ever")
                 .describe("the coordinator stays down, and the survivors stay in doubt forever")
-                .eventually(TERMINATION, survivors_are_settled)
+                .eventually(TERMINATION, survivors_have_decided)
         }),
         Check::violates(AC1, || {
             model("lying-disk", TWO, &[&[Transact("A")]], 1, &Variant::correct)
@@ -623,30 +649,26 @@ fn weakened() -> Vec<Check> {
     ]
 }
 
+/// Checks that dropping obsolete messages is sound, and that the protocol refines `TCommit`.
 fn soundness_checks() -> Vec<SoundnessCheck> {
     vec![
         SoundnessCheck::obsolete("obsolete with a crash", || {
             correct("", TWO, &[&[Transact("A")]], 1)
         }),
         SoundnessCheck::obsolete("obsolete with a participating coordinator", || {
-            correct("", THREE_OF_THREE, &[&[Transact("A")]], 0)
+            correct("", THREE_PEERS, &[&[Transact("A")]], 0)
         }),
         SoundnessCheck::obsolete("obsolete with two transactions", || {
-            correct("", TWO_OF_TWO, &[&[Transact("A")], &[Transact("B")]], 0)
+            correct("", TWO_PEERS, &[&[Transact("A")], &[Transact("B")]], 0)
         }),
         SoundnessCheck::obsolete("requests to prepare are obsolete after an abort", || {
             buggy(Bug::PreparesAgain, TWO, &[&[Transact("A")]], 0)
                 .drop_obsolete(obsolete_at_sender, obsolete_at_receiver)
         })
+        // This reduction is unsound on purpose, so its check must fail.
         .refuted(),
         SoundnessCheck::new("refines the problem of atomic commit", || {
-            let model = model(
-                "",
-                THREE_OF_THREE,
-                &[&[Transact("A")]],
-                0,
-                &Variant::correct,
-            );
+            let model = model("", THREE_PEERS, &[&[Transact("A")]], 0, &Variant::correct);
             refines(&model, |state| {
                 model.view(state, |snapshot| {
                     let disks = snapshot.durable_states();

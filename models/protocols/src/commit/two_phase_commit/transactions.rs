@@ -16,7 +16,7 @@ pub(crate) struct Ids {
 }
 
 impl Ids {
-    /// The lowest id that the node may still give to a new transaction. A crash passes over the
+    /// The lowest id that the node may still give to a new transaction. A crash skips the
     /// remaining ids of an incarnation.
     fn first_unused(self) -> Transaction {
         let (incarnation, number) = match self.next {
@@ -39,7 +39,7 @@ impl Ids {
 /// The transactions that a step's messages and events name, and those at the node's counter of ids
 /// if that counter moves. `named` finds the transaction of a message.
 ///
-/// A crash passes over infinitely many unused ids. They are all alike, so the first stands for all.
+/// A crash skips infinitely many unused ids. They are all alike, so the first stands for all.
 pub(crate) fn mentioned<M: Machine<Event = Event>>(
     step: &Step<'_, M>,
     named: fn(&M::Message) -> Transaction,
@@ -66,7 +66,7 @@ pub(crate) fn changed<V: Element + PartialEq>(
     written.chain(removed).copied().collect()
 }
 
-/// The transaction that an event is about. A refusal and a read have none.
+/// The transaction that an event is about. A refused request and a read have none.
 pub(crate) fn subject(event: &Event) -> Option<Transaction> {
     match *event {
         Event::Begun { transaction, .. }

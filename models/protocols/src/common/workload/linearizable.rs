@@ -65,7 +65,7 @@ impl Workload for KeyValues {
 ///
 /// # Errors
 ///
-/// The calls that no order explains.
+/// The client requests that no order explains.
 pub fn check<S: Specification>(
     object: &S,
     history: &[Record<S::Call, S::Reply>],
@@ -73,7 +73,10 @@ pub fn check<S: Specification>(
 ) -> Result<bool, Anomaly> {
     let position = |time: Duration| usize::try_from(time.as_nanos()).unwrap_or(usize::MAX);
     let operations = (0..).zip(history).map(|(id, record)| {
-        let reply = record.reply.as_ref().map(|(at, it)| (position(*at), it));
+        let reply = record
+            .reply
+            .as_ref()
+            .map(|(at, reply)| (position(*at), reply));
         let call = (position(record.called), &record.operation);
         histories::Operation::new(OperationId(id), call, reply)
     });
@@ -84,7 +87,7 @@ pub fn check<S: Specification>(
     let report = histories::check(object, &operations.collect::<Vec<_>>(), limits);
     match report.violations.first() {
         Some(violation) => Err(Anomaly {
-            promise: "linearizable",
+            property: "linearizable",
             evidence: violation.conflict.iter().map(|id| id.0 as usize).collect(),
         }),
         None => Ok(report.verdict() == Verdict::Valid),

@@ -36,7 +36,7 @@ impl Workload for Log {
 
     fn any(&self, rng: &mut Rng, earlier: &[Operation]) -> Operation {
         if rng.one_in(8) {
-            let first = rng.any_place(earlier.len()) as u64;
+            let first = rng.any_index(earlier.len()) as u64;
             let count = rng.any_of(&[1, 3, u32::MAX]);
             return Operation::Page { first, count };
         }
@@ -68,11 +68,11 @@ impl Workload for Log {
 ///
 /// # Errors
 ///
-/// The calls that contradict this.
+/// The client requests that contradict this.
 pub fn check(history: &[Record<Operation, Reply>]) -> Result<(), Anomaly> {
-    let anomaly = |promise, evidence| Err(Anomaly { promise, evidence });
+    let anomaly = |property, evidence| Err(Anomaly { property, evidence });
     let mut appends = BTreeMap::new();
-    // The item at each position, and the first call that has shown it there.
+    // The item at each position, and the first request that has shown it there.
     let mut log: BTreeMap<u64, (&String, usize)> = BTreeMap::new();
     let mut read_finally = BTreeMap::new();
     for (call, record) in history.iter().enumerate() {
@@ -99,7 +99,7 @@ pub fn check(history: &[Record<Operation, Reply>]) -> Result<(), Anomaly> {
             }
         }
     }
-    let first_final = history.iter().position(|it| it.is_final);
+    let first_final = history.iter().position(|record| record.is_final);
     for (position, (item, call)) in &log {
         let Some(left) = appends.get_mut(item).filter(|left| **left > 0) else {
             let same = log.values().filter(|(other, _)| other == item);

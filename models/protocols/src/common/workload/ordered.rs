@@ -8,9 +8,10 @@
 //!   that the store's [`Order`] names, or if their replies [rank](Observed::rank) it lower. The
 //!   empty key is older than every write.
 //! - A read *must know* a write that was sighted before the read began, either in the read's own
-//!   session or at its member, or by a call whose replicas must overlap with those of the read.
+//!   session or at its member, or by a request whose replicas must overlap with those of the read.
 //!
-//! A nil may stem from any delete, so it is wrong only if each of them is too old.
+//! A read that finds no value may have seen any delete, so it is wrong only if every delete is too
+//! old.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -25,12 +26,12 @@ use super::{Mix, Verb, delete_of_new_key, gets, probe};
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[expect(clippy::struct_excessive_bools, reason = "the cases are independent")]
 pub struct Order {
-    /// The member that takes the write has returned the earlier one. Its reads do not go back.
+    /// The member that receives the write has returned the earlier one. Its reads are monotonic.
     pub by_member: bool,
-    /// The client's session has seen the earlier one. The reads of a session do not go back.
+    /// The client's session has seen the earlier one. The reads of a session are monotonic.
     pub by_session: bool,
     /// The client's session has seen the earlier one, at the member that takes the write. Nothing
-    /// is promised of that session's reads.
+    /// is guaranteed of that session's reads.
     pub by_connection: bool,
     /// Any client has seen the earlier one, longer ago than the members' clocks differ.
     pub by_time: bool,
@@ -51,7 +52,7 @@ impl Order {
         by_connection: false,
         by_time: false,
     };
-    /// The same, for clients that carry their causes from member to member.
+    /// The same, for clients that carry their causal dependencies from member to member.
     pub const CAUSAL: Self = Self {
         by_session: true,
         ..Self::LOCAL
@@ -63,7 +64,7 @@ impl Order {
     };
 }
 
-/// The replicas that a call waits for.
+/// The replicas that a client request waits for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum Level {
     One,
@@ -85,12 +86,13 @@ pub struct Observed {
     /// The values that a read has returned: none, one, or several siblings.
     pub values: Vec<String>,
     pub freshness: Freshness,
-    /// The position of the write in the order of its key, if the store has a total one and tells.
+    /// The position of the write in the order of its key, if the store has a total order and
+    /// reports it.
     pub rank: Option<[u64; 3]>,
 }
 
 impl Observed {
-    /// The reply with these values and without a rank. That to a write has no values.
+    /// The reply with these values and without a rank. The reply to a write has no values.
     pub fn of(values: impl IntoIterator<Item = String>) -> Self {
         Self {
             values: values.into_iter().collect(),
@@ -120,7 +122,7 @@ pub enum Freshness {
     OnlyStored,
 }
 
-/// The promises of a store.
+/// The guarantees of a store.
 #[derive(Clone, Copy, Debug)]
 pub struct Rule {
     pub order: Order,
@@ -144,9 +146,9 @@ impl Rule {
 /// The operations of a store with a [`Rule`].
 #[derive(Clone, Debug)]
 pub struct WeakStore {
-    /// The promises of the store.
+    /// The guarantees of the store.
     pub rule: Rule,
-    /// The levels of random calls. The first one is that of all other calls.
+    /// The levels of random requests. The first one is that of all other requests.
     pub levels: Vec<Level>,
     /// True if clients keep sessions.
     pub has_sessions: bool,
@@ -179,7 +181,9 @@ impl Workload for WeakStore {
 
     fn any(&self, rng: &mut Rng, earlier: &[Access]) -> Access {
         Access {
-            operation: self.mix.draw(rng, earlier.iter().map(|it| &it.operation)),
+            operation: self
+                .mix
+                .draw(rng, earlier.iter().map(|record| &record.operation)),
             level: rng.any_of(&self.levels),
         }
     }
@@ -223,7 +227,7 @@ struct Write {
 ///
 /// # Errors
 ///
-/// The calls that contradict the rule.
+/// The client requests that contradict the rule.
 pub fn check(history: &[Call], rule: Rule, skew: Duration) -> Result<(), Anomaly> {
     let mut keys: BTreeMap<&String, Vec<usize>> = BTreeMap::new();
     for (call, record) in history.iter().enumerate() {
@@ -264,7 +268,7 @@ impl Oracle<'_> {
     }
 
     fn check_key(&self, calls: &[usize]) -> Result<(), Anomaly> {
-        let anomaly = |promise, evidence| Err(Anomaly { promise, evidence });
+        let anomaly = |property, evidence| Err(Anomaly { property, evidence });
         let mut writes = Vec::new();
         let mut by_value = BTreeMap::new();
         let mut reads = Vec::new();
@@ -274,11 +278,15 @@ impl Oracle<'_> {
                 reads.extend(reply.map(|reply| (call, reply)));
                 continue;
             }
-            by_value.extend(self.operation(call).values().map(|it| (it, writes.len())));
+            by_value.extend(
+                self.operation(call)
+                    .values()
+                    .map(|value| (value, writes.len())),
+            );
             writes.push(Write {
                 call,
                 sightings: Vec::from_iter(reply.map(|_| call)),
-                rank: reply.and_then(|it| it.rank),
+                rank: reply.and_then(|reply| reply.rank),
             });
         }
         for (read, reply) in &reads {
@@ -295,17 +303,19 @@ impl Oracle<'_> {
             let returned: Vec<&Write> = reply
                 .values
                 .iter()
-                .map(|it| &writes[by_value[it]])
+                .map(|value| &writes[by_value[value]])
                 .collect();
             if let Some((new, sighting)) = self.missed(*read, &returned, &writes) {
-                let mut evidence: Vec<usize> = returned.iter().map(|it| it.call).collect();
+                let mut evidence: Vec<usize> = returned.iter().map(|write| write.call).collect();
                 evidence.extend([new.call, sighting, *read]);
                 evidence.dedup();
                 return anomaly("a read returns nothing older than it must know", evidence);
             }
         }
         reads.retain(|(read, _)| self.history[*read].is_final);
-        let results = reads.iter().map(|(_, it)| BTreeSet::from_iter(&it.values));
+        let results = reads
+            .iter()
+            .map(|(_, reply)| BTreeSet::from_iter(&reply.values));
         if results.collect::<BTreeSet<_>>().len() > 1 {
             let evidence = reads.iter().map(|(read, _)| *read).collect();
             return anomaly("the members agree in the end", evidence);
@@ -326,7 +336,10 @@ impl Oracle<'_> {
             .rev()
             .filter_map(|write| {
                 let mut sightings = write.sightings.iter().copied();
-                Some((write, sightings.find(|it| self.obliges(*it, read))?))
+                Some((
+                    write,
+                    sightings.find(|sighting| self.obliges(*sighting, read))?,
+                ))
             })
             .collect();
         let newer = |old: &Write| {
@@ -341,7 +354,7 @@ impl Oracle<'_> {
         let mut deletes = writes
             .iter()
             .rev()
-            .filter(|it| self.is_delete(it) && self.may_be_seen(it, read));
+            .filter(|write| self.is_delete(write) && self.may_be_seen(write, read));
         let is_explained = deletes.any(|delete| newer(delete).is_none());
         let put = known.iter().copied().find(|(new, _)| !self.is_delete(new));
         put.filter(|_| !is_explained)
@@ -370,7 +383,8 @@ impl Oracle<'_> {
     }
 
     fn is(&self, call: usize, freshness: Freshness) -> bool {
-        self.reply(call).is_some_and(|it| it.freshness == freshness)
+        self.reply(call)
+            .is_some_and(|reply| reply.freshness == freshness)
     }
 
     /// True if `first` ended before `second` began, in a session or at a member that keeps order.
@@ -394,7 +408,7 @@ impl Oracle<'_> {
     /// True if `read` must ask some replica that has what `sighting` saw.
     fn overlaps(&self, sighting: usize, read: usize) -> bool {
         let Some(all) = self.rule.replicas else {
-            // Without quorums, only a store that orders all writes in one place can promise this:
+            // Without quorums, only a store that orders all writes in one place can guarantee this:
             // by a write that it has announced everywhere, or by a read that it calls current.
             let is_write = !self.operation(sighting).is_read();
             let is_everywhere = is_write && self.is(sighting, Freshness::Usual);

@@ -1,8 +1,9 @@
 //! The meaning of a replica's states, messages and events in the terms of `pbft.spec`.
 //!
 //! A statement that a replica receives is a fact only if its signatures verify. A statement that a
-//! replica stores or sends is a claim, whatever its signatures are. So a replica that keeps a
-//! forged statement fails in that step, and no signature of a stored log is verified again.
+//! replica stores or sends is a claim, which the specification must justify whatever its signatures
+//! are. So a replica that keeps a forged statement violates refinement in that step, and no
+//! signature of a stored log is verified again.
 
 use quorate_checker::refinement::{StateRef, Step};
 use quorate_machine::{NodeId, NodeSet};
@@ -15,8 +16,8 @@ use quorate_prover::{
 };
 pub use quorate_specs::PBFT as SPECIFICATION;
 
-/// Ties the replica to [`SPECIFICATION`]. The replica's keys are trusted to tell which signatures
-/// are genuine.
+/// Returns the check that each step of a replica refines [`SPECIFICATION`]. The replica's keys are
+/// trusted to tell which signatures are genuine.
 pub fn refinement<K: Keys>() -> Refinement<PbftAbstraction<K>> {
     refinement_with_keys(K::clone)
 }
@@ -38,7 +39,7 @@ pub(super) fn refinement_with_keys<K: Keys>(
             reads_new_view: sends_new_view || stores_new_view,
         }]
     })
-    .among_other_models()
+    .allow_untaken_actions()
 }
 
 /// The configuration on which the meaning of one step depends.
@@ -127,8 +128,8 @@ impl<K: Keys> Abstraction for PbftAbstraction<K> {
         (name == "honest").then(|| byzantine.all(|node| arguments != [node.value()]))
     }
 
-    /// A new view may assign the same batches as the old one, so that leaving the old view looks
-    /// like a step in the wrong direction.
+    /// A new view may assign the same batches as the old one, so the refinement check would not try
+    /// the action that leaves the old view unless it is suggested.
     fn suggest(&self, step: &Step<'_, Pbft<K>>, suggestions: &mut Suggestions<'_>) {
         if step.before.durable.view < step.after.durable.view {
             suggestions.action("advance", step.after.durable.view.0);
@@ -146,7 +147,7 @@ impl<K> PbftAbstraction<K> {
     }
 }
 
-/// The relation of the checked node to some signed statements.
+/// Whether the checked node vouches for some signed statements, or only receives them.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Standing {
     /// The node stores or sends the statements, and so must justify all of them.
@@ -329,13 +330,18 @@ impl<K: Keys> Facts<'_, '_, K> {
         if !self.counts(|keys| keys.is_genuine(change)) {
             return;
         }
-        let assignments = || prepared.iter().map(|it| it.assignment);
-        let top = assignments().map(|it| it.sequence).fold(low, Sequence::max);
+        let assignments = || prepared.iter().map(|certificate| certificate.assignment);
+        let top = assignments()
+            .map(|assignment| assignment.sequence)
+            .fold(low, Sequence::max);
         self.view.fact("ends", (change.by, view.0, top.next().0));
         // A Byzantine sender may name any sequence number, so the window limits this loop.
         for sequence in low.next().0..=top.0.min(low.0.saturating_add(self.node.window)) {
-            let here = assignments().filter(|it| it.sequence.0 == sequence);
-            let since = here.map(|it| it.view.next()).max().unwrap_or_default();
+            let here = assignments().filter(|assignment| assignment.sequence.0 == sequence);
+            let since = here
+                .map(|assignment| assignment.view.next())
+                .max()
+                .unwrap_or_default();
             let arguments = (change.by, view.0, sequence, since.0);
             self.view.fact("lacks", arguments);
         }

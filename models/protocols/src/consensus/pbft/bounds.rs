@@ -14,7 +14,7 @@ pub(super) enum Scope {
     Whole,
     /// The part on which safety depends. The timer that suspects the primary is always set, so the
     /// adversary can move a replica to the next view at any time. Mechanisms that only serve
-    /// progress are left out. This loses no behaviour:
+    /// liveness are left out. This loses no behaviour:
     ///
     /// - A replica does not follow others into a view, because its own timer has the same effect.
     /// - It requests no retransmission, because every sent message may arrive again.
@@ -23,8 +23,8 @@ pub(super) enum Scope {
     Safety,
 }
 
-/// Bounds a model by a last view, in which no replica suspects the primary, and cuts each replica
-/// down to the given `scope`.
+/// Bounds a model by a last view, in which no replica suspects the primary, and reduces each
+/// replica down to the given `scope`.
 #[derive(Debug)]
 pub(super) struct Bounds {
     pub(super) last_view: View,
@@ -98,7 +98,7 @@ impl Mutation<Replica> for Bounds {
 }
 
 impl Bounds {
-    /// These bounds as a clause, for the verdict.
+    /// These bounds as a clause, for the checker's report.
     pub(super) fn describe(&self) -> String {
         let views = match self.last_view {
             View(0) => "no primary is suspected".to_owned(),

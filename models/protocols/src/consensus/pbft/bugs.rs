@@ -443,7 +443,7 @@ fn has_open_slot(durable: &Durable) -> bool {
     durable
         .slots
         .values()
-        .any(|it| it.stage != Stage::Committed)
+        .any(|slot| slot.stage != Stage::Committed)
 }
 
 /// Rewrites a vote so that it has the digest of the accepted pre-prepare.

@@ -23,14 +23,14 @@
 //! Correct replicas refuse all other messages at once, so those messages change nothing: forged
 //! signatures, invalid certificates and quorums, and new views with other orders. For models whose
 //! replicas skip these checks, [`Adversary::forges`] adds such messages. The other models that use
-//! this adversary assume that correct replicas do refuse them. The models of [`super::deployed`] send
-//! them from a list, and check that they do no harm.
+//! this adversary assume that correct replicas do refuse them. The models of [`super::deployed`]
+//! send them from a list, and check that they do no harm.
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use quorate_checker::model::Byzantine;
 use quorate_checker::state::Envelope;
 use quorate_checker::variant::Variant;
-use quorate_checker::model::Byzantine;
 use quorate_machine::{Map, NodeId, NodeSet};
 use quorate_protocols::consensus::pbft::{
     Answer, Assignment, Batch, Certificate, Checkpoint, Commit, Digest, Keys, Message, NewView,

@@ -1,9 +1,9 @@
 //! Models with correct clients, which wait for their replies.
 
+use quorate_checker::model::{Byzantine, ClusterModel, Draw, TransitionKind, kind};
 use quorate_checker::scope::observed;
 use quorate_checker::state::{Envelope, nobody_waits};
 use quorate_checker::variant::Variant;
-use quorate_checker::model::{Byzantine, Draw, TransitionKind, ClusterModel, kind};
 use quorate_machine::{NodeId, NodeSet};
 use quorate_protocols::consensus::pbft::{
     Batch, Call, Message, Reads, Request, Sequence, Signature, Signed, Timer, View,
@@ -13,18 +13,18 @@ use quorate_protocols::values::kv::{Operation, Reply, RequestId};
 use super::bounds::Scope;
 use super::byzantine::Adversary;
 use super::history::Clients;
-use super::state_view;
 use super::script::Op::{Get, Increment, Put};
 use super::script::{Op, Script};
+use super::state_view;
 use super::{
-    Cluster, EXECUTED, LINEARIZABLE, Replica, RequestIds, SERVED_CONTACT, Symbolic, refinement,
+    Cluster, DEPLOYED_CONTACT, EXECUTED, LINEARIZABLE, Replica, RequestIds, Symbolic, refinement,
 };
 use crate::common::kv::{RETRY, any_operation, drawn_id};
 
 type Model = ClusterModel<Variant<Replica>, Clients>;
 
 /// Once faults end, every call must return before more than this many timers have fired.
-const ROUNDS: u32 = 60;
+const TIMER_FIRINGS_MAX: u32 = 60;
 
 /// The messages that Byzantine replicas send to correct ones, in a model with correct clients.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -53,8 +53,8 @@ impl Byzantine<Variant<Replica>> for Silent {
 
 /// A model with one client for each script. All operations are on the key `x`.
 pub(super) fn clients(name: &str, cluster: &Cluster, scripts: &[Script]) -> Model {
-    let first = if cluster.is_served {
-        SERVED_CONTACT.0
+    let first = if cluster.is_deployed {
+        DEPLOYED_CONTACT.0
     } else {
         cluster.sizes.replicas.len() as u64
     };
@@ -68,8 +68,9 @@ pub(super) fn clients(name: &str, cluster: &Cluster, scripts: &[Script]) -> Mode
         ..cluster.clone()
     };
     cluster.watermarks.window = count;
-    if !cluster.is_served {
-        // Only a served model lets a Byzantine primary order requests of its own.
+    if !cluster.is_deployed {
+        // Only a model with the deployed settings lets a Byzantine primary order requests of its
+        // own.
         cluster.requests.clear();
     }
     let mut adversary = cluster.adversary();
@@ -93,7 +94,7 @@ pub(super) fn clients(name: &str, cluster: &Cluster, scripts: &[Script]) -> Mode
     if cluster.last_view.0 == 0 {
         model = model.never(kind!(fire Timer::Suspect));
     }
-    if !cluster.is_served {
+    if !cluster.is_deployed {
         model = model
             .fires_only_in_fair_suffix("retransmissions", |timer| *timer == Timer::Resend)
             .never(kind!(deliver Message::Status));
@@ -106,7 +107,7 @@ pub(super) fn clients(name: &str, cluster: &Cluster, scripts: &[Script]) -> Mode
         // Allowing one would hide a bug.
         .recovers_with(
             EXECUTED,
-            ROUNDS,
+            TIMER_FIRINGS_MAX,
             move |state| {
                 nobody_waits(state.clients)
                     && state
@@ -114,11 +115,13 @@ pub(super) fn clients(name: &str, cluster: &Cluster, scripts: &[Script]) -> Mode
                         .all(|(_, durable)| durable.view <= final_view)
             },
             // A random run has no bound on the views, so it may be past that view already. The
-            // promise then does not apply.
+            // property then does not apply.
             |suffix| {
-                suffix
-                    .without_history()
-                    .when(move |state| state.durable_states().all(|(_, it)| it.view <= final_view))
+                suffix.without_history().when(move |state| {
+                    state
+                        .durable_states()
+                        .all(|(_, durable)| durable.view <= final_view)
+                })
             },
         )
         .drop_obsolete(
@@ -153,7 +156,7 @@ fn with_byzantine_replicas(model: Model, cluster: &Cluster, mut adversary: Adver
 
 /// A model with one client that uses optimistic reads. The model has sequence numbers only for the
 /// client's writes. So a read cannot fall back to being ordered like a write, except in the
-/// fault-free runs that check progress.
+/// fault-free runs that check liveness.
 pub(super) fn optimistic_reader(name: &str, cluster: &Cluster, script: Script) -> Model {
     let cluster = Cluster {
         reads: Reads::Optimistic,
@@ -206,8 +209,8 @@ fn calls(
     calls
 }
 
-/// A random call, which is the first one of a session of its own. A model with lies cannot use it,
-/// since its adversary knows only the scripted requests.
+/// A random call, which is the first one of a session of its own. A model in which Byzantine
+/// replicas send false replies cannot use it, since its adversary knows only the scripted requests.
 pub(super) fn any_call(draw: &mut Draw) -> Call {
     let call_id = drawn_id(draw);
     Call {
@@ -229,8 +232,8 @@ fn operation(op: Op) -> Operation {
     }
 }
 
-/// The view in which the cluster must settle once faults end: the first one, from the model's last
-/// view on, whose primary is correct.
+/// The view in which the cluster must stabilize once faults end: the first one, from the model's
+/// last view on, whose primary is correct.
 fn final_view(cluster: &Cluster) -> View {
     let mut views = (cluster.last_view.0..).map(View);
     let is_correct = |view: &View| !cluster.byzantine.contains(cluster.sizes.primary(*view));

@@ -1,23 +1,24 @@
-//! Models with the settings of a deployment: [`Pbft::new`], with smaller sizes.
+//! Models with the *deployed settings*, those of `quorate serve`: [`Pbft::new`], with smaller
+//! sizes.
 //!
 //! Clients call replicas, as they do in `quorate serve`. Signatures and proofs name their signers,
 //! so that all of the verification code runs.
 //!
 //! With several requests, a model in which everything may happen is too large. So these models
-//! begin after one fixed run ([`past`]), and withhold some inputs until the *fair suffix*: the
+//! begin after a scripted run ([`prefix`]), and withhold some inputs until the *fair suffix*: the
 //! fair run without further faults that the checker starts from every reachable state. A fair
 //! suffix runs the whole protocol, and must keep the safety properties too.
 //!
-//! - [`grid`] generates most of the models from a table of features and faults.
+//! - [`feature_combinations`] generates most of the models from a table of features and faults.
 //! - [`requests`] has a client that chooses every field of its requests.
-//! - [`idle`] has a replica that lags in a cluster without clients.
-//! - [`promises`] and [`partitions`] have the properties.
+//! - [`idle_cluster`] has a replica that lags in a cluster without clients.
+//! - [`properties`] and [`partitions`] have the properties.
 //!
-//! The served models that begin with empty disks are built by [`super::clients`].
+//! The models with these settings that begin with empty disks are built by [`super::clients`].
 
 use quorate_checker::check::Check;
-use quorate_checker::variant::Variant;
 use quorate_checker::model::ClusterModel;
+use quorate_checker::variant::Variant;
 use quorate_machine::NodeId;
 use quorate_protocols::consensus::pbft::{
     Call, Operation, Pbft, Request, RequestId, Signed, Sizes, Timeouts, Watermarks,
@@ -28,14 +29,14 @@ use super::history::History;
 use super::{Replica, Symbolic, signed};
 use crate::common::kv::RETRY;
 
+mod feature_combinations;
+mod idle_cluster;
 mod partitions;
-mod grid;
-mod idle;
-mod past;
-mod promises;
+mod prefix;
+mod properties;
 mod requests;
 
-pub(super) use grid::has_every_pair;
+pub(super) use feature_combinations::has_every_pair;
 
 type Model = ClusterModel<Variant<Replica>, History>;
 
@@ -126,15 +127,15 @@ fn request(by: NodeId, call: &Call) -> Signed<Request> {
 }
 
 pub(super) fn models() -> Vec<Check> {
-    let mut models = grid::models();
+    let mut models = feature_combinations::models();
     models.extend(requests::models());
-    models.push(idle::check());
+    models.push(idle_cluster::check());
     models
 }
 
 pub(super) fn bugs() -> Vec<Check> {
-    let mut bugs = grid::bugs();
+    let mut bugs = feature_combinations::bugs();
     bugs.extend(requests::bugs());
-    bugs.push(idle::bug());
+    bugs.push(idle_cluster::bug());
     bugs
 }

@@ -1,8 +1,8 @@
 //! The messages of Byzantine nodes in the models of [`super::deployed`].
 //!
 //! A *lie* is a valid message with false content, which a correct node counts. A *forgery* is an
-//! invalid message. No property demands that a forgery is ignored. But a node that uses one leaves
-//! the specification, stores too much, gives a wrong reply or gets stuck.
+//! invalid message. No property demands that a forgery is ignored. But a node that uses one
+//! violates refinement, stores too much, gives a wrong reply or gets stuck.
 //!
 //! Each forgery has one defect and is otherwise valid, so that only a single check keeps it from
 //! having an effect. For the valid parts the adversary may use the signature of any node, even a
@@ -13,9 +13,9 @@
 //! An *order* is a pre-prepare. An *answer* is a replica's reply to an ordered request, and a
 //! *reading* is its reply to an optimistic read.
 
+use quorate_checker::model::Byzantine;
 use quorate_checker::state::Envelope;
 use quorate_checker::variant::Variant;
-use quorate_checker::model::Byzantine;
 use quorate_machine::{Map, NodeId};
 use quorate_protocols::consensus::pbft::{
     Answer, Assignment, Batch, Certificate, Checkpoint, Commit, Digest, Entry, Keys as _, Message,
@@ -141,7 +141,7 @@ pub(super) fn about_ordering(
 /// primary also sends a valid one, whose batch is as large as it may be.
 fn false_orders(faulty: NodeId, to: &Replica, good: Assignment) -> Vec<Message> {
     let by_primary = |assignment| signed(NodeId(0), PrePrepare(assignment));
-    let assigned = |batch: &Batch| altered(&good, |it| it.digest = digest(batch));
+    let assigned = |batch: &Batch| altered(&good, |order| order.digest = digest(batch));
     let request = |client, bytes| signed(OUTSIDER, put(client, bytes));
     let unsigned = missigned(OUTSIDER, put(1, 1));
     let too_many = (0..=to.batch_requests_max).map(|client| request(client.into(), 1));
@@ -167,10 +167,10 @@ fn false_orders(faulty: NodeId, to: &Replica, good: Assignment) -> Vec<Message> 
         signed(NodeId(3), PrePrepare(other)),
         // The order is for another batch than the one that comes with it.
         by_primary(good),
-        by_primary(altered(&other, |it| it.sequence = Sequence(0))),
-        by_primary(altered(&other, |it| it.sequence = beyond)),
+        by_primary(altered(&other, |order| order.sequence = Sequence(0))),
+        by_primary(altered(&other, |order| order.sequence = beyond)),
         // The first primary also leads view 4.
-        by_primary(altered(&other, |it| it.view = View(4))),
+        by_primary(altered(&other, |order| order.view = View(4))),
     ];
     let with_batch = |order| Message::PrePrepare {
         order,
@@ -194,8 +194,14 @@ fn false_votes(victim: NodeId, to: NodeId, good: Assignment) -> Vec<Message> {
             // The receiver's own vote, sent back to it. A replica counts its own vote anyway, so
             // this copy would count twice.
             signed(to, vote(good)),
-            signed(victim, vote(altered(&good, |it| it.digest = UNKNOWN))),
-            signed(victim, vote(altered(&good, |it| it.view = View(4)))),
+            signed(
+                victim,
+                vote(altered(&good, |assignment| assignment.digest = UNKNOWN)),
+            ),
+            signed(
+                victim,
+                vote(altered(&good, |assignment| assignment.view = View(4))),
+            ),
         ]
     }
     let prepare_as_commit = altered(&signed(victim, Commit(good)), |commit| {
@@ -236,9 +242,9 @@ fn wrong_replies<T: Statement>(
         replies.extend([
             missigned(by, reply(wrong.clone())),
             signed(NodeId(OUTSIDER.0 + by.0), reply(wrong.clone())),
-            with(|it| it.client = OUTSIDER),
-            with(|it| it.request_id.serial += 100),
-            with(|it| it.of = put(0, 1).operation.digest()),
+            with(|reply| reply.client = OUTSIDER),
+            with(|reply| reply.request_id.serial += 100),
+            with(|reply| reply.of = put(0, 1).operation.digest()),
         ]);
     }
     replies.into_iter()
@@ -272,7 +278,7 @@ fn false_proofs<T: Statement>(
         proof(statement, &[signers, &[spare]].concat()),
         with_first(signers[1]),
         with_first(OUTSIDER.0),
-        altered(&proof(statement, signers), |it| it.0[1].1 = forged()),
+        altered(&proof(statement, signers), |proof| proof.0[1].1 = forged()),
         proof(foreign, signers),
     ]
 }
@@ -283,7 +289,7 @@ fn stable(checkpoint: Checkpoint) -> Stable {
 }
 
 fn false_stables(checkpoint: Checkpoint) -> Vec<Stable> {
-    let foreign = altered(&checkpoint, |it| it.digest = UNKNOWN);
+    let foreign = altered(&checkpoint, |checkpoint| checkpoint.digest = UNKNOWN);
     let proofs = false_proofs(&checkpoint, &foreign, &[0, 1, 2], 3).into_iter();
     proofs.map(|proof| Stable { checkpoint, proof }).collect()
 }
@@ -330,23 +336,27 @@ fn false_view_changes(replica: &Replica, checkpoint: Checkpoint) -> Vec<Message>
     let mut proofs = false_proofs(&prepare, &Prepare(good.prepared[0].assignment), &[1, 2], 3);
     // The primary's order is its vote, so its prepare must not count too.
     proofs.push(proof(&prepare, &[0, 1]));
-    let with_proof = |proof| altered(last, |it| it.prepares = proof);
+    let with_proof = |proof| altered(last, |certificate| certificate.prepares = proof);
     let certificates = proofs.into_iter().map(with_proof).chain([
-        altered(last, |it| it.pre_prepare = forged()),
+        altered(last, |certificate| certificate.pre_prepare = forged()),
         certificate(4, low + 2),
         certificate(0, low + 1),
         certificate(0, low + replica.watermarks.window + 1),
     ]);
-    let with_last = |last| altered(&good, |it| it.prepared[1] = last);
-    let with_stable = |stable| altered(&good, |it| it.stable = Some(stable));
-    let between_checkpoints = altered(&checkpoint, |it| it.sequence = Sequence(low - 1));
+    let with_last = |last| altered(&good, |change| change.prepared[1] = last);
+    let with_stable = |stable| altered(&good, |change| change.stable = Some(stable));
+    let between_checkpoints = altered(&checkpoint, |checkpoint| {
+        checkpoint.sequence = Sequence(low - 1);
+    });
     certificates
         .map(with_last)
         .chain(false_stables(checkpoint).into_iter().map(with_stable))
         .chain([
             with_stable(stable(between_checkpoints)),
-            altered(&good, |it| it.prepared[0] = certificate(0, low)),
-            altered(&good, |it| it.prepared.push(certificate(0, low + 1))),
+            altered(&good, |change| change.prepared[0] = certificate(0, low)),
+            altered(&good, |change| {
+                change.prepared.push(certificate(0, low + 1));
+            }),
         ])
         .map(|change| signed(NodeId(0), change))
         .chain([
@@ -398,24 +408,24 @@ fn false_new_views(replica: &Replica, checkpoint: Checkpoint) -> Vec<Message> {
     let with_last_order = |change: fn(&mut Assignment)| {
         let order = altered(&good.pre_prepares[1].0, change);
         let signature = signature(primary, &PrePrepare(order));
-        altered(&good, |it| it.pre_prepares[1] = (order, signature))
+        altered(&good, |start| start.pre_prepares[1] = (order, signature))
     };
     let change = view_change(view, checkpoint);
-    let unproven = altered(&change, |it| it.prepared[1].prepares.0.truncate(1));
+    let unproven = altered(&change, |change| change.prepared[1].prepares.0.truncate(1));
     let starts = [
         // These two leave out prepared requests.
-        altered(&good, |it| it.pre_prepares.clear()),
-        altered(&good, |it| it.pre_prepares.truncate(1)),
-        altered(&good, |it| {
-            it.pre_prepares.push(good.pre_prepares[1].clone());
+        altered(&good, |start| start.pre_prepares.clear()),
+        altered(&good, |start| start.pre_prepares.truncate(1)),
+        altered(&good, |start| {
+            start.pre_prepares.push(good.pre_prepares[1].clone());
         }),
-        altered(&good, |it| it.pre_prepares[1].1 = forged()),
-        altered(&good, |it| {
-            it.pre_prepares[1].0.digest = digest(&Batch::default());
+        altered(&good, |start| start.pre_prepares[1].1 = forged()),
+        altered(&good, |start| {
+            start.pre_prepares[1].0.digest = digest(&Batch::default());
         }),
-        with_last_order(|it| it.digest = digest(&Batch::default())),
-        with_last_order(|it| it.sequence = it.sequence.next()),
-        with_last_order(|it| it.view = View(0)),
+        with_last_order(|order| order.digest = digest(&Batch::default())),
+        with_last_order(|order| order.sequence = order.sequence.next()),
+        with_last_order(|order| order.view = View(0)),
         new_view(view, changes(view, 2)),
         new_view(view, changes(view, 4)),
         with_third(signed(primary, change.clone())),
@@ -441,9 +451,16 @@ pub(super) fn about_checkpoint(
     to: &Replica,
     checkpoint: Checkpoint,
 ) -> Vec<Message> {
-    let at = |sequence| altered(&checkpoint, |it| it.sequence = Sequence(sequence));
+    let at = |sequence| {
+        altered(&checkpoint, |checkpoint| {
+            checkpoint.sequence = Sequence(sequence);
+        })
+    };
     let votes = [
-        signed(faulty, altered(&checkpoint, |it| it.digest = UNKNOWN)),
+        signed(
+            faulty,
+            altered(&checkpoint, |checkpoint| checkpoint.digest = UNKNOWN),
+        ),
         missigned(victim(faulty, to.me), checkpoint),
         signed(OUTSIDER, checkpoint),
         signed(faulty, at(checkpoint.sequence.0 + 1)),
@@ -467,8 +484,8 @@ pub(super) fn about_states(replica: &Replica, states: &[(Stable, StateTree)]) ->
         .collect();
     let (_, tree) = states.last().expect("a stable checkpoint");
     let checkpoint = tree.checkpoint();
-    let later = altered(&checkpoint, |it| {
-        it.sequence.0 += replica.watermarks.interval;
+    let later = altered(&checkpoint, |checkpoint| {
+        checkpoint.sequence.0 += replica.watermarks.interval;
     });
     let false_nodes = [
         Node::Page(vec![Entry::Value("x".into(), "wrong".into())]),
@@ -484,15 +501,15 @@ pub(super) fn about_states(replica: &Replica, states: &[(Stable, StateTree)]) ->
     let false_roots = false_nodes
         .iter()
         .chain(parts.iter().map(|part| &part.node))
-        .map(|node| altered(&root, |it| it.node = node.clone()))
-        .chain([altered(&root, |it| it.forgotten += 1)]);
+        .map(|node| altered(&root, |part| part.node = node.clone()))
+        .chain([altered(&root, |part| part.forgotten += 1)]);
     messages.extend(false_roots.map(|root| offer(stable(checkpoint), root)));
 
     // Each list has all parts, so that it can be refused only for its one false node.
     for index in 0..parts.len() {
         let misplaced = &parts[(index + 1) % parts.len()].node;
         for node in false_nodes.iter().chain([misplaced]) {
-            let parts = altered(&parts, |it| it[index].node = node.clone());
+            let parts = altered(&parts, |parts| parts[index].node = node.clone());
             messages.push(Message::State {
                 stable: stable(checkpoint),
                 root: root.clone(),

@@ -5,8 +5,9 @@
 //! (`clients.rs`) correct clients wait for replies, so linearizability and the return of every call
 //! are checked too.
 //!
-//! The models of [`deployed`] check the properties of both kinds, with the settings of a deployment.
-//! There Byzantine replicas also send invalid messages ([`forgeries`]).
+//! The models of [`deployed`] check the properties of both kinds, with the settings of
+//! `quorate serve` (the *deployed settings*). There Byzantine replicas also send invalid messages
+//! ([`forgeries`]).
 //!
 //! In every model, each step of a correct node must also refine [`SPECIFICATION`].
 //!
@@ -17,18 +18,18 @@
 //! number. A *vote* is a prepare, a commit or a checkpoint message. An *answer* is a replica's
 //! reply to an ordered request, and a *reading* is its reply to an optimistic read. A *fair
 //! suffix* is a fair run without further faults, which the checker starts from every reachable
-//! state to check progress.
+//! state to check liveness.
 
 use quorate_checker::action::Partition;
 use quorate_checker::check::{Check, SoundnessCheck, Suite};
 use quorate_checker::ghost::Ghost;
+use quorate_checker::model::ClusterModel;
 use quorate_checker::obsolete_messages as reduction;
 use quorate_checker::property::Property;
 use quorate_checker::scope::{observed, of_clients};
 use quorate_checker::state::nobody_waits;
 use quorate_checker::tooling::DynModel;
 use quorate_checker::variant::Variant;
-use quorate_checker::model::ClusterModel;
 use quorate_machine::{NodeId, NodeSet};
 use quorate_protocols::consensus::pbft::{
     Batch, Call, Event, Pbft, Reads, Request, Sequence, Signature, Signed, Sizes, TimeoutReset,
@@ -41,16 +42,16 @@ mod bounds;
 mod bugs;
 mod byzantine;
 mod clients;
+mod deployed;
 mod forgeries;
 mod history;
 mod obsolete;
-pub(crate) mod state_view;
 mod properties;
 mod reads;
 mod replies;
 mod script;
-mod deployed;
 mod simulation;
+pub(crate) mod state_view;
 mod symbolic;
 mod violations;
 
@@ -125,7 +126,8 @@ pub const MEMORY: Property = Property {
     name: "memory is bounded",
     meaning: "A replica stores no more requests, batches, votes and states than its settings \
         allow.",
-    // No item is larger than the settings allow, and a stable checkpoint frees what led to it.
+    // No item is larger than the settings allow, and a stable checkpoint garbage-collects the log
+    // up to it.
 };
 pub const SPARES_LINKS: Property = Property {
     name: "a primary does not flood its links",
@@ -158,11 +160,11 @@ const REPLACED: &str = "another batch is prepared in a later view";
 
 /// The number of timers that fire in a fair suffix of about seven seconds, in which two primaries
 /// are replaced. Most of these timers are retransmissions.
-const ROUNDS_OF_TWO_VIEWS: u32 = 220;
+const TIMER_FIRINGS_OF_TWO_VIEWS: u32 = 220;
 
-/// The replica that the client of a served cluster calls. This replica is the second primary, so
-/// that the other two backups remain interchangeable.
-const SERVED_CONTACT: NodeId = NodeId(1);
+/// The replica that the client calls in a model with the deployed settings. This replica is the
+/// second primary, so that the other two backups remain interchangeable.
+const DEPLOYED_CONTACT: NodeId = NodeId(1);
 
 type Replica = Pbft<Symbolic>;
 
@@ -201,7 +203,7 @@ struct Cluster {
     /// True if the model has a sequence number for each read.
     orders_reads: bool,
     /// True if the replicas have the settings of a deployment, and retransmit at any time.
-    is_served: bool,
+    is_deployed: bool,
 }
 
 /// The request ids that a correct client uses.
@@ -269,7 +271,7 @@ impl Cluster {
             request_ids: RequestIds::Distinct,
             changes_contact: false,
             orders_reads: true,
-            is_served: false,
+            is_deployed: false,
         }
     }
 
@@ -310,9 +312,9 @@ impl Cluster {
     }
 
     fn replica(&self, me: NodeId) -> Replica {
-        let served = Pbft::new(me, self.sizes, self.watermarks, self.keys);
-        if self.is_served {
-            return served;
+        let deployed = Pbft::new(me, self.sizes, self.watermarks, self.keys);
+        if self.is_deployed {
+            return deployed;
         }
         Pbft {
             batch_requests_max: 1,
@@ -320,7 +322,7 @@ impl Cluster {
             clients_max: self.clients_max,
             reads: self.reads,
             timeout_reset: TimeoutReset::AfterExecution,
-            ..served
+            ..deployed
         }
     }
 
@@ -362,11 +364,16 @@ impl Cluster {
         let correct = self.sizes.replicas.difference(self.byzantine);
         let spare = correct.len().saturating_sub(self.sizes.commits);
         let (contacts, rounds) = match scope {
-            Scope::Whole if self.is_served => (SERVED_CONTACT.into(), ROUNDS_OF_TWO_VIEWS),
-            Scope::Whole => (nodes.difference(self.sizes.replicas), ROUNDS_OF_TWO_VIEWS),
+            Scope::Whole if self.is_deployed => {
+                (DEPLOYED_CONTACT.into(), TIMER_FIRINGS_OF_TWO_VIEWS)
+            }
+            Scope::Whole => (
+                nodes.difference(self.sizes.replicas),
+                TIMER_FIRINGS_OF_TWO_VIEWS,
+            ),
             Scope::Safety => (
                 correct.iter().take(spare + 1).collect(),
-                4 * ROUNDS_OF_TWO_VIEWS,
+                4 * TIMER_FIRINGS_OF_TWO_VIEWS,
             ),
         };
         let call = Call {
@@ -380,11 +387,11 @@ impl Cluster {
             rounds,
             |state| nobody_waits(state.clients),
             |suffix| {
-                let suffix = match scope {
+                let scoped = match scope {
                     Scope::Whole => suffix.without_messages(),
                     Scope::Safety => suffix.from_durable_states(),
                 };
-                let mut suffix = suffix.without_history().despite_if_any(spare, correct);
+                let mut suffix = scoped.without_history().despite_if_any(spare, correct);
                 for contacts in self.symmetric_images(contacts) {
                     suffix = suffix.then_serves(contacts, call.clone(), |event| {
                         matches!(event, Event::Replied { .. })
@@ -395,7 +402,8 @@ impl Cluster {
         )
     }
 
-    /// The limits of the sequence numbers and of the Byzantine nodes, as a clause for the verdict.
+    /// The limits of the sequence numbers and of the Byzantine nodes, as a clause for the checker's
+    /// report.
     fn describe_lies(&self) -> String {
         let last = self.last_sequence.0;
         let numbers = format!("sequence numbers end at {last}");
@@ -457,8 +465,8 @@ impl Cluster {
         let primaries = (0..=self.last_view.0).map(|view| self.sizes.primary(View(view)));
         let correct = self.sizes.replicas.difference(self.byzantine);
         let mut distinct: NodeSet = primaries.collect();
-        if self.is_served {
-            distinct.insert(SERVED_CONTACT);
+        if self.is_deployed {
+            distinct.insert(DEPLOYED_CONTACT);
         }
         correct.difference(distinct)
     }
@@ -536,6 +544,7 @@ fn safety_models() -> Vec<Check> {
                 .except(REPLACED)
                 .except(SERVES)
         })
+        // `cross_checked` also compares the state counts with those of a brute-force search.
         .cross_checked(),
         check("crash", crash())
             .describe("4 replicas, 1 view, 2 requests, Byzantine backup, 1 crash")
@@ -640,8 +649,8 @@ fn faulty_replica_models() -> Vec<Check> {
 /// and a Byzantine primary. No input is withheld, except the suspicion of the last primary. The
 /// window between the watermarks is scaled down to one sequence number.
 fn one_request_models() -> Vec<Check> {
-    let served = |cluster| Cluster {
-        is_served: true,
+    let deployed = |cluster| Cluster {
+        is_deployed: true,
         requests: Vec::new(),
         ..cluster
     };
@@ -657,23 +666,24 @@ fn one_request_models() -> Vec<Check> {
             let cluster = Cluster {
                 requests: vec![rival],
                 replies: vec![sum(5)],
-                ..served(Cluster::four(0, 1))
+                ..deployed(Cluster::four(0, 1))
             };
             model("deployed-one-request-one-view", &cluster).describe(
-                "served settings, 1 view, 1 request; the primary sends all that it can sign, also \
-                 for a request of its own, and a false reply",
+                "deployed settings, 1 view, 1 request; the primary sends all that it can sign, \
+                 also for a request of its own, and a false reply",
             )
         }),
         Check::holds_by_subsumption(move || {
-            let cluster = served(first_primary(Behaviour::Votes));
+            let cluster = deployed(first_primary(Behaviour::Votes));
             model("deployed-one-request-votes", &cluster).describe(
-                "served settings, 2 views, 1 request; the first primary sends any orders and votes",
+                "deployed settings, 2 views, 1 request; the first primary sends any orders and \
+                 votes",
             )
         }),
         Check::holds_by_subsumption(move || {
-            let cluster = served(first_primary(Behaviour::All));
+            let cluster = deployed(first_primary(Behaviour::All));
             model("deployed-one-request", &cluster).describe(
-                "served settings, 2 views, 1 request; the first primary sends any orders, votes \
+                "deployed settings, 2 views, 1 request; the first primary sends any orders, votes \
                  and view changes",
             )
         })
@@ -840,7 +850,7 @@ fn soundness_checks() -> Vec<SoundnessCheck> {
         SoundnessCheck::new("fused steps hide no seeded bug", || {
             Ok(violations::are_found_fused()?)
         }),
-        SoundnessCheck::new("every pair of served features shares a model", || {
+        SoundnessCheck::new("every pair of deployed features shares a model", || {
             Ok(deployed::has_every_pair()?)
         }),
     ]

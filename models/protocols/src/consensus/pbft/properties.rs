@@ -2,11 +2,11 @@
 //! the history of the correct replicas.
 
 use quorate_checker::check::Check;
+use quorate_checker::model::{ClusterModel, kind};
 use quorate_checker::property::Property;
 use quorate_checker::scope::{observed, of_nodes};
 use quorate_checker::state::{NodeState, Snapshot};
 use quorate_checker::variant::Variant;
-use quorate_checker::model::{ClusterModel, kind};
 use quorate_machine::NodeSet;
 use quorate_protocols::consensus::pbft::{Durable, Message, Sequence, Sizes, View, ViewStatus};
 

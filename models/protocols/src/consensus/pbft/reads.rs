@@ -8,7 +8,7 @@ use quorate_protocols::consensus::pbft::{
 use quorate_prover::{Abstraction, Argument as _, Quorum, Refinement, Value, View, hashed};
 pub use quorate_specs::PBFT_READS as READS;
 
-/// Ties the replica and its clients to [`READS`].
+/// Returns the check that each step of a replica or a client refines [`READS`].
 pub(super) fn refinement<K: Keys>() -> Refinement<ReadsAbstraction<K>> {
     Refinement::new(&READS, |step: &Step<'_, Pbft<K>>| {
         [ReadsAbstraction {
@@ -18,7 +18,7 @@ pub(super) fn refinement<K: Keys>() -> Refinement<ReadsAbstraction<K>> {
             byzantine: step.byzantine,
         }]
     })
-    .among_other_models()
+    .allow_untaken_actions()
 }
 
 /// The configuration on which the meaning of one step depends.
@@ -56,12 +56,19 @@ impl<K: Keys> Abstraction for ReadsAbstraction<K> {
             view.local("prepared", sequence.0);
             view.fact("commit", (self.me, sequence.0));
         }
-        for call in state.volatile.iter().flat_map(|it| it.waiting.values()) {
+        for call in state
+            .volatile
+            .iter()
+            .flat_map(|volatile| volatile.waiting.values())
+        {
             for (by, reply) in &call.readings {
                 view.fact("reading", (*by, asked_by(&call.request), hashed(reply)));
             }
         }
-        let waiting = state.volatile.iter().flat_map(|it| it.reads.values());
+        let waiting = state
+            .volatile
+            .iter()
+            .flat_map(|volatile| volatile.reads.values());
         waiting.for_each(|request| view.fact("called", asked_by(request)));
     }
 
@@ -81,8 +88,8 @@ impl<K: Keys> Abstraction for ReadsAbstraction<K> {
         }
     }
 
-    /// A reply does not say whether its read was ordered. So only the replies that the reading of
-    /// another replica completes are claimed.
+    /// A reply does not say whether its read was ordered. So a reply is checked only if another
+    /// replica's `Reading` (its response to an optimistic read) completes the quorum.
     fn event(&self, event: &Event, step: &Step<'_, Pbft<K>>, view: &mut View<'_>) {
         if let Event::Replied { reply, .. } = event
             && let Some((_, Message::Reading(reading))) = step.received

@@ -1,6 +1,9 @@
 //! The meaning of records, answers and replies in the terms of `pbft-replies.spec`.
 //!
 //! Each client is an instance of the specification, so a step costs nothing for the other clients.
+//!
+//! A *record* is what a replica keeps of a client's last request. An *answer* is one replica's
+//! response to an ordered request, and a *reply* is the result that the client accepts.
 
 use quorate_checker::histories::Specification as _;
 use quorate_checker::refinement::{StateRef, Step};
@@ -16,9 +19,9 @@ pub use quorate_specs::PBFT_REPLIES as REPLIES;
 use crate::common::kv::OneStore;
 use crate::common::prelude::*;
 
-/// Ties the replica and its clients to [`REPLIES`].
+/// Returns the check that each step of a replica or a client refines [`REPLIES`].
 ///
-/// A step that installs a transferred state is passed over. Its records are those of a stable
+/// A step that installs a transferred state is not checked. Its records are those of a stable
 /// checkpoint, which the property *one state* checks.
 pub(super) fn refinement<K: Keys>() -> Refinement<OneClient<K>> {
     Refinement::new(&REPLIES, |step: &Step<'_, Pbft<K>>| {
@@ -37,7 +40,7 @@ pub(super) fn refinement<K: Keys>() -> Refinement<OneClient<K>> {
         };
         concerned(step).into_iter().map(instance).collect()
     })
-    .among_other_models()
+    .allow_untaken_actions()
 }
 
 /// The requests of one client, in one step of one node.
@@ -82,7 +85,7 @@ fn concerned<K: Keys>(step: &Step<'_, Pbft<K>>) -> BTreeSet<Client> {
             clients.insert(client_of(&answer.value));
         }
     }
-    let [before, after] = [&step.before, &step.after].map(|it| &it.durable.service.sessions);
+    let [before, after] = [&step.before, &step.after].map(|state| &state.durable.service.sessions);
     clients.extend(after.changed_since(before).map(|(client, _)| *client));
     if let (Some(before), Some(after)) = (step.before.volatile, step.after.volatile) {
         let changed = after
@@ -92,7 +95,7 @@ fn concerned<K: Keys>(step: &Step<'_, Pbft<K>>) -> BTreeSet<Client> {
         let own = changed.chain(after.waiting.removed_since(&before.waiting));
         clients.extend(own.map(|id| (step.node, *id)));
     }
-    clients.extend(step.call.map(|it| (step.node, it.request_id.client)));
+    clients.extend(step.call.map(|call| (step.node, call.request_id.client)));
     clients
 }
 
@@ -129,7 +132,7 @@ fn results<K: Keys>(step: &Step<'_, Pbft<K>>) -> Vec<[Value; 2]> {
 fn declines(reply: Value) -> bool {
     [Reply::Forgotten, Reply::Conflict]
         .iter()
-        .any(|it| hashed(it) == reply)
+        .any(|refusal| hashed(refusal) == reply)
 }
 
 impl<K: Keys> Abstraction for OneClient<K> {
@@ -137,7 +140,8 @@ impl<K: Keys> Abstraction for OneClient<K> {
 
     const LIES: &'static [&'static str] = &["lie"];
 
-    /// A step knows only the results that it computes, and a transfer of the state is passed over.
+    /// Taken on trust: the abstraction of a step knows only the results that the step computes, and
+    /// a state transfer is not checked.
     const TRUSTED: &'static [Trusted] = &[Trusted::Name("gives"), Trusted::UncheckedSteps];
 
     fn instance(&self) -> Value {
@@ -146,12 +150,14 @@ impl<K: Keys> Abstraction for OneClient<K> {
 
     fn state(&self, state: &StateRef<'_, Pbft<K>>, view: &mut View<'_>) {
         let record = state.durable.service.sessions.get(&self.client);
-        if let Some(record) = record.filter(|it| !declines(hashed(&it.reply))) {
+        if let Some(record) = record.filter(|record| !declines(hashed(&record.reply))) {
             let request = request(self.client, record.serial, record.digest);
             view.fact("result", (request, hashed(&record.reply)));
         }
         let (node, id) = self.client;
-        let call = state.volatile.and_then(|it| it.waiting.get(&id));
+        let call = state
+            .volatile
+            .and_then(|volatile| volatile.waiting.get(&id));
         if let Some(call) = call.filter(|_| node == self.me) {
             for (by, reply) in &call.answers {
                 view.fact(
@@ -174,7 +180,7 @@ impl<K: Keys> Abstraction for OneClient<K> {
         }
     }
 
-    /// The reply to a read that readings may have completed is left to `pbft-reads.spec`.
+    /// The reply to a read that may have been served optimistically is left to `pbft-reads.spec`.
     fn event(&self, event: &Event, step: &Step<'_, Pbft<K>>, view: &mut View<'_>) {
         let (node, id) = self.client;
         let Event::Replied { call_id, reply } = event else {
@@ -183,15 +189,15 @@ impl<K: Keys> Abstraction for OneClient<K> {
         let waiting = step
             .before
             .volatile
-            .and_then(|it| it.waiting.get(&id))
-            .filter(|it| it.call_id == *call_id)
-            .map(|it| it.request.value.clone());
+            .and_then(|volatile| volatile.waiting.get(&id))
+            .filter(|waiting| waiting.call_id == *call_id)
+            .map(|waiting| waiting.request.value.clone());
         let called = step
             .call
-            .filter(|it| it.call_id == *call_id && it.request_id.client == id)
-            .map(|it| Request {
-                request_id: it.request_id,
-                operation: it.operation.clone(),
+            .filter(|call| call.call_id == *call_id && call.request_id.client == id)
+            .map(|call| Request {
+                request_id: call.request_id,
+                operation: call.operation.clone(),
             });
         if let Some(request) = waiting.or(called).filter(|_| node == self.me) {
             let may_be_read =
@@ -210,7 +216,7 @@ impl<K: Keys> Abstraction for OneClient<K> {
     /// false, which can only disable an action.
     fn relation(&self, name: &str, arguments: &[Value]) -> Option<bool> {
         match (name, arguments) {
-            ("honest", &[node]) => Some(self.byzantine.iter().all(|it| it.value() != node)),
+            ("honest", &[node]) => Some(self.byzantine.iter().all(|faulty| faulty.value() != node)),
             ("gives", &[request, reply]) => Some(self.results.contains(&[request, reply])),
             ("declines", &[reply]) => Some(declines(reply)),
             _ => None,

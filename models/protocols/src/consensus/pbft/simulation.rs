@@ -10,7 +10,7 @@ use quorate_protocols::consensus::pbft::{
 };
 use quorate_protocols::values::kv::{CLIENTS_MAX, Operation, Reply, RequestId};
 use quorate_simulation::{
-    Adversary, Attempt, Bug, Collection, Member, Properties, Retries, Rng, Simulation,
+    Adversary, Attempt, Bug, Collection, Guarantees, Member, Retries, Rng, Simulation,
     SystemUnderTest, Tolerance, encoded_bytes, ms,
 };
 
@@ -90,9 +90,9 @@ impl SystemUnderTest for SimulatedPbft {
             .collect()
     }
 
-    fn properties(&self, replica: &Replica) -> Properties {
+    fn guarantees(&self, replica: &Replica) -> Guarantees {
         let timeouts = &replica.timeouts;
-        Properties {
+        Guarantees {
             // The timeout doubles with each view that fails, during the faults too.
             recovery: 64 * 2 * ms(timeouts.suspect_ms.into()),
             latency: ms(timeouts.resend_ms.into()),
@@ -102,7 +102,7 @@ impl SystemUnderTest for SimulatedPbft {
                 .then_some(ms(timeouts.idle_ms.into()) / 3),
             retries: Retries::AtSameNode,
             repair: None,
-            // With the deployed number, the records of clients would still be filling up.
+            // With the server's default limit, the records of clients would still be filling up.
             collection: (replica.clients_max < CLIENTS_MAX).then_some(Collection {
                 within: 4 * ms(timeouts.resend_ms.into()),
                 frees_deleted_keys: true,
@@ -137,7 +137,7 @@ impl SystemUnderTest for SimulatedPbft {
     /// others have displaced any record, so it need not be served.
     fn serving(&self, cluster: &Simulation<Replica>) -> NodeSet {
         let any = cluster.members.values().next();
-        any.map_or(NodeSet::EMPTY, |it| it.machine.sizes.replicas)
+        any.map_or(NodeSet::EMPTY, |member| member.machine.sizes.replicas)
     }
 
     /// As many replicas as may fail have already crashed.
@@ -186,7 +186,7 @@ impl SystemUnderTest for SimulatedPbft {
         let sizes = replica.sizes;
         let mut stable = durable.stable.iter();
         let mut certificates = durable.certificates.values();
-        let promises = [
+        let invariants = [
             (
                 "a replica never goes back",
                 durable.view >= before.view
@@ -196,8 +196,9 @@ impl SystemUnderTest for SimulatedPbft {
             // Others would refuse the view changes of a replica whose proofs have another size.
             (
                 "a proof has exactly a quorum",
-                stable.all(|it| it.proof.0.len() == sizes.checkpoints)
-                    && certificates.all(|it| it.prepares.0.len() == sizes.prepares),
+                stable.all(|stable| stable.proof.0.len() == sizes.checkpoints)
+                    && certificates
+                        .all(|certificate| certificate.prepares.0.len() == sizes.prepares),
             ),
             (
                 "the disk is bounded",
@@ -227,8 +228,8 @@ impl SystemUnderTest for SimulatedPbft {
                         <= sizes.replicas.len(),
             ),
         ];
-        let broken = promises.into_iter().find(|(_, is_kept)| !is_kept);
-        broken.map(|(promise, _)| promise)
+        let broken = invariants.into_iter().find(|(_, holds)| !holds);
+        broken.map(|(name, _)| name)
     }
 
     fn adversary(&self, replica: &Replica) -> Option<Adversary<Replica>> {
@@ -264,7 +265,8 @@ fn parts_fit(replica: &Replica, parts: &[Part]) -> bool {
     bytes < replica.transfer_bytes && parts.iter().all(|part| node_fits(replica, &part.node))
 }
 
-/// The two differ only during a view change, which empties the slots and keeps the certificates.
+/// A seeded bug: a read waits for the prepared slots instead of the certificates. The two differ
+/// only during a view change, which empties the slots and keeps the certificates.
 #[derive(Clone, Copy, Debug)]
 struct ReadWaitsForSlots;
 
@@ -339,10 +341,10 @@ fn invent(rng: &mut Rng, me: NodeId) -> Message {
 /// Another message that the Byzantine sender of `message` can sign. Its lies fit together: it votes
 /// for the batch that it has made up as a primary.
 fn lie(me: NodeId, mut message: Message) -> Message {
-    let made_up = |it: Assignment| Batch(vec![request(0, it.sequence.0, 0)]);
-    let other = |it: Assignment| Assignment {
-        digest: Symbolic::Checked.digest(&made_up(it)),
-        ..it
+    let made_up = |assignment: Assignment| Batch(vec![request(0, assignment.sequence.0, 0)]);
+    let other = |assignment: Assignment| Assignment {
+        digest: Symbolic::Checked.digest(&made_up(assignment)),
+        ..assignment
     };
     let wrong = |answer: &pbft::Answer| pbft::Answer {
         view: answer.view.next(),
@@ -356,8 +358,8 @@ fn lie(me: NodeId, mut message: Message) -> Message {
         }
         Message::Prepare(vote) => *vote = signed(me, Prepare(other(vote.value.0))),
         Message::Commit(vote) => *vote = signed(me, Commit(other(vote.value.0))),
-        Message::Answer(it) => *it = signed(me, wrong(&it.value)),
-        Message::Reading(it) => *it = signed(me, Reading(wrong(&it.value.0))),
+        Message::Answer(answer) => *answer = signed(me, wrong(&answer.value)),
+        Message::Reading(reading) => *reading = signed(me, Reading(wrong(&reading.value.0))),
         Message::Checkpoint(vote) => {
             let digest = Digest([7; 32]);
             let sequence = vote.value.sequence;
@@ -376,7 +378,9 @@ fn lie(me: NodeId, mut message: Message) -> Message {
                 last.node = Node::Page(Vec::new());
             }
         }
-        Message::Request(it) | Message::Read(it) => it.value.operation = forged_write(),
+        Message::Request(request) | Message::Read(request) => {
+            request.value.operation = forged_write();
+        }
     }
     message
 }

@@ -26,8 +26,8 @@ pub(crate) fn draw(node: &Drawn<'_, Variant<Replica>>) -> StateView {
     of_node(node, |request| operation(&request.value.operation))
 }
 
-/// The state view of a node in a model about clients. A request shows its signer and its id too, as in
-/// `n4c0#1:x=A`.
+/// The state view of a node in a model about clients. A request shows its signer and its id too, as
+/// in `n4c0#1:x=A`.
 pub(super) fn draw_with_request_ids(node: &Drawn<'_, Variant<Replica>>) -> StateView {
     of_node(node, |request| {
         let id = request.value.request_id;
@@ -37,7 +37,10 @@ pub(super) fn draw_with_request_ids(node: &Drawn<'_, Variant<Replica>>) -> State
 }
 
 fn of_node(node: &Drawn<'_, Variant<Replica>>, name: Naming) -> StateView {
-    let waiting = node.volatile.into_iter().flat_map(|it| it.waiting.values());
+    let waiting = node
+        .volatile
+        .into_iter()
+        .flat_map(|volatile| volatile.waiting.values());
     let calls = waiting.map(|call| {
         let answered: NodeSet = call
             .answers
@@ -71,21 +74,31 @@ fn of_replica(node: &Drawn<'_, Variant<Replica>>, name: Naming) -> StateView {
         let tile = batch(replica, durable, slot.digest, name).note(phase);
         (*sequence, tile.settled(slot.stage == Stage::Committed))
     });
-    let certified = durable.certificates.values().map(|it| it.assignment);
+    let certified = durable
+        .certificates
+        .values()
+        .map(|certificate| certificate.assignment);
     let earlier: BTreeMap<Sequence, Tile> = certified
-        .filter(|it| it.view != durable.view)
-        .map(|it| {
-            let tile = batch(replica, durable, it.digest, name);
-            (it.sequence, tile.note(format!("view{}", it.view.0)))
+        .filter(|assignment| assignment.view != durable.view)
+        .map(|assignment| {
+            let tile = batch(replica, durable, assignment.digest, name);
+            (
+                assignment.sequence,
+                tile.note(format!("view{}", assignment.view.0)),
+            )
         })
         .collect();
-    let mut state_view = with_facts(facts(node)).row("slots", aligned(slots.collect(), durable.low()));
+    let mut state_view =
+        with_facts(facts(node)).row("slots", aligned(slots.collect(), durable.low()));
     if !earlier.is_empty() {
         state_view = state_view.row("certificates", aligned(earlier, durable.low()));
     }
     if let Some(memory) = node.volatile {
         state_view = with_votes(state_view, memory);
-        let pending = memory.pending.values().map(|it| Tile::new(name(it)));
+        let pending = memory
+            .pending
+            .values()
+            .map(|request| Tile::new(name(request)));
         state_view = state_view.row_if_any("pending", pending);
     }
     state_view.row_if_any("values", values(&durable.service.values))
@@ -99,20 +112,23 @@ fn facts(node: &Drawn<'_, Variant<Replica>>) -> [Option<String>; 7] {
         ViewStatus::Active if is_primary => "primary",
         ViewStatus::Active => "backup",
     };
-    let fetching = node.volatile.and_then(|it| it.fetching.as_ref());
+    let fetching = node
+        .volatile
+        .and_then(|volatile| volatile.fetching.as_ref());
     let loans = node
         .volatile
-        .map(|it| &it.loans)
-        .filter(|it| !it.is_empty());
-    let failed_views = node.volatile.map_or(0, |it| it.failed_views);
+        .map(|volatile| &volatile.loans)
+        .filter(|loans| !loans.is_empty());
+    let failed_views = node.volatile.map_or(0, |volatile| volatile.failed_views);
     [
         Some(role.to_owned()),
         Some(format!("view {}", durable.view.0)),
         unless_zero("executed", durable.service.executed.0),
         unless_zero("stable checkpoint", durable.low().0),
         unless_zero("failed views", failed_views.into()),
-        fetching.map(|it| format!("fetching state {}", it.stable.checkpoint.sequence.0)),
-        loans.map(|it| format!("state to {}", list(it.keys()))),
+        fetching
+            .map(|fetching| format!("fetching state {}", fetching.stable.checkpoint.sequence.0)),
+        loans.map(|loans| format!("state to {}", list(loans.keys()))),
     ]
 }
 
@@ -135,7 +151,7 @@ fn with_votes(state_view: StateView, memory: &Volatile) -> StateView {
     let changes = memory
         .view_changes
         .iter()
-        .map(|(by, it)| Tile::new(format!("{by}→view{}", it.value.view.0)));
+        .map(|(by, change)| Tile::new(format!("{by}→view{}", change.value.view.0)));
     state_view
         .row_if_any("prepares", prepares)
         .row_if_any("commits", commits)

@@ -92,7 +92,7 @@ impl Keys for Symbolic {
         let mut digest = [0; 32];
         if digest.len() <= encoding.len() {
             // Values this large occur only with `Symbolic::Of`, and in the long runs that check
-            // progress.
+            // liveness.
             encoding = fingerprint(&encoding).to_le_bytes().into();
         }
         digest[..encoding.len()].copy_from_slice(&encoding);

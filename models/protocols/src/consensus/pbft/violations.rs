@@ -28,7 +28,7 @@ pub(super) fn checks() -> Vec<Check> {
         execution(),
         request_ids(),
         reads(),
-        progress(),
+        liveness(),
     ];
     lists.into_iter().flatten().collect()
 }
@@ -185,9 +185,9 @@ fn view_changes() -> Vec<Check> {
     ]
 }
 
-/// Checks that fusing steps, a reduction of the search, hides no seeded bug. The reduced search
-/// must find each violation of a property that fusing preserves, including those of the checks that
-/// run only with `--deep`.
+/// Checks that step fusion, a reduction that merges each invisible step into the visible step that
+/// it leads to, hides no seeded bug. The reduced search must find each violation of a property that
+/// fusing preserves, including those of the checks that run only with `--deep`.
 pub(super) fn are_found_fused() -> Result<(), String> {
     let options = Options {
         stop: Stop::AtViolation,
@@ -199,7 +199,7 @@ pub(super) fn are_found_fused() -> Result<(), String> {
         if let [property] = model.properties() {
             let property = property.name;
             if search(&model, options, &mut ignore_progress).verdict
-                != (Verdict::Refuted { property })
+                != (Verdict::Violation { property })
             {
                 return Err(format!(
                     "{} keeps {property:?} with fused steps",
@@ -321,7 +321,7 @@ fn reads() -> Vec<Check> {
     ]
 }
 
-fn progress() -> Vec<Check> {
+fn liveness() -> Vec<Check> {
     let correct = || Cluster::new(Sizes::of(4), &[], 2);
     vec![
         Check::violates(EXECUTED, move || {

@@ -1,8 +1,10 @@
-//! The meaning of the real Raft's states and messages in the terms of `raft.spec` and
+//! The meaning of the implementation's states and messages in the terms of `raft.spec` and
 //! `raft-members.spec`.
 //!
-//! The local state is what is on disk, with the role and the commit index. A served leader sends an
-//! entry before it has written that entry, so its `end` can be ahead of its `last`.
+//! The local state is what is on disk, with the role and the commit index. A leader of the full
+//! Raft ([`Server`]) sends an entry before it has written that entry, so in the specification its
+//! `end` can be ahead of its `last`, the last index on disk. A *fact* is what a message or a state
+//! asserts. Once it is true, it stays true, and any node may use it.
 
 pub mod reads;
 
@@ -29,7 +31,7 @@ pub enum Voters {
     Changing,
 }
 
-/// The oracle for the steps of [`Raft`], or of the [`Server`] that contains it.
+/// Returns the refinement check for the steps of [`Raft`], or of the [`Server`] that contains it.
 pub fn refinement<M: HasRaft>(voters: Voters) -> Refinement<RaftAbstraction<M>> {
     let specification = match voters {
         Voters::Fixed => &FIXED_VOTERS,
@@ -38,7 +40,7 @@ pub fn refinement<M: HasRaft>(voters: Voters) -> Refinement<RaftAbstraction<M>> 
     Refinement::new(specification, move |step: &Step<'_, M>| {
         [RaftAbstraction::new(step.machine, voters)]
     })
-    .among_other_models()
+    .allow_untaken_actions()
 }
 
 /// [`Raft`], or the [`Server`] that contains it.
@@ -143,7 +145,8 @@ impl<M: HasRaft> RaftAbstraction<M> {
     /// The members that a snapshot names. Before the first change, it names none.
     fn governing(&self, members: Option<CurrentMembership>) -> Governing {
         let first = (Index(0), Membership::of(self.first));
-        let (index, membership) = members.map_or(first, |it| (it.index, it.membership));
+        let (index, membership) =
+            members.map_or(first, |members| (members.index, members.membership));
         let members = members_value(membership);
         Governing { index, members }
     }
@@ -177,7 +180,7 @@ impl<M: HasRaft> RaftAbstraction<M> {
         Some(Governing { index, members })
     }
 
-    /// Adds the content of each entry of a log, and the members that govern it.
+    /// Adds the content of each entry of a log, and the configuration in force at that entry.
     fn add_contents(&self, durable: &Durable, log: &Log, view: &mut View<'_>) {
         let snapshot = &durable.snapshot;
         let mut governing = self.governing(snapshot.members);
@@ -259,7 +262,9 @@ impl<M: HasRaft> Abstraction for RaftAbstraction<M> {
 
         // A node applies each entry in the step in which it learns of the commit.
         let volatile = state.volatile.map(M::volatile);
-        let commit = volatile.map_or(snapshot.position.index, |it| it.commit).0;
+        let commit = volatile
+            .map_or(snapshot.position.index, |volatile| volatile.commit)
+            .0;
         view.local("commit", commit);
         view.local("done", commit);
         view.fact("reached", commit);
@@ -329,18 +334,25 @@ impl<M: HasRaft> Abstraction for RaftAbstraction<M> {
     }
 
     fn event(&self, event: &M::Event, step: &Step<'_, M>, view: &mut View<'_>) {
-        // A leader that answers the call of an entry says that the entry has been applied, unless
-        // it only passes on the answer of an earlier leader.
+        // A leader that answers the client request of an entry says that the entry has been
+        // applied, unless it only passes on the answer of an earlier leader.
         if let Event::Replied { call_id, .. } = event
             && !matches!(step.received, Some((_, Message::Answer(..))))
-            && let Some(Role::Leader(leader)) = step.before.volatile.map(|it| &M::volatile(it).role)
-            && let Some((index, _)) = leader.waiting.iter().find(|(_, it)| *it == call_id)
+            && let Some(Role::Leader(leader)) = step
+                .before
+                .volatile
+                .map(|volatile| &M::volatile(volatile).role)
+            && let Some((index, _)) = leader
+                .waiting
+                .iter()
+                .find(|(_, waiting)| *waiting == call_id)
         {
             view.fact("reached", index.0);
         }
         if let Event::Committed { index, entry, .. } = event {
             view.fact("applied", (index.0, hashed(&entry.command)));
-            // This tells the search what was proposed, if the step also compacts the entry.
+            // This tells the refinement check what was proposed, if the step also compacts the
+            // entry.
             self.add_content(index.0, entry, view);
         }
     }
@@ -368,34 +380,38 @@ impl<M: HasRaft> Abstraction for RaftAbstraction<M> {
         (name == "first").then(|| members_value(Membership::of(self.first)))
     }
 
-    /// The only member of a cluster can win a term and serve many calls in one step. Its vote ends
-    /// as it began, so the search does not see `advance` as progress.
+    /// The only member of a cluster can win a term and serve many client requests in one step. Its
+    /// vote is the same before and after, so the refinement check would not try the action
+    /// `advance` unless it is suggested.
     fn suggest(&self, step: &Step<'_, M>, suggestions: &mut Suggestions<'_>) {
         let term = step.after.durable.term;
-        let role = step.after.volatile.map(|it| &M::volatile(it).role);
+        let role = step
+            .after
+            .volatile
+            .map(|volatile| &M::volatile(volatile).role);
         if term > step.before.durable.term && matches!(role, Some(Role::Leader(_))) {
             suggestions.action("advance", term.0);
         }
         // One acknowledgement can commit entries among the old members, and then let a change
-        // begin. The search would begin with the change, and could no longer commit them.
-        let members = |state: &StateRef<'_, M>| state.volatile.map(|it| M::volatile(it).members);
+        // begin. The refinement check would try the change first, and could no longer commit them.
+        let members =
+            |state: &StateRef<'_, M>| state.volatile.map(|volatile| M::volatile(volatile).members);
         if let (Some(old), Some(new)) = (members(&step.before), members(&step.after))
             && old.index < new.index
             && self.voters == Voters::Changing
             && matches!(role, Some(Role::Leader(_)))
         {
             let command = hashed(&<Command>::Members(new.membership));
-            let [from, to] = [old, new].map(|it| members_value(it.membership));
+            let [from, to] = [old, new].map(|members| members_value(members.membership));
             let commit = step
                 .after
                 .volatile
-                .map(|it| M::volatile(it).commit.0)
-                .unwrap_or(0)
+                .map_or(0, |volatile| M::volatile(volatile).commit.0)
                 .min(new.index.0 - 1);
             if step
                 .before
                 .volatile
-                .is_some_and(|it| M::volatile(it).commit.0 < commit)
+                .is_some_and(|volatile| M::volatile(volatile).commit.0 < commit)
             {
                 suggest_writes(step, commit, suggestions);
                 suggestions.action("decide", (commit, old.index.0, term.0, from));
@@ -416,7 +432,7 @@ fn suggest_writes<M: HasRaft>(step: &Step<'_, M>, commit: u64, suggestions: &mut
     };
     let indices = step.before.durable.log.last().index.0..=commit;
     let positions: Vec<_> = indices
-        .filter_map(|it| proposed.position(Index(it)))
+        .filter_map(|index| proposed.position(Index(index)))
         .collect();
     for (previous, next) in positions.iter().zip(positions.iter().skip(1)) {
         suggestions.action(

@@ -22,7 +22,7 @@ use super::script::Op::{Get, Increment, Put, Retry};
 use super::script::Script;
 use super::{
     Cluster, DIVERGED, FIGURE_8, FOUR_TERMS, Model, NO_OPS, ONE_TERM, PAIR, READS, THREE, TWO_READ,
-    fair_runs, reading_twice, serving, model,
+    fair_runs, model, reading_twice, serving,
 };
 use crate::common::prelude::with;
 
@@ -86,7 +86,6 @@ pub(super) fn checks() -> Vec<Check> {
     checks.into_iter().flatten().collect()
 }
 
-#[expect(clippy::too_many_lines, reason = "a list of checks")]
 fn of_elections() -> Vec<Check> {
     let one_crash = Cluster {
         crashes: 1,

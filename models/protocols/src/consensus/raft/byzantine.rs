@@ -2,9 +2,9 @@
 //! without that assumption.
 
 use quorate_checker::check::Check;
+use quorate_checker::model::Byzantine;
 use quorate_checker::state::Envelope;
 use quorate_checker::variant::Variant;
-use quorate_checker::model::Byzantine;
 use quorate_machine::NodeId;
 use quorate_protocols::consensus::raft::Message;
 

@@ -1,29 +1,31 @@
-//! Raft as `quorate serve` runs it: a [`Server`] from [`Server::new`], with smaller sizes.
+//! Raft as `quorate serve` runs it: a [`Server`] from [`Server::new`], with smaller sizes. These
+//! are the *deployed settings*.
 //!
-//! Pre-votes, quorum checks, no-ops, pipelining, snapshots, membership changes, forwarding of calls
-//! to the leader, and sending entries before they are on the leader's disk are on in every model
-//! here. No search can exhaust all that these features do at once, so a [`Setup`] withholds some
-//! inputs, and each verdict names them. `grid.rs` builds models for every pair of [`Feature`]s, and
-//! `models.rs` and `forwarding.rs` have those for what the grid cannot reach.
+//! Pre-votes, quorum checks, no-ops, pipelining, snapshots, membership changes, forwarding of
+//! client requests to the leader, and sending entries before they are on the leader's disk are on
+//! in every model here. An exhaustive search of all these features at once is too large, so a
+//! [`Setup`] withholds some inputs, and the checker's report names them. `feature_combinations.rs`
+//! builds models for every pair of [`Feature`]s, and `models.rs` and `forwarding.rs` have those for
+//! what those models cannot reach.
 //!
-//! Progress is checked by a *fair suffix*: one fair run without further faults, which the checker
+//! Liveness is checked by a *fair suffix*: one fair run without further faults, which the checker
 //! starts from every reachable state. The bounds of a model do not apply in a fair suffix.
 
-mod beginnings;
 mod bugs;
-mod partitions;
+mod feature_combinations;
 mod features;
 mod forwarding;
-mod grid;
 mod history;
-mod impossible;
-mod kinds;
-mod progress;
+mod invalid_messages;
+mod liveness;
+mod models;
+mod partitions;
+mod prefixes;
 mod promotion;
 mod properties;
-mod refusals;
-mod slow;
-mod models;
+mod refused_requests;
+mod slow_networks;
+mod transition_kinds;
 
 use std::time::Duration;
 
@@ -31,10 +33,10 @@ use quorate_checker::bounds::Bound;
 use quorate_checker::check::Check;
 use quorate_checker::clocks::{Timed, TimedEvent};
 use quorate_checker::ghost::Ghost;
+use quorate_checker::model::{ClusterModel, TransitionKind};
 use quorate_checker::scope::{observed, of_nodes};
 use quorate_checker::tooling::DynModel;
 use quorate_checker::variant::{Make, Mutation, Variant};
-use quorate_checker::model::{TransitionKind, ClusterModel};
 use quorate_machine::{Input, Machine, NodeId, NodeSet, Outbox, State};
 use quorate_protocols::consensus::raft::server::{Call, Event, Message, Server, Timer};
 use quorate_protocols::consensus::raft::{
@@ -44,15 +46,15 @@ use quorate_protocols::consensus::raft::{
 use super::abstraction::{Voters, reads, refinement};
 use super::history::{OPERATOR, call_id};
 use super::leases::{self, HasTimers, LeaseHistory, Timeouts};
-use super::state_view::of_server;
 use super::properties::{
     A_LEADER_COMMITS, HasHistory, HasRaft, LINEARIZABLE, SECOND_MAJORITY, STORES, lacks_quorum,
     no_second_majority, stores, with_safety,
 };
 use super::script::Op::Put;
+use super::state_view::of_server;
 use super::{COMMITTED, NEW_CLIENT, calls};
+pub use feature_combinations::{DURING_CHANGE, REELECTED};
 pub use features::Feature;
-pub use grid::{DURING_CHANGE, REELECTED};
 use history::ServerHistory;
 use properties::HasServer;
 pub(super) use properties::message_fits;
@@ -62,8 +64,8 @@ const READ: &str = "a read returns";
 const CORRECT: Make<'static, Server> = &Variant::correct;
 
 /// The usual time within which a cluster must make progress once faults end. The limit is below the
-/// three seconds after which a member abandons a call, so abandoning does not count as progress.
-/// Only a removed member may have to wait that long.
+/// three seconds after which a member abandons a client request, so abandoning does not count as
+/// progress. Only a removed member may have to wait that long.
 const SOON: Duration = Duration::from_secs(2);
 
 type Member = Variant<Server>;
@@ -71,7 +73,7 @@ type Model = ClusterModel<Member, ServerHistory>;
 type TimedModel = ClusterModel<Timed<Member, Timeouts>, LeaseHistory>;
 
 pub(super) fn models() -> Vec<Check> {
-    let mut all = grid::models();
+    let mut all = feature_combinations::models();
     all.extend(models::models());
     all.extend(forwarding::models());
     all
@@ -116,14 +118,14 @@ struct Setup {
     rounds: u64,
     /// Whether a quorum check may come at any time. Otherwise it comes only in fair suffixes.
     checks_quorum: bool,
-    /// Whether a call or a poll may time out at any time. Otherwise they time out only in
+    /// Whether a client request or a poll may time out at any time. Otherwise they time out only in
     /// fair suffixes. In a poll, the leader checks that a majority of the new voters answer before
     /// it changes the members.
     gives_up: bool,
     /// Whether heartbeats and retries may come at any time. Otherwise they come only in fair
     /// suffixes.
     repeats: bool,
-    /// The links that lose all messages except forwarded calls and their answers, until a fair
+    /// The links that lose all messages except forwarded requests and their answers, until a fair
     /// suffix begins. Each link is given as its sender and its receiver.
     lossy_links: &'static [(u64, u64)],
     snapshots: Snapshots,
@@ -138,13 +140,13 @@ struct Setup {
     clients_max: u32,
     lease_drift_ms: Option<u32>,
     /// Changes a setting, in the few models that check modes which only users of the library can
-    /// choose. The names of those models do not begin with `served-`.
-    unserved: fn(&mut Raft),
+    /// choose. The names of those models do not begin with `deployed-`.
+    customize: fn(&mut Raft),
 }
 
-/// Three members, of which n0 leads the only term. All timers that a setup can hold back fire only
-/// in fair suffixes.
-const QUIET: Setup = Setup {
+/// The base setup: three members, of which n0 leads the only term. All timers that a setup can hold
+/// back fire only in fair suffixes.
+const BASE: Setup = Setup {
     members: 3,
     spares: 0,
     voters_min: 3,
@@ -165,10 +167,10 @@ const QUIET: Setup = Setup {
     pending_max: 4,
     clients_max: 4,
     lease_drift_ms: None,
-    unserved: |_| {},
+    customize: |_| {},
 };
 
-/// Lossy links between n0 and n2: only forwarded calls and their answers get through.
+/// Lossy links between n0 and n2: only forwarded requests and their answers get through.
 const APART: &[(u64, u64)] = &[(0, 2), (2, 0)];
 
 /// Settings that take a snapshot every `entries` entries, send the snapshot one piece (a value or a
@@ -190,20 +192,20 @@ impl Setup {
     fn server(self, me: NodeId) -> Server {
         let members = NodeSet::first(self.members);
         let Server {
-            raft: mut served,
+            raft: mut deployed,
             command_bytes_max,
             timeouts,
             ..
         } = <Server>::deployed(me, members, 1, self.lease_drift_ms);
         // A leader with a flow-control window counts the heartbeats until it resends a snapshot.
         // Each value of the count is another state, so the interval is kept short.
-        served.timeouts.snapshot_resend_ms = 2 * served.timeouts.heartbeat_ms;
-        (self.unserved)(&mut served);
-        let flow = match served.flow {
+        deployed.timeouts.snapshot_resend_ms = 2 * deployed.timeouts.heartbeat_ms;
+        (self.customize)(&mut deployed);
+        let flow = match deployed.flow {
             Flow::Pipelined { .. } => Flow::Pipelined {
                 messages_max: self.messages_max,
             },
-            Flow::StopAndWait => served.flow,
+            Flow::StopAndWait => deployed.flow,
         };
         Server {
             raft: Raft {
@@ -216,7 +218,7 @@ impl Setup {
                 snapshots: self.snapshots,
                 clients_max: self.clients_max,
                 pending_max: self.pending_max,
-                ..served
+                ..deployed
             },
             command_bytes_max,
             snapshot_bytes: self.snapshot_bytes,
@@ -248,7 +250,7 @@ impl Setup {
         self.candidates
             .iter()
             .skip(1)
-            .any(|it| it.contains(&node.0))
+            .any(|candidates| candidates.contains(&node.0))
     }
 
     /// True if the timer fires only in fair suffixes. With leases, [`Bounds`] limits the
@@ -276,7 +278,10 @@ impl Setup {
     }
 
     /// Holds back the timers that fire only in fair suffixes, and describes the lossy links.
-    fn withholding<M: HasServer, G: Ghost<M>>(self, mut model: ClusterModel<M, G>) -> ClusterModel<M, G> {
+    fn withholding<M: HasServer, G: Ghost<M>>(
+        self,
+        mut model: ClusterModel<M, G>,
+    ) -> ClusterModel<M, G> {
         let timers = [
             (Timer::Raft(raft::Timer::Heartbeat), "heartbeats"),
             (Timer::Resend(0), "retries of calls"),
@@ -286,26 +291,31 @@ impl Setup {
         ];
         let held: Vec<&str> = timers
             .into_iter()
-            .filter(|(it, _)| self.holds_back(*it))
+            .filter(|(timer, _)| self.holds_back(*timer))
             .map(|(_, words)| words)
             .collect();
         if !held.is_empty() {
             model = model.fires_only_in_fair_suffix(&held.join(", "), move |timer| {
-                M::server_timer(timer).is_some_and(|it| self.holds_back(it))
+                M::server_timer(timer).is_some_and(|timer| self.holds_back(timer))
             });
         }
         if self.lossy_links.is_empty() {
             return model;
         }
         let link = |(from, to): &(u64, u64)| format!("from n{from} to n{to}");
-        let links: Vec<String> = self.lossy_links.iter().map(link).collect();
-        let links = links.join(" or ");
+        let links = self
+            .lossy_links
+            .iter()
+            .map(link)
+            .collect::<Vec<_>>()
+            .join(" or ");
         model.bounded_by(&format!(
             "only forwarded calls and their answers get {links}"
         ))
     }
 
-    /// A model with the properties that all served models have, and without clients.
+    /// A model with the properties that all models with the deployed settings have, and without
+    /// clients.
     fn model(self, name: &str, make: Make<'_, Server>) -> Model {
         let model = ClusterModel::new(name, self.bounded(make), ServerHistory::default())
             .state_view(|node| of_server(node.durable, node.volatile))
@@ -336,7 +346,7 @@ impl Setup {
         };
         let history = LeaseHistory::new(leases::DRIFT);
         let model = ClusterModel::new(name, with_clocks(setup.bounded(CORRECT)), history)
-            .state_view(|node| of_server(node.durable, node.volatile.map(|it| &it.volatile)))
+            .state_view(|node| of_server(node.durable, node.volatile.map(|timed| &timed.volatile)))
             .refines(refinement::<Server>(Voters::Changing))
             .fair_suffix_machines(with_clocks(setup.unbounded(CORRECT)))
             .always(observed(LINEARIZABLE), |seen| {
@@ -384,7 +394,7 @@ impl Setup {
                         .without_messages()
                         .despite(1, all);
                     // With only two voters, the node that stays down in the fair suffix may leave
-                    // no quorum to serve a call.
+                    // no quorum to serve a client request.
                     if self.voters_min >= 3 {
                         suffix.then_serves(all, calls(NEW_CLIENT, &[Put("Z")]).remove(0), is_reply)
                     } else {
@@ -402,8 +412,12 @@ pub fn timed_server(model: &DynModel) -> Option<&Server> {
     Some(timed.machine.machine())
 }
 
-/// Declares the kinds of steps that never change anything in a model.
-fn without<M: Machine, G: Ghost<M>>(kinds: &[TransitionKind], model: ClusterModel<M, G>) -> ClusterModel<M, G> {
+/// Declares the kinds of steps that never change the state in a model, which exempts them from the
+/// coverage check.
+fn without<M: Machine, G: Ghost<M>>(
+    kinds: &[TransitionKind],
+    model: ClusterModel<M, G>,
+) -> ClusterModel<M, G> {
     kinds.iter().copied().fold(model, ClusterModel::never)
 }
 
@@ -423,7 +437,7 @@ fn is_new_reply(event: &Event) -> bool {
     matches!(event, Event::Replied { call_id: id, .. } if *id == call_id(NEW_CLIENT, 1, 0))
 }
 
-/// The operator's calls for these changes.
+/// The operator's requests for these changes.
 fn changes(changes: &[MemberChange]) -> Vec<Call> {
     let call = |(number, change): (u64, &MemberChange)| Call::Members {
         call_id: call_id(OPERATOR, number, 0),
@@ -432,7 +446,7 @@ fn changes(changes: &[MemberChange]) -> Vec<Call> {
     (1..).zip(changes).map(call).collect()
 }
 
-/// The operator's call to transfer the leadership.
+/// The operator's request to transfer the leadership.
 fn transfer(to: u64) -> Call {
     Call::Transfer {
         call_id: call_id(OPERATOR, 0, to),
@@ -464,7 +478,7 @@ impl Bound<Server> for Bounds {
         };
         if candidates
             .iter()
-            .all(|it| it.len() == self.setup.nodes().len())
+            .all(|nodes| nodes.len() == self.setup.nodes().len())
         {
             return format!("no election timer begins a term after {}", candidates.len());
         }

@@ -6,11 +6,11 @@
 //! partitioned, crash, restart or be removed, and its election timer may fire at any time.
 
 use quorate_checker::check::Check;
+use quorate_checker::model::kind;
 use quorate_checker::prefix::{N0, N1, PrefixStep, deliver, fire, pattern};
 use quorate_checker::scope::of_nodes;
 use quorate_checker::state::NodeState;
 use quorate_checker::variant::{Make, Variant};
-use quorate_checker::model::kind;
 use quorate_machine::{NodeId, NodeSet};
 use quorate_protocols::consensus::raft::{
     Elections, MemberChange, MemberChanges, Message, Raft, Role, Timer,
@@ -60,7 +60,8 @@ fn healthy(name: &str, cluster: Cluster, changes: &[MemberChange], make: Make<'_
         .crashes(NodeSet::from_iter([NodeId(2)]), cluster.crashes)
         .begins_after("n1 elects n0, and receives its first entry", election)
         .always(of_nodes(NOT_DEPOSED), is_led_by_first)
-        // A fair suffix may keep node 0 or node 1 down, and the leader is not healthy then.
+        // The run that checks liveness may keep node 0 or node 1 down, and the leader is not
+        // healthy then.
         .only_within_bounds(NOT_DEPOSED)
         .sometimes(CAMPAIGNS, |snapshot| {
             let mut running = snapshot.running();

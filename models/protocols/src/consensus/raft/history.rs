@@ -132,8 +132,8 @@ impl AsRef<Self> for History {
 }
 
 impl<M: Machine<Call = Call, Event = Event>> Ghost<M> for History {
-    /// Returns `None`, so that clients make their next call without waiting for a reply. The model
-    /// then has fewer states.
+    /// Returns `None`, so that clients make their next request without waiting for a reply. The
+    /// model then has fewer states.
     fn call_id(_: &Call) -> Option<CallId> {
         None
     }
@@ -207,7 +207,7 @@ impl AsRef<History> for ClientHistory {
     }
 }
 
-/// The client id of the operator, whose calls change the members and transfer the leadership.
+/// The client id of the operator, whose requests change the members and transfer the leadership.
 pub(super) const OPERATOR: u64 = 7;
 
 const CALLS_MAX: u64 = 16;
@@ -218,7 +218,7 @@ pub(super) fn call_id(client: u64, number: u64, attempt: u64) -> CallId {
     (client * CALLS_MAX + number) * ATTEMPTS_MAX + attempt
 }
 
-/// The operation that a call belongs to. All attempts of a command share one operation.
+/// The operation that a client request belongs to. All attempts of a command share one operation.
 pub(super) fn operation_id(call_id: CallId) -> OperationId {
     OperationId(u32::try_from(call_id / ATTEMPTS_MAX).unwrap_or(u32::MAX))
 }
@@ -230,7 +230,7 @@ impl<M: Machine<Call = Call, Event = Event>> Ghost<M> for ClientHistory {
                 call_id, operation, ..
             } => (call_id, operation.clone()),
             Call::Read { call_id, key } => (call_id, Operation::Get { key: key.clone() }),
-            // These calls do not concern the store.
+            // These client requests do not concern the store.
             Call::Members { .. } | Call::Transfer { .. } => return,
         };
         self.calls.asked(operation_id(*call_id), operation);

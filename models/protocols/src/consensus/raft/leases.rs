@@ -17,18 +17,18 @@ use quorate_checker::bounds::Bound;
 use quorate_checker::check::Check;
 use quorate_checker::clocks::{Count, Timed, TimedEvent, TimedTimer, Timing};
 use quorate_checker::ghost::Ghost;
+use quorate_checker::model::{ClusterModel, kind};
 use quorate_checker::prefix::{N0, N1, N2, PrefixStep, deliver, fire, pattern};
 use quorate_checker::scope::observed;
 use quorate_checker::variant::{Make, Variant};
-use quorate_checker::model::{ClusterModel, kind};
 use quorate_machine::{Machine, NodeId, NodeSet, State};
 use quorate_protocols::consensus::raft::{
     Call, ELECTION_MIN_MS, Elections, Message, Raft, Reads, Role, Timer,
 };
 
 use super::abstraction::{Voters, refinement};
-use super::state_view::of_timed_member;
 use super::properties::{ELECTION_SAFETY, LEASE_EXCLUSIVE, LINEARIZABLE, a_leader_committed};
+use super::state_view::of_timed_member;
 use super::{Cluster, Member, NO_OPS, Terms, calls, is_new_reply, recovering};
 use crate::common::prelude::with;
 
@@ -210,7 +210,7 @@ const LEASED: Cluster = Cluster {
 
 /// The steps with which each model begins: node 0 is elected, and commits its first entry. Node 2
 /// has been up for longer than a lease lasts, so no promise keeps it from voting.
-const BEGINNING: [PrefixStep<Message, TimedTimer<Timer>>; 14] = [
+const PREFIX: [PrefixStep<Message, TimedTimer<Timer>>; 14] = [
     fire(N0, pattern!(TimedTimer::Tick)),
     fire(N0, pattern!(TimedTimer::Tick)),
     fire(N0, pattern!(TimedTimer::Tick)),
@@ -227,7 +227,7 @@ const BEGINNING: [PrefixStep<Message, TimedTimer<Timer>>; 14] = [
     deliver(N1, N0, pattern!(Message::Appended { .. })),
 ];
 
-/// Steps that follow `BEGINNING` if node 2 campaigns. Node 2 receives the leader's first entry,
+/// Steps that follow `PREFIX` if node 2 campaigns. Node 2 receives the leader's first entry,
 /// without which it could not be elected. Node 2 then waits until its promise not to vote has
 /// expired.
 const ENTRY_OF_ANOTHER: [PrefixStep<Message, TimedTimer<Timer>>; 4] = [
@@ -237,7 +237,7 @@ const ENTRY_OF_ANOTHER: [PrefixStep<Message, TimedTimer<Timer>>; 4] = [
     fire(N2, pattern!(TimedTimer::Tick)),
 ];
 
-/// Steps that follow `BEGINNING`: node 1 answers a heartbeat, which gives the leader a lease.
+/// Steps that follow `PREFIX`: node 1 answers a heartbeat, which gives the leader a lease.
 const FIRST_LEASE: [PrefixStep<Message, TimedTimer<Timer>>; 3] = [
     fire(N0, pattern!(TimedTimer::Timer(Timer::Heartbeat))),
     deliver(N0, N1, pattern!(Message::AppendEntries { round: 1, .. })),
@@ -246,7 +246,9 @@ const FIRST_LEASE: [PrefixStep<Message, TimedTimer<Timer>>; 3] = [
 
 /// Adds the assumption about clock drift, and [`LEASE_EXCLUSIVE`], which depends on that
 /// assumption.
-pub(super) fn with_leases<M: Machine>(model: ClusterModel<M, LeaseHistory>) -> ClusterModel<M, LeaseHistory>
+pub(super) fn with_leases<M: Machine>(
+    model: ClusterModel<M, LeaseHistory>,
+) -> ClusterModel<M, LeaseHistory>
 where
     LeaseHistory: Ghost<M>,
 {
@@ -288,7 +290,7 @@ fn leased(name: &str, bounds: Bounds, make: Make<'_, Raft>) -> Model {
         .state_view(|node| of_timed_member(node.durable, node.volatile))
         .refines(refinement::<Raft>(Voters::Fixed))
         .crashes(follower, bounds.crashes)
-        .begins_after(&words, &[&BEGINNING[..], more].concat())
+        .begins_after(&words, &[&PREFIX[..], more].concat())
         .always(observed(ELECTION_SAFETY), |seen| {
             !seen.ghost.has_violated(ELECTION_SAFETY)
         });

@@ -2,10 +2,10 @@
 
 use quorate_checker::check::{Check, SoundnessCheck};
 use quorate_checker::ghost::Ghost;
+use quorate_checker::model::{TransitionKind, kind};
 use quorate_checker::prefix::{N0, N1, client_calls, crash, restart};
 use quorate_checker::scope::{observed, of_nodes};
 use quorate_checker::variant::{Make, Mutation, Variant};
-use quorate_checker::model::{TransitionKind, kind};
 use quorate_machine::{Input, NodeId, NodeSet, Outbox, Output, State};
 use quorate_protocols::consensus::raft::{
     Call, Command, Durable, Elections, Entry, Event, FirstEntry, Leadership, MemberChange,
@@ -19,8 +19,8 @@ use super::properties::{
 };
 use super::script::Op::{Get, Put};
 use super::{
-    Candidates, Cluster, FIRST_COMMIT, INDIRECTLY, Member, Model, NO_OPS, OVERWRITTEN, ROUNDS,
-    TWO_LEADERS, calls, drop_obsolete, serving, model,
+    Candidates, Cluster, FIRST_COMMIT, INDIRECTLY, Member, Model, NO_OPS, OVERWRITTEN,
+    TIMER_FIRINGS_MAX, TWO_LEADERS, calls, drop_obsolete, model, serving,
 };
 use crate::common::prelude::with;
 
@@ -85,14 +85,16 @@ pub(super) fn changing(
     clients: &[&[MemberChange]],
     make: Make<'_, Raft>,
 ) -> Model {
-    let model = model::<History>(name, cluster, &[], make);
-    let model = (1..).zip(clients).fold(model, |model, (client, changes)| {
-        let calls = (100 * client..).zip(*changes);
-        model.client(calls.map(|(call_id, change)| Call::Members {
-            call_id,
-            change: *change,
-        }))
-    });
+    let without_clients = model::<History>(name, cluster, &[], make);
+    let model = (1..)
+        .zip(clients)
+        .fold(without_clients, |model, (client, changes)| {
+            let calls = (100 * client..).zip(*changes);
+            model.client(calls.map(|(call_id, change)| Call::Members {
+                call_id,
+                change: *change,
+            }))
+        });
     with_properties(model, cluster)
 }
 
@@ -104,7 +106,7 @@ fn with_properties<G: Ghost<Member> + AsRef<History>>(
     model
         .recovers_with(
             A_LEADER_COMMITS,
-            ROUNDS,
+            TIMER_FIRINGS_MAX,
             |snapshot| {
                 properties::a_leader_committed(snapshot) || properties::lacks_quorum(snapshot)
             },
@@ -125,7 +127,7 @@ fn correct(name: &str, cluster: Cluster, clients: &[&[MemberChange]]) -> Model {
     drop_obsolete(changing(name, cluster, clients, &Variant::correct), cluster)
 }
 
-/// Two members, one of which may crash. As in a deployed cluster, they use pre-votes and quorum
+/// Two members, one of which may crash. As in `quorate serve`, they use pre-votes and quorum
 /// checks.
 const DEPLOYED: Cluster = Cluster {
     spares: 0,

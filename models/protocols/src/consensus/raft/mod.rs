@@ -1,11 +1,11 @@
-//! The model of [`quorate_protocols::consensus::raft`].
+//! The models of [`quorate_protocols::consensus::raft`].
 //!
 //! Terms are unbounded, so each model has a last term: an election timer that would begin a later
 //! term does not fire. This also bounds the logs, because entries come only from a finite number of
-//! calls and from one no-op per term. The search reaches all states within the bound, so its
-//! verdict is PASS.
+//! client requests and from one no-op per term. The search is exhaustive within
+//! that bound.
 //!
-//! Progress is checked by a *fair suffix*: one fair run without further faults, which the checker
+//! Liveness is checked by a *fair suffix*: one fair run without further faults, which the checker
 //! starts from every reachable state. A fair suffix may continue beyond the last term.
 
 use std::ops::RangeInclusive;
@@ -14,11 +14,11 @@ use quorate_checker::action::Partition;
 use quorate_checker::bounds::Bound;
 use quorate_checker::check::{Check, SoundnessCheck, Suite};
 use quorate_checker::ghost::Ghost;
+use quorate_checker::model::{ClusterModel, Draw, kind};
 use quorate_checker::prefix::{N0, N1, N2, PrefixStep, client_calls, deliver, fire, pattern};
 use quorate_checker::scope::observed;
 use quorate_checker::state::{NodeState, Snapshot};
 use quorate_checker::variant::{Make, Variant};
-use quorate_checker::model::{Draw, ClusterModel, kind};
 use quorate_machine::{Machine, NodeId, NodeSet, State};
 use quorate_protocols::consensus::raft::obsolete::{Rules, View};
 use quorate_protocols::consensus::raft::{
@@ -29,19 +29,19 @@ use quorate_protocols::consensus::raft::{
 pub mod abstraction;
 mod bugs;
 mod byzantine;
+pub mod deployed;
 mod healthy_leader;
 mod history;
 mod leases;
 mod members;
-pub(crate) mod state_view;
 mod pipelining;
 mod properties;
 mod request_ids;
 mod script;
-pub mod deployed;
 mod simulation;
 mod snapshots;
-mod stale;
+mod stale_acknowledgement;
+pub(crate) mod state_view;
 mod transfer;
 mod write_behind;
 
@@ -51,7 +51,7 @@ use properties::{A_LEADER_COMMITS, FAIR_RUNS, LINEARIZABLE};
 use script::Op::{Get, Increment, Put, Retry, ReuseRequestId, Since};
 use script::Script;
 pub use simulation::SimulatedRaft;
-pub use stale::CountsStaleAcknowledgements;
+pub use stale_acknowledgement::CountsStaleAcknowledgements;
 
 const TWO_LEADERS: &str = "two leaders of different terms at once";
 const COMMITTED: &str = "an entry is committed";
@@ -142,7 +142,7 @@ const FOUR_TERMS: Cluster = Cluster { terms: 4, ..THREE };
 /// Once faults end, a leader must commit before more than this many timers have fired. The number
 /// covers an election, a second election if another log is more up to date, and the heartbeats in
 /// between.
-const ROUNDS: u32 = 24;
+const TIMER_FIRINGS_MAX: u32 = 24;
 
 impl Cluster {
     fn raft(self, me: NodeId) -> Raft {
@@ -196,7 +196,7 @@ impl Cluster {
 
 /// The terms that a node may begin when its election timer fires. A transfer of the leadership may
 /// begin a later term. Terms are still bounded, because a model has only a finite number of
-/// transfer calls.
+/// transfer requests.
 #[derive(Debug)]
 struct Terms(RangeInclusive<u64>);
 
@@ -215,7 +215,7 @@ impl Bound<Raft> for Terms {
     }
 }
 
-/// Translates a script into the calls of a client.
+/// Translates a script into the requests of a client.
 fn calls(client: u64, script: Script) -> Vec<Call> {
     let mut request_id = RequestId::new(client, 0);
     let mut number = 0;
@@ -263,7 +263,7 @@ fn calls(client: u64, script: Script) -> Vec<Call> {
     calls
 }
 
-/// A random command or read. Each is the first call of a session of its own.
+/// A random command or read. Each is the first request of a session of its own.
 fn any_call(draw: &mut Draw, cluster: Cluster) -> Call {
     let client = NEW_CLIENT + draw.id;
     let call_id = call_id(client, 1, 0);
@@ -279,8 +279,9 @@ fn any_call(draw: &mut Draw, cluster: Cluster) -> Call {
     }
 }
 
-/// A model with the properties of Figure 3 of the Raft paper. Its only faults are network faults
-/// and the crashes that `cluster` allows.
+/// A model with the properties of Figure 3 of the Raft paper. `make` wraps each correct machine in
+/// a `Variant`, with or without a seeded bug. Its only faults are network faults and the crashes
+/// that `cluster` allows.
 fn model<G: Ghost<Member> + AsRef<History> + Default>(
     name: &str,
     cluster: Cluster,
@@ -289,8 +290,8 @@ fn model<G: Ghost<Member> + AsRef<History> + Default>(
 ) -> Model<G> {
     let first = NodeSet::first(cluster.members);
     let mut operations = clients.iter().copied().flatten();
-    let has_sessions =
-        operations.any(|it| matches!(it, Retry | ReuseRequestId | Since(_) | Increment));
+    let has_sessions = operations
+        .any(|operation| matches!(operation, Retry | ReuseRequestId | Since(_) | Increment));
     let draw = if has_sessions {
         state_view::of_member_with_sessions
     } else {
@@ -298,7 +299,7 @@ fn model<G: Ghost<Member> + AsRef<History> + Default>(
     };
     let mut model = ClusterModel::new(name, cluster.machines(make), G::default())
         .state_view(move |node| draw(node.durable, node.volatile));
-    // Random calls would outrun the few entries that a leader keeps while it sends a snapshot.
+    // Random requests would outrun the few entries that a leader keeps while it sends a snapshot.
     if !matches!(cluster.snapshots, Snapshots::Every { .. }) {
         model = model.random_calls(move |draw| any_call(draw, cluster));
     }
@@ -381,21 +382,26 @@ fn recovering<M: Machine<Call = Call>, G: Ghost<M>>(
     is_reply: fn(&M::Event) -> bool,
 ) -> ClusterModel<M, G> {
     let all = NodeSet::first(model.len());
-    model.recovers_with(A_LEADER_COMMITS, ROUNDS, has_converged, |suffix| {
-        let suffix = if delivers {
+    model.recovers_with(
+        A_LEADER_COMMITS,
+        TIMER_FIRINGS_MAX,
+        has_converged,
+        |suffix| {
+            let suffix = if delivers {
+                suffix
+            } else {
+                suffix.without_messages()
+            };
             suffix
-        } else {
-            suffix.without_messages()
-        };
-        suffix
-            .without_history()
-            .without_calls()
-            .despite_if_any(all.len() - all.majority(), all)
-            .then_serves(all, calls(NEW_CLIENT, &[Put("Z")]).remove(0), is_reply)
-    })
+                .without_history()
+                .without_calls()
+                .despite_if_any(all.len() - all.majority(), all)
+                .then_serves(all, calls(NEW_CLIENT, &[Put("Z")]).remove(0), is_reply)
+        },
+    )
 }
 
-/// The id of the client that makes a new call once faults have ended, to show that the cluster
+/// The id of the client that makes a new request once faults have ended, to show that the cluster
 /// still serves.
 const NEW_CLIENT: u64 = 9;
 
@@ -427,7 +433,7 @@ pub fn protocol() -> Suite {
         bugs: [
             bugs::checks(),
             byzantine::bugs(),
-            stale::bugs(),
+            stale_acknowledgement::bugs(),
             request_ids::bugs(),
             pipelining::bugs(),
             snapshots::bugs(),
@@ -530,13 +536,13 @@ fn core_models() -> Vec<Check> {
     ]
 }
 
-/// The description of [`FIGURE_8`] for a verdict.
+/// The description of [`FIGURE_8`] for the checker's report.
 const DIVERGED: &str =
     "n0 and n1 lead the terms 1 and 2, and each appends an entry that nobody else has";
 
-/// The beginning of Figure 8 of the paper, with three members. Node 0 leads, and appends an entry
-/// that no other node has. Node 1 leads the next term, and appends a different entry. Then node 0
-/// learns of the later term.
+/// A prefix (scripted steps after which the search begins): the first half of Figure 8 of the
+/// paper, with three members. Node 0 leads, and appends an entry that no other node has. Node 1
+/// leads the next term, and appends a different entry. Then node 0 learns of the later term.
 const FIGURE_8: [PrefixStep<Message, Timer>; 9] = [
     fire(N0, pattern!(Timer::Election)),
     deliver(N0, N1, pattern!(Message::RequestVote { .. })),
@@ -608,6 +614,7 @@ fn option_models() -> Vec<Check> {
                 .except(TWO_LEADERS)
                 .except(OVERWRITTEN)
         })
+        // `cross_checked` also compares the state counts with those of a brute-force search.
         .cross_checked(),
         Check::holds_by_subsumption(|| {
             let cluster = Cluster {
@@ -646,6 +653,7 @@ fn option_models() -> Vec<Check> {
             fair_runs("fair-runs", &Variant::correct)
                 .except(TWO_LEADERS)
                 .except(INDIRECTLY)
+                // `never` exempts a kind of step from the check that each kind changes some state.
                 .never(kind!(fire Timer::Election))
                 .never(kind!(deliver Message::RequestVote))
                 .never(kind!(deliver Message::Vote))
@@ -709,7 +717,7 @@ fn soundness_checks() -> Vec<SoundnessCheck> {
             correct_serving("", one_term(TWO_READ), &[&[Get]])
         }),
         // A crash loses the commit index, so messages that advance the commit index are not
-        // obsolete. This model drops them anyway, and its soundness check must be refuted.
+        // obsolete. This model drops them anyway, and its soundness check must fail.
         SoundnessCheck::obsolete("obsolete despite a crash", move || {
             let model: Model = model("", one_term(crash), &[&[Put("A")]], &Variant::correct);
             drop_obsolete(model, PAIR)

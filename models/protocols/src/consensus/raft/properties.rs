@@ -2,10 +2,10 @@
 
 use quorate_checker::clocks::{Timed, Timing};
 use quorate_checker::ghost::Ghost;
+use quorate_checker::model::ClusterModel;
 use quorate_checker::property::Property;
 use quorate_checker::scope::{observed, of_nodes};
 use quorate_checker::state::{NodeState, Observed, Snapshot};
-use quorate_checker::model::ClusterModel;
 use quorate_machine::{Machine, NodeId, NodeSet};
 use quorate_protocols::consensus::raft::{
     Durable, Index, Log, Membership, Position, Role, Volatile,
@@ -254,8 +254,8 @@ fn leader_append_only<M: HasRaft, G: HasHistory<M>>(snapshot: &Snapshot<'_, M, G
         .filter(|(_, state)| is_leader(M::raft(&state.volatile)));
     leaders.all(|(id, state)| {
         let log = M::unwritten(&state.volatile).unwrap_or(&state.durable.log);
-        let own = |leader: &&TermLeader| (leader.node, leader.term) == (id, state.durable.term);
-        let own = snapshot.ghost.as_ref().leaders.iter().find(own);
+        let is_own = |leader: &&TermLeader| (leader.node, leader.term) == (id, state.durable.term);
+        let own = snapshot.ghost.as_ref().leaders.iter().find(is_own);
         own.is_some_and(|TermLeader { last, end, .. }| {
             log.last().index == *end && (last.index < log.base().index || log.contains(*last))
         })
@@ -265,8 +265,7 @@ fn leader_append_only<M: HasRaft, G: HasHistory<M>>(snapshot: &Snapshot<'_, M, G
 fn leader_completeness<M: HasRaft, G: HasHistory<M>>(snapshot: &Snapshot<'_, M, G>) -> bool {
     let mut leaders = running(snapshot).filter(|Running { volatile, .. }| is_leader(volatile));
     leaders.all(|Running { durable, .. }| {
-        let committed = &snapshot.ghost.as_ref().committed;
-        let mut committed = (1..).map(Index).zip(committed);
+        let mut committed = (1..).map(Index).zip(&snapshot.ghost.as_ref().committed);
         committed.all(|(index, (entry, since))| {
             let term = entry.term;
             durable.term < *since || has(durable, Position { term, index })
@@ -324,7 +323,9 @@ pub(super) fn lacks_quorum<M: HasRaft, G: Ghost<M>>(snapshot: &Snapshot<'_, M, G
     let best_candidate = candidates.max_by_key(|node| node.durable.log.last());
     let best = running(snapshot).max_by_key(|node| node.durable.log.last());
     best_candidate.is_none_or(|node| is_short(&node))
-        || best.is_some_and(|it| it.volatile.members.index <= it.volatile.commit && is_short(&it))
+        || best.is_some_and(|node| {
+            node.volatile.members.index <= node.volatile.commit && is_short(&node)
+        })
 }
 
 /// True for a voter, and for a removed node that does not yet know that its removal is committed.

@@ -9,7 +9,7 @@ use quorate_protocols::consensus::raft::{
     Role, Snapshots,
 };
 use quorate_simulation::{
-    Attempt, Bug, Collection, Member, Properties, Retries, Rng, Simulation, SystemUnderTest,
+    Attempt, Bug, Collection, Guarantees, Member, Retries, Rng, Simulation, SystemUnderTest,
     Tolerance, ms,
 };
 
@@ -26,8 +26,9 @@ pub struct SimulatedRaft;
 /// The leader with the highest term.
 fn leader(cluster: &Simulation<Server>) -> Option<&Member<Server>> {
     let members = cluster.members.values();
-    let leaders = members.filter(|it| matches!(it.state.volatile.raft.role, Role::Leader(_)));
-    leaders.max_by_key(|it| it.state.durable.term)
+    let leaders =
+        members.filter(|member| matches!(member.state.volatile.raft.role, Role::Leader(_)));
+    leaders.max_by_key(|leader| leader.state.durable.term)
 }
 
 fn membership(member: &Member<Server>) -> Membership {
@@ -87,9 +88,9 @@ impl SystemUnderTest for SimulatedRaft {
         nodes.iter().map(member).collect()
     }
 
-    fn properties(&self, server: &Server) -> Properties {
+    fn guarantees(&self, server: &Server) -> Guarantees {
         let timeouts = &server.raft.timeouts;
-        Properties {
+        Guarantees {
             // Split votes can repeat, and a timeout is up to twice its setting.
             recovery: 16 * 2 * ms(timeouts.election_ms.into()),
             // A follower may learn of a commit only with the next heartbeat.
@@ -153,7 +154,7 @@ impl SystemUnderTest for SimulatedRaft {
         Some(Call::Members { call_id, change })
     }
 
-    /// A member has promised to keep its disk. So it gets an empty one only after its removal, and
+    /// A member must keep its disk. So it gets an empty one only after its removal, and
     /// once no node can return to an entry that names it.
     fn replaceable(&self, cluster: &Simulation<Server>) -> NodeSet {
         let Some(leader) = leader(cluster) else {
@@ -163,8 +164,8 @@ impl SystemUnderTest for SimulatedRaft {
         let members = leader.state.volatile.raft.members;
         let has_applied = |node| {
             let member = cluster.members.get(&node);
-            let memory = member.map(|it| &it.state.volatile.raft);
-            memory.is_some_and(|it| it.members == members && it.commit >= members.index)
+            let memory = member.map(|member| &member.state.volatile.raft);
+            memory.is_some_and(|raft| raft.members == members && raft.commit >= members.index)
         };
         let others = raft
             .members
@@ -179,17 +180,18 @@ impl SystemUnderTest for SimulatedRaft {
     }
 
     fn serving(&self, cluster: &Simulation<Server>) -> NodeSet {
-        leader(cluster).map_or(NodeSet::EMPTY, |it| membership(it).everyone())
+        leader(cluster).map_or(NodeSet::EMPTY, |leader| membership(leader).everyone())
     }
 
     fn tolerance(&self, cluster: &Simulation<Server>) -> Tolerance {
-        let Some(leader) = leader(cluster).filter(|it| membership(it).voters.len() >= 3) else {
+        let Some(leader) = leader(cluster).filter(|leader| membership(leader).voters.len() >= 3)
+        else {
             return Tolerance::Nothing;
         };
         let voters = membership(leader).voters;
         match leader.machine.raft.leadership {
             Leadership::CheckQuorum => Tolerance::Partition(voters),
-            // A deaf leader stays in office.
+            // A leader that can send but not receive stays in office.
             Leadership::UntilDeposed => Tolerance::Crash(voters),
         }
     }
@@ -203,11 +205,14 @@ impl SystemUnderTest for SimulatedRaft {
             let member = &cluster.members[&node];
             let memory = &member.state.volatile;
             let is_leading_idly = match &memory.raft.role {
-                Role::Leader(it) => {
-                    it.waiting.is_empty()
-                        && it.reads.is_empty()
-                        && it.transfer.is_none()
-                        && it.progress.values().all(|it| it.sending.is_none())
+                Role::Leader(leader) => {
+                    leader.waiting.is_empty()
+                        && leader.reads.is_empty()
+                        && leader.transfer.is_none()
+                        && leader
+                            .progress
+                            .values()
+                            .all(|progress| progress.sending.is_none())
                 }
                 Role::Follower { .. } => true,
                 Role::PreCandidate { .. } | Role::Candidate { .. } => false,
@@ -250,9 +255,9 @@ impl SystemUnderTest for SimulatedRaft {
     }
 }
 
-/// The abstraction takes a node's commit index for the last entry that it has applied. This oracle
-/// checks that it is: each step applies exactly the entries between the two commit indices, in
-/// their order, except those that a snapshot replaces.
+/// The abstraction assumes that a node has applied exactly the entries up to its commit index. This
+/// oracle checks that assumption: each step applies exactly the entries between the two commit
+/// indices, in their order, except those that a snapshot replaces.
 struct AppliesInOrder;
 
 impl Oracle<Server> for AppliesInOrder {
@@ -263,7 +268,9 @@ impl Oracle<Server> for AppliesInOrder {
     fn check(&self, step: &Step<'_, Server>) -> Result<(), String> {
         let commit = |state: &StateRef<'_, Server>| {
             let snapshot = state.durable.snapshot.position.index;
-            state.volatile.map_or(snapshot, |it| it.raft.commit)
+            state
+                .volatile
+                .map_or(snapshot, |volatile| volatile.raft.commit)
         };
         let mut done = commit(&step.before);
         for event in &step.events {
@@ -298,7 +305,8 @@ impl Mutation<Server> for AppliesInReverse {
         _: &mut State<Server>,
         outputs: Vec<Output<Server>>,
     ) -> Vec<Output<Server>> {
-        let is_applied = |it: &Output<Server>| matches!(it, Output::Event(Event::Committed { .. }));
+        let is_applied =
+            |output: &Output<Server>| matches!(output, Output::Event(Event::Committed { .. }));
         let (applied, others): (Vec<_>, Vec<_>) = outputs.into_iter().partition(is_applied);
         others
             .into_iter()
@@ -320,7 +328,7 @@ impl Mutation<Server> for KeepsOverwrittenMembers {
         outputs: Vec<Output<Server>>,
     ) -> Vec<Output<Server>> {
         let is_installation =
-            |it: &Output<Server>| matches!(it, Output::Event(Event::Installed { .. }));
+            |output: &Output<Server>| matches!(output, Output::Event(Event::Installed { .. }));
         let old = before.volatile.raft.members;
         let members = &mut state.volatile.raft.members;
         if outputs.iter().any(is_installation) && old.index > members.index {

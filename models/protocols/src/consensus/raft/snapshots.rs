@@ -3,11 +3,11 @@
 
 use quorate_checker::check::{Check, SoundnessCheck};
 use quorate_checker::ghost::Ghost;
+use quorate_checker::model::kind;
 use quorate_checker::prefix::{N0, N1, client_calls, deliver, pattern};
 use quorate_checker::property::Property;
 use quorate_checker::scope::observed;
 use quorate_checker::variant::{Mutation, Variant};
-use quorate_checker::model::kind;
 use quorate_machine::{Input, NodeId, NodeSet, Outbox, Output, State};
 use quorate_protocols::consensus::raft::{Flow, Message, Raft, Role, Snapshots};
 use quorate_protocols::values::kv::Records;
@@ -18,7 +18,7 @@ use super::properties::{self, LINEARIZABLE, STORES, SURVIVES};
 use super::script::Op::{Increment, Put, Retry};
 use super::{
     Cluster, FIGURE_8, INDIRECTLY, Member, Model, OVERWRITTEN, THREE, TWO_LEADERS, correct,
-    drop_obsolete, obsolete, symmetric, model,
+    drop_obsolete, model, obsolete, symmetric,
 };
 
 const OUTLASTS: Property = Property {

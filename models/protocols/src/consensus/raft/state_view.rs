@@ -1,8 +1,10 @@
 //! Draws a member as Figure 8 of the Raft paper does: its log, with each entry in the colour of its
-//! term. Entries that the member knows to be committed are settled. A leader also shows the index
-//! that each follower is known to match, and its reads in progress.
+//! term. Entries that the member knows to be committed have a solid border. A leader also shows the
+//! index that each follower is known to match, and its reads in progress.
 
-use crate::common::state_view::{operation, sessions, unless_empty, unless_zero, values, with_facts};
+use crate::common::state_view::{
+    operation, sessions, unless_empty, unless_zero, values, with_facts,
+};
 use quorate_checker::clocks::TimedVolatile;
 use quorate_checker::state_view::{StateView, Tile, nodes};
 use quorate_machine::NodeId;
@@ -19,8 +21,8 @@ pub(super) fn of_member(durable: &Durable, volatile: Option<&Volatile>) -> State
     of_member_with_disk(durable, durable, volatile)
 }
 
-/// The state view of a member with a clock. A further row shows the ticks that are left of a leader's
-/// leases, granted or still pending, and of a follower's promise not to vote.
+/// The state view of a member with a clock. A further row shows the ticks that are left of a
+/// leader's leases, granted or still pending, and of a follower's promise not to vote.
 pub(super) fn of_timed_member(
     durable: &Durable,
     timed: Option<&TimedVolatile<Volatile, Timer>>,
@@ -38,15 +40,15 @@ pub(super) fn of_timed_member(
                 Timer::Heartbeat | Timer::Quorum | Timer::Transfer => None,
             })
     });
-    let state_view = of_member(durable, timed.map(|it| &it.volatile));
+    let state_view = of_member(durable, timed.map(|timed| &timed.volatile));
     state_view.row_if_any("ticks-left", ticks.map(Tile::new))
 }
 
-/// The state view of a member in a model about repeated requests. Each entry shows its request id, and
-/// a further row shows the sessions.
+/// The state view of a member in a model about repeated requests. Each entry shows its request id,
+/// and a further row shows the sessions.
 pub(super) fn of_member_with_sessions(durable: &Durable, volatile: Option<&Volatile>) -> StateView {
     let state_view = draw(durable, durable, volatile, &|_| true, None);
-    let Some(store) = volatile.map(|it| &it.store) else {
+    let Some(store) = volatile.map(|volatile| &volatile.store) else {
         return state_view;
     };
     state_view
@@ -61,14 +63,14 @@ pub(super) fn of_member_with_disk(
     volatile: Option<&Volatile>,
 ) -> StateView {
     let state_view = draw(memory, disk, volatile, &|_| false, None);
-    let applied = volatile.map(|it| values(&it.store.values));
+    let applied = volatile.map(|volatile| values(&volatile.store.values));
     state_view.row_if_any("values", applied.unwrap_or_default())
 }
 
-/// The state view of a served member. A served leader sends entries before it writes them.
+/// The state view of a member of the full Raft, whose leader sends entries before it writes them.
 pub(crate) fn of_server(disk: &Durable, volatile: Option<&server::Volatile>) -> StateView {
     let mut memory = disk.clone();
-    if let Some(log) = volatile.and_then(|it| it.unwritten.clone()) {
+    if let Some(log) = volatile.and_then(|volatile| volatile.unwritten.clone()) {
         memory.log = log;
     }
     let is_repeated = |id: RequestId| {
@@ -78,9 +80,9 @@ pub(crate) fn of_server(disk: &Durable, volatile: Option<&server::Volatile>) -> 
         };
         memory.log.entries().filter(has_id).count() > 1
     };
-    let raft = volatile.map(|it| &it.raft);
+    let raft = volatile.map(|volatile| &volatile.raft);
     let state_view = draw(&memory, disk, raft, &is_repeated, volatile);
-    let Some(store) = raft.map(|it| &it.store) else {
+    let Some(store) = raft.map(|raft| &raft.store) else {
         return state_view;
     };
     state_view.row_if_any("values", values(&store.values))
@@ -91,11 +93,13 @@ fn draw(
     disk: &Durable,
     volatile: Option<&Volatile>,
     shows_id: &dyn Fn(RequestId) -> bool,
-    served: Option<&server::Volatile>,
+    server: Option<&server::Volatile>,
 ) -> StateView {
     let snapshot = memory.snapshot.position.index;
     let is_ballot_written = (memory.term, memory.vote) == (disk.term, disk.vote);
-    let mut facts = volatile.map(|it| role(&it.role)).unwrap_or_default();
+    let mut facts = volatile
+        .map(|volatile| role(&volatile.role))
+        .unwrap_or_default();
     facts.extend([
         Some(format!("term {}", memory.term.0)),
         memory.vote.map(|vote| format!("voted {vote}")),
@@ -103,10 +107,10 @@ fn draw(
         unless_zero("snapshot", snapshot.0),
     ]);
     facts.extend(volatile.into_iter().flat_map(facts_in_memory));
-    facts.extend(served.into_iter().flat_map(facts_of_server));
-    let commit = volatile.map_or(snapshot, |it| it.commit);
+    facts.extend(server.into_iter().flat_map(facts_of_server));
+    let commit = volatile.map_or(snapshot, |volatile| volatile.commit);
     let state_view = with_facts(facts).row("log", log(&memory.log, &disk.log, commit, shows_id));
-    match volatile.map(|it| &it.role) {
+    match volatile.map(|volatile| &volatile.role) {
         Some(Role::Leader(leader)) => with_leader(state_view, leader),
         Some(Role::Follower { .. } | Role::PreCandidate { .. } | Role::Candidate { .. }) | None => {
             state_view
@@ -131,7 +135,7 @@ fn role(role: &Role) -> Vec<Option<String>> {
             leader
                 .transfer
                 .as_ref()
-                .map(|it| format!("transfer to {}", it.to)),
+                .map(|transfer| format!("transfer to {}", transfer.to)),
             unless_empty("heard", leader.heard),
         ],
     }
@@ -144,7 +148,7 @@ fn facts_in_memory(volatile: &Volatile) -> [Option<String>; 5] {
         unless_zero("commit", volatile.commit.0),
         (current.index.0 > 0).then(|| format!("voters {}", members(current.membership))),
         volatile.promised.then(|| "promises lease".to_owned()),
-        receiving.map(|it| format!("snapshot pieces {}", it.offset)),
+        receiving.map(|receiving| format!("snapshot pieces {}", receiving.offset)),
         unless_zero("timeout doublings", volatile.doublings.into()),
     ]
 }
@@ -153,7 +157,7 @@ fn facts_of_server(volatile: &server::Volatile) -> [Option<String>; 2] {
     let poll = volatile.poll.as_ref();
     [
         (!volatile.pending.is_empty()).then(|| format!("calls {}", volatile.pending.len())),
-        poll.map(|it| format!("polled {}", nodes(it.answered))),
+        poll.map(|poll| format!("polled {}", nodes(poll.answered))),
     ]
 }
 
@@ -181,7 +185,7 @@ fn follower(id: NodeId, progress: &Progress) -> Option<Tile> {
     } else if progress
         .catch_up
         .as_ref()
-        .is_some_and(|it| it.has_kept_pace)
+        .is_some_and(|catch_up| catch_up.has_kept_pace)
     {
         "keeps-pace".to_owned()
     } else {

@@ -11,8 +11,8 @@ use super::properties::{self, TRANSFER_ENDS};
 use super::script::Op::Put;
 use super::script::Script;
 use super::{
-    Cluster, INDIRECTLY, Model, ONE_TERM, OVERWRITTEN, ROUNDS, THREE, any_call, drop_obsolete,
-    model,
+    Cluster, INDIRECTLY, Model, ONE_TERM, OVERWRITTEN, THREE, TIMER_FIRINGS_MAX, any_call,
+    drop_obsolete, model,
 };
 use crate::common::prelude::with;
 
@@ -32,7 +32,7 @@ fn transferring(name: &str, cluster: Cluster, clients: &[Script], make: Make<'_,
             }
             any_call(draw, cluster)
         })
-        .recovers(TRANSFER_ENDS, ROUNDS, |snapshot| {
+        .recovers(TRANSFER_ENDS, TIMER_FIRINGS_MAX, |snapshot| {
             !snapshot
                 .running()
                 .any(|(_, state)| properties::is_transferring(&state.volatile))

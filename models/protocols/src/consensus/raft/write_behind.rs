@@ -1,4 +1,5 @@
-//! Refusals that are sent before the state that they depend on is durable.
+//! Refusals (negative responses to requests) that are sent before the state that they depend on is
+//! durable.
 //!
 //! Normally a node sends a message only once the state that the message depends on is durable.
 //! Votes and acknowledgements require this. For refusals, implementations differ: etcd delays them
@@ -17,11 +18,11 @@ use std::ops::Range;
 use std::time::Duration;
 
 use quorate_checker::check::Check;
+use quorate_checker::model::ClusterModel;
 use quorate_checker::refinement::{Contains, StateRef};
 use quorate_checker::scope::{observed, of_nodes};
 use quorate_checker::state::NodeState;
 use quorate_checker::variant::Variant;
-use quorate_checker::model::ClusterModel;
 use quorate_machine::protocol::Answer;
 use quorate_machine::{CallId, Machine, NodeId, NodeSet, Outbox, Output, State};
 use quorate_protocols::consensus::raft::{Call, Durable, Event, Message, Raft, Timer, Volatile};
@@ -29,13 +30,13 @@ use serde::{Deserialize, Serialize};
 
 use super::abstraction::{Voters, refinement};
 use super::history::History;
-use super::state_view::of_member_with_disk;
 use super::properties::{
     ELECTION_SAFETY, OWN_TERM, Running, STATE_MACHINE_SAFETY, SURVIVES, has_converged,
     is_on_quorum, is_unviolated,
 };
 use super::script::Op::Put;
 use super::script::Script;
+use super::state_view::of_member_with_disk;
 use super::{
     COMMITTED, Candidates, Cluster, Member, NO_OPS, ONE_TERM, PAIR, calls, is_new_reply, recovering,
 };
@@ -222,7 +223,7 @@ impl Contains<Raft> for WriteBehind {
     }
 
     fn state(StateRef { durable, volatile }: StateRef<'_, Self>) -> StateRef<'_, Raft> {
-        let volatile = volatile.map(|it| &it.volatile);
+        let volatile = volatile.map(|memory| &memory.volatile);
         StateRef { durable, volatile }
     }
 
@@ -271,10 +272,15 @@ fn model(
                 Early::Nothing
             },
         });
-    let model = ClusterModel::new(name, machines.collect(), History::default()).state_view(|node| {
-        let memory = node.volatile.map_or(node.durable, |it| &it.durable);
-        of_member_with_disk(memory, node.durable, node.volatile.map(|it| &it.volatile))
-    });
+    let model =
+        ClusterModel::new(name, machines.collect(), History::default()).state_view(|node| {
+            let memory = node.volatile.map_or(node.durable, |memory| &memory.durable);
+            of_member_with_disk(
+                memory,
+                node.durable,
+                node.volatile.map(|memory| &memory.volatile),
+            )
+        });
     let model = recovering(
         model.refines(refinement::<Raft>(Voters::Fixed)),
         false,

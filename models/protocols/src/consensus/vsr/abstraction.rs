@@ -1,7 +1,8 @@
 //! The meaning of a replica's state and messages in the terms of `vsr.spec`.
 //!
-//! The code numbers boots from 1, and counts one when it begins. The specification numbers them
-//! from 0, and counts one at the crash. So a replica that is down is already recovering.
+//! The code numbers a replica's boots from 1, and increments the number at the restart. The
+//! specification numbers them from 0, and increments it at the crash. So a replica that is down is
+//! already recovering.
 //!
 //! A [`View`] is called `out` here, since the protocol has views of its own.
 
@@ -17,16 +18,17 @@ use quorate_protocols::values::kv::Reply;
 use quorate_prover::{Abstraction, Quorum, Refinement, Value, View, hashed};
 pub use quorate_specs::VSR as SPECIFICATION;
 
-/// The bits of a request's value that stand for its operation. The others are its ticket, so that
-/// `ticket_of` needs no table. Few bits suffice, since they only tell apart the requests of a
-/// client that has used one number twice.
+/// The bits of a request's value that stand for its operation. The other bits are its *ticket*, the
+/// specification's name for a client with one of its request numbers, so `ticket_of` needs no
+/// table. Few bits suffice, since they only tell apart the requests of a client that has used one
+/// number twice.
 const OPERATION_BITS: Value = (1 << 20) - 1;
 
 type Replica = Member<Vsr>;
 
-/// The oracle for each replica's steps.
+/// Returns the check that each step of a replica refines the specification.
 pub(super) fn refinement() -> Refinement<VsrAbstraction> {
-    Refinement::new(&SPECIFICATION, |step| [VsrAbstraction::new(step)]).among_other_models()
+    Refinement::new(&SPECIFICATION, |step| [VsrAbstraction::new(step)]).allow_untaken_actions()
 }
 
 /// The abstraction of one replica, in one step.
@@ -66,7 +68,7 @@ fn request_value(request: &Request) -> Value {
     ticket_value(request.client, request.number) | (hashed(&request.operation) & OPERATION_BITS)
 }
 
-/// Adds that the log of `view` has these requests behind its first `after`. Returns the
+/// Adds that the log of `view` has these requests after its first `after` entries. Returns the
 /// op-number of the last one.
 fn add_entries<'a>(
     view: u64,
@@ -92,7 +94,7 @@ impl VsrAbstraction {
     fn new(step: &Step<'_, Replica>) -> Self {
         let mut vectors = vec![CrashVector::new()];
         for state in [&step.before, &step.after] {
-            vectors.extend(state.volatile.map(|it| it.crashes.clone()));
+            vectors.extend(state.volatile.map(|volatile| volatile.crashes.clone()));
             vectors.push(next_vector(step.node, state.durable));
         }
         for (_, message) in step.received.iter().chain(&step.sent) {
@@ -107,7 +109,7 @@ impl VsrAbstraction {
             members: step.machine.members,
             vectors: vectors
                 .into_iter()
-                .map(|it| (vector_value(&it), it))
+                .map(|vector| (vector_value(&vector), vector))
                 .collect(),
         }
     }
@@ -138,7 +140,8 @@ impl VsrAbstraction {
             out.fact("stored", (*backup, last_normal, *op as u64));
         }
         // The code looks for a duplicate in its table of executed requests, and in the rest of its
-        // log. With this table, a step is refused if those two miss any request of the log.
+        // log. With this table, a step violates refinement if those two miss any request of the
+        // log.
         let is_primary = self.primary(volatile.view.into()) == self.me.0.into();
         if is_primary && volatile.status == Status::Normal {
             out.local("noted", length);
@@ -290,7 +293,7 @@ impl Abstraction for VsrAbstraction {
             ("boot_in", &[vector, node]) => {
                 let node = NodeId(node.try_into().ok()?);
                 let boots = self.vectors.get(&vector)?.get(&node);
-                Some(boots.map_or(0, |it| boot_value(*it)).into())
+                Some(boots.map_or(0, |boots| boot_value(*boots)).into())
             }
             _ => None,
         }

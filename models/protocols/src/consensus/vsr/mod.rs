@@ -7,16 +7,16 @@ mod state_view;
 
 use quorate_checker::calls::{LINEARIZABLE, RETURNS, RETURNS_ONCE};
 use quorate_checker::check::{Check, SoundnessCheck, Suite};
+use quorate_checker::model::{ClusterModel, TransitionKind, kind};
 use quorate_checker::prefix::{
     N0, N1, N2, N3, N4, PrefixStep, client_calls, crash, deliver, fire, pattern, restart,
 };
-use quorate_checker::model::{TransitionKind, ClusterModel, kind};
 use quorate_protocols::consensus::vsr::{Message, Request, Timer, ViewChanges};
 use quorate_protocols::values::kv::Operation;
 
 pub use abstraction::SPECIFICATION;
 use bugs::Bug;
-use model::{Bounds, PROGRESS, SERVES, SURVIVE, has_majority};
+use model::{Bounds, LIVENESS, SERVES, SURVIVE, has_majority};
 
 const ONE_CALL: Bounds = Bounds {
     replicas: 3,
@@ -30,8 +30,8 @@ const ONE_CALL: Bounds = Bounds {
     beginning: "",
 };
 
-/// Fixed steps with which a model begins: n1 proposes view 1, crashes, and recovers into view 0,
-/// having forgotten its proposal.
+/// A prefix (scripted steps after which the search begins): n1 proposes view 1, crashes, and
+/// recovers into view 0, having forgotten its proposal.
 const FORGOTTEN: &[PrefixStep<Message, Timer>] = &[
     fire(N1, pattern!(Timer::Timeout)),
     crash(N1),
@@ -42,7 +42,7 @@ const FORGOTTEN: &[PrefixStep<Message, Timer>] = &[
     deliver(N2, N1, pattern!(_)),
 ];
 
-/// Fixed steps with which a model of five replicas begins. n2 counts the `StartViewChange` vote of
+/// A prefix for five replicas. n2 counts the `StartViewChange` vote of
 /// n3 for view 1, and learns only from n1 that n3 has restarted. Then n2 restarts too, and n2 and
 /// n3 help n0 to commit an operation in view 0. Five replicas are needed, because among three the
 /// second vote already completes the quorum.
@@ -74,7 +74,7 @@ const STALE_VOTE: &[PrefixStep<Message, Timer>] = &[
     deliver(N3, N0, pattern!(Message::PrepareOk { .. })),
 ];
 
-/// Fixed steps with which a model of five replicas begins. n0, n3 and n4 commit an operation. n3
+/// A prefix for five replicas. n0, n3 and n4 commit an operation. n3
 /// restarts, and n0 and n4 respond to it. While those responses are on their way, n4 restarts too,
 /// and recovers. So the response of n0 still counts for n3, and that of n4 may not.
 const OVERLAP: &[PrefixStep<Message, Timer>] = &[
@@ -192,7 +192,12 @@ pub fn protocol() -> Suite {
         }
     };
     let under_partitions = |name, bug: Bug, summary| {
-        move || partitions.model_with_partitions(name).describe(summary).with_bug(bug)
+        move || {
+            partitions
+                .model_with_partitions(name)
+                .describe(summary)
+                .with_bug(bug)
+        }
     };
     Suite {
         name: "vsr",
@@ -394,7 +399,7 @@ pub fn protocol() -> Suite {
                 ),
             ),
             Check::violates(
-                PROGRESS,
+                LIVENESS,
                 buggy(
                     "no-view-change",
                     Bug::NoViewChange,
@@ -403,7 +408,7 @@ pub fn protocol() -> Suite {
                 ),
             ),
             Check::violates(
-                PROGRESS,
+                LIVENESS,
                 buggy(
                     "no-state-transfer",
                     Bug::NoStateTransfer,

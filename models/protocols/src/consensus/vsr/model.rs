@@ -3,11 +3,11 @@
 
 use quorate_checker::action::Partition;
 use quorate_checker::calls::Calls;
+use quorate_checker::model::Draw;
 use quorate_checker::prefix::PrefixStep;
 use quorate_checker::prelude::*;
 use quorate_checker::state::{Envelope, NodeState, Snapshot, nobody_waits};
 use quorate_checker::variant::Variant;
-use quorate_checker::model::Draw;
 use quorate_machine::protocol::Member;
 use quorate_protocols::consensus::vsr::{
     Message, Request, Timeouts, Timer, ViewChanges, Volatile, Vsr,
@@ -22,7 +22,7 @@ pub const SURVIVE: Property = Property {
         position.",
     // See §8.1 of the paper.
 };
-pub const PROGRESS: Property = Property {
+pub const LIVENESS: Property = Property {
     name: "calls return and replicas catch up",
     meaning: "Once faults end, all calls return, and all running replicas execute the same log \
         in one view.",
@@ -31,17 +31,17 @@ pub const PROGRESS: Property = Property {
 pub const SERVES: Property = Property {
     name: "serves while a partition lasts",
     meaning: "While one link or replica is cut off, some primary stays in office and serves.",
-    // The replicas that are connected to it execute its log and get their replies. Each replica
-    // that is connected to all possible primaries then serves a new call.
+    // The replicas that are connected to that primary execute its log and get their replies. Each
+    // replica that is connected to all possible primaries then serves a new client request.
 };
 /// The time within which the cluster must make progress once faults end.
 pub const PATIENCE: Duration = Duration::from_secs(10);
 
 type Replica = Variant<Member<Vsr>>;
 
-/// A call of a random run. Most are increments, whose replies reveal the most.
+/// A client request of a random run. Most are increments, whose replies reveal the most.
 fn any_call(draw: &mut Draw) -> Operation {
-    let keys = &["x", "y", "z"][..=draw.shape.any_place(3)];
+    let keys = &["x", "y", "z"][..=draw.shape.any_index(3)];
     let key = String::from(draw.rng.any_of(keys));
     let new = draw.id.to_string();
     match draw.rng.below(10) {
@@ -66,21 +66,21 @@ fn any_call(draw: &mut Draw) -> Operation {
 #[derive(Clone, Copy, Debug)]
 pub struct Bounds {
     pub replicas: usize,
-    /// For each client, the node that it calls and the number of its calls.
+    /// For each client, the node that it calls and the number of its requests.
     pub clients: &'static [(u64, usize)],
     /// The last view of the search. In this view no replica times out, except in the fault-free
-    /// runs that check progress.
+    /// runs that check liveness.
     pub last_view: u64,
     pub view_changes: ViewChanges,
     pub crashes: u32,
     pub can_crash: &'static [u64],
     /// Whether the `Resend` timer may fire during the search. If not, it fires only in the
-    /// fault-free runs that check progress. The network duplicates messages anyway, so the search
+    /// fault-free runs that check liveness. The network duplicates messages anyway, so the search
     /// then lacks only the primary's heartbeats.
     pub heartbeats: bool,
-    /// The fixed steps after which the model begins.
+    /// Scripted steps that lead to the state in which the search begins.
     pub prefix: &'static [PrefixStep<Message, Timer>],
-    /// A description of those steps, for the verdict.
+    /// A description of those steps, for the checker's report.
     pub beginning: &'static str,
 }
 
@@ -146,12 +146,13 @@ impl Bounds {
             )
             .linearizable(|store, operation| operation.execute(store))
             // Refinement implies this, but stops at the first wrong step. This property lets the
-            // trace of a seeded bug go on until an operation is lost, in a model with one call.
+            // trace of a seeded bug go on until an operation is lost, in a model with one client
+            // request.
             .always(of_nodes(SURVIVE), survive)
             .refines(abstraction::refinement())
             .except(RETURNS)
             .recovers_with(
-                PROGRESS,
+                LIVENESS,
                 PATIENCE,
                 |model| is_settled(model) || !has_majority(model),
                 |suffix| {
@@ -177,8 +178,9 @@ impl Bounds {
             |suffix, partition| {
                 let contacts = partition.well_connected(all);
                 let is_served = move |nodes: &[&NodeState<Replica>]| {
-                    volatile_states(nodes)
-                        .all(|(id, it)| !contacts.contains(NodeId(id)) || it.calls.is_empty())
+                    volatile_states(nodes).all(|(id, replica)| {
+                        !contacts.contains(NodeId(id)) || replica.calls.is_empty()
+                    })
                 };
                 let partition = partition.clone();
                 suffix
@@ -195,7 +197,7 @@ impl Bounds {
 }
 
 /// Returns the view of a working primary, if there is one. Such a primary is connected to a
-/// majority, and each replica connected to it has executed its log and has no pending call.
+/// majority, and each replica connected to it has executed its log and has no pending request.
 fn working_view(model: &Snapshot<'_, Replica, Calls<Vsr>>, partition: &Partition) -> Option<u64> {
     let all = NodeSet::first(model.nodes().count());
     let replicas = || model.running().map(|(id, state)| (id, &state.volatile));
@@ -204,8 +206,9 @@ fn working_view(model: &Snapshot<'_, Replica, Calls<Vsr>>, partition: &Partition
         view % all.len() as u64 == id.0
             && partition.with_majority(all).contains(*id)
             && log.commit == log.requests.len()
-            && connected
-                .all(|(_, it)| it.is_normal_in(*view) && it.log == *log && it.calls.is_empty())
+            && connected.all(|(_, replica)| {
+                replica.is_normal_in(*view) && replica.log == *log && replica.calls.is_empty()
+            })
     });
     primaries.next().map(|(_, volatile)| volatile.view)
 }
@@ -267,25 +270,27 @@ fn is_obsolete(
             .is_some_and(|state| waits(state.durable.boots, &state.volatile))
     };
     match *sent.message {
-        Message::Reply { number, .. } => unless(&|boots, it| number == (boots, it.answered)),
+        Message::Reply { number, .. } => {
+            unless(&|boots, replica| number == (boots, replica.answered))
+        }
         Message::RecoveryResponse { nonce, .. } => {
-            unless(&|boots, it| nonce == boots && it.is_recovering())
+            unless(&|boots, replica| nonce == boots && replica.is_recovering())
         }
         // These messages matter only to the primary of their view. Even after a crash a primary
         // never returns to its view, so they become obsolete whether or not the receiver can crash.
         Message::PrepareOk { view, op } => {
-            unless(&|_, it| it.is_normal_in(view) && it.log.commit < op)
+            unless(&|_, replica| replica.is_normal_in(view) && replica.log.commit < op)
         }
         Message::GetState { view, .. } | Message::Following { view } => {
-            unless(&|_, it| it.is_normal_in(view))
+            unless(&|_, replica| replica.is_normal_in(view))
         }
         _ if can_crash.contains(sent.to) => false,
         Message::Prepare { view, .. }
         | Message::Commit { view, .. }
-        | Message::NewState { view, .. } => unless(&|_, it| it.view <= view),
+        | Message::NewState { view, .. } => unless(&|_, replica| replica.view <= view),
         Message::StartViewChange { view, .. }
         | Message::DoViewChange { view, .. }
-        | Message::StartView { view, .. } => unless(&|_, it| it.is_before(view)),
+        | Message::StartView { view, .. } => unless(&|_, replica| replica.is_before(view)),
         Message::Request(_) | Message::Recovery { .. } | Message::Suspect { .. } => false,
     }
 }

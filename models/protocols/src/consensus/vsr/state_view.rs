@@ -1,5 +1,6 @@
 //! Draws a replica: its status, the quorum that it is gathering, and its log. A request has one
-//! colour everywhere, and under it stand its client, that client's boot and the request's number.
+//! colour everywhere, and under it stand its client, that client's boot number and the request's
+//! number.
 
 use crate::common::state_view::{colour_of, operation, unless_empty, values, with_facts};
 use quorate_checker::calls::MachineOf;
@@ -18,7 +19,7 @@ pub(super) fn draw(node: &Drawn<'_, MachineOf<Vsr>>) -> StateView {
         .requests
         .iter()
         .enumerate()
-        .map(|(place, it)| request(it).settled(place < memory.log.commit));
+        .map(|(place, entry)| request(entry).settled(place < memory.log.commit));
     let acknowledged = memory
         .prepared
         .iter()

@@ -131,7 +131,7 @@ fn model(name: &str, setting: Setting, make: Make<'_, Detector>) -> Model {
         },
     };
     let mut model = ClusterModel::new(name, vec![cluster], History::new(setting))
-        // The promises count ticks, so only the search checks them, and no playground.
+        // The properties count ticks, so they are checked in the search but not in the playground.
         .with_members(NoGhost, |members| {
             members
                 .state_view(state_view::draw)
@@ -142,6 +142,8 @@ fn model(name: &str, setting: Setting, make: Make<'_, Detector>) -> Model {
              (longest delay in ticks: {}, permanent crashes: {})",
             setting.nodes, setting.delay_max, setting.crashes
         ))
+        // `observed`: the property reads only the history variable, the clients and the remaining
+        // faults.
         .always(observed(COMPLETENESS), |seen| seen.ghost.is_complete())
         .always(observed(BOUNDED), |seen| seen.ghost.is_bounded())
         .recovers(REVOKED, ROUNDS, |snapshot: &Snapshot<'_, _, History>| {
@@ -200,6 +202,7 @@ fn models() -> Vec<Check> {
                 "two nodes, one of which may crash, and messages that take up to four ticks",
             )
         })
+        // Also compare the state counts with those of a brute-force search.
         .cross_checked(),
         Check::holds(|| {
             correct("long-timeout", LONG_TIMEOUT).describe(

@@ -206,7 +206,7 @@ impl SystemModel for PartiallySynchronous {
     }
 
     fn delay(action: &Action) -> Range<Duration> {
-        // These delays order the actions in the fault-free run that checks progress: everything
+        // These delays order the actions in the fault-free run that checks liveness: everything
         // that is due happens before the clock ticks, and no member crashes.
         let micros = match action {
             Action::Deliver(_) => 0,

@@ -25,9 +25,12 @@ pub(super) fn draw(node: &Drawn<'_, Variant<Detector>>) -> StateView {
             .map(|(id, peer)| tile(*id, peer))
     };
     StateView::default()
-        .row_if_any("trusts", with(Verdict::Trusted).map(|it| it.colour(GREEN)))
+        .row_if_any(
+            "trusts",
+            with(Verdict::Trusted).map(|tile| tile.colour(GREEN)),
+        )
         .row_if_any(
             "suspects",
-            with(Verdict::Suspected).map(|it| it.colour(RED)),
+            with(Verdict::Suspected).map(|tile| tile.colour(RED)),
         )
 }

@@ -1,8 +1,12 @@
-//! The meaning of the lease's states, messages and replies in the terms of `lease.spec`.
+//! The refinement mapping: the meaning of the lease's states, messages and replies in the terms of
+//! `lease.spec`.
 //!
 //! The machine reads no clock, and only sets timers. In a model, the state of a node also has the
 //! ticks that are left of each timer, so the durations are checked. The steps of a simulation show
 //! no timers. There a term counts as a single tick, and all but the durations is checked.
+//!
+//! An *authority* grants the lease to one *holder* at a time, for a fixed time, the *term*. The
+//! holder writes to a *resource* with the fencing *token* of its lease.
 
 use std::marker::PhantomData;
 
@@ -17,13 +21,13 @@ pub use quorate_specs::LEASE as SPECIFICATION;
 use super::{TERM, TimedLease};
 use crate::common::prelude::*;
 
-/// Ties the nodes of a model to [`SPECIFICATION`]. `drift` is the number of ticks that the model
-/// lets a holder's clock lose in a term, whatever the machine allows for.
+/// Checks that the nodes of a model refine [`SPECIFICATION`]. `drift` is the number of ticks that
+/// the model lets a holder's clock lose in a term, whatever the machine allows for.
 pub(super) fn with_timers(drift: u64) -> Refinement<Node<TimedLease>> {
     refinement(TERM, TERM - drift)
 }
 
-/// Ties the bare machine to [`SPECIFICATION`].
+/// Checks that the bare machine refines [`SPECIFICATION`].
 pub(super) fn without_timers() -> Refinement<Node<Lease>> {
     refinement(1, 1)
 }
@@ -41,7 +45,7 @@ fn refinement<M: Clocked>(term: u64, short_term: u64) -> Refinement<Node<M>> {
             machine: PhantomData,
         }]
     })
-    .among_other_models()
+    .allow_untaken_actions()
 }
 
 /// A machine that is or wraps a [`Lease`], with what its steps show of time.
@@ -74,7 +78,7 @@ impl Clocked for Lease {
         })
     }
 
-    /// Time passes only where a timer fires: not at a boot, a call or a message.
+    /// Time passes only where a timer fires: not at a boot, a client request or a message.
     fn is_tick(step: &Step<'_, Self>) -> bool {
         step.before.volatile.is_some() && step.call.is_none() && step.received.is_none()
     }
@@ -131,10 +135,13 @@ impl<M: Clocked> Abstraction for Node<M> {
             let most = time_left(Timer::Stop(number)).and_then(|left| left.most);
             most.unwrap_or(u64::MAX)
         };
-        let mut awaited = holder.acquiring.as_ref().and_then(|it| it.number);
+        let mut awaited = holder
+            .acquiring
+            .as_ref()
+            .and_then(|acquiring| acquiring.number);
         let mut token = 0;
         if let Some(holding) = &holder.holding {
-            awaited = holding.renewing.as_ref().map(|it| it.number);
+            awaited = holding.renewing.as_ref().map(|renewal| renewal.number);
             token = holding.epoch.0;
             view.local("held", token);
             view.local("held_for", time_of(holding.number));
@@ -214,14 +221,16 @@ impl<M> Node<M> {
     /// Adds what a reply says. It is for the last write or renewal that the holder had begun.
     fn add_outcome(&self, outcome: Outcome, before: &StateRef<'_, Lease>, view: &mut View<'_>) {
         let holding = before.volatile.and_then(|holder| holder.holding.as_ref());
-        let (token, number) = holding.map_or((0, 0), |it| (it.epoch.0, it.writes));
+        let (token, number) = holding.map_or((0, 0), |holding| (holding.epoch.0, holding.writes));
         match outcome {
             Outcome::Acquired(epoch) => view.fact("acquired", (self.me, epoch.0)),
             Outcome::Written => view.fact("done", (self.me, token, number)),
             Outcome::Fenced => view.fact("fenced", token),
             Outcome::Renewed => {
-                let renewing = holding.and_then(|it| it.renewing.as_ref());
-                let request = renewing.map_or(0, |it| pair(before.durable.incarnation, it.number));
+                let renewing = holding.and_then(|holding| holding.renewing.as_ref());
+                let request = renewing.map_or(0, |renewal| {
+                    pair(before.durable.incarnation, renewal.number)
+                });
                 view.fact("renewed", (self.me, request, token));
             }
             Outcome::GaveUp

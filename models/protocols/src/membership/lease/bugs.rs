@@ -1,4 +1,7 @@
 //! Seeded bugs of leases.
+//!
+//! An *authority* grants the lease to one *holder* at a time, for a fixed time, the *term*. The
+//! holder writes to a *resource* with the fencing *token* of its lease.
 
 #![expect(
     clippy::wildcard_enum_match_arm,

@@ -28,8 +28,8 @@ type Writer = (NodeId, Epoch);
 pub(super) struct History {
     /// The maximum number of ticks that a holder's clock may lose in a term.
     drift: u64,
-    /// The id of the successor's call, if the model has a successor: an extra client that asks for
-    /// the lease last. `succeeded` is set when that call acquires the lease.
+    /// The id of the successor's request, if the model has a successor: an extra client that asks
+    /// for the lease last. `succeeded` is set when that request acquires the lease.
     successor: Option<CallId>,
     /// The requests for which the sender is timing a term, each with its sender.
     counting: BTreeSet<(NodeId, RequestId)>,

@@ -15,9 +15,9 @@ use quorate_protocols::membership::lease::{Call, Event, Lease, Timer};
 mod abstraction;
 mod bugs;
 mod history;
-pub(crate) mod state_view;
 mod script;
 mod simulation;
+pub(crate) mod state_view;
 
 pub use abstraction::SPECIFICATION;
 pub use simulation::{Holders, SimulatedLease};
@@ -52,8 +52,8 @@ const CALLS_RETURN: Property = Property {
 };
 const SERVES: Property = Property {
     name: "serves while a partition lasts",
-    meaning: "While a partition lasts, all calls and leases end, and a node that reaches the authority \
-        can acquire.",
+    meaning: "While a partition lasts, all calls and leases end, and a node that reaches the \
+        authority can acquire.",
 };
 
 type TimedLease = Timed<Variant<Lease>, Terms>;
@@ -69,17 +69,17 @@ const DRIFT: u64 = 1;
 /// The call id of the successor, an extra client that acquires the lease once faults have ended.
 const SUCCESSOR: CallId = 1000;
 /// The maximum number of timers, ticks included, that may fire between the last fault and the goal
-/// of a progress property.
+/// of a liveness property.
 const ROUNDS: u32 = 80;
 
 /// The bounds of a model.
 #[derive(Clone, Copy)]
 struct Bounds {
-    /// The calls of each client.
+    /// The requests of each client.
     clients: &'static [Script],
     /// The holders that the clients call.
     contacts: Contacts,
-    /// The maximum number of requests that one call to acquire may send.
+    /// The maximum number of requests that one client request to acquire may send.
     attempts: u32,
     /// The maximum number of crashes, across all nodes.
     crashes: u32,
@@ -112,7 +112,7 @@ impl Bounds {
     }
 }
 
-/// Translates the operations of one client into calls. Each write gets a unique value.
+/// Translates the operations of one client into requests. Each write gets a unique value.
 fn script(client: usize, ops: Script) -> Vec<Call> {
     let call_ids = 10 * client as CallId..;
     ops.iter()
@@ -216,8 +216,11 @@ fn with_successor(
 
 fn with_properties(model: Model, bounds: Bounds) -> Model {
     let mut model = model
+        // `observed`: the property reads only the history variable, the clients and the remaining
+        // faults.
         .always(observed(ONE_HOLDER), |seen| !seen.ghost.overlapped)
         .refines(abstraction::with_timers(bounds.drift))
+        // `of_clients`: the property reads only the clients.
         .recovers(of_clients(CALLS_RETURN), ROUNDS, nobody_waits)
         .sometimes(
             observed("a second lease begins, while clocks are good"),
@@ -308,7 +311,7 @@ fn permanent_partitions(name: &str, make: Make<'_, Lease>) -> Model {
                 let suffix = suffix.without_history();
                 let linked: NodeSet = holders
                     .iter()
-                    .filter(|it| partition.connects(*it, AUTHORITY))
+                    .filter(|holder| partition.connects(*holder, AUTHORITY))
                     .collect();
                 if linked.is_empty() {
                     return suffix;
@@ -337,7 +340,8 @@ pub fn protocol() -> Suite {
 
 fn correct(name: &str, bounds: Bounds) -> Model {
     // A retry only repeats messages that are already in the network, so it never changes the state
-    // during the search. Retries matter only in the runs that check progress.
+    // during the search. Retries matter only in the runs that check liveness.
+    // `never`: this kind of step is expected never to change the state.
     model(name, bounds, &Variant::correct).never(kind!(fire Timer::Retry))
 }
 
@@ -348,7 +352,7 @@ fn models() -> Vec<Check> {
                 .never(kind!(fire Timer::Retry))
                 .describe(
                     "one client acquires, writes, renews and writes again; at any point one link \
-                     or one node is cut permanently",
+                     or one node is cut off permanently",
                 )
         }),
         Check::holds(|| {
@@ -364,6 +368,7 @@ fn models() -> Vec<Check> {
             correct("renewal", bounds(&[&[Acquire, Renew], &[Acquire]], 1, 0))
                 .describe("one client acquires and renews, another acquires")
         })
+        // Also compare the state counts with those of a brute-force search.
         .cross_checked(),
         Check::holds_by_subsumption(|| {
             correct(

@@ -10,6 +10,6 @@ pub(super) enum Op {
     Acquire,
     /// Renews the lease.
     Renew,
-    /// Writes to the resource a value that no other call writes.
+    /// Writes to the resource a value that no other client request writes.
     Write,
 }

@@ -7,7 +7,7 @@ use quorate_protocols::membership::lease::{
     Call, Durable, Epoch, Event, Holder, Lease, Outcome, VALUE_BYTES_MAX,
 };
 use quorate_simulation::{
-    Attempt, Bug, Observer, Properties, Requests, Rng, Simulation, SystemUnderTest, Tolerance, ms,
+    Attempt, Bug, Guarantees, Observer, Requests, Rng, Simulation, SystemUnderTest, Tolerance, ms,
 };
 
 use super::Bug as Seeded;
@@ -18,7 +18,7 @@ use crate::common::prelude::*;
 #[derive(Clone, Copy, Debug)]
 pub struct SimulatedLease;
 
-/// A call of a holder.
+/// A client request at a holder.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum Request {
     Acquire,
@@ -28,8 +28,8 @@ pub enum Request {
 
 fn holders(cluster: &Simulation<Lease>) -> NodeSet {
     let any = cluster.members.values().next();
-    any.map_or(NodeSet::EMPTY, |it| {
-        it.machine.holders.intersection(cluster.live())
+    any.map_or(NodeSet::EMPTY, |member| {
+        member.machine.holders.intersection(cluster.live())
     })
 }
 
@@ -66,11 +66,12 @@ impl SystemUnderTest for SimulatedLease {
         NodeSet::first(count).iter().map(member).collect()
     }
 
-    fn properties(&self, lease: &Lease) -> Properties {
+    fn guarantees(&self, lease: &Lease) -> Guarantees {
         let term = ms(lease.term_ms.into());
-        // An attempt lasts for a term, and its pause for two. The calls from the time of the faults
-        // use up their attempts, their last lease ends, and then a new call has its own attempts.
-        Properties::new(2 * 3 * lease.attempts * term + 2 * term, term / 4)
+        // An attempt lasts for a term, and its pause for two. The client requests from the time of
+        // the faults use up their attempts, their last lease ends, and then a new client request
+        // has its own attempts.
+        Guarantees::new(2 * 3 * lease.attempts * term + 2 * term, term / 4)
     }
 
     fn oracle(&self) -> Option<Arc<dyn Oracle<Lease>>> {
@@ -139,16 +140,16 @@ impl SystemUnderTest for SimulatedLease {
     }
 }
 
-/// The promises of leases to their holders and to the resource.
+/// The guarantees of leases to their holders and to the resource.
 #[derive(Debug, Default)]
 pub struct Holders {
     last_token: Epoch,
-    /// The calls whose values the resource has had.
+    /// The client requests whose values the resource has had.
     accepted: BTreeSet<CallId>,
 }
 
 impl Holders {
-    /// The value that the call with this id writes. It is as long as a value may be.
+    /// The value that the client request with this id writes. It is as long as a value may be.
     pub fn value(call_id: CallId) -> String {
         format!("{call_id:0VALUE_BYTES_MAX$}")
     }
@@ -160,7 +161,9 @@ impl Holders {
         disk: &Durable,
         event: &Event,
     ) {
-        let holdings: Vec<_> = all.filter_map(|it| it.holding.as_ref()).collect();
+        let holdings: Vec<_> = all
+            .filter_map(|volatile| volatile.holding.as_ref())
+            .collect();
         assert!(
             holdings.len() <= 1,
             "one node holds the lease at a time: {holdings:?}"
@@ -196,7 +199,10 @@ impl Holders {
 
 impl Observer<Lease> for Holders {
     fn on_event(&mut self, cluster: &Simulation<Lease>, node: NodeId, event: &Event) {
-        let all = cluster.members.values().map(|it| &it.state.volatile);
+        let all = cluster
+            .members
+            .values()
+            .map(|member| &member.state.volatile);
         self.check(all, &cluster.members[&node].state.durable, event);
     }
 }

@@ -9,15 +9,18 @@ use quorate_protocols::membership::lease::{Durable, Epoch, Holder, Lease, Part, 
 use super::TimedLease;
 
 pub(super) fn draw(node: &Drawn<'_, TimedLease>) -> StateView {
-    let holder = node.volatile.map(|it| &it.volatile);
-    let held = holder.and_then(|it| it.holding.as_ref());
+    let holder = node.volatile.map(|timed| &timed.volatile);
+    let held = holder.and_then(|holder| holder.holding.as_ref());
     // A worker times each request. Once it holds the lease, only the term of that lease matters.
     let is_shown = |timer: &Timer| match timer {
-        Timer::Stop(number) => held.is_none_or(|it| it.number == *number),
+        Timer::Stop(number) => held.is_none_or(|holding| holding.number == *number),
         Timer::Expire => true,
         Timer::Retry | Timer::Reacquire => false,
     };
-    let mut timers = node.volatile.into_iter().flat_map(|it| it.left.running());
+    let mut timers = node
+        .volatile
+        .into_iter()
+        .flat_map(|timed| timed.left.running());
     let term = timers.find(|(timer, _)| is_shown(timer));
     let left = term.map(|(_, left)| format!("ticks left {}", left.least));
     of_part(node.machine.machine.machine(), node.durable, holder, [left])
@@ -37,7 +40,7 @@ pub(crate) fn of_part(
             let grant = authority
                 .grant
                 .as_ref()
-                .map(|it| with_token(it.to.to_string(), authority.epoch));
+                .map(|grant| with_token(grant.to.to_string(), authority.epoch));
             with_facts([last].into_iter().chain(further_facts))
                 .of_kind("authority")
                 .row("granted", grant)
@@ -51,17 +54,22 @@ pub(crate) fn of_part(
                 .row("stored", write)
         }
         Part::Holder | Part::Other => {
-            let acquiring = holder.and_then(|it| it.acquiring.as_ref());
-            let held = holder.and_then(|it| it.holding.as_ref());
+            let acquiring = holder.and_then(|holder| holder.acquiring.as_ref());
+            let held = holder.and_then(|holder| holder.holding.as_ref());
             let facts = [
-                acquiring.map(|it| match it.number {
+                acquiring.map(|acquiring| match acquiring.number {
                     Some(number) => format!("requests {}#{number}", durable.incarnation),
                     None => "waits to retry".to_owned(),
                 }),
-                held.and_then(|it| it.renewing.as_ref().map(|_| "renewing".to_owned())),
-                held.and_then(|it| Some(format!("writing {}", short(&it.writing.as_ref()?.value)))),
+                held.and_then(|holding| holding.renewing.as_ref().map(|_| "renewing".to_owned())),
+                held.and_then(|holding| {
+                    Some(format!(
+                        "writing {}",
+                        short(&holding.writing.as_ref()?.value)
+                    ))
+                }),
             ];
-            let token = held.map(|it| Tile::new(token(it.epoch)).colour(it.epoch.0));
+            let token = held.map(|holding| Tile::new(token(holding.epoch)).colour(holding.epoch.0));
             with_facts(facts.into_iter().chain(further_facts))
                 .of_kind("worker")
                 .row("lease", token)

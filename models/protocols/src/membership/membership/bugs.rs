@@ -1,4 +1,7 @@
 //! Seeded bugs of membership.
+//!
+//! One of the *workers* runs the service: it gets a lease from an *authority*, and writes to a
+//! *resource*. The *line* is the order in which workers are preferred for running the service.
 
 use quorate_checker::variant::Mutation;
 use quorate_machine::{Input, Machine as _, NodeId, Outbox, Output, State};

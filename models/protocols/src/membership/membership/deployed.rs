@@ -2,10 +2,10 @@
 //!
 //! One of the *workers* runs the service: it gets a lease from an *authority*, and writes to a
 //! *resource*. Workers ping both. The authority *passes over* a worker whose pings have stopped, so
-//! that another worker runs the service.
+//! that the next worker in the *line* (the order of preference) runs the service.
 //!
 //! A *fair suffix* is the fair run without further faults that the checker starts from each
-//! reachable state, to check progress.
+//! reachable state, to check liveness.
 
 use quorate_checker::prefix::{N0, N1, N2, N3, PrefixStep, deliver, fire, pattern};
 use quorate_protocols::membership::singleton::{self, Role};
@@ -45,13 +45,14 @@ const PING: TransitionKind = kind!(fire Timer::Singleton, singleton::Timer::Ping
 /// The name of the step in which the authority's timer fires because a worker's pings have stopped.
 /// The authority then tells the other workers to run the service without that worker.
 const SILENCE: TransitionKind = kind!(fire Timer::Singleton, singleton::Timer::Silence);
-/// The name of the step in which the authority moves the line on, because nobody takes the lease.
+/// The name of the step in which the authority moves the next worker to the front of the line,
+/// because nobody takes the lease.
 const VACANCY: TransitionKind = kind!(fire Timer::Singleton, singleton::Timer::Vacancy);
 
 /// Two workers that probe only in the fair suffix. If they are separated, only the first can stay
 /// active.
 const TWO: Bounds = Bounds {
-    is_served: true,
+    is_deployed: true,
     probes: &[0, 0],
     pings: &[],
     requests: 1,
@@ -69,12 +70,13 @@ const THREE: Bounds = Bounds {
 /// probing, and no worker has ever been suspected.
 fn is_stable(state: &Snapshot<'_, Variant<Membership>, History>) -> bool {
     let mut nodes = state.running().map(|(_, node)| &node.volatile);
-    let is_unsuspected = |it: &MemberState| *it == MemberState::alive(0);
+    let is_unsuspected = |member: &MemberState| *member == MemberState::alive(0);
     let has_renewed = nodes.next().is_some_and(|first| {
         let holding = first.singleton.lease.holding.as_ref();
         first.singleton.role == Role::Runs
             && 10 <= first.swim.number
-            && holding.is_some_and(|it| it.epoch == lease::Epoch(1) && 10 <= it.number)
+            && holding
+                .is_some_and(|holding| holding.epoch == lease::Epoch(1) && 10 <= holding.number)
     });
     has_renewed && nodes.all(|node| node.swim.view.values().all(is_unsuspected))
 }
@@ -104,8 +106,8 @@ fn healthy(name: &str, bounds: Bounds, make: Make<'_, Membership>) -> Model {
         .only_within_bounds(STABLE)
 }
 
-/// The steps that lead to a state in which the first worker has the lease, and the second believes
-/// it dead.
+/// A prefix (fixed steps before the search) that leads to a state in which the first worker has the
+/// lease, and the second believes it dead.
 const DEPOSED: &[PrefixStep<Message, Timer>] = &[
     fire(N0, pattern!(Timer::Singleton(singleton::Timer::Settle))),
     fire(N2, pattern!(Timer::Singleton(singleton::Timer::Settle))),
@@ -145,7 +147,8 @@ fn write(call_id: CallId) -> Call {
     Call::Write { call_id, value }
 }
 
-/// Every partition of one link or one node, among three workers, the authority and the resource.
+/// Every partition that cuts one link or isolates one node, among three workers, the authority and
+/// the resource.
 fn all_partitions() -> Vec<Partition> {
     Partition::partial(NodeSet::first(5))
 }
@@ -171,9 +174,9 @@ fn no_write_is_pending(state: &Snapshot<'_, Variant<Membership>, History>) -> bo
     })
 }
 
-/// Adds the property [`SERVES`], under each of the `partitions` that leaves a worker that could run the
-/// service. The other cuts are skipped: they disconnect the authority or the resource, which are
-/// not replicated, so no progress is possible.
+/// Adds the property [`SERVES`], under each of the `partitions` that leaves a worker that could run
+/// the service. The other partitions are skipped: they disconnect the authority or the resource,
+/// which are not replicated, so no progress is possible.
 fn serves_despite_partitions(model: Model, mut partitions: Vec<Partition>) -> Model {
     let first = model.machines().next().expect("a worker").machine();
     let lease = first.singleton.lease.clone();
@@ -185,7 +188,7 @@ fn serves_despite_partitions(model: Model, mut partitions: Vec<Partition>) -> Mo
             no_write_is_pending(state)
                 && state.running().any(|(id, node)| {
                     let service = &node.volatile.singleton;
-                    let token = service.lease.holding.as_ref().map(|it| it.epoch);
+                    let token = service.lease.holding.as_ref().map(|holding| holding.epoch);
                     able.contains(id) && service.role == Role::Runs && token == last_token(state)
                 })
         }
@@ -196,12 +199,18 @@ fn serves_despite_partitions(model: Model, mut partitions: Vec<Partition>) -> Mo
         let done = lease::Event::Done { call_id, outcome };
         *event == Event::Singleton(singleton::Event::Lease(done))
     };
-    model.tolerates_partitions(SERVES, FAILOVER, partitions, is_served, |suffix, partition| {
-        suffix
-            .without_history()
-            .then_keeps(Duration::from_secs(4), last_token)
-            .then_serves(able_workers(partition, &lease), write(100), is_written)
-    })
+    model.tolerates_partitions(
+        SERVES,
+        FAILOVER,
+        partitions,
+        is_served,
+        |suffix, partition| {
+            suffix
+                .without_history()
+                .then_keeps(Duration::from_secs(4), last_token)
+                .then_serves(able_workers(partition, &lease), write(100), is_written)
+        },
+    )
 }
 
 /// The steps that lead to a state in which all three workers have decided on their roles, and the
@@ -303,7 +312,7 @@ fn giving_way(name: &str, make: Make<'_, Membership>) -> Model {
         .never(VACANCY)
         .sometimes("the second worker takes over", |state| {
             let second = state.node(NodeId(1)).and_then(NodeState::up);
-            second.is_some_and(|it| it.volatile.singleton.lease.holding.is_some())
+            second.is_some_and(|node| node.volatile.singleton.lease.holding.is_some())
         })
 }
 
@@ -313,29 +322,40 @@ pub(super) fn models() -> Vec<Check> {
             let model = decided("deployed-partitions", &Variant::correct)
                 .without_crashes()
                 .crashes(NodeSet::from_iter([NodeId(0), NodeId(3)]), 1);
-            frees_writes(serves_despite_partitions(without_pings(model), all_partitions()))
-                .never(PROBE)
-                .never(RETRY)
-                .never(KEEP_LEASE)
-                .describe(
-                    "three workers as served; the first acquires the lease and writes; it or the \
-                     authority may crash; at any point one link or one node is cut permanently",
-                )
+            frees_writes(serves_despite_partitions(
+                without_pings(model),
+                all_partitions(),
+            ))
+            .never(PROBE)
+            .never(RETRY)
+            .never(KEEP_LEASE)
+            .describe(
+                "three workers with the deployed settings; the first acquires the lease and \
+                     writes; it or the authority may crash; at any point one link or one node is \
+                     cut off permanently",
+            )
         }),
         Check::holds(|| {
             giving_way("deployed-giving-way", &Variant::correct).describe(
-                "two workers as served; the first holds the lease, and gives way to the second \
-                 because its pings are not answered",
+                "two workers with the deployed settings; the first holds the lease, and gives way \
+                 to the second because its pings are not answered",
             )
         }),
         Check::holds(|| {
             let pings = &[0, 1];
-            model("deployed-vacancy", Bounds { pings, ..TWO }, &Variant::correct)
-                .except(BELIEVED_DEAD)
-                .never(PROBE)
-                .never(RETRY)
-                .never(KEEP_LEASE)
-                .describe("two workers as served; the line may move on before anyone has a lease")
+            model(
+                "deployed-vacancy",
+                Bounds { pings, ..TWO },
+                &Variant::correct,
+            )
+            .except(BELIEVED_DEAD)
+            .never(PROBE)
+            .never(RETRY)
+            .never(KEEP_LEASE)
+            .describe(
+                "two workers with the deployed settings; the line may move on before anyone \
+                     has a lease",
+            )
         }),
         Check::holds(|| {
             let bounds = Bounds { requests: 2, ..TWO };
@@ -343,8 +363,8 @@ pub(super) fn models() -> Vec<Check> {
                 .client_at(NodeId(0), [write(0)])
                 .never(RETRY)
                 .describe(
-                    "two workers as served; the first renews its lease once while a client writes; \
-                     probes wait for the fair suffix",
+                    "two workers with the deployed settings; the first renews its lease once while \
+                     a client writes; probes wait for the fair suffix",
                 )
         }),
         Check::holds(|| {
@@ -357,14 +377,14 @@ pub(super) fn models() -> Vec<Check> {
                 .never(RETRY)
                 .never(KEEP_LEASE)
                 .describe(
-                    "two workers as served, and one crash of any node; a client writes; probes \
-                     wait for the fair suffix",
+                    "two workers with the deployed settings, and one crash of any node; a client \
+                     writes; probes wait for the fair suffix",
                 )
         }),
         Check::holds(|| {
             takeover("deployed-takeover", THREE).describe(
-                "three workers as served, after the second has come to believe the first dead, \
-                     which holds the lease; a client writes at each",
+                "three workers with the deployed settings, after the second has come to believe \
+                     the first dead, which holds the lease; a client writes at each",
             )
         }),
         Check::holds_by_subsumption(|| {
@@ -372,8 +392,9 @@ pub(super) fn models() -> Vec<Check> {
                 can_crash: NodeSet::from(3..5),
                 ..THREE
             };
-            takeover("deployed-takeover-crash", bounds)
-                .describe("as deployed-takeover, with one crash of the authority or of the resource")
+            takeover("deployed-takeover-crash", bounds).describe(
+                "as deployed-takeover, with one crash of the authority or of the resource",
+            )
         })
         .deep(),
     ]

@@ -12,11 +12,11 @@ use std::fmt;
 use quorate_checker::bounds::Bound;
 use quorate_checker::check::{Check, Suite};
 use quorate_checker::ghost::Ghost;
+use quorate_checker::model::{ClusterModel, TransitionKind, kind};
 use quorate_checker::property::Property;
 use quorate_checker::scope::{observed, of_nodes};
 use quorate_checker::state::{NodeState, Snapshot, nobody_waits};
 use quorate_checker::variant::{Make, Variant};
-use quorate_checker::model::{TransitionKind, ClusterModel, kind};
 use quorate_machine::{NodeId, NodeSet, State};
 use quorate_protocols::membership::lease::{self, Lease, Outcome};
 use quorate_protocols::membership::singleton::{self, Role, Singleton};
@@ -28,9 +28,9 @@ use quorate_protocols::values::group::Group;
 use crate::membership::singleton::{History as ServiceHistory, NEVER_FALL, ONE_WRITER, RUNS_AGAIN};
 
 mod bugs;
-mod state_view;
 mod deployed;
 mod simulation;
+mod state_view;
 
 pub use simulation::SimulatedMembership;
 
@@ -57,9 +57,9 @@ const RETRY: TransitionKind =
 /// allow no further request, so that the step has no effect.
 const KEEP_LEASE: TransitionKind = kind!(fire Timer::Singleton, singleton::Timer::KeepLease);
 /// The name of the step in which SWIM asks a live member about a dead one. That matters only while
-/// a partition lasts, so the timer fires only in the runs that check progress.
+/// a partition lasts, so the timer fires only in the runs that check liveness.
 const INQUIRE: TransitionKind = kind!(fire Timer::Swim, swim::Timer::Inquire);
-/// The maximum number of timers that may fire between the last fault and the goal of a progress
+/// The maximum number of timers that may fire between the last fault and the goal of a liveness
 /// property.
 const ROUNDS: u32 = 400;
 
@@ -110,14 +110,14 @@ impl Ghost<Variant<Membership>> for History {
 /// The bounds of a model.
 #[derive(Clone, Copy)]
 struct Bounds {
-    /// True if the nodes have the settings of a deployment.
-    is_served: bool,
+    /// True if the nodes have the settings of `quorate serve`.
+    is_deployed: bool,
     /// The maximum number of probes of each worker per boot. The length of the slice is the number
     /// of workers.
     probes: &'static [u64],
     /// For each worker in the order of ids, the maximum number of pings that it sends to the
     /// authority and the resource. All but the last of a worker's pings are lost. Workers beyond
-    /// the end of the slice ping only in the runs that check progress.
+    /// the end of the slice ping only in the runs that check liveness.
     pings: &'static [u64],
     /// The number of requests for the lease after which the timer `KeepLease` no longer fires.
     requests: u64,
@@ -129,7 +129,7 @@ struct Bounds {
 
 /// The second worker probes once, and so may believe the first dead.
 const PROBED: Bounds = Bounds {
-    is_served: false,
+    is_deployed: false,
     probes: &[0, 1],
     pings: &[],
     requests: 1,
@@ -253,7 +253,7 @@ fn machine(me: NodeId) -> Membership {
 fn without_properties(name: &str, bounds: Bounds, make: Make<'_, Membership>) -> Model {
     let workers = bounds.probes.len();
     let node = |me: NodeId| {
-        let machine = if bounds.is_served {
+        let machine = if bounds.is_deployed {
             Membership::new(me, &Group::first(workers + 2))
         } else {
             machine(me)
@@ -272,6 +272,7 @@ fn without_properties(name: &str, bounds: Bounds, make: Make<'_, Membership>) ->
     let mut model = ClusterModel::new(name, machines, History::default())
         .state_view(state_view::draw)
         .contacts(NodeSet::first(workers))
+        // `never`: this kind of step is expected never to change the state.
         .never(INQUIRE)
         .crashes(bounds.can_crash, u32::from(!bounds.can_crash.is_empty()));
     for (client, count) in (0..).zip(bounds.writes) {
@@ -293,6 +294,8 @@ fn without_properties(name: &str, bounds: Bounds, make: Make<'_, Membership>) ->
 fn model(name: &str, bounds: Bounds, make: Make<'_, Membership>) -> Model {
     let mut model = without_properties(name, bounds, make);
     for name in [ONE_WRITER, NEVER_FALL] {
+        // `observed`: the property reads only the history variable, the clients and the remaining
+        // faults.
         model = model.always(observed(name), move |seen| {
             !seen.ghost.service.violations.of(name)
         });
@@ -300,7 +303,7 @@ fn model(name: &str, bounds: Bounds, make: Make<'_, Membership>) -> Model {
     let workers = NodeSet::first(bounds.probes.len());
     // With the settings of a deployment, a side with exactly half of the workers stays active only
     // if it has the first worker. So of two workers, the first must not fail.
-    let is_tied = bounds.is_served && workers.len() == 2;
+    let is_tied = bounds.is_deployed && workers.len() == 2;
     let may_fail = workers.difference(NodeSet::first(is_tied.into()));
     let call_id = 100;
     let value = "new".into();
@@ -317,12 +320,13 @@ fn model(name: &str, bounds: Bounds, make: Make<'_, Membership>) -> Model {
                 .then_serves(workers, Call::Write { call_id, value }, move |event| {
                     *event == written
                 });
-            if bounds.writes.is_empty() && !bounds.is_served {
+            if bounds.writes.is_empty() && !bounds.is_deployed {
                 suffix
             } else {
                 suffix.without_messages()
             }
         })
+        // `of_nodes`: the property reads only the nodes.
         .always(of_nodes(SEES), move |nodes| {
             nodes.iter().copied().take(workers.len()).all(views_agree)
         })
@@ -361,7 +365,7 @@ fn writing(name: &str, bounds: Bounds) -> Model {
 }
 
 /// True if every write has returned, and only the running worker that is first in the authority's
-/// line runs the service, under the latest lease.
+/// order of preference runs the service, under the latest lease.
 fn first_runs(snapshot: &Snapshot<'_, Variant<Membership>, History>) -> bool {
     let count = snapshot.nodes().len() - 2;
     let authority = snapshot.nodes().nth(count);

@@ -1,12 +1,12 @@
-//! The served service in a [simulation](quorate_simulation): SWIM, the choice of a worker, and its
-//! lease.
+//! The service of `quorate serve` in a [simulation](quorate_simulation): SWIM, the choice of a
+//! worker, and its lease.
 
 use quorate_protocols::membership::singleton::{self, UNANSWERED_MAX};
 use quorate_protocols::membership::swim::Status;
 use quorate_protocols::membership::{Call, Event, Membership};
 use quorate_protocols::values::group::Group;
 use quorate_simulation::{
-    Attempt, Bug, Collection, Member, Observer, Properties, Requests, Rng, Simulation,
+    Attempt, Bug, Collection, Guarantees, Member, Observer, Requests, Rng, Simulation,
     SystemUnderTest, Tolerance, ms,
 };
 
@@ -29,7 +29,7 @@ fn holds_the_lease(member: &Member<Membership>) -> bool {
 fn nodes(cluster: &Simulation<Membership>, is_wanted: fn(&Member<Membership>) -> bool) -> NodeSet {
     let members = cluster.members.iter();
     members
-        .filter(|(_, it)| is_wanted(it))
+        .filter(|(_, member)| is_wanted(member))
         .map(|(node, _)| *node)
         .collect()
 }
@@ -48,7 +48,7 @@ impl SystemUnderTest for SimulatedMembership {
         }
     }
 
-    /// All times are a fifth of the deployed ones.
+    /// All times are a fifth of the server's defaults.
     fn machines(&self, rng: &mut Rng, members: Option<usize>) -> Vec<Membership> {
         let count = members.unwrap_or_else(|| rng.any_of(&[3, 4, 5, 5, 6]));
         let members = Group::first(count.max(3));
@@ -60,20 +60,20 @@ impl SystemUnderTest for SimulatedMembership {
             singleton.lease.drift_ms /= 5;
             singleton.settle_ms /= 5;
             singleton.turn_ms /= 5;
-            singleton.ping_ms = singleton.ping_ms.map(|it| it / 5);
+            singleton.ping_ms = singleton.ping_ms.map(|ms| ms / 5);
             machine
         };
         members.ids().iter().map(member).collect()
     }
 
-    fn properties(&self, Membership { swim, singleton }: &Membership) -> Properties {
+    fn guarantees(&self, Membership { swim, singleton }: &Membership) -> Guarantees {
         let term = ms(singleton.lease.term_ms.into());
         let ping_ms = singleton.ping_ms.unwrap_or(0);
         let others = singleton.lease.holders.len().saturating_sub(1) as u64;
         let detection = ms(swim.detection_ms_max(others.max(1)));
         let silence = ms(u64::from(ping_ms) * (UNANSWERED_MAX + 1));
         let takeover = silence + ms((singleton.settle_ms + singleton.turn_ms).into());
-        Properties {
+        Guarantees {
             // A link carries pings, renewals or the answers to them.
             idle_interval: Some(ms(ping_ms.min(swim.period_ms).into()) / 2),
             collection: Some(Collection {
@@ -81,8 +81,9 @@ impl SystemUnderTest for SimulatedMembership {
                 frees_deleted_keys: false,
                 survives_a_broken_link: false,
             }),
-            // The views become right, the old lease ends, and a vacancy may move the line once.
-            ..Properties::new(detection + 2 * term + 3 * takeover, term / 4)
+            // The views become right, the old lease ends, and the authority may move on to the next
+            // worker once, because nobody takes the lease.
+            ..Guarantees::new(detection + 2 * term + 3 * takeover, term / 4)
         }
     }
 
@@ -108,7 +109,7 @@ impl SystemUnderTest for SimulatedMembership {
     }
 
     fn tolerance(&self, cluster: &Simulation<Membership>) -> Tolerance {
-        match nodes(cluster, |it| is_worker(&it.machine)) {
+        match nodes(cluster, |member| is_worker(&member.machine)) {
             workers if workers.len() >= 3 => Tolerance::Crash(workers),
             _ => Tolerance::Nothing,
         }
@@ -122,14 +123,14 @@ impl SystemUnderTest for SimulatedMembership {
         let mut workers = cluster
             .members
             .iter()
-            .filter(|(_, it)| is_worker(&it.machine));
+            .filter(|(_, member)| is_worker(&member.machine));
         workers.find_map(|(node, member)| {
             let memory = &member.state.volatile;
             let is_at_rest = memory
                 .swim
                 .view
                 .values()
-                .all(|it| it.status == Status::Alive)
+                .all(|member| member.status == Status::Alive)
                 && holds_the_lease(member) == (memory.singleton.role != singleton::Role::Aside);
             (!is_at_rest).then(|| format!("{node} has {memory:?}"))
         })
@@ -150,7 +151,7 @@ impl Observer<Membership> for Holders {
             let all = cluster
                 .members
                 .values()
-                .map(|it| &it.state.volatile.singleton.lease);
+                .map(|member| &member.state.volatile.singleton.lease);
             self.check(all, &cluster.members[&node].state.durable.lease, event);
         }
     }

@@ -1,4 +1,7 @@
 //! Seeded bugs of the singleton service.
+//!
+//! The node that runs the service gets a lease from an *authority*, and writes to a *resource* with
+//! the fencing token of that lease.
 
 use quorate_checker::variant::Mutation;
 use quorate_machine::{Input, Machine as _, Outbox, State};

@@ -14,7 +14,7 @@ pub struct History {
     roles: BTreeMap<NodeId, Role>,
     /// The node that wrote with each token.
     writers: BTreeMap<Epoch, NodeId>,
-    /// The pending calls to write that were made at a node that did not run the service.
+    /// The pending client requests to write that were made at a node that did not run the service.
     aside: BTreeSet<CallId>,
     /// The resource has refused a write.
     pub(crate) fenced: bool,

@@ -4,11 +4,11 @@
 //! *resource* with the lease's fencing token (its *epoch*).
 //!
 //! The checker controls the failure detectors: each view of the live workers is delivered as a
-//! client's call, at any node and at any time. This covers every view that SWIM or another detector
-//! could have.
+//! client's request, at any node and at any time. This covers every view that SWIM or another
+//! detector could have.
 
-use quorate_checker::prefix::{N0, N1, client_calls, fire, pattern};
 use quorate_checker::model::Draw;
+use quorate_checker::prefix::{N0, N1, client_calls, fire, pattern};
 use quorate_protocols::membership::Membership;
 use quorate_protocols::membership::lease::{self, Lease, Outcome};
 use quorate_protocols::membership::singleton::{
@@ -62,7 +62,7 @@ const RESOURCE: NodeId = NodeId(3);
 /// The name of the step in which the retry timer fires. That step never changes the state during
 /// the search, because a retry repeats messages that are already in the network.
 const RETRY: TransitionKind = kind!(fire Timer::Lease, lease::Timer::Retry);
-/// The maximum number of timers that may fire between the last fault and the goal of a progress
+/// The maximum number of timers that may fire between the last fault and the goal of a liveness
 /// property.
 const ROUNDS: u32 = 120;
 
@@ -153,6 +153,8 @@ fn model(name: &str, bounds: Bounds, make: Make<'_, Singleton>) -> Model {
         model = model.client((0..*count).map(write));
     }
     for name in [ONE_WRITER, NEVER_FALL, ASIDE] {
+        // `observed`: the property reads only the history variable, the clients and the remaining
+        // faults.
         model = model.always(observed(name), move |seen| !seen.ghost.violations.of(name));
     }
     model
@@ -209,9 +211,9 @@ pub(crate) fn linked_workers(partition: &Partition, lease: &Lease) -> NodeSet {
     lease.holders.iter().filter(is_linked).collect()
 }
 
-/// A model of two workers that ping the authority and the resource, in which any partition may begin and
-/// last. The detectors see both workers throughout, so only unanswered pings can move the service
-/// to the other worker.
+/// A model of two workers that ping the authority and the resource, in which any partition may
+/// begin and last. The detectors see both workers throughout, so only unanswered pings can move the
+/// service to the other worker.
 fn permanent_partitions(name: &str, make: Make<'_, Singleton>) -> Model {
     let workers = NodeSet::first(WORKERS);
     let nodes = NodeSet::first(WORKERS + 2);
@@ -231,7 +233,12 @@ fn permanent_partitions(name: &str, make: Make<'_, Singleton>) -> Model {
         move |state: &Snapshot<'_, Variant<Singleton>, History>, partition: &Partition| {
             let linked = linked_workers(partition, &lease);
             state.running().any(|(id, node)| {
-                let token = node.volatile.lease.holding.as_ref().map(|it| it.epoch);
+                let token = node
+                    .volatile
+                    .lease
+                    .holding
+                    .as_ref()
+                    .map(|holding| holding.epoch);
                 linked.contains(id)
                     && node.volatile.role == Role::Runs
                     && token == last_token(state)
@@ -264,6 +271,7 @@ fn permanent_partitions(name: &str, make: Make<'_, Singleton>) -> Model {
                 )
             },
         )
+        // `never`: this kind of step is expected never to change the state.
         .never(RETRY)
         .never(kind!(call Call::ViewChanged))
         .recovers_with(
@@ -272,17 +280,23 @@ fn permanent_partitions(name: &str, make: Make<'_, Singleton>) -> Model {
             |state| state.nodes().any(runs),
             |suffix| suffix.without_history().despite(1, workers),
         )
-        .tolerates_partitions(SERVES, within, partitions, is_served, |suffix, partition| {
-            let value = "new".to_owned();
-            suffix
-                .without_history()
-                .then_keeps(Duration::from_secs(4), last_token)
-                .then_serves(
-                    linked_workers(partition, &lease),
-                    Call::Write { call_id, value },
-                    is_written,
-                )
-        })
+        .tolerates_partitions(
+            SERVES,
+            within,
+            partitions,
+            is_served,
+            |suffix, partition| {
+                let value = "new".to_owned();
+                suffix
+                    .without_history()
+                    .then_keeps(Duration::from_secs(4), last_token)
+                    .then_serves(
+                        linked_workers(partition, &lease),
+                        Call::Write { call_id, value },
+                        is_written,
+                    )
+            },
+        )
 }
 
 /// The singleton service, its models and its seeded bugs.
@@ -316,7 +330,7 @@ fn models() -> Vec<Check> {
         Check::holds(|| {
             permanent_partitions("permanent-partitions", &Variant::correct).describe(
                 "two nodes that see each other; the first acquires the lease, and at any point one \
-                 link or one node is cut permanently",
+                 link or one node is cut off permanently",
             )
         }),
         Check::holds(|| {

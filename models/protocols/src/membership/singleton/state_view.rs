@@ -19,12 +19,12 @@ pub(crate) fn of_service(
     volatile: Option<&Volatile>,
 ) -> StateView {
     let worker = volatile.filter(|_| singleton.lease.part() == Part::Holder);
-    let role = worker.map(|it| match it.role {
+    let role = worker.map(|worker| match worker.role {
         Role::Aside => "stands aside",
         Role::Second => "waits its turn",
         Role::Runs => "runs service",
     });
-    let view = worker.and_then(|it| it.view.as_ref());
+    let view = worker.and_then(|worker| worker.view.as_ref());
     let silent = |peer: &str, answered: fn(&Links) -> u64| {
         let links = &worker?.links;
         let unanswered = links.pings.saturating_sub(answered(links));
@@ -33,10 +33,10 @@ pub(crate) fn of_service(
     let facts = [
         role.map(str::to_owned),
         view.map(|(_, reports)| format!("sees {}", nodes(reports.keys().copied().collect()))),
-        volatile.and_then(|it| unless_empty("passes over", it.links.passed_over)),
+        volatile.and_then(|volatile| unless_empty("passes over", volatile.links.passed_over)),
         silent("authority", |links| links.answered_by_authority),
         silent("resource", |links| links.answered_by_resource),
     ];
-    let holder = volatile.map(|it| &it.lease);
+    let holder = volatile.map(|volatile| &volatile.lease);
     of_part(&singleton.lease, durable, holder, facts)
 }

@@ -1,11 +1,16 @@
-//! The meaning of a synchronous cluster in the terms of `split-brain.spec`.
+//! The refinement mapping: the meaning of a synchronous cluster in the terms of `split-brain.spec`.
 //!
 //! The checker sees the whole cluster as one node, and so does the specification. No heartbeat is
 //! in flight between two steps: a tick sends and delivers them all.
 //!
 //! The state has the ticks that are left of each timer. A wait that is too short can be explained
-//! by further ticks, but only while those leave the other timers as they are. So refinement may
-//! refuse it later than at its start, and at the latest where it breaks the promise.
+//! by further ticks, but only while those leave the other timers as they are. So the refinement
+//! violation may be reported after the start of the wait, but no later than the step that violates
+//! the property.
+//!
+//! A node on the losing side of a partition *steps aside* (stops serving). The winning side takes
+//! over after a delay, the *margin*. Each heartbeat carries a *report*: the nodes that its sender
+//! hears. A report is *settled* once it has been stable for a set time.
 
 use std::sync::Arc;
 
@@ -23,19 +28,19 @@ use crate::common::prelude::*;
 
 type WholeCluster = TimedCluster<Synchronous>;
 
-/// Ties a cluster to [`SPECIFICATION`].
+/// Checks that a cluster refines [`SPECIFICATION`].
 pub(super) fn refinement() -> impl Oracle<WholeCluster> {
     let refinement = Refinement::new(&SPECIFICATION, |step: &Step<'_, WholeCluster>| {
         let before = step.before.volatile.map(|cluster| &cluster.nodes);
         let after = step.after.volatile.map(|cluster| &cluster.nodes);
-        // Most steps only cut a link or answer a call.
+        // Most steps only cut a link or answer a client request.
         (before != after).then(|| Settings(step.machine.machines[&NodeId(0)].machine().clone()))
     });
-    OfMembers(Arc::new(refinement.among_other_models()))
+    OfMembers(Arc::new(refinement.allow_untaken_actions()))
 }
 
-/// An oracle for which the sort `node` has the members of the cluster, and not only the one node
-/// that the checker sees.
+/// A refinement check in which the sort `node` has the members of the cluster, and not only the one
+/// node that the checker sees.
 struct OfMembers(Arc<dyn Oracle<WholeCluster>>);
 
 fn among_members<'a>(step: &Step<'a, WholeCluster>) -> Step<'a, WholeCluster> {
@@ -263,7 +268,8 @@ impl Abstraction for Settings {
     /// No message leaves the cluster.
     fn message(&self, _: NodeId, _: NodeId, (): &(), _: &mut View<'_>) {}
 
-    /// The promise is about the status in a node's state. The properties judge the events.
+    /// The specification's property is about the status in a node's state. The model's properties
+    /// judge the events.
     fn event(&self, _: &NodeEvent, _: &Step<'_, WholeCluster>, _: &mut View<'_>) {}
 
     fn quorum(&self, name: &str, arguments: &[Value]) -> Option<Quorum> {
@@ -292,12 +298,13 @@ impl Abstraction for Settings {
         }
     }
 
-    /// Within one tick, a node can decide and withdraw again. So a tick is taken apart.
+    /// Within one tick, a node can decide and withdraw again. So a tick is split into smaller
+    /// steps.
     fn suggest(&self, step: &Step<'_, WholeCluster>, suggestions: &mut Suggestions<'_>) {
         let (Some(before), Some(after)) = (step.before.volatile, step.after.volatile) else {
             return;
         };
-        let (mut moments, end) = replay_tick(step.machine, before, |it| self.members(it));
+        let (mut moments, end) = replay_tick(step.machine, before, |state| self.members(state));
         if end == *after {
             suggestions.action("tick", ());
         } else {

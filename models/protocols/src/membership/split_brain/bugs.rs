@@ -1,4 +1,11 @@
 //! Seeded bugs of split-brain prevention.
+//!
+//! After a partition, each node decides whether its *side* (the nodes that reach each other) stays
+//! active. A node on a losing side *steps aside*: it stops serving, like a node that downs itself
+//! in Akka. A node on the winning side *takes over* after a delay, the *margin*.
+//!
+//! Each heartbeat carries a *report*: the nodes that its sender hears. A report is *settled* once
+//! it has been stable for a set time. A node's *view* consists of the reports that it holds.
 
 #![expect(
     clippy::wildcard_enum_match_arm,
@@ -26,11 +33,12 @@ pub(super) enum Bug {
     AssumesSymmetricLinks,
     /// A node that decides to stay active takes over without waiting for the margin.
     NoMargin,
-    /// A node decides at once, and takes over at once.
+    /// A node waits neither for its view to settle nor for the margin.
     NoSettling,
-    /// A heartbeat does not say whether its report has settled, so the receiver relies on any.
+    /// A heartbeat does not say whether its report has settled, so the receiver treats every report
+    /// as settled.
     UnsettledReports,
-    /// A changed view does not withdraw a takeover, which lasts until the next decision.
+    /// A node that has taken over keeps that status when its view changes, until its next decision.
     OldDecision,
     /// A node serves as soon as it boots, before it has a view.
     ServesAsItBoots,
@@ -114,7 +122,7 @@ impl Mutation<SplitBrain> for Bug {
                 *is_settled = true;
                 Some(input)
             }
-            // No call leads to a decision.
+            // No client request leads to a decision.
             (_, Input::Call(_)) => Some(input),
             _ => match self.strategy(correct, state) {
                 Some(strategy) => {

@@ -7,7 +7,7 @@ use super::views::{self, Rule, Tally, by};
 use crate::common::prelude::*;
 
 /// The results of one resolver. Its four cells are for partitions, partitions while a member joins
-/// or leaves, arbitrary reachability graphs, and unsettled views.
+/// or leaves, arbitrary reachability graphs, and views that are still changing.
 #[derive(Serialize)]
 pub struct Row {
     name: &'static str,

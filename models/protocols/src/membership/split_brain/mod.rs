@@ -37,8 +37,8 @@ const ASIDE: Property = Property {
 };
 const STAYS_ACTIVE: Property = Property {
     name: "a side stays active",
-    meaning: "If a partition lasts, the side that the strategy selects takes over, and all others step \
-        aside.",
+    meaning: "If a partition lasts, the side that the strategy selects takes over, and all others \
+        step aside.",
 };
 const REJOIN: Property = Property {
     name: "rejoin",
@@ -64,9 +64,9 @@ const NEEDED_MS: u64 = 5;
 
 /// The maximum number of steps without a further fault until every node has taken over or stepped
 /// aside. The partition heals only after more steps than these.
-const ROUNDS_WHILE_PARTITION: u32 = 40;
-/// The maximum number of steps without a further fault until the partition has healed and all nodes have
-/// rejoined.
+const ROUNDS_WHILE_PARTITIONED: u32 = 40;
+/// The maximum number of steps without a further fault until the partition has healed and all nodes
+/// have rejoined.
 const ROUNDS: u32 = 120;
 
 /// The bounds of a model.
@@ -113,8 +113,8 @@ fn changing(stage: Stage) -> Bounds {
     }
 }
 
-/// The bounds for two nodes with this margin. They allow more cuts than the shortest counterexample
-/// to a too short margin needs.
+/// The bounds for two nodes with this margin. They allow more partitions than the shortest
+/// counterexample to a too short margin needs.
 fn with_margin(margin_ms: u64) -> Bounds {
     Bounds {
         timing: Timing {
@@ -125,9 +125,9 @@ fn with_margin(margin_ms: u64) -> Bounds {
     }
 }
 
-/// The bounds in which a report can be out of date at one node and not at another. While n1 does
-/// not hear n2, the oldest node n0 takes over from both. The other partition hides from n0 that this link
-/// has healed.
+/// The bounds in which a report (the list of nodes that a member hears, sent in its heartbeats) can
+/// be out of date at one node and not at another. While n1 does not hear n2, the oldest node n0
+/// takes over from both. The other partition hides from n0 that this link has healed.
 fn one_way() -> Bounds {
     let [n0, n1, n2] = [0, 1, 2].map(NodeId);
     Bounds {
@@ -144,7 +144,7 @@ impl Bounds {
     fn describe(&self) -> String {
         format!(
             "{} members with a common clock, where messages arrive at once unless their link is \
-             cut (cuts: {} out of {} shapes, crashes: {}, changes of members: {})",
+             cut (partitions: {} out of {} shapes, crashes: {}, changes of members: {})",
             self.nodes,
             self.partitions_max,
             self.partitions.len(),
@@ -190,9 +190,11 @@ fn model(name: &str, bounds: Bounds, make: Make<'_, SplitBrain>) -> Model {
     let model = ClusterModel::new(name, vec![machine], History::default())
         .with_members(History::default(), |members| shown(members, nodes))
         .simulates(&simulated)
+        // `observed`: the property reads only the history variable, the clients and the remaining
+        // faults.
         .always(observed(ONE_SIDE), |seen| seen.ghost.has_one_side())
         .always(observed(ASIDE), |seen| !seen.ghost.aside_serves)
-        .recovers(STAYS_ACTIVE, ROUNDS_WHILE_PARTITION, move |snapshot| {
+        .recovers(STAYS_ACTIVE, ROUNDS_WHILE_PARTITIONED, move |snapshot| {
             cluster(snapshot).is_some_and(|cluster| has_settled(&model, &strategy, cluster))
         })
         .recovers(REJOIN, ROUNDS, |snapshot| {
@@ -212,6 +214,7 @@ fn model(name: &str, bounds: Bounds, make: Make<'_, SplitBrain>) -> Model {
     // The side that stays active depends on which nodes know of the change, so the property that
     // predicts this side is left out.
     model
+        // `except` removes a property from the model.
         .except(STAYS_ACTIVE)
         .outside_specification("the members change")
         .sometimes(observed("a member joins or leaves"), |seen| {
@@ -248,8 +251,8 @@ fn cluster<'a>(snapshot: &Snapshot<'a, TimedCluster<Synchronous>, History>) -> O
     Some(&snapshot.node(NodeId(0))?.up()?.volatile)
 }
 
-/// The goal of *rejoin*: the partition has healed, all members serve and know the same members, and no
-/// other node serves.
+/// The goal of *rejoin*: the partition has healed, all members serve and know the same members, and
+/// no other node serves.
 fn has_rejoined(cluster: &Cluster) -> bool {
     let Some(first) = cluster.nodes.first() else {
         return false;
@@ -314,12 +317,14 @@ fn models() -> Vec<Check> {
                  and one crash",
             )
         })
+        // Also compare the state counts with those of a brute-force search.
         .cross_checked(),
         Check::holds(|| {
             correct("needed-margin", with_margin(NEEDED_MS))
                 .outside_specification("the margin is shorter than a real cluster needs")
                 .describe(
-                    "two nodes, with the least margin that they need; eight cuts of any shape",
+                    "two nodes, with the least margin that they need; eight partitions of any \
+                     shape",
                 )
         })
         .deep(),
@@ -328,8 +333,9 @@ fn models() -> Vec<Check> {
                 .describe("three nodes, of which two are a quorum; one partition of any shape")
         }),
         Check::holds(|| {
-            correct("three", majority(3, 1))
-                .describe("three nodes, of which a majority stays active; one partition of any shape")
+            correct("three", majority(3, 1)).describe(
+                "three nodes, of which a majority stays active; one partition of any shape",
+            )
         })
         .for_playground(),
         Check::holds(|| {
@@ -340,27 +346,30 @@ fn models() -> Vec<Check> {
         })
         .deep(),
         Check::holds(|| {
-            correct("three-two-partitions", majority(3, 2))
-                .describe("three nodes, of which a majority stays active; two partitions of any shape")
+            correct("three-two-partitions", majority(3, 2)).describe(
+                "three nodes, of which a majority stays active; two partitions of any shape",
+            )
         })
         .deep(),
         Check::holds(|| {
             let seniority = [2, 0, 1].map(NodeId).to_vec();
             let oldest = Strategy::KeepOldest(seniority, Alone::Stays);
             correct("three-oldest", bounds(3, oldest, 1)).describe(
-                "three nodes, of which the oldest one's side stays active; one partition of any shape",
+                "three nodes, of which the oldest one's side stays active; one partition of any \
+                 shape",
             )
         })
         .deep(),
         Check::holds(|| {
             correct("one-way", one_way()).describe(
-                "three nodes, of which the oldest one's side stays active; two partitions, each of one \
-                 direction of one link",
+                "three nodes, of which the oldest one's side stays active; two partitions, each of \
+                 one direction of one link",
             )
         }),
         Check::holds(|| {
-            correct("four", majority(4, 1))
-                .describe("four nodes, of which a majority stays active; one partition of any shape")
+            correct("four", majority(4, 1)).describe(
+                "four nodes, of which a majority stays active; one partition of any shape",
+            )
         })
         .deep(),
     ]

@@ -42,7 +42,7 @@ fn status(status: Status) -> (&'static str, Tile) {
     ("serves", tile)
 }
 
-/// The members that a node knows, by their stage.
+/// The members that a node knows, by their stage of joining or leaving.
 fn roster(durable: &Durable) -> impl Iterator<Item = Tile> + use<> {
     let roster = durable.roster();
     let stages = [

@@ -63,8 +63,9 @@ pub(super) enum Action {
 /// The maximum number of nodes in a cluster.
 const NODES_MAX: usize = 5;
 
-/// A partition, given by its index in the cluster's list of possible cuts. `unreachable` is only for
-/// printing traces: for each node, it lists the nodes whose messages no longer arrive there.
+/// A partition, given by its index in the cluster's list of possible partitions. `unreachable` is
+/// only for printing traces: for each node, it lists the nodes whose messages no longer arrive
+/// there.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub(super) struct PartitionLinks {
     index: u64,
@@ -276,8 +277,8 @@ impl SystemModel for Synchronous {
             }
             Action::Heal => step.state.partition = None,
             Action::Restart(node) => {
-                // Whatever its status was before the crash, a node boots as one that has stepped
-                // aside.
+                // Whatever its status was before the crash, a node boots as one that has stopped
+                // serving.
                 let event = Event::StatusChanged(Status::Aside);
                 step.emit(NodeEvent { node, event });
                 step.restart(node);
@@ -306,7 +307,9 @@ impl SystemModel for Synchronous {
     }
 
     fn is_partitioned(&self, cluster: &Cluster, from: NodeId, to: NodeId) -> bool {
-        let partition = cluster.partition.and_then(|partition| self.partitions.get(to_usize(partition)));
+        let partition = cluster
+            .partition
+            .and_then(|partition| self.partitions.get(to_usize(partition)));
         partition.is_some_and(|partition| partition.blocks(from, to))
     }
 
@@ -315,9 +318,9 @@ impl SystemModel for Synchronous {
     }
 
     fn delay(action: &Action) -> Range<Duration> {
-        // These delays order the actions in the fault-free run that checks progress: the clock
-        // ticks, and a partition heals after a while. Faults and calls are an hour away, which that run
-        // never reaches.
+        // These delays order the actions in the fault-free run that checks liveness: the clock
+        // ticks, and a partition heals after a while. Faults and client requests are an hour away,
+        // which that run never reaches.
         let micros = match action {
             Action::Fire(..) => 300..400,
             Action::Tick | Action::CountDown => 1_000..1_001,
@@ -330,5 +333,5 @@ impl SystemModel for Synchronous {
     }
 }
 
-/// The number of ticks after which a partition heals, in the fault-free run that checks progress.
+/// The number of ticks after which a partition heals, in the fault-free run that checks liveness.
 const HEALS_AFTER: u64 = 40;

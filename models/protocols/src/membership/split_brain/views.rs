@@ -10,7 +10,7 @@
 //!   joining or leaving, which some sides know and others do not know yet.
 //! - [`graphs`]: any node reaches any others, in one direction or both.
 //! - [`unsettled`]: one partition follows another, and each node decides during either of them. No
-//!   resolver is safe in these cases, which is why nodes wait for their view to settle.
+//!   resolver is safe in these cases, which is why nodes wait for their view to be stable.
 
 use quorate_machine::{Map, NodeId, NodeSet};
 use quorate_protocols::membership::split_brain::{Roster, Strategy, Turn, Verdict, View, resolve};

@@ -1,4 +1,5 @@
-//! The meaning of SWIM's states, messages and events in the terms of `swim.spec`.
+//! The refinement mapping: the meaning of SWIM's states, messages and events in the terms of
+//! `swim.spec`.
 //!
 //! Only the views count. The specification has no probes, and no confirmations of a suspicion.
 
@@ -10,7 +11,7 @@ use quorate_protocols::membership::swim::{
 use quorate_prover::{Abstraction, Refinement, Trusted, Value, View};
 pub use quorate_specs::SWIM as SPECIFICATION;
 
-/// Ties [`Swim`] to [`SPECIFICATION`], for any members and settings.
+/// Checks that [`Swim`] refines [`SPECIFICATION`], for any members and settings.
 pub(super) fn refinement() -> Refinement<Beliefs> {
     Refinement::new(&SPECIFICATION, |step: &Step<'_, Swim>| {
         [Beliefs {
@@ -18,7 +19,7 @@ pub(super) fn refinement() -> Refinement<Beliefs> {
             is_boot: step.before.volatile.is_none(),
         }]
     })
-    .among_other_models()
+    .allow_untaken_actions()
 }
 
 /// The beliefs of one member.

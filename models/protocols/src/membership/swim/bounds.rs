@@ -103,8 +103,9 @@ impl Mutation<Swim> for Bounds {
         let is_beyond = match &input {
             Input::Timer(Timer::Probe { .. }) => self.probes <= state.volatile.number % NUMBERS,
             Input::Timer(Timer::Suspicion { .. }) => self.suspicion == Suspicion::Stays,
-            // Inquiries matter only while a partition lasts. So they happen only in the runs that check
-            // progress, in which probes are unbounded.
+            // Inquiries (asking a live member about a dead one) matter only while a partition
+            // lasts. So they happen only in the runs that check liveness, in which probes are
+            // unbounded.
             Input::Timer(Timer::Inquire { .. }) => self.probes != u64::MAX,
             Input::Timer(_) | Input::Call(_) | Input::Message { .. } => false,
         };

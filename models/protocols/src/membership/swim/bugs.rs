@@ -1,4 +1,6 @@
 //! Seeded bugs of SWIM.
+//!
+//! *Helpers* are the members that ping a target on behalf of another member (indirect probes).
 
 #![expect(
     clippy::wildcard_enum_match_arm,
@@ -38,7 +40,7 @@ pub(super) enum Bug {
     NeverConfirmed,
     /// A dead member is never contacted again.
     DeadNeverContacted,
-    /// The answer to a call leaves out the suspects.
+    /// The answer to a client request leaves out the suspects.
     SuspectsHidden,
     /// A suspected member does not refute.
     NoRefutation,
@@ -144,7 +146,7 @@ impl Mutation<Swim> for Bug {
         if *self == Self::ExchangesWithLiveOnly {
             outputs.retain(|output| {
                 !matches!(output, Output::Send { message: Message::Announce { held, .. }, .. }
-                    if held.is_some_and(|it| !it.is_live()))
+                    if held.is_some_and(|member| !member.is_live()))
             });
         }
         if *self == Self::DeadForgotten {
@@ -179,7 +181,9 @@ impl Bug {
                     }
                 }
             }
-            Self::NoRefutation => _ = states_of(&mut message).map(|it| it.remove(&correct.me)),
+            Self::NoRefutation => {
+                _ = states_of(&mut message).map(|states| states.remove(&correct.me));
+            }
             Self::NumbersRestart if matches!(message, Message::Outdated { .. }) => return None,
             Self::PeerRaisesIncarnation if is_read => {
                 if let Message::Ack { target, .. } = message {

@@ -1,8 +1,12 @@
 //! The models whose members come from [`Swim::new`], as the workers of `quorate serve` do.
 //!
 //! Sizes are scaled down to keep the models small. The number of members is such a size: a model of
-//! a few members may take the settings of a larger group, with local health, confirmations and
-//! partial views. Each model also limits the number of probes, and its verdict names all bounds.
+//! a few members may take the settings of a larger group, with Lifeguard's local health and
+//! confirmations of suspicions, and with partial views. Each model also limits the number of
+//! probes, and its verdict names all bounds.
+//!
+//! A *fair suffix* is the fair run without further faults that the checker makes from each
+//! reachable state, to check liveness.
 
 use quorate_checker::prefix::{N0, N1, fire, pattern};
 use quorate_protocols::membership::swim::{Message, Swim, Timer};
@@ -13,19 +17,19 @@ use super::properties::{
     BELIEVED_DEAD, FREED, IN_TIME, REFUTED, REVIVED, RIGHT, RUNS_AND_BELIEVED_DEAD,
     detects_in_time, with_permanent_partitions,
 };
-use super::{Model, ONE_PROBES, Setting, buggy, correct, with_calls, model};
+use super::{Model, ONE_PROBES, Setting, buggy, correct, model, with_calls};
 use crate::common::prelude::*;
 
 /// Three members with nothing scaled down, of which the first probes once.
 const THREE: Setting = Setting {
-    served: Some(|me| Swim::new(me, Group::first(3))),
+    deployed: Some(|me| Swim::new(me, Group::first(3))),
     ..ONE_PROBES
 };
 
 /// Four members, so that a probe has two helpers.
 const FOUR: Setting = Setting {
     members: 4,
-    served: Some(|me| Swim {
+    deployed: Some(|me| Swim {
         update_pings: 1,
         suspicion_periods: 2,
         ..Swim::new(me, Group::first(4))
@@ -36,7 +40,7 @@ const FOUR: Setting = Setting {
 /// The smallest group with local health and confirmations.
 const TEN: Setting = Setting {
     members: 10,
-    served: Some(|me| Swim {
+    deployed: Some(|me| Swim {
         suspicion_periods: 1,
         ..Swim::new(me, Group::first(10))
     }),
@@ -49,7 +53,7 @@ const TEN: Setting = Setting {
 /// neighbours, and piggybacks one update on a message.
 const PARTIAL: Setting = Setting {
     members: 6,
-    served: Some(|me| Swim {
+    deployed: Some(|me| Swim {
         members: Group::first(6),
         neighbours_max: Some(4),
         helpers: 1,
@@ -77,18 +81,18 @@ fn without_deaths(model: Model) -> Model {
 }
 
 fn late_announcements(model: Model) -> Model {
-    model.fires_only_in_fair_suffix("announcements, and exchanges of whole views", |it| {
-        matches!(it, Timer::Announce { .. } | Timer::Exchange { .. })
+    model.fires_only_in_fair_suffix("announcements, and exchanges of whole views", |timer| {
+        matches!(timer, Timer::Announce { .. } | Timer::Exchange { .. })
     })
 }
 
-/// A model that checks progress under permanent partitions. The first of three members probes twice while
-/// all messages are lost. So it may believe a running member dead, and have already used up the
-/// pings on which it would spread this belief.
+/// A model that checks liveness under permanent partitions. The first of three members probes twice
+/// while all messages are lost. So it may believe a running member dead, and have already used up
+/// the pings on which it would spread this belief.
 fn permanent_partitions(name: &str, make: Make<'_, Swim>) -> Model {
     let setting = Setting {
         probes: [2, 0, 0],
-        served: Some(|me| Swim {
+        deployed: Some(|me| Swim {
             update_pings: 1,
             ..Swim::new(me, Group::first(3))
         }),
@@ -108,13 +112,16 @@ pub(super) fn models() -> Vec<Check> {
             )
         }),
         Check::holds(|| {
-            late_announcements(permanent_partitions("deployed-partitions", &Variant::correct))
-                .never(kind!(deliver Message::Ping))
-                .never(kind!(deliver Message::PingRequest))
-                .describe(
-                    "three members as served; two probes of the first fail, and at any point one \
-                     link or one member is cut permanently",
-                )
+            late_announcements(permanent_partitions(
+                "deployed-partitions",
+                &Variant::correct,
+            ))
+            .never(kind!(deliver Message::Ping))
+            .never(kind!(deliver Message::PingRequest))
+            .describe(
+                "three members with the deployed settings; two probes of the first fail, and \
+                     at any point one link or one member is cut off permanently",
+            )
         }),
         Check::holds(|| {
             let setting = Setting {
@@ -137,14 +144,15 @@ pub(super) fn models() -> Vec<Check> {
                     ],
                 )
                 .describe(
-                    "four members as served; the first has asked two helpers to ping the second",
+                    "four members with the deployed settings; the first has asked two helpers to \
+                     ping the second",
                 )
         }),
         Check::holds(|| {
             let setting = Setting {
                 members: 2,
                 probes: [2, 1, 0],
-                served: Some(|me| Swim {
+                deployed: Some(|me| Swim {
                     members: Group::first(2),
                     suspicion_periods: 1,
                     ..Swim::new(me, Group::first(10))
@@ -153,11 +161,16 @@ pub(super) fn models() -> Vec<Check> {
             };
             correct("deployed-health", setting)
                 .sometimes("local health declines", |state| {
-                    state.running().any(|(_, it)| 0 < it.volatile.health)
+                    state.running().any(|(_, node)| 0 < node.volatile.health)
                 })
                 .sometimes("a suspicion waits for confirmations", |state| {
-                    let mut members = state.running().map(|(_, it)| &it.volatile);
-                    members.any(|it| it.suspicions.values().any(|it| 0 < it.timeouts))
+                    let mut members = state.running().map(|(_, node)| &node.volatile);
+                    members.any(|member| {
+                        member
+                            .suspicions
+                            .values()
+                            .any(|suspicion| 0 < suspicion.timeouts)
+                    })
                 })
                 .describe(
                     "two members with the settings of ten; one probes twice, and the other once",
@@ -177,7 +190,8 @@ pub(super) fn models() -> Vec<Check> {
                     state.messages().any(|sent| sent.from == NodeId(0))
                 })
                 .describe(
-                    "ten members as served; one restarts, and asks five others for their views",
+                    "ten members with the deployed settings; one restarts, and asks five others \
+                     for their views",
                 )
         }),
         Check::holds(|| {
@@ -195,7 +209,7 @@ pub(super) fn models() -> Vec<Check> {
         }),
         Check::holds(|| {
             let setting = Setting {
-                served: Some(|me| Swim {
+                deployed: Some(|me| Swim {
                     members: Group::first(3),
                     neighbours_max: Some(1),
                     suspicion_periods: 1,

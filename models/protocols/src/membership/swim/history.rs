@@ -17,7 +17,7 @@ use super::Member;
 pub(super) const ANSWERS: Property = Property {
     name: "answers match the emitted view",
     meaning: "A read of the view returns the states that the member's events have reported.",
-    // Every call returns at once.
+    // Every client request returns at once.
 };
 pub(super) const ASKED: Property = Property {
     name: "indirect probes precede suspicion",
@@ -58,7 +58,7 @@ pub(super) struct History {
     views: Map<NodeId, MemberStates>,
     /// A member has refuted a state that others hold of it.
     pub(super) refuted: bool,
-    /// A call to read the view was answered.
+    /// A client request to read the view was answered.
     pub(super) answered: bool,
     /// A member believed dead was believed alive again.
     pub(super) revived: bool,
@@ -160,8 +160,11 @@ impl History {
     }
 
     fn on_change(&mut self, node: NodeId, other: NodeId, member_state: MemberState) {
-        let accusers = self.accusers.as_ref().and_then(|it| it.get(&other));
-        let further = accusers.map_or(0, |it| it.len() - 1);
+        let accusers = self
+            .accusers
+            .as_ref()
+            .and_then(|accusers| accusers.get(&other));
+        let further = accusers.map_or(0, |accusers| accusers.len() - 1);
         self.violations
             .note(further < member_state.confirmations.into(), INDEPENDENT);
         let is_its_own = self.suspecting.take() == Some((node, other));
@@ -176,8 +179,9 @@ impl History {
         self.violations.note(is_stale, NO_REVIVAL);
     }
 
-    /// Checks the answer to a call that reads the view. For each other member, the answer must have
-    /// the last state that the node's events reported, or the initial state if they reported none.
+    /// Checks the answer to a client request that reads the view. For each other member, the answer
+    /// must have the last state that the node's events reported, or the initial state if they
+    /// reported none.
     fn on_answer(&mut self, node: NodeId, states: &MemberStates) {
         self.answered = true;
         let view = self.views.get(&node).cloned().unwrap_or_default();

@@ -1,27 +1,27 @@
 //! The model of [`quorate_protocols::membership::swim`].
 //!
 //! A *fair suffix* is the fair run without further faults that the checker starts from each
-//! reachable state, to check progress.
+//! reachable state, to check liveness.
 
 use quorate_checker::action::Partition;
 use quorate_checker::check::{Check, SoundnessCheck, Suite};
+use quorate_checker::model::{ClusterModel, DiskModel, TransitionKind, kind};
 use quorate_checker::prefix::{N0, N1, N2, crash, deliver, fire, pattern};
 use quorate_checker::refinement::REFINES;
 use quorate_checker::scope::observed;
 use quorate_checker::variant::{Make, Variant};
-use quorate_checker::model::{DiskModel, TransitionKind, ClusterModel, kind};
 use quorate_machine::{NodeId, NodeSet};
 use quorate_protocols::membership::swim::{Call, Message, Swim, Timer};
 
 mod abstraction;
 mod bounds;
 mod bugs;
+mod deployed;
 mod history;
 mod obsolete;
-pub(crate) mod state_view;
 mod properties;
-mod deployed;
 mod simulation;
+pub(crate) mod state_view;
 
 pub use abstraction::SPECIFICATION;
 pub use simulation::SimulatedSwim;
@@ -56,9 +56,9 @@ struct Setting {
     /// True if all messages are lost until the fair suffix, so that even many members have few
     /// states.
     is_cut_off: bool,
-    /// If set, builds each member's machine with the settings of a real deployment. The protocol's
+    /// If set, builds each member's machine with the settings of `quorate serve`. The protocol's
     /// parameters above are then ignored.
-    served: Option<fn(NodeId) -> Swim>,
+    deployed: Option<fn(NodeId) -> Swim>,
     /// The members of which one may fail permanently at the start of a fair suffix. `None` means
     /// any member.
     may_fail: Option<NodeSet>,
@@ -77,7 +77,7 @@ const THREE: Setting = Setting {
     confirmations_max: 0,
     suspicion: Suspicion::TimesOut,
     is_cut_off: false,
-    served: None,
+    deployed: None,
     may_fail: None,
     timers_max: 120,
 };
@@ -159,7 +159,7 @@ impl Setting {
                 suspicion: self.suspicion,
                 is_cut_off: self.is_cut_off,
             };
-            let swim = self.served.map_or(small, |served| served(me));
+            let swim = self.deployed.map_or(small, |deployed| deployed(me));
             make(swim).bounded(&bounds.describe(), bounds)
         };
         let probes = self
@@ -181,6 +181,7 @@ fn model(name: &str, setting: Setting, make: Make<'_, Swim>) -> Model {
         .state_view(state_view::draw)
         .refines(abstraction::refinement())
         .crashes(setting.can_crash, crashes)
+        // `never`: this kind of step is expected never to change the state.
         .never(kind!(fire Timer::Inquire));
     with_properties(model, setting, make)
 }
@@ -231,6 +232,8 @@ fn with_two_symmetric(model: Model) -> Model {
 }
 
 fn with_spread(model: Model) -> Model {
+    // `observed`: the property reads only the history variable, the clients and the remaining
+    // faults.
     model.sometimes(observed("a suspicion is passed on"), |seen| {
         seen.ghost.suspicion_spread
     })
@@ -291,6 +294,7 @@ fn models_of_three() -> Vec<Check> {
                     "three members that probe once each, and suspicions that never become deaths",
                 )
                 .symmetric(THREE.all())
+                // `except` removes a property from the model.
                 .except(BELIEVED_DEAD)
                 .except(REVIVED)
                 .except(RUNS_AND_BELIEVED_DEAD)
@@ -327,6 +331,7 @@ fn models_of_three() -> Vec<Check> {
             correct("crash", setting)
                 .describe("three members, one of which probes once; any one may crash and restart")
         })
+        // Also compare the state counts with those of a brute-force search.
         .cross_checked(),
         Check::holds_by_subsumption(move || {
             let setting = Setting {
@@ -436,7 +441,6 @@ fn partial_bugs() -> Vec<Check> {
     ]
 }
 
-#[expect(clippy::too_many_lines, reason = "a list of checks")]
 fn bugs() -> Vec<Check> {
     vec![
         Check::violates(REFINES, || {

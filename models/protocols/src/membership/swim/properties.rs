@@ -33,14 +33,14 @@ pub(super) const RELAY: Property = Property {
 };
 pub(super) const IN_TIME: Property = Property {
     name: "failures are detected in time",
-    meaning: "Once faults end, all members believe a failed member dead within the promised \
+    meaning: "Once faults end, all members believe a failed member dead within the guaranteed \
         detection time.",
     // The time is `Swim::detection_ms_max`.
 };
 pub(super) const RIGHT: Property = Property {
     name: "views are right while a partition lasts",
-    meaning: "While a partition lasts, members believe those that they can reach alive, and the others \
-        dead.",
+    meaning: "While a partition lasts, members believe those that they can reach alive, and the \
+        others dead.",
     // Members that are connected through a third count as reaching each other.
 };
 pub(super) const FREED: Property = Property {
@@ -92,7 +92,7 @@ pub(super) fn with_properties(mut model: Model, setting: Setting, make: Make<'_,
     }
 }
 
-/// Adds the progress property `name`: from every reachable state, a fair run without further faults
+/// Adds the liveness property `name`: from every reachable state, a fair run without further faults
 /// reaches `goal`. At the start of that run, all messages in flight are lost, and in most models
 /// one member may fail permanently. Members then probe without bound.
 ///
@@ -163,7 +163,9 @@ pub(super) fn with_permanent_partitions(model: Model) -> Model {
             RIGHT,
             within,
             Partition::partial(all),
-            move |snapshot, partition| views_follow_the_partition(snapshot, partition.with_majority(all)),
+            move |snapshot, partition| {
+                views_follow_the_partition(snapshot, partition.with_majority(all))
+            },
             // The goal says who is alive, so no further value has to stay the same.
             |suffix, _| {
                 let period = Duration::from_secs(4);
@@ -177,7 +179,10 @@ pub(super) fn with_permanent_partitions(model: Model) -> Model {
 }
 
 /// The goal of [`RIGHT`]: each connected member believes exactly the connected members alive.
-fn views_follow_the_partition(snapshot: &Snapshot<'_, Member, History>, connected: NodeSet) -> bool {
+fn views_follow_the_partition(
+    snapshot: &Snapshot<'_, Member, History>,
+    connected: NodeSet,
+) -> bool {
     let mut members = snapshot.running().filter(|(id, _)| connected.contains(*id));
     members.all(|(_, member)| {
         let mut states = member.volatile.view.iter();

@@ -6,7 +6,7 @@ use quorate_checker::refinement::Oracle;
 use quorate_protocols::membership::swim::{Call, Event, Status, Swim};
 use quorate_protocols::values::group::Group;
 use quorate_simulation::{
-    Attempt, Bug, Member, Properties, Requests, Rng, Simulation, SystemUnderTest, Tolerance, ms,
+    Attempt, Bug, Guarantees, Member, Requests, Rng, Simulation, SystemUnderTest, Tolerance, ms,
 };
 
 use super::Bug as Seeded;
@@ -14,18 +14,18 @@ use super::abstraction::refinement;
 use crate::common::prelude::*;
 
 /// SWIM, as a system under test. During faults, any member may be believed dead. So its only
-/// check of safety is refinement, and all others are those of progress.
+/// check of safety is refinement, and all others are those of liveness.
 #[derive(Clone, Copy, Debug)]
 pub struct SimulatedSwim;
 
 fn has_left(member: &Member<Swim>) -> bool {
     let own = member.state.volatile.view.get(&member.machine.me);
-    own.is_some_and(|it| it.status == Status::Left)
+    own.is_some_and(|own| own.status == Status::Left)
 }
 
 /// The running members that have not left.
 fn present(cluster: &Simulation<Swim>) -> impl Iterator<Item = &Member<Swim>> {
-    cluster.members.values().filter(|it| !has_left(it))
+    cluster.members.values().filter(|member| !has_left(member))
 }
 
 impl SystemUnderTest for SimulatedSwim {
@@ -68,19 +68,20 @@ impl SystemUnderTest for SimulatedSwim {
         members.ids().iter().map(member).collect()
     }
 
-    fn properties(&self, swim: &Swim) -> Properties {
+    fn guarantees(&self, swim: &Swim) -> Guarantees {
         let period = ms(swim.period_ms.into());
         let others = swim.members.ids().len().saturating_sub(1);
         let detection = ms(swim.detection_ms_max(others as u64));
         let others = u32::try_from(others).unwrap_or(u32::MAX);
-        // In a tour, a member exchanges views with each other one. The delays grow with the group.
+        // A tour is the time in which a member exchanges views with every other member. The delays
+        // grow with the group.
         let tour = others * period * (swim.announce_periods + others);
-        Properties {
+        Guarantees {
             // In a period, a link carries at most a ping, an answer and a view.
             idle_interval: Some(period / 3),
             // With partial views, a member that does not ping the dead one may have to be told.
             repair: Some(detection + swim.neighbours_max.map_or(Duration::ZERO, |_| tour)),
-            ..Properties::new(detection + 2 * tour, period)
+            ..Guarantees::new(detection + 2 * tour, period)
         }
     }
 
@@ -128,11 +129,11 @@ impl SystemUnderTest for SimulatedSwim {
     }
 
     fn unrepaired(&self, cluster: &Simulation<Swim>) -> Option<String> {
-        let present_ids: NodeSet = present(cluster).map(|it| it.machine.me).collect();
+        let present_ids: NodeSet = present(cluster).map(|member| member.machine.me).collect();
         present(cluster).find_map(|member| {
             let mut view = member.state.volatile.view.iter();
             let (gone, _) =
-                view.find(|(node, it)| it.is_live() && !present_ids.contains(**node))?;
+                view.find(|(node, member)| member.is_live() && !present_ids.contains(**node))?;
             Some(format!(
                 "{} believes that {gone} is live",
                 member.machine.me

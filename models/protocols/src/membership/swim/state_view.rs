@@ -13,11 +13,13 @@ pub(super) fn draw(node: &Drawn<'_, Variant<Swim>>) -> StateView {
     };
     let own = memory.view.get(&node.id);
     let probe = memory.probe.as_ref();
-    let helpers = probe.map(|it| &it.asked).filter(|it| !it.is_empty());
+    let helpers = probe
+        .map(|probe| &probe.asked)
+        .filter(|asked| !asked.is_empty());
     let state_view = with_facts([
-        own.map(|it| format!("incarnation {}", it.incarnation)),
-        own.and_then(|it| (it.status == Status::Left).then(|| "has left".to_owned())),
-        probe.map(|it| format!("probing {}", it.target)),
+        own.map(|own| format!("incarnation {}", own.incarnation)),
+        own.and_then(|own| (own.status == Status::Left).then(|| "has left".to_owned())),
+        probe.map(|probe| format!("probing {}", probe.target)),
         helpers.map(|asked| format!("asked {}", list(asked))),
         (!memory.updates.is_empty()).then(|| format!("spreads {}", list(memory.updates.keys()))),
     ]);

@@ -1,4 +1,5 @@
-//! The meaning of the causal store's states, messages and events in the terms of `causal.spec`.
+//! The refinement mapping: the meaning of the causal store's states, messages and events in the
+//! terms of `causal.spec`.
 
 use std::marker::PhantomData;
 
@@ -11,12 +12,13 @@ pub use quorate_specs::CAUSAL as SPECIFICATION;
 use super::member::Member;
 use crate::common::prelude::*;
 
-/// Ties [`Causal`] to [`SPECIFICATION`].
+/// Checks that [`Causal`] refines [`SPECIFICATION`].
 pub(super) fn refinement<M: Called>() -> Refinement<Replica<M>> {
-    Refinement::new(&SPECIFICATION, |step| [Replica::new(step)]).among_other_models()
+    Refinement::new(&SPECIFICATION, |step| [Replica::new(step)]).allow_untaken_actions()
 }
 
-/// A machine that is or wraps a [`Causal`], and shows which calls it has not answered yet.
+/// A machine that is or wraps a [`Causal`], and shows which client requests it has not answered
+/// yet.
 pub(super) trait Called:
     Contains<Causal> + Machine<Call = Call, Event = Event, Durable = Durable>
 {
@@ -30,7 +32,7 @@ impl Called for Causal {
 }
 
 impl Called for Member {
-    /// In a model, a call may also wait outside the store, for the token of its session.
+    /// In a model, a client request may also wait outside the store, for the token of its session.
     fn waiting(volatile: &Self::Volatile) -> impl Iterator<Item = &Call> {
         volatile.store.waiting.iter().chain(&volatile.early)
     }
@@ -49,7 +51,7 @@ pub(super) struct Replica<M> {
 impl<M: Called> Abstraction for Replica<M> {
     type Machine = M;
 
-    /// A step knows only its own calls.
+    /// A step knows only its own client requests.
     const TRUSTED: &'static [Trusted] = &[Trusted::Name("client_puts")];
 
     fn state(&self, state: &StateRef<'_, M>, view: &mut View<'_>) {
@@ -65,7 +67,7 @@ impl<M: Called> Abstraction for Replica<M> {
             view.local("winner", (hashed(key), rank(version)));
             view.local("stores", (hashed(key), hashed(&version.value)));
         }
-        let held = volatile.iter().flat_map(|it| it.held.values());
+        let held = volatile.iter().flat_map(|volatile| volatile.held.values());
         for update in durable.log.values().chain(held) {
             self.add_update(update, view);
         }
@@ -87,7 +89,7 @@ impl<M: Called> Abstraction for Replica<M> {
                 self.add_update(update, view);
             }
             Event::Got { call_id, value, .. } => {
-                // A reply without a call says nothing of any key.
+                // A reply without a client request says nothing of any key.
                 let Some(Call::Get { key, .. } | Call::Put { key, .. }) = call_of(*call_id, step)
                 else {
                     return;
@@ -179,12 +181,12 @@ fn deliveries(durable: &Durable) -> u64 {
 fn deliveries_before<M: Called>(event: &Event, step: &Step<'_, M>) -> u64 {
     let events = step.events.iter().copied();
     let earlier = events
-        .take_while(|it| !std::ptr::eq(*it, event))
-        .filter(|it| matches!(it, Event::Sent(_) | Event::Delivered(_)));
+        .take_while(|other| !std::ptr::eq(*other, event))
+        .filter(|other| matches!(other, Event::Sent(_) | Event::Delivered(_)));
     deliveries(step.before.durable) + earlier.count() as u64
 }
 
-/// A call that a step answers, at once or after the call has waited.
+/// A client request that a step answers, at once or after the request has waited.
 fn call_of<'a, M: Called>(call_id: CallId, step: &Step<'a, M>) -> Option<&'a Call> {
     let waiting = step.before.volatile.into_iter().flat_map(M::waiting);
     let mut calls = step.call.into_iter().chain(waiting);

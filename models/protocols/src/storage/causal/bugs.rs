@@ -114,7 +114,7 @@ impl Mutation<Causal> for Bug {
 }
 
 impl Bug {
-    /// Changes a call, or handles it here and returns `None`.
+    /// Changes a client request, or handles it here and returns `None`.
     fn modify_call(
         self,
         correct: &Causal,

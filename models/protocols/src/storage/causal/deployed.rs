@@ -1,5 +1,6 @@
-//! The causal store as `quorate serve` runs it: [`Causal::new`]. The clients carry their tokens,
-//! and the properties of the broadcast and those of sessions are checked together.
+//! The causal store as `quorate serve` runs it: [`Causal::new`]. The clients carry their session
+//! tokens (vector clocks), and the properties of the broadcast and those of sessions are checked
+//! together.
 
 use quorate_checker::prefix::{N0, N1, client_calls, deliver, pattern};
 use quorate_protocols::storage::causal::{Call, Causal, HELD_MAX, Timer};
@@ -7,8 +8,8 @@ use quorate_protocols::storage::causal::{Call, Causal, HELD_MAX, Timer};
 use super::bugs::Bug;
 use super::obsolete::{obsolete_at_receiver, obsolete_at_sender};
 use super::properties::{
-    everything_is_everywhere, under_partitions, with_broadcast_properties, with_conflicts, with_premise,
-    with_session_properties,
+    everything_is_everywhere, under_partitions, with_broadcast_properties, with_conflicts,
+    with_premise, with_session_properties,
 };
 use super::script::Op::{Get, Put};
 use super::script::Script;
@@ -19,13 +20,13 @@ use crate::common::prelude::*;
 use crate::common::probes::{self, PROMPT};
 
 /// A model with all properties but those of [`under_partitions`].
-fn served(nodes: usize, clients: &[Script], make: Make<'_, Causal>) -> Model {
+fn deployed(nodes: usize, clients: &[Script], make: Make<'_, Causal>) -> Model {
     let cluster = Cluster {
         nodes,
         ..TWO_TOKENS
     };
-    let as_served = |it: Causal| make(Causal::new(it.me, it.members));
-    let model = with_broadcast_properties(model("", cluster, clients, &as_served), HELD_MAX);
+    let as_deployed = |causal: Causal| make(Causal::new(causal.me, causal.members));
+    let model = with_broadcast_properties(model("", cluster, clients, &as_deployed), HELD_MAX);
     with_session_properties(model)
         .fires_only_in_fair_suffix("inquiries about members that lag", |timer| {
             *timer == Timer::Inquire
@@ -37,13 +38,13 @@ fn served(nodes: usize, clients: &[Script], make: Make<'_, Causal>) -> Model {
 
 /// A model of the correct machine, in which any node may crash once.
 fn correct(nodes: usize, clients: &[Script]) -> Model {
-    served(nodes, clients, &Variant::correct)
+    deployed(nodes, clients, &Variant::correct)
         .drop_obsolete(obsolete_at_sender, obsolete_at_receiver)
         .crashes(NodeSet::first(nodes), 1)
 }
 
 /// Lets the `Inquire` timer fire during the search, and not only once faults end. Also drops the
-/// properties that need a second call.
+/// properties that need a second client request.
 fn inquiring(model: Model) -> Model {
     model
         .fires_all_timers()
@@ -54,7 +55,7 @@ fn inquiring(model: Model) -> Model {
 pub(super) fn models() -> Vec<Check> {
     vec![
         Check::holds_by_subsumption(|| {
-            let model = served(3, &[&[Put("x", "A")], &[Put("y", "B")]], &Variant::correct)
+            let model = deployed(3, &[&[Put("x", "A")], &[Put("y", "B")]], &Variant::correct)
                 .drop_obsolete(obsolete_at_sender, obsolete_at_receiver)
                 .except("a call waits for what its session has seen")
                 .never(kind!(call Call::Put))
@@ -67,15 +68,16 @@ pub(super) fn models() -> Vec<Check> {
                     ],
                 );
             under_partitions(model).named("deployed-partition").describe(
-                "as served: three nodes; a put and one that depends on it spread, and a partition lasts",
+                "deployed settings: three nodes; a put and one that depends on it spread, and a \
+                 partition lasts",
             )
         }),
         Check::holds_by_subsumption(|| {
             under_partitions(inquiring(correct(3, &[&[Put("x", "A")]])).contacts(NodeSet::first(1)))
                 .named("deployed-inquiries")
                 .describe(
-                    "as served: three nodes, one crash; a client puts, the nodes pass on each \
-                     other's acknowledgements, and a partition lasts",
+                    "deployed settings: three nodes, one crash; a client puts, the nodes pass on \
+                     each other's acknowledgements, and a partition lasts",
                 )
         }),
         Check::holds(|| {
@@ -84,7 +86,7 @@ pub(super) fn models() -> Vec<Check> {
                 MONOTONIC_WRITES,
             )
             .named("deployed-crash")
-            .describe("as served: three nodes, one crash; a client puts twice")
+            .describe("deployed settings: three nodes, one crash; a client puts twice")
             .symmetric(NodeSet::first(3))
         }),
         Check::holds(|| {
@@ -92,8 +94,8 @@ pub(super) fn models() -> Vec<Check> {
             with_conflicts(with_premise(model, READ_YOUR_WRITES))
                 .named("deployed-conflicts")
                 .describe(
-                    "as served: two nodes, one crash; a client puts and gets, another puts to the \
-                     same key",
+                    "deployed settings: two nodes, one crash; a client puts and gets, another puts \
+                     to the same key",
                 )
                 .never(RESENT)
         }),
@@ -103,7 +105,7 @@ pub(super) fn models() -> Vec<Check> {
                 READ_YOUR_WRITES,
             )
             .named("deployed-alone")
-            .describe("as served: one node, one crash; two clients put, one of them gets")
+            .describe("deployed settings: one node, one crash; two clients put, one of them gets")
             .except("an update is held back")
             .except("a call waits for what its session has seen")
         }),
@@ -114,18 +116,18 @@ pub(super) fn bugs() -> Vec<Check> {
     vec![
         Check::violates(PROMPT, || {
             let bug = probes::Bug::SentOnlyByTimers;
-            bug.label(served(2, &[&[Put("x", "A")]], &with(bug)))
+            bug.label(deployed(2, &[&[Put("x", "A")]], &with(bug)))
         }),
         Check::violates(FREED, || {
             let bug = Bug::DirectAcknowledgementsOnly;
-            under_partitions(served(3, &[&[Put("x", "A")]], &with(bug)))
+            under_partitions(deployed(3, &[&[Put("x", "A")]], &with(bug)))
                 .named(&name_of(bug))
                 .describe(
                     "no node passes on an acknowledgement, so the logs at a cut link never shrink",
                 )
         }),
         Check::violates(SERVES, || {
-            under_partitions(served(
+            under_partitions(deployed(
                 3,
                 &[&[Put("x", "A")]],
                 &with(Bug::ResendsOnlyOwnUpdates),

@@ -150,7 +150,7 @@ impl History {
         self.delivered.get(&node).cloned().unwrap_or_default()
     }
 
-    /// Ends a pending call. Returns it with its session.
+    /// Ends a pending client request. Returns it with its session.
     fn take_pending(&mut self, call_id: CallId) -> Option<(&mut Session, Call)> {
         let is_pending = |session: &Session| {
             session

@@ -1,9 +1,9 @@
 //! A node of the causal store, with clients that carry their tokens from node to node.
 //!
 //! A token is the vector clock of the updates that a client has seen. The scripts of a model are
-//! fixed, so their calls cannot carry the tokens of earlier answers. Instead the token is a
-//! message: the node that answers sends it to all nodes, and the next call of the session begins at
-//! its node when the token arrives there. A session whose token is lost ends.
+//! fixed, so their client requests cannot carry the tokens of earlier answers. Instead the token is
+//! a message: the node that answers sends it to all nodes, and the next request of the session
+//! begins at its node when the token arrives there. A session whose token is lost ends.
 
 use quorate_checker::refinement::{Contains, StateRef};
 use quorate_machine::protocol::Answer;
@@ -16,14 +16,14 @@ use crate::common::prelude::*;
 pub struct Member {
     /// The node itself.
     pub store: Variant<Causal>,
-    /// For each client that carries a token, the ids of its calls in order.
+    /// For each client that carries a token, the ids of its requests in order.
     pub(super) sessions: Vec<Vec<CallId>>,
 }
 
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum Message {
     Store(causal::Message),
-    /// The token that the answer to this call returned.
+    /// The token that the answer to this client request returned.
     Token(CallId, Vector),
 }
 
@@ -39,7 +39,7 @@ impl fmt::Debug for Message {
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Volatile {
     pub(super) store: causal::Volatile,
-    /// Calls whose token has not arrived.
+    /// Client requests whose token has not arrived.
     pub(super) early: Vec<Call>,
 }
 
@@ -165,14 +165,14 @@ impl Member {
         }
     }
 
-    /// The call before `call_id` in its session. Returns `None` for a session's first call, and for
-    /// a client that carries no token.
+    /// The client request before `call_id` in its session. Returns `None` for a session's first
+    /// request, and for a client that carries no token.
     fn call_before(&self, call_id: CallId) -> Option<CallId> {
         let mut sessions = self.sessions.iter().flat_map(|calls| calls.windows(2));
         sessions.find_map(|pair| (pair[1] == call_id).then_some(pair[0]))
     }
 
-    /// Sends the token to every node, if the session has a further call.
+    /// Sends the token to every node, if the session has a further client request.
     fn send_token(&self, call_id: CallId, token: &Vector, out: &mut Outbox<Self>) {
         let mut sessions = self.sessions.iter().flat_map(|calls| calls.windows(2));
         if sessions.any(|pair| pair[0] == call_id) {

@@ -8,21 +8,21 @@
 //! has delivered the update's causes, and keeps it in a log until all members have it. A client's
 //! *token* is the vector clock of the updates that the client has seen.
 
-use quorate_checker::refinement::REFINES;
 use quorate_checker::model::Draw;
+use quorate_checker::refinement::REFINES;
 use quorate_protocols::storage::causal::{Call, Causal, Timer};
 use quorate_protocols::values::clock::Vector;
 
 mod abstraction;
 mod bugs;
+mod deployed;
 mod history;
 mod member;
 mod obsolete;
-pub(crate) mod state_view;
 mod properties;
 mod script;
-mod deployed;
 mod simulation;
+pub(crate) mod state_view;
 
 pub use abstraction::SPECIFICATION;
 pub use simulation::SimulatedCausal;
@@ -102,8 +102,8 @@ pub const CONVERGENT: Property = Property {
 };
 const SERVES: Property = Property {
     name: "serves while a partition lasts",
-    meaning: "While a partition lasts, members that a path still connects deliver the same updates, \
-        and a new one.",
+    meaning: "While a partition lasts, members that a path still connects deliver the same \
+        updates, and a new one.",
 };
 const FREED: Property = Property {
     name: "logs are freed",
@@ -145,7 +145,7 @@ impl Cluster {
     }
 }
 
-/// The calls of each client. Tokens are added when the calls are made.
+/// The requests of each client. Tokens are added when the requests are made.
 fn scripts(clients: &[Script]) -> Vec<Vec<Call>> {
     let mut call_ids = 0..;
     let mut call = |op: &Op| {
@@ -169,11 +169,11 @@ fn scripts(clients: &[Script]) -> Vec<Vec<Call>> {
     clients.iter().map(script).collect()
 }
 
-/// A random call without a token, on one of up to two keys.
+/// A random client request without a token, on one of up to two keys.
 fn any_call(draw: &mut Draw) -> Call {
     let call_id = draw.id;
     let token = Vector::new();
-    let keys = &["x", "y"][..=draw.shape.any_place(2)];
+    let keys = &["x", "y"][..=draw.shape.any_index(2)];
     let key = draw.rng.any_of(keys).to_owned();
     if draw.rng.one_in(3) {
         return Call::Get {
@@ -235,7 +235,12 @@ fn correct_sessions(name: &str, cluster: Cluster, clients: &[Script]) -> Model {
 /// The causal store, its models and its seeded bugs.
 pub fn protocol() -> Suite {
     let models = [broadcast_models(), session_models(), deployed::models()];
-    let bugs = [broadcast_bugs(), session_bugs(), weakened(), deployed::bugs()];
+    let bugs = [
+        broadcast_bugs(),
+        session_bugs(),
+        weakened(),
+        deployed::bugs(),
+    ];
     Suite {
         name: "causal",
         summary: "the causal store: no effect is seen before its cause, and no node blocks another",
@@ -266,8 +271,10 @@ fn plain_broadcasts() -> Vec<Check> {
             ))
             .describe("two nodes, one partition; one client puts twice to a key, another once")
             .partitions(Partition::all(2), 1)
+            // `never`: this kind of step is expected never to change the state.
             .never(RESENT)
         })
+        // Also compare the state counts with those of a brute-force search.
         .cross_checked(),
         Check::holds(|| {
             let mut model = correct("dependent-puts", THREE, &[]);

@@ -9,7 +9,7 @@ use crate::common::prelude::*;
 /// True if the sender does not need the message to arrive. For an update, that is so once the
 /// sender knows that the receiver has every update that its stamp covers. This remains true,
 /// because disks keep what they acknowledge. A client's session token is never obsolete, because
-/// the client's next call may need it at any time.
+/// the client's next request may need it at any time.
 pub(super) fn obsolete_at_sender(sent: &Envelope<'_, Message>, from: &NodeState<Member>) -> bool {
     match sent.message {
         Message::Store(causal::Message::Update(update)) => {

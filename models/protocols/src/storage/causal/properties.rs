@@ -13,7 +13,7 @@ use super::{
 };
 use crate::common::prelude::*;
 
-/// The number of timers that may fire between the last fault and the goal of a progress property.
+/// The number of timers that may fire between the last fault and the goal of a liveness property.
 /// One timer at each node resends everything that another node may lack.
 const ROUNDS: u32 = 6;
 
@@ -98,7 +98,7 @@ pub(super) fn with_survivors(model: Model) -> Model {
     )
 }
 
-/// Adds [`SERVES`] and [`FREED`], under every partition of one node or one link.
+/// Adds [`SERVES`] and [`FREED`], under every partition that isolates one node or cuts one link.
 pub(super) fn under_partitions(model: Model) -> Model {
     let all = NodeSet::first(model.len());
     let partitions = Partition::partial(all);

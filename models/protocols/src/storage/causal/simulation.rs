@@ -6,7 +6,7 @@ use quorate_checker::refinement::Oracle;
 use quorate_protocols::storage::causal::{Call, Causal, Event, Timeouts};
 use quorate_protocols::values::clock::Vector;
 use quorate_simulation::{
-    Attempt, Bug, Collection, Observer, Properties, Rng, Simulation, SystemUnderTest, Tolerance, ms,
+    Attempt, Bug, Collection, Guarantees, Observer, Rng, Simulation, SystemUnderTest, Tolerance, ms,
 };
 
 use super::Bug as Seeded;
@@ -49,7 +49,7 @@ impl SystemUnderTest for SimulatedCausal {
         members.iter().map(member).collect()
     }
 
-    fn properties(&self, causal: &Causal) -> Properties {
+    fn guarantees(&self, causal: &Causal) -> Guarantees {
         let timeouts = &causal.timeouts;
         let count = u32::try_from(causal.members.len()).unwrap_or(u32::MAX);
         // A timeout is up to twice its setting.
@@ -58,7 +58,7 @@ impl SystemUnderTest for SimulatedCausal {
         let give_up = 2 * ms(timeouts.give_up_ms.into());
         // Without room to hold updates back, a push may deliver only those of one more member.
         let spread = 2 * count * push;
-        Properties {
+        Guarantees {
             deadline: Some(give_up),
             repair: Some(spread),
             collection: Some(Collection {
@@ -66,7 +66,7 @@ impl SystemUnderTest for SimulatedCausal {
                 frees_deleted_keys: false,
                 survives_a_broken_link: true,
             }),
-            ..Properties::new(give_up + spread + inquiry, push)
+            ..Guarantees::new(give_up + spread + inquiry, push)
         }
     }
 
@@ -76,7 +76,11 @@ impl SystemUnderTest for SimulatedCausal {
 
     fn call(&self, attempt: Attempt<'_, Self>) -> Call {
         let mut token = Vector::new();
-        for seen in attempt.session.iter().filter_map(|(_, it)| it.token()) {
+        for seen in attempt
+            .session
+            .iter()
+            .filter_map(|(_, reply)| reply.token())
+        {
             token.merge(seen);
         }
         workload::call(attempt.call_id, attempt.operation.operation, token)
@@ -109,10 +113,10 @@ impl SystemUnderTest for SimulatedCausal {
         let mut disks = cluster
             .members
             .iter()
-            .map(|(node, it)| (node, &it.state.durable));
+            .map(|(node, member)| (node, &member.state.durable));
         let (one, first) = disks.next()?;
         let (other, _) =
-            disks.find(|(_, it)| (&it.clock, &it.store) != (&first.clock, &first.store))?;
+            disks.find(|(_, disk)| (&disk.clock, &disk.store) != (&first.clock, &first.store))?;
         Some(format!(
             "{one} and {other} have delivered different updates"
         ))
@@ -160,7 +164,7 @@ pub struct Causes {
     delivered: BTreeMap<NodeId, Updates>,
     /// The updates that each session has made or read, and their causes.
     seen: BTreeMap<u64, Updates>,
-    /// Each call, with its session.
+    /// Each client request, with its session.
     calls: BTreeMap<CallId, (u64, Call)>,
 }
 

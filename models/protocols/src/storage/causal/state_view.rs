@@ -1,5 +1,5 @@
 //! Draws a node of the causal store: its vector clock, its values with their stamps, the updates
-//! that it holds back or keeps for others, and the calls that wait for updates.
+//! that it holds back or keeps for others, and the client requests that wait for updates.
 
 use crate::common::state_view::list;
 use quorate_checker::state_view::{Drawn, StateView, Tile};
@@ -10,12 +10,16 @@ use super::member::Member;
 use crate::storage::state_view::{captioned, reading, written};
 
 pub(super) fn draw(node: &Drawn<'_, Member>) -> StateView {
-    let volatile = node.volatile.map(|it| &it.store);
+    let volatile = node.volatile.map(|volatile| &volatile.store);
     of_node(node.machine.store.machine(), node.durable, volatile)
 }
 
 /// The state view of a node. `volatile` is `None` while the node is down.
-pub(crate) fn of_node(causal: &Causal, durable: &Durable, volatile: Option<&Volatile>) -> StateView {
+pub(crate) fn of_node(
+    causal: &Causal,
+    durable: &Durable,
+    volatile: Option<&Volatile>,
+) -> StateView {
     let counts = |vector: &Vector| {
         let counts = causal.members.iter().map(|member| vector.get(member));
         format!("⟨{}⟩", list(counts))
@@ -37,15 +41,15 @@ pub(crate) fn of_node(causal: &Causal, durable: &Durable, volatile: Option<&Vola
     let known = durable
         .known
         .iter()
-        .filter(|(_, it)| !it.is_empty())
+        .filter(|(_, clock)| !clock.is_empty())
         .map(|(member, vector)| Tile::new(format!("{member}:{}", counts(vector))));
     let held = volatile
         .into_iter()
-        .flat_map(|it| it.held.values())
+        .flat_map(|volatile| volatile.held.values())
         .map(|update| stamped(&update.key, &update.version));
     let waiting = volatile
         .into_iter()
-        .flat_map(|it| it.waiting.iter())
+        .flat_map(|volatile| volatile.waiting.iter())
         .map(|call| {
             let tile = match call {
                 Call::Put { key, value, .. } => written(key, Some(value)),

@@ -1,10 +1,16 @@
-//! The meaning of the real database's states and messages in the terms of `database.spec`.
+//! The refinement mapping: the meaning of the real database's states and messages in the terms of
+//! `database.spec`.
 //!
 //! Each key is one instance of the specification. `instances.rs` finds the keys of a step.
 //!
 //! A cluster in which the last write wins has no transactions, and refines `quorums.spec` instead.
 //! The two specifications have the same names for cells and for the collection of tombstones, so
 //! `quorums.rs` takes the meaning of those from this file.
+//!
+//! A *stamp* is a timestamp, and also serves as a Paxos ballot. A *cell* is the stored value or
+//! tombstone of a key. A *collection* is one round of garbage collection of tombstones. A version's
+//! *lineage* names the latest ancestor that each coordinator has made. A *turn* is the time for
+//! which a replica serves one ballot and delays later ones.
 
 use std::collections::BTreeSet;
 use std::hash::{Hash, Hasher};
@@ -28,10 +34,11 @@ pub(crate) mod quorums;
 
 use instances::{Ended, active};
 
-/// The oracle for the steps of a [`Database`], or of the `Rebalance` that is served, with agreed
-/// writes. It checks a node only until that node learns of a change of the ring.
+/// The refinement check for a [`Database`], or for the `Rebalance` that `quorate serve` runs, if
+/// all writes go through Paxos. It checks a node only until that node learns of a change of the
+/// ring.
 pub fn refinement<M: HasDatabase>() -> Refinement<KeyAbstraction<M>> {
-    Refinement::new(&SPECIFICATION, instances::of_step).among_other_models()
+    Refinement::new(&SPECIFICATION, instances::of_step).allow_untaken_actions()
 }
 
 /// A [`Database`], or a machine that contains one. Each method returns the database's part, if
@@ -100,15 +107,15 @@ impl<M> Hash for KeyAbstraction<M> {
 
 /// The value of a stamp, or 0 for none.
 pub(crate) fn stamp(stamp: impl Into<Option<Stamp>>) -> Value {
-    let value = |it: Stamp| pair(it.moment(), it.writer.0 + 1);
+    let value = |stamp: Stamp| pair(stamp.moment(), stamp.writer.0 + 1);
     stamp.into().map_or(0, value)
 }
 
 fn name_of(version: Option<&Version>) -> Value {
-    stamp(version.map(|it| it.stamp))
+    stamp(version.map(|version| version.stamp))
 }
 
-/// The value of a transaction, which the specification knows as a call.
+/// The value of a transaction, which the specification knows as a `call`.
 fn call(operation: OperationId) -> Value {
     pair(operation.incarnation - 1, operation.number + 1)
 }
@@ -124,7 +131,7 @@ fn named_in(lineage: &Lineage) -> impl Iterator<Item = Value> {
     made.map(|(&writer, &time)| stamp(Stamp { time, writer }))
 }
 
-/// A value that no earlier call of the node exceeds, and that every later call does.
+/// A value that no earlier client request of the node exceeds, and that every later request does.
 fn latest_call(state: &StateRef<'_, Database>) -> Value {
     let incarnation = state.durable.incarnation;
     match state.volatile {
@@ -154,11 +161,12 @@ fn add_content(version: Option<&Version>, view: &mut View<'_>) {
     }
 }
 
-/// Adds a version that travels. That it is as of its own stamp goes without saying. The version of
-/// a transaction, which has a lineage, then still claims to be chosen.
+/// Adds a version that is sent, with the stamp as of which it is known to be current. If that is
+/// the version's own stamp, no fact is needed, except that the version of a transaction, which has
+/// a lineage, still claims to be chosen.
 fn add_as_of(version: Option<&Version>, as_of: Option<Stamp>, view: &mut View<'_>) {
     if let Some(version) = version {
-        let as_of = as_of.filter(|it| *it > version.stamp);
+        let as_of = as_of.filter(|moment| *moment > version.stamp);
         if as_of.is_some() || version.lineage.is_some() {
             view.fact("as_of", (stamp(version.stamp), stamp(as_of)));
         }
@@ -185,11 +193,11 @@ fn add_promises(
     view: &mut View<'_>,
 ) {
     let ballot = stamp(ballot);
-    let voted = stamp(accepted.map(|it| it.ballot));
+    let voted = stamp(accepted.map(|accepted| accepted.ballot));
     for replica in replicas {
         view.fact("promise", (replica, ballot, voted));
     }
-    let open = accepted.and_then(|it| it.version.as_ref());
+    let open = accepted.and_then(|accepted| accepted.version.as_ref());
     if open.is_some() {
         view.fact("unfinished", (ballot, voted, name_of(open)));
     } else if !replicas.is_empty() {
@@ -255,7 +263,7 @@ impl OneKey {
     /// The entry of this key in a list.
     fn find<'a, T>(&self, list: &'a [(Key, T)]) -> Option<&'a T> {
         let found = list.iter().find(|(key, _)| self.is(key));
-        found.map(|(_, it)| it)
+        found.map(|(_, transaction)| transaction)
     }
 
     fn state(&self, state: &StateRef<'_, Database>, view: &mut View<'_>) {
@@ -291,8 +299,9 @@ impl OneKey {
     }
 
     fn add_collection(&self, state: &StateRef<'_, Database>, view: &mut View<'_>) {
-        let collections = state.volatile.map(|it| &it.collections);
-        let Some(collection) = collections.and_then(|it| it.get(&self.replicas)) else {
+        let collections = state.volatile.map(|volatile| &volatile.collections);
+        let Some(collection) = collections.and_then(|collections| collections.get(&self.replicas))
+        else {
             return;
         };
         if collection.missing.is_empty() {
@@ -307,7 +316,7 @@ impl OneKey {
         }
     }
 
-    /// Adds the request of a collection for these cells.
+    /// Adds the request to garbage-collect these cells.
     fn add_fence(&self, upto: Stamp, cells: &[(Key, Cell)], view: &mut View<'_>) {
         let Some(cell) = self.find(cells) else {
             return view.fact("spares", stamp(upto));
@@ -316,7 +325,6 @@ impl OneKey {
         add_as_of(cell.version(), Some(upto), view);
     }
 
-    #[expect(clippy::too_many_lines, reason = "an arm for each message")]
     fn message(&self, from: NodeId, to: NodeId, message: &Message, view: &mut View<'_>) {
         let is_ours = |operation: &OperationId| self.operations.contains(&(to, *operation));
         match message {
@@ -349,7 +357,10 @@ impl OneKey {
                 operation,
                 cell,
                 fence,
-            } if is_ours(operation) => add_as_of(cell.version(), fence.map(|it| it.upto), view),
+            } if is_ours(operation) => {
+let as_of = fence.map(|fence| fence.upto);
+add_as_of(cell.version(), as_of, view);
+}
             Message::Write { writes, as_of, .. } => {
                 add_as_of(self.find(writes).and_then(Cell::version), *as_of, view);
             }
@@ -402,7 +413,11 @@ impl OneKey {
     fn event(&self, event: &Event, view: &mut View<'_>) {
         let call_id = super::answered_call(event);
         for ended in &self.ended {
-            let Some(command) = ended.commands.iter().find(|it| it.call_id == call_id) else {
+            let Some(command) = ended
+                .commands
+                .iter()
+                .find(|command| command.call_id == call_id)
+            else {
                 continue;
             };
             if let Event::Replied { reply, .. } = event {
@@ -420,7 +435,10 @@ impl OneKey {
         let operation = &command.operation;
         let Some(id) = command.request_id else {
             // Either the decided value explains the reply, or the transaction's own version does.
-            let value = ended.decided.as_ref().and_then(|it| it.value.as_ref());
+            let value = ended
+                .decided
+                .as_ref()
+                .and_then(|version| version.value.as_ref());
             return if operation.apply(value) == (value.cloned(), reply.clone()) {
                 view.fact("told", (self.me, call, value_answer(value)));
             } else {
@@ -441,14 +459,18 @@ impl OneKey {
     fn is_from_expired_record(&self, ended: &Ended, since: u64, answer: Value) -> bool {
         let has_expired = |versions: &[Version]| {
             let mut records = versions.iter().filter_map(Version::completions);
-            records.any(|it| it.forgotten() > since)
-                && !versions.iter().any(|it| self.says(stamp(it.stamp), answer))
+            records.any(|lineage| lineage.forgotten() > since)
+                && !versions
+                    .iter()
+                    .any(|version| self.says(stamp(version.stamp), answer))
         };
         has_expired(ended.decided.as_slice()) || has_expired(&self.versions)
     }
 
     fn version(&self, name: Value) -> Option<&Version> {
-        self.versions.iter().find(|it| stamp(it.stamp) == name)
+        self.versions
+            .iter()
+            .find(|version| stamp(version.stamp) == name)
     }
 
     fn says(&self, name: Value, answer: Value) -> bool {
@@ -458,17 +480,17 @@ impl OneKey {
         let mut records = version
             .completions()
             .into_iter()
-            .flat_map(|it| it.range(..));
+            .flat_map(|lineage| lineage.range(..));
         answer == value_answer(version.value.as_ref())
-            || records.any(|(client, it)| {
-                answer == record_answer(*client, it.serial, it.digest, &it.reply)
+            || records.any(|(client, record)| {
+                answer == record_answer(*client, record.serial, record.digest, &record.reply)
             })
     }
 
     fn yields(&self, old: Value, new: Value) -> bool {
         let before = self
             .version(old)
-            .map(|it| it.value.as_ref())
+            .map(|version| version.value.as_ref())
             .or((old == 0).then_some(None));
         let (Some(before), Some(after)) = (before, self.version(new)) else {
             return false;
@@ -479,7 +501,7 @@ impl OneKey {
         self.commands.iter().any(|commands| {
             let mut values = BTreeSet::from([before.cloned()]);
             for command in commands {
-                let apply = |it: &Option<String>| command.operation.apply(it.as_ref()).0;
+                let apply = |value: &Option<String>| command.operation.apply(value.as_ref()).0;
                 let next: Vec<_> = values.iter().map(apply).collect();
                 // A command with a request id may be a retry, which changes nothing.
                 if command.request_id.is_none() {
@@ -501,21 +523,22 @@ impl OneKey {
         let expected: BTreeSet<Value> = before
             .into_iter()
             .flat_map(named_in)
-            .filter(|it| owner(*it) != owner(new))
+            .filter(|named| owner(*named) != owner(new))
             .chain([new])
             .collect();
         self.lineage(new).is_some_and(|after| {
-            expected == named_in(after).collect() && before.is_none_or(|it| it.swept == after.swept)
+            expected == named_in(after).collect()
+                && before.is_none_or(|lineage| lineage.swept == after.swept)
         })
     }
 
     fn horizon(&self, version: Value) -> Value {
-        stamp(self.lineage(version).and_then(|it| it.swept))
+        stamp(self.lineage(version).and_then(|lineage| lineage.swept))
     }
 
     fn names(&self, version: Value, ancestor: Value) -> bool {
         let lineage = self.lineage(version);
-        lineage.is_some_and(|it| named_in(it).any(|named| named == ancestor))
+        lineage.is_some_and(|lineage| named_in(lineage).any(|named| named == ancestor))
     }
 
     fn admits(&self, version: Value, ancestor: Value) -> bool {
@@ -551,10 +574,13 @@ impl OneKey {
             return;
         };
         let (before, after) = (step.before.durable, step.after.durable);
-        let promised = before.promises.get(key).map(|it| it.promised);
-        let earliest = promised.max(before.fences.get(&self.replicas).map(|it| it.upto));
-        let accepted = after.promises.get(key).and_then(|it| it.accepted.as_ref());
-        let is_accepted = |ballot| accepted.is_some_and(|it| it.ballot == ballot);
+        let promised = before.promises.get(key).map(|promise| promise.promised);
+        let earliest = promised.max(before.fences.get(&self.replicas).map(|fence| fence.upto));
+        let accepted = after
+            .promises
+            .get(key)
+            .and_then(|promise| promise.accepted.as_ref());
+        let is_accepted = |ballot| accepted.is_some_and(|accepted| accepted.ballot == ballot);
         if let Some((
             _,
             Message::Propose {
@@ -565,7 +591,7 @@ impl OneKey {
         {
             ballots.insert((*ballot, Some(name_of(version.as_ref()))));
         }
-        // The answers to this node's own ballots are no messages.
+        // A node answers its own ballots without sending a message.
         let own = [&step.before, &step.after].map(|state| active(state, Some(key)));
         for (_, own) in own.into_iter().flatten() {
             ballots.insert((own.ballot, None));
@@ -576,7 +602,8 @@ impl OneKey {
             }
         }
         ballots.retain(|(ballot, _)| earliest <= Some(*ballot) && *ballot <= latest);
-        let [old, new] = [before, after].map(|it| it.table.cells.get(key).and_then(Cell::stamp));
+        let [old, new] =
+            [before, after].map(|durable| durable.table.cells.get(key).and_then(Cell::stamp));
         if old < new {
             suggestions.action("store", stamp(new));
         }
@@ -604,31 +631,32 @@ impl OneKey {
             && step
                 .sent
                 .iter()
-                .any(|(_, it)| matches!(it, Message::Accepted { .. }))
+                .any(|(_, message)| matches!(message, Message::Accepted { .. }))
             && let Some(promise) = step.after.durable.promises.get(key)
             && promise
                 .accepted
                 .as_ref()
-                .is_some_and(|it| it.ballot > *ballot)
+                .is_some_and(|accepted| accepted.ballot > *ballot)
         {
             suggestions.action("accept", (stamp(*ballot), name_of(version.as_ref())));
         }
     }
 
-    /// Suggests where one call ends and the next begins, which the search cannot tell by itself.
+    /// Suggests where one client request ends and the next begins, which the search cannot tell by
+    /// itself.
     fn suggest_calls(&self, step: &Step<'_, Database>, suggestions: &mut Suggestions<'_>) {
         let running = |state| active(state, self.name.as_deref()).map(|(operation, _)| operation);
         let (first, last) = (running(&step.before), running(&step.after));
         // The sole replica of a key runs a whole transaction in one step.
         if let (None, Some(key), [ended]) = (first, &self.name, self.ended.as_slice()) {
             let durable = step.after.durable;
-            let ballot = durable.promises.get(key).map(|it| it.promised);
+            let ballot = durable.promises.get(key).map(|promise| promise.promised);
             let version = durable.table.cells.get(key).and_then(Cell::stamp);
             suggestions.action("begin", call(ended.operation));
             suggestions.action("accept", (stamp(ballot), stamp(version)));
         }
         if first.is_some() && last.is_some() && first != last {
-            let is_denied = self.ended.iter().any(|it| it.is_denied);
+            let is_denied = self.ended.iter().any(|ended| ended.is_denied);
             suggestions.action(if is_denied { "deny" } else { "end" }, ());
         }
     }
@@ -638,7 +666,7 @@ impl<M: HasDatabase> Abstraction for KeyAbstraction<M> {
     type Machine = M;
 
     /// A step knows only the versions that occur in it. The steps after a change of the ring are
-    /// passed over.
+    /// skipped.
     const TRUSTED: &'static [Trusted] = &[
         Trusted::Name("yields"),
         Trusted::Name("names"),
@@ -677,7 +705,7 @@ impl<M: HasDatabase> Abstraction for KeyAbstraction<M> {
     fn relation(&self, name: &str, arguments: &[Value]) -> Option<bool> {
         let mut replicas = self.key.replicas.iter();
         match (name, arguments) {
-            ("replica", &[node]) => Some(replicas.any(|it| Value::from(it.0) == node)),
+            ("replica", &[node]) => Some(replicas.any(|replica| Value::from(replica.0) == node)),
             ("names", &[version, ancestor]) => Some(self.key.names(version, ancestor)),
             ("admits", &[version, ancestor]) => Some(self.key.admits(version, ancestor)),
             ("says", &[version, answer]) => Some(self.key.says(version, answer)),

@@ -164,7 +164,10 @@ impl Mutation<Database> for Bug {
             }
             Self::CommitForgetsBallot => {
                 if let Some(promise) = state.durable.promises.get_mut(&KEY.to_owned()) {
-                    promise.accepted = promise.accepted.take().filter(|it| it.version.is_some());
+                    promise.accepted = promise
+                        .accepted
+                        .take()
+                        .filter(|accepted| accepted.version.is_some());
                 }
             }
             Self::NoOpSkipsPropose => answer_without_proposal(before, state, &mut outputs),
@@ -212,7 +215,9 @@ impl Bug {
                 Message::Write {
                     operation, writes, ..
                 },
-            ) if self != Self::NoTombstones || writes.iter().all(|(_, it)| it.is_tombstone()) => {
+            ) if self != Self::NoTombstones
+                || writes.iter().all(|(_, cell)| cell.is_tombstone()) =>
+            {
                 for (key, cell) in writes.drain(..) {
                     self.store(table, key, cell);
                 }
@@ -261,8 +266,12 @@ impl Bug {
                     ..
                 },
             ) => {
-                let only_reads =
-                    |it: &Transaction| it.commands.iter().all(|it| it.operation.is_read());
+                let only_reads = |transaction: &Transaction| {
+                    transaction
+                        .commands
+                        .iter()
+                        .all(|command| command.operation.is_read())
+                };
                 if transaction(operation).is_some_and(only_reads) {
                     *accepted = None;
                 }
@@ -303,19 +312,26 @@ fn keep_hint(
     state.durable.hints.insert(operation, hint);
 }
 
-/// If a transaction is about to propose no change, ends it at once and answers its call.
+/// If a transaction is about to propose no change, ends it at once and answers its client request.
 fn answer_without_proposal(
     before: &State<Database>,
     state: &mut State<Database>,
     outputs: &mut Vec<Output<Database>>,
 ) {
     let changes_nothing = |(number, pending): (&u64, &Pending)| match &pending.task {
-        Task::Transact(it)
-            if matches!(it.phase, Phase::Propose { .. })
-                && it.proposed.iter().all(|own| own.stamp != it.ballot) =>
+        Task::Transact(transaction)
+            if matches!(transaction.phase, Phase::Propose { .. })
+                && transaction
+                    .proposed
+                    .iter()
+                    .all(|own| own.stamp != transaction.ballot) =>
         {
-            let reply = it.replies.as_ref()?.first()?;
-            Some((*number, it.commands.first()?.call_id, reply.clone()))
+            let reply = transaction.replies.as_ref()?.first()?;
+            Some((
+                *number,
+                transaction.commands.first()?.call_id,
+                reply.clone(),
+            ))
         }
         _ => None,
     };
@@ -404,7 +420,7 @@ fn keep_first_of_tie(durable: &Durable, message: &mut Message) {
     };
     for (key, cell) in writes {
         if let Some(stored) = durable.table.cells.get(key)
-            && stored.stamp().map(|it| it.time) == cell.stamp().map(|it| it.time)
+            && stored.stamp().map(|stamp| stamp.time) == cell.stamp().map(|stamp| stamp.time)
         {
             *cell = stored.clone();
         }

@@ -6,8 +6,8 @@ use super::properties::{DELETED_STAYS, MONOTONIC, NEWER_WINS, REGULAR, RETURN_ON
 use super::{KEY, answered_call};
 use crate::common::prelude::*;
 
-/// The history variable for the key `x`: the stamps (timestamps) that calls have returned, and the
-/// properties that those calls have violated.
+/// The history variable for the key `x`: the stamps (timestamps) that client requests have
+/// returned, and the properties that those requests have violated.
 #[derive(Clone, Default, PartialEq, Eq, Hash)]
 #[expect(
     clippy::struct_excessive_bools,
@@ -41,12 +41,12 @@ struct Newest {
     read: Option<Stamp>,
 }
 
-/// A call that has not returned.
+/// A client request that has not returned.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 struct OpenCall {
-    /// The newest stamps when the call began.
+    /// The newest stamps when the client request began.
     newest: Newest,
-    /// The value that the call writes to the key, if any.
+    /// The value that the client request writes to the key, if any.
     write: Option<Value>,
 }
 

@@ -1,7 +1,7 @@
-//! The model in which each call chooses its own consistency level, as in Cassandra.
+//! The model in which each client request chooses its own consistency level, as in Cassandra.
 //!
-//! With N replicas, a read that waits for R of them meets a write that has waited for W if
-//! R + W > N. Nothing is promised for lower levels, and the playground lets a person see that.
+//! With N replicas, a read that waits for R of them intersects a write that has waited for W if R +
+//! W > N. Nothing is guaranteed for lower levels, and the playground lets a person see that.
 
 use quorate_protocols::storage::database::{Call, Database, Event, Level, Stamp};
 
@@ -19,13 +19,13 @@ const OVERLAP: Property = Property {
 /// person can read it at several levels.
 const CLUSTER: Cluster = Cluster {
     coordinators: 0,
-    // Each call names its own level. One at ALL may wait for a node that stays down.
+    // Each client request names its own level. One at ALL may wait for a node that stays down.
     read: Level::All,
     ..NO_READ_REPAIR
 };
 const LEVELS: [Level; 3] = [Level::One, Level::Quorum, Level::All];
 
-/// The number of the three replicas for which a call waits.
+/// The number of the three replicas for which a client request waits.
 fn awaited(level: Level) -> usize {
     match level {
         Level::One => 1,
@@ -41,7 +41,8 @@ type Written = BTreeMap<usize, Option<Stamp>>;
 #[derive(Clone, Default, PartialEq, Eq, Hash)]
 pub(super) struct History {
     written: Written,
-    /// The calls in progress, each with the replicas that it waits for and the writes before it.
+    /// The client requests in progress, each with the replicas that it waits for and the writes
+    /// before it.
     open: BTreeMap<CallId, (usize, Written)>,
     /// True once a read has missed a write that had returned, as it may at a low level.
     has_stale_read: bool,

@@ -2,10 +2,14 @@
 //!
 //! This file has the models of reads and writes at consistency levels. Further models are in the
 //! modules `levels`, `repair`, `transactions` and `request_ids`.
+//!
+//! A *cell* is a replica's value or tombstone for one key, and a *stamp* is a timestamp. A *hint*
+//! is a write that its coordinator keeps for replicas that missed it. A *collection* is one round
+//! of garbage collection of tombstones.
 
 use quorate_checker::bounds::Bound;
-use quorate_checker::refinement::REFINES;
 use quorate_checker::model::Draw;
+use quorate_checker::refinement::REFINES;
 use quorate_protocols::storage::database::{
     Call, Conflicts, Database, Durable, Event, Hints, Level, Limits, Placement, Promises,
     QuorumMode, ReadRepair, Timeouts, Timer, Tombstones, Turns,
@@ -19,11 +23,11 @@ mod bugs;
 mod history;
 mod levels;
 pub(crate) mod obsolete;
-pub(crate) mod state_view;
 pub(crate) mod properties;
 mod repair;
 mod request_ids;
 pub(crate) mod script;
+pub(crate) mod state_view;
 pub(crate) mod transactions;
 
 use abstraction::quorums;
@@ -45,7 +49,7 @@ use script::Script;
 /// The key of most models.
 pub(crate) const KEY: &str = "x";
 
-/// The maximum number of timers that may fire between the last fault and the goal of a progress
+/// The maximum number of timers that may fire between the last fault and the goal of a liveness
 /// property: a few for each pair of nodes.
 const ROUNDS: u32 = 30;
 
@@ -64,7 +68,7 @@ struct Cluster {
     quorum_mode: QuorumMode,
     anti_entropy: bool,
     tombstones: Tombstones,
-    /// The number of collections of one tombstone after which a replica begins no further one.
+    /// The maximum number of attempts that a replica begins to collect one tombstone.
     collections_max: u32,
     conflicts: Conflicts,
     retries_max: Option<u32>,
@@ -160,7 +164,8 @@ impl Cluster {
                 anti_entropy: self.anti_entropy.then_some(TREE),
                 tombstones: self.tombstones,
                 promises: Promises::Kept,
-                // Turns only delay messages, so these models have every order that turns allow.
+                // Turn-taking among coordinators only delays messages, so models without it include
+                // every order of events that it allows.
                 turns: Turns::Off,
                 retries_max: self.retries_max,
                 clients_max: self.clients_max,
@@ -204,7 +209,7 @@ impl Bound<Database> for Attempts {
     }
 }
 
-/// The words for a limit on retries that is smaller than the served one.
+/// Describes, for the verdict, a limit on retries that is below the server's default.
 pub(crate) fn retries_bound(retries: u32) -> String {
     match retries {
         0 => "a call fails instead of being retried".to_owned(),
@@ -213,8 +218,8 @@ pub(crate) fn retries_bound(retries: u32) -> String {
     }
 }
 
-/// Translates scripts into the calls of each client. A client's clock shows 10 at its first call,
-/// 20 at its second, and so on.
+/// Translates scripts into the requests of each client. A client's clock shows 10 at its first
+/// request, 20 at its second, and so on.
 fn scripts(clients: &[Script], cluster: Cluster) -> Vec<Vec<Call>> {
     let mut call_ids = 0;
     let scripts = clients.iter().map(|ops| {
@@ -293,8 +298,8 @@ fn answered_call(event: &Event) -> CallId {
 
 type Model<G = History> = ClusterModel<Variant<Database>, G>;
 
-/// The id and the clock reading of the call that is made once faults end, to check that the cluster
-/// serves again. The value is larger than any that a script uses.
+/// The id and the clock reading of the client request that is made once faults end, to check that
+/// the cluster serves again. The value is larger than any that a script uses.
 const NEW_CALL: u64 = 2_000;
 
 /// The write that is made once faults end, to check that the cluster serves again.
@@ -303,7 +308,8 @@ pub(crate) fn new_write() -> Call {
     write_call(writes, QUORUM, NEW_CALL, NEW_CALL)
 }
 
-/// True if the event is a successful answer to the call that is made once faults end (`NEW_CALL`).
+/// True if the event is a successful answer to the client request that is made once faults end
+/// (`NEW_CALL`).
 pub(crate) fn is_served(event: &Event) -> bool {
     answered_call(event) == NEW_CALL
         && matches!(
@@ -316,10 +322,10 @@ pub(crate) fn is_served(event: &Event) -> bool {
         )
 }
 
-/// Adds *new calls are served*: once faults end, the calls in progress return, and then `call`
-/// succeeds.
+/// Adds *new calls are served*: once faults end, the client requests in progress return, and then
+/// `call` succeeds.
 fn serving<G: Ghost<Variant<Database>>>(model: Model<G>, cluster: Cluster, call: Call) -> Model<G> {
-    // A call at ALL may wait for a node that stays down.
+    // A client request at ALL may wait for a node that stays down.
     let may_wait = cluster.write == Level::All || cluster.read == Level::All;
     let model = match cluster.retries_max {
         Some(retries) => model.bounded_by(&retries_bound(retries)),
@@ -382,17 +388,21 @@ fn model(name: &str, cluster: Cluster, ops: &[Script], make: Make<'_, Database>)
     let names = [REGULAR, MONOTONIC, RETURN_ONCE].into_iter();
     names
         .fold(model, |model, property| {
+            // `observed`: the property reads only the history variable, the clients and the
+            // remaining faults.
             model.always(observed(property), move |seen| {
                 !seen.ghost.violations.of(property)
             })
         })
         .always(VISIBLE, move |snapshot| is_visible(snapshot, cluster))
         .always_one_value(ONE_VERSION, stamps_kept, stamps_sent)
+        // `of_nodes`: the property reads only the nodes.
         .always(of_nodes(PLACEMENT), move |nodes| {
             only_replicas_have_it(nodes, cluster)
         })
-        // Each call in progress needs its own retry timer, once.
+        // Each client request in progress needs its own retry timer, once.
         .recovers(
+            // `of_clients`: the property reads only the clients.
             of_clients(CALLS_RETURN),
             ops.len().try_into().unwrap_or(u32::MAX),
             nobody_waits,
@@ -410,9 +420,11 @@ fn correct(name: &str, cluster: Cluster, ops: &[Script]) -> Model {
         .drop_obsolete(obsolete_at_sender, obsolete_at_receiver)
         // A retry only repeats messages that are already in the network, so retries matter only to
         // *calls return*.
+        // `never`: this kind of step is expected never to change the state.
         .never(kind!(fire Timer::Retry));
     match cluster.read_repair {
         ReadRepair::Blocking => model,
+        // `except` removes a property from the model.
         ReadRepair::Off => model.except(MONOTONIC),
     }
 }
@@ -420,16 +432,16 @@ fn correct(name: &str, cluster: Cluster, ops: &[Script]) -> Model {
 /// The time in which a cluster must serve again after a partition has begun.
 pub(crate) const UNDER_A_PARTITION: Duration = Duration::from_secs(5);
 
-/// Returns one node that reaches a majority despite the partition. A node at an end of the broken link is
-/// preferred, because the partition affects it most.
+/// Returns one node that reaches a majority despite the partition. A node at an end of the broken
+/// link is preferred, because the partition affects it most.
 pub(crate) fn worst_placed(partition: &Partition, nodes: NodeSet) -> NodeSet {
     let able = partition.with_majority(nodes);
     let affected = able.difference(partition.well_connected(nodes));
     affected.iter().chain(able).take(1).collect()
 }
 
-/// A model of three replicas, in which clients make a write and a read at the first two. A partition may
-/// begin at any point, and a new write must succeed while the partition lasts.
+/// A model of three replicas, in which clients make a write and a read at the first two. A
+/// partition may begin at any point, and a new write must succeed while the partition lasts.
 fn under_partitions(name: &str, make: Make<'_, Database>) -> Model {
     let cluster = Cluster {
         coordinators: 0,
@@ -497,7 +509,6 @@ pub fn protocol() -> Suite {
     .narrated(include_str!("narrations.md"))
 }
 
-#[expect(clippy::too_many_lines, reason = "a list of checks")]
 fn models() -> Vec<Check> {
     vec![
         Check::holds_by_subsumption(|| {
@@ -523,6 +534,7 @@ fn models() -> Vec<Check> {
                 .describe("one client writes, another reads, both called at replicas")
                 .eventually(of_clients(RETURN_ON_FAIR_RUNS), nobody_waits)
         })
+        // Also compare the state counts with those of a brute-force search.
         .cross_checked(),
         Check::holds(|| {
             under_partitions("permanent-partitions", &Variant::correct)
@@ -586,7 +598,6 @@ fn models() -> Vec<Check> {
     ]
 }
 
-#[expect(clippy::too_many_lines, reason = "a list of checks")]
 fn bugs() -> Vec<Check> {
     vec![
         Check::violates(ONE_VERSION, || {

@@ -1,5 +1,9 @@
 //! Obsolete messages of the database: see
 //! [`ClusterModel::drop_obsolete`](quorate_checker::model::ClusterModel::drop_obsolete).
+//!
+//! A message is obsolete once it can no longer affect its sender or its receiver. A *cell* is a
+//! replica's value or tombstone for one key, and a *stamp* is a timestamp. A *collection* is one
+//! round of garbage collection of tombstones.
 
 use quorate_protocols::storage::database::{
     Cell, Database, Durable, Key, Message, OperationId, Phase, Read, Repair, Reply, Stamp, Task,
@@ -78,7 +82,6 @@ impl<'a> Replica<'a> {
     }
 
     /// True if the receiver ignores the message, or only answers it.
-    #[expect(clippy::too_many_lines, reason = "an arm for each message")]
     pub(crate) fn is_obsolete_received(self, envelope: &Envelope<'_, Message>) -> bool {
         let Some(durable) = self.durable else {
             return true;
@@ -97,7 +100,10 @@ impl<'a> Replica<'a> {
                 promise(key).is_some_and(|promise| *ballot <= promise.promised)
             }
             Message::Propose { key, ballot, .. } => promise(key).is_some_and(|promise| {
-                let is_accepted = promise.accepted.iter().any(|it| it.ballot == *ballot);
+                let is_accepted = promise
+                    .accepted
+                    .iter()
+                    .any(|accepted| accepted.ballot == *ballot);
                 *ballot < promise.promised || (*ballot == promise.promised && is_accepted)
             }),
             Message::Commit {
@@ -165,8 +171,12 @@ impl<'a> Replica<'a> {
 
     /// True if the collector still waits for this replica to take part in the collection `upto`.
     fn awaits_fenced(self, group: NodeSet, upto: Stamp, replica: NodeId) -> bool {
-        let collection = self.volatile.and_then(|it| it.collections.get(&group));
-        collection.is_some_and(|it| it.upto == upto && it.missing.contains(replica))
+        let collection = self
+            .volatile
+            .and_then(|volatile| volatile.collections.get(&group));
+        collection.is_some_and(|collection| {
+            collection.upto == upto && collection.missing.contains(replica)
+        })
     }
 
     /// True if the coordinator still waits for the cell of this replica.
@@ -250,7 +260,11 @@ impl<'a> Replica<'a> {
 /// True if storing `cell` will never change anything: the disk has this cell or a newer one, or has
 /// collected a tombstone that may have deleted it. The models that drop messages have one key.
 fn covers(durable: &Durable, key: &str, cell: &Cell, as_of: Option<Stamp>) -> bool {
-    let swept = durable.fences.values().filter_map(|it| it.swept).max();
+    let swept = durable
+        .fences
+        .values()
+        .filter_map(|fence| fence.swept)
+        .max();
     // A tombstone that has outlasted its own collection elsewhere may be stored a second time.
     let may_return = cell.is_tombstone() && as_of > cell.stamp();
     may_be_deleted(cell, as_of, swept) || (durable.table.cell(key).covers(cell) && !may_return)

@@ -45,8 +45,8 @@ pub(crate) const SERVED: Property = Property {
 };
 pub(crate) const SERVES_UNDER_PARTITIONS: Property = Property {
     name: "serves while a partition lasts",
-    meaning: "While a partition lasts, every node that reaches a majority ends its calls and serves a \
-        new one.",
+    meaning: "While a partition lasts, every node that reaches a majority ends its calls and \
+        serves a new one.",
 };
 pub(crate) const CONVERGE: Property = Property {
     name: "replicas converge",
@@ -203,7 +203,8 @@ pub(super) fn has_half_a_batch(snapshot: &View<'_>) -> bool {
     has(0, KEY) != has(1, "y")
 }
 
-/// True if no replica has a value that is older than its collection. The model has only one key.
+/// True if no replica has a value that is older than the tombstones that it has garbage-collected.
+/// The model has only one key.
 pub(super) fn nothing_comes_back(nodes: &[&NodeState<Variant<Database>>]) -> bool {
     let mut disks = nodes.iter().filter_map(|node| node.durable());
     disks.all(|durable| {

@@ -1,4 +1,5 @@
-//! Repair without reads: hints, anti-entropy, siblings, batches, and the collection of tombstones.
+//! Repair without reads: hints, anti-entropy, siblings, batches, and the garbage collection of
+//! tombstones.
 
 use quorate_protocols::storage::database::{
     Conflicts, Database, Durable, Hints, Level, Message, Timer, Tombstones,
@@ -125,7 +126,7 @@ fn batches(name: &str, make: Make<'_, Database>) -> Model {
             let mut cells = node
                 .durable()
                 .into_iter()
-                .flat_map(|it| it.table.cells.keys());
+                .flat_map(|durable| durable.table.cells.keys());
             cells.all(|key| keys.contains(&key.as_str()))
         })
     })
@@ -244,9 +245,7 @@ fn repair_models() -> Vec<Check> {
             )
             .describe("two writes with sloppy quorums, and then hints and anti-entropy")
             .drop_obsolete(obsolete_at_sender, obsolete_at_receiver)
-            .fires_only_in_fair_suffix("all but retries", |timer| {
-                !matches!(timer, Timer::Retry(_))
-            })
+            .fires_only_in_fair_suffix("all but retries", |timer| !matches!(timer, Timer::Retry(_)))
         }),
     ]
 }
@@ -297,7 +296,6 @@ fn cell_models() -> Vec<Check> {
     ]
 }
 
-#[expect(clippy::too_many_lines, reason = "a list of checks")]
 pub(super) fn bugs() -> Vec<Check> {
     vec![
         Check::violates(HINTED, || {

@@ -34,8 +34,8 @@ use bugs::Bug;
 
 const GONE: &str = "a tombstone is collected with its request ids";
 
-/// A hybrid time whose counter is almost full. Such a time results from one write with a clock that
-/// was an hour ahead, followed by 65,534 more writes.
+/// A hybrid logical clock time whose counter is almost full. Such a time results from one write
+/// with a clock that was an hour ahead, followed by 65,534 more writes.
 const ALMOST_FULL: HybridTime = HybridTime {
     physical: 3_600_000,
     counter: 65_534,
@@ -120,8 +120,8 @@ impl Ghost<Variant<Database>> for History {
     }
 }
 
-/// Translates a script into the calls of one client. The client's clock shows 10 at its first call,
-/// 20 at its second, and so on.
+/// Translates a script into the requests of one client. The client's clock shows 10 at its first
+/// request, 20 at its second, and so on.
 fn script(client: u64, ops: CommandScript, call_ids: &mut CallId) -> Vec<Call> {
     let mut calls: Vec<Call> = Vec::new();
     let mut serial = 0;
@@ -187,8 +187,8 @@ fn model(
         0 => NodeSet::first(2),
         _ => cluster.contacts(),
     };
-    let model =
-        ClusterModel::new(name, cluster.variants(make), History::default()).state_view(super::state_view::draw);
+    let model = ClusterModel::new(name, cluster.variants(make), History::default())
+        .state_view(super::state_view::draw);
     let new_call = Call::Transact {
         call_id: NEW_CALL,
         now: NEW_CALL,
@@ -235,7 +235,7 @@ fn nothing_superseded_is_accepted(nodes: &[&NodeState<Variant<Database>>]) -> bo
         let accepted = durable
             .promises
             .get(KEY)
-            .and_then(|it| it.accepted.as_ref());
+            .and_then(|promise| promise.accepted.as_ref());
         let version = accepted.and_then(|accepted| accepted.version.as_ref());
         version.is_none_or(|version| !is_superseded(durable, version))
     })
@@ -256,10 +256,10 @@ fn sees_sharing(model: Model, count: usize) -> Model {
     model.sometimes("commands share a ballot", move |snapshot| {
         let mut tasks = snapshot
             .running()
-            .flat_map(|(_, it)| it.volatile.pending.values());
+            .flat_map(|(_, node)| node.volatile.pending.values());
         tasks.any(|pending| {
-            matches!(&pending.task, Task::Transact(it)
-                if it.commands.len() >= count && !it.proposed.is_empty())
+            matches!(&pending.task, Task::Transact(transaction)
+                if transaction.commands.len() >= count && !transaction.proposed.is_empty())
         })
     })
 }
@@ -325,7 +325,7 @@ fn queued(
         .recovers(of_clients(CALLS_RETURN), ROUNDS, nobody_waits)
 }
 
-/// A model whose clients call a coordinator that is no replica. The two replicas remember one
+/// A model whose clients call a coordinator that is not a replica. The two replicas remember one
 /// client, and the first may crash. Commands are retried without limit.
 fn recalling(name: &str, clients: &[CommandScript], make: Make<'_, Database>) -> Model {
     let cluster = Cluster {
@@ -358,7 +358,6 @@ fn sees_forgotten(model: Model) -> Model {
     model.sometimes(observed(FORGOTTEN), |seen| seen.ghost.calls.forgotten)
 }
 
-#[expect(clippy::too_many_lines, reason = "a list of checks")]
 pub(super) fn models() -> Vec<Check> {
     vec![
         Check::holds(|| {

@@ -16,7 +16,7 @@ pub(crate) enum Op {
     Delete,
     /// Makes the node suspect this many replicas, counted from n0.
     SuspectFirst(usize),
-    /// Sets the client's clock back to 1. This makes no call.
+    /// Sets the client's clock back to 1. This makes no client request.
     SetClockBack,
 }
 
@@ -40,7 +40,7 @@ pub(crate) enum CommandOp {
     DeleteAsOtherClient,
     /// Gets the value, without a request id.
     Get,
-    /// Sets the client's clock back to 1. This makes no call.
+    /// Sets the client's clock back to 1. This makes no client request.
     SetClockBack,
 }
 

@@ -1,5 +1,11 @@
-//! Draws a node of the database: the versions that it stores, its hints, its Paxos state, its
-//! fences, and the operations that it coordinates, each with the replicas that have answered.
+//! Draws a node of the database: its stored versions, its hints (writes kept for replicas that
+//! missed them), its Paxos state, and the operations that it coordinates, each with the replicas
+//! that have answered.
+//!
+//! A [`Tile`] is one small labelled box in a row of the drawing. A *cell* is a replica's value or
+//! tombstone for one key, and a *stamp* is a timestamp. A *collection* is one round of garbage
+//! collection of tombstones. A *fence* is the stamp of the latest collection in which a replica has
+//! taken part. The replica rejects earlier ballots and collections.
 
 use crate::common::state_view::{list, operation, short};
 use quorate_checker::state_view::{Drawn, StateView, Tile};
@@ -29,7 +35,7 @@ pub(crate) fn of_node(
     with_state(state_view, durable, volatile)
 }
 
-/// The fact that a node suspects others, if it does.
+/// The part of the caption that lists the suspected nodes, if there are any.
 pub(crate) fn suspicion(volatile: Option<&Volatile>) -> Option<String> {
     fact_about("suspects", volatile?.suspects)
 }
@@ -43,10 +49,14 @@ pub(crate) fn with_state(
     let cells = durable.table.cells.iter();
     let stored = cells.flat_map(|(key, cell)| versions(key, cell));
     let hints = durable.hints.values().flat_map(|hint| {
-        let writes = hint.writes.iter().flat_map(|(key, it)| versions(key, it));
+        let writes = hint
+            .writes
+            .iter()
+            .flat_map(|(key, cell)| versions(key, cell));
         writes.map(|tile| tile.note(tally("for", hint.missing)))
     });
     let fences = durable.fences.values().map(|fence| {
+        // `swept` is set once a collection has removed something at this replica.
         let note = if fence.swept.is_some() { "swept" } else { "" };
         Tile::new(format!("{:?}", fence.upto)).note(note)
     });
@@ -63,6 +73,8 @@ pub(crate) fn with_state(
         let garbage = cells.map(|(key, _)| Tile::new(short(key)));
         garbage.map(|tile| tile.note(tally("awaits", collection.missing)))
     });
+    // A ticket is a coordinator's place in the replica's queue for a key, and its bid holds its
+    // ballot. The replica delays a ballot until the earlier ones have ended.
     let tickets = volatile.queues.values().flatten();
     let delayed = tickets
         .filter(|ticket| ticket.answer == Answer::Delayed)
@@ -76,10 +88,14 @@ pub(crate) fn with_state(
 
 /// Adds the state of the acceptor, and all that the newest version of each key remembers: the
 /// ancestors that other coordinators have made, and the request ids of commands.
-fn with_transactions(state_view: StateView, durable: &Durable, volatile: Option<&Volatile>) -> StateView {
+fn with_transactions(
+    state_view: StateView,
+    durable: &Durable,
+    volatile: Option<&Volatile>,
+) -> StateView {
     let promises = || durable.promises.iter();
-    let promised =
-        promises().map(|(key, it)| Tile::new(format!("{}:{:?}", short(key), it.promised)));
+    let promised = promises()
+        .map(|(key, promise)| Tile::new(format!("{}:{:?}", short(key), promise.promised)));
     let accepted = promises().filter_map(|(key, promise)| {
         let accepted = promise.accepted.as_ref()?;
         // Once a proposal is stored, the acceptor keeps only its ballot.
@@ -97,32 +113,38 @@ fn with_transactions(state_view: StateView, durable: &Durable, volatile: Option<
     });
     let is_open = |key: &String| {
         let promise = durable.promises.get(key);
-        promise.is_some_and(|it| it.open_version().is_some())
+        promise.is_some_and(|promise| promise.open_version().is_some())
     };
     let open = promises().filter_map(|(_, promise)| promise.open_version());
     let cells = durable.table.cells.iter().filter(|(key, _)| !is_open(key));
     let stored = cells.filter_map(|(_, cell)| cell.version());
     let newest: Vec<&Version> = open.chain(stored).collect();
     let ids = newest.iter().filter_map(|version| version.completions());
-    let expired = volatile.and_then(|it| in_memory(&it.expired));
+    let expired = volatile.and_then(|volatile| in_memory(&volatile.expired));
     state_view
         .row_if_any("promised", promised)
         .row_if_any("accepted", accepted)
-        .row_if_any("ancestors", newest.iter().flat_map(|it| ancestors(it)))
+        .row_if_any(
+            "ancestors",
+            newest.iter().flat_map(|version| ancestors(version)),
+        )
         .row_if_any("ids", ids.flat_map(request_ids).chain(expired))
 }
 
-/// The ancestors tell a coordinator whether its earlier proposal took effect. They are left out
-/// where request ids tell that too.
+/// A tile for the latest ancestor of `version` that each other coordinator has made. From these, a
+/// coordinator learns whether its earlier proposal took effect. They are left out if the version
+/// has `completions` (stored replies by request id), which give the same information.
 fn ancestors(version: &Version) -> Vec<Tile> {
     let lineage = version
         .lineage
         .iter()
-        .filter(|it| it.completions.is_empty());
-    let made = lineage.flat_map(|it| it.made.iter());
+        .filter(|lineage| lineage.completions.is_empty());
+    let made = lineage.flat_map(|lineage| lineage.made.iter());
     let stamps = made.map(|(&writer, &time)| Stamp { time, writer });
     let others = stamps.filter(|stamp| stamp.writer != version.stamp.writer);
-    others.map(|it| Tile::new(format!("{it:?}"))).collect()
+    others
+        .map(|stamp| Tile::new(format!("{stamp:?}")))
+        .collect()
 }
 
 /// The tiles of an operation. Their note names its level, unless that is QUORUM.
@@ -133,7 +155,10 @@ fn of_operation(pending: &Pending) -> Vec<Tile> {
     };
     let (tiles, mut note) = match &pending.task {
         Task::Write(write) => {
-            let tiles = write.writes.iter().flat_map(|(key, it)| versions(key, it));
+            let tiles = write
+                .writes
+                .iter()
+                .flat_map(|(key, cell)| versions(key, cell));
             (tiles.collect(), tally("acks", write.stored))
         }
         Task::Read(read) => {
@@ -155,18 +180,25 @@ fn of_operation(pending: &Pending) -> Vec<Tile> {
 /// A transaction shows its commands until it proposes a version, and then that version.
 fn of_transaction(transaction: &Transaction) -> Tile {
     let key = &transaction.key;
-    let commands = transaction.commands.iter();
     let commands = if transaction.commands.is_empty() {
         Tile::new(format!("finish:{}", short(key)))
     } else {
-        Tile::new(list(commands.map(|it| operation(&it.operation))))
+        Tile::new(list(
+            transaction
+                .commands
+                .iter()
+                .map(|command| operation(&command.operation)),
+        ))
     };
     let tile = match &transaction.phase {
         Phase::Wait => commands.note("queued"),
         Phase::Prepare { promised, .. } => commands.note(tally("promises", *promised)),
+        // The coordinator is asking the replicas for expired records of request ids.
         Phase::Recall { answered, .. } => commands.note(tally("recalled", *answered)),
         Phase::Propose { version, accepted } => {
-            let value = version.as_ref().and_then(|it| it.value.as_deref());
+            let value = version
+                .as_ref()
+                .and_then(|version| version.value.as_deref());
             written(key, value).note(tally("accepts", *accepted))
         }
         Phase::Commit { version, stored } => {
@@ -181,7 +213,8 @@ fn of_transaction(transaction: &Transaction) -> Tile {
     }
 }
 
-/// A tile for each version in a cell, with its stamp or its dot.
+/// A tile for each version in a cell, with its stamp or, for a sibling (a concurrent version), its
+/// dot: the node and counter that identify the write.
 fn versions(key: &str, cell: &Cell) -> Vec<Tile> {
     match cell {
         Cell::Empty => Vec::new(),
@@ -190,8 +223,9 @@ fn versions(key: &str, cell: &Cell) -> Vec<Tile> {
         }
         Cell::Siblings(siblings) => {
             let siblings = siblings.versions().iter();
-            let tiles =
-                siblings.map(|it| written(key, it.value.as_deref()).note(format!("{:?}", it.dot)));
+            let tiles = siblings.map(|sibling| {
+                written(key, sibling.value.as_deref()).note(format!("{:?}", sibling.dot))
+            });
             tiles.collect()
         }
     }

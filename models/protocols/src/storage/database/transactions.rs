@@ -29,7 +29,7 @@ pub(super) const ONE_BALLOT: Cluster = Cluster {
     ..TWO_BALLOTS
 };
 
-/// The history of the calls, and whether that history is linearizable.
+/// The history of the client requests, and whether that history is linearizable.
 #[derive(Clone, PartialEq, Eq, Hash)]
 pub(crate) struct History {
     calls: histories::History<Request, Reply>,
@@ -144,7 +144,7 @@ impl Ghost<Variant<Database>> for History {
                 call_id,
                 failure: Failure::TimedOut,
             } => return self.on_timeout(single_attempt(*call_id)),
-            // The call has no effect.
+            // The client request has no effect.
             Event::Refused { .. } | Event::Failed { .. } => return,
             Event::Wrote { .. } | Event::Read { .. } => unreachable!("all calls are transactions"),
         };
@@ -162,7 +162,10 @@ impl History {
     }
 
     fn on_timeout(&mut self, id: OperationId) {
-        if self.request(id).is_some_and(|it| !Register::only_reads(it)) {
+        if self
+            .request(id)
+            .is_some_and(|request| !Register::only_reads(request))
+        {
             self.is_once &= self.calls.returned(id, Reply::TimedOut).is_ok();
         }
     }
@@ -218,7 +221,7 @@ impl History {
     }
 }
 
-/// Translates a script into the calls of one client.
+/// Translates a script into the requests of one client.
 pub(crate) fn script(ops: TransactionScript, call_ids: &mut CallId) -> Vec<Call> {
     let call = |op: &TransactionOp| {
         let key = KEY.to_owned();
@@ -264,8 +267,8 @@ fn model(
 ) -> Model {
     let mut call_ids = 0;
     let scripts = clients.iter().map(|ops| script(ops, &mut call_ids));
-    let model =
-        ClusterModel::new(name, cluster.machines(make), History::default()).state_view(super::state_view::draw);
+    let model = ClusterModel::new(name, cluster.machines(make), History::default())
+        .state_view(super::state_view::draw);
     serving(
         scripts.fold(model, ClusterModel::client),
         cluster,

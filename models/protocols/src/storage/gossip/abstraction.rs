@@ -1,9 +1,15 @@
-//! The meaning of gossip's states, messages and replies in the terms of `gossip.spec`.
+//! The refinement mapping: the meaning of gossip's states, messages and replies in the terms of
+//! `gossip.spec`.
 //!
 //! Each key is an instance of the specification. An update also speaks of the keys that it does not
 //! name: it says that none of their writes in its interval is needed. So one further instance
 //! stands for all keys that a step neither names nor changes, and that have no stored write in such
 //! an interval. What else the node stores for those keys makes no difference to the step.
+//!
+//! An *update* carries the writes of one origin node in an interval of logical time. *Sweeps* find
+//! out which tombstones can be removed: neighbours in a spanning tree send each other *reports* of
+//! the writes that the members on their side have seen. A time is *closed* for a member if it will
+//! make no further write up to that time.
 
 use quorate_checker::refinement::{StateRef, Step};
 use quorate_protocols::storage::gossip::{
@@ -18,13 +24,13 @@ use crate::common::prelude::*;
 
 type Write = Version<gossip::Value>;
 
-/// Ties [`Gossip`] to [`SPECIFICATION`], with either way of resolving conflicts.
+/// Checks that [`Gossip`] refines [`SPECIFICATION`], with either way of resolving conflicts.
 pub(super) fn refinement() -> Refinement<OneKey> {
     Refinement::new(&SPECIFICATION, |step: &Step<'_, Gossip>| {
         let keys = keys(step).into_iter().map(Some).chain([None]);
         keys.map(|key| OneKey::new(key, step)).collect::<Vec<_>>()
     })
-    .among_other_models()
+    .allow_untaken_actions()
 }
 
 /// One key, during one step of one node.
@@ -40,8 +46,8 @@ pub(super) struct OneKey {
     writes: BTreeMap<Value, Write>,
     /// The versions that the node had before the step, which include those of earlier batches.
     fetched: Cell,
-    /// The value that the step's call writes to the key. The specification is told of no other
-    /// call, so a write can be made only in the step of its call.
+    /// The value that the step's client request writes to the key. The specification is told of no
+    /// other request, so a write can be made only in the step of its request.
     requested: Option<Value>,
 }
 
@@ -49,7 +55,8 @@ impl Abstraction for OneKey {
     type Machine = Gossip;
 
     /// The last batch of an answer leaves out the keys of the earlier ones, and does not say which
-    /// those were. Its receiver is trusted to have stored them. A step knows only its own call.
+    /// those were. Its receiver is trusted to have stored them. A step knows only its own client
+    /// request.
     const TRUSTED: &'static [Trusted] = &[Trusted::Name("obsolete"), Trusted::Name("requested")];
 
     fn instance(&self) -> Value {
@@ -217,7 +224,11 @@ impl OneKey {
             view.fact("returned", (self.me, hashed(&Some(value))));
         }
         for write in self.writes.values() {
-            if write.value.as_ref().is_none_or(|it| !values.contains(it)) {
+            if write
+                .value
+                .as_ref()
+                .is_none_or(|value| !values.contains(value))
+            {
                 view.fact("omitted", (self.me, hashed(&write.value)));
             }
         }
@@ -307,7 +318,7 @@ fn news(side: Side, known: Side) -> Side {
     }
 }
 
-/// The key and the value that a call writes.
+/// The key and the value that a client request writes.
 fn write_of(call: &Call) -> Option<(&Key, Option<&String>)> {
     match call {
         Call::Put { key, value, .. } => Some((key, Some(value))),
@@ -356,7 +367,11 @@ fn keys<'a>(step: &Step<'a, Gossip>) -> BTreeSet<&'a Key> {
     for update in exchanged(step).collect::<BTreeSet<_>>() {
         keys.extend(update.cells.iter().map(|(key, _)| key));
         for (key, cell) in after {
-            if cell.versions().iter().any(|it| is_within(it, update)) {
+            if cell
+                .versions()
+                .iter()
+                .any(|version| is_within(version, update))
+            {
                 keys.insert(key);
             }
         }

@@ -96,7 +96,7 @@ impl Mutation<Gossip> for Bug {
                 let answers = correct.members.ids().len() < 2 * known;
                 outputs.retain(|output| answers || !matches!(output, Output::Event(_)));
             }
-            Self::ForgetsLosers => edit(&mut state.durable, |it| it.past = Vector::new()),
+            Self::ForgetsLosers => edit(&mut state.durable, |version| version.past = Vector::new()),
             Self::CountsOwnWrites => {
                 let mut own = before.durable.seen.get(correct.me);
                 for output in &mut outputs {
@@ -104,9 +104,9 @@ impl Mutation<Gossip> for Bug {
                         own += 1;
                         let node = correct.me;
                         let new = Dot { node, counter: own };
-                        edit(&mut state.durable, |it| {
-                            if it.dot == *dot {
-                                it.dot = new;
+                        edit(&mut state.durable, |version| {
+                            if version.dot == *dot {
+                                version.dot = new;
                             }
                         });
                         *dot = new;
@@ -132,7 +132,7 @@ impl Bug {
         mut message: Message,
         out: &mut Outbox<Gossip>,
     ) -> Option<Input<Gossip>> {
-        let time = |cell: &Cell| cell.versions().first().map(|it| it.dot.counter);
+        let time = |cell: &Cell| cell.versions().first().map(|version| version.dot.counter);
         match (self, &mut message) {
             (Self::NoTieBreak, Message::Delta(update, _)) => update
                 .cells
@@ -170,7 +170,11 @@ impl Bug {
 
 /// Removes each key whose versions are all tombstones.
 fn remove_tombstones(durable: &mut Durable) {
-    let has_value = |cell: &Cell| cell.versions().iter().any(|it| it.value.is_some());
+    let has_value = |cell: &Cell| {
+        cell.versions()
+            .iter()
+            .any(|version| version.value.is_some())
+    };
     durable.cells.retain(|_, cell| has_value(cell));
 }
 

@@ -5,7 +5,7 @@
 //! Each model also holds some timers back until faults end, and its verdict names them.
 //!
 //! A *fair suffix* is the fair run without further faults that the checker starts from each
-//! reachable state, to check progress. An *exchange* is one round of anti-entropy between two
+//! reachable state, to check liveness. An *exchange* is one round of anti-entropy between two
 //! nodes. *Sweeps* over a tree, and *polls* if the sweeps stall, find the *stable* logical time, up
 //! to which all members have seen all writes. Tombstones up to that time are removed.
 
@@ -62,8 +62,8 @@ const THREE: Setup = Setup {
     ..TWO
 };
 
-/// Four members with partial views. Each has the next two members in its view, and meets the
-/// remaining one only in its occasional visits to the whole group.
+/// Four members with partial views. Each has the next two members in its view, and exchanges with
+/// the remaining one only when it occasionally picks a peer from the whole group.
 const PARTIAL: Setup = Setup {
     machine: |me| {
         let large = Gossip::new(me, Group::first(LARGE));
@@ -71,7 +71,8 @@ const PARTIAL: Setup = Setup {
             members: Group::first(4),
             radix: 2,
             retries_max: 0,
-            // A node may bypass one child instead of the deployed four.
+            // A node may bypass (push past) one silent child in the tree, instead of the server's
+            // four.
             bypassed_max: large.bypassed_max / 4,
             ..large
         }
@@ -122,8 +123,8 @@ fn model(name: &str, setup: Setup, make: Make<'_, Gossip>) -> Model {
     let first = (setup.machine)(NodeId(0));
     let members = first.members.ids().iter();
     let machines = members.map(|me| make((setup.machine)(*me))).collect();
-    let mut model =
-        ClusterModel::new(name, machines, History::new(first.conflicts)).state_view(super::state_view::draw);
+    let mut model = ClusterModel::new(name, machines, History::new(first.conflicts))
+        .state_view(super::state_view::draw);
     let mut call_ids = 0..;
     for (contact, script) in (0..).map(NodeId).zip(setup.scripts) {
         let mut calls: Vec<Call> = script
@@ -204,16 +205,17 @@ fn only_writes(model: Model) -> Model {
 
 fn without_sweeps(model: Model) -> Model {
     model
-        .fires_only_in_fair_suffix("exchanges, visits, sweeps and polls", |it| {
+        .fires_only_in_fair_suffix("exchanges, visits, sweeps and polls", |timer| {
             matches!(
-                it,
+                timer,
                 Timer::Gossip(_) | Timer::Visit(_) | Timer::Sweep | Timer::Overdue
             )
         })
         .except(COLLECTED)
 }
 
-/// Requires progress under permanent partitions, with time limits that suit members with full views.
+/// Requires liveness under permanent partitions, with time limits that suit members with full
+/// views.
 fn under_partitions(model: Model) -> Model {
     properties::under_partitions(model, Duration::from_secs(3), Duration::from_secs(10))
 }
@@ -281,8 +283,10 @@ pub(super) fn models() -> Vec<Check> {
                 scripts: &[&[Put("A"), Delete], &[Put("B")]],
                 ..TWO
             };
-            correct("deployed-two", setup, 0)
-                .describe("two members as served; one puts and deletes while the other puts")
+            correct("deployed-two", setup, 0).describe(
+                "two members with the deployed settings; one puts and deletes while the other \
+                     puts",
+            )
         }),
         Check::holds_by_subsumption(|| {
             let setup = Setup {
@@ -292,8 +296,8 @@ pub(super) fn models() -> Vec<Check> {
             late_exchanges(correct("deployed-crash", setup, 1))
                 .except(COEXIST)
                 .describe(
-                    "two members as served, one crash; one deletes and gets while the other puts; \
-                     exchanges wait for the fair suffix",
+                    "two members with the deployed settings, one crash; one deletes and gets while \
+                     the other puts; exchanges wait for the fair suffix",
                 )
         }),
         Check::holds_by_subsumption(|| {
@@ -302,7 +306,7 @@ pub(super) fn models() -> Vec<Check> {
                 ..THREE
             };
             correct("deployed-three", setup, 0)
-                .describe("three members as served; two concurrent puts")
+                .describe("three members with the deployed settings; two concurrent puts")
         }),
         Check::holds(|| {
             let setup = Setup {
@@ -312,7 +316,7 @@ pub(super) fn models() -> Vec<Check> {
             under_partitions(late_exchanges(correct("deployed-sweep", setup, 0)))
                 .except(COEXIST)
                 .describe(
-                    "three members as served sweep a tombstone; \
+                    "three members with the deployed settings sweep a tombstone; \
                      exchanges wait for the fair suffix",
                 )
         }),
@@ -325,8 +329,8 @@ pub(super) fn models() -> Vec<Check> {
                 .except(COEXIST)
                 .except(COLLECTED)
                 .describe(
-                    "three members as served, one crash; any pushes of a put and its delete are \
-                     lost, and then a partition lasts",
+                    "three members with the deployed settings, one crash; any pushes of a put and \
+                     its delete are lost, and then a partition lasts",
                 )
         }),
         Check::holds(|| {
@@ -335,10 +339,11 @@ pub(super) fn models() -> Vec<Check> {
                 ..PARTIAL
             };
             let model = only_writes(cut_off("deployed-partial-partition", setup)).except(COEXIST);
-            properties::under_partitions(model, Duration::from_secs(5), Duration::from_secs(45)).describe(
-                "four members with partial views; a put and its delete spread, and the \
+            properties::under_partitions(model, Duration::from_secs(5), Duration::from_secs(45))
+                .describe(
+                    "four members with partial views; a put and its delete spread, and the \
                      tombstone is removed, while a partition lasts",
-            )
+                )
         }),
         Check::holds_by_subsumption(|| {
             let setup = Setup {
@@ -348,7 +353,10 @@ pub(super) fn models() -> Vec<Check> {
             correct_polling("deployed-polls-crash", setup)
                 .never(kind!(deliver Message::Digest, Digest))
                 .crashes(NodeSet::first(2), 1)
-                .describe("two members as served, one crash; polls race with a delete and a put")
+                .describe(
+                    "two members with the deployed settings, one crash; polls race with a delete \
+                     and a put",
+                )
         }),
         Check::holds_by_subsumption(|| {
             let setup = Setup {
@@ -379,8 +387,8 @@ pub(super) fn models() -> Vec<Check> {
                     ],
                 )
                 .describe(
-                    "three members as served pass on each other's acknowledgements of a delete, \
-                     while a concurrent put is still on its way",
+                    "three members with the deployed settings pass on each other's \
+                     acknowledgements of a delete, while a concurrent put is still on its way",
                 )
         }),
         Check::holds(|| {
@@ -395,8 +403,8 @@ pub(super) fn models() -> Vec<Check> {
             late_exchanges(correct("deployed-batches", setup, 0))
                 .except(COEXIST)
                 .describe(
-                    "two members as served repair the gaps between three puts, a key at a time; \
-                     exchanges wait for the fair suffix",
+                    "two members with the deployed settings repair the gaps between three puts, a \
+                     key at a time; exchanges wait for the fair suffix",
                 )
         }),
         Check::holds(|| {
@@ -406,8 +414,8 @@ pub(super) fn models() -> Vec<Check> {
                 ..TWO
             };
             only_writes(cut_off("deployed-limits", setup)).describe(
-                "two members as served; one writes the longest values and too many siblings, which \
-                 the other fetches in the fair suffix",
+                "two members with the deployed settings; one writes the longest values and too \
+                 many siblings, which the other fetches in the fair suffix",
             )
         }),
         Check::holds(|| {
@@ -423,7 +431,8 @@ pub(super) fn models() -> Vec<Check> {
             )
         }),
         Check::holds(|| {
-            let model = without_sweeps(cut_off("deployed-partial-bypass", DEEP_TREE)).except(COEXIST);
+            let model =
+                without_sweeps(cut_off("deployed-partial-bypass", DEEP_TREE)).except(COEXIST);
             recovers_despite(model, 300, &[4]).describe(
                 "eight members with partial views; the pushes of two puts are lost, and their \
                  origin has room to bypass one child",

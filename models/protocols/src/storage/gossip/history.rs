@@ -20,7 +20,7 @@ use super::KEY;
 pub(super) const CLIENT_NOT_BACK: Property = Property {
     name: "reads of a client do not go back",
     meaning: "A client never gets an older value than before, whichever nodes it calls.",
-    // Gossip does not keep this promise.
+    // Gossip does not guarantee this.
 };
 pub(super) const EFFECTS_WIN: Property = Property {
     name: "effects win",
@@ -44,11 +44,11 @@ pub(super) struct History {
     violations: Violations,
 }
 
-/// A call that has not returned.
+/// A client request that has not returned.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 struct Pending {
     client: u64,
-    /// The value that the call writes, if it is a write.
+    /// The value that the client request writes, if it is a write.
     write: Option<Value>,
     /// True if the write overwrites none of its node's current values.
     is_blind: bool,
@@ -122,7 +122,8 @@ impl History {
         let all = self.writes.iter().map(|write| write.dot);
         all.filter(move |dot| {
             let mut stored = cell.versions().iter().map(|version| version.dot);
-            durable.seen.covers(*dot) || stored.any(|it| it == *dot || self.supersedes(*dot, it))
+            durable.seen.covers(*dot)
+                || stored.any(|other| other == *dot || self.supersedes(*dot, other))
         })
     }
 

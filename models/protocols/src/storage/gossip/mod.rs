@@ -6,7 +6,7 @@
 //! then *visits* any other.
 //!
 //! A *fair suffix* is the fair run without further faults that the checker starts from each
-//! reachable state, to check progress.
+//! reachable state, to check liveness.
 
 use quorate_machine::{CallId, NodeId, NodeSet, State};
 use quorate_protocols::storage::gossip::{
@@ -17,20 +17,20 @@ use quorate_protocols::values::clock::Vector;
 use quorate_checker::action::Partition;
 use quorate_checker::bounds::Bound;
 use quorate_checker::check::{Check, SoundnessCheck, Suite};
+use quorate_checker::model::{ClusterModel, DiskModel, Draw};
 use quorate_checker::refinement::REFINES;
 use quorate_checker::scope::of_nodes;
 use quorate_checker::variant::{Make, Variant};
-use quorate_checker::model::{DiskModel, Draw, ClusterModel};
 
 mod abstraction;
 mod bugs;
+mod deployed;
 mod history;
 mod obsolete;
-pub(crate) mod state_view;
 mod properties;
 mod script;
-mod deployed;
 mod simulation;
+pub(crate) mod state_view;
 
 pub use abstraction::SPECIFICATION;
 pub use simulation::SimulatedGossip;
@@ -95,8 +95,8 @@ impl Setting {
 }
 
 /// Restricts the exchanges of one node, to keep the model small. The node loses the digests of
-/// exchanges that [`Setting::meets`] does not allow, and begins no exchange if it may meet no other
-/// node.
+/// exchanges that [`Setting::meets`] does not allow, and begins no exchange if it has no allowed
+/// partner.
 #[derive(Debug)]
 struct Receiver(Setting, NodeId);
 
@@ -104,7 +104,10 @@ impl Bound<Gossip> for Receiver {
     fn describe(&self) -> String {
         let me = self.1;
         let peers = NodeSet::first(self.0.nodes).difference(me.into());
-        let met: NodeSet = peers.iter().filter(|it| (self.0.meets)(me, *it)).collect();
+        let met: NodeSet = peers
+            .iter()
+            .filter(|peer| (self.0.meets)(me, *peer))
+            .collect();
         if met.is_empty() {
             "no exchange begins".to_owned()
         } else {
@@ -120,7 +123,7 @@ impl Bound<Gossip> for Receiver {
     }
 
     fn is_lost(&self, from: NodeId, message: &Message) -> bool {
-        matches!(message, Message::Digest(it) if Some(it.exchange) == self.0.exchange)
+        matches!(message, Message::Digest(digest) if Some(digest.exchange) == self.0.exchange)
             && !(self.0.meets)(from, self.1)
     }
 }
@@ -187,7 +190,7 @@ const THREE_IN_BATCHES: Setting = Setting {
     ..TWO
 };
 
-/// Translates one operation of a script into a call.
+/// Translates one operation of a script into a client request.
 fn call(op: Op, call_id: CallId) -> Call {
     let put = |key: &str, value: &str, overwrites| Call::Put {
         call_id,
@@ -209,7 +212,7 @@ fn call(op: Op, call_id: CallId) -> Call {
     }
 }
 
-/// A random call like one of these operations.
+/// A random client request like one of these operations.
 fn any_call(draw: &mut Draw, ops: &[Op]) -> Call {
     let mut call = call(draw.rng.any_of(ops), draw.id);
     // The history tells writes apart by their values.
@@ -235,7 +238,8 @@ fn model(setting: Setting, scripts: &[Script], make: Make<'_, Gossip>) -> Model 
         }
     };
     let machines = all.iter().map(machine).collect();
-    let mut model = ClusterModel::new("", machines, History::new(conflicts)).state_view(state_view::draw);
+    let mut model =
+        ClusterModel::new("", machines, History::new(conflicts)).state_view(state_view::draw);
     let mut call_ids = 0..;
     for script in scripts {
         let calls: Vec<Call> = script
@@ -246,8 +250,8 @@ fn model(setting: Setting, scripts: &[Script], make: Make<'_, Gossip>) -> Model 
             .collect();
         model = model.client(calls);
     }
-    // With siblings, a write does not name a tombstone that was collected before it. The history
-    // knows of no collections, and would take that for a violation of "effects win".
+    // With siblings, a write does not name a tombstone that was garbage-collected before it. The
+    // history knows of no collections, and would take that for a violation of "effects win".
     if conflicts == Conflicts::LastWriterWins {
         let ops = [vec![Put("A"), Get, Delete], scripts.concat()].concat();
         model = model.random_calls(move |draw| any_call(draw, &ops));
@@ -266,6 +270,7 @@ fn correct(setting: Setting, scripts: &[Script], crashes: u32) -> Model {
             Receiver(setting, sent.to).is_lost(sent.from, sent.message)
                 || obsolete_at_receiver(sent, to, &gossip, crashes)
         })
+        // `except` removes a property from the model.
         .except(CLIENT_NOT_BACK)
 }
 
@@ -289,6 +294,7 @@ fn late_exchanges(model: Model) -> Model {
 
 /// A model with partial views, in which a client calls the first node.
 fn partial(model: Model) -> Model {
+    // `of_nodes`: the property reads only the nodes.
     late_exchanges(one_contact(model)).always(of_nodes(BOUNDED_VIEWS), |nodes| {
         let mut states = nodes.iter().filter_map(|node| node.up());
         states.all(|state| state.volatile.bypassed.len() <= 1)
@@ -367,6 +373,7 @@ fn models() -> Vec<Check> {
             .named("small-batches")
             .describe("two nodes with siblings, one key a batch; three puts of two keys")
         })
+        // Also compare the state counts with those of a brute-force search.
         .cross_checked(),
         Check::holds(|| {
             one_contact(correct(THREE_IN_BATCHES, &[&[PutOwnKey("1"), Put("A")]], 0))

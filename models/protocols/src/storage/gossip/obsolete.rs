@@ -18,18 +18,23 @@ fn seen(node: &GossipNode, origin: NodeId) -> u64 {
 
 /// True if the node will never fetch anything because of this digest.
 fn offers_nothing(digest: &Digest, to: &GossipNode) -> bool {
-    digest.seen.iter().all(|(it, time)| time <= seen(to, it))
+    digest
+        .seen
+        .iter()
+        .all(|(writer, time)| time <= seen(to, writer))
         && digest
             .strays
             .keys()
-            .all(|it| digest.seen.get(*it) < seen(to, *it))
+            .all(|writer| digest.seen.get(*writer) < seen(to, *writer))
 }
 
 /// True if `node` no longer needs an answer to the sweep request in which it told `neighbour` that
 /// it knew the report `known`. The node has received another report since.
 fn is_answered(node: &GossipNode, neighbour: NodeId, known: Side) -> bool {
     let sweep = node.up().map(|state| &state.volatile.sweep);
-    sweep.is_some_and(|it| it.side(neighbour) != known || it.pending.contains_key(&neighbour))
+    sweep.is_some_and(|sweep| {
+        sweep.side(neighbour) != known || sweep.pending.contains_key(&neighbour)
+    })
 }
 
 /// True if the sender would ignore any answer to the message, or expects none.
@@ -71,7 +76,7 @@ pub(super) fn obsolete_at_receiver(
             crashes == 0
                 && to
                     .up()
-                    .is_some_and(|it| *wanted <= it.volatile.sweep.wanted)
+                    .is_some_and(|node| *wanted <= node.volatile.sweep.wanted)
         }
         Message::Report { known, .. } => crashes == 0 && is_answered(to, sent.from, *known),
         Message::Ack(_) | Message::Summary(_) | Message::Poll { .. } | Message::Tally { .. } => {

@@ -65,7 +65,7 @@ pub(super) const FREED: Property = Property {
     name: "tombstones are freed",
     meaning: "While a partition lasts that leaves a path between any two members, all members drop \
         their tombstones.",
-    // They also drop the tallies in which they tracked who has seen the deletes.
+    // They also drop their records of which members have seen the deletes.
 };
 
 pub(super) const SPREADS: &str = "a write reaches another node";
@@ -84,11 +84,11 @@ fn timers_to_recover(nodes: usize, is_partial: bool) -> u32 {
 }
 
 /// Adds all properties. The properties of gets and deletes are added only if `scripts` has such
-/// calls.
+/// client requests.
 pub(super) fn all(model: Model, conflicts: Conflicts, scripts: &[Script]) -> Model {
     let has = |op| scripts.iter().any(|script| script.contains(&op));
     let all = NodeSet::first(model.len());
-    let is_partial = model.machines().any(|it| it.machine().is_partial);
+    let is_partial = model.machines().any(|node| node.machine().is_partial);
     // All nodes but two may fail, unless there are too many such sets to try.
     let failures = if all.len() <= 6 {
         all.len().saturating_sub(2)
@@ -145,7 +145,7 @@ pub(super) fn all(model: Model, conflicts: Conflicts, scripts: &[Script]) -> Mod
                 .ghost
                 .writes
                 .iter()
-                .filter(|it| it.value.is_none())
+                .filter(|write| write.value.is_none())
                 .map(|write| write.dot)
                 .collect();
             let is_clean = |durable: &Durable| {
@@ -202,9 +202,13 @@ pub(super) fn repairs(model: Model) -> Model {
     )
 }
 
-/// Adds the properties [`SERVES`] and [`FREED`], under every partition of one link or one node, and every
-/// partition whose sides are joined only by one bridging node.
-pub(super) fn under_partitions(model: Model, serves_within: Duration, freed_within: Duration) -> Model {
+/// Adds the properties [`SERVES`] and [`FREED`], under every partition that cuts one link or
+/// isolates one node, and every partition whose sides are joined only by one bridging node.
+pub(super) fn under_partitions(
+    model: Model,
+    serves_within: Duration,
+    freed_within: Duration,
+) -> Model {
     let all = NodeSet::first(model.len());
     let mut partitions = Partition::partial(all);
     // With three nodes, a bridge is the same as one cut link, which is in the list already.
@@ -226,17 +230,27 @@ pub(super) fn under_partitions(model: Model, serves_within: Duration, freed_with
             && sweeps.all(|sweep| !sweep.is_overdue && sweep.tally.entries() == 0)
     };
     model
-        .tolerates_partitions(SERVES, serves_within, partitions, agree, |suffix, partition| {
-            let joined = joined(partition, all);
-            let writer = joined.iter().take(1).collect();
-            suffix
-                .without_history()
-                .then_reaches(writer, call(PutOwnKey("9"), 99), move |nodes| {
-                    let nodes = all.iter().zip(nodes).filter(|(id, _)| joined.contains(*id));
-                    let mut disks = nodes.map(|(_, node)| node.durable());
-                    disks.all(|durable| durable.is_some_and(|durable| durable.values("9") == ["9"]))
-                })
-        })
+        .tolerates_partitions(
+            SERVES,
+            serves_within,
+            partitions,
+            agree,
+            |suffix, partition| {
+                let joined = joined(partition, all);
+                let writer = joined.iter().take(1).collect();
+                suffix.without_history().then_reaches(
+                    writer,
+                    call(PutOwnKey("9"), 99),
+                    move |nodes| {
+                        let nodes = all.iter().zip(nodes).filter(|(id, _)| joined.contains(*id));
+                        let mut disks = nodes.map(|(_, node)| node.durable());
+                        disks.all(|durable| {
+                            durable.is_some_and(|durable| durable.values("9") == ["9"])
+                        })
+                    },
+                )
+            },
+        )
         .tolerates_partitions(FREED, freed_within, with_paths, is_clean, |suffix, _| {
             suffix.without_history()
         })
@@ -283,9 +297,10 @@ fn is_equal_and_clean(state: &State<'_>, conflicts: Conflicts) -> bool {
         .collect();
     if conflicts == Conflicts::LastWriterWins {
         for durable in &mut disks {
-            edit(durable, |it| it.past = Vector::new());
+            edit(durable, |version| version.past = Vector::new());
         }
     }
     let mut versions = disks[0].cells.values().flat_map(Cell::versions);
-    disks.windows(2).all(|pair| pair[0] == pair[1]) && versions.all(|it| it.value.is_some())
+    disks.windows(2).all(|pair| pair[0] == pair[1])
+        && versions.all(|version| version.value.is_some())
 }

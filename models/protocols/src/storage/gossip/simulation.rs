@@ -9,7 +9,7 @@ use quorate_protocols::storage::gossip::{
 use quorate_protocols::values::clock::Version;
 use quorate_protocols::values::group::Group;
 use quorate_simulation::{
-    Attempt, Bug, Collection, Member, Observer, Properties, Rng, Simulation, SystemUnderTest,
+    Attempt, Bug, Collection, Guarantees, Member, Observer, Rng, Simulation, SystemUnderTest,
     Tolerance, ms,
 };
 
@@ -56,7 +56,8 @@ impl SystemUnderTest for SimulatedGossip {
             retries_max: rng.any_of(&[1, 3]),
             is_partial: rng.one_in(3),
             bypassed_max: rng.any_of(&[0, 1, usize::MAX]),
-            // Polls would hide the mistakes of the sweeps along the tree.
+            // Tombstones are removed by sweeps along a tree, with polls as a fallback. The polls
+            // would hide bugs in the sweeps.
             has_polls: !rng.one_in(3),
             timeouts: Timeouts {
                 bypass_ms: 50,
@@ -76,15 +77,15 @@ impl SystemUnderTest for SimulatedGossip {
         members.ids().iter().map(member).collect()
     }
 
-    fn properties(&self, gossip: &Gossip) -> Properties {
+    fn guarantees(&self, gossip: &Gossip) -> Guarantees {
         let count = u32::try_from(gossip.members.ids().len()).unwrap_or(u32::MAX);
         let interval = ms(gossip.timeouts.gossip_ms.into());
-        // In a tour, a member exchanges digests with each other one. A visit may take twice as
-        // long.
+        // A tour is the time in which a member exchanges digests with every other member. A visit
+        // may take twice as long.
         let tour = 2 * count * ms(gossip.timeouts.visit_ms.into());
         // One tour spreads the writes, and two more the knowledge that all have them.
         let collection = 3 * tour + ms(gossip.timeouts.overdue_partial_ms.into());
-        Properties {
+        Guarantees {
             // An exchange between equal members is one message, and a visit is one more.
             idle_interval: Some(interval / 2),
             repair: Some(2 * tour),
@@ -93,9 +94,9 @@ impl SystemUnderTest for SimulatedGossip {
                 frees_deleted_keys: true,
                 survives_a_broken_link: gossip.has_polls,
             }),
-            // No call waits.
+            // No client request waits.
             deadline: Some(ms(1)),
-            ..Properties::new(collection, interval)
+            ..Guarantees::new(collection, interval)
         }
     }
 
@@ -108,7 +109,7 @@ impl SystemUnderTest for SimulatedGossip {
         let on_key = attempt
             .session
             .iter()
-            .filter(|(it, _)| it.operation.key() == operation.key());
+            .filter(|(call, _)| call.operation.key() == operation.key());
         let read = on_key.rev().find_map(|(_, event)| match event {
             Event::Got { context, .. } => Some(Overwrites::Read(context.clone())),
             Event::Done { .. } | Event::Refused { .. } => None,
@@ -138,7 +139,7 @@ impl SystemUnderTest for SimulatedGossip {
             let mut versions = durable.cells.values().flat_map(Cell::versions);
             let is_at_rest = durable.seen == first.state.durable.seen
                 && values(member) == values(first)
-                && versions.all(|it| it.value.is_some())
+                && versions.all(|version| version.value.is_some())
                 && volatile.unacknowledged.is_empty()
                 && volatile.repairs.is_empty()
                 && volatile.sweep.wanted <= volatile.sweep.stable;
@@ -149,7 +150,7 @@ impl SystemUnderTest for SimulatedGossip {
     fn unrepaired(&self, cluster: &Simulation<Gossip>) -> Option<String> {
         let (one, first) = cluster.members.first_key_value()?;
         let mut members = cluster.members.iter();
-        let (other, _) = members.find(|(_, it)| values(it) != values(first))?;
+        let (other, _) = members.find(|(_, member)| values(member) != values(first))?;
         Some(format!("{one} and {other} have different values"))
     }
 
@@ -157,7 +158,11 @@ impl SystemUnderTest for SimulatedGossip {
         !matches!(message, Message::Delta(update, _) if update.cells.len() > gossip.batch_max)
     }
 
-    fn violated_property(gossip: &Gossip, _: &Durable, state: &State<Gossip>) -> Option<&'static str> {
+    fn violated_property(
+        gossip: &Gossip,
+        _: &Durable,
+        state: &State<Gossip>,
+    ) -> Option<&'static str> {
         let is_bounded = state.volatile.bypassed.len() <= gossip.bypassed_max
             && state.volatile.sweep.tally.entries() <= 2 * gossip.members.ids().len();
         (!is_bounded).then_some("a member keeps little about its peers")
@@ -188,7 +193,7 @@ impl SystemUnderTest for SimulatedGossip {
 fn values(member: &Member<Gossip>) -> BTreeSet<(&String, &String)> {
     let cells = member.state.durable.cells.iter();
     cells
-        .flat_map(|(key, cell)| cell.values().flatten().map(move |it| (key, it)))
+        .flat_map(|(key, cell)| cell.values().flatten().map(move |value| (key, value)))
         .collect()
 }
 
@@ -238,7 +243,7 @@ impl Observer<Gossip> for Writes {
                 let left = writes
                     .iter()
                     .filter(|old| !writes.iter().any(|new| supersedes(new, old)));
-                expected.extend(left.filter_map(|it| Some((key, it.value.as_ref()?))));
+                expected.extend(left.filter_map(|write| Some((key, write.value.as_ref()?))));
             }
             let stored = values(member);
             let wrong: Vec<_> = stored.symmetric_difference(&expected).collect();

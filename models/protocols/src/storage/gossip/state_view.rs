@@ -1,5 +1,6 @@
-//! Draws a node of the gossip store: its versions with their dots, the writes that it counts as
-//! seen, the repairs under way, and the reports by which it decides to remove tombstones.
+//! Draws a node of the gossip store: its versions with their dots (origin and logical time), the
+//! writes that it counts as seen, the repairs under way, and the neighbours' acknowledgements
+//! (*reports*) by which it decides to remove tombstones.
 //!
 //! A tile such as `n1≤2` stands for the writes of n1 up to time 2.
 

@@ -1,4 +1,5 @@
-//! The meaning of the replicas' entries, messages and events in the terms of `epidemics.spec`.
+//! The refinement mapping: the meaning of the replicas' entries, messages and events in the terms
+//! of `epidemics.spec`.
 //!
 //! The trees only decide which entries are sent, so the specification knows nothing of them.
 
@@ -13,7 +14,7 @@ use crate::common::prelude::*;
 
 type Replica = Sync<SymbolicHash>;
 
-/// The oracle for each replica's steps.
+/// The check that each step of a replica refines the specification.
 pub(super) fn refinement() -> Refinement<Entries> {
     Refinement::new(&SPECIFICATION, |step: &Step<'_, Replica>| {
         let write = match step.call {
@@ -22,21 +23,21 @@ pub(super) fn refinement() -> Refinement<Entries> {
         };
         [Entries { write }]
     })
-    .among_other_models()
+    .allow_untaken_actions()
 }
 
 /// The abstraction of one replica.
 #[derive(Hash)]
 pub(super) struct Entries {
-    /// The key and the value that the step's call writes. The specification is told of no other
-    /// call, so an old value cannot pass for an update by getting a new timestamp.
+    /// The key and the value that the step's client request writes. The specification is told of no
+    /// other request, so an old value cannot pass for an update by getting a new timestamp.
     write: Option<[Value; 2]>,
 }
 
 impl Abstraction for Entries {
     type Machine = Replica;
 
-    /// A step knows only its own call.
+    /// A step knows only its own client request.
     const TRUSTED: &'static [Trusted] = &[Trusted::Name("client_writes")];
 
     fn state(&self, state: &StateRef<'_, Replica>, view: &mut View<'_>) {
@@ -53,7 +54,7 @@ impl Abstraction for Entries {
         }
     }
 
-    /// A replica replies in the step of the call.
+    /// A replica replies in the step of the client request.
     fn event(&self, event: &Event, step: &Step<'_, Replica>, view: &mut View<'_>) {
         match (event, step.call) {
             (Event::Stored { key, entry }, _) => add_entry(key, entry, view),
@@ -71,7 +72,7 @@ impl Abstraction for Entries {
     }
 
     fn relation(&self, name: &str, arguments: &[Value]) -> Option<bool> {
-        (name == "client_writes").then(|| self.write.is_some_and(|it| it == arguments))
+        (name == "client_writes").then(|| self.write.is_some_and(|write| write == arguments))
     }
 
     fn function(&self, name: &str, arguments: &[Value]) -> Option<Value> {

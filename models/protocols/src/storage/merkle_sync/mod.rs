@@ -1,4 +1,6 @@
 //! The model of data synchronization, [`quorate_protocols::storage::merkle_sync`].
+//!
+//! A *comparison* is one round of anti-entropy, in which two replicas compare their Merkle trees.
 
 use quorate_checker::refinement::REFINES;
 use quorate_protocols::storage::merkle_sync::{Call, Sync, Timeouts};
@@ -7,8 +9,8 @@ use quorate_protocols::values::merkle::keyed::{Place, Shape};
 mod abstraction;
 mod bugs;
 mod history;
-mod state_view;
 mod script;
+mod state_view;
 mod symbolic_hash;
 
 use abstraction::refinement;
@@ -38,7 +40,8 @@ pub const ONE_MAP: Property = Property {
 };
 const UNDER_PARTITIONS: Property = Property {
     name: "converges while a partition lasts",
-    meaning: "While a partition lasts, the replicas that are still connected by a path become equal.",
+    meaning: "While a partition lasts, the replicas that are still connected by a path become \
+              equal.",
 };
 
 type Replica = Variant<Sync<SymbolicHash>>;
@@ -83,7 +86,7 @@ impl Line {
     }
 }
 
-/// Translates a script into the calls of one client.
+/// Translates a script into the requests of one client.
 fn script(writes: Script, call_ids: &mut impl Iterator<Item = u64>) -> Vec<Call> {
     let call = |(write, call_id): (&Op, u64)| {
         let (key, value) = match *write {
@@ -109,7 +112,8 @@ fn model(name: &str, line: Line, clients: &[Script], make: Make<'_, Sync<Symboli
     let replicas = NodeSet::first(line.count)
         .iter()
         .map(|me| make(line.machine(me)));
-    let mut model = ClusterModel::new(name, replicas.collect(), History::default()).state_view(state_view::draw);
+    let mut model = ClusterModel::new(name, replicas.collect(), History::default())
+        .state_view(state_view::draw);
     let mut call_ids = 0..;
     for writes in clients {
         model = model.client(script(writes, &mut call_ids));
@@ -118,8 +122,9 @@ fn model(name: &str, line: Line, clients: &[Script], make: Make<'_, Sync<Symboli
     model
         .refines(refinement())
         .random_calls(|draw| {
-            // The symbolic hash function has four positions, and the protocol assumes a spread.
-            let keys = &["a", "b", "c", "d"][..=draw.shape.any_place(4)];
+            // The symbolic hash function maps keys to only four positions, and the protocol assumes
+            // that keys are spread over them.
+            let keys = &["a", "b", "c", "d"][..=draw.shape.any_index(4)];
             let key = draw.rng.any_of(keys).to_owned();
             let call_id = draw.id;
             if draw.rng.one_in(4) {
@@ -134,10 +139,13 @@ fn model(name: &str, line: Line, clients: &[Script], make: Make<'_, Sync<Symboli
                     .map(str::to_owned),
             }
         })
+        // `observed`: the property reads only the history variable, the clients and the remaining
+        // faults.
         .always(observed(NO_RESURRECTION), |seen| {
             !seen.ghost.violations.of(NO_RESURRECTION)
         })
         .always(STAYS, stored_entries_stay)
+        // `of_nodes`: the property reads only the nodes.
         .always(of_nodes(ONE_MAP), move |nodes| {
             let states = || nodes.iter().filter_map(|node| node.up());
             let digest = |state: &State<Replica>| {
@@ -184,7 +192,7 @@ fn correct(name: &str, line: Line, clients: &[Script]) -> Model {
     model(name, line, clients, &Variant::correct)
 }
 
-/// Three replicas in a ring, and a client that writes and deletes at the first. Progress is checked
+/// Three replicas in a ring, and a client that writes and deletes at the first. Liveness is checked
 /// under each permanent partition.
 fn under_partitions(name: &str, make: Make<'_, Sync<SymbolicHash>>) -> Model {
     let all = NodeSet::first(3);
@@ -275,11 +283,16 @@ fn models_of_two() -> Vec<Check> {
 fn larger_models() -> Vec<Check> {
     vec![
         Check::holds_by_subsumption(|| {
-            correct("three-partition", THREE, &[&[Put("a", "x")], &[Put("a", "y")]])
-                .describe(
-                    "three replicas in a line, one partition of any shape; two clients write one key",
-                )
-                .partitions(Partition::all(3), 1)
+            correct(
+                "three-partition",
+                THREE,
+                &[&[Put("a", "x")], &[Put("a", "y")]],
+            )
+            .describe(
+                "three replicas in a line, one partition of any shape; two clients write one \
+                     key",
+            )
+            .partitions(Partition::all(3), 1)
         }),
         Check::holds_by_subsumption(|| {
             correct("three-crash", THREE, &[&[Put("a", "x")], &[Put("a", "y")]])
@@ -287,8 +300,9 @@ fn larger_models() -> Vec<Check> {
                 .crashes(NodeSet::first(3), 1)
         }),
         Check::holds_by_subsumption(|| {
-            under_partitions("ring", &Variant::correct)
-                .describe("three replicas in a ring; a client writes and deletes, and a partition lasts")
+            under_partitions("ring", &Variant::correct).describe(
+                "three replicas in a ring; a client writes and deletes, and a partition lasts",
+            )
         }),
         Check::holds_by_subsumption(|| {
             correct("three-keys", THREE, &[&[Put("a", "x"), Put("b", "y")]])

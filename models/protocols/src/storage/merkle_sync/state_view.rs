@@ -13,7 +13,7 @@ pub(super) fn draw(node: &Drawn<'_, Replica>) -> StateView {
         let tile = written(key, entry.value.as_deref());
         tile.note(format!("{:?}", entry.version)).settled(true)
     });
-    let tree = node.volatile.map(|it| &it.tree);
+    let tree = node.volatile.map(|volatile| &volatile.tree);
     let root = tree.filter(|tree| !tree.is_empty()).map(|tree| {
         let digest = tree.digest(&sync.hasher, sync.shape, Place::ROOT);
         // A symbolic digest spells out its entries. This is the form that messages show too.

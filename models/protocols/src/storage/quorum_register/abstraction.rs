@@ -1,4 +1,5 @@
-//! The meaning of the register's states, messages and replies in the terms of `quorum-register.spec`.
+//! The refinement mapping: the meaning of the register's states, messages and replies in the terms
+//! of `quorum-register.spec`.
 //!
 //! Each key is an instance of the specification. Only the ids of operations are shared: a key sees
 //! the operations of other keys as ids that are skipped.
@@ -17,14 +18,14 @@ pub use quorate_specs::QUORUM_REGISTER as SPECIFICATION;
 /// report is easy to read: `2.1000000000003` is the third operation of n2 after its first boot.
 const IDS_PER_BOOT: u64 = 1_000_000_000_000;
 
-/// Ties [`Register`] to [`SPECIFICATION`], for any members, quorum sizes and keys. A register with
-/// regular reads is not linearizable, and does not refine it.
+/// Checks that [`Register`] refines [`SPECIFICATION`], for any members, quorum sizes and keys. A
+/// register with regular reads is not linearizable, and does not refine it.
 pub fn refinement() -> Refinement<OneKey> {
     Refinement::new(&SPECIFICATION, |step: &Step<'_, Register>| {
         let keys = keys(step).into_iter();
         keys.map(|key| OneKey::new(key, step)).collect::<Vec<_>>()
     })
-    .among_other_models()
+    .allow_untaken_actions()
 }
 
 /// The register of one key, during one step of one node.
@@ -33,8 +34,8 @@ pub struct OneKey {
     key: String,
     me: NodeId,
     quorums: Quorums,
-    /// The call that the step accepts, if it is for this key. The specification is told of no other
-    /// call, so an operation can begin only in the step of its call.
+    /// The client request that the step accepts, if it is for this key. The specification is told
+    /// of no other request, so an operation can begin only in the step of its request.
     accepted: Option<Accepted>,
     /// The reply that the step receives, with its sender, unless it is for a pending operation of
     /// this key. A reply does not name its key, and says nothing about any other.
@@ -54,8 +55,10 @@ impl OneKey {
         let is_refused = step
             .events
             .iter()
-            .any(|it| matches!(it, Event::Refused { .. }));
-        let call = step.call.filter(|it| key_of_call(it) == key && !is_refused);
+            .any(|event| matches!(event, Event::Refused { .. }));
+        let call = step
+            .call
+            .filter(|call| key_of_call(call) == key && !is_refused);
         let accepted = call.map(|call| {
             let (call_id, value) = match call {
                 Call::Put { call_id, value, .. } => (*call_id, Some(value_of(Some(value)))),
@@ -83,7 +86,7 @@ impl OneKey {
 impl Abstraction for OneKey {
     type Machine = Register;
 
-    /// A step knows only its own call.
+    /// A step knows only its own client request.
     const TRUSTED: &'static [Trusted] =
         &[Trusted::Name("client_puts"), Trusted::Name("client_gets")];
 
@@ -96,7 +99,10 @@ impl Abstraction for OneKey {
         view.local("tag", tag_of(version.tag));
         view.local("latest", latest(self.me, state));
         add_version(&version, self.me.into(), view);
-        let all = state.volatile.iter().flat_map(|it| it.pending.iter());
+        let all = state
+            .volatile
+            .iter()
+            .flat_map(|volatile| volatile.pending.iter());
         for (number, pending) in all.filter(|(_, pending)| pending.key == self.key) {
             add_pending(id_of_own(self.me, state, *number), pending, view);
         }
@@ -163,8 +169,10 @@ impl Abstraction for OneKey {
             ("client_gets", &[operation, call_id]) => (operation, call_id, None),
             _ => return None,
         };
-        Some(self.accepted.as_ref().is_some_and(|it| {
-            it.operation == operation && Value::from(it.call_id) == call_id && it.value == value
+        Some(self.accepted.as_ref().is_some_and(|accepted| {
+            accepted.operation == operation
+                && Value::from(accepted.call_id) == call_id
+                && accepted.value == value
         }))
     }
 
@@ -257,12 +265,12 @@ pub(crate) fn last_used_id(me: NodeId, incarnation: u64, next: Option<u64>) -> V
 }
 
 fn latest(me: NodeId, state: &StateRef<'_, Register>) -> Value {
-    let next = state.volatile.map(|it| it.next);
+    let next = state.volatile.map(|volatile| volatile.next);
     last_used_id(me, state.durable.incarnation, next)
 }
 
 /// The operation to which the step replies: the one that stops being pending, or else the one that
-/// has just begun. The specification checks that it is the operation of the reply's call.
+/// has just begun. The specification checks that it is the operation of the reply's client request.
 fn finished(step: &Step<'_, Register>) -> Value {
     let ends = step.before.volatile.zip(step.after.volatile);
     match ends.and_then(|(before, after)| after.pending.removed_since(&before.pending).next()) {

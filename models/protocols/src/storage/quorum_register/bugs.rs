@@ -27,13 +27,13 @@ pub(super) enum Bug {
     IgnoresEmptyReplies,
     /// Members that have not answered when the retry timer fires count as if they had.
     MajorityOfTheReachable,
-    /// Every late answer makes a call return again.
+    /// Every late answer makes a client request return again.
     AnswerTwice,
     /// Lost messages are not sent again.
     NoRetries,
     /// A coordinator asks only the next replica.
     AsksOneQuorum,
-    /// An operation stays pending after its call has returned.
+    /// An operation stays pending after its client request has returned.
     AnsweredOperationKept,
 }
 

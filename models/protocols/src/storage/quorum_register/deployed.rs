@@ -1,4 +1,4 @@
-//! The register as `quorate serve` runs it: majorities, and atomic reads.
+//! Models of the register with the settings of `quorate serve`: majorities, and atomic reads.
 
 use quorate_protocols::storage::quorum_register::{Call, Reads, Register, Timer};
 
@@ -11,9 +11,9 @@ use crate::common::probes::{self, PROMPT};
 
 const UNDER_PARTITIONS: Property = Property {
     name: "serves while a partition lasts",
-    meaning: "While a partition lasts, each node that reaches a majority completes its operations and \
-        serves a new put.",
-    // This holds under every partition of one node or one link.
+    meaning: "While a partition lasts, each node that reaches a majority completes its operations \
+        and serves a new put.",
+    // This holds under every partition that isolates one node or cuts one link.
 };
 const FREED: Property = Property {
     name: "pending operations are freed",
@@ -21,7 +21,7 @@ const FREED: Property = Property {
 };
 
 /// A model with all properties but [`FAIR_RUNS`] and those of [`with_permanent_partitions`].
-fn served(replicas: usize, clients: &[Script], make: Make<'_, Register>) -> Model {
+fn deployed(replicas: usize, clients: &[Script], make: Make<'_, Register>) -> Model {
     let all = NodeSet::first(replicas);
     let cluster = Cluster {
         replicas,
@@ -44,7 +44,7 @@ fn served(replicas: usize, clients: &[Script], make: Make<'_, Register>) -> Mode
 }
 
 fn correct(replicas: usize, clients: &[Script]) -> Model {
-    served(replicas, clients, &Variant::correct)
+    deployed(replicas, clients, &Variant::correct)
         .drop_obsolete(obsolete_at_sender, obsolete_at_receiver)
 }
 
@@ -78,7 +78,8 @@ fn with_permanent_partitions(model: Model) -> Model {
                     .then_reaches(able, put, move |nodes| {
                         let mut nodes = all.iter().zip(nodes).filter(|(id, _)| able.contains(*id));
                         nodes.all(|(_, node)| {
-                            node.up().is_some_and(|it| it.volatile.pending.is_empty())
+                            node.up()
+                                .is_some_and(|state| state.volatile.pending.is_empty())
                         })
                     })
             },
@@ -101,23 +102,28 @@ pub(super) fn models() -> Vec<Check> {
             correct(3, &[&[Put("A")], &[Get]])
                 .eventually(of_clients(FAIR_RUNS), nobody_waits)
                 .named("deployed-crash")
-                .describe("as served: 3 replicas, n0 may crash; one client puts, another gets")
+                .describe(
+                    "deployed settings: 3 replicas, n0 may crash; one client puts, another gets",
+                )
                 .crashes(0..1, 1)
                 .never(kind!(fire Timer::Retry))
         }),
         Check::holds(|| {
             with_permanent_partitions(correct(3, &[&[Put("A")], &[Get]]))
                 .named("deployed-permanent-partitions")
-                .describe("as served: 3 replicas; a put and a get at n0 or n1; then any partition lasts")
+                .describe(
+                    "deployed settings: 3 replicas; a put and a get at n0 or n1; then any \
+                     partition lasts",
+                )
                 .contacts(NodeSet::first(2))
                 .never(kind!(fire Timer::Retry))
         }),
         Check::holds(|| {
             correct(1, &[&[Get, Put("A"), Get], &[Put("B"), Get]])
                 .named("deployed-alone")
-                .describe("as served: 1 replica, 1 crash; two clients put and get")
+                .describe("deployed settings: 1 replica, 1 crash; two clients put and get")
                 .crashes(0..1, 1)
-                // Every call returns in the step that receives it.
+                // Every client request returns in the step that receives it.
                 .except("operations overlap")
                 .except("a get sees a put that has not returned")
         }),
@@ -128,18 +134,18 @@ pub(super) fn bugs() -> Vec<Check> {
     vec![
         Check::violates(PROMPT, || {
             let bug = probes::Bug::SentOnlyByTimers;
-            bug.label(served(2, &[&[Put("A")]], &with(bug)))
+            bug.label(deployed(2, &[&[Put("A")]], &with(bug)))
         }),
         Check::violates(UNDER_PARTITIONS, || {
             let bug = Bug::AsksOneQuorum;
-            with_permanent_partitions(served(3, &[&[Put("A")]], &with(bug)))
+            with_permanent_partitions(deployed(3, &[&[Put("A")]], &with(bug)))
                 .only(&[UNDER_PARTITIONS.name])
                 .named(&name_of(bug))
                 .describe("a coordinator asks only the next replica, with which it has a quorum")
         }),
         Check::violates(FREED, || {
             let bug = Bug::AnsweredOperationKept;
-            with_permanent_partitions(served(3, &[&[Put("A")]], &with(bug)))
+            with_permanent_partitions(deployed(3, &[&[Put("A")]], &with(bug)))
                 .only(&[FREED.name])
                 .named(&name_of(bug))
                 .describe("an operation stays pending after its call has returned")

@@ -1,4 +1,4 @@
-//! The history variable: the calls of clients, and whether they are linearizable and regular.
+//! The history variable: the client requests, and whether they are linearizable and regular.
 
 use quorate_checker::histories::{self, RegisterCall, RegisterReply};
 use quorate_protocols::storage::quorum_register::{Call, Event};
@@ -6,14 +6,15 @@ use quorate_protocols::storage::quorum_register::{Call, Event};
 use crate::common::kv::single_attempt;
 use crate::common::prelude::*;
 
-/// The calls of clients and their replies.
+/// The client requests and their replies.
 #[derive(Clone, PartialEq, Eq, Hash)]
 pub struct History {
     calls: histories::History<RegisterCall<Option<String>>, RegisterReply<Option<String>>>,
-    // `linearizable` and `regular` follow from `calls`, and are recomputed whenever a call returns.
+    // `linearizable` and `regular` follow from `calls`, and are recomputed whenever a client
+    // request returns.
     pub(crate) linearizable: bool,
     pub(super) regular: bool,
-    /// True while no call has returned twice.
+    /// True while no client request has returned twice.
     pub(super) once: bool,
 }
 

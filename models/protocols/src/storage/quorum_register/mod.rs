@@ -1,7 +1,15 @@
 //! Models, properties and seeded bugs of [`quorate_protocols::storage::quorum_register`].
+//!
+//! A model is a small cluster, clients with fixed scripts, a budget of faults, and properties. The
+//! checker searches all of its states. Read `model` first, which declares the properties, and then
+//! `models` and `bugs`, which list the checks.
+//!
+//! The register is ABD (Attiya, Bar-Noy and Dolev). A *coordinator* runs a put or a get in two
+//! phases: it queries a quorum for the newest version, and then stores a version at a quorum.
+//! Versions are ordered by their *tags* (timestamps). A *call* is a client request.
 
-use quorate_checker::refinement::REFINES;
 use quorate_checker::model::Draw;
+use quorate_checker::refinement::REFINES;
 use quorate_checker::{obsolete_messages as reduction, symmetry};
 use quorate_machine::Quorums;
 use quorate_protocols::storage::quorum_register::{
@@ -10,12 +18,12 @@ use quorate_protocols::storage::quorum_register::{
 
 pub(crate) mod abstraction;
 mod bugs;
+mod deployed;
 mod history;
 mod obsolete;
-pub(crate) mod state_view;
 mod script;
-mod deployed;
 mod simulation;
+pub(crate) mod state_view;
 
 pub use abstraction::{SPECIFICATION, refinement};
 use bugs::Bug;
@@ -54,6 +62,8 @@ pub const FAIR_RUNS: Property = Property {
     meaning: "The calls in progress return, in whatever order messages arrive and timers fire.",
 };
 
+/// A [`Variant`] is a machine that may have a seeded bug. [`History`] is the history variable
+/// (`ghost`), which records requests and replies for the properties.
 type Model = ClusterModel<Variant<Register>, History>;
 
 /// The replicas, the quorum sizes and the consistency of gets.
@@ -93,6 +103,7 @@ const FIVE: Cluster = Cluster {
 };
 
 impl Cluster {
+    /// One machine for each node. `make` leaves a machine correct, or seeds a bug into it.
     fn machines(self, make: Make<'_, Register>) -> Vec<Variant<Register>> {
         let members = NodeSet::first(self.replicas);
         let quorums = Quorums::unchecked(members, self.read, self.write);
@@ -110,6 +121,7 @@ impl Cluster {
             .collect()
     }
 
+    /// The nodes to which clients send their requests.
     fn contacts(self) -> NodeSet {
         let replicas = NodeSet::first(self.replicas);
         match self.coordinators {
@@ -148,7 +160,8 @@ fn scripts(mut model: Model, scripts: &[Script]) -> Model {
     model
 }
 
-/// A random call. The history is that of one register, so there is one key.
+/// A random client request. `draw` supplies the random choices and the id. The history is that of
+/// one register, so there is one key.
 fn any_call(draw: &mut Draw) -> Call {
     let call_id = draw.id;
     let key = "x".to_owned();
@@ -164,12 +177,20 @@ fn any_call(draw: &mut Draw) -> Call {
 
 /// A model with all properties, and without faults except those of the network.
 fn model(name: &str, cluster: Cluster, clients: &[Script], make: Make<'_, Register>) -> Model {
-    let model = ClusterModel::new(name, cluster.machines(make), History::default()).state_view(state_view::draw);
+    let model = ClusterModel::new(name, cluster.machines(make), History::default())
+        // How a node is drawn in diagrams and in the playground.
+        .state_view(state_view::draw);
     scripts(model.contacts(cluster.contacts()), clients)
+        // Random runs may use these requests in place of the scripts.
         .random_calls(any_call)
+        // Each step of each node must be allowed by `quorum-register.spec`.
         .refines(refinement())
+        // `always` adds an invariant. `observed` declares that it reads only the history variable,
+        // the clients and the remaining faults, and no node or message.
         .always(observed(LINEARIZABLE), |seen| seen.ghost.linearizable)
         .always(observed(REGULAR), |seen| seen.ghost.regular)
+        // An invariant: no tag has two values. The closures list the pairs of tag and value on a
+        // disk and in a message.
         .always_one_value(
             ONE_VALUE,
             |durable| durable.versions.values().map(tagged).collect(),
@@ -181,7 +202,9 @@ fn model(name: &str, cluster: Cluster, clients: &[Script], make: Make<'_, Regist
             },
         )
         .always(observed(RETURN_ONCE), |seen| seen.ghost.once)
-        // The bound is the number of timers that may fire: one retry for each client's call.
+        // Liveness: from every reachable state, a fair run without further faults (the *fair
+        // suffix*) must reach the goal, here that no client waits. The second argument limits the
+        // timers that may fire on the way: one retry for each client's request.
         .recovers_with(
             CALLS_RETURN,
             clients.len().try_into().unwrap_or(u32::MAX),
@@ -191,11 +214,14 @@ fn model(name: &str, cluster: Cluster, clients: &[Script], make: Make<'_, Regist
                 let key = "x".into();
                 let value = "new".into();
                 suffix
+                    // The goal does not read the history variable, so the run need not update it.
                     .without_history()
+                    // This many replicas may stay down during the run.
                     .despite_if_any(
                         cluster.replicas - cluster.read.max(cluster.write),
                         everyone(cluster),
                     )
+                    // Once the goal is reached, a new put must succeed.
                     .then_serves(
                         cluster.contacts(),
                         Call::Put {
@@ -207,6 +233,8 @@ fn model(name: &str, cluster: Cluster, clients: &[Script], make: Make<'_, Regist
                     )
             },
         )
+        // `sometimes` requires that some reachable state satisfies the condition. This shows that
+        // the invariants do not hold vacuously.
         .sometimes(observed("operations overlap"), |seen| {
             seen.ghost.has_overlap()
         })
@@ -226,13 +254,18 @@ fn tagged(version: &Version) -> (Tag, Option<String>) {
 fn correct(name: &str, cluster: Cluster, clients: &[Script]) -> Model {
     let model = model(name, cluster, clients, &Variant::correct);
     // The modelled network can deliver a sent message at any time, so a retry adds nothing. Retries
-    // matter only to the progress properties, which may lose the messages in flight.
+    // matter only to the liveness properties, which may lose the messages in flight.
     let model = model
+        // A reduction: forget each message that can no longer affect its sender or receiver.
         .drop_obsolete(obsolete_at_sender, obsolete_at_receiver)
+        // A check fails if some kind of step never changes the state, since the model may then test
+        // less than intended. `never` declares that this is expected of the retry timer.
         .never(kind!(fire Timer::Retry));
     match cluster.reads {
         Reads::Atomic => model,
         Reads::Regular => model
+            // `except` removes a property, and `outside_specification` removes the refinement
+            // check.
             .except(LINEARIZABLE)
             .outside_specification("gets do not write back"),
     }
@@ -253,24 +286,30 @@ pub fn protocol() -> Suite {
     Suite {
         name: "quorum_register",
         summary: "a quorum register: linearizable reads and writes while a majority is up",
-        models: [models(), deployed::models()].into_iter().flatten().collect(),
+        models: [models(), deployed::models()]
+            .into_iter()
+            .flatten()
+            .collect(),
         bugs: [bugs(), weakened(), deployed::bugs()]
             .into_iter()
             .flatten()
             .collect(),
         soundness_checks: soundness_checks(),
     }
+    // Commentary on the counterexamples of the seeded bugs.
     .narrated(include_str!("narrations.md"))
 }
 
-#[expect(clippy::too_many_lines, reason = "a list of checks")]
 fn models() -> Vec<Check> {
     vec![
+        // `holds` expects every property to hold. `describe` gives the line that reports print.
         Check::holds(|| {
             correct("two-gets", THREE, &[&[Put("A")], &[Get, Get]])
                 .describe("3 replicas; one client puts, another gets twice")
         })
+        // Also compare the state counts with those of a brute-force search.
         .cross_checked(),
+        // The same, with a reduction for large models: skip a state if another one subsumes it.
         Check::holds_by_subsumption(|| {
             correct("two-writers", THREE, &[&[Put("A")], &[Put("B")], &[Get]])
                 .describe("3 replicas; two clients put, a third gets")
@@ -282,14 +321,17 @@ fn models() -> Vec<Check> {
         .cross_checked(),
         Check::holds(|| {
             correct("two-crashes", THREE, &[&[Put("A")], &[Get]])
+                // Liveness on every weakly fair run. `of_clients`: the goal reads only the clients.
                 .eventually(of_clients(FAIR_RUNS), nobody_waits)
                 .describe("3 replicas, 2 crashes; one client puts, another gets")
+                // Any replica may crash and restart, at most twice in total.
                 .crashes(everyone(THREE), 2)
         }),
         Check::holds(|| {
             correct("partition", THREE, &[&[Put("A")], &[Get]])
                 .eventually(of_clients(FAIR_RUNS), nobody_waits)
                 .describe("3 replicas, 1 partition; one client puts, another gets")
+                // At most one partition, of any shape, which may heal.
                 .partitions(Partition::all(3), 1)
         })
         .cross_checked(),
@@ -303,6 +345,7 @@ fn models() -> Vec<Check> {
                 &[&[Put("A")], &[Get, Get]],
             )
             .describe("3 replicas, 2 other coordinators; one client puts, another gets twice")
+            // Symmetry reduction: the replicas are interchangeable.
             .symmetric(everyone(THREE))
         }),
         Check::holds_by_subsumption(|| {
@@ -361,12 +404,14 @@ fn models() -> Vec<Check> {
 
 fn bugs() -> Vec<Check> {
     vec![
+        // `violates` expects the search to find a counterexample to this property.
         Check::violates(LINEARIZABLE, || {
             buggy(
                 Bug::StoreUnconditionally,
                 THREE,
                 &[&[Put("A"), Put("B"), Get]],
             )
+            // Without this, the model is named after its bug.
             .named("unconditional-store")
             .describe("a replica stores the version that arrives last, whatever its tag")
             .drop_obsolete(obsolete_at_sender, obsolete_at_receiver_except_stores)
@@ -432,6 +477,7 @@ fn weakened() -> Vec<Check> {
                 &[&[Put("A")], &[Get, Get]],
                 &Variant::correct,
             )
+            // The trace marks each step in which a node of this correct model would act otherwise.
             .compared_with(model("", THREE, &[], &Variant::correct))
             .describe("gets do not write back the value that they return")
             .drop_obsolete(obsolete_at_sender, obsolete_at_receiver)
@@ -455,14 +501,15 @@ fn weakened() -> Vec<Check> {
             )
             .describe("a disk loses writes that it acknowledged")
             .crashes(everyone(THREE), 1)
+            // A crash may lose writes that the disk has acknowledged.
             .disk(DiskModel::Lying)
             .outside_specification("a disk loses writes that it acknowledged")
         }),
     ]
 }
 
-/// A model with a put and a get on three replicas, and up to `partitions` partitions. Tests use it to
-/// compare the reachable states for different numbers of partitions.
+/// A model with a put and a get on three replicas, and up to `partitions` partitions. Tests use it
+/// to compare the reachable states for different numbers of partitions.
 pub fn with_partitions(partitions: u32) -> ClusterModel<Variant<Register>, History> {
     correct("partitions", THREE, &[&[Put("A")], &[Get]]).partitions(Partition::all(3), partitions)
 }
@@ -518,6 +565,7 @@ fn checks_of_obsolescence() -> Vec<SoundnessCheck> {
             reduction::check_soundness(model)?;
             Ok(())
         })
+        // The reduction is wrong on purpose, so this check passes only if it finds that out.
         .refuted(),
     ]
 }

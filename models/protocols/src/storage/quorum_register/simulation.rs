@@ -7,7 +7,7 @@ use quorate_machine::Quorums;
 use quorate_protocols::storage::quorum_register::{Call, Event, Reads, Register, Timeouts};
 use quorate_protocols::values::kv::Reply;
 use quorate_simulation::{
-    Attempt, Collection, Properties, Rng, Simulation, SystemUnderTest, Tolerance, ms,
+    Attempt, Collection, Guarantees, Rng, Simulation, SystemUnderTest, Tolerance, ms,
 };
 
 use super::refinement;
@@ -40,16 +40,16 @@ impl SystemUnderTest for SimulatedRegister {
         members.iter().map(member).collect()
     }
 
-    fn properties(&self, register: &Register) -> Properties {
+    fn guarantees(&self, register: &Register) -> Guarantees {
         let retry = ms(register.timeouts.retry_ms.into());
-        Properties {
+        Guarantees {
             collection: Some(Collection {
                 within: retry,
                 frees_deleted_keys: false,
                 survives_a_broken_link: true,
             }),
             // One retry, which may wait twice as long, and then no further timer.
-            ..Properties::new(3 * retry, retry / 2)
+            ..Guarantees::new(3 * retry, retry / 2)
         }
     }
 
@@ -74,7 +74,7 @@ impl SystemUnderTest for SimulatedRegister {
 
     fn unfinished(&self, cluster: &Simulation<Register>) -> Option<String> {
         let mut members = cluster.members.iter();
-        let (node, busy) = members.find(|(_, it)| !it.state.volatile.pending.is_empty())?;
+        let (node, busy) = members.find(|(_, member)| !member.state.volatile.pending.is_empty())?;
         Some(format!("{node} has {:?}", busy.state.volatile))
     }
 }

@@ -1,5 +1,5 @@
-//! Draws a node of the register: the version that it stores of each key, and the calls that it
-//! coordinates, each with the replicas that have answered.
+//! Draws a node of the register: the version that it stores of each key, and the client requests
+//! that it coordinates, each with the replicas that have answered.
 
 use quorate_checker::state_view::{Drawn, StateView};
 use quorate_checker::variant::Variant;
@@ -21,7 +21,9 @@ pub(crate) fn of_node(
         let tile = written(key, version.value.as_deref());
         tile.note(format!("{:?}", version.tag)).settled(true)
     });
-    let pending = volatile.into_iter().flat_map(|it| it.pending.values());
+    let pending = volatile
+        .into_iter()
+        .flat_map(|volatile| volatile.pending.values());
     let calls = pending.map(|call| {
         let tile = match &call.goal {
             Goal::Put(value) => written(&call.key, Some(value)),

@@ -82,9 +82,13 @@ fn search_all(model: &Model<History>, without: Ablation) -> (Effect, Option<Vec<
     };
     let found = search(model, options, &mut ignore_progress);
     let violated = match found.verdict {
-        Verdict::Refuted { property } => Some((property, found.trace.as_ref().map_or(0, Vec::len))),
-        Verdict::Exhausted => None,
-        Verdict::Bounded { .. } | Verdict::Sampled { .. } => panic!("the search is not bounded"),
+        Verdict::Violation { property } => {
+            Some((property, found.trace.as_ref().map_or(0, Vec::len)))
+        }
+        Verdict::Pass => None,
+        Verdict::Inconclusive { .. } | Verdict::PassRandomRuns { .. } => {
+            panic!("the search is not bounded")
+        }
     };
     let effect = Effect {
         without,

@@ -1,5 +1,6 @@
-//! Ties the served machine to `database.spec` or to `quorums.spec`, which apply as long as the ring
-//! has not changed. [`ring_change`](super::ring_change) takes over from there.
+//! Checks that the machine of `quorate serve` refines `database.spec` or `quorums.spec`, which
+//! apply as long as the ring has not changed. [`ring_change`](super::ring_change) takes over from
+//! there.
 
 use std::sync::Arc;
 
@@ -11,14 +12,14 @@ use quorate_prover::{Abstraction, Refinement, Specification};
 use crate::storage::database::abstraction::{instances, quorums};
 use crate::storage::database::{HasDatabase, KeyAbstraction, QUORUMS, SPECIFICATION};
 
-/// The oracle for the steps of the full database with agreed writes. It checks a node only until
-/// that node learns of a change of the ring.
+/// The refinement check for the full database, if all writes go through Paxos. It checks a node
+/// only until that node learns of a change of the ring.
 pub fn refinement() -> Refinement<KeyAbstraction<Rebalance>> {
     crate::storage::database::refinement()
 }
 
-/// The oracle for a model that fills the disks at the first boot. It takes for granted that earlier
-/// calls could have left those disks.
+/// The refinement check for a model that fills the disks at the first boot. It takes for granted
+/// that earlier client requests could have left those disks.
 pub(super) fn refinement_after_first_boot(conflicts: Conflicts) -> Arc<dyn Oracle<Rebalance>> {
     if conflicts == Conflicts::Agreement {
         Arc::new(after_first_boot(&SPECIFICATION, instances::of_step))
@@ -40,7 +41,7 @@ fn after_first_boot<A: Abstraction<Machine = Rebalance>>(
         0 => Vec::new(),
         _ => instances(step),
     })
-    .among_other_models()
+    .allow_untaken_actions()
 }
 
 impl HasDatabase for Rebalance {

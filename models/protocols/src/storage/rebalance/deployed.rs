@@ -1,14 +1,14 @@
 //! Models of the machine that `quorate serve` runs: [`Rebalance::in_racks`].
 //!
 //! With hints, anti-entropy and the collection of tombstones all on, a cluster has too many states
-//! to search with every timer free. So the models come from a [`grid`] of features, in which each
-//! pair of features shares a model. The mechanisms that a model does not name run in the
-//! *fair suffix*: one fair, fault-free run that the checker makes from every reachable state. In
-//! the fair suffix the clients continue their scripts, each answer is checked, and the cluster
-//! must become quiescent with the right data.
+//! to search if every timer may fire at any time. So [`feature_combinations`] builds smaller
+//! models, such that each pair of features occurs together in one of them. The mechanisms that a
+//! model does not name run in the *fair suffix*: one fair, fault-free run that the checker makes
+//! from every reachable state. In the fair suffix the clients continue their scripts, each answer
+//! is checked, and the cluster must become quiescent with the right data.
 //!
-//! The other modules have what the grid cannot reach: a third ballot (`contention`), large data
-//! (`sizes`), and faults that last (`partitions` and `members_down`).
+//! The other modules have what those models cannot reach: a third ballot (`contention`), large data
+//! (`sizes`), and permanent faults (`partitions` and `members_down`).
 //!
 //! A *spare* is a node that may join the ring later. A *hint* is a write that its coordinator keeps
 //! for the replicas that missed it. A *fence* is a stamp up to which a replica rejects writes, so
@@ -20,7 +20,9 @@ use quorate_protocols::storage::rebalance::{Call, Durable, Event, Rebalance};
 use super::abstraction::refinement_after_first_boot;
 use super::history::History;
 use super::log::logged;
-use super::{CONVERGE, IN_ORDER, VISIBLE, is_quiet, new_call, state_view, ring_change, stage_on};
+use super::{
+    CONVERGE, IN_ORDER, VISIBLE, is_quiescent, new_call, ring_change, stage_on, state_view,
+};
 use crate::common::prelude::*;
 use crate::storage::database::KEY;
 use crate::storage::database::is_served;
@@ -29,11 +31,11 @@ use crate::storage::database::properties::{SERVED, SERVES_UNDER_PARTITIONS};
 mod bugs;
 mod calls;
 mod contention;
-mod partitions;
 mod deployment;
-mod grid;
+mod feature_combinations;
+mod history;
 mod members_down;
-mod one_map;
+mod partitions;
 mod properties;
 mod regressions;
 mod sizes;
@@ -41,8 +43,8 @@ mod sizes;
 use bugs::Bug;
 use calls::numbered;
 use deployment::{Deployment, Timers, nodes};
-pub(super) use grid::soundness_check;
-use one_map::OneMap;
+pub(super) use feature_combinations::soundness_check;
+use history::OneMap;
 use properties::{AS_ONE_MAP, KEPT, PROMPT, RESTS};
 use regressions::Described;
 pub use regressions::Regression;
@@ -76,7 +78,7 @@ fn scripts_ended(model: &Model) -> impl Fn(&State<'_>) -> bool + use<> {
     }
 }
 
-/// A served model, with the properties that all of them have.
+/// A model with the server's settings, and with the properties that all such models have.
 fn model(
     name: &str,
     deployment: &Deployment,
@@ -86,7 +88,7 @@ fn model(
     let map = OneMap::after(&deployment.stored);
     let history = History::new(deployment.nodes().len(), true, map);
     let called = clients.iter().flat_map(|client| &client.calls);
-    let stored = deployment.stored.iter().map(|it| it.key.clone());
+    let stored = deployment.stored.iter().map(|stored| stored.key.clone());
     let draw = state_view::of_keys(called.flat_map(state_view::keys_of).chain(stored).collect());
     let mut model = ClusterModel::new(name, deployment.machines(make), history).state_view(draw);
     if let Some(machines) = deployment.patient_machines(make) {
@@ -125,15 +127,15 @@ fn model(
     recovering(model, deployment)
 }
 
-/// Adds the two progress properties that all served models have.
+/// Adds the two liveness properties that all deployed models have.
 fn recovering(model: Model, deployment: &Deployment) -> Model {
     let all = deployment.nodes();
     let machine = deployment.machine(NodeId(0));
     let has_ended = scripts_ended(&model);
-    // In the fair suffix a call has all the time that it needs. So it may fail only if it has used
-    // its retries before, or if a collection or another ballot has overtaken it.
+    // In the fair suffix a client request has all the time that it needs. So it may fail only if it
+    // has used its retries before, or if a collection or another ballot has overtaken it.
     let causes = [Timers::Retries, Timers::Turns, Timers::Collections];
-    let may_fail = causes.iter().any(|it| deployment.timers.contains(it));
+    let may_fail = causes.iter().any(|cause| deployment.timers.contains(cause));
     model
         .recovers_with(
             RESTS,
@@ -146,7 +148,7 @@ fn recovering(model: Model, deployment: &Deployment) -> Model {
             },
             quorate_checker::property::FairSuffix::without_messages,
         )
-        .recovers_with(SERVED, FAIR_SUFFIX_MAX, is_quiet, |suffix| {
+        .recovers_with(SERVED, FAIR_SUFFIX_MAX, is_quiescent, |suffix| {
             suffix
                 .without_history()
                 .without_calls()
@@ -163,7 +165,7 @@ fn recovering(model: Model, deployment: &Deployment) -> Model {
 /// Adds a `sometimes` property: the disk of some node satisfies `is_so`.
 fn some_disk(model: Model, name: &'static str, is_so: fn(&Durable) -> bool) -> Model {
     model.sometimes(name, move |state| {
-        state.durable_states().any(|(_, it)| is_so(it))
+        state.durable_states().any(|(_, durable)| is_so(durable))
     })
 }
 
@@ -175,7 +177,7 @@ fn has_collected(durable: &Durable) -> bool {
 
 pub(super) fn models() -> Vec<Check> {
     let models = [
-        grid::models(),
+        feature_combinations::models(),
         contention::models(),
         sizes::models(),
         partitions::models(),
@@ -203,7 +205,7 @@ fn seeded(
 pub(super) fn bugs() -> Vec<Check> {
     use contention::{collected_change, proposed_twice, superseded};
     use members_down::{HINTS_FREED, LACKING};
-    let mut bugs = grid::bugs();
+    let mut bugs = feature_combinations::bugs();
     bugs.extend([
         seeded(Regression::OwnProposalForgotten, AS_ONE_MAP, proposed_twice),
         seeded(Bug::PromisesKept, RESTS, superseded),
@@ -216,13 +218,21 @@ pub(super) fn bugs() -> Vec<Check> {
         seeded(Bug::FirstChunkOnly, VISIBLE, sizes::streams),
         seeded(Bug::LateAnswerIgnored, HINTS_FREED, members_down::leave),
         seeded(Bug::SilenceIgnored, LACKING, members_down::join),
-        seeded(Bug::WritesWaitForAll, SERVES_UNDER_PARTITIONS, partitions::writes),
+        seeded(
+            Bug::WritesWaitForAll,
+            SERVES_UNDER_PARTITIONS,
+            partitions::writes,
+        ),
         seeded(
             Bug::FirstReplicaCollects,
             partitions::CLEANS_UP,
             partitions::transactions,
         ),
-        seeded(Bug::FirstMemberAnswersPolls, partitions::CHANGE_ENDS, partitions::join),
+        seeded(
+            Bug::FirstMemberAnswersPolls,
+            partitions::CHANGE_ENDS,
+            partitions::join,
+        ),
     ]);
     bugs
 }

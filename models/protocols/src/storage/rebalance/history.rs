@@ -1,4 +1,4 @@
-//! History of the calls, and the steps that each node has learned.
+//! History of the client requests, and the steps that each node has learned.
 //!
 //! A node's *stage* is the ring's epoch together with the last step of a ring change (announced,
 //! switched or settled) that the node has learned.
@@ -19,17 +19,17 @@ pub(super) struct Decision {
     pub(super) is_chosen: bool,
 }
 
-/// The history of the ring, together with the history `G` of the database's calls.
+/// The history of the ring, together with the history `G` of the database's client requests.
 #[derive(Clone, PartialEq, Eq, Hash)]
 pub(super) struct History<G> {
     pub(super) calls: G,
     /// The stage of each node.
     stages: Vec<Stage>,
     may_abort: bool,
-    /// The answer to each call that proposed a ring change.
+    /// The answer to each client request that proposed a ring change.
     pub(super) answers: BTreeMap<CallId, Decision>,
-    /// True once a call has returned a value at a node whose reads have switched away from the
-    /// initial ring.
+    /// True once a client request has returned a value at a node whose reads have switched away
+    /// from the initial ring.
     pub(super) is_crossed: bool,
     pub(super) violations: Violations,
 }
@@ -51,7 +51,7 @@ impl<G> History<G> {
     }
 }
 
-/// True if the call returned a value.
+/// True if the client request returned a value.
 fn returns_value(event: &database::Event) -> bool {
     match event {
         database::Event::Read { values, .. } => !values.is_empty(),

@@ -1,8 +1,9 @@
 //! Models of the replicated log, and of aborted changes. Node 3 joins, and clients call node 1.
 //!
 //! A change has three steps: it is announced, reads *switch* to the new ring, and the ring is
-//! settled. Until the switch, proposing the opposite change aborts it. The members choose each step
-//! by Paxos. A *stage* is the ring's epoch together with the last step.
+//! *settled*: the old ring is given up. Until the switch, proposing the opposite change aborts it.
+//! The members choose each step by Paxos. A *stage* is the ring's epoch together with the last
+//! step.
 
 use quorate_checker::bounds::Bound;
 use quorate_checker::prefix::{N0, N1, N2, N3, PrefixStep, client_calls, deliver, pattern};
@@ -15,8 +16,8 @@ use super::bugs::Bug;
 use super::script::Op::{Read, Write};
 use super::script::Script;
 use super::{
-    Change, ENDS, FIRST_CHANGE, Model, OVER, ROUNDS, SERVED, Scenario, changing, is_quiet,
-    scenario, models,
+    Change, ENDS, FIRST_CHANGE, Model, OVER, ROUNDS, SERVED, Scenario, changing, is_quiescent,
+    models, scenario,
 };
 use crate::common::prelude::*;
 use crate::storage::database::History;
@@ -43,8 +44,8 @@ const MEMBERS: NodeSet = NodeSet::first(3);
 const CALLED: NodeId = NodeId(1);
 const SPARE: NodeId = NodeId(3);
 
-/// The run after which the models of `race` begin. At its end all nodes know of the join. Node 3
-/// has its keys and proposes the switch, while node 1 proposes to abort.
+/// The prefix (fixed steps) after which the models of `race` begin. At its end all nodes know of
+/// the join. Node 3 has its keys and proposes the switch, while node 1 proposes to abort.
 const RACE: &[PrefixStep<Message, Timer>] = &[
     client_calls(0, N1),
     deliver(N1, N0, pattern!(Message::Prepare { .. })),
@@ -80,7 +81,7 @@ impl Bound<Rebalance> for Ballots {
 }
 
 /// A bound that loses all `Ready` messages, so that the steps which wait for them happen only after
-/// faults end, when progress is checked.
+/// faults end, when liveness is checked.
 #[derive(Debug)]
 pub(super) struct ReadyIsLost;
 
@@ -195,7 +196,7 @@ fn can_propose(model: Model<History>, name: Property, proposal: Proposal) -> Mod
         view.stage().step == Step::Settled && view.members().contains(SPARE) == joins
     };
     let call_id = 2 * FIRST_CHANGE;
-    model.recovers_with(name, ROUNDS, is_quiet, |suffix| {
+    model.recovers_with(name, ROUNDS, is_quiescent, |suffix| {
         suffix
             .without_history()
             .without_calls()
@@ -301,7 +302,8 @@ pub(super) fn models() -> Vec<Check> {
                     "a node streams its keys, and its join is aborted; a client writes and reads",
                 )
         })
-        // A person may abort a change, and the ghosts of most other models would object.
+        // In the playground a person may abort a change, which the history variables of most other
+        // models would report as a violation.
         .for_playground(),
     ]
 }

@@ -1,14 +1,14 @@
 //! Model of [`quorate_protocols::storage::rebalance`].
 //!
 //! A node joins or leaves the hash ring in three *steps*: the change is announced, reads switch to
-//! the new ring, and the new ring is settled. A log orders the steps. A node's *stage* is the
-//! ring's epoch together with the last step that the node has learned.
+//! the new ring, and the new ring is *settled*: the old ring is given up. A log orders the steps. A
+//! node's *stage* is the ring's epoch together with the last step that the node has learned.
 //!
 //! There is one key, and the ring change moves that key. One of the first three nodes stops
 //! replicating the key, the joining node starts to, and the other replicas keep it. [`ablation`]
 //! tries leaving out each subset of the rules of a change. In most models a single node stands in
-//! for the log of steps. The models in `log` use the replicated log that is deployed. The models in
-//! `served` have the settings of a deployment, and several keys.
+//! for the log of steps. The models in `log` use the replicated log that `quorate serve` runs. The
+//! models in `deployed` have the server's settings, and several keys.
 
 use quorate_checker::model::Draw;
 use quorate_protocols::storage::database::{
@@ -41,24 +41,24 @@ macro_rules! database {
 pub mod ablation;
 mod abstraction;
 mod bugs;
+mod deployed;
 mod history;
 mod log;
+mod models;
 mod obsolete;
-pub(crate) mod state_view;
 mod ring_change;
 mod script;
-mod deployed;
 mod simulation;
+pub(crate) mod state_view;
 mod transactions;
-mod models;
 
 pub use abstraction::refinement;
 use bugs::Bug;
+pub use deployed::Regression;
 use history::History;
 use obsolete::Droppable;
 pub use ring_change::RING_CHANGE;
 use script::Script;
-pub use deployed::Regression;
 pub use simulation::{SimulatedDatabase, SimulatedLastWriteWins};
 
 const IN_ORDER: Property = Property {
@@ -75,7 +75,8 @@ const CALLS_RETURN: Property = Property {
     meaning: "Once faults end, every call at a live node returns.",
 };
 
-/// A model of ring changes. `G` is the history variable that records the calls to the database.
+/// A model of ring changes. `G` is the history variable that records the client requests to the
+/// database.
 type Model<G> = ClusterModel<Variant<Rebalance>, History<G>>;
 
 /// The initial stage of all nodes.
@@ -84,11 +85,11 @@ const FIRST: Stage = Stage {
     step: Step::Settled,
 };
 
-/// The maximum number of timers that may fire between the last fault and the goal of a progress
+/// The maximum number of timers that may fire between the last fault and the goal of a liveness
 /// property. Each node polls for each step, and for everything else that it waits for.
 const ROUNDS: u32 = 60;
 
-/// The id of the first call that proposes a change.
+/// The id of the first client request that proposes a change.
 const FIRST_CHANGE: u64 = 1_000;
 /// A `sometimes` property: all nodes know that the last change has ended.
 const OVER: &str = "all know that the last change is over";
@@ -102,7 +103,7 @@ enum Change {
     JoinAndLeave,
 }
 
-/// A ring change, the calls during it, and the faults.
+/// A ring change, the client requests during it, and the faults.
 #[derive(Clone, Copy, Debug)]
 struct Scenario {
     /// The replication factor. The number of nodes that are or become members is one more than
@@ -110,7 +111,8 @@ struct Scenario {
     factor: u32,
     change: Change,
     conflicts: Conflicts,
-    /// The calls of each client. The first client proposes the first change before its own calls.
+    /// The requests of each client. The first client proposes the first change before its own
+    /// requests.
     clients: &'static [Script],
     retries_max: Option<u32>,
     level: Level,
@@ -153,7 +155,7 @@ impl Scenario {
         }
     }
 
-    /// Directs all calls to one node.
+    /// Directs all client requests to one node.
     fn at(self, contact: u64) -> Self {
         Self {
             contacts: NodeSet::from_iter([NodeId(contact)]),
@@ -310,10 +312,11 @@ impl Scenario {
         // Polls and retries only repeat messages that are already in the network.
         let model = droppable
             .drop_from(model, true)
+            // `never`: this kind of step is expected never to change the state.
             .never(kind!(deliver Message::Poll));
         match self.retries_max {
             None => model.never(kind!(fire Timer::Database, database::Timer::Retry)),
-            // With limited retries the retry timer has an effect: it ends the call.
+            // With limited retries the retry timer has an effect: it ends the client request.
             Some(_) => model,
         }
     }
@@ -340,7 +343,7 @@ impl Scenario {
     }
 }
 
-/// A model in which the ring changes while clients make these calls. Each change after the first
+/// A model in which the ring changes while clients make these requests. Each change after the first
 /// has a client of its own, since a change may be refused until the previous change has ended.
 fn changing<G: Ghost<Variant<Database>>>(
     name: &str,
@@ -372,7 +375,9 @@ fn changing<G: Ghost<Variant<Database>>>(
     if let (Some(first), Some(change)) = (scripts.first_mut(), changes.next()) {
         first.insert(0, change);
     }
-    let scripts = scripts.into_iter().chain(changes.map(|it| vec![it]));
+    let scripts = scripts
+        .into_iter()
+        .chain(changes.map(|change| vec![change]));
     for (client, script) in scripts.enumerate() {
         model = match scenario.first_contact.filter(|_| client == 0) {
             Some(contact) => model.client_at(NodeSet::from_iter([contact]), script),
@@ -384,6 +389,8 @@ fn changing<G: Ghost<Variant<Database>>>(
     }
     let last = scenario.last();
     model
+        // `observed`: the property reads only the history variable, the clients and the remaining
+        // faults.
         .always(observed(IN_ORDER), |seen| {
             !seen.ghost.violations.of(IN_ORDER)
         })
@@ -391,8 +398,9 @@ fn changing<G: Ghost<Variant<Database>>>(
             // The proposal may have been lost, so any settled ring will do.
             is_settled(snapshot) && only_replicas_have_it(snapshot, scenario)
         })
+        // `of_clients`: the property reads only the clients.
         .recovers(of_clients(CALLS_RETURN), ROUNDS, nobody_waits)
-        .recovers_with(SERVED, ROUNDS, is_quiet, |suffix| {
+        .recovers_with(SERVED, ROUNDS, is_quiescent, |suffix| {
             let may_fail = scenario.members().difference(scenario.single_log());
             suffix
                 .without_history()
@@ -410,7 +418,7 @@ fn changing<G: Ghost<Variant<Database>>>(
         })
 }
 
-/// The call that is made once faults end, to check that the cluster serves again.
+/// The client request that is made once faults end, to check that the cluster serves again.
 fn new_call(conflicts: Conflicts) -> database::Call {
     match conflicts {
         Conflicts::Agreement => new_transaction(),
@@ -431,8 +439,9 @@ fn stages<G: Ghost<Variant<Database>>>(snapshot: &State<'_, G>) -> impl Iterator
         .map(|(_, durable)| stage_on(durable))
 }
 
-/// True if no call or ballot is in progress, and all nodes that take part are in the same stage.
-fn is_quiet<G: Ghost<Variant<Database>>>(snapshot: &State<'_, G>) -> bool {
+/// True if no client request or ballot is in progress, and all nodes that take part are in the same
+/// stage.
+fn is_quiescent<G: Ghost<Variant<Database>>>(snapshot: &State<'_, G>) -> bool {
     let nodes = || {
         snapshot
             .running()

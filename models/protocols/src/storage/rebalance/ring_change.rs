@@ -3,6 +3,10 @@
 //! Each [`Field`] of each key is an instance of the specification. A node knows the rings only of
 //! the stages that it passes, and takes them for those of all nodes. That all nodes learn the same
 //! steps is a property of its own.
+//!
+//! A node's *stage* is the ring's epoch together with the last phase of a ring change (announced,
+//! switched or settled) that the node has learned. A *stream* copies keys to a node that gains
+//! them.
 
 use quorate_checker::refinement::{StateRef, Step};
 use quorate_protocols::storage::database::{self, Cell, Key, OperationId, Phase, Promise, Task};
@@ -17,7 +21,7 @@ pub use quorate_specs::RING_CHANGE;
 use crate::common::prelude::*;
 use crate::storage::database::abstraction::{instances, stamp};
 
-/// The oracle for the steps of a ring that can change.
+/// The refinement check for a ring that can change.
 ///
 /// A stream must bring a node even the keys that it has never heard of. So each step of a change is
 /// also checked for the `keys`, which should be those that clients use.
@@ -28,9 +32,14 @@ pub(super) fn refinement(keys: Vec<Key>) -> Refinement<OneField> {
         }
         let inner = instances::database_part(step, &step.machine.database);
         let (mut names, _) = instances::concerned(&inner);
-        let messages = || step.received.iter().chain(&step.sent).map(|(_, it)| *it);
+        let messages = || {
+            step.received
+                .iter()
+                .chain(&step.sent)
+                .map(|(_, message)| *message)
+        };
         let is_of_change =
-            |it: &Message| !matches!(it, Message::Database { .. } | Message::Poll { .. });
+            |message: &Message| !matches!(message, Message::Database { .. } | Message::Poll { .. });
         if step.before.volatile.is_none() || messages().any(is_of_change) {
             let disk = &step.after.durable.database;
             names.extend(
@@ -57,7 +66,7 @@ pub(super) fn refinement(keys: Vec<Key>) -> Refinement<OneField> {
         };
         names.into_iter().flat_map(fields).collect()
     })
-    .among_other_models()
+    .allow_untaken_actions()
 }
 
 /// A stamp that a replica keeps for a key, and that only grows.
@@ -69,12 +78,12 @@ enum Field {
 }
 
 impl Field {
-    fn of(self, cell: Option<&Cell>, promise: Option<&Property>) -> Value {
+    fn of(self, cell: Option<&Cell>, promise: Option<&Promise>) -> Value {
         stamp(match self {
-            Self::Promised => promise.map(|it| it.promised),
+            Self::Promised => promise.map(|promise| promise.promised),
             Self::Accepted => promise
-                .and_then(|it| it.accepted.as_ref())
-                .map(|it| it.ballot),
+                .and_then(|promise| promise.accepted.as_ref())
+                .map(|accepted| accepted.ballot),
             Self::Stored => cell.and_then(Cell::stamp),
         })
     }
@@ -88,8 +97,8 @@ impl Field {
     ) -> Value {
         match self {
             Self::Promised => ballot,
-            Self::Accepted => stamp(accepted.map(|it| it.ballot)),
-            Self::Stored => stamp(stored.map(|it| it.stamp)),
+            Self::Accepted => stamp(accepted.map(|accepted| accepted.ballot)),
+            Self::Stored => stamp(stored.map(|version| version.stamp)),
         }
     }
 }
@@ -124,7 +133,8 @@ fn number(stage: Stage, first: u64) -> u64 {
 /// The views that a node has in a step, each with the number of its stage. An abort passes through
 /// a stage with the old ring.
 fn views(step: &Step<'_, Rebalance>) -> Vec<(u64, rebalance::View)> {
-    let [mut view, last] = [&step.before, &step.after].map(|it| step.machine.view(it.durable));
+    let [mut view, last] =
+        [&step.before, &step.after].map(|state| step.machine.view(state.durable));
     let first = step.machine.first.epoch().0;
     let mut views = Vec::new();
     loop {
@@ -172,7 +182,10 @@ impl std::hash::Hash for OneField {
 impl OneField {
     /// The rings of a stage. No action reads those of a stage that the node is not in.
     fn rings(&self, stage: Value) -> Rings {
-        let known = self.stages.iter().find(|it| Value::from(it.stage) == stage);
+        let known = self
+            .stages
+            .iter()
+            .find(|known| Value::from(known.stage) == stage);
         *known.unwrap_or(&self.stages[0])
     }
 
@@ -183,7 +196,8 @@ impl OneField {
         }
     }
 
-    /// Adds what it says to propose this step after `stage`. Only the switch says anything.
+    /// Adds the facts that a proposal of this step after `stage` implies. Only the switch of reads
+    /// implies any.
     fn add_step(&self, stage: Stage, proposal: Option<Proposal>, view: &mut View<'_>) {
         if stage.step == rebalance::Step::Announced && proposal.is_none() {
             view.fact("streamed", number(stage, self.first));
@@ -326,15 +340,16 @@ impl Abstraction for OneField {
             } => {
                 let rings = self.rings(number(stage).into());
                 let is_covered = after.as_ref() < Some(&self.key)
-                    && next.as_ref().is_none_or(|it| self.key <= *it);
+                    && next.as_ref().is_none_or(|next| self.key <= *next);
                 if is_covered
                     && rings.stage == number(stage)
                     && rings.replicas.contains(from)
                     && rings.gains(to)
                 {
-                    let item = items.iter().find(|it| it.key == self.key);
-                    let shown =
-                        item.map_or(0, |it| self.field.of(Some(&it.cell), it.promise.as_ref()));
+                    let item = items.iter().find(|item| item.key == self.key);
+                    let shown = item.map_or(0, |item| {
+                        self.field.of(Some(&item.cell), item.promise.as_ref())
+                    });
                     view.fact("shows", (from, rings.stage, shown));
                 }
             }
@@ -367,7 +382,7 @@ impl Abstraction for OneField {
     }
 
     fn relation(&self, name: &str, arguments: &[Value]) -> Option<bool> {
-        let has = |nodes: NodeSet, node: Value| nodes.iter().any(|it| it.value() == node);
+        let has = |nodes: NodeSet, node: Value| nodes.iter().any(|member| member.value() == node);
         match (name, arguments) {
             ("replica", &[stage, node]) => Some(has(self.rings(stage).replicas, node)),
             ("incoming", &[stage, node]) => Some(has(self.rings(stage).incoming, node)),
@@ -410,10 +425,10 @@ impl OneField {
                 .for_each(|node| self.add_ready(node, number, view));
             self.add_stream(number, &memory.stream, view);
             for pending in memory.database.pending.values() {
-                if let Task::Transact(it) = &pending.task
-                    && it.key == self.key
+                if let Task::Transact(transaction) = &pending.task
+                    && transaction.key == self.key
                 {
-                    self.add_phase(number, stamp(it.ballot), &it.phase, view);
+                    self.add_phase(number, stamp(transaction.ballot), &transaction.phase, view);
                 }
             }
         }
@@ -428,8 +443,9 @@ impl OneField {
         let rings = self.rings(stage.into());
         match stream {
             Stream::Pulling { cursors, complete } if rings.gains(self.me) => {
-                let has_passed =
-                    |it: &NodeId| complete.contains(*it) || cursors.get(it) >= Some(&self.key);
+                let has_passed = |source: &NodeId| {
+                    complete.contains(*source) || cursors.get(source) >= Some(&self.key)
+                };
                 for source in rings.replicas.iter().filter(has_passed) {
                     view.fact("copied", (self.me, source, stage));
                 }

@@ -6,7 +6,7 @@ pub(super) type Script = &'static [Op];
 /// One operation of a [`Script`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Op {
-    /// Writes a value that no other call writes.
+    /// Writes a value that no other client request writes.
     Write,
     /// Reads the value.
     Read,

@@ -13,7 +13,7 @@ use quorate_protocols::storage::rebalance::{
 use quorate_protocols::values::kv::{Operation, Reply};
 use quorate_protocols::values::merkle::keyed::Shape;
 use quorate_simulation::{
-    Attempt, Bug, Collection, Member, Observer, Properties, Retries, Rng, Simulation,
+    Attempt, Bug, Collection, Guarantees, Member, Observer, Retries, Rng, Simulation,
     SystemUnderTest, Tolerance, ms,
 };
 
@@ -26,7 +26,7 @@ use crate::storage::database::abstraction::quorums;
 
 const RETRIES_MAX: u32 = 12;
 
-/// The full database with agreed writes, as a system under test.
+/// The full database in which all writes go through Paxos, as a system under test.
 #[derive(Clone, Copy, Debug)]
 pub struct SimulatedDatabase;
 
@@ -55,10 +55,10 @@ impl SystemUnderTest for SimulatedDatabase {
         any_machines(rng, members, Rebalance::with_agreement)
     }
 
-    fn properties(&self, machine: &Rebalance) -> Properties {
-        Properties {
+    fn guarantees(&self, machine: &Rebalance) -> Guarantees {
+        Guarantees {
             retries: Retries::AtAnyNode,
-            ..properties(machine)
+            ..guarantees(machine)
         }
     }
 
@@ -160,8 +160,8 @@ impl SystemUnderTest for SimulatedLastWriteWins {
         any_machines(rng, members, |machine| machine)
     }
 
-    fn properties(&self, machine: &Rebalance) -> Properties {
-        promises(machine)
+    fn guarantees(&self, machine: &Rebalance) -> Guarantees {
+        guarantees(machine)
     }
 
     fn oracle(&self) -> Option<Arc<dyn Oracle<Rebalance>>> {
@@ -196,7 +196,13 @@ impl SystemUnderTest for SimulatedLastWriteWins {
             assert!(values.len() <= 1, "one write wins: {event:?}");
         }
         let stamp = event.stamp();
-        let rank = stamp.map(|it| [it.time.physical, it.time.counter.into(), it.writer.0]);
+        let rank = stamp.map(|stamp| {
+            [
+                stamp.time.physical,
+                stamp.time.counter.into(),
+                stamp.writer.0,
+            ]
+        });
         Some(Observed {
             rank,
             ..Observed::in_event(event)?
@@ -281,16 +287,17 @@ fn any_machines(
     let hints_max = rng.any_of(&[0, 2, 100]);
     let clients_max = rng.any_of(&[1, 2, 16]);
     let collect_ms = rng.any_of(&[20, 60, 300]);
-    // Without hints and anti-entropy, only the streams of a change move data, so nothing covers up
-    // for them.
+    // Without hints and anti-entropy, only the streams of a change move data, so nothing hides a
+    // bug in them.
     let has_repairs = all == members || rng.one_in(2);
-    // Turns keep ballots apart, and so hide most of what Paxos does when they are interrupted.
+    // If coordinators take turns on a key, ballots rarely preempt each other, which leaves much of
+    // Paxos untested.
     let turns = rng.any_of(&[Turns::Taken, Turns::Off]);
     let do_hints_expire = rng.one_in(2);
     let missed_polls_max = rng.any_of(&[1, 4]);
     let member = |me| {
-        let served = Rebalance::in_racks(me, members, all.difference(members), factor, vec![all]);
-        let mut machine = choose_writes(served.expect("there are enough members"));
+        let deployed = Rebalance::in_racks(me, members, all.difference(members), factor, vec![all]);
+        let mut machine = choose_writes(deployed.expect("there are enough members"));
         machine.missed_polls_max = Some(missed_polls_max);
         let database = &mut machine.database;
         database.limits = limits;
@@ -318,14 +325,14 @@ fn any_machines(
     all.iter().map(member).collect()
 }
 
-fn properties(machine: &Rebalance) -> Properties {
+fn guarantees(machine: &Rebalance) -> Guarantees {
     let timeouts = &machine.database.timeouts;
     let retry = ms(timeouts.retry_ms.into());
     // A timeout is up to twice its setting.
     let all_retries = 2 * retry * (RETRIES_MAX + 1);
     let poll = ms(machine.timeouts.poll_ms.into());
     let compare = ms(timeouts.compare_ms.into());
-    Properties {
+    Guarantees {
         // With tiny limits, replicas converge by a few keys in each comparison.
         recovery: 20 * 2 * compare,
         // Without turns, a coordinator whose clock is behind waits for its timer once.
@@ -393,7 +400,10 @@ fn unfinished(cluster: &Simulation<Rebalance>) -> Option<String> {
                 .keys()
                 .all(|key| may_keep(key) && (!converges || is_everywhere(key)))
             && disk.promises.keys().all(may_keep)
-            && disk.promises.values().all(|it| it.open_version().is_none())
+            && disk
+                .promises
+                .values()
+                .all(|promise| promise.open_version().is_none())
             && disk.hints.is_empty()
             && memory.pending.is_empty()
             && memory.queues.is_empty()
@@ -419,8 +429,12 @@ impl Mutation<Rebalance> for RanksByStamp {
         mut input: Input<Rebalance>,
         _: &mut Outbox<Rebalance>,
     ) -> Option<Input<Rebalance>> {
-        let rank =
-            |it: &Accepted| -> Stamp { it.version.as_ref().map_or(it.ballot, |it| it.stamp) };
+        let rank = |accepted: &Accepted| -> Stamp {
+            accepted
+                .version
+                .as_ref()
+                .map_or(accepted.ballot, |version| version.stamp)
+        };
         if let Input::Message {
             from,
             message: Message::Database { message, .. },

@@ -1,5 +1,5 @@
-//! Draws a node whose ring changes: the stage that it knows, the replicas of the keys by its ring,
-//! its part in choosing the next step, and its database.
+//! Draws a node whose ring changes: the stage of the change that it knows, the replicas of the keys
+//! by its ring, its part in choosing the next step, and its database.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -22,7 +22,7 @@ pub(super) fn of_keys(
     move |node| of_node(node.machine.machine(), node.durable, node.volatile, &keys)
 }
 
-/// The keys that a call reads or writes.
+/// The keys that a client request reads or writes.
 pub(super) fn keys_of(call: &Call) -> Vec<Key> {
     let Call::Database(call) = call else {
         return Vec::new();
@@ -35,7 +35,8 @@ pub(super) fn keys_of(call: &Call) -> Vec<Key> {
     }
 }
 
-/// The state view of a node, with the replicas of `keys`. `volatile` is `None` while the node is down.
+/// The state view of a node, with the replicas of `keys`. `volatile` is `None` while the node is
+/// down.
 pub(crate) fn of_node(
     rebalance: &Rebalance,
     durable: &Durable,
@@ -49,13 +50,13 @@ pub(crate) fn of_node(
         Step::Announced => "announced",
         Step::Switched => "switched",
     };
-    let database = volatile.map(|it| &it.database);
+    let database = volatile.map(|volatile| &volatile.database);
     let mut state_view = captioned([
         Some(format!("epoch {}", view.stage().epoch.0)),
         Some(step.to_owned()),
         role(&view, me).map(str::to_owned),
-        volatile.and_then(|it| streaming(&it.stream)),
-        volatile.and_then(|it| fact_about("ready", it.ready)),
+        volatile.and_then(|volatile| streaming(&volatile.stream)),
+        volatile.and_then(|volatile| fact_about("ready", volatile.ready)),
         suspicion(database),
     ]);
     let is_first_member = rebalance.first.members().contains(me);
@@ -108,18 +109,26 @@ fn replicas(view: &View, keys: &BTreeSet<Key>) -> Vec<Tile> {
 }
 
 /// Adds the state of the Paxos by which the members choose the steps.
-fn with_agreement(state_view: StateView, durable: &Durable, volatile: Option<&Volatile>) -> StateView {
+fn with_agreement(
+    state_view: StateView,
+    durable: &Durable,
+    volatile: Option<&Volatile>,
+) -> StateView {
     let number = |(round, proposer): Ballot| format!("{round}@{proposer}");
-    let promised = durable.vote.promised.map(|it| Tile::new(number(it)));
+    let promised = durable
+        .vote
+        .promised
+        .map(|ballot| Tile::new(number(ballot)));
     let accepted = durable
         .vote
         .accepted
         .map(|(ballot, proposal)| step(proposal).note(number(ballot)));
-    let round = volatile.and_then(|it| it.round.as_ref());
-    let round = round.map(|round| match round {
-        Round::Prepare(promised, _) => Tile::new(tally("promises", *promised)),
-        Round::Accept(accepted, proposal) => step(*proposal).note(tally("accepts", *accepted)),
-    });
+    let round = volatile
+        .and_then(|volatile| volatile.round.as_ref())
+        .map(|round| match round {
+            Round::Prepare(promised, _) => Tile::new(tally("promises", *promised)),
+            Round::Accept(accepted, proposal) => step(*proposal).note(tally("accepts", *accepted)),
+        });
     let chosen = durable
         .changes
         .values()

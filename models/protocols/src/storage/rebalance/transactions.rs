@@ -2,7 +2,7 @@
 //! the log.
 //!
 //! The *change* is the join of node 3. A *proposal* is the value that a transaction proposes by
-//! Paxos. The lists of steps are fixed runs, from which the models begin.
+//! Paxos. The lists of steps are *prefixes*: fixed steps that run before the search begins.
 
 use quorate_checker::prefix::{
     N0, N1, N2, N3, Pattern, PrefixStep, client_calls, deliver, fire, pattern,
@@ -183,7 +183,7 @@ impl Contention {
     fn correct(self, name: &str) -> Model<History> {
         correct(name, self.scenario(), self.clients)
             .begins_after(self.beginning, &self.prefix.concat())
-            // The change was already requested in the fixed run from which the model begins.
+            // The change was already requested in the prefix.
             .never(kind!(call Call::Change))
     }
 

@@ -1,5 +1,5 @@
-//! The meaning of the processes' states, messages and events in the terms of `lamport.spec`, for
-//! Lamport and hybrid clocks, and of `vector-clock.spec`.
+//! The refinement mapping: the meaning of the processes' states, messages and events in the terms
+//! of `lamport.spec`, for Lamport and hybrid clocks, and of `vector-clock.spec`.
 
 use std::marker::PhantomData;
 
@@ -12,15 +12,15 @@ pub use quorate_specs::VECTOR_CLOCK;
 use super::timestamping::{Durable, Event, EventId, Message, Process, Rules};
 use crate::common::prelude::*;
 
-/// Ties processes with Lamport or hybrid clocks to [`LAMPORT`].
+/// Checks that processes with Lamport or hybrid clocks refine [`LAMPORT`].
 pub(super) fn of_scalars<R: Rules<Clock: Scalar<R::Stamp>>>() -> Refinement<Scalars<R>> {
     Refinement::new(&LAMPORT, |_: &Step<'_, Process<R>>| [Scalars(PhantomData)])
-        .among_other_models()
+        .allow_untaken_actions()
 }
 
-/// Ties processes with vector clocks to [`VECTOR_CLOCK`].
+/// Checks that processes with vector clocks refine [`VECTOR_CLOCK`].
 pub(super) fn of_vectors<R: Rules<Clock = Vector, Stamp = Vector>>() -> Refinement<Vectors<R>> {
-    Refinement::new(&VECTOR_CLOCK, |step| [Vectors::new(step)]).among_other_models()
+    Refinement::new(&VECTOR_CLOCK, |step| [Vectors::new(step)]).allow_untaken_actions()
 }
 
 /// A clock whose times are totally ordered, and whose timestamps have the type `S`.
@@ -180,7 +180,10 @@ impl<R: Rules<Clock = Vector, Stamp = Vector>> Abstraction for Vectors<R> {
         let ("entry", &[vector, node]) = (name, arguments) else {
             return None;
         };
-        let (_, vector) = self.known.iter().find(|(_, it)| hashed(it) == vector)?;
+        let (_, vector) = self
+            .known
+            .iter()
+            .find(|(_, known)| hashed(known) == vector)?;
         Some(vector.get(NodeId(node.try_into().ok()?)).into())
     }
 }

@@ -72,8 +72,8 @@ impl Rules for Buggy<VectorRules> {
     fn receive(&self, clock: &mut Vector, me: NodeId, now: u64, sent: &Vector) -> Option<Vector> {
         match self.bug {
             Bug::LaterMembersDropped => {
-                let known = |node: NodeId| node.0 < 2 || node == me;
-                let known: Vector = sent.iter().filter(|(node, _)| known(*node)).collect();
+                let is_known = |node: NodeId| node.0 < 2 || node == me;
+                let known: Vector = sent.iter().filter(|(node, _)| is_known(*node)).collect();
                 self.correct.receive(clock, me, now, &known)
             }
             _ => self.correct.receive(clock, me, now, sent),

@@ -1,4 +1,4 @@
-//! The model of logical clocks, [`quorate_protocols::values::clock`].
+//! The models of logical clocks, [`quorate_protocols::values::clock`].
 //!
 //! A clock is a data type and not a protocol, so it is checked inside three small machines. In the
 //! first, processes [timestamp](timestamping) their events. In the second, replicas keep concurrent
@@ -12,8 +12,8 @@ use quorate_protocols::values::clock::{Hybrid, HybridTime, Lamport, Stamp, Vecto
 mod abstraction;
 mod bugs;
 mod history;
-mod state_view;
 mod siblings;
+mod state_view;
 mod timestamping;
 mod tla_abstraction;
 
@@ -21,8 +21,8 @@ pub use abstraction::{LAMPORT, VECTOR_CLOCK};
 use abstraction::{of_scalars, of_vectors};
 use bugs::{Bug, Buggy, SiblingsBug};
 use history::History;
-use state_view::DrawnClock;
 use siblings::{Dotted, Replica, Versioning, nothing_is_kept, nothing_is_lost};
+use state_view::DrawnClock;
 use timestamping::{
     Bounds, Durable, EventId, HybridRules, LamportRules, Message, Process, Rules, VectorRules,
 };
@@ -102,6 +102,8 @@ fn processes<R: Rules<Clock: DrawnClock>>(name: &str, bounds: Bounds, rules: &R)
             "each node has at most {} events, and physical clocks stop at {}",
             bounds.events_max, bounds.now_max
         ))
+        // `observed`: the property reads only the history variable, the clients and the remaining
+        // faults.
         .always(observed(CLOCK_CONDITION), |seen| {
             !seen.ghost.violations.of(CLOCK_CONDITION)
         })
@@ -157,6 +159,7 @@ fn hybrid<R: Rules<Clock = Hybrid, Stamp = HybridTime>>(
 ) -> Processes<R> {
     processes(name, bounds, &rules)
         .refines(of_scalars::<R>())
+        // `of_nodes`: the property reads only the nodes.
         .always(of_nodes(BOUNDED), |nodes| {
             let fastest = durable(nodes).map(|durable| durable.latest).max();
             durable(nodes).all(|durable| Some(durable.clock.latest().physical) <= fastest)
@@ -406,6 +409,7 @@ fn hybrid_models() -> Vec<Check> {
                 },
             )
         })
+        // Also compare the state counts with those of a brute-force search.
         .cross_checked(),
         Check::holds(|| {
             abstraction(

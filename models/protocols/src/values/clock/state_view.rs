@@ -34,7 +34,9 @@ impl DrawnClock for Hybrid {
     }
 }
 
-pub(super) fn of_process<R: Rules<Clock: DrawnClock>>(process: &Drawn<'_, Process<R>>) -> StateView {
+pub(super) fn of_process<R: Rules<Clock: DrawnClock>>(
+    process: &Drawn<'_, Process<R>>,
+) -> StateView {
     let nodes = NodeSet::first(process.machine.bounds.nodes);
     StateView::new(process.durable.clock.caption(nodes, process.durable.now))
 }
@@ -42,9 +44,9 @@ pub(super) fn of_process<R: Rules<Clock: DrawnClock>>(process: &Drawn<'_, Proces
 /// The one node of the abstraction simulates all processes, so each row has a tile for each.
 pub(super) fn of_abstraction(node: &Drawn<'_, Abstraction>) -> StateView {
     let processes = || (0..).map(NodeId).zip(node.volatile.into_iter().flatten());
-    let hybrid = processes().map(|(id, it)| Tile::new(format!("{id}:{:?}", it.time)));
-    let physical = processes().map(|(id, it)| Tile::new(format!("{id}:{}", it.now)));
-    let inboxes = processes().map(|(id, it)| Tile::new(format!("{id}:{:?}", it.message)));
+    let hybrid = processes().map(|(id, process)| Tile::new(format!("{id}:{:?}", process.time)));
+    let physical = processes().map(|(id, process)| Tile::new(format!("{id}:{}", process.now)));
+    let inboxes = processes().map(|(id, process)| Tile::new(format!("{id}:{:?}", process.message)));
     StateView::default()
         .row("clock", hybrid)
         .row("physical", physical)
@@ -62,8 +64,8 @@ pub(super) fn of_replica<V: Versioning>(replica: &Drawn<'_, Replica<V>>) -> Stat
     let context = versioning.context(&replica.durable.versions);
     let state_view = StateView::new(format!("context {}", counts(&context, *nodes)))
         .row("siblings", kept.iter().map(write));
-    let lost = current.iter().filter(|it| !kept.contains(it));
-    let overwritten = kept.iter().filter(|it| !current.contains(it));
+    let lost = current.iter().filter(|version| !kept.contains(version));
+    let overwritten = kept.iter().filter(|version| !current.contains(version));
     state_view
         .row_if_any("lost", lost.map(write))
         .row_if_any("overwritten", overwritten.map(write))

@@ -1,7 +1,10 @@
-//! The meaning of the followers' and the readers' steps in the terms of `merkle.spec`.
+//! The refinement mapping: the meaning of the followers' and the readers' steps in the terms of
+//! `merkle.spec`.
 //!
 //! A symbolic digest is the tree under it. So the abstraction can name the digests that a correct
 //! proof has, and the specification decides whether they lead to what the client has accepted.
+//!
+//! A *head* is the size and the root hash of a list of entries, signed by the log.
 
 use quorate_checker::refinement::{StateRef, Step};
 use quorate_protocols::values::merkle::Head;
@@ -14,7 +17,8 @@ use super::specification::{k, root};
 use super::symbolic_hash::{SymbolicHash, Term};
 use crate::common::prelude::*;
 
-/// Ties the followers to [`SPECIFICATION`]. Unless it lies, their log appends these `entries`.
+/// Checks that the followers refine [`SPECIFICATION`]. Unless it lies, their log appends these
+/// `entries`.
 pub(super) fn of_followers(entries: Vec<String>) -> Refinement<Following> {
     Refinement::new(&SPECIFICATION, move |step: &Step<'_, Follower>| {
         [Following {
@@ -25,10 +29,10 @@ pub(super) fn of_followers(entries: Vec<String>) -> Refinement<Following> {
             },
         }]
     })
-    .among_other_models()
+    .allow_untaken_actions()
 }
 
-/// Ties the readers to [`SPECIFICATION`].
+/// Checks that the readers refine [`SPECIFICATION`].
 pub(super) fn of_readers() -> Refinement<Reading> {
     Refinement::new(&SPECIFICATION, |step: &Step<'_, Reader>| {
         [Reading(Trees {
@@ -36,7 +40,7 @@ pub(super) fn of_readers() -> Refinement<Reading> {
             byzantine: step.byzantine,
         })]
     })
-    .among_other_models()
+    .allow_untaken_actions()
 }
 
 /// The abstraction of a log, or of a client that follows it.
@@ -77,7 +81,7 @@ impl Abstraction for Following {
     }
 
     fn suggest(&self, step: &Step<'_, Follower>, suggestions: &mut Suggestions<'_>) {
-        for (newer, older) in step.events.iter().filter_map(|it| compared(it, step)) {
+        for (newer, older) in step.events.iter().filter_map(|event| compared(event, step)) {
             let head = head_of(newer);
             for split in splits(0..newer.size, &newer.root) {
                 split.suggest("descend", head, suggestions);

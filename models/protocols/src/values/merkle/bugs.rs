@@ -1,5 +1,7 @@
 //! The rules of clients and the construction of a log's tree, each either correct or with one
 //! seeded bug. The checks in `mod.rs` describe each bug.
+//!
+//! A *head* is the size and the root hash of a list of entries, signed by the log.
 
 #![expect(
     clippy::wildcard_enum_match_arm,
@@ -225,7 +227,7 @@ fn sided_root(hasher: TreeHash, entry: &[u8], sides: u64, path: &[Term]) -> Term
 /// The rule by which a replica descends its tree in a comparison.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(super) enum Descent {
-    /// Follows every place whose digests differ.
+    /// Follows every place (position of a subtree) whose digests differ.
     Correct,
     /// Follows only the first such place of each level, as a binary search would.
     FollowsOneChild,

@@ -1,4 +1,6 @@
 //! Logs and clients that send whatever they can forge.
+//!
+//! A *head* is the size and the root hash of a list of entries, signed by the log.
 
 use quorate_checker::model::Byzantine;
 use quorate_protocols::values::merkle::{Head, Inclusion};

@@ -3,6 +3,8 @@
 //! This is the use of Merkle trees in Dynamo (DeCandia et al., §4.7). Equal digests prove that all
 //! leaves below them are equal, so a replica asks only for the children of those that differ. The
 //! protocol `merkle_sync` does the same with keys that come and go, and also repairs what it finds.
+//!
+//! A *place* is the position of a subtree in the tree.
 
 use quorate_machine::protocol::Answer;
 use quorate_protocols::values::merkle::Hasher;
@@ -88,7 +90,7 @@ quorate_machine::state! {
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub(super) struct Volatile {
-    /// The call of the comparison in progress, and the places that it has asked for.
+    /// The client request of the comparison in progress, and the places that it has asked for.
     pub(super) asked: Option<(CallId, Vec<Place>)>,
     /// For each place that the latest comparison has visited, whether the replicas differ there.
     pub(super) differs: Map<Place, bool>,

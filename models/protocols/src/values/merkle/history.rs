@@ -117,7 +117,7 @@ pub(super) struct Compared {
 
 impl Compared {
     pub(super) fn new(letters: [&str; 2]) -> Self {
-        let letters = letters.map(|it| it.chars().collect());
+        let letters = letters.map(|word| word.chars().collect());
         Self {
             letters: (0..).map(NodeId).zip(letters).collect(),
             open: BTreeMap::new(),
@@ -130,7 +130,7 @@ impl Compared {
         let letters: BTreeSet<char> = self
             .letters
             .values()
-            .map(|it| it[usize::from(leaf)])
+            .map(|word| word[usize::from(leaf)])
             .collect();
         letters.len() > 1
     }

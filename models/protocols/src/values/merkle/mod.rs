@@ -1,4 +1,4 @@
-//! The model of Merkle trees, [`quorate_protocols::values::merkle`].
+//! The models of Merkle trees, [`quorate_protocols::values::merkle`].
 //!
 //! A tree is a data type and not a protocol, so it is checked inside three small machines:
 //! [followers](follower) keep the head of a log that may fork, [readers](reader) verify the
@@ -17,9 +17,9 @@ mod byzantine;
 mod comparison;
 pub mod follower;
 mod history;
-mod state_view;
 mod reader;
 pub mod specification;
+mod state_view;
 pub mod symbolic_hash;
 
 pub use abstraction::SPECIFICATION;
@@ -100,18 +100,22 @@ fn followers(name: &str, entries: &[&str], clients: usize, rules: FollowerRules)
     let clients = nodes_of(clients);
     let entries: Vec<String> = entries.iter().map(|entry| (*entry).into()).collect();
     let refinement = abstraction::of_followers(entries.clone());
-    let roles = clients.iter().map(|me| Role::Client {
+    let client_roles = clients.iter().map(|me| Role::Client {
         peers: if rules == FollowerRules::NoGossip {
             NodeSet::EMPTY
         } else {
             clients.difference([me].into_iter().collect())
         },
     });
-    let roles = [Role::Log { entries, clients }].into_iter().chain(roles);
+    let roles = [Role::Log { entries, clients }]
+        .into_iter()
+        .chain(client_roles);
     let machines = roles.map(|role| Follower { role, rules });
     ClusterModel::new(name, machines.collect(), Followed::default())
         .state_view(state_view::of_follower)
         .refines(refinement)
+        // `observed`: the property reads only the history variable, the clients and the remaining
+        // faults.
         .always(observed(APPEND_ONLY), |seen| {
             !seen.ghost.violations.of(APPEND_ONLY)
         })
@@ -132,6 +136,7 @@ fn honest(name: &str, clients: usize, entries: &[&str], rules: FollowerRules) ->
     followers(name, entries, clients, rules)
         .bounded_by(&format!("the log ends after {size} entries"))
         // Publishing again only repeats answers that are already in the network.
+        // `never`: this kind of step is expected never to change the state.
         .never(kind!(fire follower::Timer::Publish))
         .always(observed(NEVER_ACCUSED), |seen| !seen.ghost.has_accused)
         .recovers_with(
@@ -150,7 +155,7 @@ fn honest(name: &str, clients: usize, entries: &[&str], rules: FollowerRules) ->
         })
 }
 
-/// A model of two clients and a log that appends two entries. Progress is checked under each
+/// A model of two clients and a log that appends two entries. Liveness is checked under each
 /// permanent partition.
 fn under_partitions(name: &str, rules: FollowerRules) -> Followers {
     honest(name, 2, &["a", "b"], rules).tolerates_partitions(
@@ -158,7 +163,9 @@ fn under_partitions(name: &str, rules: FollowerRules) -> Followers {
         20,
         Partition::partial(NodeSet::first(3)),
         |snapshot, partition| {
-            let mut hearing = snapshot.running().filter(|(id, _)| !partition.blocks(LOG, *id));
+            let mut hearing = snapshot
+                .running()
+                .filter(|(id, _)| !partition.blocks(LOG, *id));
             hearing.all(|(_, state)| state.durable.head.size == 2)
         },
         |suffix, _| suffix.without_history(),
@@ -290,7 +297,7 @@ fn comparing(name: &str, descent: Descent) -> ClusterModel<Replica, Compared> {
             value: 'x',
         }])
         .random_calls(move |draw| {
-            // With two letters for each leaf, a difference can also be mended.
+            // With two letters for each leaf, a difference can also be repaired.
             let leaf = draw.rng.any_of(&[0, 1, 2, LEAVES - 1]);
             let value = draw.rng.any_of(&['x', char::from(b'a' + leaf)]);
             let call_id = draw.id;
@@ -348,6 +355,7 @@ fn models() -> Vec<Check> {
                 .describe("a log that appends three entries, two clients, and two crashes of any")
                 .crashes(NodeSet::first(3), 2)
         })
+        // Also compare the state counts with those of a brute-force search.
         .cross_checked(),
         Check::holds(|| {
             accused("byzantine-client", 0)
@@ -455,6 +463,7 @@ fn follower_bugs() -> Vec<Check> {
                 "equal-needs-a-proof-under-a-partition",
                 FollowerRules::EqualNeedsAProof,
             )
+            // `except` removes a property from the model.
             .except(CATCHES_UP)
             .compared_with(under_partitions("", FollowerRules::Correct))
             .describe("a client that hears the log waits for a proof that two equal heads agree")

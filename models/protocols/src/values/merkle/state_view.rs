@@ -40,7 +40,7 @@ pub(super) fn of_reader(node: &Drawn<'_, Reader>) -> StateView {
     StateView::new(facts.join(", ")).of_kind("client")
 }
 
-/// The whole tree of a replica, with a row for each level. The places that its latest comparison
+/// The whole tree of a replica, with a row for each level. The subtrees that its latest comparison
 /// has visited are red if the replicas differ there, so the red ones lead to the leaves that
 /// differ.
 pub(super) fn of_replica(node: &Drawn<'_, Replica>) -> StateView {
@@ -55,13 +55,18 @@ pub(super) fn of_replica(node: &Drawn<'_, Replica>) -> StateView {
         let tile = Tile::new(text)
             .span(1 << (DEPTH - place.depth))
             .settled(true);
-        match node.volatile.and_then(|it| it.differs.get(&place)) {
+        match node
+            .volatile
+            .and_then(|volatile| volatile.differs.get(&place))
+        {
             Some(true) => tile.note("differs").colour(RED),
             Some(false) => tile.note("equal").colour(GREEN),
             None => tile,
         }
     };
-    let is_comparing = node.volatile.is_some_and(|it| it.asked.is_some());
+    let is_comparing = node
+        .volatile
+        .is_some_and(|volatile| volatile.asked.is_some());
     let mut state_view = StateView::new(if is_comparing { "comparing" } else { "" });
     for (depth, label) in (0..=DEPTH).zip(["root", "halves", "leaves"]) {
         let places = (0..1 << depth).map(|prefix| Place { depth, prefix });

@@ -1,5 +1,5 @@
 // Uses each control of stateright's own page.
-const toggle = label => all("label").find(it => it.textContent.includes(label)).querySelector("input").click();
+const toggle = label => all("label").find(element => element.textContent.includes(label)).querySelector("input").click();
 const state = () => all(".main-flex-right .font-small")[0];
 async function until(what, condition) {
   for (let polls = 0; !condition(); polls += 1) {
@@ -20,7 +20,7 @@ toggle("Current state?");
 expect(text("#properties") === "", "and can be hidden");
 
 toggle("Per-state?");
-const verdicts = () => all(".path-list a").slice(1).map(it => it.dataset.verdict);
+const verdicts = () => all(".path-list a").slice(1).map(link => link.dataset.verdict);
 await until("each state has a verdict", () => verdicts().every(Boolean));
 expect(verdicts()[0] === "✓" && verdicts().at(-1) === "⚠", "the first is safe, and the last is not");
 toggle("Per-state?");

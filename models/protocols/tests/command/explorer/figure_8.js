@@ -1,5 +1,5 @@
 // Steps through Raft's Figure 8.
-const logs = () => all(".state_views .state_view").map(it => it.querySelector("[data-c]")?.firstChild.data ?? "-").join();
+const logs = () => all(".state_views .state_view").map(view => view.querySelector("[data-c]")?.firstChild.data ?? "-").join();
 expect(text("#title") === "raft/figure-8-counted", "the model is named");
 expect(scrollY === 0 && text(".counterexample h1").startsWith("Figure 8"), "the page opens at the drawing");
 expect(texts(".header a").join() === "Stateright Explorer,Save", "no link seems to be quorate's, and leads to stateright");
@@ -14,14 +14,14 @@ await click("#step-9");
 expect(text("#place") === "After step 9", "a click selects a step");
 await click("#fields summary");
 await click("#effects summary");
-expect(texts(".node.acts p").some(it => /^commit\s+0\s*1$/.test(it)), "the changed field is marked");
+expect(texts(".node.acts p").some(line => /^commit\s+0\s*1$/.test(line)), "the changed field is marked");
 expect(text("#effects .deviation").includes("commit = 0 instead of 1"), "the bug is explained");
 await click("#step-11");
 expect(text("#effects .input").includes("Vote { term: t4 }"), "and so is each step");
 
 expect(all(".path-list li").length === 13 && all(".path-list li").at(-1).querySelector(".is-selected-state"), "there is one numbering");
 const offered = await (await fetch(`/.states${app.selectedStep().path}`)).json();
-const useful = offered.filter(it => it.state);
+const useful = offered.filter(step => step.state);
 expect(all("#choices a").length === useful.length && useful.length < offered.length, "idle steps are left out");
 expect(/^n0 \(\d\)\|n2 \(\d\)$/.test(text("#choices summary")), "the choices are grouped by node");
 

@@ -1,6 +1,6 @@
 // Takes the steps of a counterexample of PBFT in another order.
 const property = "prepared certificates are unique", opened = location.hash;
-const steps = all(".path-list li a").slice(2).map(it => it.textContent.trim());
+const steps = all(".path-list li a").slice(2).map(link => link.textContent.trim());
 expect(violated().includes(property), "the counterexample violates its property");
 expect(all(".lanes b")[0].textContent === "n0 Byzantine replica", "the Byzantine node is marked");
 await click(".path-list a", "Init");

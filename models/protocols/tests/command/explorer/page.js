@@ -1,8 +1,8 @@
 // The means by which the tests in explorer.rs read and use the Explorer's page.
 const all = selector => [...document.querySelectorAll(selector)];
-const texts = selector => all(selector).filter(it => it.checkVisibility()).map(it => it.innerText);
+const texts = selector => all(selector).filter(element => element.checkVisibility()).map(element => element.innerText);
 const text = selector => texts(selector).join("|");
-const violated = () => all("#properties li.violated").map(it => it.textContent);
+const violated = () => all("#properties li.violated").map(item => item.textContent);
 
 // Waits until the page shows the path in its address, and has all its answers.
 async function settled() {
@@ -17,8 +17,8 @@ async function settled() {
 
 // Clicks the element whose text begins with `words`.
 async function click(selector, words = "") {
-  const found = all(selector).find(it => it.textContent.startsWith(words));
-  expect(found, `no ${selector} begins with ${words}: ${all(selector).map(it => it.textContent).join("; ")}`);
+  const found = all(selector).find(element => element.textContent.startsWith(words));
+  expect(found, `no ${selector} begins with ${words}: ${all(selector).map(element => element.textContent).join("; ")}`);
   found.dispatchEvent(new MouseEvent("click", { bubbles: true, cancelable: true }));
   await settled();
   await settled();

@@ -1,5 +1,5 @@
-// Reads the failing schedule of a progress property.
-const ids = all(".step > a").map(it => it.textContent);
+// Reads the failing schedule of a liveness property.
+const ids = all(".step > a").map(link => link.textContent);
 expect(ids[0] === "r1" && ids.length < 40, "few steps are drawn");
 expect(Number(ids.at(-1).slice(1)) > 100, "but they reach the end");
 expect(text(".omitted").includes("timer Resend"), "the others are summed up");

@@ -1,6 +1,6 @@
 // Lets two proposers of Paxos preempt each other (§2.4 of "Paxos Made Simple"), until one is left
 // in peace. Returns the saved path.
-const replies = () => all("#log .reply").map(it => it.textContent);
+const replies = () => all("#log .reply").map(line => line.textContent);
 
 // The acceptor n1 promises, which gives the proposer a majority. Its Accept is then in flight.
 async function prepare(proposer) {
@@ -28,6 +28,6 @@ speed.value = speed.max;
 await click("#play", "Play");
 await until("both calls get a reply", () => replies().length === 2);
 await click("#play", "Pause");
-const values = new Set(replies().map(it => it.match(/'(.)'/)[1]));
+const values = new Set(replies().map(reply => reply.match(/'(.)'/)[1]));
 expect(values.size === 1 && violated().length === 0, `one value is chosen: ${replies()}`);
 return save();

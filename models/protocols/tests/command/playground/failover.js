@@ -1,6 +1,6 @@
 // Lets Raft run, and replaces its leader.
 const nodes = ["n0", "n1", "n2"];
-const leader = () => nodes.find(it => caption(it).startsWith("leader"));
+const leader = () => nodes.find(node => caption(node).startsWith("leader"));
 
 const speed = document.querySelector("#speed");
 speed.value = speed.max;
@@ -13,11 +13,11 @@ await tell(first, "Crash");
 expect(text(`#${first} mark`) === "down", "the leader is down");
 
 // The survivors need their link for a majority.
-const [one, other] = nodes.filter(it => it !== first);
+const [one, other] = nodes.filter(node => node !== first);
 const link = `#link-${one[1]}-${other[1]}`;
 await click(link);
 await click("#play", "Play");
-await until("the partition stops a message", () => text("#sentence").includes("the link is partition"));
+await until("the partition stops a message", () => text("#sentence").includes("the link is cut"));
 expect(!leader(), "nobody is elected across the partition");
 await click(link);
 await until("another leader is elected", leader);

@@ -18,4 +18,4 @@ await call("n0", "Write", "Quorum");
 expect((await call("n2", "Read", "One")).includes("values: []"), "a read at ONE is stale");
 await click("#link-1-2");
 expect((await call("n2", "Read", "Quorum")).includes('values: ["'), "one at QUORUM is fresh");
-expect(violated().length === 0, `neither breaks a promise: ${violated()}`);
+expect(violated().length === 0, `neither violates a property: ${violated()}`);

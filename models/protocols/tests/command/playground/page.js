@@ -2,14 +2,14 @@
 const all = selector => [...document.querySelectorAll(selector)];
 const text = selector =>
   all(selector)
-    .map(it => it.textContent)
+    .map(element => element.textContent)
     .join("|");
-const violated = () => all("#properties .violated").map(it => it.textContent);
+const violated = () => all("#properties .violated").map(item => item.textContent);
 const caption = node => text(`#${node} .state_view em`);
 // The terms of a Raft node's entries. Those that it knows to be committed are in brackets.
 const log = node =>
   all(`#${node} .state_view :is(b, i)`)
-    .map(it => (it.matches("b") ? `[${it.lastChild.textContent}]` : it.lastChild.textContent))
+    .map(tile => (tile.matches("b") ? `[${tile.lastChild.textContent}]` : tile.lastChild.textContent))
     .join(" ");
 const save = async () => (await fetch(document.querySelector("#save").href)).text();
 
@@ -25,13 +25,13 @@ const settled = () => until("the page has its answers", () => document.body.aria
 
 // Clicks the last element whose text begins with `words`. A pointer must be able to reach it.
 async function click(selector, words = "") {
-  const found = all(selector).findLast(it => it.textContent.startsWith(words));
+  const found = all(selector).findLast(element => element.textContent.startsWith(words));
   expect(found, `no ${selector} begins with "${words}": ${text(selector)}`);
   found.scrollIntoView({ block: "nearest" });
   const { left, top, width, height } = found.getBoundingClientRect();
   const atCentre = document.elementsFromPoint(left + width / 2, top + height / 2);
   // Only a message in flight may pass over it.
-  const hit = atCentre.find(it => found.contains(it) || !it.matches(".message"));
+  const hit = atCentre.find(element => found.contains(element) || !element.matches(".message"));
   expect(found.contains(hit), `${selector} is covered by ${hit?.outerHTML}`);
   found.click();
   await settled();

@@ -1,4 +1,4 @@
-// Plays Figure 8 of the Raft paper for recording.rs, which calls `nextFrame` before each state view.
+// Plays Figure 8 of the Raft paper for recording.rs, which calls `nextFrame` before each frame.
 const FRAME_MS = 80;
 // The times for which the first step, the mistake and the violation stand still, to be read.
 const START_MS = 1200;

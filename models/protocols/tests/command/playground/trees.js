@@ -1,8 +1,8 @@
 // Compares two trees that differ in their third leaf.
 const marked = (node, note) =>
   all(`#${node} .state_view b`)
-    .filter(it => it.lastChild.textContent === note)
-    .map(it => it.firstChild.textContent)
+    .filter(tile => tile.lastChild.textContent === note)
+    .map(tile => tile.firstChild.textContent)
     .join(" ");
 
 expect(marked("n1", "") === "h(abxd) h(ab) h(xd) a b x d", "each node has a whole tree");

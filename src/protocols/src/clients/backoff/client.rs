@@ -1,4 +1,4 @@
-//! The one client request of a node that backs off, for [`Calls`].
+//! The only request that a back-off client takes from its application, for [`Calls`].
 
 use serde::{Deserialize, Serialize};
 

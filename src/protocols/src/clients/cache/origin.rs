@@ -98,8 +98,8 @@ impl Cache {
         if !self.is_new_put(durable, from, request) {
             return;
         }
-        let version = durable.values.get(&key).map_or(0, |(version, _)| version.0);
-        let version = Version(version.saturating_add(1));
+        let previous = durable.values.get(&key).map_or(0, |(version, _)| version.0);
+        let version = Version(previous.saturating_add(1));
         self.remember_put(durable, from, request);
         durable.values.insert(key.clone(), (version, value.clone()));
         out.emit(Event::Stored {

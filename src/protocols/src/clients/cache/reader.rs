@@ -1,4 +1,4 @@
-//! A cache: its values, fetches and waiting calls.
+//! A cache: its values, fetches and waiting client requests.
 
 use alloc::string::String;
 use alloc::vec::Vec;
@@ -31,16 +31,16 @@ pub struct Fetch {
     pub floor: Version,
 }
 
-/// A call in progress.
+/// A client request in progress.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[expect(missing_docs, reason = "the types of the fields explain them")]
 pub enum Waiting {
     /// A get that waits for the store's answer to a fetch of its key.
     Get {
         key: String,
-        /// The lowest request number whose answer is recent enough for this call.
+        /// The number of the earliest fetch whose answer is recent enough for this get.
         since: u64,
-        /// [`Need::Current`] if that request was sent after the call, so that its answer is
+        /// [`Need::Current`] if that fetch was sent after the get began, so that its answer is
         /// current.
         need: Need,
         /// The accepted staleness if the store does not answer.
@@ -74,8 +74,8 @@ impl Cache {
         let (since, need) = match (need, fetch) {
             // Several gets share one request.
             (Need::Cached, Some(fetch)) => (fetch.number, Need::Cached),
-            // The store may have answered the running fetch before this call began, so wait for a
-            // later fetch.
+            // The store may have answered the running fetch before this client request began, so
+            // wait for a later fetch.
             (Need::Current, Some(_)) => (volatile.requests + 1, Need::Current),
             (Need::Cached | Need::Current, None) => {
                 let number = self.send_fetch(state, &key, Version::default(), out);
@@ -195,7 +195,8 @@ impl Cache {
             let age = match need {
                 Need::Current => Age::Current,
                 Need::Cached if entry.ticks <= self.lifetime_ticks => Age::Ticks(entry.ticks),
-                // The answer is already too old for this call, so the key is fetched again below.
+                // The answer is already too old for this get, so the key is fetched
+                // again below.
                 Need::Cached => continue,
             };
             volatile.waiting.remove(&call_id);
@@ -208,7 +209,7 @@ impl Cache {
         self.fetch_again(state, &key, fetch.floor, out);
     }
 
-    /// Ends the fetch of a key, and sends another if calls wait for the key.
+    /// Ends the fetch of a key, and sends another if client requests wait for the key.
     fn fetch_again(
         &self,
         state: &mut State<Self>,
@@ -316,8 +317,8 @@ impl Cache {
         }
     }
 
-    /// Ends a call that the store has not answered in time. A get returns a cached value if its
-    /// fallback allows one, and otherwise fails. A put's outcome is unknown.
+    /// Ends a client request that the store has not answered in time. A get returns a cached value
+    /// if its fallback allows one, and otherwise fails. A put's outcome is unknown.
     pub(super) fn on_timeout(
         &self,
         state: &mut State<Self>,
@@ -336,14 +337,16 @@ impl Cache {
             Fallback::Never => None,
             Fallback::Within(ticks) => Some(ticks),
         };
-        let entry = volatile.entries.get(&key);
-        let entry = entry.filter(|entry| allowed.is_some_and(|ticks| entry.ticks <= ticks));
+        let entry = volatile
+            .entries
+            .get(&key)
+            .filter(|entry| allowed.is_some_and(|ticks| entry.ticks <= ticks));
         match entry {
             Some(entry) => out.emit(got(call_id, entry, Age::Ticks(entry.ticks))),
             None => out.emit(Event::Unanswered { call_id }),
         }
-        // The fetch may be lost, so it is sent again for the other calls, or dropped if there are
-        // none.
+        // The fetch may be lost, so it is sent again for the other client requests, or dropped if
+        // there are none.
         let fetch = volatile.fetches.get(&key);
         let floor = fetch.map_or_else(Version::default, |fetch| fetch.floor);
         self.fetch_again(state, &key, floor, out);

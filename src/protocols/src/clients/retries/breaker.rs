@@ -241,9 +241,10 @@ mod tests {
                     BreakerEvent::Cools => breaker.cooled(),
                 };
                 prop_assert_eq!(breaker.generation, before + u64::from(changed));
-                let present =
-                    permits.iter().filter(|permit| permit.generation == breaker.generation);
-                let present = u32::try_from(present.count()).unwrap();
+                let current = permits
+                    .iter()
+                    .filter(|permit| permit.generation == breaker.generation);
+                let present = u32::try_from(current.count()).unwrap();
                 match breaker.stage {
                     Stage::Closed { failures } => prop_assert!(failures < failures_max),
                     Stage::Open => prop_assert_eq!(present, 0),

@@ -14,8 +14,8 @@ pub enum Rejection {
     Conflict,
 }
 
-/// The server recognises retries, but the host makes none: they would bypass the caller's own
-/// retry budget.
+/// The server recognises retries, but the program that runs the caller makes none: they would
+/// bypass the caller's own retry budget.
 impl<W: Work> Calls for Service<W> {
     type Request = (Tenant, W::Operation);
     type Reply = Result<W::Result, Rejection>;

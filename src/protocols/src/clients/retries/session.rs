@@ -39,7 +39,7 @@ pub struct Sessions<O: Element + Ord, R: Element + Ord> {
 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 struct Records<O: Element + Ord, R: Element + Ord> {
-    /// The lowest serial whose result may still be kept.
+    /// The lowest serial (sequence number) whose result may still be kept.
     collected: u64,
     done: Map<u64, (O, R)>,
 }

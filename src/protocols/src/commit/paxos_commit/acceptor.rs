@@ -1,4 +1,5 @@
-//! The acceptor: its promises and accepted values.
+//! The acceptor: its promises and accepted values. A transaction has one *instance* of Paxos for
+//! each participant, which chooses that participant's vote.
 
 use core::fmt;
 

@@ -1,4 +1,5 @@
-//! The leader of a ballot.
+//! The leader of a ballot. A ballot covers all Paxos *instances* of a transaction: one for each
+//! participant, which chooses that participant's vote.
 
 use serde::{Deserialize, Serialize};
 
@@ -251,8 +252,12 @@ impl PaxosCommit {
         if !self.acceptors.contains(from) {
             return; // Not an acceptor.
         }
-        let leading = state.volatile.leading.get_mut(&transaction);
-        let Some(leading) = leading.filter(|leading| leading.ballot == ballot) else {
+        let Some(leading) = state
+            .volatile
+            .leading
+            .get_mut(&transaction)
+            .filter(|leading| leading.ballot == ballot)
+        else {
             return; // The promise is for a ballot that this node no longer leads.
         };
         if let Some(values) = leading.promised(&self.acceptors, from, accepted, values) {
@@ -274,8 +279,12 @@ impl PaxosCommit {
         if !self.acceptors.contains(from) {
             return; // Not an acceptor.
         }
-        let leading = state.volatile.leading.get_mut(&transaction);
-        let Some(leading) = leading.filter(|leading| leading.ballot == ballot) else {
+        let Some(leading) = state
+            .volatile
+            .leading
+            .get_mut(&transaction)
+            .filter(|leading| leading.ballot == ballot)
+        else {
             return; // The acceptance is for a ballot that this node no longer leads.
         };
         leading.accepted(from, values);
@@ -307,8 +316,12 @@ impl PaxosCommit {
         if !self.acceptors.contains(from) {
             return; // Not an acceptor.
         }
-        let leading = state.volatile.leading.get_mut(&transaction);
-        let Some(leading) = leading.filter(|leading| leading.ballot == ballot) else {
+        let Some(leading) = state
+            .volatile
+            .leading
+            .get_mut(&transaction)
+            .filter(|leading| leading.ballot == ballot)
+        else {
             return; // The rejection is for a ballot that this node no longer leads.
         };
         if ballot == Ballot::Zero || matches!(leading.phase, Phase::Overtaken { .. }) {

@@ -1,5 +1,6 @@
 //! The participant's state: votes, decisions, locks and values. Two-phase commit and Paxos Commit
-//! share it, because they differ only in how a transaction is decided.
+//! share it, because they differ only in how a transaction is decided. A *branch* is the part of a
+//! transaction at one participant.
 
 use alloc::string::String;
 use alloc::vec::Vec;

@@ -17,7 +17,7 @@ use quorate_machine::State;
 
 impl<K: Keys> Pbft<K> {
     /// Returns the batch that the primary assigns to `sequence`. Returns `None` if no request waits
-    /// for an order, or if earlier batches have to be executed first.
+    /// to be ordered, or if earlier batches have to be executed first.
     pub(super) fn next_batch(&self, state: &State<Self>, sequence: Sequence) -> Option<Batch> {
         let executed = state.durable.service.executed;
         if sequence.0 > executed.0.saturating_add(self.orders_max) {
@@ -37,8 +37,9 @@ impl<K: Keys> Pbft<K> {
 
     /// The batches that are ordered and not yet executed.
     ///
-    /// A request in an executed batch can still be pending, if its id was from the future and its
-    /// session has expired. Backups then wait for that request to be ordered again.
+    /// A request in an executed batch can still be pending, if its id named a sequence number that
+    /// had not been reached, and its session has expired. Backups then wait for that request to be
+    /// ordered again.
     fn batches_in_flight<'a>(&self, durable: &'a Durable) -> Vec<&'a Batch> {
         let slots = durable.slots.range(durable.service.executed.next()..);
         slots

@@ -1,5 +1,5 @@
-//! The client (§4.1). Every node is the client for the calls of its own application. It signs each
-//! request, and believes a result only if f + 1 replicas report it.
+//! The client (§4.1). Every node is the client for the requests of its own application. It signs
+//! each request, and believes a result only if f + 1 replicas report it.
 
 use super::batching::is_too_large;
 use super::keys::{Keys, Signed};
@@ -67,7 +67,7 @@ impl<K: Keys> Pbft<K> {
         }
     }
 
-    /// The reason to refuse a call, if there is one.
+    /// The reason to refuse a client request, if there is one.
     fn refusal(&self, state: &State<Self>, call: &Call) -> Option<Refusal> {
         let waiting = &state.volatile.waiting;
         // Each client has at most one request in progress, because a later request would supersede
@@ -82,7 +82,7 @@ impl<K: Keys> Pbft<K> {
         }
     }
 
-    /// Records a call in progress. All such calls share one timer.
+    /// Records a client request in progress. All such requests share one timer.
     fn await_answers(
         state: &mut State<Self>,
         call_id: CallId,
@@ -117,7 +117,8 @@ impl<K: Keys> Pbft<K> {
         }
     }
 
-    /// Returns the call in progress that `answer` is for, provided that `by` is a replica.
+    /// Returns the client request in progress that `answer` is for, provided that `by` is a
+    /// replica.
     pub(super) fn answered_call<'a>(
         &self,
         state: &'a mut State<Self>,
@@ -132,8 +133,8 @@ impl<K: Keys> Pbft<K> {
         (is_ours && self.is_replica(by)).then_some(call)
     }
 
-    /// Ends a call with the answer that enough replicas have given. §4.1: the view in that answer
-    /// tells the client the current primary.
+    /// Ends a client request with the answer that enough replicas have given. §4.1: the view in
+    /// that answer tells the client the current primary.
     pub(super) fn return_to_caller(
         state: &mut State<Self>,
         call_id: CallId,

@@ -1,7 +1,9 @@
-//! PBFT as it is deployed: real signatures, messages that fit a datagram, and calls at any replica.
+//! PBFT for a real network: real signatures, messages that fit a datagram, and any replica as a
+//! client's proxy.
 //!
-//! The replica that takes a call acts as the client of §4.1. It signs the request in its own name,
-//! and waits for enough equal answers. So the caller has to trust this replica, and no other.
+//! The replica that takes a client request acts as the client of §4.1. It signs the request in its
+//! own name, and waits for enough equal answers. So the caller has to trust this replica, and no
+//! other.
 //!
 //! A session belongs to the signer of its requests, so that no replica can use up the request ids
 //! of another. Hence a request takes effect once only if it is retried at the *same* replica.
@@ -148,7 +150,7 @@ impl<K: Keys> Calls for Pbft<K> {
         }
     }
 
-    /// Every call has a request id. One that is too large would only be refused again.
+    /// Every request has a request id. One that is too large would only be refused again.
     fn is_retryable(&self, call: &Call) -> bool {
         !is_too_large(&call.operation)
     }

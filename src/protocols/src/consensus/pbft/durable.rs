@@ -17,9 +17,9 @@ use quorate_machine::{Element, Map};
 /// The progress of a sequence number in the current view.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum Stage {
-    /// The replica accepted the primary's order.
+    /// The replica accepted the primary's pre-prepare.
     PrePrepared,
-    /// A quorum has accepted the order: the predicate *prepared* (§4.2).
+    /// A quorum has accepted the pre-prepare: the predicate *prepared* (§4.2).
     Prepared,
     /// A quorum has prepared the batch: the predicate *committed-local* (§4.2).
     Committed,

@@ -2,11 +2,11 @@
 //!
 //! The receiver begins with a copy of its own latest checkpoint, the *base*. Suppose that the root
 //! arrives and lists the digests A, B and C, where the base has A, X and C. Then only the second
-//! child is missing, and only a node with the digest B is accepted for it. If that node is a page,
-//! its entries replace those that the base has there, and the state is complete.
+//! child is missing, and only a node with the digest B is accepted for it. If that node is a *page*
+//! (a leaf), its entries replace those that the base has there, and the state is complete.
 //!
-//! Nothing is kept before it is verified. So whatever a faulty source sends, the receiver stores no
-//! more than its base and the true state.
+//! Nothing is kept before it is verified. So whatever a faulty replica sends, the receiver stores
+//! no more than its base and the true state.
 
 use alloc::vec::Vec;
 
@@ -18,7 +18,7 @@ use super::statements::{Entry, Message, Node, Part, Path, Root, Stable};
 use super::tree::{Key, StateTree, Subtree};
 use quorate_machine::Map;
 
-/// The maximum number of nodes that one request names. With the settings of a deployment, this many
+/// The maximum number of nodes that one request names. With the default settings, this many
 /// pages fill a message, and this many paths fit a datagram however deep they are.
 pub(super) const WANTED_MAX: usize = 400;
 
@@ -42,7 +42,7 @@ impl Fetching {
     pub(super) fn new(stable: Stable, root: Root, base: Option<StateTree>) -> Self {
         let mut service = base
             .as_ref()
-            .map_or_else(Service::default, |it| it.service().clone());
+            .map_or_else(Service::default, |tree| tree.service().clone());
         service.executed = root.executed;
         service.sessions.forget(root.forgotten);
         let mut fetching = Self {
@@ -111,19 +111,19 @@ impl Fetching {
             }
             Node::Digests(digests) => {
                 // If a page has been split, its remaining entries will arrive with the children.
-                remove_values(service, old.filter(|it| it.is_page()));
+                remove_values(service, old.filter(|subtree| subtree.is_page()));
                 for (digit, digest) in Path::DIGITS.into_iter().zip(digests) {
-                    let old_child = old.and_then(|it| it.child(digit));
+                    let old_child = old.and_then(|subtree| subtree.child(digit));
                     match digest {
                         None => remove_values(service, old_child),
-                        Some(digest) if old_child.is_some_and(|it| it.digest == digest) => {}
+                        Some(digest) if old_child.is_some_and(|child| child.digest == digest) => {}
                         Some(digest) => differing.push((path.child(digit), digest)),
                     }
                 }
             }
         }
         for (child, digest) in differing {
-            if let Some(moved) = self.base.as_ref().and_then(|it| it.long_page(digest)) {
+            if let Some(moved) = self.base.as_ref().and_then(|tree| tree.long_page(digest)) {
                 self.add_node(&child, moved);
             } else {
                 self.missing.insert(child, digest);

@@ -1,4 +1,4 @@
-//! The inputs and outputs of a node besides its messages: calls, timers and events.
+//! The inputs and outputs of a node besides its messages: client requests, timers and events.
 
 use alloc::vec::Vec;
 
@@ -8,7 +8,7 @@ use super::statements::{Assignment, Batch, Checkpoint, Client, Sequence, View};
 use crate::values::kv::{IntoReply, Operation, Reply, RequestId};
 use quorate_machine::CallId;
 
-/// A call of the application. The event that answers it repeats the `call_id`.
+/// A request from the application. The event that answers it repeats the `call_id`.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[expect(missing_docs, reason = "the types of the other fields explain them")]
 pub struct Call {
@@ -37,7 +37,8 @@ pub enum Timer {
     Idle,
 }
 
-/// The answers to calls, each with the `call_id` of its call, and events for observers.
+/// The answers to client requests, each with the `call_id` of its request, and events for
+/// observers.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[expect(missing_docs, reason = "the types of the other fields explain them")]
 pub enum Event {
@@ -58,9 +59,9 @@ pub enum Event {
     Transferred { checkpoint: Checkpoint },
     /// This node entered a new view, and is now active in it.
     Entered { view: View },
-    /// A call returned.
+    /// A client request returned.
     Replied { call_id: CallId, reply: Reply },
-    /// A call was refused, and will have no effect.
+    /// A client request was refused, and will have no effect.
     Refused { call_id: CallId, refusal: Refusal },
 }
 
@@ -73,11 +74,11 @@ impl IntoReply for Event {
     }
 }
 
-/// The reason why a call was refused.
+/// The reason why a client request was refused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum Refusal {
-    /// [`Pbft::waiting_max`](super::Pbft::waiting_max) calls are in progress, or the same client
-    /// already has a call in progress.
+    /// [`Pbft::waiting_max`](super::Pbft::waiting_max) client requests are in progress, or the same
+    /// client already has a request in progress.
     Busy,
     /// Key and value are larger than [`OPERATION_BYTES_MAX`](super::OPERATION_BYTES_MAX).
     TooLarge,

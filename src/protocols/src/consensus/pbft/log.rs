@@ -1,7 +1,9 @@
-//! The message log (§4.2): the orders that a replica has accepted, and their batches.
+//! The message log (§4.2): the pre-prepares (here also called *orders*) that a replica has
+//! accepted, and their batches.
 //!
-//! A slot names its batch by a digest, and the batch is stored apart from it. A new view contains
-//! only digests (§4.4), so a replica can have an order whose batch it lacks.
+//! A *slot*, the log's record of one sequence number, names its batch by a digest, and the batch is
+//! stored apart from it. A new view contains only digests (§4.4), so a replica can have an order
+//! whose batch it lacks.
 
 use alloc::vec::Vec;
 

@@ -277,9 +277,14 @@ impl<K: Keys> Pbft<K> {
         assignment: Assignment,
         pre_prepare: Signature,
     ) -> Option<Certificate> {
-        let votes = state.volatile.votes.get(&assignment.sequence);
-        let votes = votes.into_iter().flat_map(|votes| votes.prepares.iter());
-        let mut prepares: Vec<_> = votes.map(|(by, vote)| (*by, vote.clone())).collect();
+        let mut prepares: Vec<_> = state
+            .volatile
+            .votes
+            .get(&assignment.sequence)
+            .into_iter()
+            .flat_map(|votes| votes.prepares.iter())
+            .map(|(by, vote)| (*by, vote.clone()))
+            .collect();
         // A backup's own prepare counts. The primary sends none: its pre-prepare is its vote.
         if !self.is_primary(&state.durable) {
             prepares.push((self.me, self.keys.sign(&Prepare(assignment))));

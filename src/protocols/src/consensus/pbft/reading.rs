@@ -3,7 +3,8 @@
 //! The client asks all replicas, and needs a quorum of equal answers. A replica answers once it has
 //! executed everything that it has prepared. This wait takes the place of the paper's tentative
 //! execution, and works because every answered write was prepared by a quorum. Without the wait, a
-//! read could be older than a write that f + 1 replicas had answered (`pbft/reads-at-once`).
+//! read could be older than a write that f + 1 replicas had answered (see the model
+//! `pbft/reads-at-once`).
 //!
 //! If no quorum agrees, the client's retry has the read ordered, so a read is as live as a write.
 //! Berger, Reiser and Bessani describe what fails otherwise, in *Making Reads in BFT State Machine
@@ -19,7 +20,7 @@ use quorate_machine::{Outbox, State};
 
 /// The client's side.
 impl<K: Keys> Pbft<K> {
-    /// True if this node first tries the request without an order.
+    /// True if this node first tries the request as a read that is not ordered.
     pub(super) fn is_optimistic(&self, request: &Signed<Request>) -> bool {
         self.reads == Reads::Optimistic && is_read(request)
     }

@@ -3,7 +3,7 @@
 //!
 //! A replica that has missed *all* messages of a batch waits for nothing, and in an idle cluster no
 //! later batch shows it the gap. So a replica also sends its status while it executes nothing, at
-//! longer intervals (`pbft/silent-when-idle`).
+//! longer intervals (the model `pbft/silent-when-idle` shows why).
 //!
 //! Each reply is limited in size, so that retransmission does not overload a network that is
 //! already losing messages. A replica that lacks more asks again.
@@ -86,7 +86,8 @@ impl<K: Keys> Pbft<K> {
         let executed = if state.volatile.fetching.is_some() {
             Self::reached(state)
         } else {
-            // A state below the low watermark would be of no use, so none is invited.
+            // A state below the low watermark would be of no use, so the status does not ask for
+            // one.
             settled(durable).max(Sequence(durable.low().0.saturating_sub(1)))
         };
         let later = durable.slots.range(executed.next()..);
@@ -124,8 +125,8 @@ impl<K: Keys> Pbft<K> {
         has_long
     }
 
-    /// Broadcasts the orders and this replica's votes for the sequence numbers that are not
-    /// settled. A replica that lacks earlier ones asks for them with its status.
+    /// Broadcasts the pre-prepares and this replica's votes for the sequence numbers that still
+    /// need votes. A replica that lacks earlier ones asks for them with its status.
     ///
     /// Only the primary sends long batches, and only if `is_due`. Returns true if a batch is long.
     fn repeat_unsettled(&self, durable: &Durable, is_due: bool, out: &mut Outbox<Self>) -> bool {
@@ -141,8 +142,8 @@ impl<K: Keys> Pbft<K> {
         has_long
     }
 
-    /// Broadcasts an order of a new view with its batch, because backups may lack the batch. The
-    /// caller has checked that this node is the primary.
+    /// Broadcasts a pre-prepare of a new view with its batch, because backups may lack the batch.
+    /// The caller has checked that this node is the primary.
     pub(super) fn repeat_batch(
         &self,
         durable: &Durable,
@@ -221,7 +222,8 @@ impl<K: Keys> Pbft<K> {
         }
     }
 
-    /// Sends the orders and this replica's votes for the sequence numbers that `to` still needs.
+    /// Sends the pre-prepares and this replica's votes for the sequence numbers that `to` still
+    /// needs.
     fn repair_log(&self, durable: &Durable, to: NodeId, theirs: &Report, out: &mut Outbox<Self>) {
         // A replica that is in another view, or needs a state transfer first, might drop every copy
         // of a long batch, so it is sent none.

@@ -56,7 +56,7 @@ impl Service {
             Seen::Done(reply) => Some(reply.clone()),
             Seen::Conflict => Some(Reply::Conflict),
             // Reply even if the client has moved on to a later request. A proxy that resumed an old
-            // session waits for this answer, and would otherwise keep the call forever.
+            // session waits for this answer, and would otherwise keep the client request forever.
             Seen::Forgotten => Some(Reply::Forgotten),
             Seen::Fresh => None,
         }

@@ -4,8 +4,8 @@ use super::statements::View;
 use crate::values::kv::CLIENTS_MAX;
 use quorate_machine::{NodeId, NodeSet};
 
-/// One node. Every node accepts calls from local clients, and a node that is in [`Sizes::replicas`]
-/// is also a replica.
+/// One node. Every node accepts requests from local clients, and a node that is in
+/// [`Sizes::replicas`] is also a replica.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Pbft<K> {
     /// This node.
@@ -58,8 +58,8 @@ pub struct Pbft<K> {
     /// A transfer takes a round trip for each message. So raise the value for distant replicas, if
     /// the transport carries long messages.
     pub transfer_bytes: usize,
-    /// The maximum number of calls in progress at this node. Further calls are refused with
-    /// [`Refusal::Busy`](super::Refusal::Busy).
+    /// The maximum number of client requests in progress at this node. Further requests are refused
+    /// with [`Refusal::Busy`](super::Refusal::Busy).
     pub waiting_max: usize,
     /// The maximum number of pending requests that a replica stores. The same limit applies
     /// separately to waiting optimistic reads. The replica drops further ones, and their clients
@@ -95,7 +95,7 @@ impl<K> Pbft<K> {
     }
 }
 
-/// The way to execute a call that only reads.
+/// The way to execute a client request that only reads.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Reads {
     /// Order it like any other request.

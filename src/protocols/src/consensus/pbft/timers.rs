@@ -78,9 +78,9 @@ impl<K: Keys> Pbft<K> {
 
     /// True if this replica waits for the primary of its view.
     ///
-    /// §4.4: in a view that has started, it waits while a request or an order is not executed.
-    /// §4.5.2: during a view change, it waits only once a quorum has asked for the view, or for a
-    /// later one.
+    /// §4.4: in a view that has started, it waits while a request or a pre-prepared batch is not
+    /// executed. §4.5.2: during a view change, it waits only once a quorum has asked for the view,
+    /// or for a later one.
     fn waits_for_primary(&self, state: &State<Self>) -> bool {
         let durable = &state.durable;
         if durable.status == ViewStatus::Changing {

@@ -25,10 +25,10 @@
 //! **A Byzantine receiver** makes a source keep at most two states, whatever it asks for.
 //!
 //! **A Byzantine source** cannot send a false node, because each is verified on arrival. It can be
-//! slow, so its turn is limited. After [`ROUNDS_MAX`] rounds, or two timeouts without an answer,
-//! the replica with the next id may take over, and one more replica may after each further timeout.
-//! No other replica can interrupt a turn. So each correct replica that has a state to offer gets
-//! its turn.
+//! slow, so its *turn*, the time for which it is the source, is limited. After [`ROUNDS_MAX`]
+//! rounds, or two timeouts without an answer, the replica with the next id may take over, and one
+//! more replica may after each further timeout. No other replica can interrupt a turn. So each
+//! correct replica that has a state to offer gets its turn.
 
 use alloc::vec::Vec;
 
@@ -382,7 +382,7 @@ impl<K: Keys> Pbft<K> {
         }
     }
 
-    /// True if the state with this root is more than one short page.
+    /// True if the state with this root is more than one leaf of the tree, or has a long one.
     fn is_large(&self, root: &Root) -> bool {
         matches!(root.node, Node::Digests(_)) || root.node.bytes() > self.short_bytes_max
     }
@@ -504,7 +504,7 @@ impl<K: Keys> Pbft<K> {
         let known = loan
             .base
             .as_ref()
-            .filter(|it| Some(it.checkpoint()) == base);
+            .filter(|tree| Some(tree.checkpoint()) == base);
         let subtrees = wanted
             .into_iter()
             .map(|path| loan.tree.parts_from(path, known));
@@ -532,7 +532,8 @@ impl<K: Keys> Pbft<K> {
     /// Frees the states that are lent to a replica, if it has voted for a later checkpoint.
     pub(super) fn end_loan(&self, state: &mut State<Self>, vote: &Signed<Checkpoint>) {
         let loan = state.volatile.loans.get(&vote.by);
-        if loan.is_some_and(|it| it.sequence() < vote.value.sequence) && self.keys.is_genuine(vote)
+        if loan.is_some_and(|loan| loan.sequence() < vote.value.sequence)
+            && self.keys.is_genuine(vote)
         {
             state.volatile.loans.remove(&vote.by);
         }

@@ -95,13 +95,13 @@ impl StateTree {
             keys,
             service: &service,
             page_bytes_max,
-            long_pages: base.map_or_else(Map::new, |it| it.long_pages.clone()),
+            long_pages: base.map_or_else(Map::new, |tree| tree.long_pages.clone()),
         };
         let changed = service
             .keys_changed_since(base.map_or(&Service::default(), Self::service))
             .map(|key| builder.place(key))
             .collect();
-        let top = builder.update(base.and_then(|it| it.top.as_ref()), 0, changed);
+        let top = builder.update(base.and_then(|tree| tree.top.as_ref()), 0, changed);
         Self {
             digest: keys.digest(&service.root(top.as_deref())),
             long_pages: builder.long_pages,
@@ -141,7 +141,7 @@ impl StateTree {
     ) -> impl Iterator<Item = Part> {
         let lacking = move |path: Path| {
             let subtree = self.subtree(&path)?;
-            let is_known = base.is_some_and(|it| it.has(&path, subtree.digest));
+            let is_known = base.is_some_and(|tree| tree.has(&path, subtree.digest));
             (!is_known).then_some((path, subtree))
         };
         let mut stack = Vec::from_iter(lacking(start));
@@ -152,7 +152,7 @@ impl StateTree {
             }
             let mut node = self.service.node(&subtree.content);
             // A long page has nothing in common with another node, and may be costly to copy.
-            let old = base.and_then(|it| it.short_node(&path));
+            let old = base.and_then(|tree| tree.short_node(&path));
             let kept = old.map_or(0, |old| node.remove_kept(old));
             Some(Part { path, node, kept })
         })
@@ -160,7 +160,8 @@ impl StateTree {
 
     /// True if a replica with this tree need not fetch the node that has `digest` at `path`.
     fn has(&self, path: &Path, digest: Digest) -> bool {
-        self.subtree(path).is_some_and(|it| it.digest == digest)
+        self.subtree(path)
+            .is_some_and(|subtree| subtree.digest == digest)
             || self.long_pages.contains_key(&digest)
     }
 
@@ -211,9 +212,11 @@ impl Subtree {
     pub(super) fn keys(&self) -> Vec<Key> {
         match &self.content {
             Content::Page(keys) => keys.clone(),
-            Content::Children(children) => {
-                children.iter().flatten().flat_map(|it| it.keys()).collect()
-            }
+            Content::Children(children) => children
+                .iter()
+                .flatten()
+                .flat_map(|child| child.keys())
+                .collect(),
         }
     }
 }
@@ -264,14 +267,14 @@ impl<K: Keys> Builder<'_, K> {
         if let Some(replaced) = old {
             self.long_pages.remove(&replaced.digest);
         }
-        match old.map(|it| &it.content) {
+        match old.map(|subtree| &subtree.content) {
             Some(Content::Children(children)) => {
                 return self.update_children(children, depth, changed);
             }
             // The page is built anew, so its other keys count as changed too.
             Some(Content::Page(keys)) => {
                 for key in keys {
-                    if changed.iter().all(|it| it.key != *key) {
+                    if changed.iter().all(|placed| placed.key != *key) {
                         changed.push(Placed {
                             own_page: old.filter(|_| keys.len() == 1).cloned(),
                             ..self.place(key.clone())
@@ -281,8 +284,8 @@ impl<K: Keys> Builder<'_, K> {
             }
             None => {}
         }
-        changed.retain(|it| it.bytes.is_some());
-        let bytes = changed.iter().filter_map(|it| it.bytes).sum();
+        changed.retain(|placed| placed.bytes.is_some());
+        let bytes = changed.iter().filter_map(|placed| placed.bytes).sum();
         if let [only] = &changed[..] {
             let page = only
                 .own_page
@@ -294,7 +297,10 @@ impl<K: Keys> Builder<'_, K> {
             Some(page)
         } else if bytes <= self.page_bytes_max || depth == DEPTH_MAX {
             // `into_iter` would reuse the far larger allocation of `changed` for the page.
-            self.page(changed.iter().map(|it| it.key.clone()).collect(), bytes)
+            self.page(
+                changed.iter().map(|placed| placed.key.clone()).collect(),
+                bytes,
+            )
         } else {
             self.update_children(&Default::default(), depth, changed)
         }
@@ -318,13 +324,13 @@ impl<K: Keys> Builder<'_, K> {
             self.update(old[digit].as_ref(), depth + 1, share)
         });
         let present = || children.iter().flatten();
-        let entry_count = present().map(|it| it.entry_count).sum();
-        let bytes = present().map(|it| it.bytes).sum();
+        let entry_count = present().map(|child| child.entry_count).sum();
+        let bytes = present().map(|child| child.bytes).sum();
         if entry_count == 1 {
             // The only page moves up, and keeps its digest.
             present().next().cloned()
         } else if bytes <= self.page_bytes_max {
-            self.page(present().flat_map(|it| it.keys()).collect(), bytes)
+            self.page(present().flat_map(|child| child.keys()).collect(), bytes)
         } else {
             Some(self.hash(Content::Children(children), entry_count, bytes))
         }
@@ -374,9 +380,11 @@ impl Service {
             Content::Page(keys) => {
                 Node::Page(keys.iter().filter_map(|key| self.entry(key)).collect())
             }
-            Content::Children(children) => {
-                Node::Digests(children.each_ref().map(|it| Some(it.as_ref()?.digest)))
-            }
+            Content::Children(children) => Node::Digests(
+                children
+                    .each_ref()
+                    .map(|child| Some(child.as_ref()?.digest)),
+            ),
         }
     }
 
@@ -384,7 +392,9 @@ impl Service {
         Root {
             executed: self.executed,
             forgotten: self.sessions.forgotten(),
-            node: top.map_or(Node::Page(Vec::new()), |it| self.node(&it.content)),
+            node: top.map_or(Node::Page(Vec::new()), |subtree| {
+                self.node(&subtree.content)
+            }),
         }
     }
 }

@@ -21,17 +21,17 @@
 //!
 //! **The new primary need not be trusted.** The *new view* message contains V, and each backup
 //! derives O from it again. A backup refuses the view if O differs, if a signature is invalid, or
-//! if a certificate does not prove what it claims. A Byzantine primary tries each of these in
-//! `pbft/deployed-n2-view-change-byzantine-n1`.
+//! if a certificate does not prove what it claims. A Byzantine primary tries each of these in the
+//! model `pbft/deployed-n2-view-change-byzantine-n1`.
 //!
 //! **A view eventually succeeds** (§4.5.2). The timeout doubles with each view that executes
 //! nothing. A replica follows f + 1 others into a later view without waiting for its timer, because
 //! at least one of them is correct. A replica that has asked for a view starts its timer only when
 //! a quorum has asked for that view too. Otherwise a replica that is cut off would advance through
 //! the views alone, and when the others needed it, they would reach its view only after all the
-//! doubled timeouts in between (`pbft/times-out-alone`). View changes for later views count towards
-//! this quorum, because their senders no longer retransmit their earlier ones. The timeout returns
-//! to its shortest value once a view works ([`super::TimeoutReset`]).
+//! doubled timeouts in between (see the model `pbft/times-out-alone`). View changes for later views
+//! count towards this quorum, because their senders no longer retransmit their earlier ones. The
+//! timeout returns to its shortest value once a view works ([`super::TimeoutReset`]).
 
 use alloc::sync::Arc;
 use alloc::vec::Vec;
@@ -163,8 +163,8 @@ impl<K: Keys> Pbft<K> {
     ) -> (Option<Stable>, Vec<(Sequence, Digest)>) {
         let stable = changes
             .values()
-            .filter_map(|change| change.value.stable.clone());
-        let stable = stable.max_by_key(|stable| stable.checkpoint.sequence);
+            .filter_map(|change| change.value.stable.clone())
+            .max_by_key(|stable| stable.checkpoint.sequence);
         let min = stable
             .as_ref()
             .map_or(Sequence::default(), |stable| stable.checkpoint.sequence);

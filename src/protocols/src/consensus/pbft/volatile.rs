@@ -27,13 +27,13 @@ pub struct Volatile {
     /// The latest view change of each replica, if it is for a later view than this node's, or for
     /// the view that this node waits for.
     pub view_changes: Map<NodeId, Signed<ViewChange>>,
-    /// The number of views that this replica has left since one worked: see
+    /// The number of views that this replica has left since it was last in a view that worked: see
     /// [`TimeoutReset`](super::TimeoutReset).
     pub failed_views: u32,
     /// The view that the last accepted answer reported. This node sends new requests to the primary
     /// of that view first.
     pub client_view: View,
-    /// The calls in progress at this node, by client.
+    /// The client requests in progress at this node, by client.
     pub waiting: Map<u64, Waiting>,
     /// Optimistic reads that wait until all prepared batches are executed.
     pub reads: Map<Client, Signed<Request>>,
@@ -104,10 +104,10 @@ pub struct Votes {
     pub commits: NodeSet,
 }
 
-/// A call in progress.
+/// A client request in progress.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Waiting {
-    /// The call to answer.
+    /// The client request to answer.
     pub call_id: CallId,
     /// The request as this node signed it, kept so that it can be sent again.
     pub request: Signed<Request>,

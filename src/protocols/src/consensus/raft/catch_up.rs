@@ -14,9 +14,9 @@
 //!
 //! The thesis runs a fixed number of rounds when it is asked for the change, and requires that the
 //! last one is shorter than an election timeout. Here the rounds run for as long as a node is a
-//! learner, so a call is answered at once. Each lasts from one quorum check to the next, which by
-//! default is the longest election timeout. A leader without [quorum checks](Leadership) has no
-//! such timer, and demands all committed entries.
+//! learner, so a client request is answered at once. Each lasts from one quorum check to the next,
+//! which by default is the longest election timeout. A leader without [quorum checks](Leadership)
+//! has no such timer, and demands all committed entries.
 
 use serde::{Deserialize, Serialize};
 

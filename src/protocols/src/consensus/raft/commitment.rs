@@ -57,7 +57,8 @@ impl<A: Application> Raft<A> {
                     let store = &mut state.volatile.store;
                     store.apply(index, command, self.clients_max)
                 }
-                // The call returns when the change is complete, not during joint consensus.
+                // The client request returns when the change is complete, not during joint
+                // consensus.
                 Command::Members(membership) if membership.is_joint() => None,
                 Command::Members(_) => Some(A::DONE),
             };

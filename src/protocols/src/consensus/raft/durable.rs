@@ -62,8 +62,8 @@ pub enum Change<A: Application = KeyValues> {
     Committed(Index),
 }
 
-/// A derived journal would store the content of each snapshot. This one notes only that a snapshot
-/// was taken, and recovery computes it from the log.
+/// A journal that is derived field by field would store the content of each snapshot. This one
+/// notes only that a snapshot was taken, and recovery computes it from the log.
 impl<A: Application> quorate_machine::Durable for Durable<A> {
     type Change = Change<A>;
 

@@ -106,7 +106,7 @@ impl<A: Application> Raft<A> {
             // as the candidate does: see `backoff.rs`.
             let doublings = self.doublings(term, last);
             Self::set_election_timer(state, doublings, out);
-            // The vote is sent only once it is durable: see `Sealed`.
+            // The vote is sent only once it is durable, like every output of a step.
             out.send(from, Message::Vote { term });
         }
     }

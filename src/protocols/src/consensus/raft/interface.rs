@@ -1,4 +1,4 @@
-//! The inputs and outputs of a node besides its messages: calls, timers and events.
+//! The inputs and outputs of a node besides its messages: client requests, timers and events.
 
 use alloc::string::String;
 
@@ -12,7 +12,7 @@ use crate::values::kv::IntoReply;
 use quorate_machine::protocol::{Answer, CallIds, Calls};
 use quorate_machine::{CallId, Machine, NodeId, NodeSet, State};
 
-/// A call of the application. The event that answers it repeats the `call_id`.
+/// A request from the application. The event that answers it repeats the `call_id`.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(bound = "")]
 #[expect(missing_docs, reason = "the types of the other fields explain them")]
@@ -67,7 +67,7 @@ impl Request {
 }
 
 impl<A: Application> Request<A> {
-    /// The call for this request, at a node whose commit index is `commit`.
+    /// The `Call` for this request, at a node whose commit index is `commit`.
     pub(super) fn into_call(self, ids: CallIds, commit: Index) -> Call<A> {
         let call_id = ids.call;
         match self {
@@ -121,7 +121,8 @@ pub enum Timer {
     LongElection(u8),
 }
 
-/// The answers to calls, each with the `call_id` of its call, and events for observers.
+/// The answers to client requests, each with the `call_id` of its request, and events for
+/// observers.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(bound = "")]
 #[expect(missing_docs, reason = "the types of the other fields explain them")]
@@ -164,7 +165,7 @@ pub enum Event<A: Application = KeyValues> {
         /// The round of heartbeats that had granted the lease.
         round: u64,
     },
-    /// A call to transfer the leadership returned.
+    /// A client request to transfer the leadership returned.
     Transferred {
         call_id: CallId,
         /// Whether this node gave up the leadership, or the transfer timed out.
@@ -172,9 +173,10 @@ pub enum Event<A: Application = KeyValues> {
     },
     /// A command, read or membership change returned.
     Replied { call_id: CallId, reply: A::Reply },
-    /// This node lost its leadership during the call. The command may or may not take effect.
+    /// This node lost its leadership during the client request. The command may or may not take
+    /// effect.
     Abandoned { call_id: CallId },
-    /// The call was refused, and will have no effect.
+    /// The client request was refused, and will have no effect.
     Refused { call_id: CallId, refusal: Refusal },
 }
 
@@ -187,13 +189,13 @@ impl<A: Application> IntoReply<A::Reply> for Event<A> {
     }
 }
 
-/// The reason why a call was refused.
+/// The reason why a client request was refused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[expect(missing_docs, reason = "the types of the other fields explain them")]
 pub enum Refusal {
     /// This node is not the leader.
     NotLeader,
-    /// [`Raft::pending_max`](super::Raft::pending_max) calls are in progress.
+    /// [`Raft::pending_max`](super::Raft::pending_max) client requests are in progress.
     Busy,
     /// This cluster reads through the log ([`Reads::Log`](super::Reads::Log)).
     NoReads,
@@ -211,7 +213,7 @@ pub enum Refusal {
     /// [`Raft::changes`](super::Raft::changes) does not permit is invalid too.
     Invalid,
     /// Too few of the new voters have answered the leader, so the change would stop the cluster.
-    /// Only a [served member](super::server::Poll) checks this.
+    /// Only a [member that runs as a `Server`](super::server::Poll) checks this.
     NoQuorumAfterChange {
         /// The voters after the change.
         voters: NodeSet,

@@ -1,5 +1,5 @@
-//! Leases (thesis §6.4.1), under which a leader reads without the round of heartbeats that
-//! `reading.rs` describes.
+//! Leases (thesis §6.4.1), under which a leader reads without first confirming its leadership. Such
+//! a confirmation takes a *round*: numbered heartbeats that a majority answers (see `reading.rs`).
 //!
 //! A follower that answers a round also promises to vote for nobody until its election timer fires,
 //! at least [`election_ms`](super::Timeouts::election_ms) later. The leader measures its lease from

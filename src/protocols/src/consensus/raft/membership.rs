@@ -28,7 +28,8 @@
 //! A node whose disk is replaced is removed and added again, perhaps within one term. A delayed
 //! reply from before the replacement would then acknowledge entries that the node no longer has,
 //! and the leader would never send them again (tikv/raft-rs, issue 571). So the leader begins a new
-//! round of heartbeats when it adds a node, and ignores that node's replies to earlier rounds.
+//! *round* when it adds a node (it raises a number that its messages carry and that replies
+//! repeat), and ignores that node's replies to earlier rounds.
 
 use core::fmt;
 
@@ -205,7 +206,8 @@ impl<A: Application> Raft<A> {
 
 // Changing the membership.
 impl<A: Application> Raft<A> {
-    /// Handles a call to change the membership. The call is answered once the change is committed.
+    /// Handles a client request to change the membership. The request is answered once the change
+    /// is committed.
     pub(super) fn on_change(
         &self,
         state: &mut State<Self>,
@@ -236,7 +238,7 @@ impl<A: Application> Raft<A> {
             return;
         }
         if membership.is_joint() {
-            // The call now waits for the second entry, which completes the change.
+            // The client request now waits for the second entry, which completes the change.
             let waiting = &mut leading.leader.waiting;
             if let Some(call_id) = waiting.remove(&index) {
                 waiting.insert(leading.log.last().index.next(), call_id);

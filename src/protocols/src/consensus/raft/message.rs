@@ -9,8 +9,9 @@ use super::{Application, Call, Chunk, Entry, Index, KeyValues, Position, Term};
 /// A message between members. The paper's `candidateId` and `leaderId` are the message's sender.
 ///
 /// A request carries the sender's current `term`, and a reply repeats the `term` of its request,
-/// unless the field says otherwise. The forwarded calls of a server and their answers have no term.
-/// A follower's reply also repeats the `round` of its request.
+/// unless the field says otherwise. The forwarded client requests of a server and their answers
+/// have no term. A follower's reply also repeats the `round` of its request: a counter by which the
+/// leader tells new replies from old ones.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(bound = "")]
 #[expect(missing_docs, reason = "`term` and `round` are explained once, above")]
@@ -72,7 +73,8 @@ pub enum Message<A: Application = KeyValues> {
         term: Term,
         /// The index of `previous` in the rejected message.
         at: Index,
-        /// The last entry at which the follower's log might still match (§5.3): see `hint.rs`.
+        /// The last entry at which the follower's log might still match (§5.3): see
+        /// `conflict_hints.rs`.
         hint: Position,
         round: u64,
     },
@@ -93,7 +95,7 @@ pub enum Message<A: Application = KeyValues> {
     },
     /// Asks the receiver to campaign at once, to take over the leadership (thesis §3.10).
     TimeoutNow { term: Term },
-    /// Forwards a client's call to the leader: see [`super::server`]. Raft itself ignores this
+    /// Forwards a client's request to the leader: see [`super::server`]. Raft itself ignores this
     /// message.
     Forward(Call<A>),
     /// Answers [`Message::Forward`].

@@ -23,8 +23,8 @@ pub type View<'a, A> = (Option<&'a Durable<A>>, Option<&'a Volatile<A>>);
 #[derive(Clone, Copy)]
 pub struct Rules {
     /// True if a reply matters only for counting votes, replicas of an entry or confirmations of a
-    /// round, and stale messages get no reply. This holds without pre-votes, leases and quorum
-    /// checks.
+    /// round of heartbeats, and stale messages get no reply. This holds without pre-votes, leases
+    /// and quorum checks.
     only_counts: bool,
     no_crashes: bool,
     is_pipelined: bool,

@@ -23,7 +23,7 @@ use quorate_machine::{CallId, NodeId, NodeSet, Outbox, State};
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(bound = "")]
 pub struct Read<A: Application = KeyValues> {
-    /// The call to answer.
+    /// The client request to answer.
     pub call_id: CallId,
     /// The query that the application must answer. For [`KeyValues`], this is a key.
     pub key: A::Query,

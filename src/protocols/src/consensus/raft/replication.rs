@@ -37,8 +37,8 @@ impl<A: Application> Raft<A> {
         self.replicate(state, out);
     }
 
-    /// Appends an entry for which no call waits, and replicates it. Does nothing unless this node
-    /// is the leader. The caller ensures that the command is permitted.
+    /// Appends an entry for which no client request waits, and replicates it. Does nothing unless
+    /// this node is the leader. The caller ensures that the command is permitted.
     pub(super) fn propose(
         &self,
         state: &mut State<Self>,
@@ -89,7 +89,7 @@ impl<A: Application> Raft<A> {
 }
 
 impl<A: Application> Leading<'_, A> {
-    /// Checks that the leader can take another call that needs an entry.
+    /// Checks that the leader can take another client request that needs an entry.
     pub(super) fn admit_call(&self) -> Result<(), Refusal> {
         if self.leader.transfer.is_some() {
             Err(Refusal::TransferUnderWay) // Thesis §3.10
@@ -100,7 +100,7 @@ impl<A: Application> Leading<'_, A> {
         }
     }
 
-    /// Appends an entry whose application answers the call.
+    /// Appends an entry whose application answers the client request.
     pub(super) fn append_for_call(
         &mut self,
         call_id: CallId,
@@ -252,7 +252,7 @@ impl<A: Application> Raft<A> {
         //    new entry). Any entries beyond that one may still differ from the leader's.
         self.commit(state, sent.commit.min(last_new), out);
 
-        // The reply is sent only once the entries are durable: see `Sealed`.
+        // The reply is sent only once the entries are durable, like every output of a step.
         let appended = Message::Appended {
             term,
             matching: last_new,
@@ -272,8 +272,11 @@ impl<A: Application> AppendBody<A> {
     /// True if no correct leader of `term` could have sent these entries, because their terms
     /// decrease somewhere or exceed `term`.
     fn is_forged(&self, term: Term) -> bool {
-        let terms = self.entries.iter().map(|entry| entry.term);
-        let terms = [self.previous.term].into_iter().chain(terms).chain([term]);
+        let entry_terms = self.entries.iter().map(|entry| entry.term);
+        let terms = [self.previous.term]
+            .into_iter()
+            .chain(entry_terms)
+            .chain([term]);
         !terms.is_sorted()
     }
 }

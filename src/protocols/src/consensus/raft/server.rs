@@ -1,16 +1,17 @@
-//! Raft as it is deployed, with [`KeyValues`] or with [a state of your own](super::StateMachine).
-//! Any member accepts commands and reads, and forwards them to the leader (thesis §6.2).
+//! Raft as `quorate serve` runs it, with [`KeyValues`] or with [a state of your
+//! own](super::StateMachine). Any member accepts commands and reads, and forwards them to the
+//! leader (thesis §6.2).
 //!
-//! A member keeps each call until it has the reply, and forwards it to every leader that it learns
-//! of, itself included. The request id makes a command take effect once, however many leaders get
-//! it. Call ids must differ between members and between boots: otherwise a late answer to an
-//! earlier read could be mistaken for the answer to a later one.
+//! A member keeps each client request until it has the reply, and forwards it to every leader that
+//! it learns of, itself included. The request id makes a command take effect once, however many
+//! leaders get it. Call ids must differ between members and between boots: otherwise a late answer
+//! to an earlier read could be mistaken for the answer to a later one.
 //!
 //! A leader writes an entry to its disk in parallel with its followers (thesis §10.2.1). The
 //! outputs of a step wait until the step's changes are durable, so this takes two steps. The first
-//! step sends the entry and keeps it only in memory. The next step that is not a new call moves the
-//! entry into the durable log. So the leader never counts its own copy while a crash could still
-//! destroy it.
+//! step sends the entry and keeps it only in memory. The next step that is not a new client request
+//! moves the entry into the durable log. So the leader never counts its own copy while a crash
+//! could still destroy it.
 //!
 //! A leader changes the voters only if a majority of the new voters answers its [`Poll`].
 
@@ -33,7 +34,7 @@ use super::{
 use crate::values::timeouts::spread;
 pub use poll::Poll;
 
-/// A call of a [`Server`]. Membership changes and transfers are not forwarded.
+/// A client request of a [`Server`]. Membership changes and transfers are not forwarded.
 pub type Call<A = KeyValues> = super::Call<A>;
 /// A command or a read for a [`Server`], without a call id.
 pub type Request<A = KeyValues> = super::Request<A>;
@@ -42,8 +43,8 @@ pub type Message<A = KeyValues> = super::Message<A>;
 /// An event of a [`Server`].
 pub type Event<A = KeyValues> = super::Event<A>;
 
-/// One member of a deployed cluster. A follower knows its leader, and so can forward calls, only if
-/// [pre-votes](super::Elections::PreVote) are enabled.
+/// One member of a deployed cluster. A follower knows its leader, and so can forward client
+/// requests, only if [pre-votes](super::Elections::PreVote) are enabled.
 ///
 /// This sample writes a key, crashes the leader, and reads the key. `cargo run --example raft`
 /// does the same over UDP.
@@ -94,12 +95,13 @@ pub struct Server<A: Application = KeyValues> {
 }
 
 crate::timeouts! {
-    /// The timeouts of the calls that a [`Server`] takes.
+    /// The timeouts of the client requests that a [`Server`] takes.
     pub struct Timeouts {
-        /// The time after which a member forwards an unanswered call to the leader again. A value
-        /// below the time of a commit costs only messages.
+        /// The time after which a member forwards an unanswered client request to the leader again.
+        /// A value below the time of a commit costs only messages.
         resend_ms = 100,
-        /// The time after which a member gives up a call. It should cover an election and a commit.
+        /// The time after which a member gives up a client request. It should cover an election and
+        /// a commit.
         give_up_ms = 2700,
         /// The time within which a majority of the new voters must answer the leader, or a change
         /// of the voters is refused. It must exceed a round trip and two flushes.
@@ -121,10 +123,10 @@ impl Timeouts {
 pub enum Timer {
     /// A timer of Raft.
     Raft(super::Timer),
-    /// Forwards this unanswered call to the leader again.
+    /// Forwards this unanswered client request to the leader again.
     Resend(CallId),
-    /// Gives up this call. A command that has been forwarded may still take effect, so it is
-    /// reported as abandoned. Any other call is refused.
+    /// Gives up this client request. A command that has been forwarded may still take effect, so it
+    /// is reported as abandoned. Any other request is refused.
     GiveUp(CallId),
     /// Makes the leader write the entries that it has already sent. This timer fires at once.
     Write,
@@ -143,11 +145,11 @@ const PAUSE_MS: u32 = 500;
 pub struct Volatile<A: Application = KeyValues> {
     /// The state of Raft.
     pub raft: super::Volatile<A>,
-    /// The unanswered calls that this member accepted. The flag is true once the call has been
-    /// forwarded to a leader.
+    /// The unanswered client requests that this member accepted. The flag is true once the request
+    /// has been forwarded to a leader.
     pub pending: Map<CallId, (Call<A>, bool)>,
-    /// The calls that this member executes as the leader, each with the member that accepted it
-    /// from the client.
+    /// The client requests that this member executes as the leader, each with the member that
+    /// accepted it from the client.
     pub origins: Map<CallId, NodeId>,
     /// The size of the entries that were applied since the last snapshot, in bytes.
     pub applied_bytes: usize,
@@ -381,7 +383,8 @@ impl<A: Application> Server<A> {
     fn contradicted(state: &State<Self>, message: &Message<A>) -> Option<Index> {
         let log = &state.durable.log;
         let commit = state.volatile.raft.commit.max(state.durable.committed);
-        // Of a compacted entry it is only known that its term is at most that of the log's base.
+        // All that is known of a compacted entry is that its term is at most that of the log's
+        // base.
         let differs = |theirs: &Position| {
             theirs.index <= commit
                 && log
@@ -415,7 +418,7 @@ impl<A: Application> Server<A> {
         Some(named.find(differs)?.index)
     }
 
-    /// Hands a pending call to the leader, if one is known.
+    /// Hands a pending client request to the leader, if one is known.
     fn forward(&self, state: &mut State<Self>, call_id: CallId, out: &mut Outbox<Self>) {
         if let Some(leader) = self.leader(state)
             && let Some((call, is_sent)) = state.volatile.pending.get_mut(&call_id)
@@ -431,8 +434,8 @@ impl<A: Application> Server<A> {
         }
     }
 
-    /// Executes a call as the leader, on behalf of the member `origin`. A command that is forwarded
-    /// again does not get a second log entry.
+    /// Executes a client request as the leader, on behalf of the member `origin`. A command that is
+    /// forwarded again does not get a second log entry.
     fn execute(
         &self,
         state: &mut State<Self>,
@@ -485,7 +488,8 @@ impl<A: Application> Server<A> {
         }
     }
 
-    /// Returns the index of an uncommitted entry that an earlier leader appended for this call.
+    /// Returns the index of an uncommitted entry that an earlier leader appended for this client
+    /// request.
     fn inherited(state: &State<Self>, call: &Call<A>) -> Option<Index> {
         let Call::Command {
             request_id,
@@ -526,7 +530,7 @@ impl<A: Application> Server<A> {
     }
 
     /// Runs a handler of the inner Raft machine. If the leader changes as a result, all pending
-    /// calls are forwarded to the new leader.
+    /// client requests are forwarded to the new leader.
     fn run(
         &self,
         state: &mut State<Self>,
@@ -626,7 +630,10 @@ impl<A: Application> Server<A> {
         // must be kept.
         if base > log.base().index
             && let Role::Leader(leader) = &state.volatile.raft.role
-            && leader.progress.values().any(|it| it.is_catching_up)
+            && leader
+                .progress
+                .values()
+                .any(|follower| follower.is_catching_up)
         {
             let half = A::split(&snapshot.store).piece_bytes() / 2;
             base = base.min(log.base_within(snapshot.position.index, half));
@@ -637,8 +644,8 @@ impl<A: Application> Server<A> {
     }
 
     /// Translates the outputs of the inner Raft machine. If Raft refuses or abandons a forwarded
-    /// call, the event is dropped: the call stays pending at its origin, which retries it. Returns
-    /// true if Raft has applied an [upgrade](Application::is_upgrade).
+    /// client request, the event is dropped: the request stays pending at its origin, which retries
+    /// it. Returns true if Raft has applied an [upgrade](Application::is_upgrade).
     fn pass_on(
         &self,
         volatile: &mut Volatile<A>,
@@ -681,7 +688,7 @@ mod tests {
     #[test]
     fn timeouts_are_accepted_up_to_the_bounds_that_the_advice_names() {
         // Each timeout with its lowest valid value, given a heartbeat of 30 ms, a drift of 100 ms
-        // or none, and a call that is forwarded again after 100 ms.
+        // or none, and a client request that is forwarded again after 100 ms.
         let bounds = [
             ("election_ms", None, 60),
             ("election_ms", Some(100), 101),
@@ -693,7 +700,11 @@ mod tests {
                 let mut server = <Server>::deployed(NodeId(0), NodeSet::first(3), 1000, drift_ms);
                 let mut timeouts = server.raft.timeouts.by_name();
                 timeouts.extend(server.timeouts.by_name());
-                *timeouts.iter_mut().find(|it| it.name == name).unwrap().ms = value;
+                *timeouts
+                    .iter_mut()
+                    .find(|timeout| timeout.name == name)
+                    .unwrap()
+                    .ms = value;
                 let advice = server
                     .raft
                     .timeouts_conflict()

@@ -71,7 +71,7 @@ pub struct Raft<A: Application = KeyValues> {
 }
 
 impl<A: Application> Raft<A> {
-    /// Returns a member with the settings of a deployment, which takes a snapshot every
+    /// Returns a member with the default settings, which takes a snapshot every
     /// `snapshot_entries` entries.
     ///
     /// Its batches fit into a datagram and its timeouts are fixed, which suits a local network.
@@ -142,8 +142,8 @@ crate::timeouts! {
         /// The time between the heartbeats of a leader, which also repair the loss of a message.
         heartbeat_ms = 30,
         /// The time within which a majority must answer a leader, or the leader steps down. It is
-        /// also the length of a learner's round: one that lags by less can be promoted, and one
-        /// that lags by twice as much cannot.
+        /// also the length of a learner's catch-up round: a learner that lags by less can be
+        /// promoted, and one that lags by twice as much cannot.
         quorum_check_ms = 300,
         /// The shortest time after which a leader gives up a transfer of its leadership; the
         /// longest is twice that. The leader takes no commands meanwhile.

@@ -1,15 +1,15 @@
 //! Log compaction and `InstallSnapshot` (§7; thesis chapter 5).
 //!
-//! A snapshot is sent in chunks of *pieces*. A piece is one value or one session, in the order of
-//! their keys: see [`Application::split`].
+//! A snapshot is sent in chunks of *pieces*. A piece is one value of the store, or one client's
+//! session (its last command and reply), in the order of their keys: see [`Application::split`].
 //!
 //! With pipelining, several chunks are in flight. The follower keeps chunks that arrive out of
 //! order, and reports how many pieces it has without a gap. Each heartbeat retransmits the first
 //! chunk that the follower lacks.
 //!
-//! With a [window](Raft::window_bytes_max), chunks are too long to retransmit at every heartbeat. A
-//! heartbeat is then a chunk without pieces. The leader retransmits pieces only to a follower that
-//! answers but has made no progress for
+//! With a [window](Raft::window_bytes_max), which limits the bytes in flight, chunks are too long
+//! to retransmit at every heartbeat. A heartbeat is then a chunk without pieces. The leader
+//! retransmits pieces only to a follower that answers but has made no progress for
 //! [`snapshot_resend_ms`](super::Timeouts::snapshot_resend_ms).
 
 use alloc::boxed::Box;
@@ -128,7 +128,7 @@ pub struct Chunk<A: Application = KeyValues> {
     pub pieces: Vec<Piece<A>>,
     /// Whether more chunks follow this one.
     pub rest: Rest,
-    /// The leader's current round, as in [`Message::AppendEntries`].
+    /// The number of the leader's current round of heartbeats, as in [`Message::AppendEntries`].
     pub round: u64,
 }
 
@@ -463,7 +463,10 @@ impl<A: Application> Raft<A> {
     fn receive(&self, volatile: &mut Volatile<A>, chunk: Chunk<A>) -> Result<Snapshot<A>, u64> {
         let other = |receiving: &Receiving<A>| receiving.snapshot.position != chunk.position;
         if chunk.is_heartbeat() {
-            let same = volatile.receiving.as_deref().filter(|it| !other(it));
+            let same = volatile
+                .receiving
+                .as_deref()
+                .filter(|receiving| !other(receiving));
             return Err(same.map_or(0, |receiving| receiving.offset));
         }
         // A repeated chunk, even the first, does not restart the transfer: snapshots at one

@@ -61,7 +61,7 @@ pub trait StateMachine: Data + Default {
     /// Answers a command that changes nothing, as [`StateMachine::apply`] would. Such a command
     /// needs neither a log entry nor a disk write, unless it has a request id. Returns `None` for
     /// any other command. If that depends on the state, a member that lags may have to decline a
-    /// call. A panic here only refuses the command.
+    /// client request. A panic here only refuses the command.
     fn read(&self, command: &Self::Command) -> Option<Self::Reply> {
         let _ = command;
         None
@@ -248,7 +248,7 @@ impl<T> Encoded<T> {
         reply::<S>(*version, bytes)
     }
 
-    /// The encoding of one version.
+    /// The encoding for one version, called a *form*.
     pub(super) fn form(&self, version: u32) -> Option<&[u8]> {
         let (_, bytes) = self.forms.iter().find(|(of, _)| *of == version)?;
         Some(bytes)
@@ -273,7 +273,8 @@ impl<T: Data> Encoded<T> {
             load::<S>(*version, None)?.ok()?.are_equal(ours, theirs)
         });
         shared.next().or_else(|| {
-            // The program no longer has the version of `first`. Its names may still fit.
+            // The program no longer has the version of `first`. The names of its fields and
+            // variants may still fit the current type.
             let ours = self.latest()?;
             (first.latest()? == ours).then_some(true)
         })

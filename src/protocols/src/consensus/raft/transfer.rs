@@ -12,7 +12,7 @@ use quorate_machine::{CallId, NodeId, Outbox, State};
 /// A transfer in progress.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Transfer {
-    /// The call to answer.
+    /// The client request to answer.
     pub call_id: CallId,
     /// The transferee: the voter that is to become leader.
     pub to: NodeId,
@@ -28,7 +28,7 @@ pub enum Outcome {
 }
 
 impl<A: Application> Raft<A> {
-    /// Handles a call to transfer the leadership.
+    /// Handles a client request to transfer the leadership.
     pub(super) fn on_transfer(
         &self,
         state: &mut State<Self>,
@@ -115,7 +115,7 @@ impl<A: Application> Leading<'_, A> {
 }
 
 impl<A: Application> Leader<A> {
-    /// Answers the call of a transfer that is under way, at the end of the leadership.
+    /// Answers the client request of a transfer that is under way, at the end of the leadership.
     pub(super) fn yield_transfer(&self, out: &mut Outbox<Raft<A>>) {
         if let Some(Transfer { call_id, .. }) = self.transfer {
             let outcome = Outcome::Yielded;

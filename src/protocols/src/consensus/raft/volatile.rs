@@ -72,7 +72,8 @@ pub struct Leader<A: Application = KeyValues> {
     /// The number of quorum checks that may still fail before the first one passes. A leader whose
     /// election needed a longer timeout has to wait as long for the first answers to its entries.
     pub grace_checks: u32,
-    /// The ids of the unanswered calls, by the index of the entry whose application answers them.
+    /// The ids of the unanswered client requests, by the index of the entry whose application
+    /// answers them.
     pub waiting: Map<Index, CallId>,
     /// Reads in progress, oldest first.
     pub reads: Vec<Read<A>>,

@@ -1,4 +1,5 @@
-//! The authority: grants one lease at a time, and waits until its term is over.
+//! The authority: grants one lease at a time, and waits until the lease's duration, its *term*, is
+//! over.
 
 use super::{
     Deserialize, Epoch, Event, Lease, Map, Message, NodeId, Outbox, RequestId, Serialize, State,
@@ -88,7 +89,8 @@ impl Lease {
         }
         authority.grant = Some(Grant { to: from, request });
         authority.latest.insert(from, request);
-        // The grant and the token are durable before the answer leaves: see `Sealed`.
+        // The grant and the token are durable before the answer leaves, like every output of a
+        // step.
         out.set_timer(Timer::Expire);
         let epoch = authority.epoch;
         out.send(from, Message::Granted { request, epoch });

@@ -1,5 +1,6 @@
-//! The holder, which times each term from before it sent the request, and stops before the
-//! authority ends the term.
+//! The holder of a lease. It measures each *term* (the duration of a lease) from before it sent the
+//! request, and stops relying on the lease before the granting node, the *authority*, ends the
+//! term.
 
 use alloc::vec::Vec;
 
@@ -20,15 +21,15 @@ pub struct Holder {
     pub holding: Option<Holding>,
 }
 
-/// A call that is waiting to acquire the lease.
+/// A client request that is waiting to acquire the lease.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[expect(missing_docs, reason = "the types of the fields explain them")]
 pub struct Acquiring {
     pub call_id: CallId,
-    /// The number of further requests that the call may make.
+    /// The number of further requests that may be sent to the authority for this `Call`.
     pub attempts: u32,
-    /// The number of the outstanding request, whose term is being timed. `None` while the call
-    /// waits before it asks again.
+    /// The number of the outstanding request, whose term is being timed. `None` while the client
+    /// request waits before it asks again.
     pub number: Option<u64>,
 }
 
@@ -47,7 +48,7 @@ pub struct Holding {
     pub writing: Option<Writing>,
 }
 
-/// A call that is waiting for a renewal.
+/// A client request that is waiting for a renewal.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[expect(missing_docs, reason = "the types of the fields explain them")]
 pub struct Renewing {
@@ -56,7 +57,7 @@ pub struct Renewing {
     pub number: u64,
 }
 
-/// A call that is waiting for the resource to answer a write.
+/// A client request that is waiting for the resource to answer a write.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[expect(missing_docs, reason = "the types of the fields explain them")]
 pub struct Writing {
@@ -84,7 +85,7 @@ impl Holder {
 }
 
 impl Lease {
-    /// Starts acquiring the lease, or returns the reason to refuse the call.
+    /// Starts acquiring the lease, or returns the reason to refuse the client request.
     pub(super) fn acquire(
         &self,
         state: &mut State<Self>,
@@ -126,7 +127,7 @@ impl Lease {
         request
     }
 
-    /// Starts renewing the lease, or returns the reason to refuse the call.
+    /// Starts renewing the lease, or returns the reason to refuse the client request.
     pub(super) fn renew(
         &self,
         state: &mut State<Self>,
@@ -149,7 +150,7 @@ impl Lease {
         Ok(())
     }
 
-    /// Starts a write, or returns the reason to refuse the call.
+    /// Starts a write, or returns the reason to refuse the client request.
     pub(super) fn write(
         &self,
         state: &mut State<Self>,
@@ -230,7 +231,8 @@ impl Lease {
             return; // Addressed to an earlier incarnation.
         }
         let acquiring = state.volatile.acquiring.as_ref();
-        let is_awaited = acquiring.is_some_and(|it| it.number == Some(request.number));
+        let is_awaited =
+            acquiring.is_some_and(|acquiring| acquiring.number == Some(request.number));
         if is_awaited {
             out.cancel_timer(Timer::Stop(request.number));
             out.emit(Event::Stopped { request });
@@ -243,7 +245,7 @@ impl Lease {
     /// Ends the term of a request, slightly earlier than the authority does.
     pub(super) fn on_stop(state: &mut State<Self>, number: u64, out: &mut Outbox<Self>) {
         let acquiring = state.volatile.acquiring.as_ref();
-        let is_awaited = acquiring.is_some_and(|it| it.number == Some(number));
+        let is_awaited = acquiring.is_some_and(|acquiring| acquiring.number == Some(number));
         if is_awaited {
             let request = request_id(state, number);
             out.emit(Event::Stopped { request });
@@ -325,8 +327,11 @@ impl Lease {
         number: u64,
         out: &mut Outbox<Self>,
     ) {
-        let holding = state.volatile.holding.as_mut();
-        let holding = holding.filter(|holding| (holding.epoch, holding.writes) == (epoch, number));
+        let holding = state
+            .volatile
+            .holding
+            .as_mut()
+            .filter(|holding| (holding.epoch, holding.writes) == (epoch, number));
         let writing = holding.and_then(|holding| holding.writing.take());
         if let Some(Writing { call_id, .. }) = writing {
             out.emit(done(call_id, Outcome::Written));

@@ -1,4 +1,5 @@
-//! The resource: refuses writes of earlier holders.
+//! The resource that a lease protects. It refuses a write whose fencing token is smaller than one
+//! that it has accepted.
 
 use super::{
     Deserialize, Epoch, Event, Lease, Message, NodeId, Outbox, Serialize, State, String,

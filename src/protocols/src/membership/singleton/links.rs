@@ -1,5 +1,6 @@
-//! Giving way: a worker that does not reach the authority and the resource leaves the service to
-//! the next worker.
+//! Failover on broken links: a *worker* (a node that may run the service) leaves the service to the
+//! next worker unless it reaches both the *authority*, which grants the lease, and the *resource*,
+//! which the service writes to.
 //!
 //! The failure detector cannot notice such a fault, because it watches only the links between
 //! workers. So each worker pings the authority and the resource, and tells the authority whether
@@ -8,13 +9,15 @@
 //! authority, whichever links between workers are down.
 //!
 //! Pings do not show that a worker is too slow to renew a lease, or that it keeps restarting. Such
-//! a worker loses its leases, however. So the workers stand in a *line*, in the cyclic order of
-//! their ids, and the authority's answer also says where the line begins. A worker that takes over
-//! the lease moves to the front, and a worker that loses a lease moves to the back. Nobody leaves
-//! the line, so a worker that has lost a lease is still chosen if no other worker is able.
+//! a worker loses its leases, however. So the workers have an order of succession, the *line*,
+//! which is the cyclic order of their ids, and the authority's answer also says where the line
+//! begins. A worker that takes over the lease moves to the front, and a worker that loses a lease
+//! moves to the back. Nobody leaves the line, so a worker that has lost a lease is still chosen if
+//! no other worker is able.
 //!
 //! A worker may also crash again and again, each time after its pings and before it asks for the
-//! lease. It then loses no lease. So the line also moves on whenever the lease stays *vacant*.
+//! lease. It then loses no lease. So the line also moves on whenever the lease stays *vacant*:
+//! nobody holds it for a long time.
 
 use serde::{Deserialize, Serialize};
 
@@ -62,7 +65,8 @@ impl Links {
     /// The first worker of `side` in the line that is not passed over.
     pub fn chosen(&self, side: NodeSet) -> Option<NodeId> {
         let able = side.difference(self.passed_over);
-        able.iter().min_by_key(|it| (*it < self.front, *it))
+        able.iter()
+            .min_by_key(|worker| (*worker < self.front, *worker))
     }
 
     /// The lower of the last ping numbers that the authority and the resource have answered.
@@ -145,7 +149,7 @@ impl Singleton {
     pub(super) fn on_vacancy(&self, state: &mut State<Self>, out: &mut Outbox<Self>) {
         let front = &mut state.volatile.links.front;
         let workers = self.lease.holders.iter();
-        if let Some(first) = workers.min_by_key(|it| (*it < *front, *it)) {
+        if let Some(first) = workers.min_by_key(|worker| (*worker < *front, *worker)) {
             *front = behind(first);
         }
         out.set_timer(Timer::Vacancy);
@@ -232,7 +236,8 @@ impl Singleton {
     }
 
     /// Applies `change` to a worker's knowledge of the links. If that changes whether this worker
-    /// is the chosen one, the worker decides again after the settling time.
+    /// is the chosen one, the worker decides again once its view has been stable for `settle_ms`,
+    /// the settling time.
     ///
     /// Other changes must not restart the settling time. Otherwise the flapping links of workers
     /// that are not chosen anyway could postpone a decision without end.

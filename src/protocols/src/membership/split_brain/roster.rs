@@ -1,9 +1,9 @@
-//! The members, and how they join and leave.
+//! The list of members (the *roster*), and how they join and leave.
 //!
 //! A member's stages have one order: joining, up, leaving, removed. A node advances a member only
 //! if all known members reach each other and have reported exactly the stages that this node knows.
-//! So no member advances twice before all nodes know of the first step: two nodes that nobody has
-//! removed differ by at most one step of each member, whatever the partition.
+//! So no member advances twice before all nodes know of the first step: the rosters of two nodes
+//! that have not been removed differ by at most one stage for each member, whatever the partition.
 //! [`resolve`](super::resolve) relies on this.
 
 use serde::{Deserialize, Serialize};

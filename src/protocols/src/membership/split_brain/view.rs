@@ -1,4 +1,5 @@
-//! The view of one node, and the decision that follows from it.
+//! One node's view of which nodes reach which, and the decision that follows from it: whether the
+//! node's *side* of a partition stays active.
 
 use alloc::vec::Vec;
 
@@ -133,7 +134,8 @@ pub enum Verdict {
     Stay,
     /// The node stops.
     Leave,
-    /// The node's side stays active if it acquires the lease, for which it asks in this turn.
+    /// The node's side stays active if it acquires the lease, for which it asks at once or after a
+    /// delay.
     Contend(Turn),
 }
 

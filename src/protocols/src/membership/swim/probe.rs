@@ -1,4 +1,5 @@
-//! Probes: direct and indirect pings.
+//! Probes. A *probe* of a member is a direct ping and, if that is not answered, indirect pings
+//! through other members, the *helpers*.
 
 use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
@@ -67,7 +68,9 @@ impl Swim {
         let lower = circle.partition_point(|node| *node < self.me);
         circle.rotate_left(lower);
         let radix = self.helpers as usize + 2;
-        let strides = successors(Some((circle.len() + 1) / radix), |it| Some(it / radix));
+        let strides = successors(Some((circle.len() + 1) / radix), |stride| {
+            Some(stride / radix)
+        });
         let line = |stride: usize| {
             circle
                 .iter()
@@ -244,9 +247,9 @@ impl Swim {
             let lines = self.lines(volatile, count);
             let line = lines
                 .iter()
-                .find(|it| it.contains(&target))
+                .find(|line| line.contains(&target))
                 .or(lines.first());
-            let others = line.into_iter().flatten().filter(|it| **it != target);
+            let others = line.into_iter().flatten().filter(|node| **node != target);
             return others.copied().take(self.helpers as usize).collect();
         }
         let view = &volatile.view;
@@ -310,7 +313,11 @@ impl Swim {
             return; // The request was merely late.
         }
         volatile.number = latest.wrapping_add(1);
-        if let Some(probe) = volatile.probe.as_mut().filter(|it| !it.asked.is_empty()) {
+        if let Some(probe) = volatile
+            .probe
+            .as_mut()
+            .filter(|probe| !probe.asked.is_empty())
+        {
             probe.number = volatile.number;
             self.cancel_timeouts(out);
             self.on_direct_timeout(state, out);
@@ -331,8 +338,11 @@ impl Swim {
     ) {
         if origin != self.me {
             let open = Relay::open(number, from);
-            let relay = state.volatile.relays.get_mut(&origin);
-            let relay = relay.filter(|relay| from == target && **relay == open);
+            let relay = state
+                .volatile
+                .relays
+                .get_mut(&origin)
+                .filter(|relay| from == target && **relay == open);
             if let Some(relay) = relay {
                 relay.target = None;
                 self.merge(state, states, out);

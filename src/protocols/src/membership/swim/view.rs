@@ -1,4 +1,5 @@
-//! The view of a member, and its updates.
+//! A member's membership list (its *view*), and the changes to it (*updates*) that are piggybacked
+//! on pings and answers.
 
 use alloc::collections::BTreeSet;
 use core::ops::Bound::{Excluded, Unbounded};
@@ -52,14 +53,19 @@ impl Swim {
     /// believes dead, is suspect. An announcement to `peer` itself cannot correct a false belief if
     /// the direct link is broken.
     pub(super) fn inquire(&self, volatile: &Volatile, peer: NodeId, out: &mut Outbox<Self>) {
-        let dead = volatile.view.get(&peer);
-        let Some(dead) = dead.filter(|it| it.status == Status::Dead) else {
+        let Some(dead) = volatile
+            .view
+            .get(&peer)
+            .filter(|member| member.status == Status::Dead)
+        else {
             return;
         };
         out.set_timer(Timer::Inquire { peer });
         // The helper changes with the probe number, so a reachable one is chosen eventually.
         let start = self.scatter(volatile, volatile.number);
-        let helper = self.live(volatile).min_by_key(|it| (*it < start, *it));
+        let helper = self
+            .live(volatile)
+            .min_by_key(|node| (*node < start, *node));
         let Some(helper) = helper else {
             return;
         };
@@ -79,7 +85,8 @@ impl Swim {
         }
         let view = &volatile.view;
         let mut circle = view.range((Excluded(after), Unbounded)).chain(view);
-        let dead = circle.find_map(|(node, it)| (it.status == Status::Dead).then_some(*node));
+        let dead =
+            circle.find_map(|(node, member)| (member.status == Status::Dead).then_some(*node));
         for peer in self.neighbours(volatile).into_iter().take(1).chain(dead) {
             out.send(peer, self.announcement(volatile, peer));
         }
@@ -162,9 +169,9 @@ impl Swim {
         member: MemberState,
         out: &mut Outbox<Self>,
     ) {
-        if known
-            .is_some_and(|it| (it.incarnation, it.status) == (member.incarnation, member.status))
-        {
+        if known.is_some_and(|known| {
+            (known.incarnation, known.status) == (member.incarnation, member.status)
+        }) {
             // Only a confirmation was added. The deadline still counts from the first suspicion.
             return;
         }
@@ -179,7 +186,7 @@ impl Swim {
             out.set_timer(Timer::Inquire { peer });
         } else {
             out.cancel_timer(Timer::Announce { peer });
-            if known.is_some_and(|it| it.status == Status::Dead) {
+            if known.is_some_and(|known| known.status == Status::Dead) {
                 out.cancel_timer(Timer::Inquire { peer });
             }
         }
@@ -211,7 +218,7 @@ impl Swim {
             .volatile
             .suspicions
             .get(&node)
-            .is_some_and(|it| it.is_counted);
+            .is_some_and(|suspicion| suspicion.is_counted);
         match member.status {
             Status::Alive => member.status = Status::Suspect,
             Status::Suspect if !is_counted && member.confirmations < self.confirmations_max => {

@@ -26,7 +26,7 @@ quorate_machine::state! {
     }
 }
 
-/// The dots of the first `count` updates of a node.
+/// The ids (*dots*: origin and sequence number) of the first `count` updates of a node.
 pub(super) fn dots(node: NodeId, count: u64) -> RangeInclusive<Dot> {
     let dot = |counter| Dot { node, counter };
     dot(0)..=dot(count)

@@ -30,7 +30,8 @@ impl Causal {
         let State { durable, volatile } = state;
         for member in self.others() {
             let earlier = volatile.backlogs.remove(&member);
-            let is_behind = earlier.is_some_and(|it| !has_delivered(durable, member, &it.due));
+            let is_behind =
+                earlier.is_some_and(|backlog| !has_delivered(durable, member, &backlog.due));
             let end = self.send_batch(durable, member, self.pushed_max, out);
             if self.next_update(durable, &end).is_some() {
                 let backlog = Backlog {

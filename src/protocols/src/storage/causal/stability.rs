@@ -1,5 +1,9 @@
 //! Tracking of the updates that each member has, which decides what is resent and what leaves the
 //! log.
+//!
+//! An update is *stable*, and leaves the log, once all members are known to have delivered it. A
+//! node whose log stops shrinking sends an *inquiry*: it asks all members what they know of the
+//! members whose acknowledgements it lacks.
 
 use super::update::is_counted;
 use super::{Causal, Durable, Message, Timer};

@@ -1,9 +1,13 @@
 //! A replica's part in a [transaction](super::transaction): the acceptor of Paxos (Lamport, *Paxos
 //! Made Simple*, §2.2), with one instance for each key.
+//!
+//! Ballots are timestamps (*stamps*). Besides a key's own promise, a replica obeys its *fence*: the
+//! stamp of its latest [tombstone collection](super::tombstone_collection), which acts as a promise
+//! for all keys that have the same replicas (a *group*).
 
 use serde::{Deserialize, Serialize};
 
-use super::turns::Timing;
+use super::turn_taking::Timing;
 use super::{Cell, Database, Message, OperationId, Stamp, VALUE_BYTES_MAX, Version};
 use quorate_machine::{NodeId, Outbox, State};
 
@@ -46,7 +50,8 @@ pub struct Accepted {
     pub version: Option<Version>,
 }
 
-/// A ballot, and the transaction to which a replica sends its answer.
+/// A ballot with its return address: the coordinator and the transaction that get a replica's
+/// answer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Bid {
     /// The node that coordinates the transaction.
@@ -180,7 +185,11 @@ impl Database {
     /// The earliest ballot in which this replica still takes part. A fence is a promise for all
     /// keys of its group.
     pub(super) fn promised(&self, state: &State<Self>, key: &str) -> Option<Stamp> {
-        let promised = state.durable.promises.get(key).map(|it| it.promised);
+        let promised = state
+            .durable
+            .promises
+            .get(key)
+            .map(|promise| promise.promised);
         promised.max(self.fence(state, key).map(|fence| fence.upto))
     }
 
@@ -198,7 +207,8 @@ impl Database {
         self.is_valid_key(key) && value.is_none_or(|value| value.len() <= VALUE_BYTES_MAX)
     }
 
-    /// Merges another replica's acceptor state into this pending replica.
+    /// Merges another replica's acceptor state into this replica, which is gaining the key in a
+    /// ring change.
     pub(super) fn merge_promise(state: &mut State<Self>, key: &str, theirs: &Promise) {
         let stamp = state.durable.table.cell(key).stamp();
         let promises = &mut state.durable.promises;

@@ -1,14 +1,15 @@
-//! Anti-entropy: two replicas compare Merkle trees of the cells that they share, and exchange those
-//! that differ (Dynamo, §4.7).
+//! Anti-entropy: two replicas compare Merkle trees of the *cells* (each key's value or tombstone,
+//! with its version) that they share, and exchange those that differ (Dynamo, §4.7).
 //!
 //! Each node keeps one tree for each other replica, over exactly the keys that both replicate, so
 //! that equal data gives equal roots. Dynamo keeps a tree for each key range of a virtual node;
 //! here there is one tree for each pair of replicas. On its timer a replica sends the digest of its
 //! root. Where digests differ, the two nodes descend in turn, one level per message, until one of
-//! them reaches a bucket and sends its cells.
+//! them reaches a leaf of the tree (a *bucket*) and sends its cells.
 //!
-//! Every message carries all the data needed to answer it, and no node remembers a walk. Any
-//! message may thus be lost, repeated or delayed: the next comparison finds whatever still differs.
+//! Every message carries all the data needed to answer it, and no node remembers a comparison in
+//! progress. Any message may thus be lost, repeated or delayed: the next comparison finds whatever
+//! still differs.
 
 use alloc::string::String;
 use alloc::vec::Vec;

@@ -1,17 +1,18 @@
-//! The commands of a transaction, and what they make of a key's current version.
+//! The commands of a transaction, and their execution on a key's current version.
 //!
 //! All commands of a transaction are executed in their order, and their effects become one version.
 //! A command must take effect at most once, and two things could make it run twice.
 //!
 //! - **A second ballot.** A coordinator that is preempted after its proposal does not know whether
-//!   another one has finished that proposal. The [`Lineage`] of the current version tells it: if
-//!   that names the proposal, the commands have taken effect, with the replies that the coordinator
-//!   has kept. If not, they are executed afresh. Only if the key has been deleted and collected
-//!   meanwhile does the outcome stay unknown.
-//! - **A second call.** A client that got no answer sends its command again, perhaps to another
-//!   coordinator. If the command has a request id, it finds its reply among the completion records
-//!   of the lineage (RIFL: see [`kv::Records`]). A command whose record may have expired or been
-//!   collected is refused as forgotten, unless a replica can [recall](super::recall) it.
+//!   another one has finished that proposal. The current version's [`Lineage`] (a summary of its
+//!   ancestors) tells it: if that names the proposal, the commands have taken effect, with the
+//!   replies that the coordinator has kept. If not, they are executed afresh. Only if the key has
+//!   been deleted and collected meanwhile does the outcome stay unknown.
+//! - **A second request.** A client that got no answer sends its command again, perhaps to another
+//!   coordinator. If the command has a request id, it finds its reply among the lineage's
+//!   *completion records*, each client's last command and its reply (RIFL: see [`kv::Records`]). A
+//!   command whose record may have expired or been collected is refused as forgotten, unless a
+//!   replica [still remembers](super::expired_request_ids) the record.
 
 use alloc::boxed::Box;
 use alloc::vec::Vec;
@@ -19,14 +20,14 @@ use alloc::vec::Vec;
 use serde::{Deserialize, Serialize};
 
 use super::{Lineage, Stamp, Transaction, Value, Version};
-use crate::storage::expired::Expired;
+use crate::storage::expired_records::Expired;
 use crate::values::kv::{self, Record, Reply, RequestId, Seen};
 use quorate_machine::{CallId, Seq};
 
-/// The command of one call.
+/// The command of one client request.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Command {
-    /// The call to answer.
+    /// The client request to answer.
     pub call_id: CallId,
     /// The request id, if the client may send the command again.
     pub request_id: Option<RequestId>,
@@ -72,7 +73,7 @@ impl Transaction {
             Some(own) if lineage.names(own.stamp) => Next::Keep(own.replies.clone()),
             Some(_) => Next::Unknown,
             None => {
-                let value = current.and_then(|it| it.value.clone());
+                let value = current.and_then(|version| version.value.clone());
                 self.execute(clients_max, expired, value, lineage)
             }
         }
@@ -150,6 +151,8 @@ impl Transaction {
 
     /// The request ids of the commands that have one.
     pub fn request_ids(&self) -> impl Iterator<Item = RequestId> {
-        self.commands.iter().filter_map(|it| it.request_id)
+        self.commands
+            .iter()
+            .filter_map(|command| command.request_id)
     }
 }

@@ -4,15 +4,16 @@
 //! In Dynamo a hint goes to another node in place of an unreachable replica. Here, as in Cassandra,
 //! the coordinator itself keeps it, and it is durable *before* the write is first sent: a
 //! coordinator that crashes after sending to one replica would otherwise leave the others without
-//! the write. The write therefore reaches every replica even if the call failed, provided that its
-//! coordinator returns and the hint has not expired. Hints alone do not make replicas converge: a
-//! coordinator that is lost takes its hints along, and hints expire after three hours, as in
-//! Cassandra. A replica that has since collected later tombstones rejects the hint of a key that it
-//! lacks. Anti-entropy covers all three cases.
+//! the write. The write therefore reaches every replica even if the client request failed, provided
+//! that its coordinator returns and the hint has not expired. Hints alone do not make replicas
+//! converge: a coordinator that is lost takes its hints along, and hints expire after three hours,
+//! as in Cassandra. A replica that has since collected later tombstones rejects the hint of a key
+//! that it lacks. Anti-entropy covers all three cases.
 //!
-//! Two kinds of hint never expire. A batch must reach all its replicas or none. And a node that has
-//! lost a key in a ring change may hold the only copy of a write at ONE, so it keeps the cell as a
-//! hint until all new replicas have it.
+//! Two kinds of hint never expire. A *batch* (a write of several keys) must reach all its replicas
+//! or none. And a node that has lost a key in a ring change may hold the only copy of a write at
+//! consistency level ONE, so it keeps the key's *cell* (its value or tombstone, with its version)
+//! as a hint until all new replicas have it.
 
 use alloc::vec::Vec;
 use core::ops::Bound;

@@ -8,8 +8,8 @@ use serde::{Deserialize, Serialize};
 
 use quorate_machine::NodeSet;
 
-/// Number of replicas that have to answer before a call returns. It is counted from the replication
-/// factor, never from the nodes that are up.
+/// Number of replicas that have to answer before a client request returns. It is counted from the
+/// replication factor, never from the nodes that are up.
 #[doc(alias = "ConsistencyLevel")]
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum Level {

@@ -1,4 +1,8 @@
-//! Calls, messages, timers and events.
+//! Client requests, messages, timers and events.
+//!
+//! A *cell* is a key's value or tombstone, with its version, and a *stamp* is a timestamp. A
+//! *collection* removes tombstones. A replica's *fence* is the stamp of the latest collection in
+//! which it has taken part: see `tombstone_collection.rs`.
 
 use alloc::string::String;
 use alloc::vec::Vec;
@@ -6,14 +10,14 @@ use alloc::vec::Vec;
 use serde::{Deserialize, Serialize};
 
 use super::{Accepted, Cell, Fence, Key, Level, Stamp, Value, Version};
-use crate::storage::expired::Excerpt;
+use crate::storage::expired_records::Excerpt;
 use crate::values::clock::Vector;
 use crate::values::kv::{self, FromOperation, IntoReply, Operation, RequestId};
 use crate::values::merkle::keyed::Place;
 pub use crate::values::operation_id::OperationId;
 use quorate_machine::{CallId, Map, NodeId, NodeSet};
 
-/// Calls of the local application.
+/// Requests from the local application.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[expect(missing_docs, reason = "the types of the fields explain them")]
 pub enum Call {
@@ -141,8 +145,8 @@ pub enum Message {
         operation: OperationId,
         /// Cells of which the receiver is a replica.
         writes: Vec<(Key, Cell)>,
-        /// In a read repair, the stamp of the latest collection that the cell is known to have
-        /// outlasted.
+        /// In a read repair, the stamp of the latest collection that is known to have removed no
+        /// tombstone newer than the cell.
         as_of: Option<Stamp>,
     },
     /// From a replica: its disk has the write or a newer one.
@@ -216,8 +220,8 @@ pub enum Message {
         operation: OperationId,
         ballot: Stamp,
     },
-    /// To a replica: keep a place for the ballot that the sender will prepare after its current
-    /// one.
+    /// To a replica: keep a place in the key's queue for the ballot that the sender will prepare
+    /// after its current one.
     Reserve {
         /// The transaction that is queued at the sender.
         operation: OperationId,
@@ -322,15 +326,15 @@ pub enum Timer {
     Collect,
     /// Continues the collections of this replica set, which has more garbage than one can take.
     Resume(NodeSet),
-    /// Finishes the proposals that have been open since this timer last fired.
+    /// Finishes the proposals that have been accepted but undecided since this timer last fired.
     Finish,
     /// Ends the turn of the ballot that other ballots of this key wait for.
     Turn(Key),
-    /// Waits again for the coordinators whose turns took too long.
+    /// Ends the period in which a replica skips the turns of coordinators that were too slow.
     Pardon,
 }
 
-/// Answers to calls.
+/// Answers to client requests.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[expect(missing_docs, reason = "the types of the fields explain them")]
 pub enum Event {
@@ -350,14 +354,14 @@ pub enum Event {
         /// With siblings, the context for a [`Call::Write`] that replaces these values.
         context: Vector,
     },
-    /// The reply to the command of a [`Call::Transact`]. Either this call or an earlier one with
-    /// the same request id executed the command, or the reply says why this call did not execute it
-    /// and never will.
+    /// The reply to the command of a [`Call::Transact`]. Either this request or an earlier one with
+    /// the same request id executed the command, or the reply says why this request did not execute
+    /// it and never will.
     Replied { call_id: CallId, reply: kv::Reply },
-    /// The call was not begun and has no effect.
+    /// The client request was not begun and has no effect.
     Refused { call_id: CallId, refusal: Refusal },
-    /// The coordinator gave up on the call. Unless `failure` is [`Failure::NoEffect`], a write may
-    /// still take effect at any time, or never.
+    /// The coordinator gave up on the client request. Unless `failure` is [`Failure::NoEffect`], a
+    /// write may still take effect at any time, or never.
     Failed { call_id: CallId, failure: Failure },
 }
 
@@ -384,7 +388,7 @@ impl IntoReply for Event {
     }
 }
 
-/// Reason why a call was not begun.
+/// Reason why a client request was not begun.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum Refusal {
     /// Key, value or batch exceed the maximum size, or the batch is empty or repeats a key.
@@ -394,7 +398,7 @@ pub enum Refusal {
     Busy,
     /// The key has fewer replicas than the level asks, or too many of them are suspected.
     Unavailable,
-    /// This node's configuration does not support the call. There are transactions with
+    /// This node's configuration does not support the client request. There are transactions with
     /// [agreement](super::Conflicts::Agreement), and plain reads and writes without it. With
     /// siblings, only a replica of the key can write, and batches are not possible. With a
     /// `clients_max` of 0, there are no request ids.
@@ -403,7 +407,7 @@ pub enum Refusal {
     Exhausted,
 }
 
-/// Reason why a call was given up.
+/// Reason why a client request was given up.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum Failure {
     /// Too few replicas answered in time, or a transaction cannot tell whether its proposal was

@@ -1,4 +1,4 @@
-//! Operations at their coordinator, which is whichever node receives a call.
+//! Operations at their coordinator, which is whichever node receives a client request.
 //!
 //! Writes, reads and transactions are admitted, numbered, retried and ended in the same way. A
 //! handler [finds](Operation::find) its operation once, and gets a copy of the [`Task`] to pass on.
@@ -21,7 +21,8 @@ use quorate_machine::{CallId, Outbox, State};
 /// One operation under way at its coordinator.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Pending {
-    /// The call that a write or a read answers. A transaction has 0, and a call for each command.
+    /// The client request that a write or a read answers. It is 0 for a transaction, whose commands
+    /// each have their own.
     pub call_id: CallId,
     /// The number of replicas that must answer.
     pub level: Level,
@@ -132,8 +133,8 @@ impl Operation {
 }
 
 impl Database {
-    /// Refuses a call if this node has too many operations in progress, or if too few replicas are
-    /// unsuspected to meet the level.
+    /// Refuses a client request if this node has too many operations in progress, or if too few
+    /// replicas are unsuspected to meet the level.
     pub(super) fn admit<'a>(
         &self,
         volatile: &Volatile,
@@ -143,8 +144,8 @@ impl Database {
         if volatile.pending.len() >= self.limits.pending_max {
             return Err(Refusal::Busy);
         }
-        // Suspicions can only cause a call to be refused. They never lower the number of replicas
-        // that it needs.
+        // Suspicions can only cause a client request to be refused. They never lower the number of
+        // replicas that it needs.
         let can_answer = |key: &Key| {
             let there = self.placement.replicas(key).difference(volatile.suspects);
             self.placement.is_written(key, level, there)

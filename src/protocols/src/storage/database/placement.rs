@@ -34,7 +34,7 @@ impl Placement {
     }
 
     /// Nodes that get writes of the key: its replicas and, during a ring change, its pending
-    /// replicas.
+    /// replicas (the nodes that are gaining the key).
     pub fn replicas(&self, key: &str) -> NodeSet {
         self.writers(key).all()
     }

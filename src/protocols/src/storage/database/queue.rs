@@ -44,7 +44,8 @@ impl Database {
             return self.begin_transaction(state, now, key, Seq::from_iter([command]), out);
         };
         let mut transaction = Box::new(last.clone());
-        // The ballot dates the command's record, so it must be later than the request id.
+        // The record that detects a retry of the command bears the ballot's time, so the ballot
+        // must be later than the request id's `since`.
         transaction.ballot = self.next_ballot(state, &key, now)?;
         transaction.commands.push(command);
         operation.keep(state, Task::Transact(transaction));
@@ -59,9 +60,9 @@ impl Database {
 
     /// The maximum number of commands with request ids in one transaction.
     ///
-    /// A replica [remembers](super::recall) a record only if it stores some version that has it. So
-    /// the records of one transaction must outlast several later ones, which the replica may get
-    /// out of order.
+    /// A replica [remembers](super::expired_request_ids) a record only if it stores some version
+    /// that has it. So the records of one transaction must outlast several later ones, which the
+    /// replica may get out of order.
     pub(super) fn request_ids_max(&self) -> usize {
         (self.clients_max as usize).div_ceil(4)
     }
@@ -86,7 +87,8 @@ impl Database {
                 continue;
             };
             let next = Box::new(next.clone());
-            // The transaction keeps its ballot if it can, and with it its place among the turns.
+            // The transaction keeps its ballot if it can, and with it its place in the replicas'
+            // queues (see `turn_taking.rs`).
             if Some(next.ballot) > self.promised(state, &key) {
                 self.begin_phase(state, operation, next, Phase::prepare(), out);
             } else {
@@ -111,7 +113,10 @@ impl Database {
 
 /// True for a key or a value that is too long.
 fn is_malformed(operation: &kv::Operation) -> bool {
-    operation.key().len() > KEY_BYTES_MAX || operation.values().any(|it| it.len() > VALUE_BYTES_MAX)
+    operation.key().len() > KEY_BYTES_MAX
+        || operation
+            .values()
+            .any(|value| value.len() > VALUE_BYTES_MAX)
 }
 
 /// The transactions on this key that wait behind another, in their order.
@@ -128,8 +133,8 @@ fn transactions_on<'a>(
 ) -> impl Iterator<Item = (Operation, &'a Transaction)> {
     let all = state.volatile.pending.iter();
     all.filter_map(move |(number, pending)| match &pending.task {
-        Task::Transact(it) if it.key == key => {
-            Some((Operation::of(state, *number, pending), &**it))
+        Task::Transact(transaction) if transaction.key == key => {
+            Some((Operation::of(state, *number, pending), &**transaction))
         }
         Task::Transact(_) | Task::Write(_) | Task::Read(_) | Task::Repair(_) => None,
     })

@@ -3,6 +3,9 @@
 //! The coordinator asks all replicas and merges their answers. Once R replicas have answered, where
 //! R follows from the read's [`Level`], the merge is the result. The result then goes through
 //! [read repair](super::read_repair), which returns it.
+//!
+//! A *cell* is a key's value or tombstone, with its version. A replica's *fence* is the stamp of
+//! the latest [tombstone collection](super::tombstone_collection) in which it has taken part.
 
 use serde::{Deserialize, Serialize};
 

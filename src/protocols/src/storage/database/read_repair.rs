@@ -19,7 +19,8 @@ pub struct Repair {
     pub holders: NodeSet,
     /// Result of the read.
     pub cell: Cell,
-    /// The stamp of the latest collection that the result is known to have outlasted.
+    /// The stamp of the latest tombstone collection that is known to have removed no tombstone
+    /// newer than the result.
     pub as_of: Option<Stamp>,
     /// True once a replica has refused the result, because of a later collection.
     pub is_rejected: bool,

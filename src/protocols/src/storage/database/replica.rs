@@ -1,4 +1,5 @@
-//! Writes and reads at a replica (Dynamo, §4.5): it stores newer cells, and answers with its own.
+//! Writes and reads at a replica (Dynamo, §4.5): it stores newer cells, and answers with its own. A
+//! *cell* is a key's value or tombstone, with its version.
 
 use alloc::vec::Vec;
 
@@ -38,7 +39,8 @@ impl Database {
         for (key, cell) in mine {
             Self::store(state, key, cell);
         }
-        // The acknowledgement leaves only after the disk has the write: see `Sealed`.
+        // The acknowledgement leaves only after the disk has the write, like every output of a
+        // step.
         out.send(from, Message::Written { operation });
     }
 
@@ -62,9 +64,10 @@ impl Database {
         out.send(from, answer);
     }
 
-    /// Stores those of `writes` for which this coordinator is itself a replica. No fence is
-    /// checked, because this node's new stamps are later than its fences. Older writes come here
-    /// only after a ring change, and a ring that can change has no collections.
+    /// Stores those of `writes` for which this coordinator is itself a replica. They need no check
+    /// against collected tombstones, because this node's new stamps are later than all its
+    /// collections. Older writes come here only after a ring change, and a ring that can change
+    /// collects no tombstones.
     pub(super) fn store_own(&self, state: &mut State<Self>, writes: &[(Key, Cell)]) {
         for (key, cell) in writes.iter().filter(|(key, _)| self.is_replica(key)) {
             Self::store(state, key, cell);

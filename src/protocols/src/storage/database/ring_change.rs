@@ -66,7 +66,8 @@ impl Database {
         }
     }
 
-    /// Merges an old replica's cell and acceptor state for a key into this pending replica.
+    /// Merges an old replica's value and acceptor state for a key into this node, which is gaining
+    /// the key.
     pub(crate) fn merge_streamed(
         state: &mut State<Self>,
         key: &str,

@@ -7,8 +7,9 @@ use crate::values::merkle::keyed::Shape;
 use quorate_machine::NodeId;
 
 /// Resolution of two concurrent writes of one key. It is the same for all keys and all nodes, and
-/// decides which calls they take: [`Call::Transact`](super::Call::Transact) with agreement, and
-/// otherwise [`Call::Write`](super::Call::Write) and [`Call::Read`](super::Call::Read).
+/// decides which client requests they take: [`Call::Transact`](super::Call::Transact) with
+/// agreement, and otherwise [`Call::Write`](super::Call::Write) and
+/// [`Call::Read`](super::Call::Read).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum Conflicts {
     /// The write with the larger stamp wins.
@@ -32,7 +33,7 @@ pub enum ReadRepair {
 /// Hints for replicas that do not acknowledge a write.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum Hints {
-    /// Only batches are kept as hints.
+    /// Only batches (writes of several keys) are kept as hints.
     Off,
     /// Every write is kept from before it is sent until all replicas acknowledged it or it expires.
     /// Batches are kept in any case and never expire.
@@ -88,9 +89,10 @@ pub enum Turns {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct Limits {
     /// The maximum number of operations that the node coordinates at once, at least 2. Further
-    /// calls are refused as [busy](super::Refusal::Busy). The same number limits hints: with this
-    /// many hints the node refuses batches, and with half as many it pauses handing over cells.
-    /// Commands that share a ballot count as one operation, and one key gets half of the room.
+    /// requests are refused as [busy](super::Refusal::Busy). The same number limits hints: with
+    /// this many hints the node refuses batches, and with half as many it pauses handing over the
+    /// keys that it has lost in a ring change. Commands that share a ballot count as one operation,
+    /// and one key gets half of the room.
     pub pending_max: usize,
     /// The maximum number of commands that share a ballot, at least 1.
     pub commands_max: usize,
@@ -102,8 +104,8 @@ pub struct Limits {
     pub handover_keys_max: usize,
     /// The maximum number of keys that the node examines for one chunk of a stream, at least 1.
     pub chunk_keys_max: usize,
-    /// The maximum number of keys in one collection of tombstones, at least 1. A replica set frees
-    /// at most this many keys in one round trip to its slowest replica.
+    /// The maximum number of keys in one collection of tombstones, at least 1. A replica set
+    /// collects at most this many keys in one round trip to its slowest replica.
     pub collected_keys_max: usize,
 }
 
@@ -128,10 +130,10 @@ crate::timeouts! {
     pub struct Timeouts {
         /// The time that a coordinator waits before it resends unanswered requests, or begins a new
         /// ballot after its proposal was preempted. Each wait is drawn at random between this value
-        /// and twice this value. A call has a limited number of retries, so this value also
-        /// determines when a call fails. A coordinator's turn on a key may last five such waits,
-        /// and takes two or three round trips. Too small a value fails calls on a slow network. A
-        /// larger value makes each lost message cause a longer delay.
+        /// and twice this value. A client request has a limited number of retries, so this value
+        /// also determines when a request fails. A coordinator's turn on a key may last five such
+        /// waits, and takes two or three round trips. Too small a value fails requests on a slow
+        /// network. A larger value makes each lost message cause a longer delay.
         retry_ms = 100,
         /// The interval at which a coordinator resends its hints. Each interval is drawn at random
         /// between this value and twice this value. A shorter interval sends more traffic to a
@@ -151,7 +153,7 @@ crate::timeouts! {
         /// writes, since a write must be later than the collected tombstones. So must the request
         /// id of a command on an absent key. A longer interval keeps tombstones for longer.
         collect_ms = 10_000,
-        /// The shortest time for which a proposal stays open before a replica presumes its
+        /// The shortest time for which a proposal stays undecided before a replica presumes its
         /// coordinator dead and finishes it. The actual time is random, up to four times this
         /// value. A value shorter than a coordinator's retries would preempt live transactions. A
         /// larger one delays the collection of tombstones after a crash.
@@ -160,7 +162,7 @@ crate::timeouts! {
 }
 
 impl Database {
-    /// A node with the settings of a deployment whose ring never changes. The last writer wins,
+    /// A node with the default settings whose ring never changes. The last writer wins,
     /// quorums are strict, and read repair, hints and anti-entropy are all on.
     pub fn new(me: NodeId, placement: Placement) -> Self {
         Self {
@@ -174,7 +176,7 @@ impl Database {
             tombstones: Tombstones::Collected,
             promises: Promises::Freed,
             turns: Turns::Taken,
-            // With the default timeouts, a call fails after two to four seconds.
+            // With the default timeouts, a client request fails after two to four seconds.
             retries_max: Some(20),
             // Each client takes about 60 bytes of every message that carries the key.
             clients_max: 16,
@@ -187,7 +189,8 @@ impl Database {
     /// `None`.
     pub fn conflict(&self) -> Option<&'static str> {
         let timeouts = &self.timeouts;
-        // A call fails one wait after its last retry, and each wait may be twice `retry_ms`.
+        // A client request fails one wait after its last retry, and each wait may be twice
+        // `retry_ms`.
         let wait_ms = timeouts.retry_ms.saturating_mul(2);
         let waits = self.retries_max.map(|retries| retries.saturating_add(1));
         let retrying_ms = waits.map(|waits| waits.saturating_mul(wait_ms));

@@ -8,7 +8,7 @@ use super::{
     Collection, Fence, Hint, Key, Leftovers, Limits, OperationId, Pending, Promise, Stamp, Table,
     Ticket,
 };
-use crate::storage::expired::Expired;
+use crate::storage::expired_records::Expired;
 use crate::values::clock::HybridTime;
 use crate::values::merkle::keyed::KeyedTree;
 use quorate_machine::{Map, NodeId, NodeSet};
@@ -21,13 +21,14 @@ quorate_machine::state! {
         pub incarnation: u64,
         /// Hybrid clock: the latest time that this node issued or saw.
         pub time: HybridTime,
-        /// Cells of this replica.
+        /// The data of this replica: each key's value or tombstone, with its version.
         pub table: Table,
         /// Writes kept for other replicas, by the operation that wrote them.
         pub hints: Map<OperationId, Hint>,
         /// Paxos acceptor state, by key.
         pub promises: Map<Key, Promise>,
-        /// The fence of each replica set that this node belongs to, for collecting tombstones.
+        /// For each replica set that this node belongs to, its *fence*: the stamps of its latest
+        /// tombstone collections. The node refuses earlier ballots.
         pub fences: Map<NodeSet, Fence>,
     }
 }
@@ -52,15 +53,17 @@ pub struct Volatile {
     /// last fired. Collection waits for the next firing, so that the fence does not reject a delete
     /// that is still in progress.
     pub aged: Map<NodeSet, Stamp>,
-    /// By key, the ballots of proposals that were open when `Timer::Finish` last fired, up to a
-    /// limit. A proposal that is still open at the next firing counts as orphaned.
+    /// By key, the ballots of proposals that were accepted but undecided (*open*) when
+    /// `Timer::Finish` last fired, up to a limit. A proposal that is still open at the next firing
+    /// counts as orphaned.
     pub undecided: Map<Key, Stamp>,
     /// For each key with a ballot under way, the coordinators in the order of their turns. A
-    /// coordinator has at most two tickets for a key.
+    /// coordinator has at most two places in a key's queue.
     pub queues: Map<Key, Vec<Ticket>>,
     /// The coordinators for which this replica does not wait, because their turns took too long.
     pub slow: NodeSet,
-    /// The completion records that this replica has seen its keys expire.
+    /// The completion records (clients' last commands and replies) that have expired from this
+    /// replica's keys. They still serve to detect retries.
     pub expired: Expired,
     /// For each other replica, the Merkle tree of the cells shared with it. Empty without
     /// anti-entropy.

@@ -1,4 +1,5 @@
-//! Cells of a replica, one for each key, and the order of their writes.
+//! The data of a replica: a *cell* for each key, which holds its value or tombstone with its
+//! version, and the timestamps (*stamps*) that order writes.
 
 use alloc::boxed::Box;
 use alloc::string::String;
@@ -84,11 +85,11 @@ pub struct Lineage {
     /// For each coordinator, the time of the latest version that it has made, among this version
     /// and its ancestors. This is a version vector.
     pub made: Map<NodeId, HybridTime>,
-    /// The stamp up to which tombstones had been collected when the first ancestor was made of an
-    /// absent key. Nothing is known of versions before that stamp.
+    /// The stamp up to which tombstones had been collected when the first ancestor was written to
+    /// the then absent key. Nothing is known of versions before that stamp.
     pub swept: Option<Stamp>,
-    /// The completion records (RIFL) of the latest commands that had request ids. Each record is
-    /// dated by the [`moment`] of its version.
+    /// The latest commands that had request ids, with their replies (RIFL's completion records).
+    /// Each record is dated by the [`moment`] of its version.
     pub completions: Records<u64>,
 }
 
@@ -97,7 +98,7 @@ impl Lineage {
     /// stamp up to which tombstones have been collected. An absent key may have had a lineage that
     /// went with its tombstone.
     pub(super) fn after(current: Option<&Version>, swept: Option<Stamp>) -> Self {
-        if let Some(lineage) = current.and_then(|it| it.lineage.as_deref()) {
+        if let Some(lineage) = current.and_then(|version| version.lineage.as_deref()) {
             return lineage.clone();
         }
         let mut completions = Records::default();

@@ -31,8 +31,8 @@
 //! # Contention
 //!
 //! At one coordinator, the commands that wait for a key [share a ballot](super::queue). Different
-//! coordinators [take turns](super::turns), but after a fault one may still preempt another. The
-//! preempted transaction starts a later ballot, and may propose its changes again. Other
+//! coordinators [take turns](super::turn_taking), but after a fault one may still preempt another.
+//! The preempted transaction starts a later ballot, and may propose its changes again. Other
 //! coordinators may finish any of its proposals in the meantime, so it remembers all of them.
 
 use alloc::boxed::Box;
@@ -46,7 +46,7 @@ use super::{
     Accepted, Command, Database, Event, Failure, Key, Level, Message, OperationId, Proposal,
     Refusal, Stamp, Task, Version,
 };
-use crate::storage::expired::Excerpt;
+use crate::storage::expired_records::Excerpt;
 use crate::values::kv::Reply;
 use quorate_machine::{NodeId, NodeSet, Outbox, Seq, State};
 
@@ -56,7 +56,7 @@ pub struct Transaction {
     /// The key that the transaction reads or changes.
     pub key: Key,
     /// The commands that share the ballot, in their order. A transaction without any only finishes
-    /// an [orphaned](super::orphans) proposal.
+    /// an [orphaned](super::orphaned_proposals) proposal.
     pub commands: Seq<Command>,
     /// Current ballot.
     pub ballot: Stamp,
@@ -89,8 +89,9 @@ pub enum Phase {
         /// The latest stamp up to which any of those replicas has collected tombstones.
         swept: Option<Stamp>,
     },
-    /// A majority has promised, but a command's record may have expired. Waits for a replica that
-    /// remembers. The first four fields are the result of [`Phase::Prepare`].
+    /// A majority has promised, but the record that would show a command to be a retry may have
+    /// expired. Waits for a replica that still has the record. The first four fields are the result
+    /// of [`Phase::Prepare`].
     Recall {
         /// Replicas that promised.
         promised: NodeSet,
@@ -223,8 +224,11 @@ impl Database {
         out: &mut Outbox<Self>,
     ) {
         let settled = stamp_of(found.version.as_ref());
-        let accepted = found.accepted.as_ref().and_then(|it| it.version.as_ref());
-        if let Some(unfinished) = accepted.filter(|it| Some(it.stamp) > settled) {
+        let accepted = found
+            .accepted
+            .as_ref()
+            .and_then(|proposal| proposal.version.as_ref());
+        if let Some(unfinished) = accepted.filter(|version| Some(version.stamp) > settled) {
             let phase = Phase::propose(Some(unfinished.clone()));
             return self.begin_phase(state, operation, transaction, phase, out);
         }
@@ -528,7 +532,7 @@ impl Transaction {
                     operation,
                     key,
                     ballot,
-                    clients: self.request_ids().map(|it| it.client).collect(),
+                    clients: self.request_ids().map(|id| id.client).collect(),
                 };
                 Some((request, answered))
             }

@@ -1,4 +1,8 @@
-//! Views of the ring, and the replicas that they read and write.
+//! A node's view of the hash ring, and the replicas that serve reads and writes in that view.
+//!
+//! A ring change is first *announced* (writes go to the old and the new ring), then *switched*
+//! (reads go to the new ring), and finally *settled* (only the new ring is used). A *pending*
+//! replica is a node that gains keys in the change.
 
 use alloc::vec::Vec;
 use core::fmt;

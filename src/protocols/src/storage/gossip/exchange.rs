@@ -1,13 +1,15 @@
 //! Anti-entropy (Demers et al., §1.3): two nodes compare digests, and each
-//! [fetches](super::repair) the writes that it lacks, origin by origin.
+//! [fetches](super::repair) the writes that it lacks, origin by origin. The *origin* of a write is
+//! the node that made it.
 //!
 //! The paper's sites compare whole databases, or first their checksums. Here a digest says which
-//! writes a node has (van Renesse et al., LADIS 2008), and checksums stand for its blocks.
+//! writes a node has (van Renesse et al., LADIS 2008), as one time for each origin. A large digest
+//! is split into *blocks*, which are first compared by their hashes.
 
 use serde::{Deserialize, Serialize};
 
 use super::repair::{cursor_of, fetch};
-use super::{Gossip, Message, Timer, strays};
+use super::{Gossip, Message, Timer, stray_writes};
 use crate::values::clock::Vector;
 use crate::values::group::Group;
 use quorate_machine::{Map, NodeId, Outbox, State};
@@ -33,7 +35,7 @@ pub struct Digest {
     /// For each origin, the time up to which the node has seen all its writes.
     pub seen: Vector,
     /// For each origin that has any, a hash of the *strays*: writes that the node stores although
-    /// they are later than `seen`. The check `gossip/strays-hidden` shows why they must be
+    /// they are later than `seen`. The model `gossip/strays-hidden` shows why they must be
     /// compared.
     pub strays: Map<NodeId, u64>,
 }
@@ -85,15 +87,15 @@ impl Gossip {
         for &origin in self.block(digest.block) {
             let ours = state.durable.seen.get(origin);
             let theirs = digest.seen.get(origin);
-            is_ahead |= ours > theirs || strays::peer_may_lack(state, digest, origin);
+            is_ahead |= ours > theirs || stray_writes::peer_may_lack(state, digest, origin);
             if digest.exchange == Exchange::Pull {
                 continue; // Only the peer is to get anything.
             }
             // An answer that is under way is not asked for again, unless it has only strays.
-            if theirs > ours && cursor_of(state, origin).is_none_or(|it| it.upto == ours) {
+            if theirs > ours && cursor_of(state, origin).is_none_or(|cursor| cursor.upto == ours) {
                 out.send(from, fetch(state, origin, None));
             } else {
-                strays::fetch_missing(state, from, digest, origin, out);
+                stray_writes::fetch_missing(state, from, digest, origin, out);
             }
         }
         if is_ahead && digest.exchange != Exchange::Push {
@@ -119,7 +121,7 @@ impl Gossip {
     fn digest(&self, state: &State<Self>, exchange: Exchange, block: usize) -> Message {
         let origins = self.block(block).iter();
         let seen = origins
-            .map(|it| (*it, state.durable.seen.get(*it)))
+            .map(|origin| (*origin, state.durable.seen.get(*origin)))
             .collect();
         let mut strays = state.volatile.index.strays.clone();
         strays.retain(|origin, _| self.block(block).contains(origin));

@@ -1,4 +1,9 @@
-//! Calls, messages, timers and events.
+//! Client requests, messages, timers and events.
+//!
+//! The *origin* of a write is the node that made it, and a *digest* says up to which time a node
+//! has seen each origin's writes. Before a tombstone is removed, acknowledgements are gathered by a
+//! *sweep* over a spanning tree (`tombstone_sweep.rs`), or else by *polls* for a peer's *tally* of
+//! them (`tombstone_poll.rs`).
 
 use alloc::string::String;
 use alloc::vec::Vec;
@@ -164,7 +169,7 @@ pub enum Timer {
     Overdue,
 }
 
-/// Replies to calls.
+/// Replies to client requests.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[expect(missing_docs, reason = "the types of the fields explain them")]
 pub enum Event {
@@ -184,11 +189,11 @@ pub enum Event {
         /// Causal context of the read, for the client's next write of this key.
         context: Vector,
     },
-    /// The call did not start and has no effect.
+    /// The client request did not start and has no effect.
     Refused { call_id: CallId, refusal: Refusal },
 }
 
-/// Reason to refuse a call.
+/// Reason to refuse a client request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum Refusal {
     /// The key or the value is too long for a datagram.

@@ -1,4 +1,4 @@
-//! Repairs: a node fetches the writes of one origin that it has missed.
+//! Repairs: a node fetches the missed writes of one *origin* (the node that made them).
 //!
 //! A node learns that writes are missing from an [exchange](super::exchange) of digests, or from a
 //! gap in the pushes. It asks a peer for the origin's writes after the last one that it has seen
@@ -13,8 +13,9 @@ use super::{Cell, Gossip, Key, Message, Timer, Update, Volatile};
 use crate::values::clock::Dot;
 use quorate_machine::{NodeId, Outbox, State};
 
-/// The maximum size of the cells in a batch, in bytes, which lets the batch fit in one datagram. A
-/// bulk batch may be 16 times as large, and a single cell may exceed the limit.
+/// The maximum size of the *cells* (each key's versions) in a batch, in bytes, which lets the batch
+/// fit in one datagram. A bulk batch may be 16 times as large, and a single cell may exceed the
+/// limit.
 pub const BATCH_BYTES_MAX: usize = 1_024;
 
 /// The position of a batch within the answer to a fetch.
@@ -83,7 +84,8 @@ impl Gossip {
             return; // This node has nothing new, or the cursor cannot have come from this node.
         }
         // Writes that arrived since the answer began lie ahead of the cursor, so the answer can
-        // cover them too. That fails only if strays have moved the cursor beyond `upto`.
+        // cover them too. That fails only if strays (stored writes that the digest does not cover)
+        // have moved the cursor beyond `upto`.
         let upto = if until <= upto { seen } else { upto };
         let bytes_max = BATCH_BYTES_MAX * if is_bulk { 16 } else { 1 };
         let mut cells = Vec::new();
@@ -156,7 +158,7 @@ impl Gossip {
         let repairs = &mut state.volatile.repairs;
         let begun = repairs
             .get(&origin)
-            .and_then(|it| Some((it.peer, it.cursor?)));
+            .and_then(|repair| Some((repair.peer, repair.cursor?)));
         // Follow only one answer at a time, however many peers have begun one. An answer with only
         // strays yields to an answer that advances the digest.
         let is_next = |(peer, at): (NodeId, Cursor)| {
@@ -212,8 +214,8 @@ pub(super) fn fetch(state: &State<Gossip>, node: NodeId, cursor: Option<Cursor>)
     let counter = state.durable.seen.get(node);
     let after = Dot { node, counter };
     let repair = state.volatile.repairs.get(&node);
-    let is_bulk =
-        cursor.is_some_and(|it| it.until > counter) && repair.is_none_or(|it| it.retries == 0);
+    let is_bulk = cursor.is_some_and(|cursor| cursor.until > counter)
+        && repair.is_none_or(|repair| repair.retries == 0);
     Message::Fetch {
         after,
         cursor,

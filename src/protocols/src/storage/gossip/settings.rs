@@ -1,4 +1,4 @@
-//! The settings of a deployment, the timeouts, and the choice of how conflicts are resolved.
+//! The default settings, the timeouts, and the choice of how conflicts are resolved.
 
 use serde::{Deserialize, Serialize};
 
@@ -8,7 +8,7 @@ use crate::values::group::Group;
 use quorate_machine::NodeId;
 
 impl Gossip {
-    /// Creates a node with the parameters of a deployment. Among N members, the costs are:
+    /// Creates a node with the default parameters. Among N members, the costs are:
     ///
     /// - A write takes N − 1 pushes and at most N / 6 acknowledgements, and arrives within ⌈log₆ N⌉
     ///   hops. A node pushes to at most 5 · ⌈log₆ N⌉ members, 19 of 1,000, and to the children of
@@ -18,10 +18,11 @@ impl Gossip {
     ///   block of the digest for each origin that differs, and the missing keys.
     /// - Anti-entropy with random peers takes O(log N) rounds, log₂ N + ln N + O(1) by push alone;
     ///   with pull, each round squares the fraction of nodes that lack a write (Demers et al.,
-    ///   §1.3). Here peers follow a [tour](Group::next_peer), so that any two members also meet
-    ///   within N − 1 rounds (or, with partial views, N − 1 visits).
-    /// - A sweep talks only to neighbours in one tree. While it is overdue, each exchange takes one
-    ///   more message of some 20 bytes. If the tallies differ, the answer carries up to three
+    ///   §1.3). Here peers follow a [tour](Group::next_peer), so that any two members also exchange
+    ///   digests within N − 1 rounds (or, with partial views, N − 1 visits).
+    /// - A sweep, which gathers acknowledgements to remove tombstones, talks only to neighbours in
+    ///   one tree. While it is overdue, each exchange takes one more message of some 20 bytes. If
+    ///   the two nodes know of different acknowledgements, the answer carries up to three
     ///   timestamps for each member. Among 1,000 members that is roughly 15 KB, a little more than
     ///   twice a second.
     pub fn new(me: NodeId, members: Group) -> Self {
@@ -46,7 +47,8 @@ impl Gossip {
 
 crate::timeouts! {
     /// The timeouts of a node. Safety depends on none of them. In particular, tombstones have no
-    /// grace period: a sweep frees them, and no timer does.
+    /// grace period: they are removed once all members have acknowledged them, and never by a
+    /// timer.
     pub struct Timeouts {
         /// The time that a node waits for a child's acknowledgement before it pushes the write
         /// directly to that child's children, plus up to 20% at random. A value below one round

@@ -1,4 +1,5 @@
-//! Durable state: the versions of each key, and the digest of the seen writes.
+//! Durable state: the versions of each key (its *cell*), and the *digest*, which says up to which
+//! time this node has seen the writes of each *origin* (the node that made a write).
 
 use alloc::string::String;
 use alloc::vec::Vec;
@@ -178,8 +179,11 @@ impl Durable {
 pub(super) fn latest_tombstone<'a>(cells: impl Iterator<Item = &'a Cell>) -> u64 {
     let tombstones = cells
         .flat_map(Cell::versions)
-        .filter(|it| it.value.is_none());
-    tombstones.map(|it| it.dot.counter).max().unwrap_or(0)
+        .filter(|version| version.value.is_none());
+    tombstones
+        .map(|tombstone| tombstone.dot.counter)
+        .max()
+        .unwrap_or(0)
 }
 
 /// An origin's last write to a key. The order of the fields sorts writes by origin and then by
@@ -266,8 +270,8 @@ impl Index {
         // The strays that the new entry covers are strays no longer.
         let covered = self
             .written(origin, old)
-            .take_while(|it| it.0 <= new)
-            .fold(0, |all, it| all ^ hash(origin, it.0));
+            .take_while(|write| write.0 <= new)
+            .fold(0, |all, write| all ^ hash(origin, write.0));
         self.toggle_strays(origin, covered);
         if let Some(rank) = gossip.members.rank(origin) {
             self.hashes[rank / gossip.block_size.max(1)] ^= hash(origin, old) ^ hash(origin, new);
@@ -275,14 +279,20 @@ impl Index {
     }
 
     fn replace(&mut self, key: &Key, old: &Vector, new: &Vector, seen: &Vector) {
-        for (origin, time) in old.iter().filter(|(it, time)| new.get(*it) != *time) {
+        for (origin, time) in old
+            .iter()
+            .filter(|(origin, time)| new.get(*origin) != *time)
+        {
             let key = key.clone();
             self.writes.remove(&LastWrite { origin, time, key });
             if time > seen.get(origin) {
                 self.toggle_strays(origin, hash(origin, time));
             }
         }
-        for (origin, time) in new.iter().filter(|(it, time)| old.get(*it) != *time) {
+        for (origin, time) in new
+            .iter()
+            .filter(|(origin, time)| old.get(*origin) != *time)
+        {
             let key = key.clone();
             self.writes.insert(LastWrite { origin, time, key }, ());
             if time > seen.get(origin) {
@@ -299,6 +309,8 @@ impl Index {
             key: Key::new(),
         };
         let writes = self.writes.range(first..);
-        writes.map_while(move |(it, ())| (it.origin == origin).then_some((it.time, &it.key)))
+        writes.map_while(move |(write, ())| {
+            (write.origin == origin).then_some((write.time, &write.key))
+        })
     }
 }

@@ -1,9 +1,11 @@
-//! Eager push along the tree of a write's origin, and the repair of that tree.
+//! Eager push along the broadcast tree of a write's *origin* (the node that made it), and the
+//! repair of that tree.
 //!
 //! With direct mail (Demers et al., §1.2), the origin sends a write to every site. Here it sends
 //! the write only to its children, which pass it on, in a tree that each member computes alone
-//! (El-Ansary et al., IPTPS 2003). A node *bypasses* a child that does not acknowledge, and a node
-//! that notices a gap in the pushes begins a [repair](super::repair).
+//! (El-Ansary et al., IPTPS 2003). A node *bypasses* a child that does not acknowledge: it pushes
+//! directly to that child's children. A node that notices a gap in the pushes begins a
+//! [repair](super::repair).
 
 use alloc::vec::Vec;
 
@@ -41,7 +43,7 @@ impl Gossip {
             }
         } else if !below.is_empty() {
             let link = (child, update.origin);
-            let waiting = volatile.unacknowledged.get(&link).map(|it| it.upto);
+            let waiting = volatile.unacknowledged.get(&link).map(|pushed| pushed.upto);
             if waiting.is_none() {
                 out.set_timer(Timer::Bypass(child, update.origin));
             }

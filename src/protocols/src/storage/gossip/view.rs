@@ -1,9 +1,9 @@
 //! Partial views, which keep the number of a node's peers small in a large group.
 //!
-//! A *partial view* has O(log N) members: the node's children in all the trees. The node compares
-//! digests mostly with those members. About every four seconds it also *visits* (compares digests
-//! with) one member of the whole group, taking them in turn, so that survivors meet even if all
-//! members of their views have died.
+//! A *partial view* has O(log N) members: the node's children in all the broadcast trees. The node
+//! compares digests mostly with those members. About every four seconds it also *visits* (compares
+//! digests with) one member of the whole group, taking them in turn, so that survivors find each
+//! other even if all members of their views have died.
 //!
 //! Three things still grow as O(N): the list of members; the digest, which has an entry for each
 //! member that has written; and the digest's hashes, which take N / 4 bytes.

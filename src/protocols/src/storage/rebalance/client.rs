@@ -1,6 +1,7 @@
 //! The database's client requests and their replies, for [`Calls`].
 //!
-//! A machine has no clock, so the host adds the time to each request: see [`Timed`].
+//! A machine has no clock, so the program that runs it adds the time to each request: see
+//! [`Timed`].
 
 use alloc::string::String;
 use alloc::vec::Vec;

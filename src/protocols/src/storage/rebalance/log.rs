@@ -1,10 +1,13 @@
 //! The log of steps: one instance of Paxos for the step after each stage (Lamport, *Paxos Made
 //! Simple*, §2.2).
 //!
-//! The acceptors are the members of the last settled ring, so earlier steps determine them (§3).
-//! Three kinds of node propose: the node that an operator calls; a pending replica, once all
-//! pending replicas have their keys; and an acceptor that has accepted a step but has not learned
-//! what was chosen.
+//! A ring change takes three *steps* (announce, switch reads, settle), and a *stage* is the state
+//! between two steps. A *pending* replica is a node that gains keys in the change.
+//!
+//! The acceptors are the members of the last settled ring, that is, the ring before the change, so
+//! earlier steps determine them (§3). Three kinds of node propose: the node that an operator calls;
+//! a pending replica, once all pending replicas have their keys; and an acceptor that has accepted
+//! a step but has not learned what was chosen.
 
 use super::{
     CallId, Deserialize, Message, NodeId, NodeSet, Outbox, Proposal, Rebalance, Serialize, State,
@@ -48,11 +51,11 @@ pub enum Round {
     Accept(NodeSet, Option<Proposal>),
 }
 
-/// A call whose proposed change is waiting for the next step to be chosen.
+/// A client request whose proposed change is waiting for the next step to be chosen.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[expect(missing_docs, reason = "the types of the fields explain them")]
 pub struct PendingChange {
-    /// The call to answer once the next step is chosen.
+    /// The client request to answer once the next step is chosen.
     pub call_id: CallId,
     pub proposal: Proposal,
     /// True once this node has proposed the change in phase 2. Until then, a chosen step that

@@ -1,4 +1,8 @@
-//! Steps of a change: proposing, taking and learning them.
+//! The steps of a ring change: proposing, taking and learning them.
+//!
+//! A change is *announced* (writes go to both rings), *switched* (reads go to the new ring), and
+//! *settled* (the old ring is dropped). A *stage* is the state between two steps. *The log* means
+//! the nodes that choose the steps (`log.rs`), and a *pending* replica is a node that gains keys.
 
 use super::{
     Cleanup, Event, Log, Message, NodeId, NodeSet, Outbox, PendingChange, Proposal, Rebalance,

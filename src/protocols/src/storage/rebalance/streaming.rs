@@ -1,5 +1,6 @@
-//! Streams from old replicas to a pending one: the cells and the acceptor state of each key that it
-//! gains.
+//! Streaming to a *pending* replica, which is a node that gains keys in a ring change. The old
+//! replicas (its *sources*) send it the stored versions and the Paxos acceptor state of each such
+//! key.
 
 use alloc::collections::BTreeSet;
 use core::ops::Bound;
@@ -100,7 +101,8 @@ impl Stream {
 }
 
 impl View {
-    /// True if a node has done its part of the stage, and the log waits for it.
+    /// True if a node has done its part of the current stage of the change, and the nodes that
+    /// choose the next step wait for it.
     pub(super) fn is_ready(&self, node: NodeId, stream: &Stream) -> bool {
         match self {
             Self::Settled(_) => false,

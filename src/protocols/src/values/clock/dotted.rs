@@ -220,7 +220,8 @@ mod tests {
 
     fn decodes(versions: &[Version<u8>]) -> bool {
         let bytes = postcard::to_allocvec(versions).expect("versions can be written");
-        postcard::from_bytes::<Siblings<u8>>(&bytes).is_ok_and(|it| it.versions() == versions)
+        postcard::from_bytes::<Siblings<u8>>(&bytes)
+            .is_ok_and(|siblings| siblings.versions() == versions)
     }
 
     #[test]

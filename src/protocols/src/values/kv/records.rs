@@ -192,9 +192,9 @@ impl<C: Element + Ord, R: Element + Ord> Records<C, R> {
                 }
             }
             Some(last) if request_id.serial < last.serial => Seen::Forgotten,
-            // If `since` is before the expired moment, the command's record may have been dropped.
-            // If `since` is not in the past, no store issued it, and the command would still look
-            // new after its record expired.
+            // If `since` is before the moment up to which records have expired, the command's
+            // record may have been dropped. If `since` is not in the past, no store issued it, and
+            // the command would still look new after its record expired.
             _ if request_id.since < self.forgotten || now <= request_id.since => Seen::Forgotten,
             Some(_) | None => Seen::Fresh,
         }

@@ -335,7 +335,8 @@ fn joined<H: Hasher>(hasher: &H, digests: impl IntoIterator<Item = H::Digest>) -
     joined.unwrap_or_else(|| hasher.empty())
 }
 
-/// The places of keyed trees. The tests of `sync` in `tests/tests/protocols` compare whole trees.
+/// The places of keyed trees. The tests of `merkle_sync` in `tests/tests/protocols` compare whole
+/// trees.
 #[cfg(test)]
 mod tests {
     use alloc::string::ToString;

@@ -221,7 +221,7 @@ mod tests {
         let decode = |levels: &[&[u8]]| {
             let levels: Vec<Seq<u8>> = levels
                 .iter()
-                .map(|it| it.iter().copied().collect())
+                .map(|level| level.iter().copied().collect())
                 .collect();
             let bytes = postcard::to_allocvec(&levels).expect("levels can be written");
             postcard::from_bytes::<Log<u8>>(&bytes).ok()

@@ -42,8 +42,8 @@ pub fn moves(old: &Ring, new: &Ring) -> Vec<Move> {
         (range, (old.replica_set(token), new.replica_set(token)))
     });
     let moved = kept.filter(|(_, (old, new))| old != new);
-    let moved = merged(moved).into_iter();
-    moved
+    merged(moved)
+        .into_iter()
         .map(|(range, (old, new))| Move { range, old, new })
         .collect()
 }

@@ -1,5 +1,5 @@
-//! Coverage: the number of transitions by kind of event, and the [`Influence`] of each filter and
-//! attacker.
+//! Coverage: the number of transitions by kind of event, and the [`Influence`] of each input filter
+//! (a bound that withholds timers or messages) and Byzantine node.
 //!
 //! Only transitions that change the state count. A count of zero thus reveals a fault that is
 //! enabled but never has an effect, under which properties would hold vacuously.
@@ -11,7 +11,7 @@ use quorate_machine::{NodeId, NodeSet};
 use serde::{Deserialize, Serialize};
 
 use crate::engine::space::Space;
-use crate::engine::storage::numbers::{Input, short};
+use crate::engine::storage::ids_and_hashes::{Input, short};
 use crate::states::transition_kind::TransitionKind;
 
 /// A kind of event, and the number of transitions in which it changed the state.
@@ -30,8 +30,8 @@ impl fmt::Display for TransitionCount {
     }
 }
 
-/// Whether each filter and attacker of a model has had an effect so far. Each is known by the
-/// clause with which the verdict says that it had none.
+/// Whether each filter and Byzantine node of a model has had an effect so far. The key is the
+/// clause that the verdict prints if it had no effect.
 #[derive(Clone, Default, Serialize, Deserialize)]
 pub(crate) struct Influence(BTreeMap<String, bool>);
 
@@ -48,7 +48,7 @@ impl Influence {
         }
     }
 
-    /// The clauses about all that has had no effect.
+    /// The verdict's clauses for the filters and Byzantine nodes that had no effect.
     pub(crate) fn without_effect(self) -> Vec<String> {
         let idle = self.0.into_iter().filter(|(_, has_effect)| !has_effect);
         idle.map(|(clause, _)| clause).collect()
@@ -84,26 +84,31 @@ impl Space<'_> {
             let clause = format!("the bound {words:?} never withholds an input");
             influence.note(clause, *has_withheld);
         }
-        if let Some(late) = &model.late {
+        if let Some(late) = &model.bounds.late {
             let mut timers = (0..short(self.nodes.len())).flat_map(|node| self.timers(node));
             let clause = format!("the held-back timers, {:?}, are never set", late.words);
             influence.note(clause, timers.any(|timer| !timer.may_fire));
         }
         if let Some(assumption) = &model.assumption {
-            let excludes = (0..short(self.environments.len())).any(|it| self.is_excluded(it));
+            let excludes = (0..short(self.environments.len()))
+                .any(|environment| self.is_excluded(environment));
             let clause = format!("the assumption {:?} excludes no step", assumption.words);
             influence.note(clause, excludes);
         }
     }
 
-    /// Notes which Byzantine nodes have changed a state, and which cuts lie in a message's way.
+    /// Notes which Byzantine nodes have changed a state, and which partitions block a message.
     pub(crate) fn note_attackers(&self, influence: &mut Influence) {
         let model = self.interner.model;
         // The search visits one state of each symmetry class, so what it sees at one node happens
         // at all the nodes that are interchangeable with it.
         let alike = |place: usize| -> NodeSet {
             let node = NodeId(place as u64);
-            let kind = model.symmetric.iter().find(|kind| kind.contains(node));
+            let kind = model
+                .reductions
+                .symmetric
+                .iter()
+                .find(|kind| kind.contains(node));
             kind.copied().unwrap_or(node.into())
         };
         let mut heard = NodeSet::EMPTY;
@@ -118,16 +123,17 @@ impl Space<'_> {
             }
         }
         if model.has_notices() {
-            let mut envelopes = (0..short(self.envelopes.len())).map(|it| self.envelopes.get(it));
+            let mut envelopes =
+                (0..short(self.envelopes.len())).map(|number| self.envelopes.get(number));
             let clause = "no connection ever breaks, so no node gets a notice".to_owned();
-            influence.note(clause, envelopes.any(|it| it.notice.is_some()));
+            influence.note(clause, envelopes.any(|envelope| envelope.notice.is_some()));
         }
         if model.faults.partition_budget == 0 {
             return;
         }
-        let sent =
-            (0..short(self.envelopes.len())).filter(|it| self.envelopes.get(*it).notice.is_none());
-        let links: BTreeSet<(usize, usize)> = sent.map(|it| self.ends(it)).collect();
+        let sent = (0..short(self.envelopes.len()))
+            .filter(|envelope| self.envelopes.get(*envelope).notice.is_none());
+        let links: BTreeSet<(usize, usize)> = sent.map(|envelope| self.ends(envelope)).collect();
         for partition in &model.faults.partitions {
             let blocks = |&(from, to): &(usize, usize)| {
                 let blocks_from = |from| alike(to).iter().any(|to| partition.blocks(from, to));

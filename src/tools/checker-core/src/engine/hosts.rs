@@ -50,7 +50,9 @@ impl Hosts {
             if address.is_empty() {
                 continue;
             }
-            let port = address.rsplit_once(':').map(|(_, it)| it.parse::<u16>());
+            let port = address
+                .rsplit_once(':')
+                .map(|(_, port)| port.parse::<u16>());
             if !matches!(port, Some(Ok(1..))) || address.contains(char::is_whitespace) {
                 return Err(HostsError::Malformed(address));
             }

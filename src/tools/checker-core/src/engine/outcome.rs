@@ -13,11 +13,11 @@ use serde::{Deserialize, Serialize};
 
 use crate::engine::coverage::{self, Influence, TransitionCount};
 use crate::engine::space::Sizes;
-use crate::engine::storage::numbers::bits;
+use crate::engine::storage::ids_and_hashes::bits;
 use crate::engine::storage::table::BITS;
-use crate::properties::property::{Kind, DynProperty};
-use crate::states::action::Action;
 use crate::models::DynModel;
+use crate::properties::property::{DynProperty, Kind};
+use crate::states::action::Action;
 
 /// The condition under which a search stops early.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -44,8 +44,8 @@ pub enum Subsumption {
     IfLarge,
     /// Search by subsumption, however small the model is.
     Always,
-    /// Search by subsumption with a seeded bug, for tests of the
-    /// [oracle](crate::subsumption::compare).
+    /// Search by subsumption with a seeded bug, to test the [comparison with a full
+    /// search](crate::subsumption::compare).
     WithBug(SubsumptionBug),
 }
 
@@ -167,12 +167,13 @@ pub struct Options {
     /// The other steps get a cheaper test, in which they are computed twice. With 5,000 samples or
     /// more, all of them get it, and with fewer, a proportional share does.
     pub samples: usize,
-    /// In a symmetric model, evaluate each property in the images of each state too, and fail if it
-    /// has another value there. Each worker stops doing so after about this number of images.
+    /// In a symmetric model, evaluate each property in the images (permutations of node ids) of
+    /// each state too, and fail if it has another value there. Each worker stops doing so after
+    /// about this number of images.
     pub audited_images: usize,
     /// Count every failing fair suffix against its `recovers` property, even one that fails by
     /// violating safety. The findings are then those of [`DynModel::satisfies`], and can be
-    /// compared with an oracle's.
+    /// compared with those of a brute-force search.
     pub blames_fair_suffixes: bool,
 }
 
@@ -198,7 +199,7 @@ pub struct Progress {
 ///
 /// The property is not named, because the verdict may name another. The search for a shortest
 /// trace may meet another violation first. And a fair suffix that violates safety counts against
-/// its progress property, until a later search finds the safety property to blame.
+/// its liveness property, until a later search finds the safety property to blame.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Violation {
     /// True if some trace is known, which is the result if the search is stopped now.
@@ -240,9 +241,10 @@ pub struct Outcome {
     /// that fuses invisible steps, each worker counts such a step when it computes it, not in every
     /// state.
     pub coverage: Vec<TransitionCount>,
-    /// A clause for each filter and attacker that had no effect in the states of the search.
+    /// A clause for each input filter and Byzantine node that had no effect in the states of the
+    /// search.
     pub without_effect: Vec<String>,
-    /// The progress properties whose goals were met from the start in all those states.
+    /// The liveness properties whose goals were already true in all those states.
     pub always_met: Vec<&'static str>,
     /// The ids to which messages were sent, although the model has no node with such an id.
     pub unknown_receivers: BTreeSet<u64>,
@@ -275,21 +277,21 @@ pub struct Finding {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Verdict {
     /// Every state of the model was explored, and every property holds.
-    Exhausted,
+    Pass,
     /// Every property holds in the states that were explored.
-    Bounded {
+    Inconclusive {
         /// Transitions that the boundary cut off.
         cut_off: usize,
         /// States that were not expanded when the search stopped.
         waiting: usize,
     },
     /// Every property holds in some random runs, which proves nothing of the others.
-    Sampled {
+    PassRandomRuns {
         /// The number of runs.
         runs: u64,
     },
     /// A property is violated, or a `sometimes` is never reached.
-    Refuted {
+    Violation {
         /// Name of the property.
         property: &'static str,
     },
@@ -306,9 +308,9 @@ impl Verdict {
     ) -> Self {
         match (violated, unreached, cut_off, waiting) {
             // An incomplete search cannot refute a `sometimes`.
-            (Some(property), ..) | (None, Some(property), 0, 0) => Self::Refuted { property },
-            (None, None, 0, 0) => Self::Exhausted,
-            (None, ..) => Self::Bounded { cut_off, waiting },
+            (Some(property), ..) | (None, Some(property), 0, 0) => Self::Violation { property },
+            (None, None, 0, 0) => Self::Pass,
+            (None, ..) => Self::Inconclusive { cut_off, waiting },
         }
     }
 }
@@ -316,10 +318,10 @@ impl Verdict {
 impl fmt::Display for Verdict {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Exhausted => f.pad("PASS"),
-            Self::Bounded { .. } => f.pad("INCONCLUSIVE"),
-            Self::Sampled { .. } => f.pad("PASS (random runs)"),
-            Self::Refuted { .. } => f.pad("VIOLATION"),
+            Self::Pass => f.pad("PASS"),
+            Self::Inconclusive { .. } => f.pad("INCONCLUSIVE"),
+            Self::PassRandomRuns { .. } => f.pad("PASS (random runs)"),
+            Self::Violation { .. } => f.pad("VIOLATION"),
         }
     }
 }
@@ -459,7 +461,8 @@ impl Tally {
         let vacuous = findings
             .iter()
             .find(|finding| finding.kind == Kind::Sometimes && finding.steps.is_none());
-        let [violated, vacuous] = [violated, vacuous].map(|it| it.map(|finding| finding.property));
+        let [violated, vacuous] =
+            [violated, vacuous].map(|first| first.map(|finding| finding.property));
         let verdict = Verdict::new(violated, vacuous, self.cut_off, self.waiting);
         let always_met = bits(self.always_met.unwrap_or(0)).map(|at| properties[at].name);
         Outcome {

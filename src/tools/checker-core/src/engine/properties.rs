@@ -1,8 +1,8 @@
-//! The questions that the engine asks of the states that it finds.
+//! Checks the properties, and the soundness of the reductions, in the states that a search finds.
 //!
 //! Begin with [`evaluator`], which evaluates the properties in each visited state.
 //!
-//! - [`fair_suffix`] answers it whether a `recovers` property holds in a state.
+//! - [`fair_suffix`] decides whether a `recovers` property holds in a state.
 //! - [`cycles`] checks `eventually`, after the search, on the whole state graph.
 //! - [`obsolescence_audit`] checks, in a search of its own, that the model drops only messages that
 //!   no longer matter.
@@ -10,6 +10,6 @@
 
 pub(super) mod cycles;
 pub(super) mod evaluator;
-pub(super) mod obsolescence_audit;
 mod fair_suffix;
+pub(super) mod obsolescence_audit;
 pub(crate) mod symmetry_audit;

@@ -1,10 +1,12 @@
 //! The outcome of random runs, in the form that a search gives.
 //!
 //! A verdict needs more than the absence of a violation: the protocol must keep the
-//! [rules](crate::error::Rule), and something must have happened. A [`Sample`] collects that
-//! evidence from finished [runs](Run), so that one piece of code can judge searches and runs alike.
+//! [rules](crate::error::Rule), and something must have happened. A [`Sample`] collects those
+//! results from finished [runs](Run), so that one piece of code can judge searches and runs alike.
 //!
 //! The rules are tested on some of the runs, step by step.
+//!
+//! To *inspect* a step is to test those rules, such as determinism, on it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Instant;
@@ -14,24 +16,24 @@ use quorate_machine::NodeSet;
 use crate::engine::coverage::{self, unheard};
 use crate::engine::outcome::{Finding, Outcome, Verdict};
 use crate::engine::space::Sizes;
+use crate::models::DynModel;
 use crate::nodes::node::Effect;
 use crate::properties::property::Kind;
 use crate::runs::run::Run;
 use crate::states::action::Action;
 use crate::states::state::ModelState;
 use crate::states::transition_kind::{TransitionKind, kind_of};
-use crate::steps::inspector::Inspector;
 use crate::steps::fair_suffix::asks_for_something;
-use crate::models::DynModel;
+use crate::steps::rule_inspector::Inspector;
 
-/// Once the first steps are inspected, one step in this many is, in whole runs.
+/// After the first steps, whole runs are inspected, so that about one step in this many is.
 const STEPS_PER_INSPECTED: usize = 32;
 /// The most steps that are inspected, since the inspector keeps every state that it sees.
 const INSPECTED_MAX: usize = 100_000;
 /// Of the first inspected steps, one in this many gets the expensive tests.
 const INSPECTED_PER_THOROUGH: usize = 25;
 
-/// The evidence of the random runs of one model so far.
+/// The results of the random runs of one model so far.
 pub struct Sample<'w> {
     model: &'w DynModel,
     started: Instant,
@@ -42,8 +44,8 @@ pub struct Sample<'w> {
     inspected: usize,
     /// The number of steps at the beginning that are all inspected.
     inspected_first: usize,
-    /// The number of steps of each kind. An input that an inspected run has offered has an entry,
-    /// even if it has never changed anything.
+    /// The number of steps of each kind. An input that was enabled in an inspected run has an
+    /// entry, even if it has never changed anything.
     times: BTreeMap<String, u64>,
     /// The Byzantine nodes whose messages have changed something.
     heard: NodeSet,
@@ -54,8 +56,8 @@ pub struct Sample<'w> {
 }
 
 impl<'w> Sample<'w> {
-    /// An empty sample of an [enlarged](DynModel::simulation_model) model. The rules are tested on the runs
-    /// that have the first `inspected` steps, and on a share of the later ones.
+    /// An empty sample of a [simulation model](DynModel::simulation_model). The rules are tested on
+    /// the runs that have the first `inspected` steps, and on a share of the later ones.
     ///
     /// Call this and [`Sample::add`] within [`guarded`](crate::nodes::panics::guarded), which
     /// returns the error of a broken rule.
@@ -71,8 +73,8 @@ impl<'w> Sample<'w> {
         let goals = model
             .properties()
             .iter()
-            .filter(|it| matches!(it.kind, Kind::Recovers { .. }))
-            .map(|it| it.name);
+            .filter(|property| matches!(property.kind, Kind::Recovers { .. }))
+            .map(|property| property.name);
         Self {
             model,
             started: Instant::now(),
@@ -81,7 +83,10 @@ impl<'w> Sample<'w> {
             inspector: (!model.expects_violation).then(|| Inspector::new(model, thorough)),
             inspected: 0,
             inspected_first: inspected,
-            times: faults.iter().map(|it| (it.name().to_owned(), 0)).collect(),
+            times: faults
+                .iter()
+                .map(|fault| (fault.name().to_owned(), 0))
+                .collect(),
             heard: NodeSet::EMPTY,
             always_met: goals.filter(|name| !model.is_built_in(name)).collect(),
             reached: BTreeSet::new(),
@@ -128,7 +133,10 @@ impl<'w> Sample<'w> {
             return;
         }
         self.always_met.retain(|name| {
-            let mut goals = model.properties().iter().filter(|it| it.name == *name);
+            let mut goals = model
+                .properties()
+                .iter()
+                .filter(|property| property.name == *name);
             !goals.any(|goal| asks_for_something(model, state, goal))
         });
     }
@@ -148,7 +156,7 @@ impl<'w> Sample<'w> {
         }
     }
 
-    /// Notes the kinds of the inputs that a step offers to later ones.
+    /// Notes the kinds of the inputs that a step enables.
     fn note_offers(&mut self, model: &DynModel, state: &ModelState, effect: &Effect) {
         for sent in &effect.sent {
             if state.node(sent.to).is_none() {
@@ -158,7 +166,7 @@ impl<'w> Sample<'w> {
                 self.times.entry(kind).or_default();
             }
         }
-        for timer in effect.timers.iter().filter(|it| model.may_fire(it)) {
+        for timer in effect.timers.iter().filter(|timer| model.may_fire(timer)) {
             self.times.entry(kind_of("fire", timer)).or_default();
         }
     }
@@ -168,15 +176,15 @@ impl<'w> Sample<'w> {
         let (violated, trace) = violation.unzip();
         let steps_to = |name| {
             let to_violation = trace.as_ref().filter(|_| violated == Some(name));
-            // Nobody asks how long the example of a `sometimes` property is.
+            // The length of the example of a `sometimes` property is never used.
             let to_example = self.reached.contains(name).then_some(0);
             to_violation.map(Vec::len).or(to_example)
         };
         let properties = self.model.properties().iter();
-        let findings = properties.map(|it| Finding {
-            property: it.name,
-            kind: it.kind,
-            steps: steps_to(it.name),
+        let findings = properties.map(|property| Finding {
+            property: property.name,
+            kind: property.kind,
+            steps: steps_to(property.name),
         });
         let mut without_effect = Vec::new();
         if !self.model.never.contains(&TransitionKind::FORGE) {
@@ -200,8 +208,8 @@ impl<'w> Sample<'w> {
             bytes: 0,
             findings: findings.collect(),
             verdict: match violated {
-                Some(property) => Verdict::Refuted { property },
-                None => Verdict::Sampled { runs: self.runs },
+                Some(property) => Verdict::Violation { property },
+                None => Verdict::PassRandomRuns { runs: self.runs },
             },
             trace,
             is_trace_shortest: false,

@@ -3,20 +3,21 @@
 //!
 //! A search *by subsumption* skips a state if a known state has the same [core](crate::subsumption)
 //! and more messages. The states that remain are *maximal*. They are stored in the shared
-//! antichains, and expanded in rounds, lowest *rank* first (see [`backlog`]).
+//! *antichains* (one set of maximal states for each core), and expanded in rounds, lowest *rank*
+//! first (see [`backlog`]).
 //!
 //! # Submodules
 //!
 //! Begin with [`Search`], in this file.
 //!
 //! - [`traces`] walks back from a violation to find a shortest trace.
-//! - [`subsumer`], [`antichains`] and [`backlog`] serve a search by subsumption.
+//! - [`subsumption_worker`], [`antichains`] and [`backlog`] serve a search by subsumption.
 //! - [`process_ownership`] decides which process owns a state, if there are several.
 
 pub(super) mod antichains;
 pub(super) mod backlog;
 pub(super) mod process_ownership;
-pub(super) mod subsumer;
+pub(super) mod subsumption_worker;
 mod traces;
 
 use std::sync::Arc;
@@ -29,18 +30,18 @@ use crate::engine::properties::evaluator::Evaluator;
 use crate::engine::search::antichains::Standing;
 use crate::engine::search::backlog::Backlog;
 use crate::engine::search::process_ownership::Shard;
-use crate::engine::search::subsumer::Subsumer;
+use crate::engine::search::subsumption_worker::Subsumer;
 use crate::engine::space::Space;
 use crate::engine::space::symmetry::Symmetry;
+use crate::engine::storage::ids_and_hashes::{Fingerprint, StateVector, bits, low, short};
 use crate::engine::storage::level::{Chunk, Level};
 use crate::engine::storage::memo::Cache;
-use crate::engine::storage::numbers::{Fingerprint, StateVector, bits, low, short};
 use crate::engine::storage::state_vectors::StateVectors;
 use crate::engine::storage::table::Table;
 use crate::engine::successors::Successors;
 use crate::error::SearchError;
-use crate::steps::inspector::Inspector;
 use crate::models::DynModel;
+use crate::steps::rule_inspector::Inspector;
 
 pub(crate) struct Search<'w> {
     pub(crate) space: Space<'w>,
@@ -94,7 +95,7 @@ impl<'w> Search<'w> {
             space.interner.inspector = Some(Inspector::new(model, options.samples));
         }
         space.is_exact = options.exact;
-        let mut symmetry = Symmetry::new(model.len(), &model.symmetric);
+        let mut symmetry = Symmetry::new(model.len(), &model.reductions.symmetric);
         space.orbits = symmetry.orbits(model.permutations());
         // Each worker holds two levels at a time: the current one and the next.
         let room = options.memory.unwrap_or(256_000_000) / threads / 2;
@@ -189,9 +190,9 @@ impl<'w> Search<'w> {
             subsumer.retain_maximal(&self.space, &mut self.symmetry, &mut sources);
         }
         let mut grown = self.saturate_or_expand(&sources);
-        // A grown state needs no test of the boundary: it has the core of its source, and a
-        // boundary that reads messages ends the search by subsumption. If `add_maximal` rejects the
-        // state, a known state subsumes it and is expanded in its place.
+        // A state that gained messages needs no test of the boundary: it has the core of its
+        // source, and a boundary that reads messages ends the search by subsumption. If
+        // `add_maximal` rejects the state, a known state subsumes it and is expanded in its place.
         while grown.len() > 0 {
             let sources = self.add_maximal((0..grown.len()).map(|at| grown.get(at).0).collect());
             grown = self.saturate_or_expand(&sources);
@@ -278,7 +279,7 @@ impl<'w> Search<'w> {
             let outside = self.batch.extract(|vector, _| self.space.overflows(vector));
             self.tally.cut_off += outside.len();
         }
-        let Some(boundary) = &self.space.interner.model.boundary else {
+        let Some(boundary) = &self.space.interner.model.bounds.boundary else {
             return;
         };
         let outside = self.batch.extract(|vector, key| {
@@ -349,13 +350,13 @@ impl<'w> Search<'w> {
         }
     }
 
-    /// The effects that the model's filters and attackers have had at this worker.
+    /// The effects that the model's input filters and Byzantine nodes have had at this worker.
     pub(crate) fn influence(&self) -> Influence {
         let mut influence = Influence::default();
         let model = self.space.interner.model;
         self.space.note_filters(&mut influence);
         self.space.note_attackers(&mut influence);
-        if let Some(words) = &model.boundary_words {
+        if let Some(words) = &model.bounds.boundary_words {
             let clause = format!("the boundary {words:?} cuts nothing off");
             influence.note(clause, self.tally.cut_off > 0);
         }

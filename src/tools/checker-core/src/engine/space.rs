@@ -16,7 +16,8 @@
 //! every run, thread and process.
 //!
 //! A *fair suffix* is the fair run, once faults end, that checks a `recovers` property. Fair
-//! suffixes run in a `Space` of their own.
+//! suffixes run in a `Space` of their own. A *notice* is the notification that a node gets when a
+//! connection has broken.
 //!
 //! # Submodules
 //!
@@ -43,17 +44,17 @@ use crate::engine::space::interner::{
 };
 use crate::engine::space::obsolescence::Obsolescence;
 use crate::engine::space::orbits::Orbits;
-use crate::engine::storage::interning::{Interned, Lists};
-use crate::engine::storage::memo::{Memo, WordMap};
-use crate::engine::storage::numbers::{
+use crate::engine::storage::ids_and_hashes::{
     ActionId, ENVELOPE, ENVIRONMENT, Fingerprint, Input, NODE, NONE, RETRY, StateVector,
     VectorParts, hash_all, low, mix, short, widen,
 };
+use crate::engine::storage::interning::{Interned, Lists};
+use crate::engine::storage::memo::{Memo, WordMap};
+use crate::models::DynModel;
 use crate::properties::property::NewCall;
 use crate::states::state::{Adversary, Client, Notice, Parts, nobody_waits};
 use crate::values::permutation::Permutation;
 use crate::values::value::fingerprint;
-use crate::models::DynModel;
 
 /// A state vector and its fingerprint.
 pub(crate) type Fingerprinted = (Vec<u32>, Fingerprint);
@@ -167,7 +168,7 @@ pub(crate) struct EnvironmentEntry {
     /// of the call.
     pub(crate) calls: Box<[(u32, u32)]>,
     /// A hash of everything in this environment that decides which steps nodes can take: `calls`,
-    /// whether crashes and partitions remain in the budget, and the current cut.
+    /// whether crashes and partitions remain in the budget, and the current partition.
     pub(crate) offers: u64,
     /// The bit set of the properties that read only the environment, and for which this environment
     /// is a counterexample (or an example, for a `sometimes`).
@@ -446,7 +447,13 @@ impl<'w> Space<'w> {
         EnvironmentEntry {
             // Cached moves are keyed by this hash, so it must cover all that `find_steps` reads
             // from the environment. `partitions > 0` decides whether steps are fused.
-            offers: fingerprint(&(&calls, crashes > 0, partitions > 0, partition, unstarted > 0)),
+            offers: fingerprint(&(
+                &calls,
+                crashes > 0,
+                partitions > 0,
+                partition,
+                unstarted > 0,
+            )),
             calls,
             clients: self.clients.put(fingerprint(&facts.clients), facts.clients),
             adversary: facts.adversary,
@@ -578,6 +585,7 @@ impl<'w> Space<'w> {
         let boundary = self
             .interner
             .model
+            .bounds
             .boundary
             .as_ref()
             .filter(|_| !self.is_starting(vector));
@@ -606,7 +614,9 @@ impl<'w> Space<'w> {
         interner.sort(&mut envelopes);
         Parts::new(
             interner.node_contents(nodes),
-            envelopes.iter().map(|it| interner.envelope_content(*it)),
+            envelopes
+                .iter()
+                .map(|envelope| interner.envelope_content(*envelope)),
             interner.environment_content(environment),
         )
     }
@@ -646,8 +656,8 @@ impl<'w> Space<'w> {
             let notice = self
                 .interner
                 .model
-                .notice(NodeId(from as u64), NodeId(to as u64), kind);
-            let notice = notice.and_then(|notice| self.interner.number_envelope(notice));
+                .notice(NodeId(from as u64), NodeId(to as u64), kind)
+                .and_then(|notice| self.interner.number_envelope(notice));
             self.register(Origin::Notice);
             self.notices
                 .insert(link, kind as u32, notice.expect("the model has notices"))
@@ -772,7 +782,9 @@ impl<'w> Space<'w> {
         let stutters =
             effects.after == node && effects.sent.is_empty() && effects.observation == NONE;
         let marks = match (stutters, effects.timers.is_empty(), input) {
-            (true, true, Input::Message(_)) if self.interner.model.is_fair_suffix => return NONE,
+            (true, true, Input::Message(_)) if self.interner.model.liveness.is_fair_suffix => {
+                return NONE;
+            }
             (true, true, _) => STUTTERS | IDLE,
             (true, false, _) => STUTTERS,
             (false, ..) => 0,
@@ -817,11 +829,11 @@ impl<'w> Space<'w> {
             remaining.all(|timer| timer.number != *number)
         });
         effects.extend(sent.into_iter().chain(timers).chain(ended));
-        let numbered = match input {
+        let by_number = match input {
             Input::Timer(at) => Input::Timer(self.timers(before)[at as usize].number),
             Input::Message(_) | Input::Call(_) | Input::Boot(_) | Input::Crash => input,
         };
-        let numbered = self.inputs.put(mix(0, numbered.key().into()), numbered);
+        let numbered = self.inputs.put(mix(0, by_number.key().into()), by_number);
         self.fired.resize(self.inputs.len(), 0);
         self.stepped.push(StepEntry {
             after,
@@ -909,7 +921,8 @@ impl<'w> Space<'w> {
 
     /// The number of the call with this index in a [rerun](crate::steps::rerun).
     pub(crate) fn rerun_number(&self, call: usize) -> u32 {
-        self.rules.scripts.iter().sum::<u32>() + short(self.interner.model.new_calls.len() + call)
+        self.rules.scripts.iter().sum::<u32>()
+            + short(self.interner.model.liveness.new_calls.len() + call)
     }
 
     /// The clients after a node crashed.
@@ -1028,7 +1041,7 @@ impl<'w> Space<'w> {
         number
     }
 
-    /// The environments after each possible cut, or after the partition heals.
+    /// The environments after each possible partition, or after the partition heals.
     pub(crate) fn partitions(&mut self, environment: u32) -> Box<[u32]> {
         if let Some(known) = &self.environments.get(environment).partitions {
             return known.clone();

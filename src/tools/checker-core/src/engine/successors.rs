@@ -4,6 +4,10 @@
 //! looked up among the visited states. Most successors have been visited before, so the full vector
 //! is built only on demand.
 //!
+//! The *environment* is the part of a state outside the nodes and the messages: the clients, the
+//! history variables and the fault budget. A *move* is one step of one node, or one change of the
+//! network.
+//!
 //! # Submodules
 //!
 //! This file holds the batch. To see how it is filled, begin with [`expansion`].
@@ -21,10 +25,10 @@ use smallvec::SmallVec;
 
 use crate::engine::space::Space;
 use crate::engine::space::orbits::{Images, Orbits};
-use crate::engine::storage::memo::scale;
-use crate::engine::storage::numbers::{
+use crate::engine::storage::ids_and_hashes::{
     ENVELOPE, ENVIRONMENT, Fingerprint, NODE, NONE, StateVector, low, short,
 };
+use crate::engine::storage::memo::scale;
 use crate::engine::storage::state_vectors::StateVectors;
 use crate::engine::successors::moves::{Moves, Source};
 
@@ -118,7 +122,10 @@ impl Successors {
             let added = self.added(difference);
             // A message to a Byzantine node changes what that node can forge, so a state with the
             // message does not subsume a state without it.
-            if added.iter().any(|it| space.is_to_byzantine(*it)) {
+            if added
+                .iter()
+                .any(|envelope| space.is_to_byzantine(*envelope))
+            {
                 continue;
             }
             for envelope in added {
@@ -280,7 +287,7 @@ impl Successors {
         for envelope in self.moves.dropped(made) {
             let at = numbers[start + count + 1..]
                 .iter()
-                .position(|it| it == envelope);
+                .position(|number| number == envelope);
             numbers.swap_remove(start + count + 1 + at.expect("the message is there"));
         }
         for envelope in self.added(difference) {

@@ -4,17 +4,18 @@ use std::collections::{HashMap, HashSet};
 
 use quorate_machine::{NodeId, NodeSet};
 
+use crate::models::DynModel;
 use crate::nodes::node::{DynNode, Effect};
 use crate::states::action::Action;
 use crate::states::ghost::DynGhost;
-use crate::states::state::{AnyEnvelope, Client, Environment, Failure, ModelState};
+use crate::states::state::{Client, DynEnvelope, Environment, Failure, ModelState};
 use crate::states::symmetry_signature::{Permute, Signature};
 use crate::values::permutation::Permutation;
 use crate::values::value::{DynValue, Shared, fingerprint};
-use crate::models::DynModel;
 
 impl Permutation {
-    /// Permutes the nodes of the partition with index `partition`, and returns the index of the resulting cut.
+    /// Permutes the nodes of the partition with index `partition`, and returns the index of the
+    /// result.
     fn partition(&self, model: &DynModel, partition: usize) -> usize {
         let partitions = &model.faults.partitions;
         let image = self.find_partition(partitions, &partitions[partition]);
@@ -30,7 +31,9 @@ impl Permutation {
         ghost: DynGhost,
     ) -> Environment {
         let mut adversary = environment.adversary;
-        adversary.partition = adversary.partition.map(|partition| self.partition(model, partition));
+        adversary.partition = adversary
+            .partition
+            .map(|partition| self.partition(model, partition));
         let clients = environment.clients.iter().map(|client| Client {
             waiting: client.waiting.map(|node| self.node(node)),
             ..*client
@@ -57,7 +60,7 @@ impl Permutation {
 
 impl DynModel {
     fn permuter(&self) -> &dyn Permute {
-        let permute = self.permute.as_ref();
+        let permute = self.reductions.permute.as_ref();
         &**permute.expect("some nodes were declared symmetric")
     }
 
@@ -68,9 +71,9 @@ impl DynModel {
     pub(crate) fn permuted_envelope(
         &self,
         permutation: &Permutation,
-        envelope: &AnyEnvelope,
-    ) -> Shared<AnyEnvelope> {
-        Shared::new(AnyEnvelope {
+        envelope: &DynEnvelope,
+    ) -> Shared<DynEnvelope> {
+        Shared::new(DynEnvelope {
             to: permutation.node(envelope.to),
             from: permutation.node(envelope.from),
             position: envelope.position,
@@ -84,7 +87,7 @@ impl DynModel {
     }
 
     pub(crate) fn permuted_effect(&self, permutation: &Permutation, effect: &Effect) -> Effect {
-        let envelope = |sent: &Shared<AnyEnvelope>| self.permuted_envelope(permutation, sent);
+        let envelope = |sent: &Shared<DynEnvelope>| self.permuted_envelope(permutation, sent);
         let timer = |timer| self.permuted_timer(permutation, timer);
         let event = |event| self.permuter().event(permutation, event);
         Effect {
@@ -112,7 +115,7 @@ impl DynModel {
     pub(crate) fn envelope_signature(
         &self,
         signature: &Signature<'_>,
-        envelope: &AnyEnvelope,
+        envelope: &DynEnvelope,
     ) -> u64 {
         let from = signature.of_id(envelope.from);
         let to = signature.of_id(envelope.to);
@@ -130,7 +133,7 @@ pub(crate) struct Images<'a> {
     pub(crate) model: &'a DynModel,
     pub(crate) permutation: &'a Permutation,
     nodes: HashMap<DynNode, DynNode>,
-    envelopes: HashMap<Shared<AnyEnvelope>, Shared<AnyEnvelope>>,
+    envelopes: HashMap<Shared<DynEnvelope>, Shared<DynEnvelope>>,
     ghosts: HashMap<DynGhost, DynGhost>,
 }
 
@@ -177,7 +180,7 @@ impl<'a> Images<'a> {
         }
     }
 
-    fn envelope(&mut self, envelope: &Shared<AnyEnvelope>) -> Shared<AnyEnvelope> {
+    fn envelope(&mut self, envelope: &Shared<DynEnvelope>) -> Shared<DynEnvelope> {
         let model = self.model;
         let permutation = self.permutation;
         self.envelopes
@@ -213,7 +216,9 @@ impl<'a> Images<'a> {
                 node: permutation.node(*node),
                 lost: *lost,
             },
-            Action::Partition(partition) => Action::Partition(permutation.partition(self.model, *partition)),
+            Action::Partition(partition) => {
+                Action::Partition(permutation.partition(self.model, *partition))
+            }
             Action::Heal => Action::Heal,
             Action::Reset { from, to, kept } => Action::Reset {
                 from: permutation.node(*from),

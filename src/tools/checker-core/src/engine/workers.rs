@@ -1,9 +1,10 @@
 //! The search level by level, by one worker or by many, in one process or in several.
 //!
-//! Each worker is an engine of its own, and the workers of a process share the set of visited keys.
-//! The worker that finds a state also expands it, because similar states then stay together and the
-//! worker's caches stay effective. A worker that runs out of states asks the others for some of
-//! theirs (see [`exchange`]). `search/process_ownership.rs` divides the states among processes.
+//! Each worker is a thread with its own interned values and caches, and the workers of a process
+//! share the set of visited *keys* (state fingerprints). The worker that finds a state also expands
+//! it, because similar states then stay together and the worker's caches stay effective. A worker
+//! that runs out of states asks the others for some of theirs (see [`exchange`]).
+//! `search/process_ownership.rs` divides the states among processes.
 //!
 //! After each level the workers exchange their *tallies* (their counts and findings), and all reach
 //! the same decision on whether to continue. So counts, verdict and trace are the same for any
@@ -53,9 +54,9 @@ use crate::engine::workers::exchange::{Decoder, Encoder, Parcel};
 use crate::engine::workers::message::{Message, Packet, Status};
 use crate::engine::workers::processes::{Greeting, Processes};
 use crate::error::{CheckError, SearchError};
+use crate::models::DynModel;
 use crate::nodes::panics::{guarded, raise};
 use crate::nodes::watchdog::resident_megabytes;
-use crate::models::DynModel;
 
 /// The maximum number of chunks that a worker hands to an idle worker at a time.
 const CHUNKS_MAX: usize = 128;
@@ -132,7 +133,10 @@ fn encode(value: &impl Serialize) -> Vec<u8> {
 
 impl Team {
     fn len(&self) -> usize {
-        let hosts = self.processes.as_ref().map(|it| it.hosts.addresses().len());
+        let hosts = self
+            .processes
+            .as_ref()
+            .map(|processes| processes.hosts.addresses().len());
         self.inboxes.len() * hosts.unwrap_or(1)
     }
 
@@ -460,9 +464,9 @@ impl Worker<'_, '_> {
         let me = self.me;
         let count = self.peers.len();
         let team = self.team;
-        let others = (1..count).map(|after| (me + after) % count);
         // With subsumption a state must stay in the process that has the antichain of its core.
-        let mut others = others
+        let mut others = (1..count)
+            .map(|after| (me + after) % count)
             .filter(|other| team.antichains.is_none() || team.here().contains(other))
             .peekable();
         loop {
@@ -575,7 +579,12 @@ impl Worker<'_, '_> {
                 .extend(&self.search.space.interner.unknown_receivers);
             // Resuming a finished search restores its counts but loads no antichains. The empty
             // antichains must not overwrite those counts.
-            if let Some(shared) = self.team.antichains.as_ref().filter(|it| it.cores() > 0) {
+            if let Some(shared) = self
+                .team
+                .antichains
+                .as_ref()
+                .filter(|antichains| antichains.cores() > 0)
+            {
                 own.sizes.message_sets = shared.sets();
                 own.subsumed = Some(Subsumed {
                     cores: shared.cores(),

@@ -5,11 +5,11 @@ use quorate_machine::NodeSet;
 use crate::faults::byzantine::{Derivation, Forge};
 use crate::faults::network::Network;
 use crate::faults::tampering::Tampering;
+#[cfg(doc)]
+use crate::models::ClusterModel;
 use crate::nodes::node::DiskModel;
 use crate::states::action::Partition;
 use crate::values::value::DynValue;
-#[cfg(doc)]
-use crate::models::ClusterModel;
 
 /// The faults of a model.
 #[derive(Clone)]
@@ -35,7 +35,7 @@ pub struct Faults {
     pub(crate) derivation: Option<Derivation>,
     /// The number of messages that [`ClusterModel::byzantine_any_of`] was given.
     pub(crate) listed_forgeries: Option<usize>,
-    /// The means to damage messages in a random run, if the adversary permits that.
+    /// The functions that corrupt messages in a random run, if Byzantine nodes may do so.
     pub(crate) tampering: Option<Tampering>,
     /// True if the nodes sign with symbolic keys.
     pub(crate) has_signatures: bool,

@@ -4,10 +4,10 @@ use std::sync::Arc;
 
 use quorate_machine::{Machine, NodeId, NodeSet};
 
-use crate::states::state::{AnyEnvelope, Envelope};
-use crate::values::value::DynValue;
 #[cfg(doc)]
 use crate::models::ClusterModel;
+use crate::states::state::{DynEnvelope, Envelope};
+use crate::values::value::DynValue;
 
 /// The messages that a Byzantine node can forge, given the protocol's message types and signatures.
 ///
@@ -51,7 +51,7 @@ impl<M: Machine> Byzantine<M> for AnyOf<M::Message> {
 
 /// A [`Byzantine`] with its types erased.
 pub(crate) type Forge =
-    Arc<dyn Fn(NodeId, &[&AnyEnvelope]) -> Vec<(NodeId, DynValue)> + Send + Sync>;
+    Arc<dyn Fn(NodeId, &[&DynEnvelope]) -> Vec<(NodeId, DynValue)> + Send + Sync>;
 
 pub(crate) fn erase_adversary<M: Machine>(adversary: impl Byzantine<M> + 'static) -> Forge {
     Arc::new(move |me, seen| {
@@ -66,9 +66,10 @@ pub(crate) fn erase_adversary<M: Machine>(adversary: impl Byzantine<M> + 'static
 /// The way in which [`ClusterModel::byzantine_from`] has made a model's adversary.
 #[derive(Clone)]
 pub(crate) struct Derivation {
-    /// The adversary's entry in the model's premises.
+    /// The adversary's entry among the assumptions that the verdict lists.
     pub(crate) premise: String,
-    /// Given other Byzantine nodes and all nodes of another cluster, makes its adversary and premise.
+    /// Builds the adversary and its premise for another cluster, given its Byzantine nodes and all
+    /// its nodes.
     pub(crate) again:
         Arc<dyn Fn(NodeSet, NodeSet) -> Result<(Forge, String), String> + Send + Sync>,
 }

@@ -15,8 +15,9 @@ use crate::values::permutation::{Content, content};
 /// The largest model in which a `NodeSet` ranges over all sets of nodes by default.
 const ALL_SETS_NODES_MAX: usize = 8;
 
-/// The values from which [`ClusterModel::byzantine_from`](crate::model::ClusterModel::byzantine_from) builds
-/// messages of the type `M`. Each bound applies to a type, wherever that occurs in a message.
+/// The values from which
+/// [`ClusterModel::byzantine_from`](crate::model::ClusterModel::byzantine_from) builds messages of
+/// the type `M`. Each bound applies to a type, wherever that occurs in a message.
 ///
 /// | type | values, unless [`Domains::values`] lists them |
 /// |---|---|
@@ -117,7 +118,9 @@ impl<M: Value> Domains<M> {
         words: &str,
         is_excluded: impl Fn(&T) -> bool + Send + Sync + 'static,
     ) -> Self {
-        let is_unsigned = move |it: &Content| decode_exactly(it).is_some_and(|it| is_excluded(&it));
+        let is_unsigned = move |content: &Content| {
+            decode_exactly(content).is_some_and(|statement| is_excluded(&statement))
+        };
         self.bounds.unsigned.push(Arc::new(is_unsigned));
         self.bounds.assumed.push(type_name::<T>());
         self.bounds.words.push(words.to_owned());
@@ -201,7 +204,11 @@ impl Bounds {
     pub(super) fn complete_for<M: Value>(&mut self, all: NodeSet) -> Result<Shape, String> {
         let mut named: Vec<TypeName> = self.listed.keys().copied().collect();
         named.extend(self.filters.iter().map(|(name, _)| name));
-        let mut words: Vec<String> = self.listed.values().map(|it| it.words.clone()).collect();
+        let mut words: Vec<String> = self
+            .listed
+            .values()
+            .map(|listed| listed.words.clone())
+            .collect();
         self.list_defaults(all);
         let shape = Shape::of::<M>(&self.samples()?)?;
         words.extend(self.defaults_in_use(&shape, &named)?);
@@ -231,7 +238,10 @@ impl Bounds {
         }
         for &name in self.lengths.keys().chain(&self.one_per_signer) {
             let part = find(name)?;
-            let has_signers = part.parts.last().is_some_and(|it| it.form == Form::Signed);
+            let has_signers = part
+                .parts
+                .last()
+                .is_some_and(|last| last.form == Form::Signed);
             if !part.is_collection() || self.one_per_signer.contains(name) && !has_signers {
                 return Err(format!(
                     "`{}` does not fit its bound: `.lengths` takes a list, a set or a map, and \

@@ -31,7 +31,7 @@ fn assemble(form: Form, mut parts: Vec<Content>) -> Content {
         },
         Layout::Tuple => Data::Tuple { values: parts },
         Layout::Named(names) => Data::Struct {
-            fields: names.iter().map(|&it| it.into()).zip(parts).collect(),
+            fields: names.iter().map(|&name| name.into()).zip(parts).collect(),
         },
     };
     match form {
@@ -149,14 +149,16 @@ impl<'a> Builder<'a> {
             Form::Bool => vec![Content::Bool(false), Content::Bool(true)],
             Form::Enum => parts.concat(),
             Form::Option => {
-                let some = parts[0].iter().map(|it| assemble(form, vec![it.clone()]));
+                let some = parts[0]
+                    .iter()
+                    .map(|inner| assemble(form, vec![inner.clone()]));
                 some.chain([Content::Option(None)]).collect()
             }
             Form::Signed => self.signed(shape, &parts[1]),
             Form::List | Form::Set | Form::Map => self.collections(shape, &product(parts)?)?,
             Form::Unit | Form::Tuple | Form::Struct(..) | Form::Variant { .. } => {
                 let all = product(parts)?.into_iter();
-                all.map(|it| assemble(form, it.into_iter().cloned().collect()))
+                all.map(|combination| assemble(form, combination.into_iter().cloned().collect()))
                     .collect()
             }
         })
@@ -164,11 +166,16 @@ impl<'a> Builder<'a> {
 
     /// The only source of signatures: the keys of the Byzantine nodes, and what has been received.
     fn signed(&self, shape: &Shape, statements: &[Content]) -> Vec<Content> {
-        let received = self.seen.iter().filter(|it| self.has_shape(it, shape));
-        let mut signed: Vec<Content> = received.map(|&it| it.clone()).collect();
+        let received = self.seen.iter().filter(|seen| self.has_shape(seen, shape));
+        let mut signed: Vec<Content> = received.map(|&signed| signed.clone()).collect();
         for by in self.byzantine {
             for statement in statements {
-                if self.bounds.unsigned.iter().any(|it| it(statement)) {
+                if self
+                    .bounds
+                    .unsigned
+                    .iter()
+                    .any(|is_unsigned| is_unsigned(statement))
+                {
                     continue;
                 }
                 let signature = sign(&Symbolic(by), statement);
@@ -185,16 +192,23 @@ impl<'a> Builder<'a> {
     /// The lists, sets or maps of `elements`. An element of a map has two parts, and others one.
     fn collections(&self, shape: &Shape, elements: &[Vec<&Content>]) -> Option<Vec<Content>> {
         let has_distinct_signers = self.bounds.one_per_signer.contains(shape.name);
-        let signers: Vec<_> = elements.iter().map(|it| author(it.last()?)).collect();
+        let signers: Vec<_> = elements
+            .iter()
+            .map(|element| author(element.last()?))
+            .collect();
         let next = |chosen: &[usize]| {
             // The elements of a set and the keys of a map increase strictly.
             let first = match chosen.last() {
                 Some(&last) if shape.form != Form::List => {
-                    elements.partition_point(|it| it[0] <= elements[last][0])
+                    elements.partition_point(|element| element[0] <= elements[last][0])
                 }
                 Some(_) | None => 0,
             };
-            let is_repeated = |at: usize| chosen.iter().any(|&it| signers[it] == signers[at]);
+            let is_repeated = |at: usize| {
+                chosen
+                    .iter()
+                    .any(|&earlier| signers[earlier] == signers[at])
+            };
             let allowed =
                 (first..elements.len()).filter(|&at| !has_distinct_signers || !is_repeated(at));
             allowed.collect()
@@ -212,7 +226,7 @@ impl<'a> Builder<'a> {
         }
         let collections = found.iter().map(|chosen| {
             let parts = chosen.iter().flat_map(|&at| &elements[at]);
-            assemble(shape.form, parts.map(|&it| it.clone()).collect())
+            assemble(shape.form, parts.map(|&part| part.clone()).collect())
         });
         Some(collections.collect())
     }
@@ -224,7 +238,12 @@ impl<'a> Builder<'a> {
         let has_form = match shape.form {
             Form::Unknown => false,
             Form::Listed => return (self.bounds.listed[shape.name].is_of_type)(value),
-            Form::Enum => return shape.parts.iter().any(|it| self.has_shape(value, it)),
+            Form::Enum => {
+                return shape
+                    .parts
+                    .iter()
+                    .any(|variant| self.has_shape(value, variant));
+            }
             Form::Unit => *value == Content::Unit,
             Form::Bool => matches!(value, Content::Bool(_)),
             Form::Option => matches!(value, Content::Option(_)),
@@ -233,11 +252,12 @@ impl<'a> Builder<'a> {
             Form::Tuple => has_all_parts && matches!(value, Content::Tuple(_)),
             Form::Signed => has_all_parts && author(value).is_some(),
             Form::Struct(name, _) => {
-                has_all_parts && matches!(value, Content::Struct(it) if it.name == name)
+                has_all_parts && matches!(value, Content::Struct(found) if found.name == name)
             }
             Form::Variant { of, name, .. } => {
                 has_all_parts
-                    && matches!(value, Content::Enum(it) if it.name == of && it.variant == name)
+                    && matches!(value, Content::Enum(found)
+                        if found.name == of && found.variant == name)
             }
         };
         let mut parts = parts.into_iter().zip(shape.parts.iter().cycle());
@@ -256,7 +276,9 @@ fn product(parts: &[Values]) -> Option<Vec<Vec<&Content>>> {
     let mut choices = vec![Vec::new()];
     for values in parts {
         let longer = choices.iter().flat_map(|chosen: &Vec<&Content>| {
-            values.iter().map(move |it| [&chosen[..], &[it]].concat())
+            values
+                .iter()
+                .map(move |next| [&chosen[..], &[next]].concat())
         });
         choices = longer.collect();
     }

@@ -18,7 +18,9 @@ pub(super) type Samples = BTreeMap<TypeName, Vec<u8>>;
 /// The name of a type without the paths of its modules, such as `Vec<Signed<Vote>>`.
 pub(super) fn short(name: &str) -> String {
     let pieces = name.split_inclusive(['<', '(', '[', ',', ' ']);
-    pieces.filter_map(|it| it.rsplit("::").next()).collect()
+    pieces
+        .filter_map(|piece| piece.rsplit("::").next())
+        .collect()
 }
 
 /// A type or a variant, with the types of its parts.
@@ -86,7 +88,10 @@ impl Shape {
                 format!("the messages of the Byzantine nodes cannot be derived: {error}")
             })?;
             let parts = shape.all_parts();
-            let now = parts.iter().filter(|it| it.form != Form::Unknown).count();
+            let now = parts
+                .iter()
+                .filter(|part| part.form != Form::Unknown)
+                .count();
             if std::mem::replace(&mut known, now) == now {
                 return Err(
                     "a `Deserialize` in the messages skips a part of its type: list \
@@ -180,7 +185,7 @@ impl<'a, 'de> Tracer<'a, 'de> {
     }
 
     fn unlisted(&self) -> Error {
-        let path: Vec<String> = self.around.iter().rev().map(|it| short(it)).collect();
+        let path: Vec<String> = self.around.iter().rev().map(|name| short(name)).collect();
         Error::custom(format!(
             "the `{}` has no domain: list the values of one of these types with `.values(..)`",
             path.join("` in `")
@@ -265,7 +270,7 @@ impl<'de> Deserializer<'de> for Tracer<'_, 'de> {
             let unlisted = tracer.unlisted();
             let mut parts = tracer.parts(Form::Enum, variants.len());
             let shapes = parts.shapes.as_slice();
-            let index = shapes.iter().position(|it| !it.is_known()).unwrap_or(0);
+            let index = shapes.iter().position(|shape| !shape.is_known()).unwrap_or(0);
             visitor.visit_enum(Variant {
                 tracer: parts.skipping(index).ok_or(unlisted)?,
                 of,
@@ -310,7 +315,9 @@ impl<'de> de::SeqAccess<'de> for Parts<'_, 'de> {
         &mut self,
         seed: S,
     ) -> Result<Option<S::Value>, Error> {
-        self.skipping(0).map(|it| seed.deserialize(it)).transpose()
+        self.skipping(0)
+            .map(|deserializer| seed.deserialize(deserializer))
+            .transpose()
     }
 }
 

@@ -27,7 +27,12 @@ pub(crate) fn parts_of(value: &Content) -> Vec<&Content> {
         Content::Struct(value) => &value.data,
         Content::Enum(value) => &value.data,
         Content::Seq(parts) | Content::Tuple(parts) => return parts.iter().collect(),
-        Content::Map(entries) => return entries.iter().flat_map(|(key, it)| [key, it]).collect(),
+        Content::Map(entries) => {
+            return entries
+                .iter()
+                .flat_map(|(key, value)| [key, value])
+                .collect();
+        }
         Content::Option(part) => return part.as_deref().into_iter().collect(),
         Content::Unit
         | Content::Bool(_)
@@ -51,7 +56,10 @@ pub(super) fn parts_mut(value: &mut Content) -> Vec<&mut Content> {
         Content::Enum(value) => &mut value.data,
         Content::Seq(parts) | Content::Tuple(parts) => return parts.iter_mut().collect(),
         Content::Map(entries) => {
-            return entries.iter_mut().flat_map(|(key, it)| [key, it]).collect();
+            return entries
+                .iter_mut()
+                .flat_map(|(key, value)| [key, value])
+                .collect();
         }
         Content::Option(part) => return part.as_deref_mut().into_iter().collect(),
         Content::Unit
@@ -71,15 +79,15 @@ pub(super) fn parts_mut(value: &mut Content) -> Vec<&mut Content> {
 
 /// The author of `value`, if that is a `Signed`.
 pub(super) fn author(value: &Content) -> Option<NodeId> {
-    let Content::Struct(it) = value else {
+    let Content::Struct(record) = value else {
         return None;
     };
     // A user may have a type of the same name.
-    let Data::Struct { fields } = &it.data else {
+    let Data::Struct { fields } = &record.data else {
         return None;
     };
     let has_its_fields = fields.iter().map(|(name, _)| name).eq(SIGNED_FIELDS);
-    (it.name == "Signed" && has_its_fields).then(|| node_id(&fields[AUTHOR].1))?
+    (record.name == "Signed" && has_its_fields).then(|| node_id(&fields[AUTHOR].1))?
 }
 
 /// Calls `visit` with every `Signed` in `value` and its author, including those inside another.
@@ -95,7 +103,7 @@ pub(crate) fn each_signed<'a>(value: &'a Content, visit: &mut dyn FnMut(NodeId, 
 
 /// The signatures in `value` that stand outside a `Signed`, as in a compact certificate.
 pub(crate) fn bare_signatures(value: &Content) -> Vec<&Content> {
-    if matches!(value, Content::Struct(it) if it.name == "Signature") {
+    if matches!(value, Content::Struct(record) if record.name == "Signature") {
         vec![value]
     } else if author(value).is_some() {
         bare_signatures(parts_of(value)[STATEMENT])

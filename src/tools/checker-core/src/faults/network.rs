@@ -4,7 +4,7 @@ use std::fmt;
 
 use serde::Serialize;
 
-use crate::states::state::AnyEnvelope;
+use crate::states::state::DynEnvelope;
 
 /// The faults that a model's messages may suffer. Every network may delay them for any time.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize, schemars::JsonSchema)]
@@ -43,9 +43,10 @@ impl Network {
         }
     }
 
-    pub(crate) fn is_one_queue(self, one: &AnyEnvelope, other: &AnyEnvelope) -> bool {
+    pub(crate) fn is_one_queue(self, one: &DynEnvelope, other: &DynEnvelope) -> bool {
         if self.is_ordered() {
-            // An overtaken notice is alone in a queue of its own.
+            // A disconnect notification that a later message has overtaken is alone in a queue of
+            // its own.
             one == other || one.is_queued_on(other.link()) && other.is_queued_on(one.link())
         } else {
             one.link() == other.link() && one.message == other.message

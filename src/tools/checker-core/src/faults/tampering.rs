@@ -2,7 +2,8 @@
 //!
 //! A search must list what a Byzantine node sends, so a model bounds that list. A random run need
 //! not list anything. There the node can send **any** message in which each signature is its own or
-//! one that it has received. [`damage`](crate::faults::damage) makes such messages.
+//! one that it has received. [`message_corruption`](crate::faults::message_corruption) makes such
+//! messages.
 
 use std::sync::Arc;
 
@@ -14,7 +15,7 @@ use crate::values::value::DynValue;
 /// True for a statement that the Byzantine nodes are assumed not to sign.
 pub(super) type IsUnsigned = Arc<dyn Fn(&Content) -> bool + Send + Sync>;
 
-/// The means to take a protocol's messages apart, and to put them together again.
+/// The functions that convert a protocol's messages to trees and back.
 #[derive(Clone)]
 pub(crate) struct Tampering {
     tree: fn(&DynValue) -> Content,
@@ -27,7 +28,7 @@ pub(crate) struct Tampering {
 }
 
 impl Tampering {
-    /// The means for messages of the type `M`.
+    /// The functions for messages of the type `M`.
     pub(crate) fn of<M: Value>() -> Self {
         Self {
             tree: |message| content(message.typed::<M>()),

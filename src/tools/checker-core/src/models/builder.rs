@@ -14,9 +14,9 @@ pub(crate) mod safety;
 
 pub(crate) mod refinement;
 
-mod progress;
+mod liveness;
 
-// The means to make a model finite, and then smaller.
+// The bounds that make a model finite, and the reductions that make it smaller.
 pub(crate) mod bounds;
 pub(crate) mod reductions;
 

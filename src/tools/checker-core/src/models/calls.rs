@@ -1,5 +1,9 @@
 //! Models whose clients wait for answers, such as those of a [`Protocol`]: the numbering of calls,
 //! the history of the clients' calls and answers, and the properties that apply to every protocol.
+//!
+//! A *call* is a client request. Its *answer* is a reply, a refusal (the call had no effect), or an
+//! unknown outcome. A client's *script* is its list of calls, and its *contacts* are the nodes that
+//! it may call.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -12,10 +16,11 @@ use quorate_machine::encoding::encode;
 use quorate_machine::protocol::{Answer, Member, Numbered, Protocol};
 use quorate_machine::{CallId, Machine, NodeId, NodeSet, Value};
 
-use crate::nodes::node::{AnyMachine, downcast_machines, erase_machines};
+use crate::models::ClusterModel;
+use crate::models::dyn_model::NamedEncoding;
+use crate::nodes::node::{DynMachine, downcast_machines, erase_machines};
 use crate::nodes::variant::Variant;
-use crate::properties::named::Property;
-use crate::properties::property::Within;
+use crate::properties::property::{Property, Within};
 use crate::properties::scope::{observed, of_clients};
 use crate::states::action::Partition;
 use crate::states::ghost::Ghost;
@@ -23,8 +28,6 @@ use crate::states::state::{NEW_CALL, nobody_waits};
 use crate::values::permutation::Permutation;
 use crate::values::symbolic_keys::Symbolic;
 use crate::values::value::DynValue;
-use crate::models::ClusterModel;
-use crate::models::dyn_model::NamedEncoding;
 
 /// The property that, once faults end, each call gets a reply or is given up, unless
 /// its node has crashed. A refused call is retried. See [`ClusterModel::returns_within`].
@@ -37,9 +40,9 @@ pub const RETURNS_ONCE: Property = Property {
     name: "a call returns at most once, at its own node",
     meaning: "No call is answered twice, or by another node.",
 };
-/// The name of the property that some call gets a reply, so that [`ClusterModel::linearizable`] does not
-/// hold vacuously. In addition, each of the first 32 scripted calls has a property of its own,
-/// which says that the call gets a reply in some state.
+/// The name of the property that some call gets a reply, so that [`ClusterModel::linearizable`]
+/// does not hold vacuously. In addition, each of the first 32 scripted calls has a property of its
+/// own, which says that the call gets a reply in some state.
 pub const REPLIES: &str = "some call gets a reply";
 /// The property that [`ClusterModel::linearizable`] adds.
 pub const LINEARIZABLE: Property = Property {
@@ -101,8 +104,8 @@ pub type MachineOf<P> = Variant<Member<P>>;
 pub type OperationOf<'a, P> = Operation<'a, <P as Protocol>::Call, <P as Protocol>::Reply>;
 
 /// A function that checks a history for linearizability against the sequential specification that
-/// [`ClusterModel::linearizable`] was given. The second argument converts each reply of the specification
-/// into an `DynValue`, so that it can be compared with the replies in the history.
+/// [`ClusterModel::linearizable`] was given. The second argument converts each reply of the
+/// specification into a `DynValue`, so that it can be compared with the replies in the history.
 pub type HistoryCheck<C, R> =
     Arc<dyn Fn(&[Operation<'_, C, DynValue>], fn(R) -> DynValue, Limits) -> Report + Send + Sync>;
 
@@ -159,10 +162,10 @@ impl<C: Value, R: Value> CallHistory<C, R> {
         accepted.collect()
     }
 
-    /// Records from now on which client makes each call. Pass this to [`ClusterModel::with_ghost`], for a
-    /// property about the calls of one client. The id of a call does not tell its client, once a
-    /// simulation draws or repeats calls. A playground has further clients, whose indices follow
-    /// those of the scripts.
+    /// Records from now on which client makes each call. Pass this to [`ClusterModel::with_ghost`],
+    /// for a property about the calls of one client. The id of a call does not tell its client,
+    /// once a simulation generates or repeats calls. A playground has further clients, whose
+    /// indices follow those of the scripts.
     pub fn record_clients(&mut self) {
         self.callers = Callers::Clients(BTreeMap::new());
     }
@@ -320,7 +323,7 @@ fn peers<M: Answers>(first: &M, count: usize) -> impl Iterator<Item = M> {
 }
 
 /// The machines of `count` nodes, with the settings and the seeded bugs of the first of `machines`.
-fn resize<M: Answers>(machines: &[Arc<dyn AnyMachine>], count: usize) -> Vec<Arc<dyn AnyMachine>> {
+fn resize<M: Answers>(machines: &[Arc<dyn DynMachine>], count: usize) -> Vec<Arc<dyn DynMachine>> {
     let first = downcast_machines::<Variant<M>>(machines).take(1);
     let resized =
         first.flat_map(|first| peers(first.machine(), count).map(|peer| first.seeded_in(peer)));
@@ -361,8 +364,8 @@ impl<M: Answers> AnsweringModel<M> {
             .expects_answers()
     }
 
-    /// The linearizability check that [`ClusterModel::linearizable`] installed, if any, so that it can
-    /// also be applied to the history of a deployed cluster.
+    /// The linearizability check that [`ClusterModel::linearizable`] installed, if any, so that it
+    /// can also be applied to the history of a real cluster.
     pub fn specification(&self) -> Option<HistoryCheck<M::Request, M::Reply>> {
         self.specification.as_ref()?.downcast_ref().cloned()
     }
@@ -370,14 +373,20 @@ impl<M: Answers> AnsweringModel<M> {
 
 /// # Calls and answers
 impl<M: Answers> AnsweringModel<M> {
-    /// Adds the properties [`RETURNS_ONCE`] and [`RETURNS`]. [`ClusterModel::of`] has already done so.
+    /// Adds the properties [`RETURNS_ONCE`] and [`RETURNS`]. [`ClusterModel::of`] has already done
+    /// so.
     #[must_use]
     pub fn expects_answers(self) -> Self {
         self.always(observed(RETURNS_ONCE), |model| {
             !model.ghost.has_stray_answer
         })
         .returns_within(PATIENCE)
-        .with(|model| model.built_in.extend([RETURNS_ONCE.name, RETURNS.name]))
+        .with(|model| {
+            model
+                .property_names
+                .built_in
+                .extend([RETURNS_ONCE.name, RETURNS.name]);
+        })
     }
 
     /// Sets how soon after the last fault all clients must have finished, as a time or as a number
@@ -399,10 +408,10 @@ impl<M: Answers> AnsweringModel<M> {
     /// Requires that calls are served within a minute even while any `count` of `nodes` are
     /// permanently down. A client whose contacts are all down makes no further calls.
     ///
-    /// A call that meets the failure may be given up. So afterwards a new client makes all scripted
-    /// calls again, in order, and retries each until it gets a real reply. The history records
-    /// these calls too, so its properties judge their replies. If your calls cannot be made twice,
-    /// state the goal yourself with [`ClusterModel::recovers_with`].
+    /// A call that is affected by the failure may be given up. So afterwards a new client makes all
+    /// scripted calls again, in order, and retries each until it gets a real reply. The history
+    /// records these calls too, so its properties judge their replies. If your calls cannot be made
+    /// twice, state the goal yourself with [`ClusterModel::recovers_with`].
     ///
     /// ```
     /// # use quorate_checker::prelude::*;
@@ -439,31 +448,40 @@ impl<M: Answers> AnsweringModel<M> {
     }
 
     /// Requires the protocol to serve clients while any one of `partitions` lasts, such as those of
-    /// [`Partition::partial`]. From every reachable state, the partition begins, and the nodes run for the time
-    /// `to_settle`. Then a new client makes `call` at each node that is still [connected to a
-    /// majority](Partition::with_majority), and one of those nodes must reply within a minute. Neither a
-    /// refusal nor an unknown outcome counts as a reply. The history records these calls, so
-    /// [`ClusterModel::linearizable`] and its other properties judge every reply, also one that comes
-    /// up to a minute after the first.
+    /// [`Partition::partial`]. From every reachable state, the partition begins, and the nodes run
+    /// for the time `to_settle`. Then a new client makes `call` at each node that is still
+    /// [connected to a majority](Partition::with_majority), and one of those nodes must reply
+    /// within a minute. Neither a refusal nor an unknown outcome counts as a reply. The history
+    /// records these calls, so [`ClusterModel::linearizable`] and its other properties judge every
+    /// reply, also one that comes up to a minute after the first.
     ///
-    /// To require other goals, such as a leader that stays the same, use [`ClusterModel::tolerates_partitions`].
+    /// To require other goals, such as a leader that stays the same, use
+    /// [`ClusterModel::tolerates_partitions`].
     ///
     /// ```
     /// # use quorate_checker::prelude::*;
     /// # state! { enum Call { Put(u8), Get } }
     /// # fn example<P: Protocol<Call = Call>>(model: ModelOf<P>) -> ModelOf<P> {
-    /// // The nodes get two seconds to elect a leader under the partition. Then a write must get a reply.
+    /// // The nodes get two seconds to elect a leader under the partition.
+    /// // Then a write must get a reply.
     /// let partitions = Partition::partial(NodeSet::first(3));
     /// model.serves_despite(partitions, Duration::from_secs(2), Call::Put(1))
     /// # }
     /// ```
     #[must_use]
-    pub fn serves_despite(self, partitions: Vec<Partition>, to_settle: Duration, call: M::Request) -> Self {
+    pub fn serves_despite(
+        self,
+        partitions: Vec<Partition>,
+        to_settle: Duration,
+        call: M::Request,
+    ) -> Self {
         let all = NodeSet::first(self.len());
         let model = self.with(|model| {
-            if let Some(partition) = partitions.iter().find(|partition| partition.with_majority(all).is_empty()) {
+            let lacks_majority = |partition: &&Partition| partition.with_majority(all).is_empty();
+            if let Some(partition) = partitions.iter().find(lacks_majority) {
                 model.note_mistake(format!(
-                    "{partition:?} leaves no node with a majority: remove it from `.serves_despite(..)`"
+                    "{partition:?} leaves no node with a majority: remove it from \
+                     `.serves_despite(..)`"
                 ));
             }
         });

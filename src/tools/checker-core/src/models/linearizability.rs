@@ -7,10 +7,10 @@ use std::sync::Arc;
 
 use quorate_linearizability::{Limits, Verdict, check_function};
 
+use crate::models::calls::{AnsweringModel, Answers, HistoryCheck, LINEARIZABLE, REPLIES};
 use crate::properties::explanation::explain;
 use crate::properties::scope::observed;
 use crate::values::value::DynValue;
-use crate::models::calls::{AnsweringModel, Answers, HistoryCheck, LINEARIZABLE, REPLIES};
 
 /// # Linearizability
 impl<M: Answers> AnsweringModel<M> {

@@ -4,24 +4,24 @@
 //! | fault | the adversary may |
 //! |---|---|
 //! | interleaving | delay messages; fire any timer at any time; choose the node of every call |
-//! | network | lose, repeat and reorder messages, unless the model has a kinder [`Network`](crate::Network) |
+//! | network | lose, repeat and reorder messages, unless the model has a more reliable [`Network`](crate::Network) |
 //! | crash | stop nodes and restart them from their disks; a budget over all nodes and time |
 //! | amnesia | lose any number of the last acknowledged writes at a restart |
 //! | partition | cut links and heal them: [`Partition`](crate::action::Partition) |
 //! | Byzantine | control some nodes, which send whatever their [`Byzantine`] can forge, to whomever |
 //!
 //! Two terms recur below. A *ghost* is a history variable: a record of past calls and events that
-//! properties can read, and nodes cannot. A *fair suffix* is the run by which a progress property
+//! properties can read, and nodes cannot. A *fair suffix* is the run by which a liveness property
 //! is checked: from a reachable state, faults end, and the nodes run under one fair schedule until
 //! they reach the property's goal.
 //!
-//! Protocol authors write a [`ClusterModel`], which has the types of their machine. [`DynModel`] is the
-//! same model with the types erased. The code that searches, simulates, draws or replays takes an
-//! `DynModel`, and so is compiled once for all protocols.
+//! Protocol authors write a [`ClusterModel`], which has the types of their machine. [`DynModel`] is
+//! the same model with the types erased. The code that searches, simulates, draws or replays takes
+//! a `DynModel`, and so is compiled once for all protocols.
 //!
 //! Models are not built on stateright's `ActorModel`. That model has no partitions, no disks and no
 //! Byzantine actors, lets properties see the memory of a crashed actor, and hashes its timers in a
-//! way that makes distinct states collide. Instead, `quorate_checker::reference` wraps an
+//! way that makes distinct states collide. Instead, `quorate_checker::reference` wraps a
 //! [`DynModel`] as a `stateright::Model`, for stateright's checkers and its Explorer.
 
 use std::marker::PhantomData;
@@ -34,21 +34,21 @@ pub use crate::__kind as kind;
 pub use crate::faults::budget::FaultBudget;
 pub use crate::faults::byzantine::Byzantine;
 pub use crate::faults::domains::Domains;
-pub use crate::nodes::node::DiskModel;
-use crate::nodes::node::{downcast_machines, erase_machines};
-use crate::states::ghost::{DynGhost, Ghost};
-use crate::states::state::{Snapshot, ModelState};
-pub use crate::states::transition_kind::TransitionKind;
-pub use crate::values::rng::Rng;
 use crate::models::DynModel;
 pub use crate::models::dyn_model::{INVARIANTS, NO_PANIC};
 pub use crate::models::random_calls::Draw;
+pub use crate::nodes::node::DiskModel;
+use crate::nodes::node::{downcast_machines, erase_machines};
+use crate::states::ghost::{DynGhost, Ghost};
+use crate::states::state::{ModelState, Snapshot};
+pub use crate::states::transition_kind::TransitionKind;
+pub use crate::values::rng::Rng;
 
 /// A finite model: nodes, scripted clients, a budget of faults, a ghost (history variable), and the
 /// properties to check.
 ///
 /// The methods that build a model are grouped by subject: [clients](#clients), [faults](#faults),
-/// [safety](#safety), [refinement](#refinement), [progress](#progress), [bounds](#bounds),
+/// [safety](#safety), [refinement](#refinement), [liveness](#liveness), [bounds](#bounds),
 /// [calls and answers](#calls-and-answers), [linearizability](#linearizability), [random
 /// calls](#random-calls), [reductions](#reductions), [timed clusters](#timed-clusters) and [seeded
 /// bugs](#seeded-bugs).
@@ -56,7 +56,7 @@ pub use crate::models::random_calls::Draw;
 /// No method of the builder panics. A mistake, such as two properties with one name, is reported
 /// when the model is checked: see [`DynModel::validate`].
 ///
-/// A model dereferences and converts to an [`DynModel`], which is the form that tools take.
+/// A model dereferences and converts to a [`DynModel`], which is the form that tools take.
 pub struct ClusterModel<M: Machine, G: Ghost<M>> {
     /// Boxed, because every builder method moves the model, and the models have thousands of such
     /// calls.
@@ -111,8 +111,8 @@ impl<M: Machine, G: Ghost<M>> ClusterModel<M, G> {
         self.with(|model| model.name = name.into())
     }
 
-    /// Declares a premise of the verdict that the checker cannot see, such as an abstraction inside
-    /// the machine. The report lists the premise beside the model's reductions and assumptions.
+    /// Declares an assumption of the verdict that the checker cannot see, such as an abstraction
+    /// inside the machine. The report lists it beside the model's reductions and assumptions.
     ///
     /// ```
     /// # use quorate_checker::prelude::*;

@@ -1,44 +1,36 @@
 //! The calls that a person can make in a [playground](crate::runs::playground), beyond the scripts.
 //!
 //! Each is made by a new client, which makes no other call. So nobody waits for an answer, any
-//! number of calls can overlap, and a property to one client cannot be broken by two calls that do
+//! number of calls can overlap, and a guarantee to one client cannot be broken by two calls that do
 //! not belong together.
 //!
-//! The choices are those that `ClusterModel::random_calls` draws. Without that function, they are the
-//! scripted calls, provided that the model numbers its calls itself, and so can give them new ids.
+//! The choices are those that `ClusterModel::random_calls` generates. Without that function, they
+//! are the scripted calls, provided that the model numbers its calls itself, and so can give them
+//! new ids.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use quorate_machine::{CallId, NodeId, NodeSet};
 
+use crate::models::DynModel;
+use crate::models::mode::Menu;
+use crate::models::random_calls::Draw;
 use crate::nodes::input::NodeInput;
 use crate::states::action::Action;
 use crate::states::state::ModelState;
 use crate::values::rng::Rng;
 use crate::values::value::DynValue;
-use crate::models::DynModel;
-use crate::models::random_calls::Draw;
 
-/// The most calls of new clients in one play. A longer history with many unknown outcomes would
-/// take too long to check after each step.
+/// The most calls of new clients in one playground session. A longer history with many unknown
+/// outcomes would take too long to check after each step.
 const CALLS_MAX: u8 = 50;
 /// The most choices that are drawn for each client.
 const CHOICES_MAX: usize = 9;
 /// The number of draws that are made to find those choices.
 const DRAWS: u64 = 48;
-/// The number of [shapes](Draw::shape) among which the richest is chosen.
+/// The number of [shapes](Draw::shape) (random workload settings) among which the most varied is
+/// chosen.
 const SHAPES: u64 = 12;
-
-/// The source of the calls of one play.
-#[derive(Clone)]
-pub(crate) struct Menu {
-    /// The seed of [`Draw::shape`]. The properties may rely on one shape for a whole run.
-    shape: u64,
-    /// For each of the model's clients, the nodes at which calls like its own can be made.
-    contacts: Vec<NodeSet>,
-    /// An id for each call of a new client.
-    ids: Vec<CallId>,
-}
 
 impl Menu {
     pub(crate) fn of(model: &DynModel) -> Self {
@@ -81,17 +73,14 @@ impl Menu {
 impl DynModel {
     /// The number of calls that new clients can still make in a playground.
     pub fn calls_left(&self, state: &ModelState) -> usize {
-        let all = self.menu.as_ref().map_or(0, |menu| menu.ids.len());
+        let all = self.mode.menu().map_or(0, |menu| menu.ids.len());
         all.saturating_sub(state.environment.adversary.new_calls.into())
     }
 
     /// A call under the id that the next new client of a playground gets in `state`.
     pub fn with_next_id(&self, state: &ModelState, call: &DynValue) -> Option<DynValue> {
         let made = usize::from(state.environment.adversary.new_calls);
-        Some(
-            self.ghost
-                .with_id(call, *self.menu.as_ref()?.ids.get(made)?),
-        )
+        Some(self.ghost.with_id(call, *self.mode.menu()?.ids.get(made)?))
     }
 
     /// Different calls with this `id`, like those that one of the model's clients makes.
@@ -111,7 +100,7 @@ impl DynModel {
                     break;
                 }
             }
-        } else if !self.reruns.is_empty() {
+        } else if !self.liveness.reruns.is_empty() {
             // Only a model that numbers its calls itself has reruns.
             let script = self.scripts[client].iter();
             calls.extend(script.map(|call| self.ghost.with_id(call, id)));
@@ -134,7 +123,8 @@ impl DynModel {
 
     /// In the model of a seeded bug, true for the calls that fair suffixes add to the scripts.
     pub fn is_call_of_fair_suffix(&self, call: &DynValue) -> bool {
-        self.expects_violation && (self.reruns.contains(call) || self.new_calls.contains(call))
+        self.expects_violation
+            && (self.liveness.reruns.contains(call) || self.liveness.new_calls.contains(call))
     }
 
     /// The index under which the ghost sees the new client that makes this call in `last`. The
@@ -156,13 +146,13 @@ impl DynModel {
                 visit(Action::NewCall { node, call });
             }
         };
-        if let Some(menu) = &self.menu {
+        if let Some(menu) = self.mode.menu() {
             for (call, contacts) in menu.offers(self, last.environment.adversary.new_calls) {
                 offer(&call, contacts);
             }
         }
         if self.expects_violation {
-            for call in self.reruns.iter().chain(&self.new_calls) {
+            for call in self.liveness.reruns.iter().chain(&self.liveness.new_calls) {
                 offer(call, running);
             }
         }
@@ -179,7 +169,10 @@ impl DynModel {
         let mut next = last.clone();
         let environment = &mut next.environment;
         let client = self.new_client(last, call);
-        environment.ghost = self.memo.on_call(&environment.ghost, client, node, call);
+        environment.ghost = self
+            .caches
+            .memo
+            .on_call(&environment.ghost, client, node, call);
         if !self.is_call_of_fair_suffix(call) {
             environment.adversary.new_calls = environment.adversary.new_calls.checked_add(1)?;
         }

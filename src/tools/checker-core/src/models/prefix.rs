@@ -1,5 +1,5 @@
-//! The steps of a *prefix*: the fixed run after which a
-//! [model begins](crate::model::ClusterModel::begins_after).
+//! The steps of a *prefix*: the fixed sequence of steps after which a [model's search
+//! starts](crate::model::ClusterModel::begins_after).
 //!
 //! A step names a message or a timer by a [`pattern!`], so the compiler follows a rename. Write
 //! `..` for the fields that do not matter, so that a new field needs no edit of a step. Steps can
@@ -180,22 +180,22 @@ pub const fn restart<Message, Timer>(node: NodeId) -> PrefixStep<Message, Timer>
 }
 
 impl<Message: 'static, Timer: 'static> PrefixStep<Message, Timer> {
-    pub(super) fn erase(self) -> AnyStep {
+    pub(super) fn erase(self) -> DynStep {
         let selector = match self.selector {
             Selector::Call { client, node } => Selector::Call { client, node },
             Selector::Deliver { from, to, message } => Selector::Deliver {
                 from,
                 to,
-                message: AnyPattern::new(message),
+                message: DynPattern::new(message),
             },
             Selector::Fire { node, timer } => Selector::Fire {
                 node,
-                timer: AnyPattern::new(timer),
+                timer: DynPattern::new(timer),
             },
             Selector::Crash(node) => Selector::Crash(node),
             Selector::Restart(node) => Selector::Restart(node),
         };
-        AnyStep {
+        DynStep {
             selector,
             outcomes: self.outcomes,
         }
@@ -204,12 +204,12 @@ impl<Message: 'static, Timer: 'static> PrefixStep<Message, Timer> {
 
 /// A [`Pattern`] with its type erased.
 #[derive(Clone)]
-struct AnyPattern {
+struct DynPattern {
     text: &'static str,
     test: Arc<dyn Fn(&DynValue) -> bool + Send + Sync>,
 }
 
-impl AnyPattern {
+impl DynPattern {
     fn new<T: 'static>(pattern: Pattern<T>) -> Self {
         Self {
             text: pattern.text,
@@ -220,12 +220,12 @@ impl AnyPattern {
 
 /// A [`PrefixStep`] with its types erased. It prints as it was written.
 #[derive(Clone)]
-pub(crate) struct AnyStep {
-    selector: Selector<AnyPattern, AnyPattern>,
+pub(crate) struct DynStep {
+    selector: Selector<DynPattern, DynPattern>,
     outcomes: &'static [usize],
 }
 
-impl AnyStep {
+impl DynStep {
     /// True if the step describes this action.
     pub(crate) fn selects(&self, action: &Action) -> bool {
         if !action.outcomes().starts_with(self.outcomes) {
@@ -252,7 +252,7 @@ impl AnyStep {
     }
 }
 
-impl fmt::Display for AnyStep {
+impl fmt::Display for DynStep {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match &self.selector {
             Selector::Call { client, node } => write!(f, "client_calls({client}, {node})"),

@@ -1,5 +1,5 @@
-//! Calls that a seed draws, in place of the scripts of an [enlarged](crate::runs::scaling)
-//! model.
+//! Client requests (*calls*) that are generated at random (*drawn*) from a seed, in place of the
+//! fixed scripts of a [simulation model](crate::runs::scaling).
 //!
 //! A seed stands for a numbered list of calls, of which a run makes some. Each call that it makes
 //! is appended to the script of its client, and noted in the name of the model. So the name
@@ -12,19 +12,22 @@ use std::sync::Arc;
 use quorate_machine::{CallId, Machine, NodeSet};
 
 use crate::error::CheckError;
+use crate::models::builder::clients::gets_reply;
+use crate::models::mode::{Drawn, Mode, Workload};
+use crate::models::{ClusterModel, DynModel};
 use crate::nodes::panics::guarded;
 use crate::states::action::Action;
 use crate::states::ghost::Ghost;
 use crate::states::state::ModelState;
 use crate::values::rng::Rng;
 use crate::values::value::DynValue;
-use crate::models::builder::clients::gets_reply;
-use crate::models::{DynModel, ClusterModel};
 
-/// The length of a seed's list of calls, for each round of the simulation model.
+/// The length of a seed's list of calls, for each round (repetition of the workload) of the
+/// simulation model.
 const CALLS_PER_ROUND: u32 = 16;
 
-/// All that the function of [`ClusterModel::random_calls`] knows about the call that it draws.
+/// The random generators and the context from which the function of [`ClusterModel::random_calls`]
+/// builds one call.
 #[derive(Clone, Debug)]
 pub struct Draw {
     /// The generator of this call alone.
@@ -44,18 +47,6 @@ pub struct Draw {
 /// The function of [`ClusterModel::random_calls`], without its type.
 pub(super) type RandomCalls = Arc<dyn Fn(&mut Draw) -> DynValue + Send + Sync>;
 
-/// The record of a model whose scripts a seed draws.
-#[derive(Clone)]
-pub(crate) struct Drawn {
-    /// The name of the simulation model, without the seed and the calls.
-    name: String,
-    seed: u64,
-    /// The numbers of the calls that the scripts have, as a set of bits.
-    made: u128,
-    /// The length of each client's script in the original model.
-    pub(crate) scripted: Vec<usize>,
-}
-
 impl Drawn {
     fn full_name(&self) -> String {
         let Self {
@@ -70,12 +61,13 @@ impl Drawn {
 
 /// # Random calls
 impl<M: Machine, G: Ghost<M>> ClusterModel<M, G> {
-    /// Lets the seeds of a simulation draw the calls of the clients. If there are scripts, every
-    /// third seed still follows them, as a search does. The clients keep their contacts, and a
-    /// model without clients gets one. The model's playground offers a choice of such calls.
+    /// Lets a simulation generate the clients' requests at random, from the seed of each run. If
+    /// there are scripts, every third seed still follows them, as a search does. The clients call
+    /// the same nodes as before, and a model without clients gets one. The model's playground
+    /// offers a choice of such calls.
     ///
     /// `draw` must depend on nothing but its argument. A model that numbers its calls itself gives
-    /// the result its id. In any other, put [`Draw::id`] into the call. The model's promises must
+    /// the result its id. In any other, put [`Draw::id`] into the call. The model's properties must
     /// hold for whatever is drawn, and not only for its scripts.
     ///
     /// ```
@@ -95,7 +87,7 @@ impl<M: Machine, G: Ghost<M>> ClusterModel<M, G> {
         self,
         draw: impl Fn(&mut Draw) -> C + Send + Sync + 'static,
     ) -> Self {
-        let erased = move |it: &mut Draw| DynValue::new(Into::<M::Call>::into(draw(it)));
+        let erased = move |source: &mut Draw| DynValue::new(Into::<M::Call>::into(draw(source)));
         self.with(|model| model.random_calls = Some(Arc::new(erased)))
     }
 }
@@ -106,22 +98,24 @@ impl DynModel {
         let scripted = self.scripts.iter().flatten();
         let names: Vec<String> = scripted.map(|call| gets_reply(call)).collect();
         self.properties
-            .retain(|it| names.iter().all(|name| name != it.name));
+            .retain(|property| names.iter().all(|name| name != property.name));
     }
 
     /// Removes the scripted calls, except those that the model's prefix makes, and the properties
-    /// that they are answered.
-    pub(crate) fn clear_scripts(&mut self) -> Result<(), CheckError> {
+    /// that they are answered. The result is a simulation model whose seeds draw so many `rounds`
+    /// of calls.
+    pub(crate) fn clear_scripts(&mut self, rounds: usize) -> Result<(), CheckError> {
         if self.scripts.is_empty() {
             self.add_client(None, Vec::new());
         }
         self.drop_properties_of_calls();
-        self.drawn = Some(Drawn {
+        let drawn = Some(Drawn {
             name: self.name.clone(),
             seed: 0,
             made: 0,
             scripted: self.scripts.iter().map(Vec::len).collect(),
         });
+        self.mode = Mode::Simulation(Workload { rounds, drawn });
         let clients = guarded(|| self.initial())?.environment.clients;
         for (script, client) in self.changing().scripts.iter_mut().zip(clients) {
             script.truncate(client.next as usize + usize::from(client.waiting.is_some()));
@@ -131,30 +125,31 @@ impl DynModel {
 
     /// True for a simulation model whose calls a seed draws.
     pub fn draws_calls(&self) -> bool {
-        self.drawn.is_some()
+        self.mode.drawn().is_some()
     }
 
     /// True for a simulation model whose drawn calls take the place of scripted ones.
     pub fn replaces_scripts(&self) -> bool {
-        let mut lengths = self.drawn.iter().flat_map(|it| &it.scripted);
-        lengths.any(|length| *length > 0)
+        self.mode
+            .drawn()
+            .is_some_and(|drawn| drawn.scripted.iter().any(|length| *length > 0))
     }
 
     /// The most calls that a seed draws for one run, if it draws any.
     pub(super) fn drawn_calls_max(&self) -> Option<usize> {
-        let most = (CALLS_PER_ROUND as usize * self.rounds).min(u128::BITS as usize);
+        let most = (CALLS_PER_ROUND as usize * self.mode.rounds()).min(u128::BITS as usize);
         self.draws_calls().then_some(most)
     }
 
     /// The actions that would make the call with this `number` in `state`, once it is drawn. Its
     /// client must have finished its script.
     pub(crate) fn drawn_calls(&self, state: &ModelState, number: u32) -> Vec<Action> {
-        if self.drawn.is_none() {
+        if self.mode.drawn().is_none() {
             return Vec::new();
         }
         let client = number as usize % self.scripts.len();
         let is_due = number < u128::BITS
-            && ((number / CALLS_PER_ROUND) as usize) < self.rounds
+            && ((number / CALLS_PER_ROUND) as usize) < self.mode.rounds()
             && state.environment.is_running()
             && self
                 .call(client, state.environment.clients[client])
@@ -162,13 +157,13 @@ impl DynModel {
         let contacts = self.contacts_of(client);
         let nodes = state
             .running()
-            .filter(|it| is_due && contacts.contains(*it));
+            .filter(|node| is_due && contacts.contains(*node));
         nodes.map(|node| Action::Call { client, node }).collect()
     }
 
     /// The seed and the number of each call that was drawn, in their order.
     pub(crate) fn drawn_so_far(&self) -> impl Iterator<Item = (u64, u32)> {
-        let drawn = self.drawn.iter();
+        let drawn = self.mode.drawn().into_iter();
         drawn.flat_map(|drawn| numbers(drawn.made).map(|number| (drawn.seed, number)))
     }
 
@@ -185,7 +180,7 @@ impl DynModel {
     /// must ascend from call to call.
     pub(crate) fn draw_call(&mut self, seed: u64, number: u32) {
         let nodes = NodeSet::first(self.len());
-        let (Some(drawn), Some(random_calls)) = (&mut self.drawn, &self.random_calls) else {
+        let (Some(drawn), Some(random_calls)) = (self.mode.drawn_mut(), &self.random_calls) else {
             return;
         };
         drawn.seed = seed;
@@ -205,18 +200,18 @@ impl DynModel {
             nodes,
         });
         self.scripts[client].push(self.ghost.with_id(&call, id));
-        // That copy has the old scripts.
-        self.for_fair_suffixes.take();
+        // The cached copy for fair suffixes has the old scripts.
+        self.caches.for_fair_suffixes.take();
     }
 
     /// Undoes [`DynModel::draw_call`] for the last call of its client.
     pub(crate) fn forget_call(&mut self, number: u32) {
-        if let Some(drawn) = &mut self.drawn {
+        if let Some(drawn) = self.mode.drawn_mut() {
             drawn.made &= !(1 << number);
             self.name = drawn.full_name();
             let client = number as usize % self.scripts.len();
             self.scripts[client].pop();
-            self.for_fair_suffixes.take();
+            self.caches.for_fair_suffixes.take();
         }
     }
 

@@ -1,15 +1,15 @@
-//! A protocol's own state view of a node's state, for the Explorer, the gallery and the end of a trace.
+//! A protocol's own view of a node's state, for the Explorer, the gallery and the end of a trace.
 
 use std::sync::Arc;
 
 pub use quorate_drawing::{StateView, Tile};
 use quorate_machine::{Machine, NodeId, NodeSet};
 
-use crate::nodes::node::{AnyMachine, DynNode, NodeState};
+use crate::models::{ClusterModel, DynModel};
+use crate::nodes::node::{DynMachine, DynNode, NodeState};
 use crate::nodes::panics::quietly;
 use crate::states::ghost::Ghost;
 use crate::states::state::ModelState;
-use crate::models::{DynModel, ClusterModel};
 
 /// The node that is to be drawn.
 pub struct Drawn<'a, M: Machine> {
@@ -31,7 +31,7 @@ pub fn nodes(set: NodeSet) -> String {
 
 /// The function of [`ClusterModel::state_view`] with its types erased.
 pub(super) type Draw =
-    Arc<dyn Fn(NodeId, &dyn AnyMachine, &DynNode) -> Option<StateView> + Send + Sync>;
+    Arc<dyn Fn(NodeId, &dyn DynMachine, &DynNode) -> Option<StateView> + Send + Sync>;
 
 /// # State views
 impl<M: Machine, G: Ghost<M>> ClusterModel<M, G> {
@@ -53,8 +53,11 @@ impl<M: Machine, G: Ghost<M>> ClusterModel<M, G> {
     /// # }
     /// ```
     #[must_use]
-    pub fn state_view(self, draw: impl Fn(&Drawn<'_, M>) -> StateView + Send + Sync + 'static) -> Self {
-        let erased = move |id, machine: &dyn AnyMachine, node: &DynNode| {
+    pub fn state_view(
+        self,
+        draw: impl Fn(&Drawn<'_, M>) -> StateView + Send + Sync + 'static,
+    ) -> Self {
+        let erased = move |id, machine: &dyn DynMachine, node: &DynNode| {
             let node: &NodeState<M> = node.typed();
             Some(draw(&Drawn {
                 id,
@@ -79,7 +82,9 @@ impl DynModel {
             };
             // A counterexample must not be lost to a mistake in its state view.
             printed.state_view = quietly(&mut || draw(id, machine, node).or_else(only_kind))
-                .unwrap_or_else(|panic| Some(StateView::new(format!("the state view panics: {panic}"))));
+                .unwrap_or_else(|panic| {
+                    Some(StateView::new(format!("the state view panics: {panic}")))
+                });
         }
         printed
     }

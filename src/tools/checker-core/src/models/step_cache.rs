@@ -14,12 +14,12 @@ use foldhash::fast::FixedState;
 use hashbrown::HashMap;
 use quorate_machine::NodeId;
 
-use crate::nodes::input::NodeInput;
-use crate::nodes::node::{DynNode, Detail, Effect};
-use crate::states::ghost::DynGhost;
-use crate::states::state::AnyEnvelope;
-use crate::values::value::{DynValue, Shared, fingerprint};
 use crate::models::DynModel;
+use crate::nodes::input::NodeInput;
+use crate::nodes::node::{Detail, DynNode, Effect};
+use crate::states::ghost::DynGhost;
+use crate::states::state::DynEnvelope;
+use crate::values::value::{DynValue, Shared, fingerprint};
 
 /// The cause of an update of a ghost.
 #[derive(Hash)]
@@ -167,9 +167,9 @@ impl Memo {
     pub(crate) fn is_obsolete(
         &self,
         end: End,
-        envelope: &Shared<AnyEnvelope>,
+        envelope: &Shared<DynEnvelope>,
         node: &DynNode,
-        is_obsolete: &dyn Fn(&AnyEnvelope, &DynNode) -> bool,
+        is_obsolete: &dyn Fn(&DynEnvelope, &DynNode) -> bool,
     ) -> bool {
         let compute = || is_obsolete(envelope, node);
         if !self.enabled {
@@ -183,13 +183,13 @@ impl Memo {
     /// True if `signature` is among the cached result of `signatures` for a message.
     pub(crate) fn has_signature(
         &self,
-        envelope: &Shared<AnyEnvelope>,
+        envelope: &Shared<DynEnvelope>,
         signature: u64,
         signatures: impl FnOnce() -> Vec<u64>,
     ) -> bool {
         let key = (envelope.fingerprint(), 0);
-        recall(&self.signatures, key, signatures, |it| {
-            it.contains(&signature)
+        recall(&self.signatures, key, signatures, |known| {
+            known.contains(&signature)
         })
     }
 

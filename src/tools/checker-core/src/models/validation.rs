@@ -8,11 +8,11 @@ use std::collections::BTreeSet;
 use quorate_machine::NodeSet;
 
 use crate::error::{CheckError, Rule};
+use crate::models::DynModel;
 use crate::nodes::node::DiskModel;
 use crate::properties::property::DynProperty;
 use crate::states::action::Partition;
 use crate::values::permutation::Permutation;
-use crate::models::DynModel;
 
 /// The most properties that a model may have. The search stores a set of properties as the bits of
 /// one `u64`.
@@ -118,22 +118,24 @@ impl DynModel {
         require(!faults.has_signatures || !self.is_symmetric(), || {
             "a signature does not survive a renaming of nodes: remove `.symmetric(..)`".into()
         })?;
-        require(faults.partition_budget == 0 || !faults.partitions.is_empty(), || {
-            "the list of partitions is empty: give `.partitions(..)` at least one".into()
-        })?;
+        require(
+            faults.partition_budget == 0 || !faults.partitions.is_empty(),
+            || "the list of partitions is empty: give `.partitions(..)` at least one".into(),
+        )?;
         let all = NodeSet::first(self.len());
         for partition in &faults.partitions {
             let blocks = |from| all.iter().any(|to| partition.blocks(from, to));
             require(all.iter().any(blocks), || {
-                format!("{partition:?} cuts no link between its nodes, {all}: remove that cut")
+                format!("{partition:?} cuts no link between its nodes, {all}: remove it")
             })?;
         }
-        let machines = self.fair_suffix_machines.as_ref();
-        require(machines.is_none_or(|it| it.len() == self.len()), || {
-            "`.fair_suffix_machines(..)` has the wrong length: give it one for each node".into()
-        })?;
+        let machines = self.liveness.machines.as_ref();
         require(
-            machines.is_none() || self.is_simulation || !self.restrictions().is_empty(),
+            machines.is_none_or(|machines| machines.len() == self.len()),
+            || "`.fair_suffix_machines(..)` has the wrong length: give it one for each node".into(),
+        )?;
+        require(
+            machines.is_none() || self.is_simulation() || !self.restrictions().is_empty(),
             || {
                 "`.fair_suffix_machines(..)` lifts a bound that nothing names: add \
                  `.bounded_by_setting(..)`"
@@ -154,12 +156,13 @@ impl DynModel {
                 format!("two properties are called {name:?}: rename or remove one")
             })?;
         }
-        for DynProperty { name, plan, .. } in self.properties.iter().flat_map(DynProperty::fair_suffixes)
+        for DynProperty { name, plan, .. } in
+            self.properties.iter().flat_map(DynProperty::fair_suffixes)
         {
             if let Some(partition) = &plan.partition {
                 let blocks = |from| all.iter().any(|to| partition.blocks(from, to));
                 require(all.iter().any(blocks), || {
-                    format!("{name:?} lists {partition:?}, which cuts no link among {all}: remove it")
+                    format!("{name:?} lists {partition:?}, which cuts no link in {all}: remove it")
                 })?;
             }
             require(self.len() == 1 || !plan.failures.contains(&all), || {
@@ -178,7 +181,9 @@ impl DynModel {
 
     fn validate_tolerance(&self) -> Result<(), String> {
         let mut properties = self.properties.iter();
-        match properties.find(|it| it.plan.rerun.is_some() && self.reruns.is_empty()) {
+        match properties
+            .find(|property| property.plan.rerun.is_some() && self.liveness.reruns.is_empty())
+        {
             Some(DynProperty { name, .. }) => Err(format!(
                 "{name:?} is true of any protocol without a client: add one"
             )),
@@ -215,8 +220,8 @@ impl DynModel {
         let needy: Vec<String> = self
             .properties
             .iter()
-            .filter(|it| !it.is_of_environment())
-            .map(|it| format!("{:?}", it.name))
+            .filter(|property| !property.is_of_environment())
+            .map(|property| format!("{:?}", property.name))
             .collect();
         if !needy.is_empty() {
             return Err(self.invalid(&format!(
@@ -236,7 +241,7 @@ impl DynModel {
     /// Checks that clients and faults treat symmetric nodes alike.
     fn validate_symmetry(&self) -> Result<(), String> {
         let mut declared = NodeSet::EMPTY;
-        for &kind in &self.symmetric {
+        for &kind in &self.reductions.symmetric {
             self.require_nodes("the symmetric nodes are", kind)?;
             require(declared.intersection(kind).is_empty(), || {
                 format!("{kind} overlaps other symmetric nodes: declare each node once")
@@ -260,13 +265,19 @@ impl DynModel {
             require_alike("the adversary controls", self.faults.byzantine)?;
             for (one, other) in kind.iter().zip(kind.iter().skip(1)) {
                 let swap = Permutation::swap(self.len(), one, other);
-                let lasting = self.properties.iter().map(DynProperty::permanent_partitions);
+                let lasting = self
+                    .properties
+                    .iter()
+                    .map(DynProperty::permanent_partitions);
                 for partitions in lasting.chain([self.faults.partitions.clone()]) {
-                    let lacks_image = |partition: &&Partition| swap.find_partition(&partitions, partition).is_none();
+                    let lacks_image = |partition: &&Partition| {
+                        swap.find_partition(&partitions, partition).is_none()
+                    };
                     if let Some(partition) = partitions.iter().find(lacks_image) {
                         return Err(format!(
-                            "{one} and {other} are declared symmetric, but {partition:?} is not listed \
-                             with the two swapped: add that cut, or declare fewer nodes"
+                            "{one} and {other} are declared symmetric, but {partition:?} \
+                             is not listed with the two swapped: add that partition, or declare \
+                             fewer nodes"
                         ));
                     }
                 }
@@ -300,7 +311,7 @@ fn validate_fair_suffixes(property: &DynProperty, swap: &Permutation) -> Result<
             "lets only one of them fail: let both, or declare fewer nodes".into()
         })?;
         // The search may evaluate the `when` condition in one permutation of a state, and check
-        // progress from another permutation, in which the same partition would affect other nodes.
+        // liveness from another permutation, in which the same partition would affect other nodes.
         require(
             case.plan.when.is_none() || case.plan.partition == image.plan.partition,
             || {

@@ -1,5 +1,5 @@
-//! The reports of bounds to the checker: which bounds a machine has, and whether each ever
-//! withholds an input. The verdict names both.
+//! Tells the checker which bounds a machine has, and whether each ever withholds an input (a timer
+//! or a message). A bound that can do so is an *input filter*. The verdict names both.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;

@@ -1,18 +1,18 @@
 //! Bounds that are enforced inside a machine: a timer does not fire if it would take the node out
 //! of the model's bounds, such as a highest term.
 //!
-//! A model's boundary (`ClusterModel::within`) could exclude the same states, but the verdict would then
-//! be INCONCLUSIVE, which says that the search was incomplete. A bounded machine never takes those
-//! transitions, so its search is complete, and ends as PASS. The bounds are lifted in
-//! [fair suffixes](crate::fair_suffix), the runs that check progress once faults end.
+//! A model's boundary (`ClusterModel::within`) could exclude the same states, but the verdict would
+//! then be INCONCLUSIVE, which says that the search was incomplete. A bounded machine never takes
+//! those transitions, so its search is complete, and ends as PASS. The bounds are lifted in [fair
+//! suffixes](crate::fair_suffix), the runs that check liveness once faults end.
 
 use std::fmt::Debug;
 
 use quorate_machine::{Input, Machine, NodeId, Outbox, State};
 
 use crate::nodes::bound_reports::note_filter;
-use crate::nodes::suspension::LIFTED;
 use crate::nodes::variant::{Mutation, Variant};
+use crate::nodes::variant_switches::LIFTED;
 
 /// Limits that make a machine finite. Within the limits, the bounded machine has the same states
 /// and transitions as the original.

@@ -1,9 +1,9 @@
 //! Machines with clocks, for protocols whose guarantees rest on time.
 //!
-//! In an ordinary [`ClusterModel`](crate::model::ClusterModel) any timer that is set may fire at any time. Here a
-//! clock ticks whenever the search lets it, and a *timed* timer fires after a number of ticks. The
-//! state holds only the ticks that are left until each timer fires, in a [`Countdown`], and no
-//! absolute time. So the state space stays finite, although time never ends.
+//! In an ordinary [`ClusterModel`](crate::model::ClusterModel) any timer that is set may fire at
+//! any time. Here a clock ticks whenever the search lets it, and a *timed* timer fires after a
+//! number of ticks. The state holds only the ticks that are left until each timer fires, in a
+//! [`Countdown`], and no absolute time. So the state space stays finite, although time never ends.
 //!
 //! There are two ways to give machines a clock:
 //!
@@ -12,8 +12,8 @@
 //! - [`TimedCluster`] runs several machines under a common clock, with the network and the faults
 //!   of a [`SystemModel`]. This suits protocols that also assume a bound on the delay of messages,
 //!   such as failure detectors. With
-//!   [`ClusterModel::with_members`](crate::model::ClusterModel::with_members), its diagrams and its playground
-//!   show each member as a node.
+//!   [`ClusterModel::with_members`](crate::model::ClusterModel::with_members), its diagrams and its
+//!   playground show each member as a node.
 
 mod cluster;
 mod countdown;
@@ -37,7 +37,7 @@ pub use crate::nodes::clocks::countdown::{Count, Countdown};
 
 /// Says which timers of a machine are timed, and after how many ticks they fire.
 pub trait Timing<M: Machine>: Clone + fmt::Debug + Eq + Hash + Send + Sync + 'static {
-    /// The duration of one tick. It matters only when progress is checked, where ticks and untimed
+    /// The duration of one tick. It matters only when liveness is checked, where ticks and untimed
     /// timers fire in the order in which they are due.
     const TICK: Duration = Duration::from_millis(1);
 
@@ -237,7 +237,7 @@ impl<M: Machine, C: Timing<M>> Machine for Timed<M, C> {
 
     fn delay(&self, timer: &Self::Timer) -> Range<Duration> {
         match timer {
-            // Delays matter only when progress is checked. There all clocks run at equal speed, and
+            // Delays matter only when liveness is checked. There all clocks run at equal speed, and
             // a timed timer fires as soon as its count allows.
             TimedTimer::Tick => C::TICK..C::TICK + Duration::from_micros(1),
             TimedTimer::Timer(timer) if self.timing.count(&self.machine, timer).is_some() => {

@@ -1,4 +1,7 @@
 //! Messages in flight, and the inputs of a node, for a machine of any type.
+//!
+//! *Coins* are the random choices that a handler makes. A *notice* is the notification that a node
+//! gets when a connection has broken.
 
 use std::fmt;
 use std::hash::{Hash, Hasher};
@@ -11,7 +14,7 @@ use crate::values::value::{DynValue, Shared};
 /// A message in flight, with its type erased. Envelopes are ordered by receiver, then by sender,
 /// then by position, then by message.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct AnyEnvelope {
+pub struct DynEnvelope {
     /// The receiver.
     pub to: NodeId,
     /// The sender.
@@ -26,8 +29,8 @@ pub struct AnyEnvelope {
     pub notice: Option<Notice>,
 }
 
-/// A notice of a [broken connection](crate::model::ClusterModel::notices_broken_connections) that has yet
-/// to arrive.
+/// A notice of a [broken connection](crate::model::ClusterModel::notices_broken_connections) that
+/// has yet to arrive.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum Notice {
     /// The notice stands in the queue of its link, where it marks the end of a connection.
@@ -36,7 +39,7 @@ pub enum Notice {
     Overtaken,
 }
 
-impl Hash for AnyEnvelope {
+impl Hash for DynEnvelope {
     fn hash<H: Hasher>(&self, state: &mut H) {
         (self.to, self.from, &self.message).hash(state);
         // The search breaks ties between equally short traces by hashes. The other fields are
@@ -63,7 +66,7 @@ pub struct Envelope<'a, T> {
     pub message: &'a T,
 }
 
-impl AnyEnvelope {
+impl DynEnvelope {
     /// A message as a node sends it, before it has a position in a queue.
     pub(crate) fn sent(from: NodeId, to: NodeId, message: DynValue) -> Shared<Self> {
         Shared::new(Self {
@@ -119,7 +122,7 @@ pub enum NodeInput<'a> {
     /// The application calls.
     Call(&'a DynValue),
     /// A message arrives.
-    Message(&'a Shared<AnyEnvelope>),
+    Message(&'a Shared<DynEnvelope>),
     /// A timer fires.
     Timer(&'a DynValue),
 }
@@ -129,7 +132,7 @@ pub enum NodeInput<'a> {
 pub(crate) enum Cause {
     Boot(NodeId),
     Call(NodeId, DynValue),
-    Message(Shared<AnyEnvelope>),
+    Message(Shared<DynEnvelope>),
     Timer(NodeId, DynValue),
 }
 
@@ -150,7 +153,7 @@ impl fmt::Display for Cause {
             Self::Boot(node) => write!(f, "{node} starts"),
             Self::Call(node, call) => write!(f, "{node} is called with {call:?}"),
             Self::Message(sent) => {
-                let AnyEnvelope {
+                let DynEnvelope {
                     to, from, message, ..
                 } = &**sent;
                 write!(f, "{to} receives {message:?} from {from}")

@@ -4,6 +4,8 @@
 //! The search and the printing of traces are not generic over the machine, so they are compiled
 //! only once. This file has the code that is compiled for each machine: one step, equality,
 //! hashing and printing.
+//!
+//! A *fair suffix* is the fair run, once faults end, that checks a `recovers` property.
 
 use std::any::Any;
 use std::collections::BTreeSet;
@@ -16,7 +18,7 @@ use std::time::Duration;
 use quorate_drawing::Node as Printed;
 use quorate_machine::{Choice, Coins, Input, Machine, NodeId, Output, State, handle};
 
-use crate::nodes::input::{AnyEnvelope, NodeInput, Outcomes, Turn};
+use crate::nodes::input::{DynEnvelope, NodeInput, Outcomes, Turn};
 use crate::nodes::panics::{Panic, quietly};
 use crate::nodes::watchdog::{Code, Running};
 use crate::values::round_trip::{
@@ -325,8 +327,8 @@ impl DynNode {
     }
 }
 
-/// Methods for the [inspector](crate::steps::inspector). A part that the node lacks, such as the
-/// volatile state of a crashed node, counts as empty.
+/// Methods for the [inspector](crate::steps::rule_inspector). A part that the node lacks, such as
+/// the volatile state of a crashed node, counts as empty.
 impl DynNode {
     pub(crate) fn is_same_allocation(&self, other: &Self) -> bool {
         Arc::ptr_eq(&self.0, &other.0)
@@ -453,7 +455,7 @@ pub struct Effect {
     /// The node after the step.
     pub after: DynNode,
     /// The messages that the node sent, in order.
-    pub sent: Vec<Shared<AnyEnvelope>>,
+    pub sent: Vec<Shared<DynEnvelope>>,
     /// The timers that the node set, including those that were already set.
     pub(crate) timers: Vec<DynValue>,
     /// The events that the node emitted, in order.
@@ -465,7 +467,7 @@ pub struct Effect {
 }
 
 /// A machine of any type.
-pub(crate) trait AnyMachine: Any + Send + Sync {
+pub(crate) trait DynMachine: Any + Send + Sync {
     /// The machine in its own type, for a downcast.
     fn as_any(&self) -> &dyn Any;
     /// The machine as `Debug` prints it.
@@ -492,7 +494,7 @@ pub(crate) trait AnyMachine: Any + Send + Sync {
     fn delay(&self, timer: &DynValue) -> Range<Duration>;
 }
 
-impl<M: Machine> AnyMachine for M {
+impl<M: Machine> DynMachine for M {
     fn as_any(&self) -> &dyn Any {
         self
     }
@@ -551,7 +553,7 @@ enum Begin<'a, M: Machine> {
     Step(&'a State<M>, Input<M>),
 }
 
-/// The coins of a step.
+/// The source of the random choices of a step.
 struct Tossing {
     coins: Coins,
     /// The node's turn after the step if it makes no choice, and if it makes one.
@@ -641,7 +643,7 @@ fn collect<M: Machine>(
     for output in outputs {
         match output {
             Output::Send { to, message } => {
-                sent.push(AnyEnvelope::sent(me, to, DynValue::new(message)));
+                sent.push(DynEnvelope::sent(me, to, DynValue::new(message)));
             }
             Output::SetTimer(timer) => {
                 if let Err(place) = timers.binary_search(&timer) {
@@ -732,8 +734,8 @@ impl Effect {
 /// Runs a handler of the machine.
 ///
 /// This is [`quorate_machine::step`] without computing the changes for the journal, which the
-/// search does not need: a write in a model never fails. The inspector tests those changes
-/// separately, once for each distinct pair of old and new durable state.
+/// search does not need: a write in a model never fails. The rule inspector (`rule_inspector.rs`)
+/// tests those changes separately, once for each distinct pair of old and new durable state.
 fn attempt<M: Machine>(
     machine: &M,
     durable: &M::Durable,
@@ -761,14 +763,14 @@ fn attempt<M: Machine>(
 
 /// The machines that have the type `M`.
 pub(crate) fn downcast_machines<M: Machine>(
-    machines: &[Arc<dyn AnyMachine>],
+    machines: &[Arc<dyn DynMachine>],
 ) -> impl Iterator<Item = &M> {
     machines
         .iter()
         .filter_map(|machine| (&**machine as &dyn Any).downcast_ref())
 }
 
-pub(crate) fn erase_machines<M: Machine>(machines: Vec<M>) -> Vec<Arc<dyn AnyMachine>> {
+pub(crate) fn erase_machines<M: Machine>(machines: Vec<M>) -> Vec<Arc<dyn DynMachine>> {
     let machines = machines.into_iter();
     machines.map(|machine| Arc::new(machine) as _).collect()
 }

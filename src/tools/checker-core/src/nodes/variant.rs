@@ -16,8 +16,8 @@ use quorate_machine::{CallId, Input, Machine, NodeId, Outbox, Output, State, han
 
 use crate::nodes::bound_reports::announce;
 #[cfg(doc)]
-use crate::nodes::suspension::as_correct;
-use crate::nodes::suspension::{CORRECT, HAS_MENDED, LIFTED};
+use crate::nodes::variant_switches::as_correct;
+use crate::nodes::variant_switches::{CORRECT, HAS_SKIPPED_BUG, LIFTED};
 
 /// A mutation of a machine, given as hooks around its handlers. By default, each hook changes
 /// nothing.
@@ -167,7 +167,7 @@ impl<M: Machine> Variant<M> {
         let is_correct = CORRECT.get();
         let layers = self.layers.iter().filter_map(|layer| match layer {
             Layer::Bug(_) if is_correct => {
-                HAS_MENDED.set(true);
+                HAS_SKIPPED_BUG.set(true);
                 None
             }
             Layer::Bug(_) | Layer::Bound(..) | Layer::Liftable(..) => Some(&**layer.change()),
@@ -202,8 +202,8 @@ impl<M: Machine> Variant<M> {
 }
 
 /// Handles an input as the correct machine would with one mutation. Unlike a [`Variant`], this
-/// keeps the machine's own type, which a served member needs.
-pub fn handle_modified<M: Machine>(
+/// keeps the machine's own type, which a node of a real cluster needs.
+pub fn handle_mutated<M: Machine>(
     correct: &M,
     mutation: &dyn Mutation<M>,
     state: &mut State<M>,

@@ -9,10 +9,10 @@ use hashbrown::HashSet;
 
 use crate::engine::Outcome;
 use crate::engine::symmetry_images::{Images, class, swaps};
+use crate::models::DynModel;
 use crate::properties::property::Kind;
 use crate::states::action::Action;
 use crate::states::state::ModelState;
-use crate::models::DynModel;
 
 /// The counts of a search.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -34,7 +34,7 @@ pub struct Counts {
 /// engine or stateright counts fewer states, that search has silently lost some.
 pub fn count(model: impl Into<DynModel>) -> Counts {
     let model = model.into().without_memo();
-    let swaps = swaps(model.len(), &model.symmetric);
+    let swaps = swaps(model.len(), &model.reductions.symmetric);
     let mut visited = Visited {
         model: &model,
         images: Images::all(&model, &swaps),

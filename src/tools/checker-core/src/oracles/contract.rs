@@ -23,7 +23,7 @@ pub enum Move<M: Machine> {
 /// - Equal states and inputs give equal results, and nothing panics.
 /// - [`Machine::holds`] is true of every state, and [`Machine::still_holds`] after every step.
 /// - Every value is unchanged after it is encoded and decoded. For messages and durable changes,
-///   that also holds in the [encoding of a deployed node](quorate_machine::encoding).
+///   that also holds in the [encoding that real nodes use](quorate_machine::encoding).
 /// - Applying the changes of a step to the old durable state gives the new one.
 ///
 /// # Panics
@@ -118,7 +118,7 @@ fn take<M: Machine>(
     state
 }
 
-/// A deployed node stops if it cannot encode a message or a change.
+/// A real node stops if it cannot encode a message or a change.
 fn encoded_by_name<T: Value>(value: &T) {
     let bytes = encode(value).unwrap_or_else(|error| panic!("{error}: {value:?}"));
     assert_eq!(

@@ -1,11 +1,12 @@
-//! The kinds of properties, and the options of fair suffixes.
+//! Properties: their names, their kinds, and the options of fair suffixes.
 //!
-//! A *fair suffix* is the run by which a progress property is checked: from a reachable state,
+//! A *fair suffix* is the run by which a liveness property is checked: from a reachable state,
 //! faults end, and the nodes run under one fair schedule until they reach the property's goal. The
 //! *ghost* is the model's history variable. The *environment* is the part of a state outside the
 //! nodes and the messages: the clients, the ghost and the remaining budget of faults.
 
 pub(crate) mod dyn_property;
+mod violations;
 
 use std::fmt;
 use std::hash::Hash;
@@ -16,13 +17,75 @@ use std::time::Duration;
 use quorate_machine::{Machine, NodeId, NodeSet};
 
 use crate::nodes::node::NodeState;
-pub use crate::properties::named::{Property, Violations};
 pub(crate) use crate::properties::property::dyn_property::{
-    Condition, NewCall, Pairs, Plan, DynProperty, Scope, Steadiness, precondition_of,
+    Condition, DynProperty, NewCall, Pairs, Plan, Scope, Steadiness, precondition_of,
 };
+pub use crate::properties::property::violations::Violations;
 use crate::states::ghost::Ghost;
 use crate::states::state::Snapshot;
 use crate::values::value::{DynValue, fingerprint};
+
+/// The name of a property, and its meaning for somebody who reads a counterexample.
+///
+/// ```
+/// # use quorate_checker::prelude::*;
+/// const AGREEMENT: Property = Property {
+///     name: "agreement",
+///     meaning: "No two nodes decide different values.",
+/// };
+///
+/// # fn example<P: Protocol<Durable = Option<u8>>>(model: ModelOf<P>) -> ModelOf<P> {
+/// model.always(AGREEMENT, |state| {
+///     let decisions: BTreeSet<u8> = state
+///         .durable_states()
+///         .filter_map(|(_, decided)| *decided)
+///         .collect();
+///     decisions.len() <= 1
+/// })
+/// # }
+/// ```
+///
+/// A method that takes a property also takes a plain name, which has no meaning. Only the name
+/// identifies a property, so a change of the meaning changes no verdict.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub struct Property {
+    /// A few words, which no other property of the model has as its name.
+    pub name: &'static str,
+    /// One sentence that says what must hold.
+    pub meaning: &'static str,
+}
+
+impl From<&'static str> for Property {
+    fn from(name: &'static str) -> Self {
+        Self { name, meaning: "" }
+    }
+}
+
+impl AsRef<str> for Property {
+    fn as_ref(&self) -> &str {
+        self.name
+    }
+}
+
+impl PartialEq<Property> for &str {
+    fn eq(&self, property: &Property) -> bool {
+        *self == property.name
+    }
+}
+
+/// Prints the name.
+impl fmt::Display for Property {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        fmt::Display::fmt(self.name, f)
+    }
+}
+
+/// Prints the name in quotes, as messages cite a property.
+impl fmt::Debug for Property {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        fmt::Debug::fmt(self.name, f)
+    }
+}
 
 /// The kind of a property.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -125,7 +188,7 @@ impl<M: Machine, G: Ghost<M>> FairSuffix<M, G> {
     /// to the failed nodes are lost.
     ///
     /// A second call adds alternatives: its nodes do not fail together with those of the first. The
-    /// model is refused if `count` is 0 or `nodes` is empty, since no node would fail.
+    /// model is invalid if `count` is 0 or `nodes` is empty, since no node would fail.
     ///
     /// ```
     /// # use quorate_checker::prelude::*;
@@ -337,8 +400,9 @@ impl<M: Machine, G: Ghost<M>> FairSuffix<M, G> {
         self
     }
 
-    /// Requires progress only from states in which `condition` is true. The model also gets a
-    /// `sometimes` property that such a state exists, and under permanent partitions one for each partition.
+    /// Requires the goal to be reached only from states in which `condition` is true. The model
+    /// also gets a `sometimes` property that such a state exists, and under permanent partitions
+    /// one for each partition.
     ///
     /// ```
     /// # use quorate_checker::prelude::*;
@@ -403,7 +467,7 @@ impl<M: Machine, G: Ghost<M>> FairSuffix<M, G> {
 
     /// Crashes and restarts every node first, so that the fair suffix depends only on the disks.
     /// This suits a model whose machines, to keep the search small, omit volatile state and timers
-    /// that only progress needs.
+    /// that only liveness needs.
     ///
     /// ```
     /// # use quorate_checker::prelude::*;

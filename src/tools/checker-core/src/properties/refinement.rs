@@ -1,8 +1,9 @@
 //! Refinement: the property that each step of each node follows a specification.
 //!
-//! The checker knows no language of specifications. It hands each [`Step`] to an [`Oracle`], such
-//! as the `Refinement` of the crate `quorate-prover`. A step is checked alone, without the run that
-//! led to it. So refinement adds no states to a model, and all reductions still apply.
+//! The checker knows no language of specifications. It passes each [`Step`] to an [`Oracle`], which
+//! decides whether the specification allows that step. One oracle is the `Refinement` of the crate
+//! `quorate-prover`. A step is checked alone, without the run that led to it. So refinement adds no
+//! states to a model, and all reductions still apply.
 //!
 //! A check of the model also asks the oracle before the search, for the proof of the specification,
 //! and after the search, for a [`Conclusion`] from all steps together.
@@ -16,11 +17,11 @@ pub use quorate_drawing::{BrokenRule, Refusal};
 use quorate_machine::{Machine, NodeId, NodeSet};
 
 use crate::error::CheckError;
-use crate::nodes::clocks::{Timed, TimedEvent, Timing};
-use crate::nodes::variant::Variant;
-use crate::properties::named::Property;
 #[cfg(doc)]
 use crate::models::ClusterModel;
+use crate::nodes::clocks::{Timed, TimedEvent, Timing};
+use crate::nodes::variant::Variant;
+use crate::properties::property::Property;
 
 /// The property that [`ClusterModel::refines`] adds.
 pub const REFINES: Property = Property {
@@ -114,12 +115,12 @@ pub trait Oracle<M: Machine>: Send + Sync + 'static {
 pub struct Conclusion {
     /// The name of the specification.
     pub specification: String,
-    /// The names of the proved promises that say something about these steps.
+    /// The names of the proved properties that say something about these steps.
     pub properties: Vec<String>,
     /// The parts of the specification that no step has reached.
     pub unreached: Vec<Part>,
     /// True if other models are to reach those parts, so that they do not fail this one.
-    pub is_among_other_models: bool,
+    pub allows_untaken_actions: bool,
     /// The parts of the abstraction that were taken on trust, each as a phrase.
     pub trusted: Vec<String>,
 }

@@ -1,7 +1,8 @@
 //! The part of a state that a property reads.
 //!
-//! [`ClusterModel::always`], [`ClusterModel::sometimes`], [`ClusterModel::recovers`] and [`ClusterModel::eventually`] take a
-//! name and a condition. The form of the name decides what the condition gets:
+//! [`ClusterModel::always`], [`ClusterModel::sometimes`], [`ClusterModel::recovers`] and
+//! [`ClusterModel::eventually`] take a name and a condition. The form of the name decides what the
+//! condition gets:
 //!
 //! | name | the condition gets |
 //! |---|---|
@@ -14,19 +15,18 @@
 //!
 //! A plain name is always right. A narrower scope can make the check cheaper, because the search
 //! need not evaluate a condition again while the part that it reads stays the same. Some reductions
-//! also [need a narrow scope](ClusterModel::fuse_invisible_steps). A condition cannot read beyond its
-//! scope, since it gets nothing else.
+//! also [need a narrow scope](ClusterModel::fuse_invisible_steps). A condition cannot read beyond
+//! its scope, since it gets nothing else.
 
 use quorate_machine::Machine;
 
-use crate::nodes::node::NodeState;
-use crate::properties::named::Property;
-use crate::properties::property::Condition;
-use crate::properties::property::dyn_property::NamedCondition;
-use crate::states::ghost::Ghost;
-use crate::states::state::{Client, Observed, Snapshot};
 #[cfg(doc)]
 use crate::models::ClusterModel;
+use crate::nodes::node::NodeState;
+use crate::properties::property::dyn_property::NamedCondition;
+use crate::properties::property::{Condition, Property};
+use crate::states::ghost::Ghost;
+use crate::states::state::{Client, Observed, Snapshot};
 
 /// Names a property that reads only the ghost, the clients and the remaining faults.
 ///

@@ -2,8 +2,9 @@
 //!
 //! A step is *invisible* if it changes only its own node, and sends and emits nothing new. A node
 //! that counts votes takes many such steps, and each intermediate state combines with the states of
-//! every other node. [`ClusterModel::fuse_invisible_steps`](crate::model::ClusterModel::fuse_invisible_steps)
-//! defers invisible steps until they lead to a visible one.
+//! every other node.
+//! [`ClusterModel::fuse_invisible_steps`](crate::model::ClusterModel::fuse_invisible_steps) defers
+//! invisible steps until they lead to a visible one.
 //!
 //! That is sound if an invisible step commutes with every step at another node, as it does in a
 //! network that keeps all messages. This module checks that they commute in every state of a model,
@@ -13,11 +14,11 @@
 
 use crate::engine::environments;
 use crate::error::SoundnessError;
+use crate::models::DynModel;
+use crate::models::builder::reductions::Steps;
 use crate::oracles::brute_force::visit;
 use crate::states::action::Action;
 use crate::states::state::ModelState;
-use crate::models::DynModel;
-use crate::models::builder::reductions::Steps;
 
 /// The number of cases in which each condition of soundness was checked.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -34,8 +35,8 @@ pub struct Checked {
 }
 
 /// Checks the soundness of
-/// [`ClusterModel::fuse_invisible_steps`](crate::model::ClusterModel::fuse_invisible_steps) in every state of the
-/// model without fusion. `make` builds the model.
+/// [`ClusterModel::fuse_invisible_steps`](crate::model::ClusterModel::fuse_invisible_steps) in
+/// every state of the model without fusion. `make` builds the model.
 ///
 /// # Errors
 ///
@@ -49,8 +50,8 @@ fn check(reduced: &DynModel, model: &DynModel) -> Result<Checked, String> {
     let mut done = Checked::default();
     visit(model, |state, successors| {
         done.states += 1;
-        if reduced.steps == Steps::Fused && state.environment.adversary.partitions > 0 {
-            // While the network may still be cut, the engine defers nothing.
+        if reduced.reductions.steps == Steps::Fused && state.environment.adversary.partitions > 0 {
+            // While the network may still be partitioned, the engine defers nothing.
             return Ok(());
         }
         let invisible = successors.iter().filter(|(step, next)| {

@@ -1,23 +1,23 @@
 //! The reduction that drops obsolete messages, and its soundness check.
 //!
-//! The network of a model keeps every message, so the answer to a request that was settled long ago
+//! The network of a model keeps every message, so the answer to a request that completed long ago
 //! stays in the state forever. States that differ only in such answers multiply the size of the
 //! search. A message is *obsolete* if delivering it changes nothing, now or in any later state.
 //!
 //! A model may drop obsolete messages
-//! ([`ClusterModel::drop_obsolete`](crate::model::ClusterModel::drop_obsolete)). That is sound if the messages
-//! that the model declares obsolete really are. This module checks that exhaustively, in the same
-//! model with every message kept, and so suits only small models.
+//! ([`ClusterModel::drop_obsolete`](crate::model::ClusterModel::drop_obsolete)). That is sound if
+//! the messages that the model declares obsolete really are. This module checks that exhaustively,
+//! in the same model with every message kept, and so suits only small models.
 //! [`check_dropped`](crate::engine::check_dropped) does the same for models of millions of states.
 
 use std::convert::Infallible;
 
 use crate::error::SoundnessError;
+use crate::models::DynModel;
 use crate::oracles::brute_force::{States, visit};
 use crate::states::action::Action;
 use crate::states::state::ModelState;
 use crate::values::value::Shared;
-use crate::models::DynModel;
 
 /// The number of cases in which each condition of soundness was checked.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -33,8 +33,9 @@ pub struct Checked {
     pub reduced: usize,
 }
 
-/// Checks the soundness of [`ClusterModel::drop_obsolete`](crate::model::ClusterModel::drop_obsolete), in every
-/// state of the model with every message kept.
+/// Checks the soundness of
+/// [`ClusterModel::drop_obsolete`](crate::model::ClusterModel::drop_obsolete), in every state of
+/// the model with every message kept.
 ///
 /// # Errors
 ///

@@ -1,4 +1,5 @@
-//! The search by subsumption: why it is sound, and an oracle that tests it.
+//! The search by subsumption: why it is sound, and a test that compares it with a search of every
+//! state.
 //!
 //! The network of a model is a set of messages that only grows, and no message has to be delivered.
 //! So a state with more messages can do all that a state with fewer can, and the search expands
@@ -47,8 +48,8 @@
 //! # What is checked
 //!
 //! - A property that does not read the messages is checked exactly, as is a boundary that does not.
-//! - So is [`always_one_value`](crate::model::ClusterModel::always_one_value), which more messages can
-//!   only violate.
+//! - So is [`always_one_value`](crate::model::ClusterModel::always_one_value), which more messages
+//!   can only violate.
 //! - A [fair suffix](crate::fair_suffix) is the fair run, once faults end, that checks a
 //!   `recovers` property. One in which the messages in flight are lost depends on the core alone,
 //!   and is checked exactly. That includes every fair suffix in which nodes fail permanently.
@@ -60,15 +61,15 @@
 //!   subsumption.
 //! - **The [coverage](crate::engine::TransitionCount) may lack a step that only sends.** Such a
 //!   step counts only in a state that lacks one of its messages, and the search may skip all those
-//!   states. So [`ClusterModel::never`](crate::model::ClusterModel::never) is checked exactly only for steps that
-//!   change a node or emit an event.
+//!   states. So [`ClusterModel::never`](crate::model::ClusterModel::never) is checked exactly only
+//!   for steps that change a node or emit an event.
 //!
 //! # Where it is not used
 //!
-//! The engine cannot know whether any other condition that reads the messages is monotone. The
-//! engine notices when such a condition reads the messages, starts a search of every state instead,
-//! and names the [`Obstacle`]. That type lists the other cases, too. A `sometimes` property may
-//! read the messages as long as an example is found.
+//! The search engine cannot know whether any other condition that reads the messages is monotone.
+//! The engine notices when such a condition reads the messages, starts a search of every state
+//! instead, and names the [`Obstacle`]. That type lists the other cases, too. A `sometimes`
+//! property may read the messages as long as an example is found.
 //!
 //! [`Obstacle`]: crate::engine::Obstacle
 //!
@@ -86,10 +87,10 @@ use crate::engine::{
     Options, Outcome, Subsumed, Subsumption, Workers, ignore_progress, search_with,
 };
 use crate::error::CheckError;
-use crate::properties::property::{Condition, Kind, Scope};
-use crate::states::state::{Parts, ModelState};
-use crate::values::value::Shared;
 use crate::models::DynModel;
+use crate::properties::property::{Condition, Kind, Scope};
+use crate::states::state::{ModelState, Parts};
+use crate::values::value::Shared;
 
 /// The reason why [`compare`] does not confirm a search by subsumption.
 #[derive(Debug, thiserror::Error)]
@@ -139,7 +140,7 @@ pub fn compare(
     let unreduced = model.clone().without_symmetry().only(&[]);
     let (_, states) = search_and_list(&unreduced, Scope::Whole, Subsumption::Never, 1)?;
 
-    let swaps = swaps(model.len(), &model.symmetric);
+    let swaps = swaps(model.len(), &model.reductions.symmetric);
     let mut images = Images::all(model, &swaps);
     let mut classes = |states: &mut dyn Iterator<Item = &ModelState>| {
         let mut all = HashSet::new();

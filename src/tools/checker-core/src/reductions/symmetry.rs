@@ -2,9 +2,10 @@
 //!
 //! If a model treats some nodes alike, renaming those nodes in a state gives an equivalent state,
 //! called its *image*. It is enough to visit one state of each equivalence class. A model declares
-//! its interchangeable nodes with [`ClusterModel::symmetric`](crate::model::ClusterModel::symmetric). The
-//! reduction is sound if renaming commutes with every action, which [`check_soundness`] checks
-//! exhaustively, in the same model without the reduction.
+//! its interchangeable nodes with
+//! [`ClusterModel::symmetric`](crate::model::ClusterModel::symmetric). The reduction is sound if
+//! renaming commutes with every action, which [`check_soundness`] checks exhaustively, in the same
+//! model without the reduction.
 //!
 //! The idea is Ip and Dill's, *Better Verification Through Symmetry* (CHDL 1993), with node ids in
 //! the role of their *scalarsets*.
@@ -17,12 +18,12 @@ use crate::engine::properties::symmetry_audit;
 use crate::engine::symmetry_images::{Images, class, swaps};
 use crate::engine::{Options, WALK, ignore_progress, search};
 use crate::error::SoundnessError;
+use crate::models::DynModel;
 use crate::oracles::brute_force::{successors, visit};
 use crate::properties::property::Kind;
 use crate::states::action::Action;
 use crate::states::state::ModelState;
 pub use crate::values::permutation::Permutation;
-use crate::models::DynModel;
 
 /// The number of cases in which each condition of soundness was checked.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -38,10 +39,10 @@ pub struct Checked {
     pub reduced: usize,
 }
 
-/// Checks the soundness of [`ClusterModel::symmetric`](crate::model::ClusterModel::symmetric) in every state of
-/// the model without the reduction: swapping two symmetric nodes commutes with every action, and
-/// changes the value of no property. Swaps of neighbours are enough, since all permutations are
-/// made of them.
+/// Checks the soundness of [`ClusterModel::symmetric`](crate::model::ClusterModel::symmetric) in
+/// every state of the model without the reduction: swapping two symmetric nodes commutes with every
+/// action, and changes the value of no property. Swaps of neighbours are enough, since all
+/// permutations are made of them.
 ///
 /// Two cases are checked less strictly. A Byzantine node need not be able to forge the exact image
 /// of a forged message, if it can forge another message with the same effect. For a `recovers`
@@ -57,7 +58,7 @@ pub fn check_soundness<W: Into<DynModel>>(make: impl Fn() -> W) -> Result<Checke
 }
 
 fn check(reduced: &DynModel, model: &DynModel) -> Result<Checked, String> {
-    let swaps = swaps(model.len(), &reduced.symmetric);
+    let swaps = swaps(model.len(), &reduced.reductions.symmetric);
     let mut images = Images::all(model, &swaps);
     let mut done = Checked::default();
     begins_alike(model, &mut images)?;
@@ -126,10 +127,9 @@ fn commutes(
         // Among forged messages with the same effect, a Byzantine node may send any one. For those
         // actions, compare only the resulting state.
         let is_forged = matches!(action.plain(), Action::Forge(_));
-        if !found
-            .iter()
-            .any(|it| it.1 == expected.1 && (is_forged || *it.0.plain() == expected.0))
-        {
+        if !found.iter().any(|successor| {
+            successor.1 == expected.1 && (is_forged || *successor.0.plain() == expected.0)
+        }) {
             return Err(format!(
                 "{action:?} in {state:?} has no image that ends in that of {next:?}"
             ));
@@ -156,7 +156,7 @@ impl DynModel {
     ///
     /// [`SoundnessError::Refuted`], if the nodes are not symmetric.
     pub fn check_symmetry_on_walks(&self, states: usize) -> Result<(), SoundnessError> {
-        let swaps = swaps(self.len(), &self.symmetric);
+        let swaps = swaps(self.len(), &self.reductions.symmetric);
         let mut images = Images::all(self, &swaps);
         begins_alike(self, &mut images).map_err(SoundnessError::Refuted)?;
         let mut rng = Rng::with_seed(1);
@@ -179,10 +179,11 @@ impl DynModel {
     /// equivalence class. For a `sometimes` or `eventually` property, returns `path` unchanged.
     pub fn violating_path(&self, property: &str, path: &[Action]) -> Vec<Action> {
         let mut properties = self.properties().iter();
-        let refuted = properties.find(|it| {
-            it.name == property && matches!(it.kind, Kind::Always | Kind::Recovers { .. })
+        let refuted = properties.find(|candidate| {
+            candidate.name == property
+                && matches!(candidate.kind, Kind::Always | Kind::Recovers { .. })
         });
-        let swaps = swaps(self.len(), &self.symmetric);
+        let swaps = swaps(self.len(), &self.reductions.symmetric);
         let mut images = Images::all(self, &swaps);
         let mut seen = HashSet::new();
         let mut waiting = vec![path.to_vec()];
@@ -194,7 +195,11 @@ impl DynModel {
                 return path;
             }
             if seen.insert(path.clone()) {
-                waiting.extend(images.iter_mut().filter_map(|it| image_of_path(it, &path)));
+                waiting.extend(
+                    images
+                        .iter_mut()
+                        .filter_map(|image| image_of_path(image, &path)),
+                );
             }
         }
         path.to_vec()
@@ -214,7 +219,9 @@ fn image_of_path(images: &mut Images<'_>, path: &[Action]) -> Option<Vec<Action>
         let next = images.state(&state);
         candidates.retain(|(_, after)| *after == next);
         let renamed = images.action(action);
-        let same = candidates.iter().find(|(it, _)| *it.plain() == renamed);
+        let same = candidates
+            .iter()
+            .find(|(candidate, _)| *candidate.plain() == renamed);
         image.push(same.or(candidates.first())?.0.clone());
     }
     Some(image)

@@ -1,11 +1,11 @@
 //! One run of a model, whose steps somebody else chooses: a simulation, a playground, or the
 //! shrinking of a path.
 //!
-//! A search asks for every action of a state, and for every outcome of its coins. In a long run of
-//! many nodes, that would cost more than the run itself. A [`Run`] computes only the steps that it
-//! takes.
+//! A search asks for every action of a state, and for every outcome of its *coins*, the random
+//! choices of its handler. In a long run of many nodes, that would cost more than the run itself. A
+//! [`Run`] computes only the steps that it takes.
 
-mod attacker;
+mod byzantine_nodes;
 mod shrinking;
 
 use std::cell::LazyCell;
@@ -14,15 +14,15 @@ use std::time::Duration;
 
 use quorate_machine::NodeId;
 
-use crate::properties::property::{Condition, Kind, DynProperty, Scope};
-use crate::runs::run::attacker::{Attacker, Intercepted};
+use crate::models::DynModel;
+use crate::properties::property::{Condition, DynProperty, Kind, Scope};
+use crate::runs::run::byzantine_nodes::{Attacker, Intercepted};
 pub use crate::runs::run::shrinking::{Shrunk, shrink};
 use crate::states::action::Action;
-use crate::states::state::{AnyEnvelope, DynNode, ModelState};
+use crate::states::state::{DynEnvelope, DynNode, ModelState};
 use crate::steps::choices::CHOICES_MAX;
 use crate::values::rng::Rng;
 use crate::values::value::{DynValue, Shared};
-use crate::models::DynModel;
 
 /// A path from the initial state of a model. Safety is checked after each step, and the run ends at
 /// the first violation.
@@ -47,7 +47,7 @@ pub struct Run {
 #[derive(Default)]
 pub struct Outputs {
     /// The messages, each with its receiver.
-    pub sent: Vec<Shared<AnyEnvelope>>,
+    pub sent: Vec<Shared<DynEnvelope>>,
     /// Values of the machine's `Timer` type.
     pub timers: Vec<DynValue>,
 }
@@ -79,9 +79,9 @@ impl Run {
     }
 
     /// Begins a random run in which the Byzantine nodes of a `Protocol` run the correct machine,
-    /// and [damage its messages](attacker). To whoever chooses the steps, they then look like other
-    /// nodes: they have timers, and messages are delivered to them and from them. Those steps must
-    /// be taken with [`Run::take_at_random`].
+    /// and [damage its messages](byzantine_nodes). To whoever chooses the steps, they then look
+    /// like other nodes: they have timers, and messages are delivered to them and from them. Those
+    /// steps must be taken with [`Run::take_at_random`].
     pub fn attacked(model: DynModel, rng: Rng) -> Self {
         let attacker = model.tampering().map(|_| Attacker::new(&model, rng));
         Self {
@@ -91,14 +91,17 @@ impl Run {
     }
 
     /// The messages that are under way before the first step.
-    pub fn first_messages(&self) -> Vec<Shared<AnyEnvelope>> {
-        let of_attacker = self.attacker.iter().flat_map(|it| &it.sent_at_boot);
+    pub fn first_messages(&self) -> Vec<Shared<DynEnvelope>> {
+        let of_attacker = self
+            .attacker
+            .iter()
+            .flat_map(|attacker| &attacker.sent_at_boot);
         let all = self.state.network.iter().chain(of_attacker);
         all.cloned().collect()
     }
 
-    /// Goes on from another state of the model, even one that violates a property. The path begins
-    /// anew.
+    /// Goes on from another state of the model, even one that violates a property. The path is
+    /// cleared.
     pub fn resume(&mut self, state: ModelState) {
         self.state = state;
         self.path.clear();
@@ -131,7 +134,10 @@ impl Run {
 
     /// True if the run has not ended, and the action is possible with some outcomes of its coins.
     pub fn is_possible(&self, action: &Action) -> bool {
-        let is_of_attacker = self.attacker.iter().any(|it| it.is_concerned(action));
+        let is_of_attacker = self
+            .attacker
+            .iter()
+            .any(|attacker| attacker.is_concerned(action));
         self.violated.is_none() && (is_of_attacker || self.model.is_offered(&self.state, action))
     }
 
@@ -175,7 +181,9 @@ impl Run {
     /// True if the action is a call that its node would refuse at once.
     pub fn is_refused(&self, action: &Action) -> bool {
         let events = self.model.events(&self.state, action);
-        events.iter().any(|(_, it)| self.model.ghost.is_refusal(it))
+        events
+            .iter()
+            .any(|(_, event)| self.model.ghost.is_refusal(event))
     }
 
     /// The timers that are set at a node.
@@ -189,7 +197,9 @@ impl Run {
     /// The range of delays of a node's timer.
     pub fn delay(&self, node: NodeId, timer: &DynValue) -> Range<Duration> {
         let machine = self.model.machine(node);
-        machine.map_or(Duration::ZERO..Duration::ZERO, |it| it.delay(timer))
+        machine.map_or(Duration::ZERO..Duration::ZERO, |machine| {
+            machine.delay(timer)
+        })
     }
 
     /// Takes a possible action. If its handler tosses coins, `choose` gets the number of their
@@ -226,7 +236,7 @@ impl Run {
             return self.perform(action);
         }
         // An outcome that is too large for its choice wraps around.
-        let outcomes = [(); CHOICES_MAX].map(|()| rng.any_place(1 << 31));
+        let outcomes = [(); CHOICES_MAX].map(|()| rng.any_index(1 << 31));
         self.perform(action.choosing(&outcomes))
     }
 
@@ -261,7 +271,9 @@ impl Run {
         }
         let parts = LazyCell::new(|| self.state.parts());
         let properties = self.model.properties().iter();
-        for property in properties.filter(|it| has_environment_changed || !is_of_environment(it)) {
+        for property in
+            properties.filter(|property| has_environment_changed || !is_of_environment(property))
+        {
             let holds = || property.condition.holds(&parts);
             match property.kind {
                 Kind::Always if self.violated.is_none() && !holds() => {
@@ -282,13 +294,14 @@ impl Run {
     /// that it [excludes](DynModel::excludes). After such a timeout, only the built-in properties
     /// are still checked.
     pub fn check_liveness(&mut self) {
-        let is_promised = |it: &&DynProperty| {
-            matches!(it.kind, Kind::Recovers { .. })
-                && (!self.has_excluded_timeout || self.model.is_built_in(it.name))
+        let is_required = |property: &&DynProperty| {
+            matches!(property.kind, Kind::Recovers { .. })
+                && (!self.has_excluded_timeout || self.model.is_built_in(property.name))
         };
         if self.violated.is_none() {
-            let mut progress = self.model.properties().iter().filter(is_promised);
-            self.violated = progress.find_map(|it| self.model.violated_by(it, &self.state));
+            let mut liveness = self.model.properties().iter().filter(is_required);
+            self.violated =
+                liveness.find_map(|property| self.model.violated_by(property, &self.state));
         }
     }
 }

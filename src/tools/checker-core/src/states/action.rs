@@ -2,7 +2,7 @@
 
 use quorate_machine::NodeId;
 
-use crate::nodes::input::{AnyEnvelope, Notice};
+use crate::nodes::input::{DynEnvelope, Notice};
 pub use crate::states::network_partition::Partition;
 use crate::values::value::{DynValue, Shared};
 
@@ -32,7 +32,7 @@ pub enum Action {
     },
     /// A message is delivered. On the default network the message remains in flight, so it can be
     /// delivered again.
-    Deliver(Shared<AnyEnvelope>),
+    Deliver(Shared<DynEnvelope>),
     /// A timer fires.
     Fire {
         /// The node that set the timer.
@@ -54,8 +54,9 @@ pub enum Action {
     /// The partition heals.
     Heal,
     /// A Byzantine node sends a message, which arrives at once.
-    Forge(Shared<AnyEnvelope>),
-    /// An [ordered link](crate::Network::Ordered) is reset, and loses messages in flight.
+    Forge(Shared<DynEnvelope>),
+    /// An [ordered link](crate::Network::Ordered) suffers a connection reset, and loses messages in
+    /// flight.
     Reset {
         /// The sender.
         from: NodeId,
@@ -65,8 +66,9 @@ pub enum Action {
         /// reached the receiver's buffer.
         kept: u32,
     },
-    /// The connection between two nodes breaks, in a model that
-    /// [notices that](crate::model::ClusterModel::notices_broken_connections). The lower id comes first.
+    /// The connection between two nodes breaks, in a model with [disconnect
+    /// notifications](crate::model::ClusterModel::notices_broken_connections). The lower id comes
+    /// first.
     Disconnect(NodeId, NodeId),
     /// From now on, the nodes run the machines of the model's fair suffixes. This happens only in
     /// a playground that could not begin with those.
@@ -83,7 +85,7 @@ pub enum Action {
 impl Action {
     /// The arrival of a message that is the first on its link, or that a Byzantine node has forged.
     pub fn arrival(from: NodeId, to: NodeId, message: DynValue, is_forged: bool) -> Self {
-        let envelope = AnyEnvelope::sent(from, to, message);
+        let envelope = DynEnvelope::sent(from, to, message);
         if is_forged {
             Self::Forge(envelope)
         } else {
@@ -150,15 +152,15 @@ impl Action {
 }
 
 impl Action {
-    /// Describes the action in a sentence without a full stop. `partitions` is the model's list of partitions,
-    /// into which [`Action::Partition`] is an index.
+    /// Describes the action in a sentence without a full stop. `partitions` is the model's list of
+    /// partitions, into which [`Action::Partition`] is an index.
     pub fn sentence(&self, partitions: &[Partition]) -> String {
         match self {
             Self::Call { client, node } => format!("client {client} calls {node}"),
             Self::Retry { client, node } => format!("client {client} retries at {node}"),
             Self::NewCall { node, call } => format!("a new client calls {node}: {call:?}"),
             Self::Deliver(sent) => {
-                let AnyEnvelope {
+                let DynEnvelope {
                     to, from, message, ..
                 } = &**sent;
                 let connection = match sent.notice {

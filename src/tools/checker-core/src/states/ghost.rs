@@ -41,7 +41,7 @@ pub trait Ghost<M: Machine>: Clone + Debug + Eq + Hash + Send + Sync + 'static {
 
     /// True if `event` refuses a call. In the search, the client then either retries the call,
     /// once, or goes on to its next call. In a [fair suffix](crate::fair_suffix), the run
-    /// that checks progress once faults end, the client retries until the call is accepted.
+    /// that checks liveness once faults end, the client retries until the call is accepted.
     fn is_refusal(event: &M::Event) -> bool {
         let _ = event;
         false

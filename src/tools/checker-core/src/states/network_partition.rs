@@ -70,8 +70,8 @@ impl Partition {
         members.iter().filter(has_majority).collect()
     }
 
-    /// The members [with a majority](Partition::with_majority) that are also connected to every other
-    /// member with a majority. Whichever node leads, these nodes can follow it.
+    /// The members [with a majority](Partition::with_majority) that are also connected to every
+    /// other member with a majority. Whichever node leads, these nodes can follow it.
     ///
     /// ```
     /// # use quorate_checker::prelude::*;
@@ -87,9 +87,10 @@ impl Partition {
         able.iter().filter(reaches_all).collect()
     }
 
-    /// Lists every partition that affects a single link or a single node among `nodes`: each link down,
-    /// each direction of a link down, and each node deaf, mute or cut off. Three nodes have 18 such
-    /// cuts, and five have 45. The list is meant for
+    /// Lists every partition that affects a single link or a single node among `nodes`: each link
+    /// down, each direction of a link down, and each node deaf (it can send but not receive), mute
+    /// (the reverse) or isolated. Three nodes have 18 such partitions, and five have 45. The list
+    /// is meant for
     /// [`ClusterModel::tolerates_partitions`](crate::model::ClusterModel::tolerates_partitions).
     pub fn partial(nodes: NodeSet) -> Vec<Self> {
         let mut partitions = Vec::new();
@@ -109,13 +110,13 @@ impl Partition {
         partitions
     }
 
-    /// Lists every [`Partition::Isolate`], [`Partition::Split`], [`Partition::Mute`] and [`Partition::Bridge`] of `count`
-    /// nodes, for a model that lets the adversary choose the partition. Naming either side of a
-    /// split or a bridge gives the same partition, so only one of the two is listed. A split with a
-    /// single node on one side is listed as `Isolate`.
+    /// Lists every [`Partition::Isolate`], [`Partition::Split`], [`Partition::Mute`] and
+    /// [`Partition::Bridge`] of `count` nodes, for a model that lets the adversary choose the
+    /// partition. Naming either side of a split or a bridge gives the same partition, so only one
+    /// of the two is listed. A split with a single node on one side is listed as `Isolate`.
     ///
-    /// Fewer than two nodes have no partitions. More than 16 have millions, and get an empty list too,
-    /// which [`ClusterModel::partitions`](crate::model::ClusterModel::partitions) refuses.
+    /// Fewer than two nodes have no partitions. More than 16 have millions, and get an empty list
+    /// too, which [`ClusterModel::partitions`](crate::model::ClusterModel::partitions) refuses.
     pub fn all(count: u64) -> Vec<Self> {
         if !(2..=16).contains(&count) {
             return Vec::new();
@@ -171,9 +172,13 @@ impl fmt::Display for Partition {
 }
 
 impl Permutation {
-    /// Permutes the nodes of `partition`, and returns the index of the result among `partitions`, if it is
-    /// there.
-    pub(crate) fn find_partition(&self, partitions: &[Partition], partition: &Partition) -> Option<usize> {
+    /// Permutes the nodes of `partition`, and returns the index of the result among `partitions`,
+    /// if it is there.
+    pub(crate) fn find_partition(
+        &self,
+        partitions: &[Partition],
+        partition: &Partition,
+    ) -> Option<usize> {
         let all = NodeSet::first(self.len());
         partitions.iter().position(|other| {
             all.iter().all(|from| {
@@ -197,7 +202,11 @@ mod tests {
             let nodes = || (0..count).map(NodeId);
             let links = || nodes().flat_map(|from| nodes().map(move |to| (from, to)));
             let partitions = Partition::all(count);
-            let blocked = |partition: &Partition| links().map(|(from, to)| partition.blocks(from, to)).collect();
+            let blocked = |partition: &Partition| {
+                links()
+                    .map(|(from, to)| partition.blocks(from, to))
+                    .collect()
+            };
             let distinct: BTreeSet<Vec<bool>> = partitions.iter().map(blocked).collect();
             assert_eq!(distinct.len(), partitions.len(), "{count} nodes");
         }
@@ -217,10 +226,18 @@ mod tests {
             };
             let partitions = Partition::partial(all);
             assert_eq!(
-                partitions.iter().map(blocked).collect::<BTreeSet<_>>().len(),
+                partitions
+                    .iter()
+                    .map(blocked)
+                    .collect::<BTreeSet<_>>()
+                    .len(),
                 expected
             );
-            assert!(partitions.iter().all(|partition| !partition.well_connected(all).is_empty()));
+            assert!(
+                partitions
+                    .iter()
+                    .all(|partition| !partition.well_connected(all).is_empty())
+            );
         }
     }
 }

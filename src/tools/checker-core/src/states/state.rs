@@ -13,7 +13,7 @@ use std::ops::Deref;
 
 use quorate_machine::{CallId, Machine, NodeId, State};
 
-pub use crate::nodes::input::{AnyEnvelope, Envelope, Notice, Turn};
+pub use crate::nodes::input::{DynEnvelope, Envelope, Notice, Turn};
 pub(crate) use crate::nodes::node::DynNode;
 pub use crate::nodes::node::{Failure, FailureKind, NodeState};
 use crate::states::ghost::{DynGhost, Ghost};
@@ -24,7 +24,7 @@ use crate::values::value::Shared;
 /// were ever sent and are not obsolete. Any of them may be delivered any number of times, which
 /// models loss, duplication and reordering. On the other networks, a message is removed when it
 /// arrives.
-pub type Messages = Shared<Vec<Shared<AnyEnvelope>>>;
+pub type Messages = Shared<Vec<Shared<DynEnvelope>>>;
 
 /// The progress of a scripted client.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -84,11 +84,11 @@ pub fn nobody_waits(clients: &[Client]) -> bool {
 pub struct Adversary {
     /// Crashes that may still happen.
     pub crashes: u32,
-    /// Cuts that may still happen.
+    /// Partitions that may still happen.
     pub partitions: u32,
     /// The partition in force, as an index into the model's list of partitions.
     pub partition: Option<usize>,
-    /// Resets of working links that may still happen, if the links are ordered.
+    /// Connection resets of working links that may still happen, if the links are ordered.
     pub resets: u8,
     /// The number of nodes that have yet to boot for the first time, because the adversary decides
     /// the random choices of that boot. Until it is 0, no property is evaluated.
@@ -184,18 +184,21 @@ impl ModelState {
         self
     }
 
-    pub(crate) fn lose_messages(&mut self, is_lost: impl Fn(&AnyEnvelope) -> bool) {
+    pub(crate) fn lose_messages(&mut self, is_lost: impl Fn(&DynEnvelope) -> bool) {
         let kept = self.network.iter().filter(|sent| !is_lost(sent));
         self.network = Shared::new(kept.cloned().collect());
     }
 
     /// Adds the messages that were [set aside](crate::tooling::DynModel::set_aside_messages) again.
-    pub(crate) fn put_back_messages(&mut self, mut aside: Vec<Shared<AnyEnvelope>>) {
+    pub(crate) fn put_back_messages(&mut self, mut aside: Vec<Shared<DynEnvelope>>) {
         if aside.is_empty() {
             return;
         }
         for message in self.network.iter() {
-            aside.insert(aside.partition_point(|it| it < message), message.clone());
+            aside.insert(
+                aside.partition_point(|other| other < message),
+                message.clone(),
+            );
         }
         self.network = Shared::new(aside);
     }
@@ -237,12 +240,12 @@ impl fmt::Debug for ModelState {
                 None => writeln!(f, "client {index} is idle; calls finished: {}", client.next)?,
             }
         }
-        write!(f, "faults left: {crashes} crashes, {partitions} cuts")?;
+        write!(f, "faults left: {crashes} crashes, {partitions} partitions")?;
         if *resets > 0 {
             write!(f, ", {resets} resets")?;
         }
         match partition {
-            Some(partition) => writeln!(f, "; cut {partition} in force")?,
+            Some(partition) => writeln!(f, "; partition {partition} in force")?,
             None => writeln!(f)?,
         }
         if let Some(failure) = failure {
@@ -339,7 +342,7 @@ impl<'a, M: Machine, G: Ghost<M>> Snapshot<'a, M, G> {
 
     /// The messages that were sent, sorted by receiver and then by sender. On a
     /// [network](crate::Network) that never delivers a message twice, messages that have already
-    /// arrived are left out. The pending notices of broken connections are among the messages.
+    /// arrived are left out. The pending disconnect notifications are among the messages.
     pub fn messages(&self) -> impl Iterator<Item = Envelope<'a, M::Message>> + use<'a, M, G> {
         self.parts.messages().iter().map(|sent| sent.typed())
     }

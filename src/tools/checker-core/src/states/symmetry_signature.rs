@@ -151,8 +151,10 @@ impl Signature<'_> {
         let waiting = clients
             .iter()
             .map(|client| client.waiting.map(|node| self.of_id(node)));
-        let failure = environment.failure.as_ref();
-        let failure = failure.map(|failure| self.of_id(failure.node));
+        let failure = environment
+            .failure
+            .as_ref()
+            .map(|failure| self.of_id(failure.node));
         fingerprint(&(4, waiting.collect::<Vec<_>>(), failure))
     }
 

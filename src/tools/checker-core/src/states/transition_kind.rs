@@ -59,8 +59,8 @@ macro_rules! __kind {
     (@last $first:ident $($rest:ident)+) => { $crate::__kind!(@last $($rest)+) };
 }
 
-/// A kind of transition, for [`ClusterModel::never`](crate::model::ClusterModel::never). Faults are constants,
-/// and [`kind!`](crate::model::kind) builds the kinds of calls, messages and timers.
+/// A kind of transition, for [`ClusterModel::never`](crate::model::ClusterModel::never). Faults are
+/// constants, and [`kind!`](crate::model::kind) builds the kinds of calls, messages and timers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct TransitionKind(&'static str);
 
@@ -75,7 +75,7 @@ impl TransitionKind {
     pub const PARTITION: Self = Self("partition");
     /// A partition heals.
     pub const HEAL: Self = Self("heal");
-    /// An ordered link is reset.
+    /// A connection reset hits an ordered link.
     pub const RESET: Self = Self("reset");
     /// A Byzantine node sends a message.
     pub const FORGE: Self = Self("forge");
@@ -114,7 +114,7 @@ const FAULTS: [(TransitionKind, &str); 7] = [
 ];
 
 /// The expression for the kind with this name in the coverage. A name does not tell the types, so
-/// the outer enum has its usual name, and a nested one is left open.
+/// the outer enum has its usual name, and a nested one is left as a placeholder.
 pub fn expression_for(name: &str) -> String {
     if let Some((_, constant)) = FAULTS.iter().find(|(fault, _)| fault.name() == name) {
         return format!("TransitionKind::{constant}");

@@ -18,10 +18,10 @@ use std::sync::atomic::Ordering;
 use quorate_machine::NodeId;
 
 use crate::error::CheckError;
+use crate::models::DynModel;
 use crate::nodes::input::{Cause, NodeInput};
 use crate::nodes::node::Effect;
 use crate::nodes::panics::raise;
-use crate::models::DynModel;
 
 /// The most lists of outcomes of one step.
 const OUTCOMES_MAX: usize = 1024;

@@ -1,5 +1,5 @@
-//! Connections that break, and the notice of that at both ends: see
-//! [`ClusterModel::notices_broken_connections`](crate::model::ClusterModel::notices_broken_connections).
+//! Connections that break, and the disconnect notification (*notice*) that both ends get: see
+//! [`notices_broken_connections`](crate::model::ClusterModel::notices_broken_connections).
 //!
 //! A *notice* begins as an entry in the queue of an ordered link, where it marks the end of a
 //! connection. The messages ahead of it were sent on that connection, and those behind it on a
@@ -18,18 +18,20 @@
 
 use quorate_machine::{NodeId, NodeSet};
 
-use crate::states::action::Action;
-use crate::states::state::{AnyEnvelope, DynNode, Notice, ModelState};
-use crate::values::value::Shared;
 use crate::models::DynModel;
+use crate::states::action::Action;
+use crate::states::state::{DynEnvelope, DynNode, ModelState, Notice};
+use crate::values::value::Shared;
 
 /// The notices that stand ahead of `envelope` in the queue of its link.
 pub(crate) fn notices_ahead<'a>(
     state: &'a ModelState,
-    envelope: &'a AnyEnvelope,
-) -> impl Iterator<Item = &'a Shared<AnyEnvelope>> {
-    state.network.iter().filter(|it| {
-        it.ends_connection() && it.link() == envelope.link() && it.position < envelope.position
+    envelope: &'a DynEnvelope,
+) -> impl Iterator<Item = &'a Shared<DynEnvelope>> {
+    state.network.iter().filter(|other| {
+        other.ends_connection()
+            && other.link() == envelope.link()
+            && other.position < envelope.position
     })
 }
 
@@ -45,8 +47,8 @@ impl DynModel {
         from: NodeId,
         to: NodeId,
         kind: Notice,
-    ) -> Option<Shared<AnyEnvelope>> {
-        Some(Shared::new(AnyEnvelope {
+    ) -> Option<Shared<DynEnvelope>> {
+        Some(Shared::new(DynEnvelope {
             to,
             from,
             position: 0,
@@ -55,22 +57,23 @@ impl DynModel {
         }))
     }
 
-    /// True if the sender of `sent` still writes to a connection that has broken: it has had
-    /// neither the notice of that, nor a message on a later connection.
+    /// True if the sender of `sent` still writes to a connection that has broken: it has received
+    /// neither the notice, nor a message on a later connection.
     pub(crate) fn is_unaware<'a>(
         &self,
-        in_flight: impl IntoIterator<Item = &'a Shared<AnyEnvelope>>,
-        sent: &AnyEnvelope,
+        in_flight: impl IntoIterator<Item = &'a Shared<DynEnvelope>>,
+        sent: &DynEnvelope,
     ) -> bool {
-        let is_pending =
-            |it: &Shared<AnyEnvelope>| it.link() == (sent.to, sent.from) && it.ends_connection();
+        let is_pending = |envelope: &Shared<DynEnvelope>| {
+            envelope.link() == (sent.to, sent.from) && envelope.ends_connection()
+        };
         self.has_notices() && in_flight.into_iter().any(is_pending)
     }
 
-    /// True if `envelope` may be the next to arrive on its link, unless a partition blocks it. Besides
-    /// the head of a queue, that is so for the first notice, and for the first message of each
-    /// later connection. The messages ahead of these are then lost.
-    pub(crate) fn is_next(state: &ModelState, envelope: &AnyEnvelope) -> bool {
+    /// True if `envelope` may be the next to arrive on its link, unless a partition blocks it.
+    /// Besides the head of a queue, that is so for the first notice, and for the first message of
+    /// each later connection. The messages ahead of these are then lost.
+    pub(crate) fn is_next(state: &ModelState, envelope: &DynEnvelope) -> bool {
         if envelope.position == 0 {
             return true;
         }
@@ -105,7 +108,10 @@ impl DynModel {
     /// True if the newest message from `from` to `to` cannot arrive now, so that its connection
     /// may time out.
     fn is_stuck(&self, state: &ModelState, from: NodeId, to: NodeId) -> bool {
-        let newest = state.network.iter().rfind(|it| it.is_queued_on((from, to)));
+        let newest = state
+            .network
+            .iter()
+            .rfind(|envelope| envelope.is_queued_on((from, to)));
         newest.is_some_and(|sent| sent.notice.is_none()) && self.is_broken(state, from, to)
     }
 

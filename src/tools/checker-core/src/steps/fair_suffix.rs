@@ -1,12 +1,12 @@
-//! Checks progress properties by running a *fair suffix*: one fair schedule, without further
+//! Checks liveness properties by running a *fair suffix*: one fair schedule, without further
 //! faults, from a given state.
 //!
 //! A `recovers` property asks of *every* reachable state: if nothing more goes wrong, is the goal
 //! reached, and how soon? The schedule is this one:
 //!
 //! 1. The partition heals, and every node that is down restarts from its disk. Byzantine nodes fall
-//!    silent. [Bounds](crate::bounds) are lifted, so that a bound such as a highest term
-//!    cannot prevent progress.
+//!    silent. [Bounds](crate::bounds) are lifted (switched off), so that a bound such as a highest
+//!    term cannot prevent progress.
 //! 2. The messages in flight are either all lost or all delivered once more. Both cases are tried,
 //!    and both must reach the goal. From then on every message arrives once, in the order of
 //!    sending, before any timer fires.
@@ -20,25 +20,28 @@
 //!
 //! [Ordered links](crate::Network::Ordered) lose nothing without a fault, and the search itself
 //! tries every fault. So on such links the messages in flight always arrive, except those of a node
-//! that the fair suffix crashes and those that a permanent partition blocks. Links have no capacity in a
-//! fair suffix. Where nodes notice broken connections, such a crash or cut gives them one notice.
+//! that the fair suffix crashes and those that a permanent partition blocks. Links have no capacity
+//! in a fair suffix. Where nodes notice broken connections, such a crash or partition gives them
+//! one disconnect notification.
 //!
 //! If a step makes [random choices](quorate_machine::Outbox::choose), their outcomes are
 //! pseudo-random, and the same in every run of the checker.
 //!
 //! [`FairSuffix`](crate::property::FairSuffix) can require more: that the goal is reached
 //! while some nodes are permanently down, that the goal stays true, and that a new call is served
-//! afterwards. [`ClusterModel::tolerates_partitions`](crate::model::ClusterModel::tolerates_partitions) runs the same
-//! schedule while a partition lasts: the messages that the partition blocks are lost.
+//! afterwards.
+//! [`ClusterModel::tolerates_partitions`](crate::model::ClusterModel::tolerates_partitions) runs
+//! the same schedule while a partition lasts: the messages that the partition blocks are lost.
 //!
 //! A fair suffix takes steps that the search may withhold, such as those of a timer that is held
 //! back. So every safety property is checked after each step of a fair suffix, too, and the
 //! verdict names the one that is violated. There are four limits. A property that reads the
 //! messages in flight is skipped. Only properties of the nodes alone are checked during a new call
-//! of `then_serves` or `then_reaches`, which the ghost does not see.
-//! [`ClusterModel::only_within_bounds`](crate::model::ClusterModel::only_within_bounds) exempts a property. And
-//! in a model with an [assumption](crate::model::ClusterModel::assuming), only refinement is checked from
-//! the first step that breaks the assumption, or from the first call that the ghost does not see.
+//! of `then_serves` or `then_reaches`, which the ghost (history variable) does not see.
+//! [`ClusterModel::only_within_bounds`](crate::model::ClusterModel::only_within_bounds) exempts a
+//! property. And in a model with an [assumption](crate::model::ClusterModel::assuming), only
+//! refinement is checked from the first step that breaks the assumption, or from the first call
+//! that the ghost does not see.
 //!
 //! This is one fair schedule, not all of them. If it succeeds from every state, the goal is always
 //! reachable. If it fails, the cluster misses its goal although no fault remains. stateright's
@@ -55,16 +58,18 @@ use std::time::Duration;
 
 use quorate_machine::{NodeId, NodeSet};
 
+use crate::models::DynModel;
 use crate::nodes::input::NodeInput;
 use crate::nodes::node::Status;
-use crate::properties::property::{Condition, Kind, NewCall, Plan, DynProperty, Steadiness, Within};
+use crate::properties::property::{
+    Condition, DynProperty, Kind, NewCall, Plan, Steadiness, Within,
+};
 use crate::states::action::Action;
-use crate::states::state::{AnyEnvelope, Client, Notice, ModelState};
-use crate::steps::narration::failure;
+use crate::states::state::{Client, DynEnvelope, ModelState, Notice};
 use crate::steps::fair_suffix::log::{Cause, Taken};
+use crate::steps::narration::failure;
 use crate::steps::rerun::Rerun;
 use crate::values::value::{DynValue, Shared, fingerprint};
-use crate::models::DynModel;
 
 /// After this many deliveries and calls without a timer in between, the exchange of messages is
 /// considered endless, and the fair suffix fails.
@@ -149,9 +154,9 @@ fn starts<'a>(
 }
 
 /// True if the message `sent`, which is in flight on an ordered link, is lost when a fair suffix
-/// begins. That is so if the plan's cut blocks it, if all nodes restart, or if its sender or
+/// begins. That is so if the plan's partition blocks it, if all nodes restart, or if its sender or
 /// receiver has `failed`.
-fn breaks_link(plan: &Plan, failed: NodeSet, sent: &AnyEnvelope) -> bool {
+fn breaks_link(plan: &Plan, failed: NodeSet, sent: &DynEnvelope) -> bool {
     let is_partitioned = plan
         .partition
         .as_ref()
@@ -166,20 +171,24 @@ pub(crate) fn arriving_in_order<'a>(
     plan: &Plan,
     failed: NodeSet,
     running: NodeSet,
-    in_flight: impl Iterator<Item = &'a Shared<AnyEnvelope>>,
-) -> Vec<Shared<AnyEnvelope>> {
+    in_flight: impl Iterator<Item = &'a Shared<DynEnvelope>>,
+) -> Vec<Shared<DynEnvelope>> {
     let survivors = if plan.restarts {
         NodeSet::EMPTY
     } else {
         running.difference(failed)
     };
-    let arrives = |sent: &&Shared<AnyEnvelope>| {
+    let arrives = |sent: &&Shared<DynEnvelope>| {
         !breaks_link(plan, failed, sent) || sent.notice.is_some() && survivors.contains(sent.to)
     };
     let mut arriving: Vec<_> = in_flight.filter(arrives).cloned().collect();
     if model.has_notices() {
         for to in survivors {
-            let is_partitioned = |from| plan.partition.as_ref().is_some_and(|partition| !partition.connects(from, to));
+            let is_partitioned = |from| {
+                plan.partition
+                    .as_ref()
+                    .is_some_and(|partition| !partition.connects(from, to))
+            };
             let lost = running
                 .iter()
                 .filter(|from| failed.contains(*from) || is_partitioned(*from));
@@ -206,7 +215,7 @@ pub(crate) fn ending<'a>(
     }
     let all = model.properties.iter().chain(model.spare_fair_suffixes());
     all.filter_map(with_bound)
-        .find(|(_, progress)| model.violated_by(progress, state) == Some(property.name))
+        .find(|(_, liveness)| model.violated_by(liveness, state) == Some(property.name))
 }
 
 fn violation(property: &str) -> String {
@@ -215,10 +224,12 @@ fn violation(property: &str) -> String {
 
 /// The time after which a timer fires in a fair suffix.
 pub(crate) fn delay(model: &DynModel, id: NodeId, timer: &DynValue) -> Duration {
-    let range = model
+    let declared = model
         .machine(id)
-        .map_or(Duration::ZERO..Duration::ZERO, |m| m.delay(timer));
-    let range = range.start.min(DELAY_MAX)..range.end.min(DELAY_MAX);
+        .map_or(Duration::ZERO..Duration::ZERO, |machine| {
+            machine.delay(timer)
+        });
+    let range = declared.start.min(DELAY_MAX)..declared.end.min(DELAY_MAX);
     let width = range.end.saturating_sub(range.start);
     let nodes = u32::try_from(model.len()).unwrap_or(u32::MAX);
     let place = u32::try_from(id.0).unwrap_or(u32::MAX).saturating_add(1);
@@ -312,14 +323,14 @@ struct Schedule<'a> {
     state: ModelState,
     now: Duration,
     due: Vec<DueTimer>,
-    in_flight: VecDeque<Shared<AnyEnvelope>>,
+    in_flight: VecDeque<Shared<DynEnvelope>>,
     /// The number of messages at the front of `in_flight` that are older than the fair suffix. No
     /// connection breaks later, so only these can be notices.
     inherited: usize,
     /// The new call that must be served after the goal is reached. `None` until that phase begins.
     new_call: Option<&'a NewCall>,
     is_served: bool,
-    /// The number of contacts that have got the new call, and have not answered it.
+    /// The number of contacts that have received the new call, and have not answered it.
     unanswered: usize,
     /// The client that makes the scripted calls again. `None` until that phase begins.
     rerun: Option<Rerun>,
@@ -329,8 +340,9 @@ struct Schedule<'a> {
     /// True once the model's assumption has been broken, even if it holds again by now.
     is_beyond_assumption: bool,
     attempts: Attempts,
-    /// For each client, the place in its script before which it stops. In a simulation model that is
-    /// the end of its present round, since the limits of a fair suffix were chosen for one round.
+    /// For each client, the place in its script before which it stops. In a simulation model that
+    /// is the end of its present round (one repetition of the script), since the limits of a fair
+    /// suffix were chosen for one round.
     script_ends: Vec<usize>,
     /// The steps so far, if they are wanted for a trace.
     log: Option<Vec<Taken>>,
@@ -409,7 +421,7 @@ impl<'a> Schedule<'a> {
             self.restart_timers();
             return self.run(limit, None, |at| {
                 at.rerun
-                    .is_some_and(|it| it.is_done(at.model, at.state.running().collect()))
+                    .is_some_and(|rerun| rerun.is_done(at.model, at.state.running().collect()))
             });
         }
         let Some(new_call) = &self.plan.new_call else {
@@ -417,7 +429,7 @@ impl<'a> Schedule<'a> {
         };
         self.new_call = Some(new_call);
         self.restart_timers();
-        let calls = &self.model.new_calls;
+        let calls = &self.model.liveness.new_calls;
         for node in new_call
             .contacts
             .intersection(self.state.running().collect())
@@ -484,7 +496,7 @@ impl<'a> Schedule<'a> {
     /// Notes whether the present state breaks the model's assumption. A call that the ghost does
     /// not see counts as breaking it, since the ghost cannot tell.
     fn test_assumption(&mut self) {
-        if let Some(assumption) = &self.model.assumed_in_fair_suffixes {
+        if let Some(assumption) = &self.model.liveness.assumption {
             self.is_beyond_assumption |=
                 !self.sees_ghost() || !(assumption.holds)(&self.state.environment.ghost);
         }
@@ -494,7 +506,7 @@ impl<'a> Schedule<'a> {
     fn check_safety(&mut self) {
         let sees_ghost = self.sees_ghost();
         let parts = self.state.parts();
-        let mut kept = self.model.kept_in_fair_suffixes.iter();
+        let mut kept = self.model.liveness.kept_properties.iter();
         let violated = kept.find(|DynProperty { condition, .. }| {
             (sees_ghost || condition.is_of_nodes()) && !condition.holds_in_fair_suffix(&parts)
         });
@@ -516,7 +528,8 @@ impl<'a> Schedule<'a> {
                 return false;
             }
             if goal(self) {
-                match steadiness.map_or(Watched::Steady, |it| self.watch(limit, it)) {
+                match steadiness.map_or(Watched::Steady, |steadiness| self.watch(limit, steadiness))
+                {
                     Watched::Steady => return true,
                     Watched::Failed => return false,
                     Watched::Changed { cost } => {
@@ -545,8 +558,8 @@ impl<'a> Schedule<'a> {
         let now = self.now;
         let advice = if self.model.expects_violation {
             ""
-        } else if self.model.is_simulation {
-            " If it only takes longer, raise the bound. If it is promised only within the model's \
+        } else if self.model.is_simulation() {
+            " If it only takes longer, raise the bound. If it must hold only within the model's \
              bounds, which this run may exceed, say so by `.only_within_bounds(..)`."
         } else {
             " If it only takes longer, raise the bound."
@@ -664,7 +677,9 @@ impl<'a> Schedule<'a> {
             {
                 rerun.on_answer(is_reply);
             }
-            self.is_served |= self.new_call.is_some_and(|it| (it.serves)(event));
+            self.is_served |= self
+                .new_call
+                .is_some_and(|new_call| (new_call.serves)(event));
             let answers = usize::from(self.model.answers_new_call(event));
             self.unanswered = self.unanswered.saturating_sub(answers);
             let is_recorded = self.has_history && self.sees_ghost();
@@ -700,8 +715,10 @@ impl<'a> Schedule<'a> {
     /// The hash of everything that decides what happens next, provided that no message is in
     /// flight. If a hash repeats, the fair suffix is in an endless cycle.
     fn fingerprint(&self) -> u64 {
-        let due = self.due.iter();
-        let due = due.map(|due| (due.when.saturating_sub(self.now), due.node, &due.timer));
+        let due = self
+            .due
+            .iter()
+            .map(|due| (due.when.saturating_sub(self.now), due.node, &due.timer));
         // Each attempt that is given up lengthens the history, but that does not help the client.
         let environment = self.rerun.is_none().then_some(&self.state.environment);
         fingerprint(&(
@@ -718,7 +735,7 @@ impl<'a> Schedule<'a> {
     fn settle(&mut self) -> bool {
         // A long run of a simulation model may have left many messages, each of which may cause one
         // for every node. The models that are searched must have the limit that the engine has.
-        let backlog = if self.model.is_simulation {
+        let backlog = if self.model.is_simulation() {
             self.in_flight.len() * self.model.len()
         } else {
             0
@@ -756,7 +773,7 @@ impl<'a> Schedule<'a> {
             .rerun
             .as_mut()?
             .call(model, self.state.running().collect())?;
-        self.new_call(node, &model.reruns[call]);
+        self.new_call(node, &model.liveness.reruns[call]);
         Some(())
     }
 
@@ -833,10 +850,12 @@ impl DynModel {
         let mut schedule = Schedule::new(self, state, start, None);
         schedule.recovers(within);
         // If a node has failed, one of the properties about failures says how.
-        let is_about_failure = |it: &&DynProperty| self.about_failures.contains(&it.name);
+        let is_about_failure =
+            |property: &&DynProperty| self.property_names.about_failures.contains(&property.name);
         let mut about_failures = self.properties.iter().filter(is_about_failure);
-        let failure = about_failures.find(|it| !it.condition.holds(&schedule.state.parts()));
-        let unsafe_by = schedule.violated.or(failure.map(|it| it.name));
+        let failure =
+            about_failures.find(|property| !property.condition.holds(&schedule.state.parts()));
+        let unsafe_by = schedule.violated.or(failure.map(|property| property.name));
         Some(unsafe_by.unwrap_or(property.name))
     }
 

@@ -2,14 +2,14 @@
 
 use quorate_machine::NodeId;
 
+use crate::models::DynModel;
+use crate::models::describe_bounds::counted;
 use crate::nodes::input::NodeInput;
 use crate::nodes::node::Effect;
 use crate::states::action::Action;
-use crate::states::state::{AnyEnvelope, Failure, FailureKind, ModelState};
+use crate::states::state::{DynEnvelope, Failure, FailureKind, ModelState};
 use crate::steps::connections::notices_ahead;
 use crate::values::value::Shared;
-use crate::models::DynModel;
-use crate::models::describe_bounds::counted;
 
 /// Describes an action that is taken in the state `last`. Unlike [`Action::sentence`], this prints
 /// a call with its arguments.
@@ -39,7 +39,7 @@ pub fn sentence_in(model: &DynModel, last: &ModelState, action: &Action) -> Stri
     if let Action::Deliver(sent) = action.plain()
         && let overtaken @ 1.. = notices_ahead(last, sent).count()
     {
-        let AnyEnvelope {
+        let DynEnvelope {
             to, from, message, ..
         } = &**sent;
         let notices = counted(overtaken, "notice", "notices");
@@ -60,7 +60,7 @@ pub fn network_changes(
     if !model.faults.network.has_queues() {
         return Vec::new();
     }
-    let is_lost = |sent: &&Shared<AnyEnvelope>| {
+    let is_lost = |sent: &&Shared<DynEnvelope>| {
         if let Action::Deliver(received) = action.plain() {
             sent.notice.is_none()
                 && sent.link() == received.link()
@@ -69,7 +69,7 @@ pub fn network_changes(
             model.input(last, action).is_none() && !next.network.contains(sent)
         }
     };
-    let is_new_notice = |sent: &&Shared<AnyEnvelope>| {
+    let is_new_notice = |sent: &&Shared<DynEnvelope>| {
         // A delivery only moves notices within their queue.
         sent.ends_connection()
             && model.input(last, action).is_none()
@@ -79,12 +79,12 @@ pub fn network_changes(
         .network
         .iter()
         .filter(is_new_notice)
-        .map(|it| format!("a notice about {} is pending at {}", it.from, it.to));
+        .map(|notice| format!("a notice about {} is pending at {}", notice.from, notice.to));
     let losses = last.network.iter().filter(is_lost).map(loss);
     losses.chain(notices).collect()
 }
 
-fn loss(lost: &Shared<AnyEnvelope>) -> String {
+fn loss(lost: &Shared<DynEnvelope>) -> String {
     format!("lost from {} to {}: {:?}", lost.from, lost.to, lost.message)
 }
 
@@ -99,9 +99,9 @@ pub fn failure(Failure { node, kind, .. }: &Failure) -> String {
 
 /// Describes messages, one line for each. A message that a node sends to several receivers takes
 /// one line.
-fn sends<'a>(sent: impl IntoIterator<Item = &'a Shared<AnyEnvelope>>) -> Vec<String> {
+fn sends<'a>(sent: impl IntoIterator<Item = &'a Shared<DynEnvelope>>) -> Vec<String> {
     // The first envelope of each distinct sender and message, with the receivers of all.
-    let mut groups: Vec<(&AnyEnvelope, Vec<NodeId>)> = Vec::new();
+    let mut groups: Vec<(&DynEnvelope, Vec<NodeId>)> = Vec::new();
     for envelope in sent {
         let mut known = groups.iter_mut();
         match known
@@ -126,7 +126,9 @@ fn sends<'a>(sent: impl IntoIterator<Item = &'a Shared<AnyEnvelope>>) -> Vec<Str
 /// Describes the messages, the events and the failure of a step of `node`, in one clause.
 pub fn outputs(node: NodeId, effect: &Effect) -> String {
     let events = effect.events.iter();
-    let mut clauses: Vec<String> = events.map(|it| format!("{node} emits {it:?}")).collect();
+    let mut clauses: Vec<String> = events
+        .map(|event| format!("{node} emits {event:?}"))
+        .collect();
     clauses.extend(sends(&effect.sent));
     clauses.extend(effect.failure.as_deref().map(failure));
     if clauses.is_empty() {

@@ -10,15 +10,18 @@
 //! Messages to Byzantine nodes are not queued: the adversary reads them at once and forgets none.
 //!
 //! The search runs a faster, equivalent implementation, `engine/successors/queues.rs`.
+//!
+//! A *reset* is a connection reset, which loses messages in flight on an ordered link. A *notice*
+//! is the notification that a node gets when a connection has broken.
 
 use quorate_machine::NodeId;
 
 use crate::faults::network::Network;
+use crate::models::DynModel;
 use crate::nodes::input::NodeInput;
 use crate::states::action::Action;
-use crate::states::state::{AnyEnvelope, DynNode, Messages, Notice, ModelState};
+use crate::states::state::{DynEnvelope, DynNode, Messages, ModelState, Notice};
 use crate::values::value::Shared;
-use crate::models::DynModel;
 
 impl DynModel {
     /// The network: see [`ClusterModel::network`](crate::model::ClusterModel::network).
@@ -74,15 +77,17 @@ impl DynModel {
             remaining = self.after_arrival(&last.network, received);
         }
         effect.sent.iter().any(|sent| {
-            let queue = remaining.iter().filter(|it| it.link() == sent.link());
+            let queue = remaining
+                .iter()
+                .filter(|envelope| envelope.link() == sent.link());
             !self.faults.byzantine.contains(sent.to)
                 && !self.is_unaware(&remaining, sent)
-                && queue.filter(|it| it.notice.is_none()).count() >= capacity as usize
+                && queue.filter(|envelope| envelope.notice.is_none()).count() >= capacity as usize
         })
     }
 
     /// The length of the queue to which `envelope` belongs.
-    fn queue_length(&self, messages: &[Shared<AnyEnvelope>], envelope: &AnyEnvelope) -> u32 {
+    fn queue_length(&self, messages: &[Shared<DynEnvelope>], envelope: &DynEnvelope) -> u32 {
         let network = self.faults.network;
         let queue = messages
             .iter()
@@ -91,7 +96,7 @@ impl DynModel {
     }
 
     /// Appends each of the `sent` messages to its queue.
-    pub(crate) fn enqueue(&self, before: &Messages, sent: &[Shared<AnyEnvelope>]) -> Messages {
+    pub(crate) fn enqueue(&self, before: &Messages, sent: &[Shared<DynEnvelope>]) -> Messages {
         let mut messages = before.to_vec();
         for envelope in sent {
             if self.faults.byzantine.contains(envelope.to) {
@@ -109,8 +114,8 @@ impl DynModel {
     /// that would follow another. The list is left unsorted.
     pub(super) fn append(
         &self,
-        messages: &mut Vec<Shared<AnyEnvelope>>,
-        sent: &Shared<AnyEnvelope>,
+        messages: &mut Vec<Shared<DynEnvelope>>,
+        sent: &Shared<DynEnvelope>,
     ) {
         let position = self.queue_length(messages, sent);
         let is_full = self.faults.network == Network::AtMostOnce
@@ -128,8 +133,8 @@ impl DynModel {
     /// differ.
     pub(crate) fn queues_alike(
         &self,
-        one: &[Shared<AnyEnvelope>],
-        other: &[Shared<AnyEnvelope>],
+        one: &[Shared<DynEnvelope>],
+        other: &[Shared<DynEnvelope>],
     ) -> bool {
         let queued = |sent| self.enqueue(&Shared::new(Vec::new()), sent);
         !self.faults.network.has_queues() || queued(one) == queued(other)
@@ -137,7 +142,7 @@ impl DynModel {
 
     /// The messages that remain when `received` leaves its queue, and takes those ahead of it
     /// along. If a notice is among those, it is not lost but overtaken.
-    fn after_arrival(&self, before: &Messages, received: &AnyEnvelope) -> Vec<Shared<AnyEnvelope>> {
+    fn after_arrival(&self, before: &Messages, received: &DynEnvelope) -> Vec<Shared<DynEnvelope>> {
         let remaining = before.iter().filter_map(|other| {
             if !self.faults.network.is_one_queue(received, other) {
                 return Some(other.clone());
@@ -159,7 +164,7 @@ impl DynModel {
     pub(crate) fn dequeue(
         &self,
         last: &ModelState,
-        first: &Shared<AnyEnvelope>,
+        first: &Shared<DynEnvelope>,
         outcomes: &[usize],
     ) -> Option<ModelState> {
         if !Self::is_next(last, first) || !last.node(first.to)?.is_up() {
@@ -179,15 +184,18 @@ impl DynModel {
         &self,
         state: &mut ModelState,
         action: &Action,
-        sent: &[Shared<AnyEnvelope>],
-    ) -> Vec<Shared<AnyEnvelope>> {
+        sent: &[Shared<DynEnvelope>],
+    ) -> Vec<Shared<DynEnvelope>> {
         let network = self.faults.network;
         let leaves = if let Action::Deliver(received) = action.plain() {
             network.has_queues().then_some(received)
         } else {
             None
         };
-        if network.is_ordered() || self.obsolete.is_some() || sent.is_empty() && leaves.is_none() {
+        if network.is_ordered()
+            || self.reductions.obsolete.is_some()
+            || sent.is_empty() && leaves.is_none()
+        {
             return Vec::new();
         }
         let mut aside = state.network.take();
@@ -207,8 +215,11 @@ impl DynModel {
     /// True if a link is cut or has a crashed node at an end, so that a reset costs no budget.
     pub(super) fn is_broken(&self, state: &ModelState, from: NodeId, to: NodeId) -> bool {
         let is_up = |node| state.node(node).is_some_and(DynNode::is_up);
-        let partition = state.environment.adversary.partition;
-        let partition = partition.and_then(|partition| self.faults.partitions.get(partition));
+        let partition = state
+            .environment
+            .adversary
+            .partition
+            .and_then(|index| self.faults.partitions.get(index));
         !is_up(from) || !is_up(to) || partition.is_some_and(|partition| partition.blocks(from, to))
     }
 

@@ -7,25 +7,25 @@ use crate::faults::message_tree::{
     SIGNATURE, STATEMENT, bare_signatures, decode, each_signed, parts_of,
 };
 use crate::faults::tampering::Tampering;
+use crate::models::DynModel;
 use crate::states::action::Action;
-use crate::states::state::{AnyEnvelope, DynNode, ModelState};
+use crate::states::state::{DynEnvelope, DynNode, ModelState};
 use crate::states::transition_kind::TransitionKind;
 use crate::values::permutation::Content;
 use crate::values::value::{DynValue, fingerprint};
-use crate::models::DynModel;
 
 impl DynModel {
-    /// The means to damage messages, if the Byzantine nodes of this model do so. They do in a
-    /// simulation model, unless it declares that they send nothing of consequence.
+    /// The functions that corrupt messages, if the Byzantine nodes of this model do so. They do in
+    /// a simulation model, unless it declares that they send nothing of consequence.
     pub(crate) fn tampering(&self) -> Option<&Tampering> {
         let is_silent = self.never.contains(&TransitionKind::FORGE);
-        let tampers = self.is_simulation && !self.is_playground && !is_silent;
+        let tampers = self.is_simulation() && !self.is_playground() && !is_silent;
         self.faults.tampering.as_ref().filter(|_| tampers)
     }
 
     /// True if the model [tampers](Self::tampering), and a Byzantine node can send this message
     /// now.
-    pub(crate) fn can_forge(&self, state: &ModelState, forged: &AnyEnvelope) -> bool {
+    pub(crate) fn can_forge(&self, state: &ModelState, forged: &DynEnvelope) -> bool {
         let Some(tampering) = self.tampering() else {
             return false;
         };
@@ -39,14 +39,17 @@ impl DynModel {
             is_possible = is_possible
                 && if byzantine.contains(by) {
                     let statement = parts_of(signed)[STATEMENT];
-                    !tampering.unsigned.iter().any(|it| it(statement))
+                    !tampering
+                        .unsigned
+                        .iter()
+                        .any(|is_unsigned| is_unsigned(statement))
                 } else {
                     self.has_received(tampering, state, signature_of(signed))
                 };
         });
         // A bare signature names no author, so it cannot be known as the node's own.
         let mut bare = bare_signatures(&tree).into_iter();
-        is_possible && bare.all(|it| self.has_received(tampering, state, identity(it)))
+        is_possible && bare.all(|signed| self.has_received(tampering, state, identity(signed)))
     }
 
     /// True if a message with this signature has been sent to some Byzantine node.
@@ -62,18 +65,22 @@ impl DynModel {
                 });
                 all
             };
-            self.memo.has_signature(sent, signature, signatures)
+            self.caches.memo.has_signature(sent, signature, signatures)
         })
     }
 
     /// The [listed](Self::with_forgeries_of) messages that a Byzantine node can send now.
     pub(crate) fn listed_forgeries(&self, state: &ModelState) -> Vec<Action> {
         let mut actions = Vec::new();
-        for message in self.tampering().iter().flat_map(|it| &it.listed) {
+        for message in self
+            .tampering()
+            .iter()
+            .flat_map(|tampering| &tampering.listed)
+        {
             for from in self.faults.byzantine {
                 let to_each = self.correct_nodes().iter();
-                let forged = to_each.map(|to| AnyEnvelope::sent(from, to, message.clone()));
-                let possible = forged.filter(|it| self.can_forge(state, it));
+                let forged = to_each.map(|to| DynEnvelope::sent(from, to, message.clone()));
+                let possible = forged.filter(|forgery| self.can_forge(state, forgery));
                 actions.extend(possible.map(Action::Forge));
             }
         }

@@ -1,9 +1,13 @@
-//! The last phase of the fair suffix of [`ClusterModel::tolerates`](crate::model::ClusterModel::tolerates): a
-//! new client makes all scripted calls once more, one at a time, and needs a real reply to each.
+//! The last phase of the fair suffix of
+//! [`ClusterModel::tolerates`](crate::model::ClusterModel::tolerates): a new client makes all
+//! scripted calls once more, one at a time, and needs a real reply to each.
 //!
 //! Without this phase, a protocol that gives up on every call would tolerate any failure. The calls
 //! of the first phase cannot be held to the same standard, since a correct protocol may give up on
-//! a call that meets the failure before anybody has noticed it.
+//! a call that is affected by the failure before anybody has noticed it.
+//!
+//! A *fair suffix* is the fair run, once faults end, that checks a `recovers` property. A client's
+//! *contacts* are the nodes that it may call.
 
 use quorate_machine::{NodeId, NodeSet};
 

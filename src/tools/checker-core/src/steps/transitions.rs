@@ -4,24 +4,27 @@
 //! The *environment* is the part of a state outside the nodes and the messages: the clients, the
 //! ghost (history variable), and the remaining budget of faults. A model's *prefix* is the fixed
 //! sequence of actions that leads to its initial state: see `ClusterModel::begins_after`.
+//!
+//! A *fair suffix* is the fair run, once faults end, that checks a `recovers` property. To *offer*
+//! an action is to list it as enabled.
 
 use std::sync::Arc;
 
 use quorate_machine::{NodeId, NodeSet};
 
 use crate::error::CheckError;
+use crate::models::DynModel;
+use crate::models::builder::reductions::IsObsolete;
+use crate::models::step_cache::{At, End};
 use crate::nodes::input::NodeInput;
 use crate::nodes::node::{Detail, Effect, Status};
 use crate::nodes::panics::raise;
 use crate::states::action::Action;
 use crate::states::state::{
-    Adversary, AnyEnvelope, DynNode, Attempt, Client, Environment, Failure, NEW_CALL, ModelState,
+    Adversary, Attempt, Client, DynEnvelope, DynNode, Environment, Failure, ModelState, NEW_CALL,
 };
 use crate::steps::choices::each_effect;
 use crate::values::value::{DynValue, Shared};
-use crate::models::DynModel;
-use crate::models::builder::reductions::IsObsolete;
-use crate::models::step_cache::{At, End};
 
 impl DynModel {
     /// The initial state.
@@ -47,7 +50,7 @@ impl DynModel {
         if !self.is_assumed(&state.environment.ghost) {
             refuse("the condition of `.assuming(..)` is false from the start: correct it".into());
         }
-        for (number, step) in (1..).zip(&self.prefix) {
+        for (number, step) in (1..).zip(&self.prefix.steps) {
             // Nothing happens after a failure, so the model begins with it.
             if state.environment.failure.is_some() {
                 break;
@@ -58,8 +61,12 @@ impl DynModel {
                 ))
             };
             let list = |actions: &[Action]| -> String {
-                let sentences = actions.iter().map(|it| it.sentence(&self.faults.partitions));
-                sentences.map(|it| format!("\n  - {it}")).collect()
+                let sentences = actions
+                    .iter()
+                    .map(|action| action.sentence(&self.faults.partitions));
+                sentences
+                    .map(|sentence| format!("\n  - {sentence}"))
+                    .collect()
             };
             let mut found = self.actions(&state);
             found.retain(|action| step.selects(action));
@@ -221,7 +228,7 @@ impl DynModel {
     pub(crate) fn on_call(&self, next: &mut Environment, client: usize, node: NodeId) {
         if let Some(call) = self.call(client, next.clients[client]) {
             self.wait(&mut next.clients, client, node);
-            next.ghost = self.memo.on_call(&next.ghost, client, node, call);
+            next.ghost = self.caches.memo.on_call(&next.ghost, client, node, call);
         }
     }
 
@@ -229,6 +236,7 @@ impl DynModel {
     /// after those of the scripted ones.
     pub(crate) fn on_new_call(&self, next: &mut Environment, node: NodeId, call: &DynValue) {
         next.ghost = self
+            .caches
             .memo
             .on_call(&next.ghost, self.scripts.len(), node, call);
     }
@@ -284,16 +292,16 @@ impl DynModel {
         next.clients
             .iter_mut()
             .for_each(|client| client.on_crash(node));
-        next.ghost = self.memo.on_crash(&next.ghost, node);
+        next.ghost = self.caches.memo.on_crash(&next.ghost, node);
     }
 
     /// Drops the messages that have become obsolete because the state of the node `changed` has
     /// changed. An obsolete message can never have an effect again.
     fn drop_obsolete(&self, next: &mut ModelState, changed: NodeId) {
-        if self.obsolete.is_none() {
+        if self.reductions.obsolete.is_none() {
             return;
         }
-        let is_obsolete = |envelope: &&Shared<AnyEnvelope>| {
+        let is_obsolete = |envelope: &&Shared<DynEnvelope>| {
             (envelope.from == changed || envelope.to == changed) && self.is_obsolete(next, envelope)
         };
         if next.network.iter().any(|envelope| is_obsolete(&envelope)) {
@@ -303,16 +311,18 @@ impl DynModel {
     }
 
     /// True if the model drops this message in this state.
-    pub(crate) fn is_obsolete(&self, state: &ModelState, envelope: &Shared<AnyEnvelope>) -> bool {
+    pub(crate) fn is_obsolete(&self, state: &ModelState, envelope: &Shared<DynEnvelope>) -> bool {
         let (Some(obsolete), Some(from), Some(to)) = (
-            &self.obsolete,
+            &self.reductions.obsolete,
             state.node(envelope.from),
             state.node(envelope.to),
         ) else {
             return false;
         };
         let is_obsolete = |end, node, obsolete: &IsObsolete| {
-            self.memo.is_obsolete(end, envelope, node, &**obsolete)
+            self.caches
+                .memo
+                .is_obsolete(end, envelope, node, &**obsolete)
         };
         is_obsolete(End::Receiver, to, &obsolete.receiver)
             && is_obsolete(End::Sender, from, &obsolete.sender)
@@ -328,7 +338,7 @@ impl DynModel {
         outcomes: &[usize],
     ) -> Option<ModelState> {
         let at = self.at(last, node, outcomes)?;
-        let effect = at.model.memo.busy_effect(at, input)?;
+        let effect = at.model.caches.memo.busy_effect(at, input)?;
         let before = last.node(node)?;
         let Effect {
             after,
@@ -338,7 +348,7 @@ impl DynModel {
             ..
         } = &*effect;
         let has_queues = self.faults.network.has_queues();
-        let is_new = |envelope: &&Shared<AnyEnvelope>| {
+        let is_new = |envelope: &&Shared<DynEnvelope>| {
             envelope.to.0 < self.machines.len() as u64
                 && (has_queues || last.network.binary_search(envelope).is_err())
         };
@@ -382,7 +392,7 @@ impl DynModel {
     /// True if the node makes a random choice when it takes the input.
     fn chooses(&self, state: &ModelState, node: NodeId, input: &NodeInput<'_>) -> bool {
         let at = self.at(state, node, &[]);
-        at.is_some_and(|at| at.model.memo.chooses(at, input))
+        at.is_some_and(|at| at.model.caches.memo.chooses(at, input))
     }
 
     /// Updates the environment when a node emits events.
@@ -395,7 +405,7 @@ impl DynModel {
     ) {
         next.failure = failure.cloned();
         for event in events {
-            next.ghost = self.memo.on_event(&next.ghost, node, event);
+            next.ghost = self.caches.memo.on_event(&next.ghost, node, event);
             self.finish(&mut next.clients, node, event);
         }
     }
@@ -407,16 +417,16 @@ impl DynModel {
         };
         for (index, client) in clients.iter_mut().enumerate() {
             let call = self.scripts[index].get(client.next as usize);
-            let is_it = call.and_then(|call| self.ghost.call_id(call)) == Some(call_id);
-            if client.waiting == Some(node) && is_it {
+            let is_this_call = call.and_then(|call| self.ghost.call_id(call)) == Some(call_id);
+            if client.waiting == Some(node) && is_this_call {
                 client.waiting = None;
                 let is_refused = self.ghost.is_refusal(event);
                 // In a fair suffix, a refused call is always retried, so the client stays at that
                 // call.
-                client.next += u32::from(!(self.is_fair_suffix && is_refused));
+                client.next += u32::from(!(self.liveness.is_fair_suffix && is_refused));
                 let may_retry = is_refused
-                    && !self.is_fair_suffix
-                    && (client.attempt == Attempt::First || self.is_playground);
+                    && !self.liveness.is_fair_suffix
+                    && (client.attempt == Attempt::First || self.is_playground());
                 client.attempt = if may_retry {
                     Attempt::Refused
                 } else {
@@ -452,7 +462,7 @@ impl DynModel {
         outcomes: &[usize],
     ) -> Option<Arc<Effect>> {
         let at = self.at(last, node, outcomes)?;
-        at.model.memo.effect(at, input)
+        at.model.caches.memo.effect(at, input)
     }
 
     /// The input that an action gives to a node, if it gives one.
@@ -530,7 +540,7 @@ impl DynModel {
         } else if let Action::Fire { node, timer } = action {
             let is_set = last
                 .node(*node)
-                .is_some_and(|it| it.timers().contains(timer));
+                .is_some_and(|node_state| node_state.timers().contains(timer));
             return last.environment.is_running() && is_set && self.may_fire(timer);
         } else {
             self.offer(last, &mut compare);
@@ -594,9 +604,9 @@ impl DynModel {
                     .for_each(|node| visit(Action::Retry { client, node }));
             }
         }
-        if self.is_playground {
+        if self.is_playground() {
             self.offer_new_calls(last, visit);
-            if self.lifted.is_some() && !environment.adversary.has_lifted_bounds {
+            if self.mode.unbounded().is_some() && !environment.adversary.has_lifted_bounds {
                 visit(Action::LiftBounds);
             }
         }
@@ -615,7 +625,7 @@ impl DynModel {
     }
 
     /// True if a message that is in flight can arrive now.
-    fn can_arrive(&self, last: &ModelState, envelope: &AnyEnvelope) -> bool {
+    fn can_arrive(&self, last: &ModelState, envelope: &DynEnvelope) -> bool {
         // A notice comes from the receiver's own end of the connection, so no partition blocks it.
         (!self.is_cut_off(last, envelope) || envelope.notice.is_some())
             && Self::is_next(last, envelope)
@@ -623,9 +633,10 @@ impl DynModel {
     }
 
     /// True if a partition is in force that blocks the message.
-    pub(crate) fn is_cut_off(&self, last: &ModelState, envelope: &AnyEnvelope) -> bool {
+    pub(crate) fn is_cut_off(&self, last: &ModelState, envelope: &DynEnvelope) -> bool {
         let partition = last.environment.adversary.partition;
-        partition.and_then(|partition| self.faults.partitions.get(partition))
+        partition
+            .and_then(|partition| self.faults.partitions.get(partition))
             .is_some_and(|partition| partition.blocks(envelope.from, envelope.to))
     }
 
@@ -661,7 +672,8 @@ impl DynModel {
         match adversary.partition {
             Some(_) => visit(Action::Heal),
             None if adversary.partitions > 0 => {
-                (0..self.faults.partitions.len()).for_each(|partition| visit(Action::Partition(partition)));
+                (0..self.faults.partitions.len())
+                    .for_each(|partition| visit(Action::Partition(partition)));
             }
             None => {}
         }

@@ -49,14 +49,14 @@ impl Rng {
         self.below(count) == 0
     }
 
-    /// A place in a list of `count` items, or 0 if it is empty.
-    pub fn any_place(&mut self, count: usize) -> usize {
+    /// An index into a list of `count` items, or 0 if it is empty.
+    pub fn any_index(&mut self, count: usize) -> usize {
         usize::try_from(self.below(count as u64)).unwrap_or(0)
     }
 
     /// One of `items`, which must not be empty. Repeat an item to make it more likely.
     pub fn any_of<T: Clone>(&mut self, items: &[T]) -> T {
-        items[self.any_place(items.len())].clone()
+        items[self.any_index(items.len())].clone()
     }
 
     /// One of `items`, if there is any.

@@ -1,4 +1,4 @@
-//! Tests that values are unchanged after they are encoded and decoded as deployed nodes do it. If a
+//! Tests that values are unchanged after they are encoded and decoded as real nodes do it. If a
 //! value changes, the error names the field that differs.
 //!
 //! The generic functions here are compiled once for each type of each protocol, so they leave all
@@ -87,7 +87,9 @@ pub(crate) fn differing_field(one: &dyn Debug, other: &dyn Debug) -> String {
         let indent = line.len() - text.len();
         path.retain(|(outer, _)| *outer < indent);
         if let Some((name, _)) = text.split_once(": ")
-            && name.chars().all(|it| it.is_alphanumeric() || it == '_')
+            && name
+                .chars()
+                .all(|character| character.is_alphanumeric() || character == '_')
         {
             path.push((indent, name));
         }

@@ -11,8 +11,8 @@ use crate::traces::saved_trace::{self, Ending};
 
 const SIMULATED_SEEDS: u64 = 200;
 
-/// The methods by which a `#[test]` checks a [`ClusterModel`](crate::model::ClusterModel). The prelude has this
-/// trait.
+/// The methods by which a `#[test]` checks a [`ClusterModel`](crate::model::ClusterModel). The
+/// prelude has this trait.
 pub trait Assertions {
     /// Searches every state of the model, and fails the test unless every property holds.
     ///
@@ -40,9 +40,10 @@ pub trait Assertions {
     #[track_caller]
     fn assert_violates(&self, property: impl Into<Property>);
 
-    /// [Simulates](Check::simulate) the model with so many nodes, and with up to so many rounds of
-    /// its calls and crashes. Fails the test unless 200 runs keep the properties, except those that
-    /// the printed bounds name. This reaches what is too large to search, and proves nothing.
+    /// [Simulates](Check::simulate) the model with so many nodes, and with up to so many rounds
+    /// (repetitions) of its client requests and crashes. Fails the test unless 200 runs keep the
+    /// properties, except those that the printed bounds name. This reaches what is too large to
+    /// search, and proves nothing.
     ///
     /// ```
     /// # use quorate_checker::prelude::*;
@@ -60,7 +61,7 @@ pub trait Assertions {
     fn assert_holds_in_simulation(&self, nodes: usize, rounds: usize);
 
     /// Takes the steps of a saved counterexample, and fails the test if they violate a property.
-    /// Nothing is searched, so this keeps a mended bug mended at almost no cost. `text` is the
+    /// Nothing is searched, so this keeps a fixed bug fixed at almost no cost. `text` is the
     /// content of a file that `check` or the Explorer has saved.
     ///
     /// ```
@@ -102,8 +103,8 @@ impl Assertions for DynModel {
         let model = self.clone();
         let check = Check::violates(property, move || model.clone());
         let report = passed(self, run(self, &check));
-        let counterexample = report.counterexample.as_ref().map(text::counterexample);
-        println!("{}", counterexample.unwrap_or_default());
+        let diagram = report.counterexample.as_ref().map(text::counterexample);
+        println!("{}", diagram.unwrap_or_default());
         report.notes().for_each(|note| println!("note: {note}"));
     }
 
@@ -144,11 +145,11 @@ impl Assertions for DynModel {
     }
 }
 
-/// The counterexample of a run, and then all its steps, since a test saves no file with them.
+/// The diagram of a counterexample, and then all its steps, since a test saves no file with them.
 fn told(run: &Counterexample) -> String {
-    let counterexample = text::counterexample(run);
+    let diagram = text::counterexample(run);
     format!(
-        "{counterexample}\nAll steps, as a file for `replay`:\n\n{}",
+        "{diagram}\nAll steps, as a file for `replay`:\n\n{}",
         text::page(run)
     )
 }

@@ -2,7 +2,7 @@
 //! verdict depends. To *audit* a reduction is to test, in some or all states, the conditions that
 //! make it sound.
 
-use quorate_checker_core::tooling::{DynModel, Condition, DynProperty, guarded};
+use quorate_checker_core::tooling::{Condition, DynModel, DynProperty, guarded};
 
 use crate::check::{Check, Expected, Size};
 use crate::engine::{Options, Stop, Workers, check_dropped, ignore_progress, search_with};
@@ -71,20 +71,26 @@ pub(super) fn premises(
         premises
             .push("steps that send nothing can be merged with the next (not tested)".to_owned());
     }
-    let delivers = |it: &DynProperty| matches!(it.kind, Kind::Recovers { .. }) && it.plan.delivers;
+    let delivers = |property: &DynProperty| {
+        matches!(property.kind, Kind::Recovers { .. }) && property.plan.delivers
+    };
     if subsumes && model.properties().iter().any(delivers) {
         premises.push(
-            "progress with the old messages still arriving is checked only from the counted states"
+            "liveness with the old messages still arriving is checked only from the counted states"
                 .to_owned(),
         );
     }
-    let recovers = |it: &DynProperty| matches!(it.kind, Kind::Recovers { .. });
+    let recovers = |property: &DynProperty| matches!(property.kind, Kind::Recovers { .. });
     if model.has_chosen() && model.properties().iter().any(recovers) {
         premises.push(
             "fair suffixes follow one pseudo-random sequence of outcomes of `choose`".to_owned(),
         );
     }
-    for property in model.properties().iter().filter(|it| recovers(it)) {
+    for property in model
+        .properties()
+        .iter()
+        .filter(|property| recovers(property))
+    {
         let ignores_history = |case: &DynProperty| {
             !model.for_fair_suffixes().tracks_history(&case.plan)
                 && !matches!(case.condition, Condition::Clients(_))
@@ -96,7 +102,7 @@ pub(super) fn premises(
             ));
         }
     }
-    let is_eventual = |it: &DynProperty| it.kind == Kind::Eventually;
+    let is_eventual = |property: &DynProperty| property.kind == Kind::Eventually;
     if model.has_chosen() && model.properties().iter().any(is_eventual) {
         premises.push(
             "in a fair run, an outcome of `choose` that changes nothing is not repeated forever"
@@ -118,8 +124,12 @@ fn audit_reductions(model: &DynModel, budget: Budget) -> Result<Vec<String>, Che
             .map_err(|evidence| {
                 Rule::Symmetric.broken(format!("the nodes are not symmetric: {evidence}"))
             })?;
-        let kinds: Vec<String> = model.symmetric.iter().map(ToString::to_string).collect();
-        let kinds = kinds.join(" and ");
+        let names: Vec<String> = model
+            .symmetric_sets()
+            .iter()
+            .map(ToString::to_string)
+            .collect();
+        let kinds = names.join(" and ");
         audited.push(format!("{kinds} are interchangeable (tested on samples)"));
     }
     if model.drops_obsolete() {

@@ -1,4 +1,8 @@
 //! The numbers that a check can pin, and the search that measures them.
+//!
+//! Counts are *pinned* if the check records the expected numbers of states or steps, and fails on
+//! any others. A search *by subsumption* skips a state if another one differs from it only by
+//! having more messages in flight. The states that remain are *maximal*.
 
 use serde::{Deserialize, Serialize};
 

@@ -1,13 +1,16 @@
-//! Random runs of a check's model: [`Check::simulate`], and the runs that join a large search.
+//! Random runs of a check's model: [`Check::simulate`], and the runs that accompany a large search.
 //!
-//! Runs differ from a search only in how they find their steps. The proof, the rules, the notes and
-//! the bounds of their verdict come from the same code.
+//! Runs differ from a search only in how they find their steps. The same code proves the
+//! specification, tests rules such as determinism, and writes the verdict.
+//!
+//! A *simulation model* is the larger copy of a model that random runs use. Counts are *pinned* if
+//! the check records the expected numbers of states or steps, and fails on any others.
 
 use std::ops::Range;
 use std::time::{Duration, Instant};
 
-use quorate_checker_core::tooling::{DynModel, Scaling, SAMPLES, Sample, guarded};
-use quorate_simulation::{SimulationModel, Failure, Plan as _};
+use quorate_checker_core::tooling::{BoundsSummary, DynModel, SAMPLES, Sample, Scaling, guarded};
+use quorate_simulation::{Failure, Plan as _, SimulationModel};
 use serde::Serialize;
 
 use crate::check::{Check, Compared, Expected, Report, SAMPLES_MIN};
@@ -15,11 +18,11 @@ use crate::engine::{Outcome, Workers};
 use crate::error::{CheckError, Rule};
 use crate::property::Kind;
 
-/// The number of runs in which a violation of safety is sought, before a lack of progress is
+/// The number of runs in which a violation of safety is sought, before a liveness violation is
 /// reported.
 const SAFETY_RUNS: u64 = 500;
 
-/// The number of states beyond which a search is joined by random runs.
+/// The number of states beyond which a search is accompanied by random runs.
 const STATES_ALONE: usize = 200_000;
 /// The runs beside a search take this many steps whenever the square root of its number of states
 /// grows by one. So they cost little if the search soon ends, get about half of its first minute,
@@ -34,9 +37,9 @@ const RUNS_AT_ONCE: u64 = 100;
 /// The settings of [`Check::simulate`].
 #[derive(Clone, Debug)]
 pub struct Sampling {
-    /// The size to which the model is enlarged.
+    /// The size to which the model is scaled.
     pub size: Scaling,
-    /// The seeds, of which each draws one run.
+    /// The random seeds, one for each run.
     pub seeds: Range<u64>,
     /// The time after which no further run begins.
     pub time: Option<Duration>,
@@ -45,7 +48,7 @@ pub struct Sampling {
     /// The number of steps at the beginning that are all tested against the
     /// [rules](crate::error::Rule). Of the later ones, about one in 32 is.
     pub inspected: usize,
-    /// A function that hears of each failing run at once, since shrinking may take a while.
+    /// A function that is called at once for each failing run, since shrinking may take a while.
     pub announce: fn(FailingRun),
 }
 
@@ -82,8 +85,9 @@ pub struct FailingRun {
 }
 
 impl Check {
-    /// Takes random runs of an enlarged copy of the model, and judges them as [`Check::run`] judges
-    /// a search. If no property is violated, the verdict is PASS (random runs), which proves nothing.
+    /// Takes random runs of the simulation model, and judges them as [`Check::run`] judges
+    /// a search. If no property is violated, the verdict is PASS (random runs), which proves
+    /// nothing.
     ///
     /// Pinned counts are ignored. What never happens in fifty runs or more fails the check, if it
     /// would fail a search. The exception is a `sometimes` property, which may only be rare,
@@ -116,7 +120,8 @@ impl Check {
         if let Some(at) = runs.failing.iter().position(is_safety) {
             runs.failing[..=at].rotate_right(1);
         } else if !model.expects_violation {
-            // A check of progress ends its run, and looks far ahead. So it may hide a worse fault.
+            // A check of liveness ends its run, and looks far ahead. So it may hide a safety
+            // violation.
             let safety = SimulationModel::new(&model.without_liveness(), sampling.size)?;
             let mut seeds = first.seed..first.seed.saturating_add(SAFETY_RUNS);
             if let Some(unsafe_run) = guarded(|| seeds.find_map(|seed| failing(&safety, seed)))? {
@@ -126,6 +131,12 @@ impl Check {
             }
         }
         self.refute(protocol, &worst, sample, runs)
+    }
+
+    /// The bounds of the model that [`Check::simulate`] runs at this size.
+    pub(crate) fn simulated_bounds(&self, size: Scaling) -> Result<BoundsSummary, CheckError> {
+        let plan = SimulationModel::new(&self.model(), size)?;
+        guarded(|| plan.model().bounds_summary())
     }
 
     /// The report of runs of which some have failed. It shows the first of those, shrunk.
@@ -171,7 +182,7 @@ impl Check {
 
 pub(super) fn is_safety(model: &DynModel, name: &str) -> bool {
     let mut properties = model.properties().iter();
-    properties.any(|it| it.name == name && it.kind == Kind::Always)
+    properties.any(|property| property.name == name && property.kind == Kind::Always)
 }
 
 /// Runs one seed, and returns it if it fails.
@@ -203,14 +214,14 @@ fn take_runs<'a>(plan: &'a SimulationModel, sampling: &Sampling) -> (Sample<'a>,
     (sample, runs)
 }
 
-/// The random runs that join a search of a model whose size nobody knows yet.
+/// The random runs that accompany a search of a model whose size nobody knows yet.
 ///
 /// A search finds a violation only after all shorter paths, which may be too many. A random run
 /// gets as deep at once. The number of runs depends on the number of states and not on the clock,
 /// so a busy machine gives the same verdict.
 pub(super) struct Companion<'a> {
     model: &'a DynModel,
-    /// The test that draws the runs, from when the first is due.
+    /// The generator of the runs, created when the first run is due.
     plan: Option<SimulationModel>,
     steps: usize,
     runs: Runs,
@@ -245,7 +256,7 @@ impl<'a> Companion<'a> {
         let plan = if let Some(plan) = &self.plan {
             plan
         } else {
-            // The search itself finds a lack of progress early, unless that is all it looks for.
+            // The search itself finds a liveness violation early, unless that is all it looks for.
             let mut model = self.model.clone();
             if !model.expects_violation {
                 model = model.without_liveness();
@@ -294,7 +305,7 @@ impl<'a> Companion<'a> {
         report.note_beyond_bounds(
             "a random run found this, which may have more calls, crashes and timeouts than the \
              model",
-            "the property is promised within those bounds alone",
+            "the property is guaranteed within those bounds alone",
         );
         Ok(Some(report))
     }

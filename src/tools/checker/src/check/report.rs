@@ -2,13 +2,13 @@
 
 #[cfg(doc)]
 use quorate_checker_core::tooling::DynModel;
-use serde::Serialize;
+use serde::{Serialize, Serializer};
 
 use crate::Network;
 use crate::action::Action;
 use crate::check::Expected;
 use crate::check::random_runs::Runs;
-use crate::engine::TransitionCount;
+use crate::engine::{TransitionCount, Verdict};
 use crate::traces::counterexample::Counterexample;
 
 /// The result of one search, or of the random runs of one model.
@@ -61,11 +61,14 @@ pub struct Report {
     /// node panics.
     pub is_built_in_only: bool,
     /// A clause for each goal, filter, attacker and kind of action that never had an effect, if the
-    /// verdict is PASS or PASS (random runs). Also says so if a declared symmetry could not be used.
+    /// verdict is PASS or PASS (random runs). Also says so if a declared symmetry could not be
+    /// used.
     pub without_effect: Vec<String>,
     /// PASS (all states were visited, and all properties hold), INCONCLUSIVE (states were left
     /// out), PASS (random runs) (all properties hold in some random runs) or VIOLATION.
-    pub verdict: String,
+    #[serde(serialize_with = "as_text")]
+    #[schemars(with = "String")]
+    pub verdict: Verdict,
     /// The way in which the counterexample goes beyond the model that was to be searched, if it
     /// does. `model` then names the copy of that model to which the counterexample belongs.
     pub beyond_bounds: Option<String>,
@@ -98,6 +101,10 @@ pub struct Report {
     pub(crate) path: Vec<Action>,
     /// The difference from the expected result. The check passes if there is none.
     pub mismatch: Option<String>,
+}
+
+fn as_text<S: Serializer>(verdict: &Verdict, serializer: S) -> Result<S::Ok, S::Error> {
+    serializer.collect_str(verdict)
 }
 
 impl Report {

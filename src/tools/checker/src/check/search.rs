@@ -1,5 +1,8 @@
 //! Runs a check: chooses the options of its search, and looks beyond the model's bounds until its
 //! counts are pinned.
+//!
+//! Counts are *pinned* if the check records the expected numbers of states or steps, and fails on
+//! any others.
 
 use std::ops::ControlFlow;
 
@@ -14,7 +17,7 @@ use crate::engine::{
 use crate::error::{CheckError, Rule};
 
 /// For each sampled step, a model with pinned counts audits the symmetry of its properties in this
-/// many [images](Options::audited_images). An image costs far less than a sample.
+/// many [images](Options::audited_images) (permuted states). An image costs far less than a sample.
 const IMAGES_PER_SAMPLE: usize = 40;
 
 /// The settings of a search.
@@ -61,9 +64,9 @@ impl Check {
     /// that traces print.
     ///
     /// Until its counts are pinned, a check also looks beyond its model, and says so if it finds a
-    /// violation there. A search of more than 200,000 states is joined by
-    /// [random runs](Check::simulate). And if a model holds, its first 100,000 states are searched
-    /// again with descending ids of calls, since a deployment promises no order of those.
+    /// violation there. A search of more than 200,000 states is accompanied by [random
+    /// runs](Check::simulate). And if a model holds, its first 100,000 states are searched again
+    /// with descending ids of calls, since a deployment guarantees no order of those.
     ///
     /// # Errors
     ///
@@ -97,7 +100,9 @@ impl Check {
         let mut report = self.run_within_bounds(protocol, &model, settings, &mut joined)?;
         report.without_effect.extend(companion.note());
         let is_unsafe = report.counterexample.is_some()
-            && report.refuted.is_some_and(|it| is_safety(&model, it));
+            && report
+                .refuted
+                .is_some_and(|property| is_safety(&model, property));
         let beyond = if is_unsafe {
             None
         } else if let Some(of_runs) = companion.report(self, protocol)? {
@@ -270,7 +275,7 @@ pub(super) fn no_subsumption(outcome: &Outcome, allowed: Subsumption) -> Option<
     }
     match outcome.obstacle {
         Some(obstacle) => Some(obstacle.to_string()),
-        None if outcome.verdict == Verdict::Exhausted => {
+        None if outcome.verdict == Verdict::Pass => {
             Some("the pinned counts are those of all states".to_owned())
         }
         None => None,

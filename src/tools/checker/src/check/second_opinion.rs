@@ -56,7 +56,7 @@ impl Check {
         settings.options.subsumption = Subsumption::Never;
         let (mut report, ours) = self.search(protocol, &model, compared, &settings, watch)?;
         let is_eventually = |name| kind_of(&model, name) == Some(Kind::Eventually);
-        let was_interrupted = matches!(ours, Verdict::Bounded { waiting: 1.., .. });
+        let was_interrupted = matches!(ours, Verdict::Inconclusive { waiting: 1.., .. });
         if was_interrupted || report.refuted.is_some_and(is_eventually) {
             return Ok(report);
         }
@@ -66,7 +66,7 @@ impl Check {
         report.seconds = theirs.seconds;
         let disagreement = disagreement(&ours, &report, &theirs);
         if disagreement.is_some() {
-            report.verdict = theirs.verdict.to_string();
+            report.verdict = theirs.verdict;
             report.unique = theirs.unique;
             report.generated = theirs.generated;
             report.mismatch = disagreement;
@@ -89,7 +89,7 @@ impl Check {
         let model = unreduced(self.model());
         let budget = Some(transitions_max);
         let found = reference::search(model.clone(), 1, budget, &mut ignore_progress);
-        if found.verdict == (Verdict::Refuted { property }) {
+        if found.verdict == (Verdict::Violation { property }) {
             return Some(Confirmation::Searched);
         }
         reference::is_counterexample(model, property, trace).then_some(Confirmation::Replayed)
@@ -98,12 +98,14 @@ impl Check {
 
 fn kind_of(model: &DynModel, property: &str) -> Option<Kind> {
     let mut properties = model.properties().iter();
-    properties.find(|it| it.name == property).map(|it| it.kind)
+    properties
+        .find(|declared| declared.name == property)
+        .map(|declared| declared.kind)
 }
 
 /// Describes how stateright's result differs from the engine's. Returns `None` if they agree.
 fn disagreement(ours: &Verdict, report: &Report, theirs: &Found) -> Option<String> {
-    if let Verdict::Bounded { waiting: 1.., .. } = theirs.verdict {
+    if let Verdict::Inconclusive { waiting: 1.., .. } = theirs.verdict {
         return Some("stateright's search was interrupted".to_owned());
     }
     let agrees = if report.trace.is_some() {

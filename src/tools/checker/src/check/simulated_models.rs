@@ -1,4 +1,6 @@
-//! The rule by which a simulation chooses among the models of a protocol.
+//! Chooses which of a protocol's models to simulate, so that few models cover all their features.
+//!
+//! The *prefix* is the fixed sequence of steps after which a model's search starts.
 
 use std::cmp::Reverse;
 use std::collections::HashSet;
@@ -8,10 +10,10 @@ use quorate_machine::NodeSet;
 
 use crate::Network;
 use crate::check::{Check, Suite};
-use crate::property::Kind;
 use crate::model::{DiskModel, TransitionKind};
+use crate::property::Kind;
 
-/// Something that the random runs of one model meet, and those of another may not.
+/// A feature that the random runs of one model exercise, and those of another may not.
 #[derive(PartialEq, Eq, Hash)]
 enum Feature {
     Property(&'static str),
@@ -25,12 +27,15 @@ enum Feature {
 }
 
 fn features(model: &DynModel) -> HashSet<Feature> {
-    let properties = model.properties().iter();
-    let properties = properties.filter(|it| it.kind != Kind::Sometimes);
-    let mut all: HashSet<Feature> = properties.map(|it| Feature::Property(it.name)).collect();
+    let mut all: HashSet<Feature> = model
+        .properties()
+        .iter()
+        .filter(|property| property.kind != Kind::Sometimes)
+        .map(|property| Feature::Property(property.name))
+        .collect();
     let byzantine = NodeSet::first(model.len()).difference(model.correct_nodes());
     let mut never = model.never.iter();
-    let is_silent = never.any(|it| it.name() == TransitionKind::FORGE.name());
+    let is_silent = never.any(|kind| kind.name() == TransitionKind::FORGE.name());
     all.extend((!byzantine.is_empty() && !is_silent).then_some(Feature::Byzantine(byzantine)));
     all.extend((model.fault_budget().crashes > 0).then_some(Feature::Crashes));
     all.extend((model.faults.disk == DiskModel::Lying).then_some(Feature::LyingDisks));
@@ -72,8 +77,8 @@ impl Suite {
     pub fn models_to_simulate(&self, size: Scaling) -> Vec<&Check> {
         let mut candidates = Vec::new();
         for (place, check) in self.models.iter().enumerate() {
-            let enlarged = check.model().simulation_model(size).ok();
-            let Some(model) = enlarged.filter(|it| !it.is_fused()) else {
+            let scaled = check.model().simulation_model(size).ok();
+            let Some(model) = scaled.filter(|model| !model.is_fused()) else {
                 continue;
             };
             let features = features(&model);
@@ -94,8 +99,15 @@ impl Suite {
         loop {
             let gain = |candidate: &Candidate<'_>| candidate.features.difference(&met).count();
             let is_first = |candidate: &Candidate<'_>| candidate.rank.place == Reverse(0);
-            candidates.retain(|it| is_first(it) || gain(it) > 0);
-            candidates.sort_by_key(|it| (is_first(it), it.begins_at_boot, gain(it), it.rank));
+            candidates.retain(|candidate| is_first(candidate) || gain(candidate) > 0);
+            candidates.sort_by_key(|candidate| {
+                (
+                    is_first(candidate),
+                    candidate.begins_at_boot,
+                    gain(candidate),
+                    candidate.rank,
+                )
+            });
             let Some(best) = candidates.pop() else {
                 break;
             };

@@ -1,4 +1,5 @@
-//! Checks that the reductions of a protocol are sound, each in some small model.
+//! Checks that the reductions of a protocol are sound, each in some small model. A reduction, such
+//! as symmetry, is *sound* if it changes no verdict.
 
 use std::error::Error;
 use std::fmt;
@@ -20,8 +21,8 @@ pub struct SoundnessCheck {
 }
 
 impl SoundnessCheck {
-    /// Creates a check that calls the function `run`. Any error that the function returns counts as
-    /// a refutation. The function should also fail if it has checked nothing.
+    /// Creates a check that calls the function `run`. Any error that the function returns means
+    /// that the reduction is unsound. The function should also fail if it has checked nothing.
     ///
     /// ```
     /// # use quorate_checker::check::SoundnessCheck;
@@ -98,8 +99,8 @@ impl SoundnessCheck {
         })
     }
 
-    /// Inverts the check, so that it passes only if the original one is refuted. Use this with
-    /// a reduction that is wrong on purpose, to show that the check can fail.
+    /// Inverts the check, so that it passes only if the original one finds the reduction unsound.
+    /// Use this with a reduction that is wrong on purpose, to show that the check can fail.
     #[must_use]
     pub fn refuted(self) -> Self {
         let Self { name, run } = self;

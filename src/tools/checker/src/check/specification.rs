@@ -1,6 +1,7 @@
-//! The part of a verdict that speaks of the model's [specifications](crate::refinement).
+//! The part of a verdict about the refinement of the model's [specifications](crate::refinement).
 
 use quorate_checker_core::tooling::{DynModel, guarded};
+use quorate_drawing::text::enumeration;
 
 use crate::check::Report;
 use crate::engine::{Verdict, Workers};
@@ -20,12 +21,12 @@ pub(super) fn conclude(
     report.refines = describe(model, &conclusions, has_seen_all);
     if has_seen_all && report.mismatch.is_none() {
         report.mismatch = match verdict {
-            Verdict::Exhausted => {
+            Verdict::Pass => {
                 undeclared(model, &conclusions).or_else(|| wrongly_declared(model, &conclusions))
             }
             // A simulation model may reach what its original never does.
-            Verdict::Sampled { .. } => undeclared(model, &conclusions),
-            Verdict::Bounded { .. } | Verdict::Refuted { .. } => None,
+            Verdict::PassRandomRuns { .. } => undeclared(model, &conclusions),
+            Verdict::Inconclusive { .. } | Verdict::Violation { .. } => None,
         };
     }
     Ok(())
@@ -51,7 +52,7 @@ fn describe(model: &DynModel, conclusions: &[Conclusion], has_seen_all: bool) ->
             words += &format!(", without reaching {}", names.join(", "));
         }
         if !conclusion.trusted.is_empty() {
-            let parts = conclusion.trusted.join(", ");
+            let parts = enumeration(&conclusion.trusted);
             words += &format!(", by an abstraction that is trusted for {parts}");
         }
         format!("{words}; {}", theorems(conclusion))
@@ -59,8 +60,9 @@ fn describe(model: &DynModel, conclusions: &[Conclusion], has_seen_all: bool) ->
     conclusions.iter().map(describe).collect()
 }
 
-/// Names the proved promises that apply to the model. To call only the specification proved would
-/// suggest that the model's own properties are, although its properties may be others.
+/// Names the proved properties that apply to the model. To call only the specification proved would
+/// suggest that the model's own properties are, although the specification's properties may be
+/// others.
 fn theorems(conclusion: &Conclusion) -> String {
     if conclusion.properties.is_empty() {
         return "none of its properties applies, since no step does what they speak of".to_owned();
@@ -71,8 +73,8 @@ fn theorems(conclusion: &Conclusion) -> String {
         .map(|name| format!("`{name}`"))
         .collect();
     format!(
-        "proved of it for any size that its axioms allow: {}",
-        names.join(", ")
+        "the specification is proved to satisfy {} at any size that its axioms allow",
+        enumeration(&names)
     )
 }
 
@@ -81,7 +83,10 @@ fn theorems(conclusion: &Conclusion) -> String {
 fn undeclared(model: &DynModel, conclusions: &[Conclusion]) -> Option<String> {
     let declared = model.declared_unreached();
     let is_undeclared = |part: &&Part| declared.iter().all(|name| name != part.name());
-    for conclusion in conclusions.iter().filter(|it| !it.is_among_other_models) {
+    for conclusion in conclusions
+        .iter()
+        .filter(|conclusion| !conclusion.allows_untaken_actions)
+    {
         let missing: Vec<&Part> = conclusion.unreached.iter().filter(is_undeclared).collect();
         if !missing.is_empty() {
             let clauses: Vec<String> = missing.iter().map(|part| clause(part)).collect();
@@ -101,12 +106,16 @@ fn undeclared(model: &DynModel, conclusions: &[Conclusion]) -> Option<String> {
 /// Describes a part that is reached although the model declares that it is not, if there is one.
 fn wrongly_declared(model: &DynModel, conclusions: &[Conclusion]) -> Option<String> {
     let declared = model.declared_unreached();
-    let unreached = || conclusions.iter().flat_map(|it| &it.unreached);
+    let unreached = || {
+        conclusions
+            .iter()
+            .flat_map(|conclusion| &conclusion.unreached)
+    };
     let is_wrong = |name: &&String| unreached().all(|part| part.name() != *name);
     declared.iter().find(is_wrong).map(|name| {
         format!(
             "remove {name:?} from `.never_reaches(..)`: the model reaches it, or it is no action, \
-             axiom or promised fact of the specification"
+             axiom of the specification, or fact that a safety property names"
         )
     })
 }
@@ -114,9 +123,9 @@ fn wrongly_declared(model: &DynModel, conclusions: &[Conclusion]) -> Option<Stri
 fn clause(part: &Part) -> String {
     match part {
         Part::Action(name) => format!("no step takes the action `{name}`"),
-        Part::Fact(name) => format!("no step claims the promised fact `{name}`"),
+        Part::Fact(name) => format!("no step claims the fact `{name}` of a safety property"),
         Part::Axiom(name) => format!("no step has values on which to test the axiom `{name}`"),
-        Part::Events => "no event claims a fact, so nothing is promised of any reply".into(),
+        Part::Events => "no event claims a fact, so no property covers any reply".into(),
         Part::Instances => {
             "no two nodes share an instance, although `Abstraction::instance` must be the same at \
              every node"

@@ -47,7 +47,7 @@ impl Suite {
         }
     }
 
-    /// Gives the counterexamples of the seeded bugs their narrations.
+    /// Adds *narrations*, hand-written explanations, to the counterexamples of the seeded bugs.
     ///
     /// `narrations` is Markdown. The text before its first section explains how
     /// the protocol prints its values. Each section narrates one seeded bug. A remark quotes the
@@ -70,15 +70,18 @@ impl Suite {
         self
     }
 
-    /// Checks that at least one model uses [`Network::Repeating`], the network that the adapter
-    /// provides. The models of seeded bugs do not count. This looks at the declarations alone, and
-    /// searches nothing.
+    /// Checks that at least one model uses [`Network::Repeating`], the network that a real cluster
+    /// has: it loses, repeats and reorders messages. The models of seeded bugs do not count. This
+    /// looks at the declarations alone, and searches nothing.
     ///
     /// # Errors
     ///
     /// If the protocol has models, and all of them assume a network with stronger guarantees.
     pub fn require_deployed_network(&self) -> Result<(), KinderNetwork> {
-        let mut networks = self.models.iter().map(|it| it.model().chosen_network());
+        let mut networks = self
+            .models
+            .iter()
+            .map(|check| check.model().chosen_network());
         match networks.next() {
             Some(checked) if checked.has_queues() && networks.all(Network::has_queues) => {
                 Err(KinderNetwork {

@@ -1,31 +1,34 @@
-//! Finds the signs that a verdict is empty: a kind of action, a goal or a fault that never had an
+//! Finds the signs that a PASS is vacuous: a kind of action, a goal or a fault that never had an
 //! effect.
+//!
+//! Counts are *pinned* if the check records the expected numbers of states or steps, and fails on
+//! any others. A *mismatch* is a difference from the expected result, and fails the check.
 
 use quorate_checker_core::tooling::{DynModel, expression_for};
 
 use crate::calls::REPLIES;
 use crate::check::{Check, Expected};
 use crate::engine::{Outcome, TransitionCount, Verdict};
-use crate::property::Kind;
 use crate::model::TransitionKind;
+use crate::property::Kind;
 
 impl Check {
     /// Lists what never had an effect in a complete search, or in random runs.
     pub(super) fn without_effect(&self, model: &DynModel, outcome: &Outcome) -> Vec<String> {
-        let is_sampled = matches!(outcome.verdict, Verdict::Sampled { .. });
-        if outcome.verdict != Verdict::Exhausted && !is_sampled {
+        let is_sampled = matches!(outcome.verdict, Verdict::PassRandomRuns { .. });
+        if outcome.verdict != Verdict::Pass && !is_sampled {
             return Vec::new();
         }
         // With pinned counts, such a kind of action is either declared or a mismatch.
         let is_unknown = self.expected == Expected::Unpinned || is_sampled;
-        let is_idle = |it: &&TransitionCount| {
-            it.times == 0 && is_unknown && !(is_sampled && is_declared(model, &it.kind))
+        let is_idle = |count: &&TransitionCount| {
+            count.times == 0 && is_unknown && !(is_sampled && is_declared(model, &count.kind))
         };
         let kinds = outcome
             .coverage
             .iter()
             .filter(is_idle)
-            .map(|it| format!("\"{}\" never changed anything", it.kind));
+            .map(|count| format!("\"{}\" never changed anything", count.kind));
         let unreached = unreached(outcome).map(|name| format!("{name:?} never happened"));
         // Without pinned counts, such a goal is a mismatch.
         let goals = outcome.always_met.iter().map(|name| always_met(name));
@@ -40,9 +43,9 @@ impl Check {
     /// that never changed a state. Returns `None` if there is no such sign.
     pub(super) fn vacuity(&self, model: &DynModel, outcome: &Outcome) -> Option<String> {
         let is_exhausted = match outcome.verdict {
-            Verdict::Exhausted => true,
-            Verdict::Sampled { .. } => false,
-            Verdict::Bounded { .. } | Verdict::Refuted { .. } => return None,
+            Verdict::Pass => true,
+            Verdict::PassRandomRuns { .. } => false,
+            Verdict::Inconclusive { .. } | Verdict::Violation { .. } => return None,
         };
         // An author who has pinned the counts has seen this, and gets only a note.
         if let Some(name) = outcome.always_met.first()
@@ -50,7 +53,7 @@ impl Check {
         {
             return Some(format!(
                 "{}, so nothing shows that it is ever reached: add the clients or faults that make \
-                 it false, or if it is never to be false, promise that with `.always(..)`",
+                 it false, or if it is never to be false, state that with `.always(..)`",
                 always_met(name)
             ));
         }
@@ -58,7 +61,8 @@ impl Check {
             return uncovered(model, outcome);
         }
         // A simulation model may do what its original never does.
-        let is_surprise = |it: &&TransitionCount| it.times > 0 && is_declared(model, &it.kind);
+        let is_surprise =
+            |count: &&TransitionCount| count.times > 0 && is_declared(model, &count.kind);
         if let Some(count) = outcome.coverage.iter().find(is_surprise)
             && is_exhausted
         {
@@ -76,7 +80,8 @@ impl Check {
         }
         let mut kinds = outcome.coverage.iter();
         let forge = TransitionKind::FORGE.name();
-        if !is_declared(model, forge) && kinds.any(|it| it.times == 0 && it.kind == forge) {
+        if !is_declared(model, forge) && kinds.any(|count| count.times == 0 && count.kind == forge)
+        {
             return Some(
                 "no message of a Byzantine node ever changes a state: give the adversary more to \
                  send, or declare `.never(TransitionKind::FORGE)` if all are rightly ignored"
@@ -105,9 +110,10 @@ impl Check {
     }
 }
 
-/// Describes the surprises in the coverage of a complete search, if there are any. A kind of action
-/// is expected to change some state, unless [`ClusterModel::never`](crate::model::ClusterModel::never) declares
-/// that it never does. A deviation in either direction is reported.
+/// Describes the unexpected entries in the coverage of a complete search, if there are any. A kind
+/// of action is expected to change some state, unless
+/// [`ClusterModel::never`](crate::model::ClusterModel::never) declares that it never does. A
+/// deviation in either direction is reported.
 fn uncovered(model: &DynModel, outcome: &Outcome) -> Option<String> {
     let wrong: Vec<String> = outcome
         .coverage
@@ -127,7 +133,8 @@ fn uncovered(model: &DynModel, outcome: &Outcome) -> Option<String> {
     (!wrong.is_empty()).then(|| wrong.join(", "))
 }
 
-/// True if the model [declares](crate::model::ClusterModel::never) that a kind of action never happens.
+/// True if the model [declares](crate::model::ClusterModel::never) that a kind of action never
+/// happens.
 fn is_declared(model: &DynModel, kind: &str) -> bool {
     model.never.iter().any(|never| never.name() == kind)
 }
@@ -135,8 +142,9 @@ fn is_declared(model: &DynModel, kind: &str) -> bool {
 /// The `sometimes` properties without an example.
 pub(super) fn unreached(outcome: &Outcome) -> impl Iterator<Item = &'static str> {
     let findings = outcome.findings.iter();
-    let unreached = findings.filter(|it| it.kind == Kind::Sometimes && it.steps.is_none());
-    unreached.map(|it| it.property)
+    let unreached =
+        findings.filter(|finding| finding.kind == Kind::Sometimes && finding.steps.is_none());
+    unreached.map(|finding| finding.property)
 }
 
 fn always_met(property: &str) -> String {
@@ -145,7 +153,7 @@ fn always_met(property: &str) -> String {
 
 pub(super) fn never_happens(property: &str) -> String {
     format!(
-        "{property:?} never happens: add the clients or faults that lead to it, or mend the \
+        "{property:?} never happens: add the clients or faults that lead to it, or fix the \
          protocol if it should happen already"
     )
 }

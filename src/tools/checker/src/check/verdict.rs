@@ -1,5 +1,7 @@
 //! Turns the outcome of a search or of random runs into a report, and compares it with the expected
 //! result.
+//!
+//! A *mismatch* is a difference between the two, and fails the check.
 
 use quorate_checker_core::tooling::{DynModel, guarded, shrink};
 
@@ -10,11 +12,11 @@ use crate::check::{Check, Compared, Engine, Expected, Report, Size};
 use crate::check::{audit, specification};
 use crate::engine::{Finding, Outcome, Verdict, Workers, collision};
 use crate::error::CheckError;
+use crate::model::NO_PANIC;
 use crate::property::Kind;
 use crate::traces::counterexample::Counterexample;
 use crate::traces::order::with_mistakes_early;
 use crate::traces::trace::{Source, Trace};
-use crate::model::NO_PANIC;
 
 impl Check {
     /// Gives the verdict on the outcome of a search or of random runs. The audits of the model's
@@ -43,18 +45,18 @@ impl Check {
         let verdict = outcome.verdict.clone();
         let mut report = guarded(|| self.report(protocol, model, outcome, compared))?;
         report.premises = premises;
-        // This follows the audit of symmetry, whose walks show the oracle both ends of messages
-        // that the search has sent under some names of nodes and received under others.
+        // This follows the audit of symmetry, whose walks show the refinement check both ends of
+        // messages that the search has sent under some names of nodes and received under others.
         if may_hold && model.refined_specification().is_some() {
             specification::conclude(model, &verdict, workers, &mut report)?;
         }
         // Such runs can fail only for what has not happened, and that may yet come.
-        let is_short = matches!(verdict, Verdict::Sampled { runs } if runs < RUNS_MIN);
+        let is_short = matches!(verdict, Verdict::PassRandomRuns { runs } if runs < RUNS_MIN);
         if may_hold && is_short && report.generated > 0 {
             let excused = report
                 .mismatch
                 .take()
-                .map(|it| format!("in so few runs, {it}"));
+                .map(|mismatch| format!("in so few runs, {mismatch}"));
             report.without_effect.extend(excused);
         }
         Ok(report)
@@ -68,12 +70,12 @@ impl Check {
         compared: Compared,
     ) -> Report {
         let found = counterexample(model, &outcome);
-let violation = found.as_ref();
+        let violation = found.as_ref();
         let source = source_of(&outcome);
         let steps = violation.map(|(_, path)| path.len());
         let refuted = match outcome.verdict {
-            Verdict::Refuted { property } => Some(property),
-            Verdict::Exhausted | Verdict::Bounded { .. } | Verdict::Sampled { .. } => None,
+            Verdict::Violation { property } => Some(property),
+            Verdict::Pass | Verdict::Inconclusive { .. } | Verdict::PassRandomRuns { .. } => None,
         };
         let mut others: Vec<&Finding> = outcome.findings.iter().collect();
         others.retain(|finding| finding.kind != Kind::Sometimes && finding.steps.is_some());
@@ -82,7 +84,7 @@ let violation = found.as_ref();
         let is_complete = outcome.unique > 0 && outcome.waiting == 0 && outcome.cut_off == 0;
         let trace =
             violation.map(|(property, path)| Trace::new(protocol, model, property, path, source));
-        let (trace, counterexample) = trace.map(|it| (it.text, it.data)).unzip();
+        let (trace, counterexample) = trace.map(|trace| (trace.text, trace.data)).unzip();
         let mut mismatch = self.mismatch(&outcome, steps, compared);
         if mismatch.is_none() && compared != Compared::Nothing {
             mismatch = self.misfit();
@@ -93,7 +95,7 @@ let violation = found.as_ref();
                 finding.property
             ));
         }
-        if let (Some(mismatch), Verdict::Bounded { cut_off: 1.., .. }) =
+        if let (Some(mismatch), Verdict::Inconclusive { cut_off: 1.., .. }) =
             (&mut mismatch, &outcome.verdict)
         {
             mismatch.extend(queue_advice(model));
@@ -120,7 +122,7 @@ let violation = found.as_ref();
             properties: model.properties().len(),
             is_built_in_only: !model.expects_violation && !model.has_own_property(),
             without_effect: self.without_effect(model, &outcome),
-            verdict: outcome.verdict.to_string(),
+            verdict: outcome.verdict.clone(),
             beyond_bounds: None,
             refuted,
             violated: others.iter().map(|finding| finding.property).collect(),
@@ -147,16 +149,16 @@ let violation = found.as_ref();
         compared: Compared,
     ) -> Option<String> {
         match (self.expected, &outcome.verdict) {
-            (Expected::Unpinned, Verdict::Exhausted)
-            | (Expected::Unpinned | Expected::Holds(_), Verdict::Sampled { .. }) => None,
-            (Expected::Holds(size), Verdict::Exhausted) => {
+            (Expected::Unpinned, Verdict::Pass)
+            | (Expected::Unpinned | Expected::Holds(_), Verdict::PassRandomRuns { .. }) => None,
+            (Expected::Holds(size), Verdict::Pass) => {
                 let found = Size::of(outcome);
                 (compared == Compared::All && found != size)
                     .then(|| format!("expected {size}, found {found}"))
             }
             (
                 Expected::Unpinned | Expected::Holds { .. },
-                Verdict::Bounded { cut_off, waiting },
+                Verdict::Inconclusive { cut_off, waiting },
             ) => Some(if *waiting > 0 {
                 format!("the search was stopped while {waiting} states waited")
             } else {
@@ -164,27 +166,27 @@ let violation = found.as_ref();
                     "nothing is checked beyond the boundary, which cut {cut_off} transitions off"
                 )
             }),
-            (Expected::Unpinned | Expected::Holds { .. }, Verdict::Refuted { property }) => {
+            (Expected::Unpinned | Expected::Holds { .. }, Verdict::Violation { property }) => {
                 Some(match found_steps {
                     Some(_) => format!("{property:?} is violated"),
                     None => never_happens(property),
                 })
             }
-            (Expected::Violates { property, steps }, Verdict::Refuted { .. }) => {
+            (Expected::Violates { property, steps }, Verdict::Violation { .. }) => {
                 let steps = steps.filter(|_| compared != Compared::Nothing)?;
                 let found = found_steps.unwrap_or(0);
                 (found != steps).then(|| {
                     format!("expected {property:?} violated in {steps} steps, found {found}")
                 })
             }
-            (Expected::Violates { property, .. }, Verdict::Exhausted) => {
+            (Expected::Violates { property, .. }, Verdict::Pass) => {
                 Some(format!("expected a violation of {property:?}, which holds"))
             }
-            (Expected::Violates { property, .. }, Verdict::Bounded { .. }) => Some(format!(
+            (Expected::Violates { property, .. }, Verdict::Inconclusive { .. }) => Some(format!(
                 "expected a violation of {property:?}, and found none in the states that were \
                  searched"
             )),
-            (Expected::Violates { property, .. }, Verdict::Sampled { .. }) => Some(format!(
+            (Expected::Violates { property, .. }, Verdict::PassRandomRuns { .. }) => Some(format!(
                 "expected a violation of {property:?}, and found none in these runs"
             )),
         }
@@ -202,7 +204,7 @@ fn source_of(outcome: &Outcome) -> Source {
 
 /// The property that a search found violated, and the path to the violation.
 fn counterexample(model: &DynModel, outcome: &Outcome) -> Option<(&'static str, Vec<Action>)> {
-    let Verdict::Refuted { property } = outcome.verdict else {
+    let Verdict::Violation { property } = outcome.verdict else {
         return None;
     };
     let path = model.violating_path(property, outcome.trace.as_ref()?);
@@ -213,8 +215,8 @@ fn counterexample(model: &DynModel, outcome: &Outcome) -> Option<(&'static str, 
     }
 }
 
-/// Returns advice to append to the message about a INCONCLUSIVE verdict, if the model has the default
-/// limit on the length of message queues. That limit may be the cause of the verdict.
+/// Returns advice to append to the message about an INCONCLUSIVE verdict, if the model has the
+/// default limit on the length of message queues. That limit may be the cause of the verdict.
 fn queue_advice(model: &DynModel) -> Option<String> {
     let queue = model.faults.network.describe_queue(model.queue_boundary()?);
     Some(format!(
@@ -223,8 +225,8 @@ fn queue_advice(model: &DynModel) -> Option<String> {
     ))
 }
 
-/// The words that a mismatch gets if its counterexample ends with a panic, a violated invariant or
-/// a fair suffix that violates safety.
+/// The text that is appended to a mismatch if its counterexample ends with a panic, a violated
+/// invariant or a fair suffix that violates safety.
 fn describe_failure(
     model: &DynModel,
     refuted: Option<&str>,
@@ -232,16 +234,18 @@ fn describe_failure(
 ) -> String {
     let mut words = String::new();
     let suffix = counterexample.fair_suffix.as_ref();
-    if let Some(failure) = suffix.and_then(|it| it.failure.as_ref()) {
+    if let Some(failure) = suffix.and_then(|suffix| suffix.failure.as_ref()) {
         let mut properties = model.properties().iter();
-        if properties.any(|it| Some(it.name) == refuted && it.kind == Kind::Always) {
+        if properties
+            .any(|property| Some(property.name) == refuted && property.kind == Kind::Always)
+        {
             words += " in a fair suffix";
             if refuted == Some(NO_PANIC.name) {
                 words += &format!(", where {failure}");
             }
         } else {
-            // A progress property also fails if a node panics after faults have ended. Name the
-            // panic, or it would look like a mere lack of progress.
+            // A liveness property also fails if a node panics after faults have ended. Name the
+            // panic, or it would look like a mere liveness violation.
             words += &format!(", because {failure}");
         }
     }

@@ -70,7 +70,7 @@ impl Explorer {
         // stateright takes an address and does not tell which port it got, so a free one is found
         // first.
         let backend = TcpListener::bind((Ipv4Addr::LOCALHOST, 0))?.local_addr()?;
-        // stateright would blame progress for a fair suffix that violates safety.
+        // stateright would report a liveness violation for a fair suffix that violates safety.
         let model = session.model.clone().without_safety_in_fair_suffixes();
         Builder::new().spawn(move || {
             let model = Reference::new(model).with_step_text(effects);
@@ -133,7 +133,7 @@ impl Explorer {
         let json = |value: Option<Value>| Some(content("application/json", value?.to_string()));
         let session = &self.session;
         let answer = match question {
-            "play" => playground.map(|it| it.answer(path)),
+            "play" => playground.map(|playground| playground.answer(path)),
             "quorate.css" => Some(content("text/css", [html::STYLE, STYLE].concat())),
             "quorate.js" => Some(content("text/javascript", [html::SCRIPT, SCRIPT].concat())),
             ".drawing" => json(session.drawing(path)),
@@ -195,7 +195,7 @@ impl Explorer {
         };
         let link = self.session.link();
         // Each property is a list of its kind, its name and the path to its discovery.
-        match properties.iter_mut().find(|it| it[1] == *property) {
+        match properties.iter_mut().find(|listed| listed[1] == *property) {
             Some(listed) => *listed = json!(["Always", property, link]),
             // The property is missing from the list because stateright is not given `eventually`
             // properties.

@@ -139,9 +139,9 @@ impl ListedModel {
             scenario: check.is_scenario(),
             deep: check.depth == Depth::Deep,
             expected: check.expected,
-            declared_at: check.declared_at.map(|it| Place {
-                file: it.file(),
-                line: it.line(),
+            declared_at: check.declared_at.map(|location| Place {
+                file: location.file(),
+                line: location.line(),
             }),
             name: model.name().to_owned(),
             summary: model.summary().to_owned(),

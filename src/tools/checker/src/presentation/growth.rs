@@ -30,7 +30,7 @@ const TEXT_BYTES_MAX: usize = 1 << 22;
 /// messages.
 type Sizes = BTreeMap<String, u128>;
 
-/// A sign that a model has no end.
+/// Evidence that a model has infinitely many states.
 #[derive(Debug)]
 pub(crate) struct Growth {
     /// The fields of nodes that seem to grow without bound, such as `durable.term`. If there are
@@ -83,8 +83,8 @@ impl fmt::Display for Growth {
             ),
             Repeated::Notice => (
                 "a node gets the notice of a broken connection".to_owned(),
-                "While a partition lasts or a node is down, each resend may break the connection again. \
-                 Leave the state the same after each",
+                "While a partition lasts or a node is down, each resend may break the \
+                 connection again. Leave the state the same after each",
             ),
         };
         write!(
@@ -257,8 +257,8 @@ mod tests {
     use crate::calls::ModelOf;
     use crate::check::{Check, Engine, Settings};
     use crate::engine::ignore_progress;
-    use crate::prefix::{N0, N1};
     use crate::model::ClusterModel;
+    use crate::prefix::{N0, N1};
 
     state! {
         /// n1 sends a request to n0 every 100 ms. n0 becomes ready 2 s after it starts.
@@ -341,7 +341,7 @@ mod tests {
         let check = Check::holds(move || bounded.clone());
         let settings = Settings::default();
         let ours = check.run("echo", &settings, &mut ignore_progress).unwrap();
-        assert_eq!(ours.verdict, "PASS");
+        assert_eq!(ours.verdict, crate::engine::Verdict::Pass);
         let theirs = check
             .run_by_stateright("echo", &settings, &mut ignore_progress)
             .unwrap();
@@ -350,7 +350,8 @@ mod tests {
     }
 
     state! {
-        /// n0 sends a message at its start and after each notice, and counts these attempts.
+        /// n0 sends a message at its start and after each disconnect notification, and counts these
+        /// attempts.
         struct Persistent;
         enum Message { Number(u8), Broken }
     }
@@ -384,7 +385,10 @@ mod tests {
                 .network(Network::Ordered { resets: 0 })
                 .notices_broken_connections(Message::Broken)
         };
-        for endless in [model().partitions(Partition::all(2), 1), model().crashes(N1, 1)] {
+        for endless in [
+            model().partitions(Partition::all(2), 1),
+            model().crashes(N1, 1),
+        ] {
             let warning = growth(&endless).unwrap().to_string();
             assert!(
                 warning.contains("notice of a broken connection"),

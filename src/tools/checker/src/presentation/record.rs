@@ -117,7 +117,7 @@ impl Recorder {
     }
 
     /// Records the `result` of checking a model. A run with the expected result replaces the
-    /// model's earlier run. If the model is unexpectedly refuted, or has a mistake that prevents a
+    /// model's earlier run. If the model has an unexpected violation, or an error that prevents a
     /// verdict, the earlier run is removed. A search that was merely stopped changes nothing.
     pub(crate) fn add(
         &self,
@@ -142,7 +142,7 @@ impl Recorder {
         Run {
             protocol: report.protocol.clone(),
             model: model.to_owned(),
-            verdict: report.verdict.clone(),
+            verdict: report.verdict.to_string(),
             commit: self.commit.clone(),
             date: now.chars().take_while(|letter| *letter != 'T').collect(),
             cores: report.cores,
@@ -190,8 +190,13 @@ fn clean_commit(record: &Path) -> Result<String, RecordError> {
     ])?;
     let mut uncommitted = Vec::new();
     // An entry is two letters, a space, and a path from the root of the checkout.
-    for (state, path) in status.split('\0').filter_map(|it| it.split_at_checked(3)) {
-        let is_rust = Path::new(path).extension().is_some_and(|it| it == "rs");
+    for (state, path) in status
+        .split('\0')
+        .filter_map(|entry| entry.split_at_checked(3))
+    {
+        let is_rust = Path::new(path)
+            .extension()
+            .is_some_and(|extension| extension == "rs");
         if (state != "?? " || is_rust) && !is_record(path) {
             uncommitted.push(path.to_owned());
         }

@@ -1,17 +1,22 @@
 //! Describes a path through a model as a [`Counterexample`], which the terminal, the Explorer and
 //! the gallery all show.
+//!
+//! A *fair suffix* is the fair run, once faults end, that checks a `recovers` property. It is also
+//! called *the schedule* here. A step is a *mistake* if a correct node would have acted
+//! differently. Step ids such as `p3` and `r13` name steps of the prefix and of the fair suffix
+//! (the recovery).
 
 mod findings;
 mod folding;
-mod hidden_mistake;
+mod hidden_bug;
 mod member_steps;
 mod narrations;
 mod step;
 mod witnesses;
 
-use quorate_checker_core::tooling::{DynModel, Cause, Log, DynProperty, failure};
+use quorate_checker_core::tooling::{Cause, DynModel, DynProperty, Log, failure};
 pub use quorate_drawing::Counterexample;
-use quorate_drawing::{PropertyKind, FairSuffix, Step};
+use quorate_drawing::{FairSuffix, PropertyKind, Step};
 
 use crate::action::Action;
 use crate::property::Kind;
@@ -34,7 +39,7 @@ pub fn describe(
     source: Source,
 ) -> Counterexample {
     let mut properties = model.properties().iter();
-    let property = properties.find(|it| Some(it.name) == property);
+    let property = properties.find(|declared| Some(declared.name) == property);
     let mut describer = Describer::new(model);
     let booted = model.booted();
     let mut state = booted.clone();
@@ -42,9 +47,9 @@ pub fn describe(
     let prefix = follow(&mut describer, &mut past, &mut state, "p", &model.begin().1);
     let initial = state.clone();
     let steps = follow(&mut describer, &mut past, &mut state, "", path);
-    let is_eventually = property.is_some_and(|it| it.kind == Kind::Eventually);
+    let is_eventually = property.is_some_and(|property| property.kind == Kind::Eventually);
     let cycle = is_eventually.then(|| cycle(model, initial, path)).flatten();
-    let log = property.and_then(|it| model.log_fair_suffix(&state, it));
+    let log = property.and_then(|property| model.log_fair_suffix(&state, property));
     let last = log.as_ref().map_or(&state, |log| &log.last);
     // Only the violation of a safety property has values that conflict.
     if let Some(log) = log.as_ref().filter(|log| log.failure.is_some()) {
@@ -70,8 +75,12 @@ pub fn describe(
         property: property.map(named),
         headline: headline(property, path.len(), source, cycle.is_some()),
         shortest: matches!(source, Source::Search | Source::Property),
-        command: property.and_then(|it| command(protocol, model.name(), it.name, source)),
-        assumption: model.assumption.as_ref().map(|it| it.words.to_owned()),
+        command: property
+            .and_then(|property| command(protocol, model.name(), property.name, source)),
+        assumption: model
+            .assumption
+            .as_ref()
+            .map(|assumption| assumption.words.to_owned()),
         network: model.describe_network(),
         specification: model.explained_specification().map(str::to_owned),
         nodes: model.print_nodes(&booted),
@@ -89,7 +98,7 @@ pub fn describe(
         members: None,
         names: Vec::new(),
         is_timed: false,
-        panic_location: failed.and_then(|it| it.location.clone()),
+        panic_location: failed.and_then(|failure| failure.location.clone()),
         forgeries: model.encode_forgeries(path),
         fair_suffix: log
             .as_ref()
@@ -119,9 +128,9 @@ fn explain_cause(run: &mut Counterexample, model: &DynModel, last: &ModelState) 
     run.narration = narrations::narration(model.narrations, run);
     if run
         .all_steps()
-        .all(|it| it.correct.is_none() && it.refusal.is_none())
+        .all(|step| step.correct.is_none() && step.refusal.is_none())
     {
-        run.findings.extend(hidden_mistake::cause(model, last));
+        run.findings.extend(hidden_bug::cause(model, last));
     }
 }
 
@@ -182,7 +191,12 @@ fn cycle(model: &DynModel, initial: ModelState, path: &[Action]) -> Option<usize
     Some(before.iter().position(|state| state == end)? + 1)
 }
 
-fn headline(property: Option<&DynProperty>, steps: usize, source: Source, has_cycle: bool) -> String {
+fn headline(
+    property: Option<&DynProperty>,
+    steps: usize,
+    source: Source,
+    has_cycle: bool,
+) -> String {
     let count = match steps {
         1 => "1 step".to_owned(),
         count => format!("{count} steps"),
@@ -205,7 +219,7 @@ fn headline(property: Option<&DynProperty>, steps: usize, source: Source, has_cy
         Source::Shrunk => ", all of them needed, but others may be shorter",
         Source::Given => "",
     };
-    // The steps of a progress property only lead to the state in which its schedule begins.
+    // The steps of a liveness property only lead to the state in which its schedule begins.
     let is_liveness = matches!(property.kind, Kind::Recovers { .. });
     let lead = if is_liveness {
         "from the end of a path of "
@@ -222,7 +236,9 @@ fn describe_fair_suffix(describer: &mut Describer<'_>, log: &Log) -> FairSuffix 
         format!("{} stays down, and the other nodes run", log.down)
     };
     let faults = match &log.partition {
-        Some(partition) => format!("From here on, {partition}. {running}, and every other message arrives."),
+        Some(partition) => {
+            format!("From here on, {partition}. {running}, and every other message arrives.")
+        }
         None if log.down.is_empty() => {
             format!("No further fault happens. {running}, and every message arrives.")
         }

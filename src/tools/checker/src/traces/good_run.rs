@@ -1,9 +1,10 @@
-//! A run in which nothing goes wrong, for a state view of how a protocol is meant to work.
+//! A run in which nothing goes wrong, for a diagram of how a protocol is meant to work.
 //!
-//! The shortest run in which all calls return is seldom that one, since it loses every message that
-//! it can do without, and may well end with a timeout. Nor is it a fair suffix, in which all
-//! clients call at once, bounds are lifted, and the run ends as soon as some goal is met. A state view
-//! needs one call at a time, and a path that the model itself allows.
+//! The shortest run in which all client requests return is seldom that one, since it loses every
+//! message that it can do without, and may well end with a timeout. Nor is it a fair suffix (the
+//! run that checks liveness), in which all clients call at once, bounds are lifted, and the run
+//! ends as soon as some goal is met. A diagram needs one request at a time, and a path that the
+//! model itself allows.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
@@ -12,7 +13,7 @@ use quorate_checker_core::tooling::{DynModel, Run};
 use quorate_machine::NodeId;
 
 use crate::action::Action;
-use crate::state::{AnyEnvelope, nobody_waits};
+use crate::state::{DynEnvelope, nobody_waits};
 use crate::value::{DynValue, Shared};
 
 /// The most steps of the run, which a protocol whose messages cause each other would never end.
@@ -27,12 +28,15 @@ const LAST_TIMERS: usize = 6;
 pub(crate) fn run(model: &DynModel) -> (Vec<Action>, Option<&'static str>) {
     let (initial, prefix) = model.begin();
     // The default network keeps the messages that have arrived in the prefix.
-    let has_arrived = |sent: &Shared<AnyEnvelope>| {
+    let has_arrived = |sent: &Shared<DynEnvelope>| {
         !model.faults.network.has_queues() && prefix.contains(&Action::Deliver(sent.clone()))
     };
     let sent = initial.network.iter();
     let mut schedule = Schedule {
-        in_flight: sent.filter(|it| !has_arrived(it)).cloned().collect(),
+        in_flight: sent
+            .filter(|envelope| !has_arrived(envelope))
+            .cloned()
+            .collect(),
         due: BTreeMap::new(),
         now: Duration::ZERO,
         steps: 0,
@@ -64,7 +68,7 @@ pub(crate) fn run(model: &DynModel) -> (Vec<Action>, Option<&'static str>) {
 struct Schedule {
     run: Run,
     /// The messages that have not arrived, the oldest first.
-    in_flight: VecDeque<Shared<AnyEnvelope>>,
+    in_flight: VecDeque<Shared<DynEnvelope>>,
     /// The time at which each timer fires. One that is missing was set when the run began.
     due: BTreeMap<(NodeId, DynValue), Duration>,
     now: Duration,
@@ -74,7 +78,8 @@ struct Schedule {
 impl Schedule {
     fn take(&mut self, action: Action) {
         let node = action.node();
-        // The outcomes of coins take turns, so that a node does not always choose the same peer.
+        // Random choices cycle through their outcomes, so that a node does not always choose the
+        // same peer.
         self.steps += 1;
         let outputs = self.run.take(action, &mut |count| self.steps % count);
         self.in_flight.extend(outputs.sent);
@@ -86,11 +91,12 @@ impl Schedule {
 
     fn delivery(&mut self) -> Option<Action> {
         while let Some(sent) = self.in_flight.pop_front() {
-            let is_it = |action: &Action| {
-                matches!(action, Action::Deliver(it)
-                    if (it.from, it.to, &it.message) == (sent.from, sent.to, &sent.message))
+            let is_delivery = |action: &Action| {
+                matches!(action, Action::Deliver(envelope)
+                    if (envelope.from, envelope.to) == (sent.from, sent.to)
+                        && envelope.message == sent.message)
             };
-            if let Some(action) = self.run.possible(is_it).pop() {
+            if let Some(action) = self.run.possible(is_delivery).pop() {
                 return Some(action);
             }
         }
@@ -107,7 +113,9 @@ impl Schedule {
         if nobody_waits(&state.environment.clients) {
             return None;
         }
-        let deliveries = self.run.possible(|it| matches!(it, Action::Deliver(_)));
+        let deliveries = self
+            .run
+            .possible(|action| matches!(action, Action::Deliver(_)));
         deliveries.into_iter().find(|delivery| {
             let next = self.run.model().apply(state, delivery);
             !self.run.path.contains(delivery)
@@ -124,11 +132,13 @@ impl Schedule {
         if !nobody_waits(&state.environment.clients) {
             return None;
         }
-        let mut calls = self.run.possible(|it| matches!(it, Action::Call { .. }));
+        let mut calls = self
+            .run
+            .possible(|action| matches!(action, Action::Call { .. }));
         let Action::Call { client, .. } = *calls.first()? else {
             return None;
         };
-        calls.retain(|it| matches!(it, Action::Call { client: own, .. } if *own == client));
+        calls.retain(|action| matches!(action, Action::Call { client: own, .. } if *own == client));
         // Each client begins at another node.
         let first = client % calls.len();
         calls.rotate_left(first);
@@ -143,20 +153,24 @@ impl Schedule {
             .any(|client| client.next > 0);
         let is_idle = self
             .run
-            .possible(|it| matches!(it, Action::Fire { .. }))
+            .possible(|action| matches!(action, Action::Fire { .. }))
             .is_empty();
         let last_resort = calls.first().filter(|_| has_begun || is_idle);
         calls.iter().find(is_taken_up).or(last_resort).cloned()
     }
 
     fn has_made_all_calls(&self) -> bool {
-        let calls = self.run.possible(|it| matches!(it, Action::Call { .. }));
+        let calls = self
+            .run
+            .possible(|action| matches!(action, Action::Call { .. }));
         calls.is_empty() && nobody_waits(&self.run.state().environment.clients)
     }
 
     /// Lets the time pass until the next timer is due.
     fn timer(&mut self) -> Option<Action> {
-        let timers = self.run.possible(|it| matches!(it, Action::Fire { .. }));
+        let timers = self
+            .run
+            .possible(|action| matches!(action, Action::Fire { .. }));
         let timed = timers.into_iter().filter_map(|action| {
             let Action::Fire { node, timer } = &action else {
                 return None;

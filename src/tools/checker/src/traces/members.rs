@@ -1,5 +1,7 @@
 //! Takes the steps of a timed cluster again in the model of its
 //! [members](crate::model::ClusterModel::with_members), where each member is a node.
+//!
+//! A *timed cluster* is several machines with a common clock, which are checked as a single node.
 
 use quorate_checker_core::tooling::{DynModel, Happening, Log, NodeInput, Run};
 use quorate_machine::NodeId;
@@ -18,7 +20,8 @@ pub(crate) struct MemberRun {
 
 /// One of the things that happen in a step of the cluster.
 pub(crate) struct MemberStep {
-    /// The id of the cluster's step, such as `5` or `r2`. That of the first boot is `0`.
+    /// The id of the cluster's step, such as `5`, or `r2` for the second step of the fair suffix
+    /// (the recovery). That of the first boot is `0`.
     pub(crate) cluster_id: String,
     /// The id of the cluster's step, and a further number if several things happen in that step.
     pub(crate) id: String,
@@ -40,8 +43,9 @@ pub(crate) enum Move {
 }
 
 impl MemberRun {
-    /// The run of the members along a `path` of their cluster's model, and along the quiet `suffix`
-    /// that follows it. Returns `None` if the model shows no members, or if they toss coins.
+    /// The run of the members along a `path` of their cluster's model, and along the fair `suffix`
+    /// that follows it. Returns `None` if the model shows no members, or if they make random
+    /// choices.
     pub(crate) fn of(cluster: &DynModel, path: &[Action], suffix: Option<&Log>) -> Option<Self> {
         if !cluster.has_members() {
             return None;
@@ -54,7 +58,9 @@ impl MemberRun {
             in_flight: Vec::new(),
         };
         let sent_at_boot = follower.run.first_messages().into_iter();
-        follower.in_flight = sent_at_boot.map(|it| (Action::Deliver(it), None)).collect();
+        follower.in_flight = sent_at_boot
+            .map(|envelope| (Action::Deliver(envelope), None))
+            .collect();
         let boot = cluster.happenings(&cluster.unbooted(), &NodeInput::Boot { lost: 0 });
         follower.follow("0", boot)?;
 
@@ -93,7 +99,9 @@ impl Move {
         let links = match self {
             Self::Action(_) => return None,
             Self::Tick(count) => return Some(format!("tick {count}")),
-            Self::Partition(links) if links.is_empty() => return Some("the network heals".to_owned()),
+            Self::Partition(links) if links.is_empty() => {
+                return Some("the network heals".to_owned());
+            }
             Self::Partition(links) => links,
         };
         let names = links.iter().filter_map(|&(from, to)| {

@@ -1,4 +1,4 @@
-//! Puts the independent steps of a counterexample into an order that tells its cause.
+//! Puts the independent steps of a counterexample into an order that shows its cause.
 //!
 //! Of all orders of independent steps, a search returns any one. In Figure 8 of the Raft paper, it
 //! may let the old leader commit its entry last, when the entry has already been overwritten. That
@@ -16,7 +16,8 @@ pub fn with_mistakes_early(model: &DynModel, mut path: Vec<Action>) -> Vec<Actio
     let end = end_of(model, &path);
     let is_unsafe = |state: &ModelState| {
         let mut properties = model.properties().iter();
-        properties.any(|it| it.kind == Kind::Always && !model.satisfies(it, state))
+        properties
+            .any(|property| property.kind == Kind::Always && !model.satisfies(property, state))
     };
     if !end.as_ref().is_some_and(is_unsafe) {
         return path;

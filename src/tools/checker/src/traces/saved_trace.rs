@@ -5,7 +5,8 @@
 //!
 //! A model usually has many shortest counterexamples, and which one a search finds depends on the
 //! order of messages and states. An unrelated change of the protocol can alter that order. So a
-//! repository that stores its traces [follows](follow) the stored one for as long as that is right.
+//! repository that stores its traces [follows](follow) the stored one for as long as it is still a
+//! counterexample.
 
 use std::fmt;
 
@@ -63,7 +64,7 @@ pub enum ReplayError {
          output of `trace --format steps` does"
     )]
     NoTrace,
-    /// The head names another number of steps than the text has.
+    /// The header names another number of steps than the text has.
     #[error(
         "the trace has {steps} steps, but its head names another number: if you have removed or \
          added steps on purpose, correct that number"
@@ -131,15 +132,22 @@ pub fn replay(protocol: &str, model: &DynModel, saved: &str) -> Result<Replayed,
     let copy = guarded(|| model.copy_named(name))??;
     let model = &copy.with_encoded_forgeries(&text::forgeries(saved));
     // In the Explorer, the run of a seeded bug can also violate a property that was set aside.
-    let is_named = |it: &&DynProperty| {
-        head.contains(&with_single_spaces(&format!("\"{}\" is violated", it.name)))
+    let is_named = |property: &&DynProperty| {
+        head.contains(&with_single_spaces(&format!(
+            "\"{}\" is violated",
+            property.name
+        )))
     };
     let other = model.set_aside.iter().find(is_named);
     let widened = other.map(|property| model.with_property(property));
     let model = widened.as_ref().unwrap_or(model);
     let property = model.properties().iter().find(is_named);
     if property.is_none() && head.contains("\" is violated") {
-        let known = model.properties().iter().map(|it| it.name).collect();
+        let known = model
+            .properties()
+            .iter()
+            .map(|property| property.name)
+            .collect();
         return Err(ReplayError::UnknownProperty { known });
     }
     Ok(guarded(|| replay_in(protocol, model, property, saved))?)
@@ -152,12 +160,13 @@ fn replay_in(
     saved: &str,
 ) -> Replayed {
     let steps = text::steps(saved);
-    let followed = property.and_then(|it| Some((follow(model, it.name, saved)?, Some(it.name))));
+    let followed = property
+        .and_then(|property| Some((follow(model, property.name, saved)?, Some(property.name))));
     let (path, violated) = followed.unwrap_or_else(|| {
         let (path, unsafe_by) = follow_exactly(model, &steps);
         let is_whole = path.len() == steps.len();
-        let own = property.filter(|it| is_whole && ends_in_violation(model, it, &path));
-        (path, unsafe_by.or(own.map(|it| it.name)))
+        let own = property.filter(|property| is_whole && ends_in_violation(model, property, &path));
+        (path, unsafe_by.or(own.map(|property| property.name)))
     });
     let run = describe(protocol, model, violated, &path, Source::Given);
     let taken = text::steps(&text::page(&run));
@@ -178,7 +187,7 @@ fn replay_in(
     }
 }
 
-/// Takes the actions with the very sentences of `steps`, until one is not possible or a safety
+/// Takes the actions with exactly the sentences of `steps`, until one is not possible or a safety
 /// property is violated. Returns those actions, and the name of that property.
 fn follow_exactly(model: &DynModel, steps: &[Vec<String>]) -> (Vec<Action>, Option<&'static str>) {
     let mut state = model.initial();
@@ -187,8 +196,8 @@ fn follow_exactly(model: &DynModel, steps: &[Vec<String>]) -> (Vec<Action>, Opti
         let mut safety = model
             .properties()
             .iter()
-            .filter(|it| it.kind == Kind::Always);
-        if let Some(violated) = safety.find(|it| !model.satisfies(it, &state)) {
+            .filter(|property| property.kind == Kind::Always);
+        if let Some(violated) = safety.find(|property| !model.satisfies(property, &state)) {
             return (path, Some(violated.name));
         }
         let wanted = steps.get(path.len()).and_then(|lines| lines.first());
@@ -196,7 +205,7 @@ fn follow_exactly(model: &DynModel, steps: &[Vec<String>]) -> (Vec<Action>, Opti
         let Some(action) = model.actions(&state).into_iter().find(is_wanted) else {
             return (path, None);
         };
-        // A mended node may ignore the input, which leaves the state as it is.
+        // A node whose bug is fixed may ignore the input, which leaves the state as it is.
         state = model.apply(&state, &action).unwrap_or(state);
         path.push(action);
     }
@@ -222,13 +231,16 @@ fn ends_in_violation(model: &DynModel, property: &DynProperty, path: &[Action]) 
         )
     };
     let mut actions = model.actions(last).into_iter();
-    let is_stuck = actions.all(|it| is_fault(&it) || model.apply(last, &it).is_none());
+    let is_stuck = actions.all(|action| is_fault(&action) || model.apply(last, &action).is_none());
     let cycle = before.iter().position(|(state, _)| state == last);
     let forever = cycle
         .or(is_stuck.then_some(before.len()))
         .map(|from| &states[from..]);
-    let is_missed =
-        |states: &[(ModelState, _)]| states.iter().all(|(it, _)| !model.satisfies(property, it));
+    let is_missed = |states: &[(ModelState, _)]| {
+        states
+            .iter()
+            .all(|(state, _)| !model.satisfies(property, state))
+    };
     forever.is_some_and(is_missed) && example(model, property.name).is_some()
 }
 
@@ -253,7 +265,7 @@ pub fn parse(protocol: &str, model: &DynModel, property: &str, text: &str) -> Op
 /// fair.
 pub fn follow(model: &DynModel, property: &str, text: &str) -> Option<Vec<Action>> {
     let mut properties = model.properties().iter();
-    if properties.any(|it| it.name == property && it.kind == Kind::Eventually) {
+    if properties.any(|declared| declared.name == property && declared.kind == Kind::Eventually) {
         return None;
     }
     violation(model, property, text, |_| true)
@@ -267,7 +279,10 @@ fn violation(
     text: &str,
     is_accepted: impl Fn(&[Action]) -> bool,
 ) -> Option<Vec<Action>> {
-    let property = model.properties().iter().find(|it| it.name == property)?;
+    let property = model
+        .properties()
+        .iter()
+        .find(|declared| declared.name == property)?;
     let steps = text::steps(text);
     let mut waiting = vec![(model.initial(), Vec::new())];
     for _ in 0..=steps.len() + DETOURS_MAX {
@@ -284,13 +299,13 @@ fn violation(
 }
 
 /// The actions that could be the step with this `stored` sentence, each with the state that it
-/// leads to. The most similar one comes last. If some have the very sentence, only those are
+/// leads to. The most similar one comes last. If some have exactly that sentence, only those are
 /// returned.
 fn candidates(model: &DynModel, state: &ModelState, stored: &str) -> Vec<(Action, ModelState)> {
     let mut actions: Vec<_> = model
         .actions(state)
         .into_iter()
-        .map(|it| (sentence(model, state, &it), it))
+        .map(|action| (sentence(model, state, &action), action))
         .collect();
     if actions.iter().any(|(sentence, _)| sentence == stored) {
         actions.retain(|(sentence, _)| sentence == stored);

@@ -170,8 +170,14 @@ impl<C: Alphabet, M: Alphabet, T: Alphabet> Machine for Terse<C, M, T> {
         self.react(&mut state.volatile, ("call", call), out);
     }
 
-    fn on_message(&self, state: &mut State<Self>, from: NodeId, it: M, out: &mut Outbox<Self>) {
-        self.react(&mut state.volatile, ("message", from, it), out);
+    fn on_message(
+        &self,
+        state: &mut State<Self>,
+        from: NodeId,
+        message: M,
+        out: &mut Outbox<Self>,
+    ) {
+        self.react(&mut state.volatile, ("message", from, message), out);
     }
 
     fn on_timer(&self, state: &mut State<Self>, timer: T, out: &mut Outbox<Self>) {

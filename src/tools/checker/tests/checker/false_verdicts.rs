@@ -4,13 +4,13 @@
 use quorate_checker::calls::TOLERATES;
 use quorate_checker::check::{Counts, Report, Sampling, Settings};
 use quorate_checker::engine::{Options, Stop, Verdict, ignore_progress, search};
+use quorate_checker::model::{NO_PANIC, TransitionKind, kind};
 use quorate_checker::prefix::{N0, N1, N2, client_calls};
 use quorate_checker::prelude::*;
 use quorate_checker::property::Kind;
 use quorate_checker::refinement::{Oracle, REFINES, Step};
 use quorate_checker::scope::of_nodes;
 use quorate_checker::tooling::DynModel;
-use quorate_checker::model::{NO_PANIC, TransitionKind, kind};
 use quorate_machine::protocol::{Answer, Numbered};
 
 state! {
@@ -114,7 +114,12 @@ impl Protocol for Register {
                 node.send(from, Message::Tell(id, value));
             }
             Message::Tell(id, value) => {
-                if node.volatile.waiting.take_if(|it| it.0 == id).is_some() {
+                if node
+                    .volatile
+                    .waiting
+                    .take_if(|waiting| waiting.0 == id)
+                    .is_some()
+                {
                     node.reply(id, value);
                 }
             }
@@ -183,8 +188,8 @@ fn a_property_that_names_one_symmetric_node_is_refused_however_rarely_it_is_fals
         let model = ClusterModel::of("register", 3, Register::Correct)
             .client_at(1..3, vec![Call::Get; 6])
             .always("the named node does not get the sixth call", move |state| {
-                let node = state.node(NodeId(named)).and_then(|it| it.up());
-                node.is_none_or(|it| it.volatile.waiting != Some((6, Call::Get)))
+                let node = state.node(NodeId(named)).and_then(|node| node.up());
+                node.is_none_or(|node| node.volatile.waiting != Some((6, Call::Get)))
             })
             .symmetric(NodeSet::from(1..3));
         let check = Check::holds(move || model.clone());
@@ -232,7 +237,11 @@ fn safety_is_checked_under_a_permanent_partition() {
     let model = remote_read(Register::Guesses)
         .fires_only_in_fair_suffix("retries", |()| true)
         .except(RETURNS)
-        .serves_despite(vec![Partition::Link(N0, N1)], Duration::from_secs(5), Call::Get);
+        .serves_despite(
+            vec![Partition::Link(N0, N1)],
+            Duration::from_secs(5),
+            Call::Get,
+        );
     let report = check(model);
     assert_eq!(report.refuted, Some(LINEARIZABLE.name));
     assert!(report.trace.unwrap().contains("do not reach each other"));
@@ -245,7 +254,11 @@ fn the_history_judges_a_reply_under_a_permanent_partition() {
         ClusterModel::of("register", 3, register)
             .client_at(N0, [Call::Put(1)])
             .linearizable(apply)
-            .serves_despite(vec![Partition::Link(N1, N2)], Duration::from_secs(1), Call::Get)
+            .serves_despite(
+                vec![Partition::Link(N1, N2)],
+                Duration::from_secs(1),
+                Call::Get,
+            )
     };
     let report = check(model(Register::Correct));
     assert_eq!(report.mismatch, None);
@@ -256,7 +269,9 @@ fn the_history_judges_a_reply_under_a_permanent_partition() {
     model(Register::StaleAtN2).assert_violates(LINEARIZABLE);
     let own = model(Register::Correct).always("nobody reads", |state| {
         let operations = state.ghost.operations();
-        operations.iter().all(|it| *it.call != Call::Get)
+        operations
+            .iter()
+            .all(|operation| *operation.call != Call::Get)
     });
     assert_eq!(check(own).violated, ["nobody reads"]);
 }
@@ -268,7 +283,11 @@ fn the_history_judges_a_reply_that_comes_after_the_first() {
         ClusterModel::of("register", 3, register)
             .client_at(N0, [Call::Put(1)])
             .linearizable(apply)
-            .serves_despite(vec![Partition::Link(N0, N2)], Duration::from_secs(1), Call::Get)
+            .serves_despite(
+                vec![Partition::Link(N0, N2)],
+                Duration::from_secs(1),
+                Call::Get,
+            )
     };
     assert_eq!(check(model(Register::Correct)).mismatch, None);
     assert_eq!(check(model(Register::Guesses)).violated, [LINEARIZABLE]);
@@ -351,14 +370,17 @@ fn violated(model: &DynModel, options: Options) -> (Verdict, Vec<&'static str>) 
     let outcome = search(model, options, &mut ignore_progress);
     assert_eq!(outcome.trace.is_none(), options.without_trace);
     let findings = outcome.findings.iter();
-    let violated = findings.filter(|it| it.kind != Kind::Sometimes && it.steps.is_some());
-    (outcome.verdict, violated.map(|it| it.property).collect())
+    let violated =
+        findings.filter(|finding| finding.kind != Kind::Sometimes && finding.steps.is_some());
+    (
+        outcome.verdict,
+        violated.map(|finding| finding.property).collect(),
+    )
 }
 
 #[test]
 fn every_search_names_the_safety_property_that_a_fair_suffix_violates() {
-    let guesses =
-        || remote_read(Register::Guesses).fires_only_in_fair_suffix("retries", |()| true);
+    let guesses = || remote_read(Register::Guesses).fires_only_in_fair_suffix("retries", |()| true);
     for (model, property) in [
         (guesses(), LINEARIZABLE),
         (guesses().symmetric(NodeSet::from(1..3)), LINEARIZABLE),
@@ -372,7 +394,7 @@ fn every_search_names_the_safety_property_that_a_fair_suffix_violates() {
                     ..Options::default()
                 };
                 let expected = (
-                    Verdict::Refuted {
+                    Verdict::Violation {
                         property: property.name,
                     },
                     vec![property.name],
@@ -408,13 +430,16 @@ fn a_broken_assumption_stays_broken_along_a_fair_suffix() {
             .fires_only_in_fair_suffix("retries", |()| true)
             .always("no call is answered", |state| {
                 let operations = state.ghost.operations();
-                operations.iter().all(|it| it.reply.is_none())
+                operations.iter().all(|operation| operation.reply.is_none())
             })
     };
     assert_eq!(check(model()).violated, ["no call is answered"]);
     // The call breaks this assumption, and its reply makes it true again.
     let assuming = model().assuming("no call is open", |calls| {
-        calls.operations().iter().all(|it| it.reply.is_some())
+        calls
+            .operations()
+            .iter()
+            .all(|operation| operation.reply.is_some())
     });
     assert!(check(assuming).violated.is_empty());
     // An assumption that a fair suffix keeps excuses nothing.
@@ -430,7 +455,11 @@ fn a_condition_must_be_met_under_each_partition() {
         remote_read(Register::Correct).tolerates_partitions(
             "all is well",
             1,
-            vec![Partition::Deaf(N1), Partition::Deaf(N2), Partition::Deaf(N1)],
+            vec![
+                Partition::Deaf(N1),
+                Partition::Deaf(N2),
+                Partition::Deaf(N1),
+            ],
             |_, _| true,
             |suffix, partition| {
                 let is_asked = is_asked(partition);
@@ -451,7 +480,12 @@ fn a_condition_must_be_met_under_each_partition() {
 fn a_fault_that_hits_no_node_is_refused() {
     let model = || remote_read(Register::Correct);
     let despite = |count, nodes| {
-        model().recovers_with("all is well", 1, |_| true, |it| it.despite(count, nodes))
+        model().recovers_with(
+            "all is well",
+            1,
+            |_| true,
+            |suffix| suffix.despite(count, nodes),
+        )
     };
     for (model, sentence) in [
         (despite(0, NodeSet::first(3)), "lets no node fail"),
@@ -470,7 +504,7 @@ fn a_fault_that_hits_no_node_is_refused() {
             "all is well",
             1,
             |state| !state.ghost.operations().is_empty(),
-            |it| it.despite_if_any(0, none),
+            |suffix| suffix.despite_if_any(0, none),
         )
         .assert_holds();
 }
@@ -482,7 +516,7 @@ fn a_violation_that_the_search_can_reach_gets_its_own_trace() {
     let report = model.report().unwrap();
     assert_eq!(report.refuted, Some(LINEARIZABLE.name));
     assert!(!report.trace.unwrap().contains("No further fault happens"));
-    // Even a search that keeps going does not blame progress.
+    // Even a search that keeps going reports no liveness violation.
     assert_eq!(violated(&model, Options::default()).1, [LINEARIZABLE]);
 }
 
@@ -542,7 +576,11 @@ fn a_byzantine_node_that_achieves_nothing_is_reported() {
 #[test]
 fn a_verdict_says_when_only_built_in_properties_were_checked() {
     let bare = || ClusterModel::of("register", 2, Register::Correct).client([Call::Get]);
-    let is_noted = |model| check(model).notes().any(|it| it.contains("only built-in"));
+    let is_noted = |model| {
+        check(model)
+            .notes()
+            .any(|note| note.contains("only built-in"))
+    };
     assert!(is_noted(bare()));
     assert!(is_noted(bare().sometimes("a node runs", |_| true)));
     assert!(is_noted(bare().linearizable(apply).except(LINEARIZABLE)));
@@ -555,12 +593,14 @@ fn a_verdict_names_each_goal_filter_and_attacker_without_an_effect() {
     // Each change has an effect if its second argument is true.
     let changes: [(&str, Change); 7] = [
         ("the goal of \"idle\"", |model, acts| {
-            model.recovers("idle", 9, move |it| {
-                !acts || it.clients[0].waiting.is_none()
+            model.recovers("idle", 9, move |state| {
+                !acts || state.clients[0].waiting.is_none()
             })
         }),
         ("the goal of \"idle\"", |model, acts| {
-            model.eventually("idle", move |it| !acts || it.clients[0].waiting.is_none())
+            model.eventually("idle", move |state| {
+                !acts || state.clients[0].waiting.is_none()
+            })
         }),
         ("the bound \"few\"", |model, acts| {
             model.timers_fire_if("few", move |_, ()| !acts)
@@ -583,14 +623,14 @@ fn a_verdict_names_each_goal_filter_and_attacker_without_an_effect() {
     for (words, change) in changes {
         for acts in [false, true] {
             let report = check(change(remote_read(Register::Correct), acts));
-            assert_eq!(report.verdict, "PASS", "{words}");
+            assert_eq!(report.verdict, Verdict::Pass, "{words}");
             let notes: Vec<&str> = report.notes().chain(report.mismatch.as_deref()).collect();
-            let is_named = notes.iter().any(|it| it.contains(words));
+            let is_named = notes.iter().any(|note| note.contains(words));
             assert_eq!(is_named, !acts, "{words}: {notes:?}");
         }
     }
     let wide = check(remote_read(Register::Correct).within("all is well", |_| true));
-    assert!(wide.notes().any(|it| it.contains("cuts nothing off")));
+    assert!(wide.notes().any(|note| note.contains("cuts nothing off")));
 }
 
 #[test]
@@ -599,7 +639,7 @@ fn a_partition_has_an_effect_if_its_symmetric_image_has_one() {
         .partitions(vec![Partition::Isolate(N1), Partition::Isolate(N2)], 1)
         .symmetric(NodeSet::from(1..3));
     let report = model.report().unwrap();
-    assert!(!report.notes().any(|it| it.contains("the partition")));
+    assert!(!report.notes().any(|note| note.contains("the partition")));
 }
 
 #[test]
@@ -616,15 +656,15 @@ fn the_verdict_names_every_bound() {
     assert_eq!(
         report.bounds,
         [
-            "3 nodes, and 1 client with 1 call",
+            "3 nodes, and 1 client with 1 request",
             "at most 1 crash of {n1, n2}, any message may be lost, repeated or late",
-            "calls go only to {n1, n2}",
+            "requests go only to {n1, n2}",
             "the search begins after 1 fixed step: the client calls n1",
             "no node retries",
             "values are small",
             "timers held back until faults end: retries",
-            "a refused call is retried at most once until faults end",
-            "progress is checked on one fair schedule from each state",
+            "a refused request is retried at most once until faults end",
+            "liveness is checked on one fair schedule from each state",
             "not checked along that schedule: the messages in flight",
             "not checked here: \"linearizable\"",
         ]

@@ -2,15 +2,15 @@
 //! models. Those that do are in `models/protocols/tests/searches`, at the top of the repository.
 #![allow(missing_docs, reason = "the names say it; this crate is not published")]
 
-mod damage;
+mod damaged_messages;
 mod empty_values;
 mod false_verdicts;
-mod permanent_partitions;
-mod marks;
-mod mistakes;
+mod marked_steps;
 mod named_faults;
-mod one_verdict;
 mod own_protocol;
+mod permanent_partitions;
 mod saved_traces;
+mod search_and_random_runs;
 mod signatures;
 mod traces;
+mod user_mistakes;

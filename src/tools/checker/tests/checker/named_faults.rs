@@ -4,10 +4,11 @@
 use quorate_checker::action::Action;
 use quorate_checker::calls::Calls;
 use quorate_checker::check::Report;
+use quorate_checker::engine::Verdict;
+use quorate_checker::model::DiskModel;
 use quorate_checker::prefix::{N0, N1, N2};
 use quorate_checker::prelude::*;
 use quorate_checker::state::Snapshot;
-use quorate_checker::model::DiskModel;
 
 /// The node that is Byzantine in some models, and idle in the others.
 const N3: NodeId = NodeId(3);
@@ -71,7 +72,7 @@ const FAULTS: [(&str, Toy); 16] = [
 const RESET: &str = "a budget of 1 reset";
 const NOTICES: &str = "whose ends notice a broken connection";
 const CRASH: &str = "at most 1 crash of {n1}";
-const PARTITION: &str = "at most 1 cut, out of 1 shape";
+const PARTITION: &str = "at most 1 partition, out of 1 shape";
 const BYZANTINE: &str = "Byzantine {n3}";
 
 /// The rest of the verdicts, which names no fault of its own.
@@ -84,7 +85,7 @@ const HARMLESS: [&str; 10] = [
     "a budget of 0 resets",
     BYZANTINE,
     NO_TIMERS,
-    "progress is checked on one fair schedule from each state",
+    "liveness is checked on one fair schedule from each state",
     "not checked along that schedule: the messages in flight",
 ];
 
@@ -189,10 +190,20 @@ const ATTACKERS: [Setting; 8] = [
     |model| model.partitions(vec![Partition::Isolate(N1)], 1),
     |model| model.byzantine_any_of(N3, [Message::Again(3)]),
     |model| model.byzantine(N3.into(), Inventor),
-    |model| model.recovers_with("without n2", 5, is_copied, |it| it.despite(1, N2.into())),
+    |model| {
+        model.recovers_with("without n2", 5, is_copied, |suffix| {
+            suffix.despite(1, N2.into())
+        })
+    },
     |model| {
         let partitions = vec![Partition::Link(N0, N1)];
-        model.tolerates_partitions("around the partition", 5, partitions, |it, _| is_copied(it), |it, _| it)
+        model.tolerates_partitions(
+            "around the partition",
+            5,
+            partitions,
+            |state, _| is_copied(state),
+            |suffix, _| suffix,
+        )
     },
 ];
 
@@ -250,7 +261,7 @@ fn each_fault_that_a_verdict_names_refutes_a_toy_with_only_that_weakness() {
             let sound = model(Toy::Sound);
             let report = sound.report().unwrap();
             let sentence = sentence(&report);
-            assert_eq!(report.verdict, "PASS", "{sentence}");
+            assert_eq!(report.verdict, Verdict::Pass, "{sentence}");
             never_named.retain(|words| !sentence.contains(words));
 
             let known = FAULTS.iter().map(|(words, _)| *words).chain(HARMLESS);
@@ -272,7 +283,11 @@ fn each_fault_that_a_verdict_names_refutes_a_toy_with_only_that_weakness() {
                     "PASS"
                 };
                 let trace = report.trace.unwrap_or_default();
-                assert_eq!(report.verdict, expected, "{toy:?} in: {sentence}\n{trace}");
+                assert_eq!(
+                    report.verdict.to_string(),
+                    expected,
+                    "{toy:?} in: {sentence}\n{trace}"
+                );
             }
         }
     }

@@ -2,11 +2,12 @@
 
 use quorate_checker::calls::{RETURNS_ONCE, TOLERATES};
 use quorate_checker::check::{Counts, Engine, Report, Settings};
+use quorate_checker::engine::Verdict;
 use quorate_checker::engine::ignore_progress;
+use quorate_checker::model::DiskModel;
 use quorate_checker::prefix::crash;
 use quorate_checker::prelude::*;
 use quorate_checker::tooling::DynModel;
-use quorate_checker::model::DiskModel;
 
 state! {
     /// A node sends a request to n0 every 100 ms. n0 becomes ready 2 s after it starts.
@@ -198,7 +199,9 @@ fn a_mistake_in_a_model_gets_one_sentence() {
             "would replace the faults",
         ),
         (
-            of(2).partitions(Partition::all(2), 2).partitions(Partition::all(2), 1),
+            of(2)
+                .partitions(Partition::all(2), 2)
+                .partitions(Partition::all(2), 1),
             "would replace the faults",
         ),
         (
@@ -212,12 +215,12 @@ fn a_mistake_in_a_model_gets_one_sentence() {
             "lets only one of them fail",
         ),
         (
-            of(2).recovers_with("all is well", 1, |_| false, |it| it.when(|_| false)),
+            of(2).recovers_with("all is well", 1, |_| false, |suffix| suffix.when(|_| false)),
             "\"some state asks that all is well\" never happens",
         ),
         (
             of(2)
-                .recovers_with("all is well", 1, |_| false, |it| it.when(|_| false))
+                .recovers_with("all is well", 1, |_| false, |suffix| suffix.when(|_| false))
                 .only(&["all is well"]),
             "\"some state asks that all is well\" never happens",
         ),
@@ -226,14 +229,23 @@ fn a_mistake_in_a_model_gets_one_sentence() {
                 "all is well",
                 1,
                 |_| true,
-                |it| it.when(|_| true).when(|_| true),
+                |suffix| suffix.when(|_| true).when(|_| true),
             ),
             "join both conditions",
         ),
         (of(2).disk(DiskModel::Lying), "only in a crash: add"),
-        (of(2).partitions(Partition::all(0), 1), "the list of partitions is empty"),
-        (of(2).partitions(Partition::all(64), 1), "the list of partitions is empty"),
-        (of(2).partitions(vec![Partition::Isolate(NodeId(2))], 1), "cuts no link"),
+        (
+            of(2).partitions(Partition::all(0), 1),
+            "the list of partitions is empty",
+        ),
+        (
+            of(2).partitions(Partition::all(64), 1),
+            "the list of partitions is empty",
+        ),
+        (
+            of(2).partitions(vec![Partition::Isolate(NodeId(2))], 1),
+            "cuts no link",
+        ),
         (of(2).always(RETURNS, |_| true), "two properties are called"),
         (
             of(2).only(&["liveness"]),
@@ -368,7 +380,10 @@ fn stateright_does_not_call_a_bounded_model_exhausted() {
     let bounded = model(Echo::CountsRetries).within("nobody has retried twice", |model| {
         model.running().all(|(_, node)| node.volatile.retries < 2)
     });
-    assert_eq!(check(bounded).unwrap().verdict, "INCONCLUSIVE");
+    assert!(matches!(
+        check(bounded).unwrap().verdict,
+        Verdict::Inconclusive { .. }
+    ));
 }
 
 state! {

@@ -1,4 +1,4 @@
-//! Progress while a partition lasts, and goals that must stay reached.
+//! Liveness while a partition lasts, and goals that must stay reached.
 
 use quorate_checker::calls::SERVES_WHILE_PARTITION;
 use quorate_checker::check::{Report, Settings};
@@ -112,7 +112,8 @@ fn check(model: impl Into<DynModel>) -> Result<Report, String> {
 
 #[test]
 fn a_majority_serves_under_every_partial_partition_and_a_quorum_of_all_does_not() {
-    let under_partitions = |quorum| check(model(quorum, false).serves_despite(partial(), SECOND, ()));
+    let under_partitions =
+        |quorum| check(model(quorum, false).serves_despite(partial(), SECOND, ()));
     assert_eq!(under_partitions(2).unwrap().refuted, None);
     assert_eq!(check(model(3, false)).unwrap().refuted, None);
     let report = under_partitions(3).unwrap();
@@ -199,7 +200,7 @@ fn a_mistake_in_the_partitions_gets_one_sentence() {
                     SECOND,
                     partial(),
                     |_, _| true,
-                    |it, _| it.when(|_| true),
+                    |suffix, _| suffix.when(|_| true),
                 ),
             "under a partition that tells them apart",
         ),
@@ -211,7 +212,7 @@ fn a_mistake_in_the_partitions_gets_one_sentence() {
                     SECOND,
                     partial(),
                     |_, _| true,
-                    |it, _| it.despite(1, b.into()),
+                    |suffix, _| suffix.despite(1, b.into()),
                 ),
             "lets only one of them fail",
         ),
@@ -252,7 +253,7 @@ fn a_new_client_must_treat_symmetric_nodes_alike() {
                     "the nodes are up",
                     SECOND,
                     |_| true,
-                    |it| it.then_reaches(contacts, Numbered(99, ()), are_up),
+                    |suffix| suffix.then_reaches(contacts, Numbered(99, ()), are_up),
                 ),
         )
     };
@@ -298,7 +299,7 @@ fn a_second_watched_value_does_not_silently_replace_the_first() {
         RESTS,
         SECOND,
         |_| true,
-        |it| it.then_keeps(SECOND, |_| 1).then_keeps(SECOND, |_| 2),
+        |suffix| suffix.then_keeps(SECOND, |_| 1).then_keeps(SECOND, |_| 2),
     );
     let error = check(model).unwrap_err();
     assert!(error.contains("watch a tuple of both values"), "{error}");

@@ -52,7 +52,8 @@ fn holders(state: &Snapshot<'_, Variant<Member<Tokens>>, Calls<Tokens>>) -> usiz
 }
 
 fn model(forgets: bool) -> ModelOf<Tokens> {
-    ClusterModel::of("tokens", 3, Tokens { forgets }).always(ONE_AT_MOST, |state| holders(state) <= 1)
+    ClusterModel::of("tokens", 3, Tokens { forgets })
+        .always(ONE_AT_MOST, |state| holders(state) <= 1)
 }
 
 /// The two shortest counterexamples, each with its text: n1 gets its token first, or n2 does.
@@ -92,8 +93,8 @@ fn a_stored_trace_keeps_its_steps_when_a_message_prints_differently() {
 #[test]
 fn a_stored_trace_is_dropped_once_it_is_no_counterexample() {
     let [(_, text), _] = both_orders(&model(false).into());
-    let mended = model(true).into();
-    assert_eq!(follow(&mended, ONE_AT_MOST, &text), None);
+    let fixed = model(true).into();
+    assert_eq!(follow(&fixed, ONE_AT_MOST, &text), None);
     let bounded = model(false)
         .within("nobody holds the lock", |state| holders(state) == 0)
         .into();
@@ -121,8 +122,8 @@ fn a_replay_says_whether_the_run_still_fails() {
     );
     let renumbered = text.replace("\n 2  ", "\n 7  ");
     assert_eq!(replayed(&broken, &renumbered), (Ending::Fails, None));
-    let mended = model(true).into();
-    assert_eq!(replayed(&mended, &text), (Ending::Passes, Some(1)));
+    let fixed = model(true).into();
+    assert_eq!(replayed(&fixed, &text), (Ending::Passes, Some(1)));
     let sentence = "n2 receives from n1: Token { round: 1 }".to_owned();
     let other = text.replace("n2 receives from n0", "n2 receives from n1");
     assert_eq!(
@@ -132,7 +133,7 @@ fn a_replay_says_whether_the_run_still_fails() {
 }
 
 #[test]
-fn a_saved_counterexample_is_a_test_that_fails_until_the_bug_is_mended() {
+fn a_saved_counterexample_is_a_test_that_fails_until_the_bug_is_fixed() {
     let [(_, text), _] = both_orders(&model(false).into());
     let failure = |model: ModelOf<Tokens>, text: &str| {
         let test = AssertUnwindSafe(|| model.assert_replay_passes(text));
@@ -167,8 +168,10 @@ fn a_saved_counterexample_is_a_test_that_fails_until_the_bug_is_mended() {
 
 #[test]
 fn other_counts_fail_a_check_and_a_recount_gives_the_right_ones() {
-    let holds =
-        || ClusterModel::of("tokens", 3, Tokens { forgets: false }).never(kind!(deliver Message::Noise));
+    let holds = || {
+        ClusterModel::of("tokens", 3, Tokens { forgets: false })
+            .never(kind!(deliver Message::Noise))
+    };
     let states = |states, transitions| Counts::States {
         states,
         transitions,

@@ -63,12 +63,19 @@ impl Protocol for Vault {
             return;
         }
         if let Message::Open(approvals) = &message {
-            let current = approvals.iter().filter(|it| it.value.round == self.round);
+            let current = approvals
+                .iter()
+                .filter(|approval| approval.value.round == self.round);
             let count = match self.counts {
-                Counts::Signers => current.map(|it| it.by).collect::<NodeSet>().len(),
-                Counts::SignersOfAnyRound => {
-                    approvals.iter().map(|it| it.by).collect::<NodeSet>().len()
-                }
+                Counts::Signers => current
+                    .map(|approval| approval.by)
+                    .collect::<NodeSet>()
+                    .len(),
+                Counts::SignersOfAnyRound => approvals
+                    .iter()
+                    .map(|approval| approval.by)
+                    .collect::<NodeSet>()
+                    .len(),
                 Counts::Signatures => current.count(),
                 Counts::DistinctSignatures => current.collect::<BTreeSet<_>>().len(),
             };
@@ -183,7 +190,8 @@ fn exactly_the_messages_that_can_be_built_are_sent() {
     assert_eq!(states, 1 + approvals + denials + minutes + lists);
 }
 
-/// An adversary by hand, which needs only the prelude. It changes each message that it has received.
+/// An adversary by hand, which needs only the prelude. It changes each message that it has
+/// received.
 struct Alters(fn(Message) -> Option<Message>);
 
 impl Byzantine<MachineOf<Vault>> for Alters {

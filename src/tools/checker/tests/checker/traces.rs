@@ -1,5 +1,5 @@
-//! The counterexample and the text of a trace: the changed fields, the last state with the values that
-//! conflict, and a failing schedule with its repeats folded.
+//! The diagram and the text of a counterexample: the changed fields, the last state with the values
+//! that conflict, and a failing schedule with its repeats folded.
 
 use quorate_checker::drawing::text;
 use quorate_checker::explanation::explain;
@@ -43,7 +43,9 @@ impl Protocol for Hasty {
 fn agreeing() -> ModelOf<Hasty> {
     let model = ClusterModel::of("hasty", 3, Hasty { nags: false }).client(['A', 'B']);
     model.always("agreement", |state| {
-        let decided = state.running().filter_map(|(_, it)| it.volatile.decided);
+        let decided = state
+            .running()
+            .filter_map(|(_, node)| node.volatile.decided);
         decided.collect::<BTreeSet<_>>().len() <= 1
     })
 }
@@ -55,8 +57,7 @@ fn trace(model: ModelOf<Hasty>) -> String {
 #[test]
 fn a_trace_shows_what_each_step_changes_and_the_values_that_conflict() {
     let trace = trace(agreeing());
-    let words: Vec<&str> = trace.split_whitespace().collect();
-    let words = words.join(" ");
+    let words = trace.split_whitespace().collect::<Vec<_>>().join(" ");
     assert!(
         words.contains("'s state: decided: None -> Some('A')"),
         "{trace}"
@@ -111,7 +112,9 @@ fn a_counterexample_names_the_field_that_the_property_reads_and_no_other() {
     let model = ClusterModel::of("busy", 3, Busy)
         .client([1, 2])
         .always("agreement", |state| {
-            let decided = state.durable_states().filter_map(|(_, it)| it.decided);
+            let decided = state
+                .durable_states()
+                .filter_map(|(_, durable)| durable.decided);
             decided.collect::<BTreeSet<_>>().len() <= 1
         });
     let counterexample = counterexample(model.means("All nodes decide the same."));
@@ -124,7 +127,11 @@ fn a_counterexample_names_the_field_that_the_property_reads_and_no_other() {
         .lines()
         .filter_map(|line| Some(line.split_once(" has ")?.1))
         .collect();
-    assert_eq!(clauses, ["decided = 1", "decided = 2"].into(), "{counterexample}");
+    assert_eq!(
+        clauses,
+        ["decided = 1", "decided = 2"].into(),
+        "{counterexample}"
+    );
     // Without a state view, a step shows the fields that it changes.
     assert!(
         steps.contains("decided None → Some(2)") && !steps.contains("idle"),
@@ -135,7 +142,9 @@ fn a_counterexample_names_the_field_that_the_property_reads_and_no_other() {
 #[test]
 fn a_counterexample_names_the_replies_that_cannot_both_be_right() {
     let model = ClusterModel::of("busy", 2, Busy).client([1, 2]);
-    let counterexample = counterexample(model.linearizable(|first: &mut Option<u8>, it| *first.get_or_insert(it)));
+    let counterexample = counterexample(
+        model.linearizable(|first: &mut Option<u8>, proposal| *first.get_or_insert(proposal)),
+    );
     assert!(
         counterexample.contains("answers 1 with") && counterexample.contains("answers 2 with"),
         "{counterexample}"
@@ -145,7 +154,9 @@ fn a_counterexample_names_the_replies_that_cannot_both_be_right() {
 #[test]
 fn a_trace_without_steps_shows_the_state_that_fails() {
     let trace = trace(agreeing().always("somebody has decided", |state| {
-        state.running().any(|(_, it)| it.volatile.decided.is_some())
+        state
+            .running()
+            .any(|(_, node)| node.volatile.decided.is_some())
     }));
     assert!(trace.contains("0 steps"), "{trace}");
     assert_eq!(
@@ -160,7 +171,7 @@ fn a_property_can_explain_itself() {
     let trace = trace(agreeing().always("nobody decides", |state| {
         let decided = state
             .running()
-            .filter(|(_, it)| it.volatile.decided.is_some());
+            .filter(|(_, node)| node.volatile.decided.is_some());
         let count = decided.count();
         explain(|| format!("{count} of 3 nodes have decided."));
         count == 0
@@ -185,7 +196,7 @@ fn a_failing_schedule_is_folded_and_keeps_its_end() {
     let steps = report.counterexample.unwrap().fair_suffix.unwrap().steps;
     let folded: usize = steps
         .iter()
-        .filter_map(|it| Some(it.fold.as_ref()?.steps))
+        .filter_map(|step| Some(step.fold.as_ref()?.steps))
         .sum();
     // The call, 1,001 timers, and the deliveries of all reminders but the last.
     assert_eq!(steps.len() + folded, 2_002);
@@ -195,8 +206,11 @@ fn a_failing_schedule_is_folded_and_keeps_its_end() {
 #[test]
 fn a_protocol_of_your_own_has_a_state_view_that_cannot_lose_the_trace() {
     let drawn = agreeing().state_view(|node| {
-        let decided = node.volatile.and_then(|it| it.decided);
-        StateView::new("voter").row("decided", decided.map(|it| Tile::new(it).settled(true)))
+        let decided = node.volatile.and_then(|volatile| volatile.decided);
+        StateView::new("voter").row(
+            "decided",
+            decided.map(|value| Tile::new(value).settled(true)),
+        )
     });
     assert!(trace(drawn).contains(": voter | decided: [A]"));
     let broken = agreeing().state_view(|_| panic!("no paint"));

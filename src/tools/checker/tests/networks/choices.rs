@@ -1,8 +1,8 @@
 //! Steps that call `choose`, with counts and traces that were derived by hand.
 
+use quorate_checker::model::NO_PANIC;
 use quorate_checker::prefix::{N0, N1, fire, pattern, restart};
 use quorate_checker::prelude::*;
-use quorate_checker::model::NO_PANIC;
 
 use crate::{RELIABLE, exhaust};
 
@@ -75,8 +75,9 @@ fn a_step_is_one_transition_for_each_outcome() {
 
 #[test]
 fn a_trace_gives_the_outcomes() {
-    let model = ClusterModel::of("dice", 1, Dice::Dependent)
-        .always("not 32", |it| it.durable_states().all(|(_, it)| *it != 32));
+    let model = ClusterModel::of("dice", 1, Dice::Dependent).always("not 32", |state| {
+        state.durable_states().all(|(_, number)| *number != 32)
+    });
     let trace = model.report().unwrap().trace.unwrap();
     assert!(trace.contains("and `choose` returns 2, then 2"), "{trace}");
 }
@@ -90,17 +91,21 @@ fn a_panic_after_one_outcome_is_found() {
 fn no_property_sees_a_node_that_has_yet_to_choose_how_it_starts() {
     let model = || ClusterModel::of("dice", 2, Dice::AtStart).network(RELIABLE);
     model()
-        .always("both run", |it| it.running().count() == 2)
-        .sometimes("they differ", |it| {
-            it.durable_states().map(|(_, it)| it).sum::<usize>() == 3
+        .always("both run", |state| state.running().count() == 2)
+        .sometimes("they differ", |state| {
+            state
+                .durable_states()
+                .map(|(_, number)| number)
+                .sum::<usize>()
+                == 3
         })
         .assert_holds();
-    let vacuous = model().sometimes("all have 3", |it| {
-        it.running().all(|(_, it)| it.durable == 3)
+    let vacuous = model().sometimes("all have 3", |state| {
+        state.running().all(|(_, node)| node.durable == 3)
     });
     assert_eq!(vacuous.report().unwrap().unreached, ["all have 3"]);
-    let equal = model().always("not both 2", |it| {
-        it.durable_states().any(|(_, it)| *it == 1)
+    let equal = model().always("not both 2", |state| {
+        state.durable_states().any(|(_, number)| *number == 1)
     });
     let trace = equal.report().unwrap().trace.unwrap();
     assert!(
@@ -119,23 +124,29 @@ fn a_prefix_names_its_outcomes() {
         .unwrap_err();
     assert!(error.to_string().contains("add `.choosing(..)`"), "{error}");
     let thrown = model().begins_after("the dice are thrown", &[throws.choosing(&[1, 0])]);
-    let number = thrown.view(&thrown.initial(), |it| {
-        it.durable_states().map(|(_, it)| *it).sum::<usize>()
+    let number = thrown.view(&thrown.initial(), |state| {
+        state
+            .durable_states()
+            .map(|(_, number)| *number)
+            .sum::<usize>()
     });
     assert_eq!(number, 20);
     let starts = [restart(N0).choosing(&[0]), restart(N1).choosing(&[1])];
     // Each node has received its own message or not.
     assert_eq!(
-        exhaust(&ClusterModel::of("dice", 2, Dice::AtStart).begins_after("the dice are thrown", &starts))
-            .unique,
+        exhaust(
+            &ClusterModel::of("dice", 2, Dice::AtStart)
+                .begins_after("the dice are thrown", &starts)
+        )
+        .unique,
         2 * 2
     );
 }
 
 #[test]
 fn a_fair_suffix_varies_its_outcomes_and_the_verdict_says_so() {
-    let model = ClusterModel::of("dice", 3, Dice::Gossip).recovers("all are marked", 50, |it| {
-        it.durable_states().all(|(_, it)| *it == 1)
+    let model = ClusterModel::of("dice", 3, Dice::Gossip).recovers("all are marked", 50, |state| {
+        state.durable_states().all(|(_, mark)| *mark == 1)
     });
     let report = model.report().unwrap();
     assert_eq!(report.mismatch, None);
@@ -175,7 +186,10 @@ state! {
 
 impl Rumours {
     fn peers(node: &Node<Self>) -> Vec<NodeId> {
-        node.members.iter().filter(|it| *it != node.id).collect()
+        node.members
+            .iter()
+            .filter(|member| *member != node.id)
+            .collect()
     }
 
     fn gossip(&self, node: &mut Node<Self>) {
@@ -231,7 +245,7 @@ fn gossip_to_a_random_peer_gets_a_verdict_in_a_symmetric_model() {
         let report = model.report().unwrap();
         assert_eq!(report.mismatch, None);
         assert_eq!(report.unique == all, stores_peers);
-        let is_noted = report.notes().any(|it| it.contains("`NodeSet`"));
+        let is_noted = report.notes().any(|note| note.contains("`NodeSet`"));
         assert_eq!(is_noted, stores_peers);
     }
 }
@@ -241,8 +255,8 @@ fn a_renamed_trace_has_the_outcomes_that_lead_to_its_failing_fair_suffix() {
     let model = rumours(false)
         .network(RELIABLE)
         .symmetric(NodeSet::first(3))
-        .recovers("all know", 5, |it| {
-            it.durable_states().all(|(_, knows)| *knows)
+        .recovers("all know", 5, |state| {
+            state.durable_states().all(|(_, knows)| *knows)
         });
     let counterexample = model.report().unwrap().counterexample.unwrap();
     assert!(counterexample.fair_suffix.is_some());

@@ -76,11 +76,14 @@ fn model(sender_listens: bool, receiver: Receiver) -> ModelOf<Stream> {
     .notices_broken_connections(Message::Broken)
     .link_capacity(2)
     .client_at(0..1, [(), ()])
-    .always(NO_GAP, |it| {
-        it.running().all(|(_, it)| !it.volatile.has_gap)
+    .always(NO_GAP, |state| {
+        state.running().all(|(_, node)| !node.volatile.has_gap)
     })
-    .recovers(COMPLETE, 1, |it| {
-        let numbers: BTreeSet<u8> = it.durable_states().map(|(_, it)| *it).collect();
+    .recovers(COMPLETE, 1, |state| {
+        let numbers: BTreeSet<u8> = state
+            .durable_states()
+            .map(|(_, highest)| *highest)
+            .collect();
         numbers.len() == 1
     })
 }
@@ -120,10 +123,10 @@ fn a_notice_may_come_after_the_messages_of_the_next_connection() {
         assert!(trace.contains(words), "{trace}");
     }
     model()
-        .sometimes("the notice is pending after the whole stream", |it| {
-            let has_all = it.durable_states().all(|(_, highest)| *highest == 2);
-            let is_new = it.running().any(|(_, node)| node.volatile.has_gap);
-            let mut pending = it.messages();
+        .sometimes("the notice is pending after the whole stream", |state| {
+            let has_all = state.durable_states().all(|(_, highest)| *highest == 2);
+            let is_new = state.running().any(|(_, node)| node.volatile.has_gap);
+            let mut pending = state.messages();
             has_all && is_new && pending.any(|sent| *sent.message == Message::Broken)
         })
         .except(NO_GAP)
@@ -146,7 +149,9 @@ impl Protocol for Echo {
 
     fn on_start(&self, node: &mut Node<Self>) {
         if node.id == N0 {
-            self.0.iter().for_each(|it| node.send(N1, it.clone()));
+            self.0
+                .iter()
+                .for_each(|message| node.send(N1, message.clone()));
         }
     }
 
@@ -169,8 +174,8 @@ fn echo(messages: &[Message], network: Network) -> ModelOf<Echo> {
     ClusterModel::of("echo", 2, Echo(messages.to_vec()))
         .network(network)
         .notices_broken_connections(Message::Broken)
-        .eventually("n0 has its answer", |it| {
-            it.durable_states().all(|(_, last)| *last == 1)
+        .eventually("n0 has its answer", |state| {
+            state.durable_states().all(|(_, last)| *last == 1)
         })
 }
 
@@ -184,7 +189,7 @@ fn a_verdict_notes_that_no_connection_ever_breaks() {
     for (network, is_noted) in [(RELIABLE, true), (RESETTING, false)] {
         let report = echo(&[Message::Number(1)], network).report().unwrap();
         let mut notes = report.notes();
-        assert_eq!(notes.any(|it| it.contains("no connection")), is_noted);
+        assert_eq!(notes.any(|note| note.contains("no connection")), is_noted);
     }
 }
 

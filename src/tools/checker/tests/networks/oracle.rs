@@ -34,7 +34,11 @@ impl Cluster {
         let mut before = self.clone();
         for (to, message) in reaction.sent {
             let link = self.link(node, to);
-            let copies = link.iter().copied().filter(|it| *it == message).count();
+            let copies = link
+                .iter()
+                .copied()
+                .filter(|queued| *queued == message)
+                .count();
             match case.network {
                 Network::Ordered { .. } if capacity <= before.link(node, to).len() => return None,
                 Network::Ordered { .. } => link.push(message),
@@ -57,27 +61,27 @@ impl Cluster {
 
     fn successors(&self, case: &Case) -> Vec<Self> {
         let is_ordered = matches!(case.network, Network::Ordered { .. });
-        let mut all = vec![self.changed(|it| it.muted = None)];
+        let mut all = vec![self.changed(|next| next.muted = None)];
         for node in case.nodes {
             if self.timers.contains(&node) {
-                let next = self.changed(|it| _ = it.timers.remove(&node));
+                let next = self.changed(|next| _ = next.timers.remove(&node));
                 all.extend(next.step(case, node, Stimulus::Timer));
             }
             if self.down.contains(&node) {
-                let next = self.changed(|it| _ = it.down.remove(&node));
+                let next = self.changed(|next| _ = next.down.remove(&node));
                 all.extend(next.step(case, node, Stimulus::Start));
             } else if self.crashes > 0 {
-                all.push(self.changed(|it| {
-                    it.crashes -= 1;
-                    it.down.insert(node);
-                    it.timers.remove(&node);
-                    it.links.retain(|(_, to), _| !is_ordered || *to != node);
+                all.push(self.changed(|next| {
+                    next.crashes -= 1;
+                    next.down.insert(node);
+                    next.timers.remove(&node);
+                    next.links.retain(|(_, to), _| !is_ordered || *to != node);
                 }));
             }
             if self.partitions > 0 && self.muted.is_none() {
-                all.push(self.changed(|it| {
-                    it.partitions -= 1;
-                    it.muted = Some(node);
+                all.push(self.changed(|next| {
+                    next.partitions -= 1;
+                    next.muted = Some(node);
                 }));
             }
         }
@@ -94,9 +98,9 @@ impl Cluster {
                     all.extend(next.step(case, to, Stimulus::Message { from, message }));
                 }
                 if is_ordered && from != to && cost <= self.resets && (at == 0 || !is_deaf) {
-                    all.push(self.changed(|it| {
-                        it.resets -= cost;
-                        it.link(from, to).truncate(at);
+                    all.push(self.changed(|next| {
+                        next.resets -= cost;
+                        next.link(from, to).truncate(at);
                     }));
                 }
             }

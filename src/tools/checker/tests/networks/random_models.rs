@@ -163,8 +163,8 @@ impl Case {
     }
 
     fn with_safety(&self) -> ModelOf<Dice> {
-        self.with_client().always("some disk is below 2", |it| {
-            it.durable_states().any(|(_, durable)| *durable < 2)
+        self.with_client().always("some disk is below 2", |state| {
+            state.durable_states().any(|(_, durable)| *durable < 2)
         })
     }
 }
@@ -199,7 +199,7 @@ fn is_suitable(model: &DynModel) -> bool {
 fn cases(networks: &[Network], count: usize, make: fn(&Case) -> ModelOf<Dice>) -> Vec<Case> {
     let ordered: Vec<Network> = networks
         .iter()
-        .filter(|it| matches!(it, Network::Ordered { .. }))
+        .filter(|network| matches!(network, Network::Ordered { .. }))
         .copied()
         .collect();
     [
@@ -274,7 +274,10 @@ fn byzantine_nodes_and_assumptions_agree_with_brute_force() {
     let make = |case: &Case| {
         let model = case.with_safety().byzantine_any_of(0..1, [1]);
         model.assuming("no call returns 2", |calls| {
-            calls.operations().iter().all(|it| it.reply != Some(&2))
+            calls
+                .operations()
+                .iter()
+                .all(|operation| operation.reply != Some(&2))
         })
     };
     for case in cases(&NETWORKS[1..], 20, make) {
@@ -290,12 +293,12 @@ fn symmetry_passes_its_soundness_check() {
         let make = || case.with_safety().symmetric(case.nodes);
         let done = symmetry::check_soundness(make).unwrap();
         assert!(done.reduced < done.states);
-        let exact = Options {
+        let options = Options {
             exact: true,
             blames_fair_suffixes: true,
             ..Options::default()
         };
-        let exact = Counts::from(&search(&make(), exact, &mut ignore_progress));
+        let exact = Counts::from(&search(&make(), options, &mut ignore_progress));
         assert_eq!(exact, assert_equals_brute_force(&case, make()));
     }
 }
@@ -317,24 +320,25 @@ fn fair_suffixes_fail_where_their_definition_does() {
         let mut model = case.with_client();
         for value in 0..3 {
             let name = |kind| &*format!("no disk is {value} {kind}").leak();
-            let goal = move |it: &quorate_checker::state::Snapshot<'_, _, _>| {
-                it.durable_states()
+            let goal = move |state: &quorate_checker::state::Snapshot<'_, _, _>| {
+                state
+                    .durable_states()
                     .all(|(_, durable): (_, &u8)| *durable != value)
             };
             model = model
                 .recovers(name("in the end"), 3, goal)
-                .recovers_with(name("after a failure"), 3, goal, |it| {
-                    it.despite(1, case.nodes)
+                .recovers_with(name("after a failure"), 3, goal, |suffix| {
+                    suffix.despite(1, case.nodes)
                 })
-                .recovers_with(name("after restarts"), 3, goal, |it| {
-                    it.from_durable_states().without_calls()
+                .recovers_with(name("after restarts"), 3, goal, |suffix| {
+                    suffix.from_durable_states().without_calls()
                 })
                 .tolerates_partitions(
                     name("in a partition"),
                     3,
                     case.mutings(),
-                    move |it, _| goal(it),
-                    |it, _| it,
+                    move |state, _| goal(state),
+                    |suffix, _| suffix,
                 );
         }
         depths.extend(assert_equals_brute_force(&case, model).decided.split_off(4));
@@ -348,7 +352,7 @@ fn lassos_are_runs_that_miss_their_goal() {
     for case in cases(&NETWORKS[1..], 20, Case::model) {
         let model = case
             .model()
-            .eventually("silence", |it| it.messages().next().is_none());
+            .eventually("silence", |state| state.messages().next().is_none());
         if let Some(path) = exhaust(&model).trace {
             let (end, _) = trace::replay(&model, &path).pop().unwrap();
             assert!(!end.network.is_empty());

@@ -2,6 +2,7 @@
 
 use quorate_checker::check::Sampling;
 use quorate_checker::check::{self, Report, Settings};
+use quorate_checker::engine::Verdict;
 use quorate_checker::engine::{Workers, ignore_progress, search_with};
 use quorate_checker::error::{CheckError, Rule};
 use quorate_checker::prelude::*;
@@ -68,24 +69,24 @@ fn heartbeats(network: Network) -> ModelOf<Stream> {
 /// A stream of 1 and 2 with a property for each guarantee that a network can give.
 fn with_guarantees(nodes: usize, network: Network) -> ModelOf<Stream> {
     stream(nodes, &[1, 2], network)
-        .always("once", |it| {
-            it.durable_states().all(|(_, log)| *log != [1, 1])
+        .always("once", |state| {
+            state.durable_states().all(|(_, log)| *log != [1, 1])
         })
-        .always("in order", |it| {
-            it.durable_states().all(|(_, log)| log.is_sorted())
+        .always("in order", |state| {
+            state.durable_states().all(|(_, log)| log.is_sorted())
         })
-        .always("no gap", |it| {
-            it.durable_states().all(|(_, log)| *log != [2])
+        .always("no gap", |state| {
+            state.durable_states().all(|(_, log)| *log != [2])
         })
-        .recovers("complete", 5, |it| {
-            it.durable_states().all(|(_, log)| log.len() >= 2)
+        .recovers("complete", 5, |state| {
+            state.durable_states().all(|(_, log)| log.len() >= 2)
         })
 }
 
 fn violated(model: &DynModel) -> Vec<&'static str> {
     let findings = exhaust(model).findings.into_iter();
     findings
-        .filter_map(|it| it.steps.and(Some(it.property)))
+        .filter_map(|finding| finding.steps.and(Some(finding.property)))
         .collect()
 }
 
@@ -146,8 +147,8 @@ fn the_failure_of_a_third_node_loses_nothing_on_an_ordered_link() {
         stream(3, &[1, 2], network).recovers_with(
             "complete",
             5,
-            |it| it.running().all(|(_, node)| node.durable.len() >= 2),
-            |it| it.despite(1, (1..3).into()).without_messages(),
+            |state| state.running().all(|(_, node)| node.durable.len() >= 2),
+            |suffix| suffix.despite(1, (1..3).into()).without_messages(),
         )
     };
     assert!(violated(&model(RELIABLE)).is_empty());
@@ -157,13 +158,14 @@ fn the_failure_of_a_third_node_loses_nothing_on_an_ordered_link() {
 #[test]
 fn a_fair_run_delivers_what_no_reset_has_lost() {
     let live = |model: ModelOf<Stream>| {
-        violated(&model.eventually("heard", |it| {
-            it.durable_states().all(|(_, log)| !log.is_empty())
+        violated(&model.eventually("heard", |state| {
+            state.durable_states().all(|(_, log)| !log.is_empty())
         }))
     };
     assert!(live(stream(2, &[1], RELIABLE)).is_empty());
     assert_eq!(live(stream(2, &[1], RESETTING)), ["heard"]);
-    // Resets are free during a partition, but a cycle of them is not fair: the partition has to heal.
+    // Resets are free during a partition, but a cycle of them is not fair: the partition has to
+    // heal.
     let resending = heartbeats(RESETTING).link_capacity(1);
     assert!(live(resending.partitions(vec![Partition::Isolate(SENDER)], 1)).is_empty());
 }
@@ -172,10 +174,10 @@ fn a_fair_run_delivers_what_no_reset_has_lost() {
 fn endless_sending_is_bounded_until_a_capacity_is_declared_and_named() {
     for (network, unit) in [(RELIABLE, "messages"), (Network::AtMostOnce, "copies")] {
         let open = check(heartbeats(network));
-        assert_eq!(open.verdict, "INCONCLUSIVE");
+        assert!(matches!(open.verdict, Verdict::Inconclusive { .. }));
         assert!(open.mismatch.unwrap().contains(".link_capacity(..)"));
         let closed = check(heartbeats(network).link_capacity(5));
-        assert_eq!(closed.verdict, "PASS");
+        assert_eq!(closed.verdict, Verdict::Pass);
         // The log has 0 to 3 entries, and the link 0 to 5.
         assert_eq!(closed.unique, 4 * 6);
         assert!(closed.premises[0].starts_with(&network.to_string()));
@@ -221,7 +223,10 @@ fn simulations_respect_the_network() {
         let mut sampling = Sampling::of(0..500);
         sampling.size.rounds = Some(1);
         let report = Check::holds(move || model.clone()).simulate("test", &sampling);
-        report.unwrap().counterexample.map(|it| it.steps.len())
+        report
+            .unwrap()
+            .counterexample
+            .map(|counterexample| counterexample.steps.len())
     };
     assert_eq!(steps(Network::AtMostOnce), Some(3));
     assert_eq!(steps(RESETTING), Some(4));

@@ -4,7 +4,7 @@ use std::fmt::Write as _;
 
 use serde_json::{Value, json};
 
-use crate::{MISTAKE, NO_VERDICT, Outcome, PASSED, REFUSED, conform};
+use crate::{ERROR, INCONCLUSIVE, Outcome, PASS, VIOLATION, conform};
 
 const RUN: &str = r#"{"nodes": ["a", "b", 7]}"#;
 
@@ -80,12 +80,12 @@ fn each_mistake_names_its_line() {
     ];
     for (line, phrase) in cases {
         let outcome = conform(&["raft", "-"], format!("{RUN}\n\n{line}\n"));
-        outcome.is(MISTAKE, &["error: line 3: ", phrase]);
+        outcome.is(ERROR, &["error: line 3: ", phrase]);
     }
-    conform(&["raft", "-"], r#"{"node": "a"}"#).is(MISTAKE, &["line 1: begin each run"]);
-    conform(&["raft", "-"], b"{\"note\": \"\xff\"}").is(MISTAKE, &["line 1: "]);
-    conform(&["raft", "-"], "").is(NO_VERDICT, &["no steps"]);
-    conform(&["raft", "absent.jsonl"], "").is(MISTAKE, &["cannot read absent.jsonl"]);
+    conform(&["raft", "-"], r#"{"node": "a"}"#).is(ERROR, &["line 1: begin each run"]);
+    conform(&["raft", "-"], b"{\"note\": \"\xff\"}").is(ERROR, &["line 1: "]);
+    conform(&["raft", "-"], "").is(INCONCLUSIVE, &["no steps"]);
+    conform(&["raft", "absent.jsonl"], "").is(ERROR, &["cannot read absent.jsonl"]);
 }
 
 #[test]
@@ -93,22 +93,21 @@ fn a_value_that_the_log_leaves_out_is_asked_for() {
     let leader = r#"{"nodes": ["a"]}
         {"node": "a", "state": {"term": 1, "voted": "a", "leader": true}}
         {"node": "a", "state": {"end": 1}}"#;
-    conform(&["raft", "-"], leader)
-        .is(MISTAKE, &["line 3", "does not tell its `x`", "say `holds`"]);
+    conform(&["raft", "-"], leader).is(ERROR, &["line 3", "does not tell its `x`", "say `holds`"]);
     let prepare = r#"{"node": "a", "state": {"promised": [1, "a"], "preparing": [[1, "a"]]}}"#;
     let outcome = conform(&["paxos", "-"], format!("{RUN}\n{prepare}"));
     outcome.is(
-        MISTAKE,
+        ERROR,
         &["line 2", "`proposer((1, a))`, which the log has not given"],
     );
     let shared = r#"{"node": "b", "given": [["proposer", 1, "a"], ["proposer", 1, "b"]]}"#;
-    conform(&["paxos", "-"], format!("{RUN}\n{shared}")).is(MISTAKE, &["another result"]);
+    conform(&["paxos", "-"], format!("{RUN}\n{shared}")).is(ERROR, &["another result"]);
 }
 
 #[test]
 fn a_specification_that_cannot_judge_says_so() {
-    conform(&["raft-members", "-"], RUN).is(MISTAKE, &["`raft-members` cannot judge a log"]);
-    own("sort node\nfact", RUN).is(MISTAKE, &["own.spec:2"]);
+    conform(&["raft-members", "-"], RUN).is(ERROR, &["`raft-members` cannot judge a log"]);
+    own("sort node\nfact", RUN).is(ERROR, &["own.spec:2"]);
     let endless = "
         sort node
         ordered sort time
@@ -116,7 +115,7 @@ fn a_specification_that_cannot_judge_says_so() {
         fact rung
         safety [silent] !rung
         action ring(n: node) { emit rung }";
-    own(endless, RUN).is(MISTAKE, &["cannot judge a log: its axiom `later`"]);
+    own(endless, RUN).is(ERROR, &["cannot judge a log: its axiom `later`"]);
 }
 
 #[test]
@@ -126,8 +125,8 @@ fn the_command_lists_what_it_expects() {
         r#"["vote", NODE, TERM, NODE] a voter, a term"#,
         "log(N, 0, 0) := true",
     ];
-    conform(&["raft"], "").is(PASSED, &phrases);
-    conform(&["two-phase-commit"], "").is(PASSED, &[r#"["coordinator", NODE]"#]);
+    conform(&["raft"], "").is(PASS, &phrases);
+    conform(&["two-phase-commit"], "").is(PASS, &[r#"["coordinator", NODE]"#]);
     let schema: Value = serde_json::from_str(&conform(&["--schema"], "").text).unwrap();
     assert_eq!(schema["additionalProperties"], false);
     assert!(schema["properties"]["hears"]["description"].is_string());
@@ -178,13 +177,13 @@ fn a_specification_of_the_user_judges_named_values() {
         )
     };
     log.extend((1..500).map(|turn| sale(turn * 211 % 500, 1)));
-    own(STOCK, &(log.clone() + &sale(0, 1))).is(PASSED, &["1001 steps"]);
+    own(STOCK, &(log.clone() + &sale(0, 1))).is(PASS, &["1001 steps"]);
     let twice = json!({"node": 7, "state": {"stock": [], "sold": {"add": [[item(5), 0]]}}});
-    own(STOCK, &format!("{log}{twice}")).is(REFUSED, &[r#"sold(n7, {"sku":5}) = 1 → 0"#]);
+    own(STOCK, &format!("{log}{twice}")).is(VIOLATION, &[r#"sold(n7, {"sku":5}) = 1 → 0"#]);
     let late = json!({"node": 7, "given": [["banned", item(3)]]});
-    own(STOCK, &format!("{log}{late}")).is(MISTAKE, &["give it sooner"]);
+    own(STOCK, &format!("{log}{late}")).is(ERROR, &["give it sooner"]);
     let mode = format!("{RUN}\n{}", json!({"node": 7, "state": {"mode": "ajar"}}));
-    own(STOCK, &mode).is(MISTAKE, &["which has closed and open"]);
+    own(STOCK, &mode).is(ERROR, &["which has closed and open"]);
 }
 
 /// The step is right, but it takes countless calls that lead away from its goal.
@@ -203,8 +202,8 @@ fn a_search_that_gives_up_is_no_refusal() {
         let run = json!({"nodes": ["a"], "given": [["limit", limit]]});
         format!("{run}\n{}", json!({"node": "a", "says": [["rung"]]}))
     };
-    own(specification, &log(3)).is(PASSED, &[]);
-    own(specification, &log(1 << 40)).is(NO_VERDICT, &["INCONCLUSIVE: line 2", "may be right"]);
+    own(specification, &log(3)).is(PASS, &[]);
+    own(specification, &log(1 << 40)).is(INCONCLUSIVE, &["INCONCLUSIVE: line 2", "may be right"]);
 }
 
 /// The estimates know only that these values lie somewhere between 0 and 10.
@@ -235,7 +234,7 @@ fn a_step_that_needs_unmentioned_values_is_not_refused() {
             &format!("{RUN}\n{}\n{}", steps[0], steps[1]),
         );
         assert!(
-            [Some(PASSED), Some(NO_VERDICT)].contains(&outcome.status),
+            [Some(PASS), Some(INCONCLUSIVE)].contains(&outcome.status),
             "{}",
             outcome.text
         );
@@ -252,5 +251,5 @@ fn a_proposer_with_a_quorum_may_give_up() {
         &["paxos", "-"],
         format!("{{\"nodes\": [0]}}\n{prepare}\n{restart}"),
     );
-    outcome.is(NO_VERDICT, &["allows the 2 steps"]);
+    outcome.is(INCONCLUSIVE, &["allows the 2 steps"]);
 }

@@ -13,10 +13,10 @@ mod recorded;
 use std::io::Write;
 use std::process::{Command, Stdio};
 
-const PASSED: i32 = 0;
-const REFUSED: i32 = 1;
-const MISTAKE: i32 = 2;
-const NO_VERDICT: i32 = 3;
+const PASS: i32 = 0;
+const VIOLATION: i32 = 1;
+const ERROR: i32 = 2;
+const INCONCLUSIVE: i32 = 3;
 
 struct Outcome {
     status: Option<i32>,

@@ -2,7 +2,7 @@
 
 use serde_json::{Value, json};
 
-use crate::{NO_VERDICT, PASSED, REFUSED, conform};
+use crate::{INCONCLUSIVE, PASS, VIOLATION, conform};
 
 /// A log in which `a` leads term 1. `a` and `b` have committed and applied the entries up to
 /// `committed`, and both have two more. `c` has voted for `a`, and has no entries.
@@ -41,10 +41,10 @@ fn command(index: u64) -> String {
 
 /// The facts of a message with some entries of term 1.
 fn append(first: u64, last: u64) -> Vec<Value> {
-    let entries = (first..=last).flat_map(|it| {
+    let entries = (first..=last).flat_map(|index| {
         [
-            json!(["entry", 1, it, 1]),
-            json!(["holds", it, 1, command(it)]),
+            json!(["entry", 1, index, 1]),
+            json!(["holds", index, 1, command(index)]),
         ]
     });
     let previous = json!(["entry", 1, first - 1, u64::from(first > 1)]);
@@ -53,7 +53,7 @@ fn append(first: u64, last: u64) -> Vec<Value> {
 
 fn rows(first: u64, last: u64) -> Vec<Value> {
     (first..=last)
-        .map(|it| json!([it, u64::from(it > 0)]))
+        .map(|index| json!([index, u64::from(index > 0)]))
         .collect()
 }
 
@@ -240,8 +240,8 @@ fn judge(cases: fn(u64) -> Vec<Case>) {
         for case in cases(committed) {
             let line = format!("VIOLATION: line {},", start.len() + case.before.len() + 1);
             let log = |step: Value| text(&[&start, &case.before, &[step]]);
-            conform(&["raft", "-"], log(case.wrong)).is(REFUSED, &[&line, case.phrase]);
-            conform(&["raft", "-"], log(case.right)).is(PASSED, &[]);
+            conform(&["raft", "-"], log(case.wrong)).is(VIOLATION, &[&line, case.phrase]);
+            conform(&["raft", "-"], log(case.right)).is(PASS, &[]);
         }
     }
 }
@@ -277,9 +277,9 @@ fn a_state_of_an_impossible_shape_is_refused_by_an_invariant() {
         (json!({"commit": 99}), "done(N) <= commit(N)"),
     ];
     for (state, phrase) in cases {
-        judge(state).is(REFUSED, &["No node can have this state", phrase]);
+        judge(state).is(VIOLATION, &["No node can have this state", phrase]);
     }
-    judge(json!({"log": {"remove": rows(0, 99)}})).is(PASSED, &[]);
+    judge(json!({"log": {"remove": rows(0, 99)}})).is(PASS, &[]);
 }
 
 #[test]
@@ -296,7 +296,7 @@ fn the_runs_are_counted_by_their_causes() {
         &["raft", "-"],
         [vote.clone(), lead, text(&[&start]), vote].concat(),
     )
-    .is(REFUSED, &phrases);
+    .is(VIOLATION, &phrases);
 }
 
 /// `cargo test` excuses our own Rafts from these two actions.
@@ -312,7 +312,7 @@ fn some_log_takes_truncate_and_rewind() {
         &[restart.right],
     ]);
     let outcome = conform(&["raft", "-"], log);
-    outcome.is(PASSED, &["no step has taken: compact, install and forget."]);
+    outcome.is(PASS, &["no step has taken: compact, install and forget."]);
 }
 
 #[test]
@@ -322,20 +322,20 @@ fn a_log_of_5000_entries_is_judged() {
         "term": 1, "voted": "a", "log": rows(0, 5002), "last": 5002, "last_term": 1}});
     let replay = json!({"node": "b", "state": {"commit": 5000, "done": 5000}});
     let outcome = conform(&["raft", "-"], text(&[&start, &[restart, replay]]));
-    outcome.is(PASSED, &["20010 steps of 1 run"]);
+    outcome.is(PASS, &["20010 steps of 1 run"]);
 }
 
 #[test]
 fn a_first_state_is_not_trusted() {
     let first = json!({"node": "c", "state": {"term": 1, "voted": "c", "leader": true}});
     let log = text(&[&cluster(1)[..1], &[first]]);
-    conform(&["raft", "-"], log).is(REFUSED, &["line 2, node c"]);
+    conform(&["raft", "-"], log).is(VIOLATION, &["line 2, node c"]);
 }
 
 #[test]
-fn a_log_in_which_nothing_is_applied_has_no_verdict() {
+fn a_log_in_which_nothing_is_applied_is_inconclusive() {
     let outcome = conform(&["raft", "-"], text(&[&cluster(0)]));
-    outcome.is(NO_VERDICT, &["nothing is decided", "applied"]);
+    outcome.is(INCONCLUSIVE, &["nothing is decided", "applied"]);
 }
 
 #[test]
@@ -348,7 +348,7 @@ fn a_pass_says_that_unsaid_commands_are_not_tested() {
         says.retain(|fact| fact[0] != "applied");
     }
     let phrase = "the log does not test: state_machine_safety";
-    conform(&["raft", "-"], text(&[&log])).is(PASSED, &[phrase]);
+    conform(&["raft", "-"], text(&[&log])).is(PASS, &[phrase]);
 }
 
 #[test]
@@ -357,6 +357,6 @@ fn a_log_without_hears_is_judged_on_request() {
     for line in &mut log {
         line.as_object_mut().unwrap().remove("hears");
     }
-    conform(&["raft", "-"], text(&[&log])).is(REFUSED, &["`hears` leaves out a message"]);
-    conform(&["raft", "-", "--hear-everything"], text(&[&log])).is(PASSED, &[]);
+    conform(&["raft", "-"], text(&[&log])).is(VIOLATION, &["`hears` leaves out a message"]);
+    conform(&["raft", "-", "--hear-everything"], text(&[&log])).is(PASS, &[]);
 }

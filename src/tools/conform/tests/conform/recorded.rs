@@ -2,18 +2,18 @@
 
 use std::io::{BufRead, BufReader, Write};
 
-use crate::{PASSED, REFUSED, command, conform};
+use crate::{PASS, VIOLATION, command, conform};
 
 const LOST_VOTE: &str = include_str!("../logs/etcd-vote-not-stored.jsonl");
 
 #[test]
 fn correct_programs_pass() {
     let outcome = conform(&["raft", "-"], include_str!("../logs/etcd-snapshots.jsonl"));
-    outcome.is(PASSED, &["Other runs may still break it"]);
+    outcome.is(PASS, &["Other runs may still break it"]);
     assert!(!outcome.text.contains("install"), "{}", outcome.text);
-    conform(&["paxos", "-"], include_str!("../logs/paxos-fixed.jsonl")).is(PASSED, &[]);
+    conform(&["paxos", "-"], include_str!("../logs/paxos-fixed.jsonl")).is(PASS, &[]);
     let log = include_str!("../logs/two-phase-commit.jsonl");
-    conform(&["two-phase-commit", "-"], log).is(PASSED, &[]);
+    conform(&["two-phase-commit", "-"], log).is(PASS, &[]);
 }
 
 #[test]
@@ -24,12 +24,12 @@ fn a_refusal_names_the_line_the_node_the_change_and_the_rule() {
         "# a vote is forgotten only for a higher term",
         "term(n1) < 1 is false; term(n1) = 1",
     ];
-    conform(&["raft", "-"], LOST_VOTE).is(REFUSED, &phrases);
+    conform(&["raft", "-"], LOST_VOTE).is(VIOLATION, &phrases);
     let log = include_str!("../logs/syncobj-large-commands.jsonl");
-    conform(&["raft", "-"], log).is(REFUSED, &["last(n2) = 10 → 5", "!log(n2, 5, 1) is false"]);
+    conform(&["raft", "-"], log).is(VIOLATION, &["last(n2) = 10 → 5", "!log(n2, 5, 1) is false"]);
     let log = include_str!("../logs/two-phase-commit-on-timeout.jsonl");
     let phrases = ["only after a yes from each participant", "is false for P ="];
-    conform(&["two-phase-commit", "-"], log).is(REFUSED, &phrases);
+    conform(&["two-phase-commit", "-"], log).is(VIOLATION, &phrases);
 }
 
 #[test]
@@ -44,8 +44,8 @@ fn the_last_steps_are_drawn() {
         "--html",
         page.to_str().unwrap(),
     ];
-    let phrases = ["n3→n2 MsgAppResp from 3", "voted loses n2", "MISTAKE"];
-    conform(&arguments, LOST_VOTE).is(REFUSED, &phrases);
+    let phrases = ["n3→n2 MsgAppResp from 3", "voted loses n2", "^ BUG."];
+    conform(&arguments, LOST_VOTE).is(VIOLATION, &phrases);
     assert!(std::fs::read_to_string(page).unwrap().contains("The rule:"));
 }
 
@@ -61,5 +61,5 @@ fn a_refusal_comes_while_the_pipe_is_open() {
     assert!(first.starts_with("VIOLATION: line 26"), "{first}");
     // Now nobody reads the rest of the report.
     drop(input);
-    assert_eq!(child.wait().unwrap().code(), Some(REFUSED));
+    assert_eq!(child.wait().unwrap().code(), Some(VIOLATION));
 }

@@ -1,11 +1,12 @@
-//! The state view of a node, and the difference between two of them, as a list of pieces.
+//! The state view of a node (its protocol's own drawing: a caption, and rows of boxes called
+//! *tiles*), and the difference between two state views, as a list of pieces.
 
 use super::fields::{self, Fields};
 use crate::counterexample::{Node, Status};
-use crate::state_view::{StateView, Row, Tile};
+use crate::state_view::{Row, StateView, Tile};
 
-/// An element of a state view or of a change. The facts of the caption come first. Each row follows
-/// as its label and its tiles.
+/// An element of a state view or of a change. The caption comes first, split at its commas into
+/// *facts*. Each row follows as its label and its tiles.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Piece {
     /// A fact of the caption, such as "term 2". In a change, it is new.
@@ -44,7 +45,7 @@ pub(super) fn whole(node: &Node) -> Vec<Piece> {
         return pieces;
     };
     for Row { label, tiles } in &state_view.rows {
-        // That a node has nothing is often the point, so an empty row stays.
+        // An empty row stays, since an empty log, for example, often explains the bug.
         pieces.push(Piece::Label(label.clone()));
         pieces.extend(tiles.iter().cloned().map(Piece::Tile));
     }
@@ -66,15 +67,19 @@ fn between_state_views(old: &StateView, new: &StateView) -> Vec<Piece> {
     // with the role, if it has one.
     let has_new_role = role(new).is_some_and(|role| gained.contains(&role));
     let is_replaced = |fact: &str| {
-        has_new_role && role(old) == Some(fact) || gained.iter().any(|it| shape(it) == shape(fact))
+        has_new_role && role(old) == Some(fact)
+            || gained.iter().any(|new_fact| shape(new_fact) == shape(fact))
     };
     let lost = old
         .facts()
-        .filter(|it| !new.has_fact(it) && !is_replaced(it));
-    let mut pieces: Vec<Piece> = lost.map(|it| Piece::LostFact(it.to_owned())).collect();
-    pieces.extend(gained.iter().map(|it| Piece::Fact((*it).to_owned())));
+        .filter(|fact| !new.has_fact(fact) && !is_replaced(fact));
+    let mut pieces: Vec<Piece> = lost.map(|fact| Piece::LostFact(fact.to_owned())).collect();
+    pieces.extend(gained.iter().map(|fact| Piece::Fact((*fact).to_owned())));
 
-    let vanished = old.rows.iter().filter(|it| new.tiles(&it.label).is_none());
+    let vanished = old
+        .rows
+        .iter()
+        .filter(|row| new.tiles(&row.label).is_none());
     for Row { label, .. } in new.rows.iter().chain(vanished) {
         let before = old.tiles(label).unwrap_or_default();
         let after = new.tiles(label).unwrap_or_default();
@@ -107,17 +112,20 @@ pub(super) fn instead(actual: &StateView, correct: &StateView) -> Vec<Piece> {
 fn tiles_between(before: &[Tile], after: &[Tile]) -> Vec<Piece> {
     let mut unmatched: Vec<&Tile> = before.iter().collect();
     let mut take = |fits: &dyn Fn(&Tile) -> bool| {
-        let found = unmatched.iter().position(|it| fits(it));
+        let found = unmatched.iter().position(|candidate| fits(candidate));
         found.map(|at| unmatched.remove(at)).is_some()
     };
-    let are_kept: Vec<bool> = after.iter().map(|tile| take(&|it| it == tile)).collect();
+    let are_kept: Vec<bool> = after
+        .iter()
+        .map(|tile| take(&|old_tile| old_tile == tile))
+        .collect();
     let mut now = Vec::new();
     for (tile, is_kept) in after.iter().zip(are_kept) {
         if is_kept {
             now.push(Piece::KeptTile(tile.clone()));
         } else {
             // A tile that has only changed its small print, its colour or its border is not lost.
-            take(&|it| it.text == tile.text);
+            take(&|old_tile| old_tile.text == tile.text);
             now.push(Piece::Tile(tile.clone()));
         }
     }

@@ -1,12 +1,13 @@
-//! The drawing of a node whose protocol has no state view: its fields, by their paths.
+//! The drawing of a node whose protocol has no state view (no drawing of its own): its fields, by
+//! their paths.
 //!
 //! All values are whole here. [`Diagram::of`](super::Diagram::of) shortens them last, once it knows
 //! all that it draws.
 
 use super::Piece;
+use crate::compact_debug::{self, exact};
 use crate::counterexample::{Node, Status};
 use crate::value::{Change, Edit, Tree, changes, outermost};
-use crate::words::{self, exact};
 
 /// A field with a longer text is drawn as its own fields or elements, one below the other.
 const FIELD_BYTES_MAX: usize = 100;
@@ -73,7 +74,7 @@ impl Fields {
         }
     }
 
-    /// The values, for [`words::abbreviate`].
+    /// The values, for [`compact_debug::abbreviate`].
     pub(crate) fn values(&mut self) -> impl Iterator<Item = &mut String> {
         let clauses = self.clauses.iter_mut();
         clauses.flat_map(|clause| clause.old.iter_mut().chain([&mut clause.new]))
@@ -105,7 +106,7 @@ pub(crate) fn whole(node: &Node) -> Vec<Fields> {
 pub(crate) fn is_absent(line: &Fields) -> bool {
     line.clauses
         .iter()
-        .all(|it| Tree::parse("", &it.new).is_absent())
+        .all(|clause| Tree::parse("", &clause.new).is_absent())
 }
 
 fn of_part(node: &Node, part: &'static str) -> Vec<Fields> {
@@ -137,10 +138,12 @@ fn add_field(path: String, tree: &Tree<'_>, lines: &mut Vec<Fields>) {
         }
     } else if (tree.head, tree.tail) == ("[", "]") {
         let elements = tree.children.iter().enumerate();
-        lines.extend(elements.map(|(at, it)| value_of(format!("{path}[{at}]"), it.text)));
+        lines.extend(elements.map(|(at, element)| value_of(format!("{path}[{at}]"), element.text)));
     } else if (tree.head, tree.tail) == ("{", "}") && is_map {
         let entries = tree.children.iter();
-        lines.extend(entries.map(|it| value_of(format!("{path}[{}]", exact(it.key)), it.text)));
+        lines.extend(
+            entries.map(|entry| value_of(format!("{path}[{}]", exact(entry.key)), entry.text)),
+        );
     } else {
         lines.push(value_of(path, tree.text));
     }
@@ -154,7 +157,8 @@ fn name_of(path: &str, tree: &Tree<'_>) -> Option<Fields> {
     (!name.eq_ignore_ascii_case(&field)).then(|| value_of(path.to_owned(), name))
 }
 
-/// The path of a field. That of a volatile one names its part if a durable one begins alike.
+/// The path of a field. The path of a volatile field says `volatile` if a durable field begins with
+/// the same name.
 fn qualified(node: &Node, part: &str, path: &str) -> String {
     let first = path.split(['.', '[']).next().unwrap_or_default();
     let has_namesake = |durable: &str| {
@@ -163,7 +167,7 @@ fn qualified(node: &Node, part: &str, path: &str) -> String {
             && Tree::parse("", durable)
                 .children
                 .iter()
-                .any(|it| it.key == first)
+                .any(|child| child.key == first)
     };
     if part == "volatile" && node.durable.as_deref().is_some_and(has_namesake) {
         format!("volatile.{path}")
@@ -177,13 +181,13 @@ fn qualified(node: &Node, part: &str, path: &str) -> String {
 pub(super) fn between(old: &Node, new: &Node) -> Vec<Piece> {
     let mut changes = changes(old, new);
     // Most steps set some timer, which is worth a line only if nothing else happens.
-    if changes.iter().any(|it| it.part != "timers") {
-        changes.retain(|it| it.part != "timers");
+    if changes.iter().any(|change| change.part != "timers") {
+        changes.retain(|change| change.part != "timers");
     }
     let mut lines: Vec<Fields> = Vec::new();
     for change in changes {
         let line = of_change(new, change);
-        let stands_alone = |it: &Fields| it.clauses[0].verb == IS;
+        let stands_alone = |line: &Fields| line.clauses[0].verb == IS;
         match lines.last_mut() {
             Some(last)
                 if last.within == line.within && !stands_alone(last) && !stands_alone(&line) =>
@@ -214,7 +218,7 @@ pub(super) fn is_more_than_timers(old: &Node, new: &Node) -> bool {
 }
 
 fn of_change(node: &Node, change: Change) -> Fields {
-    let path = words::path(&qualified(node, change.part, &change.field));
+    let path = compact_debug::path(&qualified(node, change.part, &change.field));
     let (old, verb, new, end) = match change.edit {
         Edit::Replaced { old, new } => (Some(old), "→", new, None),
         Edit::Gained(element) => {
@@ -232,7 +236,7 @@ fn of_change(node: &Node, change: Change) -> Fields {
     // The number of a member of a tuple keeps its dot, or it would read as a value.
     let name = rest
         .strip_prefix('.')
-        .filter(|it| !it.starts_with(char::is_numeric));
+        .filter(|name| !name.starts_with(char::is_numeric));
     let rest = name.unwrap_or(rest);
     Fields {
         within: within.to_owned(),

@@ -1,18 +1,20 @@
-//! The words of a diagram: for its steps, for their mistakes, and for the evidence.
+//! The text of a diagram: the description of each step, what is wrong with a step, and the
+//! *evidence*, which says why the property is violated in the end.
 
 use super::{Charge, change};
-use crate::contrast::{self, Notation};
+use crate::bug_effects::{self, Notation};
+use crate::compact_debug::{self, KEY_VALUE_MAX, abbreviate, name};
 use crate::counterexample::{
     BrokenRule, Counterexample, Outcome, Refusal, Step, StepKind, Witness, WitnessKind,
 };
 use crate::value::{Edit, differences};
-use crate::words::{self, KEY_VALUE_MAX, abbreviate, name};
 
 /// The most characters of the input or of an event in an ordinary step.
 const VALUE_MAX: usize = 76;
 /// The most differences from a correct node that are listed. Further ones are counted.
 const DIFFERENCES_MAX: usize = 4;
-/// A witness of at least so many characters is too long to be compared with another by eye.
+/// A witness (one of the values that violate the property) of at least so many characters is too
+/// long to be compared with another by eye.
 const COMPARED_MIN: usize = 50;
 
 /// The values of one step, in words.
@@ -31,7 +33,7 @@ pub(super) fn values(run: &Counterexample) -> Vec<Values> {
             events: step
                 .result
                 .iter()
-                .flat_map(|it| it.events.clone())
+                .flat_map(|outcome| outcome.events.clone())
                 .collect(),
         })
         .collect();
@@ -70,7 +72,7 @@ pub(super) fn label(step: &Step) -> String {
     word.to_owned()
 }
 
-/// The step at `place`, with the words for its `input`.
+/// Describes the step with the index `place`, given the text of its `input`.
 pub(super) fn of_step(run: &Counterexample, place: usize, input: Option<&str>) -> String {
     let step = run.step(place);
     let (Some(node), Some(input)) = (step.node, input) else {
@@ -100,7 +102,11 @@ pub(super) fn lateness(run: &Counterexample, place: usize) -> Option<String> {
     let step = steps[place];
     // If a node sends A, B and A again, then an A that arrives before B has not overtaken B: it may
     // be the first A, although `sender_of` names the last send.
-    let was_sent_before = |other: &Step| steps[..=sender].iter().any(|it| it.sends_input_of(other));
+    let was_sent_before = |other: &Step| {
+        steps[..=sender]
+            .iter()
+            .any(|earlier| earlier.sends_input_of(other))
+    };
     let role = |at: usize| change::role(steps[at].result.as_ref()?.state.state_view.as_ref()?);
     let is_overtaken = (sender + 1..place).any(|at| {
         let other = steps[at];
@@ -144,9 +150,9 @@ fn charge_of_bug(opening: &str, actual: &Outcome, correct: &Outcome) -> Charge {
     });
     // If the state views differ, then the fields say the same at greater length.
     let mut items = if state_view.is_empty() {
-        contrast::of_effects(actual, correct, Notation::Words)
+        bug_effects::of_effects(actual, correct, Notation::Words)
     } else {
-        contrast::of_outputs(actual, correct, Notation::Words)
+        bug_effects::of_outputs(actual, correct, Notation::Words)
     };
     // To count a single further one would take as much room as to list it.
     if items.len() > DIFFERENCES_MAX + 1 {
@@ -224,8 +230,8 @@ pub(super) fn evidence(run: &Counterexample) -> Vec<String> {
     let suffix = run
         .fair_suffix
         .iter()
-        .filter(|it| it.failure.is_none() || !has_failure);
-    sentences.extend(suffix.map(|it| it.end.clone()));
+        .filter(|suffix| suffix.failure.is_none() || !has_failure);
+    sentences.extend(suffix.map(|suffix| suffix.end.clone()));
     sentences
 }
 
@@ -235,7 +241,7 @@ fn in_words(witnesses: &[Witness]) -> Vec<Witness> {
     let mut values = Vec::new();
     for witness in &mut witnesses {
         match witness.kind {
-            WitnessKind::Field => witness.subject = words::path(&witness.subject),
+            WitnessKind::Field => witness.subject = compact_debug::path(&witness.subject),
             WitnessKind::Event => values.push(&mut witness.subject),
             WitnessKind::Message | WitnessKind::Unanswered => {}
         }
@@ -293,7 +299,7 @@ fn comparison(one: &Witness, other: &Witness) -> Option<String> {
         } else {
             "."
         };
-        let path = words::path(&format!("{whole}{joint}{}", change.field));
+        let path = compact_debug::path(&format!("{whole}{joint}{}", change.field));
         let inside = if path.is_empty() {
             String::new()
         } else {
@@ -305,8 +311,18 @@ fn comparison(one: &Witness, other: &Witness) -> Option<String> {
                 abbreviate([(&mut old, usize::MAX), (&mut new, usize::MAX)]);
                 format!("{path} is {old} for {first} and {new} for {second}")
             }
-            Edit::Lost(it) => format!("only {first} has {}{inside}", it.words(&words::exact)),
-            Edit::Gained(it) => format!("only {second} has {}{inside}", it.words(&words::exact)),
+            Edit::Lost(element) => {
+                format!(
+                    "only {first} has {}{inside}",
+                    element.words(&compact_debug::exact)
+                )
+            }
+            Edit::Gained(element) => {
+                format!(
+                    "only {second} has {}{inside}",
+                    element.words(&compact_debug::exact)
+                )
+            }
         });
     }
     Some(format!("The difference: {}.", parts.join("; ")))

@@ -10,12 +10,12 @@ use crate::value::Tree;
 /// this.
 const LINE_MAX: usize = 80;
 
-/// Tracks which fields of the nodes are *quiet* in one trace, so that the page can hide them. A
-/// field is quiet if its value never changes, and the field is either empty or present from the
-/// start.
+/// Tracks which fields of the nodes are *unchanging* in one trace, so that the page can hide them.
+/// A field is unchanging if its value never changes, and the field is either empty or present from
+/// the start.
 ///
-/// The map's keys are the paths of fields. A quiet field maps to its only value, and any other
-/// field maps to `None`.
+/// The map's keys are the paths of fields. An unchanging field maps to its only value, and any
+/// other field maps to `None`.
 #[derive(Default)]
 pub(super) struct Fields<'a>(HashMap<String, Option<&'a str>>);
 
@@ -39,12 +39,12 @@ impl<'a> Fields<'a> {
         only.take_if(|only| *only != tree.text);
     }
 
-    fn is_quiet(&self, path: &str) -> bool {
+    fn is_unchanging(&self, path: &str) -> bool {
         self.0.get(path).is_some_and(Option::is_some)
     }
 
     /// Renders a node's state as a list of its parts, and marks the differences from `before`.
-    /// Quiet fields, which never change in the trace, get the CSS class `q`, and within a line the
+    /// Unchanging fields get the CSS class `q`, and within a line the
     /// element `small`. A `span` is a line of its own. Both are frequent, so their markup is short.
     ///
     /// Without a state `before`, nothing is marked. With one, a part of the class `changes` lacks
@@ -60,7 +60,13 @@ impl<'a> Fields<'a> {
             }
             let new = Tree::parse("", new);
             let old = Tree::parse("", old.unwrap_or_default());
-            let class = |path: &str| if self.is_quiet(path) { " class=q" } else { "" };
+            let class = |path: &str| {
+                if self.is_unchanging(path) {
+                    " class=q"
+                } else {
+                    ""
+                }
+            };
             if !new.has_fields() {
                 let (value, _) = self.value(part, &new, Some(&old));
                 html += &format!("<div{}><dt>{part}<dd><p>{value}</div>", class(part));
@@ -78,7 +84,7 @@ impl<'a> Fields<'a> {
             html += &format!("<div{own_class}><dt>{part}<dd>");
             for (field, earlier) in new.children.iter().zip(new.counterparts(&old)) {
                 let earlier = earlier.filter(|_| is_alike).map(|at| &old.children[at]);
-                if !has_only_changes || earlier.is_none_or(|it| it.text != field.text) {
+                if !has_only_changes || earlier.is_none_or(|earlier| earlier.text != field.text) {
                     let path = new.path(part, field);
                     let (value, _) = self.value(&path, field, earlier);
                     html += &format!("<p{}><i>{}</i> {value}", class(&path), field.key);
@@ -104,27 +110,32 @@ impl<'a> Fields<'a> {
             .map(|child| removed(child).replacen('>', &format!(">{}", escape(&child.label())), 1))
             .collect();
         let path = |child: &Tree<'_>| new.path(path, child);
-        let is_quiet = |child: &Tree<'_>| new.is_struct() && self.is_quiet(&path(child));
+        let is_unchanging = |child: &Tree<'_>| new.is_struct() && self.is_unchanging(&path(child));
         let mut children = Vec::new();
         let mut length = new.head.len() + new.tail.len();
         for (at, child) in new.children.iter().enumerate() {
-            let earlier = counterparts[at].map(|it| &old.children[it]);
+            let earlier = counterparts[at].map(|index| &old.children[index]);
             let (html, shown) = self.value(&path(child), child, earlier);
             let comma = match &new.children[at + 1..] {
                 [] => "",
-                rest if !is_quiet(child) && rest.iter().all(is_quiet) => "<small>, </small>",
+                rest if !is_unchanging(child) && rest.iter().all(is_unchanging) => {
+                    "<small>, </small>"
+                }
                 _ => ", ",
             };
-            children.push((is_quiet(child), escape(&child.label()) + &html + comma));
-            length += if is_quiet(child) {
+            children.push((is_unchanging(child), escape(&child.label()) + &html + comma));
+            length += if is_unchanging(child) {
                 0
             } else {
                 child.key.len() + shown + 2
             };
         }
-        let is_long =
-            LINE_MAX < length && 1 < children.iter().filter(|(is_quiet, _)| !is_quiet).count();
-        // Neighbours that are quiet share one element, which keeps the pages small.
+        let is_long = LINE_MAX < length
+            && 1 < children
+                .iter()
+                .filter(|(is_unchanging, _)| !is_unchanging)
+                .count();
+        // Unchanging neighbours share one element, which keeps the pages small.
         let runs = children.chunk_by(|left, right| left.0 && right.0);
         let children = runs.map(|run| {
             let html: String = run.iter().map(|(_, html)| html.as_str()).collect();

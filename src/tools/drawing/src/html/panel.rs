@@ -7,23 +7,23 @@ use std::collections::HashMap;
 use std::ptr;
 
 use super::fields::Fields;
-use crate::contrast::without_the_bug;
+use crate::bug_effects::without_the_bug;
+use crate::compact_debug::{KEY_VALUE_MAX, abbreviate};
 use crate::counterexample::{Counterexample, Node, Nodes, Status, Step};
 use crate::diagram::{self, fields};
 use crate::escape;
 use crate::text::effects;
-use crate::words::{KEY_VALUE_MAX, abbreviate};
 
 /// Draws each state as the content of an element of the class `state_view`: by its protocol's own
-/// state view, or else by its fields. Values that differ between the states are drawn differently.
+/// drawing, or else by its fields. Values that differ between the states are drawn differently.
 pub fn state_views<'a>(states: impl IntoIterator<Item = &'a Node>) -> Vec<String> {
     let mut drawn: Vec<(&Node, Vec<diagram::Fields>)> = Vec::new();
     for state in states {
-        let mut lines = state
-            .state_view
-            .is_none()
-            .then(|| fields::whole(state))
-            .unwrap_or_default();
+        let mut lines = if state.state_view.is_none() {
+            fields::whole(state)
+        } else {
+            Vec::new()
+        };
         lines.retain(|line| !fields::is_absent(line));
         drawn.push((state, lines));
     }
@@ -31,7 +31,7 @@ pub fn state_views<'a>(states: impl IntoIterator<Item = &'a Node>) -> Vec<String
     abbreviate(
         lines
             .flat_map(diagram::Fields::values)
-            .map(|it| (it, KEY_VALUE_MAX)),
+            .map(|value| (value, KEY_VALUE_MAX)),
     );
     drawn
         .iter()
@@ -78,12 +78,13 @@ impl<'a> Panel<'a> {
         }
     }
 
-    /// The hidden content of the step at `place`. The steps must be asked for in their order.
+    /// The hidden content of the step with the index `place`. The steps must be asked for in their
+    /// order.
     pub(super) fn step(&mut self, place: usize) -> String {
         let step = self.run.step(place);
         let name = step.node.map(|node| self.run.name_of(node));
         let mut html = details(step, &name.unwrap_or_default());
-        for updated in step.fold.iter().flat_map(|it| &it.updated) {
+        for updated in step.fold.iter().flat_map(|fold| &fold.updated) {
             html += &self.state(updated.node, &updated.state);
         }
         if let Some((node, result)) = step.node.zip(step.result.as_ref()) {
@@ -146,7 +147,7 @@ fn details(step: &Step, node: &str) -> String {
     add("input", &step.text);
     effects(step, node, None)
         .iter()
-        .for_each(|it| add("output", it));
+        .for_each(|effect| add("output", effect));
     if !step.actions.is_empty() {
         add(
             "actions",
@@ -169,7 +170,7 @@ fn details(step: &Step, node: &str) -> String {
     let history = step
         .history
         .iter()
-        .map(|it| format!("<p class=history>{}</p>", escape(it)));
+        .map(|line| format!("<p class=history>{}</p>", escape(line)));
     format!(
         "<div class=details>{html}</div>{}",
         history.collect::<String>()

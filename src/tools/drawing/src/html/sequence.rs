@@ -1,11 +1,12 @@
 //! A [`Diagram`] as HTML.
 //!
-//! The diagram is a grid with a row for each line. Its lanes are on the left, and its words on the
-//! right, so that no text hides an arrow. An arrow spans the rows from the step that sends a
-//! message to the step that receives it, so a late message is steep. A message that never arrives
-//! ends in a cross.
+//! The diagram is a grid with a row for each line. Its lanes, one for each node, are on the left,
+//! and its descriptions on the right, so that no text hides an arrow. An arrow spans the rows from
+//! the step that sends a message to the step that receives it, so a late message is steep. A
+//! message that never arrives ends in a cross.
 //!
-//! All steps are in the page. Its script closes the folds, and moves the arrows accordingly.
+//! All steps are in the page. Its script collapses each *fold* (a group of routine steps), and
+//! moves the arrows accordingly.
 
 use super::inline;
 use super::panel::Panel;
@@ -24,10 +25,14 @@ pub(super) fn draw(run: &Counterexample, diagram: &Diagram) -> String {
     };
     diagram.lines.iter().for_each(|line| grid.line(line));
     let lanes = diagram.lanes.iter().map(|lane| {
-        let [name, kind] = [&lane.name, &lane.kind].map(|it| escape(it));
+        let [name, kind] = [&lane.name, &lane.kind].map(|text| escape(text));
         format!("<b>{name} <small>{kind}</small></b>")
     });
-    let arrows: String = diagram.arrows.iter().map(|it| grid.arrow(it)).collect();
+    let arrows: String = diagram
+        .arrows
+        .iter()
+        .map(|arrow| grid.arrow(arrow))
+        .collect();
     format!(
         "<div class=run id=\"diagram\" style=--lanes:{};--digits:{}>\
          <section class=diagram aria-label=\"Sequence diagram\" tabindex=0>\n\
@@ -194,7 +199,10 @@ fn words(row: &Row) -> String {
     for charge in &row.mistake {
         html += &format!("<p class=charge>▲ {}</p>", inline_code(&charge.text));
         if !charge.state_view.is_empty() {
-            html += &format!("<p class=\"change other\">{}</p>", pieces(&charge.state_view));
+            html += &format!(
+                "<p class=\"change other\">{}</p>",
+                pieces(&charge.state_view)
+            );
         }
         for item in &charge.items {
             html += &format!("<p class=instead>{}</p>", escape(item));
@@ -211,7 +219,8 @@ fn inline_code(text: &str) -> String {
     super::marked(&escape(text), "`", "code")
 }
 
-/// The facts, and then each row, as elements that a line is not broken in unless it must be.
+/// The caption of a state view, and then each row, as elements within which a line break is
+/// avoided.
 fn pieces(pieces: &[Piece]) -> String {
     let piece = |piece: &Piece| match piece {
         Piece::Fact(fact) => format!("<strong>{}</strong>", escape(fact)),

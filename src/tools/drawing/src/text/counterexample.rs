@@ -1,4 +1,5 @@
-//! A [`Diagram`] for the terminal, between the violated property and the evidence.
+//! A [`Diagram`] for the terminal, after the violated property and before the values that violate
+//! it.
 //!
 //! ```text
 //!       n0  n1  n2
@@ -20,8 +21,8 @@ const WORDS_MIN: usize = 50;
 const ID_MIN: usize = 4;
 const LANE: usize = 4;
 
-/// Tells the counterexample of a run: the violated property, each step with what it changes in its node,
-/// the mistake, and the values that conflict.
+/// Formats a counterexample for the terminal: the violated property, each step with what it changes
+/// in its node, the mistake, and the values that conflict.
 pub fn counterexample(run: &Counterexample) -> String {
     let run = run.drawn();
     let diagram = Diagram::of(run);
@@ -30,13 +31,13 @@ pub fn counterexample(run: &Counterexample) -> String {
     let title = format!("{}/{}: {}", run.protocol, run.model, run.summary);
     let mut text = paragraph(title.trim_end_matches([':', ' ']));
     text += &paragraph(&format!("{}.", run.headline));
-    for property in run
+    for sentence in run
         .property
         .iter()
-        .map(Property::property)
-        .filter(|it| !it.is_empty())
+        .map(Property::labelled_meaning)
+        .filter(|sentence| !sentence.is_empty())
     {
-        text += &paragraph(&property);
+        text += &paragraph(&sentence);
     }
     let kinds = diagram.kinds();
     if !kinds.is_empty() {
@@ -122,12 +123,14 @@ impl Page<'_> {
             self.words("  => ", event);
         }
         for charge in &row.mistake {
-            self.words("  ^ MISTAKE. ", &charge.text);
+            self.words("  ^ BUG. ", &charge.text);
             for item in lines(&charge.state_view).iter().chain(&charge.items) {
                 self.words("    - ", item);
             }
         }
-        row.remarks.iter().for_each(|it| self.words("  # ", it));
+        row.remarks
+            .iter()
+            .for_each(|remark| self.words("  # ", remark));
     }
 
     fn cells(&mut self, cells: &[Cell]) {

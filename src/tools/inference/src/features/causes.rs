@@ -1,4 +1,5 @@
-//! Features that say why an atom is true: what still holds of the step that made it so.
+//! Features (the formulas from which invariants are built) that say why an atom is true: what still
+//! holds of the step that made it so.
 //!
 //! Suppose that `decide(n, b, v)` requires `majority M. vote(M, b, v)`, and emits `decided(v)`. The
 //! votes last, but the atom has forgotten their ballot. So the cause of `decided(V)` is
@@ -65,8 +66,8 @@ impl Builder<'_> {
         }
     }
 
-    /// True for a fact. It lasts even if an argument is a function that changes, once that is
-    /// frozen.
+    /// True for a fact. It lasts even if an argument is a function that changes, once a variable
+    /// stands for its result.
     fn is_fact(&self, leaf: &Formula) -> bool {
         matches!(leaf, Formula::Atom(symbol, _) if self.kind(*symbol) == Kind::Fact)
     }
@@ -94,7 +95,11 @@ impl Builder<'_> {
     }
 
     fn origin(&mut self, Write { action, update }: Write<'_>) -> Origin {
-        let mut known: Vec<Formula> = action.guards.iter().map(|it| it.formula.clone()).collect();
+        let mut known: Vec<Formula> = action
+            .guards
+            .iter()
+            .map(|guard| guard.formula.clone())
+            .collect();
         for other in &action.updates {
             let is_emitted = self.kind(other.symbol) == Kind::Fact && other.is_always_true();
             if is_emitted && other.symbol != update.symbol {

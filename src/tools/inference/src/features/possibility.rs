@@ -1,4 +1,5 @@
-//! Features that say that a guard may yet become true.
+//! Features (the formulas from which invariants are built) that say that a guard may yet become
+//! true.
 //!
 //! The heart of most proofs of consensus is an invariant about a value that *can still be chosen*:
 //! a quorum has voted for it, or has not yet left its ballot. That formula follows from the guard
@@ -64,7 +65,8 @@ impl Builder<'_> {
         as_it_is
     }
 
-    /// The condition that must hold now, for a leaf to have this truth at some later time.
+    /// The condition that must hold now, for a leaf (an atom or a comparison) to have this truth
+    /// value at some later time.
     fn already(&self, leaf: &Formula, truth: bool) -> Formula {
         if self.lasts(leaf, !truth) {
             return with_truth(leaf, truth);
@@ -110,7 +112,11 @@ impl Builder<'_> {
         let Formula::Atom(symbol, asked) = leaf else {
             return Formula::TRUE;
         };
-        let is_initial = self.system.init.iter().any(|it| it.symbol == *symbol);
+        let is_initial = self
+            .system
+            .init
+            .iter()
+            .any(|update| update.symbol == *symbol);
         if !truth || depth == DEPTH_MAX || is_initial {
             return Formula::TRUE;
         }
@@ -125,7 +131,9 @@ impl Builder<'_> {
     pub(super) fn ways(&self, symbol: SymbolId, asked: &[Term], weaken: &Weaken<'_>) -> Formula {
         let mut writes = self.writes(symbol);
         writes.retain(|write| !write.always_writes(false));
-        any(writes.into_iter().map(|it| self.way(it, asked, weaken)))
+        any(writes
+            .into_iter()
+            .map(|write| self.way(write, asked, weaken)))
     }
 
     /// The condition under which one update makes an atom true.
@@ -146,7 +154,11 @@ impl Builder<'_> {
         // The atom fixes some parameters of the action. Nothing is asked about the others.
         let is_fixed = |variable: &usize| required(&cells, &Term::Variable(*variable)).is_some();
 
-        let mut guards: Vec<Formula> = action.guards.iter().map(|it| it.formula.clone()).collect();
+        let mut guards: Vec<Formula> = action
+            .guards
+            .iter()
+            .map(|guard| guard.formula.clone())
+            .collect();
         guards.push(update.condition.clone());
         if let Assigned::Formula(value) = &update.value {
             guards.push(value.clone());

@@ -2,7 +2,7 @@
 
 const BITS: usize = u64::BITS as usize;
 
-/// A set of indices into one list. Two sets that meet in an operation must be of the same list.
+/// A set of indices into one list. Both operands of an operation must refer to the same list.
 #[derive(Clone)]
 pub(super) struct Set {
     words: Vec<u64>,

@@ -1,4 +1,5 @@
-//! Turns a cube into the implication that a person would write.
+//! Turns a *cube*, the conjunction of literals that an invariant forbids, into the implication that
+//! a person would write.
 //!
 //! The cube `term(N) = T & vote(N, T, C) & !voted(N, C)` is first simplified to
 //! `vote(N, term(N), C) & !voted(N, C)`. It then becomes `vote(N, term(N), C) -> voted(N, C)`, with

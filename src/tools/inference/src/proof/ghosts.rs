@@ -1,4 +1,5 @@
-//! Ghosts that stand for a function of a node, where an invariant applies it to a quorum's members.
+//! Ghosts (history variables) that stand for a function of a node, where an invariant applies it to
+//! a quorum's members.
 //!
 //! To refute "a quorum has `view(M) <= V`", the prover needs a member with a later view. That view
 //! is a new element, for which the formula must be refuted again, and so on without end. A relation
@@ -9,7 +10,7 @@ use quorate_prover::toolkit::{
     Assigned, Comparison, Formula, Kind, SymbolId, System, Term, Update, VariableId,
 };
 
-use super::words::{Letters, Names, comment, declaration, list};
+use super::formatting::{Letters, Names, comment, declaration, list};
 use crate::rewriting::{at_most, map_leaves};
 
 /// The relation that a function is above a value.
@@ -94,11 +95,15 @@ impl Ghost {
 
     /// A block that does to the ghost what some updates do to its function, if they do anything.
     fn block(&self, system: &System, head: &str, updates: &[Update]) -> Option<String> {
-        let own = updates.iter().filter(|it| it.symbol == self.function);
-        let statements: Vec<String> = own.filter_map(|it| self.statement(system, it)).collect();
+        let own = updates
+            .iter()
+            .filter(|update| update.symbol == self.function);
+        let statements: Vec<String> = own
+            .filter_map(|update| self.statement(system, update))
+            .collect();
         // Several updates of one function stand in branches that exclude each other.
-        let statements = statements.join("\n    else ");
-        (!statements.is_empty()).then(|| format!("{head} {{ {statements} }}\n"))
+        let body = statements.join("\n    else ");
+        (!body.is_empty()).then(|| format!("{head} {{ {body} }}\n"))
     }
 
     /// For the update `view(n) := v`, the statement `view_above(n, X) := X < v`.
@@ -107,7 +112,12 @@ impl Ghost {
             return None;
         };
         let variables = &system.vocabulary.variables;
-        let is_taken = |name: &str| update.patterns.iter().any(|it| variables[*it].name == name);
+        let is_taken = |name: &str| {
+            update
+                .patterns
+                .iter()
+                .any(|pattern| variables[*pattern].name == name)
+        };
         let mut names = (1..).map(|count| "X".repeat(count));
         let name_of_bound = names.find(|name| !is_taken(name))?;
         // No variable of the system has this number, so it can stand for the bound.

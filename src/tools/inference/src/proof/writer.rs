@@ -1,4 +1,5 @@
-//! Writes a cube as an invariant, in the language of specifications.
+//! Writes the negation of a *cube* (a conjunction of literals) as an invariant, in the language of
+//! specifications.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -8,8 +9,8 @@ use quorate_prover::toolkit::{
 };
 
 use super::clauses::{self, Clause, Order};
+use super::formatting::{self, Letters, Names};
 use super::ghosts::Ghost;
-use super::words::{self, Letters, Names};
 use crate::cube::{Cube, Literal};
 use crate::features::{Feature, FeatureId, Spelling, functions_of_members};
 use crate::rewriting::{
@@ -100,7 +101,7 @@ impl<'a> Writer<'a> {
         for parameter in &feature.parameters {
             // A parameter is in lower case, and must not have the name of a symbol.
             let mut name = letters[parameter].to_lowercase();
-            while words::is_defined(&self.system, &name) {
+            while formatting::is_defined(&self.system, &name) {
                 name.push('_');
             }
             let sort = &vocabulary.sorts[vocabulary.sort_of(*parameter)].name;
@@ -113,10 +114,10 @@ impl<'a> Writer<'a> {
         } else {
             format!("definition {name}({}) =", parameters.join(", "))
         };
-        let comment = words::comment(&format!(
+        let comment = formatting::comment(&format!(
             "True if a guard of `{action}` holds for these values, or can still come to hold."
         ));
-        let definition = words::declaration(&head, &self.text(&body, &letters));
+        let definition = formatting::declaration(&head, &self.text(&body, &letters));
         self.preamble.push(comment + &definition);
         self.declare(id, name);
     }
@@ -158,7 +159,10 @@ impl<'a> Writer<'a> {
                 self.system.vocabulary.new_variable("X", sort),
             ));
         }
-        let literals = cube.literals.iter().map(|it| self.literal(it, &variables));
+        let literals = cube
+            .literals
+            .iter()
+            .map(|literal| self.literal(literal, &variables));
         let mut parts = conjuncts(all(literals));
         clauses::simplify(&mut parts);
         // The name comes first, so that it speaks of the author's symbols and not of ghosts.
@@ -194,7 +198,10 @@ impl<'a> Writer<'a> {
             }
             None => feature.body.map_terms(&mut |term| {
                 let variable = variable_of(term)?;
-                let place = feature.parameters.iter().position(|it| *it == variable)?;
+                let place = feature
+                    .parameters
+                    .iter()
+                    .position(|parameter| *parameter == variable)?;
                 Some(argument(place))
             }),
         };
@@ -218,7 +225,7 @@ impl<'a> Writer<'a> {
             && let Some(ghost) = self
                 .ghosts
                 .iter()
-                .find(|it| it.stands_for(order.low, order.high))
+                .find(|ghost| ghost.stands_for(order.low, order.high))
             && let Some(sort) = self.system.vocabulary.sort_of_term(order.high)
         {
             let between = Term::Variable(self.system.vocabulary.new_variable("X", sort));
@@ -241,6 +248,8 @@ impl<'a> Writer<'a> {
         let mentioned: BTreeSet<SymbolId> = formulas.flat_map(symbols_of).collect();
         let is_mentioned = |ghost: &&Ghost| mentioned.contains(&ghost.function);
         let ghosts = self.ghosts.iter().filter(is_mentioned);
-        ghosts.map(|it| it.name(&self.system).into()).collect()
+        ghosts
+            .map(|ghost| ghost.name(&self.system).into())
+            .collect()
     }
 }

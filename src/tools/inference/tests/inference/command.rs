@@ -56,7 +56,8 @@ fn run_in(folder: &Path, arguments: &str) -> (i32, String) {
 #[test]
 fn the_exit_status_tells_the_verdicts_apart() {
     for (arguments, status, words) in [
-        ("election.spec", 0, "PROVED for any size: one_leader"),
+        ("election.spec", 0, "PROVED for any size: 1 of 1"),
+        ("election --details", 0, "PROVED for any size: one_leader"),
         ("election.proof", 0, "PROVED"),
         ("election", 0, "PROVED"),
         ("election --guards", 0, "without it, `grant` breaks"),
@@ -64,7 +65,8 @@ fn the_exit_status_tells_the_verdicts_apart() {
         ("election --runs", 0, "A run for `win`"),
         ("careless", 1, "VIOLATION"),
         ("idle", 1, "VACUOUS"),
-        ("polite", 0, "PROVED"),
+        ("polite", 0, "--details prints the remarks"),
+        ("polite --details", 0, "guards not needed"),
         ("polite --guards", 1, "before win { unneeded \"voted(n)\""),
         ("unproved", 0, "`prove unproved.spec --write` adds"),
         ("unproved --guards", 0, "without it, `grant` breaks"),
@@ -88,7 +90,8 @@ fn the_exit_status_tells_the_verdicts_apart() {
     ] {
         let (found, printed) = run(arguments);
         assert_eq!(found, status, "{arguments}: {printed}");
-        assert!(printed.contains(words), "{arguments}: {printed}");
+        let unwrapped = printed.split_whitespace().collect::<Vec<_>>().join(" ");
+        assert!(unwrapped.contains(words), "{arguments}: {printed}");
     }
 }
 
@@ -103,8 +106,8 @@ fn only_the_first_counterexample_is_printed() {
 #[test]
 fn a_proof_is_written_only_on_request_and_then_only_checked() {
     let folder = examples();
-    let run = |it| run_in(folder.path(), it);
-    let read = |it| fs::read_to_string(folder.path().join(it));
+    let run = |arguments| run_in(folder.path(), arguments);
+    let read = |file| fs::read_to_string(folder.path().join(file));
     assert_eq!(run("unproved.spec").0, 0);
     assert!(read("unproved.proof").is_err());
 
@@ -112,7 +115,7 @@ fn a_proof_is_written_only_on_request_and_then_only_checked() {
     let written = read("unproved.proof").unwrap();
     assert_eq!(run("unproved.spec --search-limit 0").0, 0);
     let (status, printed) = run("unproved.spec --write");
-    assert_eq!((status, printed.lines().count()), (0, 1), "{printed}");
+    assert!(status == 0 && !printed.contains("invariant"), "{printed}");
     assert_eq!(read("unproved.proof").unwrap(), written);
     assert_eq!(read("unproved.spec").unwrap(), ELECTION);
 }

@@ -1,16 +1,17 @@
 //! The search for invariants, and the command `prove`.
 //!
 //! - `proofs.rs`: the proofs that it finds are accepted later, and can be read.
-//! - `mistakes.rs`: a specification with a classic mistake is never proved.
-//! - `help.rs`: it goes on from a partial proof, and claims only what is proved when it gives up.
+//! - `seeded_bugs.rs`: a specification with a classic mistake is never proved.
+//! - `partial_proofs.rs`: it goes on from a partial proof, and claims only what is proved when it
+//!   gives up.
 //! - `command.rs`: what a user of the command reads, and what it writes.
 //!
 //! The benchmark `inference` measures all specifications of `suite.rs`, with several seeds.
 
 mod command;
-mod help;
-mod mistakes;
+mod partial_proofs;
 mod proofs;
+mod seeded_bugs;
 mod suite;
 
 use quorate_prover::{Finding, SearchOptions, Specification};
@@ -23,7 +24,10 @@ const ENDLESS: &str = include_str!("../../../prover/tests/specifications/endless
 const NO_HURRY: u32 = SearchOptions::DEFAULT_LIMIT;
 
 fn text_of(name: &str) -> &'static str {
-    suite::all().find(|it| it.name == name).expect(name).text
+    suite::all()
+        .find(|case| case.name == name)
+        .expect(name)
+        .text
 }
 
 /// Searches with some units of work. Returns the finding, and the specification with its addition.

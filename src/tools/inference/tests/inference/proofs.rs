@@ -17,12 +17,16 @@ fn assert_proved(text: &str) -> String {
     assert_eq!(extended.prove().unwrap().verdict(), Verdict::Proved);
 
     let lines: Vec<&str> = finding.addition.lines().collect();
-    assert!(lines.iter().all(|it| it.len() <= 100), "{finding}");
+    assert!(lines.iter().all(|line| line.len() <= 100), "{finding}");
     let actions = extended.actions().unwrap();
     let properties = extended.properties().unwrap();
     let mut comment = String::new();
     for line in lines {
-        let names = |names: &[&str]| names.iter().any(|it| comment.contains(&format!("`{it}`")));
+        let names = |names: &[&str]| {
+            names
+                .iter()
+                .any(|name| comment.contains(&format!("`{name}`")))
+        };
         // The invariant of a ghost only says what the ghost means.
         if line.starts_with("invariant") && !line.contains("<->") {
             assert!(names(&actions) && names(&properties), "{line}\n{finding}");
@@ -46,7 +50,7 @@ macro_rules! is_proved {
 }
 
 is_proved! {
-    two_phase_commit register pbft
+    two_phase_commit quorum_register pbft
     toy_consensus bracha lock_service sharded_kv ring_election bosco paxos multi_paxos tendermint
     fast_paxos unique_numbers
     abd_register chain_replication raft_election sliding_window three_phase_commit
@@ -70,7 +74,7 @@ fn no_invariant_of_a_proof_can_be_left_out() {
             assert!(
                 !without
                     .prove()
-                    .is_ok_and(|it| it.verdict() == Verdict::Proved),
+                    .is_ok_and(|report| report.verdict() == Verdict::Proved),
                 "{invariant}"
             );
         }

@@ -1,7 +1,7 @@
 //! The names that are known while a specification is read, and the inference of sorts.
 
-use super::foreign;
 use super::syntax::Name;
+use super::syntax_hints;
 use crate::logic::{SortId, SymbolId, System, Term, VariableId};
 use crate::source::{File, Mistake, Source, Span};
 
@@ -69,13 +69,13 @@ impl<'a> Context<'a> {
     }
 
     pub(super) fn define(&mut self, name: &Name<'_>, meaning: Meaning) -> Result<(), Mistake> {
-        if let Some(known) = self.find_declared(name.it) {
+        if let Some(known) = self.find_declared(name.value) {
             let place = self.source.place(known.span);
-            let message = format!("`{}` is declared at {place} too: rename one", name.it);
+            let message = format!("`{}` is declared at {place} too: rename one", name.value);
             return Err(name.span.mistake(message));
         }
         self.declared.push(Declared {
-            name: name.it.into(),
+            name: name.value.into(),
             meaning,
             span: name.span,
         });
@@ -88,17 +88,20 @@ impl<'a> Context<'a> {
 
     /// Looks up a declared name. The `remedy` for an unknown one depends on where it stands.
     pub(super) fn meaning(&self, name: &Name<'_>, remedy: &str) -> Result<Meaning, Mistake> {
-        let found = self.find_declared(name.it);
+        let found = self.find_declared(name.value);
         found.map(|known| known.meaning).ok_or_else(|| {
-            if self.variable(name.it).is_some() {
+            if self.variable(name.value).is_some() {
                 let message = format!(
                     "`{}` is a parameter or a variable: name something that is declared",
-                    name.it
+                    name.value
                 );
                 return name.span.mistake(message);
             }
             let variables = &self.system.vocabulary.variables;
-            let parameters = self.scope.iter().map(|it| variables[*it].name.as_str());
+            let parameters = self
+                .scope
+                .iter()
+                .map(|variable| variables[*variable].name.as_str());
             let known = self.declared.iter().map(|known| known.name.as_str());
             unknown(name, known.chain(parameters), remedy)
         })
@@ -111,16 +114,16 @@ impl<'a> Context<'a> {
     }
 
     pub(super) fn sort(&self, name: &Name<'_>) -> Result<SortId, Mistake> {
-        let names = || self.system.vocabulary.sorts.iter().map(|it| &*it.name);
-        let remedy = format!("declare it above this line, by `sort {}`", name.it);
-        let found = names().position(|known| known == name.it);
+        let names = || self.system.vocabulary.sorts.iter().map(|sort| &*sort.name);
+        let remedy = format!("declare it above this line, by `sort {}`", name.value);
+        let found = names().position(|known| known == name.value);
         found.ok_or_else(|| unknown(name, names(), &remedy))
     }
 
     /// Creates a variable. Without a sort, its uses in the current statement must show one.
     pub(super) fn new_variable(&mut self, name: &Name<'_>, sort: Option<SortId>) -> VariableId {
         let vocabulary = &mut self.system.vocabulary;
-        let variable = vocabulary.new_variable(name.it, sort.unwrap_or(UNKNOWN));
+        let variable = vocabulary.new_variable(name.value, sort.unwrap_or(UNKNOWN));
         if sort.is_none() {
             self.untyped.push((variable, name.span));
         }
@@ -131,7 +134,9 @@ impl<'a> Context<'a> {
     pub(super) fn variable(&self, name: &str) -> Option<VariableId> {
         let variables = &self.system.vocabulary.variables;
         let known = self.scope.iter().chain(self.implicit.iter().flatten());
-        known.copied().find(|it| variables[*it].name == name)
+        known
+            .copied()
+            .find(|variable| variables[*variable].name == name)
     }
 
     fn sort_of(&self, term: &Term) -> Option<SortId> {
@@ -180,7 +185,7 @@ impl<'a> Context<'a> {
     /// Ends a statement. Fails unless each of its variables now has a sort.
     pub(super) fn settle_sorts(&mut self) -> Result<(), Mistake> {
         let known_sort = |context: &Self, compared: &Compared| {
-            compared.terms.iter().find_map(|it| context.sort_of(it))
+            compared.terms.iter().find_map(|term| context.sort_of(term))
         };
         while let Some((place, sort)) = self
             .compared
@@ -219,16 +224,17 @@ pub(super) fn unknown<'a>(
     known: impl Iterator<Item = &'a str>,
     remedy: &str,
 ) -> Mistake {
-    let distances = known.map(|known| (strsim::damerau_levenshtein(name.it, known), known));
+    let distances = known.map(|known| (strsim::damerau_levenshtein(name.value, known), known));
     let nearest = distances
         .min()
-        .filter(|(edits, _)| 3 * edits <= name.it.len());
-    let word = name.it;
-    name.span.mistake(match (foreign::remedy(word), nearest) {
-        (Some(instead), _) => {
-            format!("`{word}` is unknown: {instead}. If the name is your own, {remedy}")
-        }
-        (None, Some((_, nearest))) => format!("`{word}` is unknown: did you mean `{nearest}`?"),
-        (None, None) => format!("`{word}` is unknown: {remedy}"),
-    })
+        .filter(|(edits, _)| 3 * edits <= name.value.len());
+    let word = name.value;
+    name.span
+        .mistake(match (syntax_hints::remedy(word), nearest) {
+            (Some(instead), _) => {
+                format!("`{word}` is unknown: {instead}. If the name is your own, {remedy}")
+            }
+            (None, Some((_, nearest))) => format!("`{word}` is unknown: did you mean `{nearest}`?"),
+            (None, None) => format!("`{word}` is unknown: {remedy}"),
+        })
 }

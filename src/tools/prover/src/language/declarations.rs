@@ -4,10 +4,10 @@ use std::collections::BTreeSet;
 use std::mem::take;
 
 use super::context::{Context, Meaning, unknown};
-use super::foreign::SHARED_STATE;
-use super::rules::{Reader, check_meets, check_reads};
+use super::read_rules::{Reader, check_meets, check_reads};
 use super::statements::{Block, Place};
 use super::syntax::{self, At, Declaration, Name, Parameter, Statement};
+use super::syntax_hints::SHARED_STATE;
 use crate::logic::{
     Action, COLUMNS_MAX, Column, Definition, Extent, Invariant, Kind, NODE, QuorumKind, Sort,
     Symbol, System, VariableId, WrittenRun,
@@ -33,7 +33,7 @@ impl Context<'_> {
     }
 
     fn add_meaning(&mut self, declaration: &At<Declaration<'_>>) -> Result<(), Mistake> {
-        match &declaration.it {
+        match &declaration.value {
             Declaration::Sort {
                 name,
                 is_ordered,
@@ -54,7 +54,7 @@ impl Context<'_> {
                 let parameters = self.parameters(parameters)?;
                 let body = self.closed_formula(body)?;
                 self.system.definitions.push(Definition {
-                    name: name.it.into(),
+                    name: name.value.into(),
                     parameters,
                     body,
                 });
@@ -97,12 +97,13 @@ impl Context<'_> {
     }
 
     /// Checks that `sort node` comes first, and that a proof adds nothing which has to be trusted.
-    fn check_place(&self, At { span, it }: &At<Declaration<'_>>) -> Result<(), Mistake> {
-        let is_node = matches!(it, Declaration::Sort { name, .. } if name.it == "node");
+    fn check_place(&self, declaration: &At<Declaration<'_>>) -> Result<(), Mistake> {
+        let At { span, value } = declaration;
+        let is_node = matches!(value, Declaration::Sort { name, .. } if name.value == "node");
         if self.system.vocabulary.sorts.is_empty() && !is_node {
             return Err(span.mistake("begin the specification with `sort node`"));
         }
-        let is_trusted = match it {
+        let is_trusted = match value {
             Declaration::Symbol { kind, .. } => *kind != Kind::Ghost,
             Declaration::Sort { .. }
             | Declaration::Quorum { .. }
@@ -147,9 +148,9 @@ impl Context<'_> {
             )));
         }
         sorts.push(Sort {
-            name: name.it.into(),
+            name: name.value.into(),
             is_ordered: is_ordered || !values.is_empty(),
-            values: values.iter().map(|value| value.it.into()).collect(),
+            values: values.iter().map(|value| value.value.into()).collect(),
         });
         for (position, value) in values.iter().enumerate() {
             self.define(value, Meaning::Value(sort, position))?;
@@ -194,7 +195,7 @@ impl Context<'_> {
         require_few(name, columns.len())?;
         self.define(name, Meaning::Symbol(self.system.vocabulary.symbols.len()))?;
         self.system.vocabulary.symbols.push(Symbol {
-            name: name.it.into(),
+            name: name.value.into(),
             kind,
             columns,
             is_function: result.is_some(),
@@ -213,7 +214,7 @@ impl Context<'_> {
             .map(|sort| self.sort(sort))
             .collect::<Result<_, _>>()?;
         self.define(name, Meaning::Quorum(self.system.quorums.len()))?;
-        let name = name.it.into();
+        let name = name.value.into();
         self.system.quorums.push(QuorumKind { name, parameters });
         Ok(())
     }
@@ -257,7 +258,11 @@ impl Context<'_> {
         formula: &syntax::NamedFormula<'_>,
         uses: &syntax::Uses<'_>,
     ) -> Result<Invariant, Mistake> {
-        let known = self.system.invariants.iter().map(|it| &it.formula.name);
+        let known = self
+            .system
+            .invariants
+            .iter()
+            .map(|invariant| &invariant.formula.name);
         require_new(&formula.name, "an invariant", known)?;
         let formula = self.named_formula(formula)?;
         check_meets(&formula.body, false, formula.span)?;
@@ -277,8 +282,13 @@ impl Context<'_> {
     ) -> Result<(), Mistake> {
         let uses = self.uses(uses);
         let invariants = &mut self.system.invariants;
-        let Some(place) = invariants.iter().position(|it| it.formula.name == name.it) else {
-            let names = invariants.iter().map(|it| it.formula.name.as_str());
+        let Some(place) = invariants
+            .iter()
+            .position(|invariant| invariant.formula.name == name.value)
+        else {
+            let names = invariants
+                .iter()
+                .map(|invariant| invariant.formula.name.as_str());
             return Err(unknown(
                 name,
                 names,
@@ -293,8 +303,8 @@ impl Context<'_> {
     /// Brings parameters into scope.
     fn parameters(&mut self, parameters: &[Parameter<'_>]) -> Result<Vec<VariableId>, Mistake> {
         for Parameter { name, sort } in parameters {
-            if self.variable(name.it).is_some() || self.is_defined(name.it) {
-                let message = format!("`{}` means something else already: rename it", name.it);
+            if self.variable(name.value).is_some() || self.is_defined(name.value) {
+                let message = format!("`{}` means something else already: rename it", name.value);
                 return Err(name.span.mistake(message));
             }
             let variable = self.new_variable(name, Some(self.sort(sort)?));
@@ -313,14 +323,16 @@ impl Context<'_> {
         require_new(name, "an action", known)?;
         let parameters = self.parameters(parameters)?;
         let actor = parameters.first().copied();
-        let Some(actor) = actor.filter(|it| self.system.vocabulary.sort_of(*it) == NODE) else {
+        let Some(actor) =
+            actor.filter(|variable| self.system.vocabulary.sort_of(*variable) == NODE)
+        else {
             let message = "some node takes this action: make `n: node` its first parameter";
             return Err(name.span.mistake(format!("{message}. {SHARED_STATE}")));
         };
         let mut block = Block::new(self, Place::Action(actor), Vec::new(), Vec::new());
         self.statements(body, &mut block)?;
         self.system.actions.push(Action {
-            name: name.it.into(),
+            name: name.value.into(),
             parameters,
             guards: block.guards,
             updates: block.updates,
@@ -330,18 +342,23 @@ impl Context<'_> {
     }
 
     fn action(&self, name: &Name<'_>) -> Result<usize, Mistake> {
-        let names = || self.system.actions.iter().map(|it| it.name.as_str());
-        let index = names().position(|known| known == name.it);
+        let names = || {
+            self.system
+                .actions
+                .iter()
+                .map(|action| action.name.as_str())
+        };
+        let index = names().position(|known| known == name.value);
         index.ok_or_else(|| unknown(name, names(), "name an action above this line"))
     }
 
     fn declare_run(&mut self, name: &Name<'_>, actions: &[Name<'_>]) -> Result<(), Mistake> {
-        require_new(name, "a run", self.system.runs.iter().map(|it| &it.name))?;
+        require_new(name, "a run", self.system.runs.iter().map(|run| &run.name))?;
         let steps = actions
             .iter()
-            .map(|it| Ok((self.action(it)?, it.span)))
+            .map(|action| Ok((self.action(action)?, action.span)))
             .collect::<Result<_, _>>()?;
-        let name = name.it.into();
+        let name = name.value.into();
         self.system.runs.push(WrittenRun { name, steps });
         Ok(())
     }
@@ -368,12 +385,16 @@ impl Context<'_> {
     /// Checks what can be checked only once both files are read.
     pub(super) fn finish(self) -> Result<System, Mistake> {
         let invariants = &self.system.invariants;
-        let names = || invariants.iter().map(|it| it.formula.name.as_str());
+        let names = || {
+            invariants
+                .iter()
+                .map(|invariant| invariant.formula.name.as_str())
+        };
         for (name, span) in &self.used {
             if !names().any(|known| known == name) {
                 let name = At {
                     span: *span,
-                    it: name.as_str(),
+                    value: name.as_str(),
                 };
                 return Err(unknown(&name, names(), "name an invariant"));
             }
@@ -398,8 +419,8 @@ fn require_new<'a>(
     what: &str,
     mut known: impl Iterator<Item = &'a String>,
 ) -> Result<(), Mistake> {
-    if known.any(|known| known == name.it) {
-        let message = format!("{what} called `{}` exists already: rename one", name.it);
+    if known.any(|known| known == name.value) {
+        let message = format!("{what} called `{}` exists already: rename one", name.value);
         return Err(name.span.mistake(message));
     }
     Ok(())
@@ -408,7 +429,7 @@ fn require_new<'a>(
 fn require_few(name: &Name<'_>, columns: usize) -> Result<(), Mistake> {
     if columns > COLUMNS_MAX {
         let excess = columns - COLUMNS_MAX;
-        let message = format!("`{}` has too many arguments: remove {excess}", name.it);
+        let message = format!("`{}` has too many arguments: remove {excess}", name.value);
         return Err(name.span.mistake(message));
     }
     Ok(())

@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 
 use super::context::{Context, Meaning};
-use super::foreign;
 use super::syntax::{self, Application, Bound, Connective, Operator, Quantifier};
+use super::syntax_hints;
 use crate::logic::{Binder, Comparison, Formula, NODE, Quorum, SortId, SymbolId, Term, VariableId};
 use crate::source::{Mistake, Span};
 
@@ -35,7 +35,7 @@ impl Context<'_> {
     }
 
     pub(super) fn formula(&mut self, formula: &syntax::Formula<'_>) -> Result<Formula, Mistake> {
-        let meaning = match &*formula.it {
+        let meaning = match &*formula.value {
             Connective::Bracketed(inner) => self.formula(inner)?,
             Connective::Constant(true) => Formula::TRUE,
             Connective::Constant(false) => Formula::FALSE,
@@ -82,8 +82,8 @@ impl Context<'_> {
     ) -> Result<(Vec<VariableId>, Formula), Mistake> {
         let outer = self.scope.len();
         for Bound { name, sort } in bound {
-            if self.variable(name.it).is_some() {
-                let message = format!("`{}` is a variable here already: rename one", name.it);
+            if self.variable(name.value).is_some() {
+                let message = format!("`{}` is a variable here already: rename one", name.value);
                 return Err(name.span.mistake(message));
             }
             let sort = sort.as_ref().map(|sort| self.sort(sort)).transpose()?;
@@ -100,7 +100,7 @@ impl Context<'_> {
             Quantifier::Exists => Binder::Exists,
             Quantifier::Members(quorum) => Binder::Members(self.quorum(quorum)?),
             Quantifier::Shared(quorums) => {
-                let quorums = quorums.iter().map(|it| self.quorum(it));
+                let quorums = quorums.iter().map(|quorum| self.quorum(quorum));
                 Binder::Shared(quorums.collect::<Result<_, _>>()?)
             }
         })
@@ -111,12 +111,12 @@ impl Context<'_> {
         let remedy = format!(
             "declare it above this line by `quorum {0}`, and say which quorums share a node, as in \
              `axiom [meet] any {0} meets any {0}`",
-            name.it
+            name.value
         );
         let Meaning::Quorum(kind) = self.meaning(name, &remedy)? else {
             let message = format!(
                 "`{}` is no quorum: name one that `quorum` declares",
-                name.it
+                name.value
             );
             return Err(name.span.mistake(message));
         };
@@ -148,16 +148,19 @@ impl Context<'_> {
 
     fn atom(&mut self, application: &Application<'_>) -> Result<Formula, Mistake> {
         let name = &application.name;
-        let is_value = !name.it.starts_with(char::is_lowercase) || self.variable(name.it).is_some();
+        let is_value =
+            !name.value.starts_with(char::is_lowercase) || self.variable(name.value).is_some();
         let value = || {
-            let message = format!("`{}` is a value, not a formula: compare it", name.it);
+            let message = format!("`{}` is a value, not a formula: compare it", name.value);
             Err(name.span.mistake(message))
         };
         // A word such as `TRUE` looks like a variable.
-        if name.it.starts_with(char::is_uppercase)
-            && let Some(remedy) = foreign::remedy(name.it)
+        if name.value.starts_with(char::is_uppercase)
+            && let Some(remedy) = syntax_hints::remedy(name.value)
         {
-            return Err(name.span.mistake(format!("found `{}`: {remedy}", name.it)));
+            return Err(name
+                .span
+                .mistake(format!("found `{}`: {remedy}", name.value)));
         }
         if is_value {
             return value();
@@ -176,35 +179,37 @@ impl Context<'_> {
                 let parameters = self.system.definitions[index].parameters.clone();
                 let sorts = parameters
                     .iter()
-                    .map(|it| self.system.vocabulary.sort_of(*it));
+                    .map(|parameter| self.system.vocabulary.sort_of(*parameter));
                 let arguments = self.arguments(application, &sorts.collect::<Vec<_>>())?;
                 let body = self.system.definitions[index].body.clone();
                 Ok(self.substitute(&body, &mut parameters.into_iter().zip(arguments).collect()))
             }
             Meaning::Quorum(_) => Err(name.span.mistake(format!(
                 "`{0}` is a quorum: say what its members satisfy, as in `{0} M. voted(M)`",
-                name.it
+                name.value
             ))),
         }
     }
 
     pub(super) fn term(&mut self, application: &Application<'_>) -> Result<Term, Mistake> {
         let name = &application.name;
-        if name.it == "0" {
+        if name.value == "0" {
             return Ok(Term::Zero);
         }
-        if name.it.starts_with(char::is_numeric) {
-            let remedy = foreign::remedy(foreign::NUMERAL).unwrap_or_default();
-            return Err(name.span.mistake(format!("found `{}`: {remedy}", name.it)));
+        if name.value.starts_with(char::is_numeric) {
+            let remedy = syntax_hints::remedy(syntax_hints::NUMERAL).unwrap_or_default();
+            return Err(name
+                .span
+                .mistake(format!("found `{}`: {remedy}", name.value)));
         }
-        if let Some(variable) = self.variable(name.it) {
+        if let Some(variable) = self.variable(name.value) {
             self.arguments(application, &[])?;
             return Ok(Term::Variable(variable));
         }
-        if name.it.starts_with(char::is_uppercase) {
+        if name.value.starts_with(char::is_uppercase) {
             let variable = self.new_variable(name, None);
             let Some(implicit) = &mut self.implicit else {
-                let message = format!("`{}` is not bound: add `forall` or `exists`", name.it);
+                let message = format!("`{}` is not bound: add `forall` or `exists`", name.value);
                 return Err(name.span.mistake(message));
             };
             implicit.push(variable);
@@ -227,7 +232,7 @@ impl Context<'_> {
             Meaning::Symbol(_) | Meaning::Quorum(_) | Meaning::Definition(_) => {
                 let message = format!(
                     "`{}` is no value: name a function or a variable, or join formulas by `<->`",
-                    name.it
+                    name.value
                 );
                 Err(name.span.mistake(message))
             }
@@ -241,7 +246,10 @@ impl Context<'_> {
     ) -> Result<Vec<Term>, Mistake> {
         let symbol = &self.system.vocabulary.symbols[symbol];
         let count = symbol.columns.len() - usize::from(symbol.is_function);
-        let sorts: Vec<SortId> = symbol.columns[..count].iter().map(|it| it.sort).collect();
+        let sorts: Vec<SortId> = symbol.columns[..count]
+            .iter()
+            .map(|column| column.sort)
+            .collect();
         self.arguments(application, &sorts)
     }
 
@@ -253,12 +261,12 @@ impl Context<'_> {
         if arguments.len() != sorts.len() {
             let names = sorts
                 .iter()
-                .map(|it| &*self.system.vocabulary.sorts[*it].name);
+                .map(|sort| &*self.system.vocabulary.sorts[*sort].name);
             return Err(name
                 .span
                 .mistake(match names.collect::<Vec<_>>().join(", ").as_str() {
-                    "" => format!("`{}` takes no arguments: remove them", name.it),
-                    names => format!("`{}` takes these arguments: ({names})", name.it),
+                    "" => format!("`{}` takes no arguments: remove them", name.value),
+                    names => format!("`{}` takes these arguments: ({names})", name.value),
                 }));
         }
         let mut terms = Vec::new();
@@ -279,7 +287,9 @@ impl Context<'_> {
     ) -> Formula {
         let mut each = |parts: &[Formula]| {
             let parts = parts.iter();
-            parts.map(|it| self.substitute(it, replacements)).collect()
+            parts
+                .map(|part| self.substitute(part, replacements))
+                .collect()
         };
         match formula {
             Formula::And(parts) => Formula::And(each(parts)),

@@ -3,9 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::context::{Context, Meaning};
-use super::foreign::SHARED_STATE;
-use super::rules::{Reader, check_meets, check_reads};
+use super::read_rules::{Reader, check_meets, check_reads};
 use super::syntax::{self, Application, At, Bound, Connective, Name, Statement};
+use super::syntax_hints::SHARED_STATE;
 use crate::logic::{
     Assigned, Binder, Comparison, Formula, Guard, Kind, Lemma, NamedFormula, SymbolId, Term,
     Update, Uses, VariableId,
@@ -49,7 +49,7 @@ impl Block {
         let written = updates
             .iter()
             .map(|update| update.symbol)
-            .filter(|it| place == Place::Init || symbols[*it].kind == Kind::Ghost);
+            .filter(|symbol| place == Place::Init || symbols[*symbol].kind == Kind::Ghost);
         Self {
             place,
             guards,
@@ -75,9 +75,13 @@ impl Context<'_> {
         statements: &[At<Statement<'_>>],
         block: &mut Block,
     ) -> Result<(), Mistake> {
-        for At { span, it } in statements {
+        for At {
+            span,
+            value: statement,
+        } in statements
+        {
             let is_outermost = block.conditions.is_empty();
-            match (it, block.place) {
+            match (statement, block.place) {
                 (Statement::Assign(target, value), _) => {
                     let update = self.assignment(target, value, *span, block)?;
                     self.add_update(update, block)?;
@@ -134,7 +138,9 @@ impl Context<'_> {
     ) -> Result<(), Mistake> {
         check_meets(formula, false, span)?;
         let vocabulary = &self.system.vocabulary;
-        check_reads(vocabulary, reader, written, span, |it| formula.mentions(it))
+        check_reads(vocabulary, reader, written, span, |visit| {
+            formula.mentions(visit);
+        })
     }
 
     /// Adds each conjunct as a guard of its own, so that a report can name the one that matters.
@@ -147,7 +153,7 @@ impl Context<'_> {
         if let Connective::And(parts) = formula.connective() {
             return parts
                 .iter()
-                .try_for_each(|it| self.require(it, actor, block));
+                .try_for_each(|part| self.require(part, actor, block));
         }
         let span = formula.span;
         let (variables, body) = self.open_formula(formula)?;
@@ -215,7 +221,7 @@ impl Context<'_> {
         for pattern in &patterns {
             let mut places = arguments
                 .iter()
-                .filter(|it| it.variables().contains(pattern));
+                .filter(|argument| argument.variables().contains(pattern));
             if places.next() != Some(&Term::Variable(*pattern)) || places.next().is_some() {
                 return Err(span.mistake(
                     "on the left of `:=`, a variable must be a whole argument, and only one: use \
@@ -263,10 +269,15 @@ impl Context<'_> {
 
         // Otherwise `D` in the place of the parameter `d` would silently send every value.
         let indexes_vector = |variable: &VariableId| {
-            let mut results = arguments.iter().filter(|it| matches!(it, Term::Apply(..)));
-            results.any(|it| it.variables().contains(variable))
+            let mut results = arguments
+                .iter()
+                .filter(|argument| matches!(argument, Term::Apply(..)));
+            results.any(|result| result.variables().contains(variable))
         };
-        if let (None, Some(bare)) = (filter, variables.iter().find(|it| !indexes_vector(it))) {
+        if let (None, Some(bare)) = (
+            filter,
+            variables.iter().find(|variable| !indexes_vector(variable)),
+        ) {
             return Err(span.mistake(format!(
                 "`{}` stands for many values: say which are sent, as in `{} where FORMULA`, or add \
                  `where true` to send all. To send one, make it a parameter of the action",
@@ -279,8 +290,12 @@ impl Context<'_> {
         let columns = vocabulary.symbols[symbol].columns.clone();
         for (argument, column) in arguments.iter_mut().zip(columns) {
             match argument {
-                _ if !variables.iter().any(|it| argument.variables().contains(it)) => {}
-                Term::Variable(it) if !patterns.contains(it) => patterns.push(*it),
+                _ if !variables
+                    .iter()
+                    .any(|variable| argument.variables().contains(variable)) => {}
+                Term::Variable(variable) if !patterns.contains(variable) => {
+                    patterns.push(*variable);
+                }
                 Term::Variable(_) | Term::Zero | Term::Value(..) | Term::Apply(..) => {
                     let pattern = vocabulary.new_variable("X", column.sort);
                     let term = std::mem::replace(argument, Term::Variable(pattern));
@@ -289,7 +304,9 @@ impl Context<'_> {
                 }
             }
         }
-        let inner = variables.into_iter().filter(|it| !patterns.contains(it));
+        let inner = variables
+            .into_iter()
+            .filter(|variable| !patterns.contains(variable));
         let value = Formula::And(conditions).quantified(Binder::Exists, inner.collect());
         Ok(Update {
             span,
@@ -317,8 +334,8 @@ impl Context<'_> {
             )));
         }
         let reader = block.reader_of_effects();
-        check_reads(vocabulary, reader, &block.written, span, |it| {
-            update.mentions(it);
+        check_reads(vocabulary, reader, &block.written, span, |visit| {
+            update.mentions(visit);
         })?;
         if block.updates.len() == UPDATES_MAX {
             return Err(span.mistake("this block has too many statements: split the action"));
@@ -331,7 +348,7 @@ impl Context<'_> {
 
     /// The symbol that an assignment or an `emit` changes, if the block may change it.
     fn target(&self, name: &Name<'_>, is_emit: bool, block: &Block) -> Result<SymbolId, Mistake> {
-        let refuse = |reason: &str| Err(name.span.mistake(format!("`{}` {reason}", name.it)));
+        let refuse = |reason: &str| Err(name.span.mistake(format!("`{}` {reason}", name.value)));
         let remedy = if is_emit {
             "declare it above this line, as a `fact`"
         } else {
@@ -395,7 +412,7 @@ impl Context<'_> {
             body = *inner;
         }
         Ok(NamedFormula {
-            name: formula.name.it.into(),
+            name: formula.name.value.into(),
             span: formula.body.span,
             variables,
             body,
@@ -404,10 +421,11 @@ impl Context<'_> {
 
     pub(super) fn uses(&mut self, uses: &syntax::Uses<'_>) -> Uses {
         let names = || uses.names.iter();
-        self.used.extend(names().map(|it| (it.it.into(), it.span)));
+        self.used
+            .extend(names().map(|name| (name.value.into(), name.span)));
         Uses {
             is_exclusive: uses.is_exclusive,
-            names: names().map(|name| name.it.into()).collect(),
+            names: names().map(|name| name.value.into()).collect(),
         }
     }
 
@@ -472,13 +490,13 @@ impl Context<'_> {
         let texts: Vec<String> = block
             .guards
             .iter()
-            .map(|it| self.source.quote(it.span))
+            .map(|guard| self.source.quote(guard.span))
             .collect();
-        let Some(place) = texts.iter().position(|text| *text == one_line(guard.it)) else {
+        let Some(place) = texts.iter().position(|text| *text == one_line(guard.value)) else {
             let message = format!("the action has no such guard: quote one of {texts:?}");
             return Err(guard.span.mistake(message));
         };
-        block.guards[place].excuse = Some(one_line(reason.it));
+        block.guards[place].excuse = Some(one_line(reason.value));
         Ok(())
     }
 }

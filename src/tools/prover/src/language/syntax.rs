@@ -6,7 +6,7 @@
 use std::cell::Cell;
 use std::ops::Range;
 
-use super::foreign::{self, SHARED_STATE, is_letter};
+use super::syntax_hints::{self, SHARED_STATE, is_letter};
 use crate::logic::{Extent, Kind};
 use crate::source::{File, Mistake, Source, Span};
 
@@ -23,7 +23,7 @@ const ADVICE: [&str; 2] = [TOO_DEEP, EMIT_IF];
 #[derive(Clone, Debug)]
 pub(super) struct At<T> {
     pub(super) span: Span,
-    pub(super) it: T,
+    pub(super) value: T,
 }
 
 pub(super) type Name<'a> = At<&'a str>;
@@ -57,7 +57,7 @@ pub(super) enum Declaration<'a> {
         is_by_construction: bool,
         uses: Uses<'a>,
     },
-    /// Further invariants that the proof of an earlier promise or invariant may assume.
+    /// Further invariants that the proof of an earlier safety property or invariant may assume.
     FurtherUses(Name<'a>, Uses<'a>),
     Invariant {
         formula: NamedFormula<'a>,
@@ -95,9 +95,10 @@ impl<'a> Declaration<'a> {
             | Self::Invariant { formula, .. } => {
                 vec![&formula.body]
             }
-            Self::Init(body) | Self::Action { body, .. } | Self::Before { body, .. } => {
-                body.iter().flat_map(|it| it.it.formulas()).collect()
-            }
+            Self::Init(body) | Self::Action { body, .. } | Self::Before { body, .. } => body
+                .iter()
+                .flat_map(|statement| statement.value.formulas())
+                .collect(),
         }
     }
 }
@@ -154,7 +155,10 @@ impl<'a> Statement<'a> {
                 then,
                 otherwise,
             } => {
-                let inner = then.iter().chain(otherwise).flat_map(|it| it.it.formulas());
+                let inner = then
+                    .iter()
+                    .chain(otherwise)
+                    .flat_map(|statement| statement.value.formulas());
                 inner.chain([condition]).collect()
             }
             Self::Lemma { formula, least, .. } => {
@@ -175,7 +179,7 @@ pub(super) struct Application<'a> {
 
 impl Application<'_> {
     pub(super) fn uses(&self, name: &str) -> bool {
-        self.name.it == name || self.arguments.iter().any(|it| it.uses(name))
+        self.name.value == name || self.arguments.iter().any(|argument| argument.uses(name))
     }
 }
 
@@ -220,10 +224,10 @@ pub(super) type Formula<'a> = At<Box<Connective<'a>>>;
 impl<'a> Formula<'a> {
     /// The outermost connective, within any brackets.
     pub(super) fn connective(&self) -> &Connective<'a> {
-        if let Connective::Bracketed(inner) = &*self.it {
+        if let Connective::Bracketed(inner) = &*self.value {
             return inner.connective();
         }
-        &self.it
+        &self.value
     }
 }
 
@@ -248,10 +252,10 @@ struct Cursor {
 }
 
 impl Cursor {
-    fn at<T>(&self, start: usize, end: usize, it: T) -> At<T> {
+    fn at<T>(&self, start: usize, end: usize, value: T) -> At<T> {
         let file = self.file;
         let span = Span { file, start, end };
-        At { span, it }
+        At { span, value }
     }
 
     /// Joins one or more formulas by a connective.
@@ -395,7 +399,8 @@ peg::parser! {
             / { Uses::default() }
 
         rule block() -> Vec<At<Statement<'input>>>
-            = mark("{") all:nested(<(it:at(<statement()>) mark(";")? { it })*>) mark("}") { all }
+            = mark("{") all:nested(<(one:at(<statement()>) mark(";")? { one })*>) mark("}")
+                { all }
 
         rule statement() -> Statement<'input>
             = word("require") formula:formula() { Statement::Require(formula) }
@@ -416,7 +421,7 @@ peg::parser! {
             / { None }
 
         rule otherwise() -> Vec<At<Statement<'input>>>
-            = word("else") &word("if") it:nested(<at(<statement()>)>) { vec![it] }
+            = word("else") &word("if") branch:nested(<at(<statement()>)>) { vec![branch] }
             / word("else") all:block() { all }
             / { Vec::new() }
 
@@ -425,11 +430,11 @@ peg::parser! {
 
         // From the loosest connective to the tightest.
         rule formula() -> Formula<'input>
-            = left:implication() right:(mark("<->") it:implication() { it })?
+            = left:implication() right:(mark("<->") side:implication() { side })?
                 { cursor.pair(left, right, Connective::Equivalent) }
 
         rule implication() -> Formula<'input>
-            = left:disjunction() right:(mark("->") it:nested(<implication()>) { it })?
+            = left:disjunction() right:(mark("->") side:nested(<implication()>) { side })?
                 { cursor.pair(left, right, Connective::Implies) }
 
         rule disjunction() -> Formula<'input>
@@ -439,9 +444,10 @@ peg::parser! {
             = parts:unary() ++ mark("&") { cursor.join(parts, Connective::And) }
 
         rule unary() -> Formula<'input>
-            = at(<it:nested(<connective()>) { Box::new(it) }>)
+            = at(<connective:nested(<connective()>) { Box::new(connective) }>)
 
-        // The body of a quantifier reaches as far to the right as it can: see `reach.rs`.
+        // The body of a quantifier reaches as far to the right as it can: see
+        // `quantifier_scope.rs`.
         rule connective() -> Connective<'input>
             = mark("(") inner:formula() mark(")") { Connective::Bracketed(inner) }
             / (mark("!") / quiet!{mark("~")}) body:unary() { Connective::Not(body) }
@@ -451,8 +457,8 @@ peg::parser! {
                 { Connective::Quantified(Quantifier::Forall, all, body) }
             / word("exists") all:bound() ++ mark(",") mark(".") body:formula()
                 { Connective::Quantified(Quantifier::Exists, all, body) }
-            / quorums:(word("any") it:application() { it }) **<2,> word("meets")
-                place:(word("in") it:members() { it })?
+            / quorums:(word("any") quorum:application() { quorum }) **<2,> word("meets")
+                place:(word("in") members:members() { members })?
                 {
                     let (node, body) = place.unwrap_or_else(|| any_node(quorums[0].name.span));
                     Connective::Quantified(Quantifier::Shared(quorums), vec![node], body)
@@ -463,7 +469,9 @@ peg::parser! {
                 {
                     match rest {
                         Rest::Nothing => Connective::Atom(left),
-                        Rest::Comparison(it, right) => Connective::Compare(it, left, right),
+                        Rest::Comparison(operator, right) => {
+                            Connective::Compare(operator, left, right)
+                        }
                         Rest::Members(node, body) => {
                             Connective::Quantified(Quantifier::Members(left), vec![node], body)
                         }
@@ -472,21 +480,21 @@ peg::parser! {
 
         rule after_application() -> Rest<'input>
             = operator:operator() right:application() { Rest::Comparison(operator, right) }
-            / it:members() { let (node, body) = it; Rest::Members(node, body) }
+            / members:members() { Rest::Members(members.0, members.1) }
             / { Rest::Nothing }
 
         rule members() -> (Bound<'input>, Formula<'input>)
             = node:bound() mark(".") body:formula() { (node, body) }
 
         rule operator() -> Operator
-            = _ it:(quiet!{
+            = _ operator:(quiet!{
                 "!=" { Operator::Unequal } / "~=" { Operator::Unequal } / "=" { Operator::Equal }
                 / "<=" { Operator::AtMost } / "<" !"->" { Operator::Less }
                 / ">=" { Operator::AtLeast } / ">" { Operator::Greater }
-            } / expected!("a comparison")) { it }
+            } / expected!("a comparison")) { operator }
 
         rule bound() -> Bound<'input>
-            = name:variable() sort:(mark(":") it:name() { it })? { Bound { name, sort } }
+            = name:variable() sort:(mark(":") sort:name() { sort })? { Bound { name, sort } }
 
         rule application() -> Application<'input>
             = name:(variable() / at(<quiet!{$(['0'..='9']+)}>))
@@ -500,34 +508,35 @@ peg::parser! {
             / !mark("(") { Vec::new() }
 
         rule name() -> Name<'input>
-            = at(<quiet!{!keyword() it:$(['a'..='z'] letter()*) { it }}
+            = at(<quiet!{!keyword() text:$(['a'..='z'] letter()*) { text }}
                 / expected!("a name in lower case")>)
 
         rule variable() -> Name<'input>
             = at(<quiet!{$(['A'..='Z'] letter()*)} / expected!("a variable in upper case")>)
 
         rule string() -> Name<'input>
-            = at(<"\"" it:$([^'"']*) "\"" { it }>)
+            = at(<"\"" text:$([^'"']*) "\"" { text }>)
 
         rule keyword()
-            = it:$(letter()+) {? KEYWORDS.contains(&it).then_some(()).ok_or("") }
+            = text:$(letter()+) {? KEYWORDS.contains(&text).then_some(()).ok_or("") }
 
         rule letter() = ['a'..='z' | 'A'..='Z' | '0'..='9' | '_']
 
         rule word(word: &'static str) -> ()
-            = _ (quiet!{it:$(letter()+) {? (it == word).then_some(()).ok_or("") }} / fail(word))
+            = _ (quiet!{text:$(letter()+) {? (text == word).then_some(()).ok_or("") }} / fail(word))
 
         rule mark(mark: &'static str) -> ()
-            = _ (quiet!{it:$([_]*<{mark.len()}>) {? (it == mark).then_some(()).ok_or("") }}
+            = _ (quiet!{text:$([_]*<{mark.len()}>) {? (text == mark).then_some(()).ok_or("") }}
                 / fail(mark))
 
         rule fail(expected: &'static str) = {? Err(expected) }
 
         rule at<T>(item: rule<T>) -> At<T>
-            = _ start:position!() it:item() end:position!() { cursor.at(start, end, it) }
+            = _ start:position!() value:item() end:position!() { cursor.at(start, end, value) }
 
         rule nested<T>(item: rule<T>) -> T
-            = enter() it:item()? {? cursor.depth.set(cursor.depth.get() - 1); it.ok_or("") }
+            = enter() parsed:item()?
+                {? cursor.depth.set(cursor.depth.get() - 1); parsed.ok_or("") }
 
         rule enter() = _ {?
             let depth = cursor.depth.get() + 1;
@@ -547,9 +556,12 @@ enum Rest<'a> {
 
 /// The clause `in Node. true`, which `any .. meets any ..` may leave out.
 fn any_node<'a>(span: Span) -> (Bound<'a>, Formula<'a>) {
-    let name = At { span, it: "Node" };
-    let it = Box::new(Connective::Constant(true));
-    (Bound { name, sort: None }, At { span, it })
+    let name = At {
+        span,
+        value: "Node",
+    };
+    let value = Box::new(Connective::Constant(true));
+    (Bound { name, sort: None }, At { span, value })
 }
 
 pub(super) fn parse(source: &Source, file: File) -> Result<Vec<At<Declaration<'_>>>, Mistake> {
@@ -578,11 +590,11 @@ fn habit(
         return None;
     }
     let text = source.text(file);
-    let files = [File::Specification, File::Proof].map(|it| source.text(it));
+    let files = [File::Specification, File::Proof].map(|file| source.text(file));
     let is_keyword = |place: &Range<usize>| KEYWORDS.contains(&&text[place.clone()]);
-    let mut earlier = foreign::words_before(text, found.start, files).into_iter();
-    if let Some(place) = earlier.find(|it| !is_keyword(it)) {
-        return Some((place.clone(), foreign::remedy(&text[place])?));
+    let mut earlier = syntax_hints::words_before(text, found.start, files).into_iter();
+    if let Some(place) = earlier.find(|word| !is_keyword(word)) {
+        return Some((place.clone(), syntax_hints::remedy(&text[place])?));
     }
     // Two habits have no token of their own: `(a, b)` as a value, and `next(a)` as a function.
     let implied = match &text[found.clone()] {
@@ -591,14 +603,14 @@ fn habit(
         _ => None,
     };
     if let Some(token) = implied {
-        return Some((found.clone(), foreign::remedy(token)?));
+        return Some((found.clone(), syntax_hints::remedy(token)?));
     }
     // A keyword shows a habit only within a formula or a block. Elsewhere it is an unlucky name.
     if is_keyword(found) && !tried.contains(&"a variable in upper case") {
         return None;
     }
-    let place = foreign::token_from(text, found)?;
-    Some((place.clone(), foreign::remedy(&text[place])?))
+    let place = syntax_hints::token_from(text, found)?;
+    Some((place.clone(), syntax_hints::remedy(&text[place])?))
 }
 
 /// The place of the word, the operator or the single character that includes an offset.
@@ -607,16 +619,17 @@ fn token_at(text: &str, offset: usize) -> Range<usize> {
     let Some(first) = rest.chars().next() else {
         return offset..offset;
     };
-    let is_operator = |it: char| "&|<=>-+:/".contains(it);
-    let belongs =
-        |it: char| is_letter(first) && is_letter(it) || is_operator(first) && is_operator(it);
+    let is_operator = |character: char| "&|<=>-+:/".contains(character);
+    let belongs = |character: char| {
+        is_letter(first) && is_letter(character) || is_operator(first) && is_operator(character)
+    };
     let length = rest.len() - rest.trim_start_matches(belongs).len();
     before.trim_end_matches(belongs).len()..offset + length.max(first.len_utf8())
 }
 
 /// Words the error for the token `found`, in whose place the parser has tried the tokens `tried`.
 fn unexpected(found: &str, mut tried: Vec<&str>) -> String {
-    if let Some(advice) = ADVICE.iter().find(|it| tried.contains(it)) {
+    if let Some(advice) = ADVICE.iter().find(|advice| tried.contains(advice)) {
         return format!("expected {advice}");
     }
     if ["relation", "function", "constant"].contains(&found) && tried.contains(&"local") {

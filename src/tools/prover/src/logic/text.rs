@@ -19,13 +19,13 @@ impl System {
     /// The text of a formula, with its definitions expanded.
     pub fn text(&self, formula: &Formula) -> String {
         let names = self.names_in(formula);
-        self.text_with(formula, &|it| names[&it].clone())
+        self.text_with(formula, &|variable| names[&variable].clone())
     }
 
     /// The names that [`System::text`] gives to the variables of a formula.
     ///
-    /// Two variables of one name meet if a definition is expanded, or a quantifier is taken off.
-    /// The later one then gets a number: `(exists T. a(T)) & (exists T. b(T))` holds where
+    /// Two variables of one name can clash if a definition is expanded, or a quantifier is taken
+    /// off. The later one then gets a number: `(exists T. a(T)) & (exists T. b(T))` holds where
     /// `a(T) & b(T2)` does.
     pub(crate) fn names_in(&self, formula: &Formula) -> BTreeMap<VariableId, String> {
         let mut names: BTreeMap<VariableId, String> = BTreeMap::new();
@@ -34,7 +34,7 @@ impl System {
                 let written = &self.vocabulary.variables[variable].name;
                 let mut name = written.clone();
                 let mut number = 1;
-                while in_scope.iter().any(|it| names.get(it) == Some(&name)) {
+                while in_scope.iter().any(|other| names.get(other) == Some(&name)) {
                     number += 1;
                     name = format!("{written}{number}");
                 }
@@ -73,7 +73,7 @@ impl Writer<'_> {
 
     fn text_and_level(&self, formula: &Formula) -> (String, Level) {
         let join = |parts: &[Formula], sign: &str, level: Level| {
-            let parts: Vec<String> = parts.iter().map(|it| self.operand(it, level)).collect();
+            let parts: Vec<String> = parts.iter().map(|part| self.operand(part, level)).collect();
             (parts.join(sign), level)
         };
         let compare = |left: &Term, sign: &str, right: &Term| {
@@ -119,7 +119,7 @@ impl Writer<'_> {
             Formula::Quantified(binder, variables, body) => {
                 let names = variables
                     .iter()
-                    .map(|it| (self.name)(*it))
+                    .map(|variable| (self.name)(*variable))
                     .collect::<Vec<_>>()
                     .join(", ");
                 let body = if needs_brackets(binder, variables, body) {
@@ -134,8 +134,9 @@ impl Writer<'_> {
     }
 
     fn binder(&self, binder: &Binder) -> String {
-        let quorum =
-            |it: &Quorum| self.application(&self.system.quorums[it.kind].name, &it.arguments);
+        let quorum = |quorum: &Quorum| {
+            self.application(&self.system.quorums[quorum.kind].name, &quorum.arguments)
+        };
         match binder {
             Binder::Forall => "forall".into(),
             Binder::Exists => "exists".into(),
@@ -162,13 +163,13 @@ impl Writer<'_> {
         if terms.is_empty() {
             return name.into();
         }
-        let terms: Vec<String> = terms.iter().map(|it| self.term(it)).collect();
+        let terms: Vec<String> = terms.iter().map(|term| self.term(term)).collect();
         format!("{name}({})", terms.join(", "))
     }
 }
 
 /// True if the language could refuse the body of a quantifier unless it stands in brackets: see
-/// `language/reach.rs`.
+/// `language/quantifier_scope.rs`.
 fn needs_brackets(binder: &Binder, variables: &[VariableId], body: &Formula) -> bool {
     let is_exists = matches!(binder, Binder::Exists | Binder::Shared(_));
     let mut last = body;
@@ -181,5 +182,5 @@ fn needs_brackets(binder: &Binder, variables: &[VariableId], body: &Formula) -> 
         last = part;
     }
     let used = last.free_variables();
-    !variables.iter().any(|it| used.contains(it))
+    !variables.iter().any(|variable| used.contains(variable))
 }

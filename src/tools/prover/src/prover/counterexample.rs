@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use quorate_drawing::text::lines_of;
 
-use super::flat::Flat;
+use super::flat_formula::Flat;
 use super::lowering::Theory;
 use super::obligations::Obligation;
 use super::structure::Structure;
@@ -63,7 +63,7 @@ fn rows_after(theory: &mut Theory, obligation: &Obligation<'_>, model: &Structur
         let choices = model.extensions(vocabulary, &model.constants, &row);
         let found = choices.filter(|values| model.holds(vocabulary, &is_true, values));
         found
-            .map(|values| row.iter().map(|it| values[it]).collect())
+            .map(|values| row.iter().map(|variable| values[variable]).collect())
             .collect()
     };
     (0..model.rows.len()).map(of_symbol).collect()
@@ -186,7 +186,7 @@ impl Page<'_> {
             .iter()
             .enumerate()
             .take(own.unwrap_or(usize::MAX))
-            .filter(|(_, it)| it.kind == kind)
+            .filter(|(_, symbol)| symbol.kind == kind)
             .filter_map(|(id, symbol)| {
                 let [before, after] = [self.before, self.after].map(|rows| {
                     let rows = rows[id].iter().filter(|row| row.starts_with(prefix));
@@ -204,8 +204,8 @@ impl Page<'_> {
                     (!before.is_empty()).then_some([before, Vec::new()])?
                 } else if kind == Kind::Fact && !before.is_empty() {
                     // A fact stays true, so only the new ones are worth showing again.
-                    let new = after.into_iter().filter(|row| !before.contains(row));
-                    let new = ["also".to_owned()].into_iter().chain(new).collect();
+                    let added = after.into_iter().filter(|row| !before.contains(row));
+                    let new = ["also".to_owned()].into_iter().chain(added).collect();
                     [before, new]
                 } else {
                     [before, after].map(or_false)
@@ -223,7 +223,7 @@ impl Page<'_> {
             .iter()
             .zip(row)
             .skip(skipped)
-            .map(|(it, n)| self.member(it.sort, *n))
+            .map(|(column, n)| self.member(column.sort, *n))
             .collect();
         let result = if symbol.is_function {
             members.pop()
@@ -244,8 +244,8 @@ impl Page<'_> {
             let sets = self.model.rows[quorum.of].iter().map(|row| {
                 let members = self.model.rows[quorum.member]
                     .iter()
-                    .filter(|it| it[1] == row[0])
-                    .map(|it| self.member(NODE, it[0]))
+                    .filter(|membership| membership[1] == row[0])
+                    .map(|membership| self.member(NODE, membership[0]))
                     .collect::<Vec<_>>()
                     .join(",");
                 match row.len() {
@@ -284,7 +284,8 @@ fn table(title: &str, lines: &[Line], width: usize) -> String {
             } else {
                 String::new()
             };
-            let [before, after] = [&before, &after].map(|cell| cell.get(place).map_or("", |it| it));
+            let [before, after] =
+                [&before, &after].map(|cell| cell.get(place).map_or("", |text| text));
             text.push(line(&name, before, after));
         }
     }

@@ -19,7 +19,7 @@ use batsat::{Callbacks, ClauseKind, Lit, Solver, SolverInterface, SolverOpts, lb
 use foldhash::fast::FixedState;
 
 use super::normal_form::{Normal, Problem};
-use super::work::Work;
+use super::work_limit::Work;
 use crate::logic::{COLUMNS_MAX, SortId, SymbolId, VariableId};
 
 pub(super) type Element = u16;
@@ -38,7 +38,7 @@ pub(super) fn row(elements: impl Iterator<Item = Element>) -> Row {
     let mut row = Row::default();
     row.iter_mut()
         .zip(elements)
-        .for_each(|(place, it)| *place = it);
+        .for_each(|(place, element)| *place = element);
     row
 }
 
@@ -57,8 +57,8 @@ pub(super) struct Universal {
     pub(super) literal: Lit,
 }
 
-/// A record of the clauses that the solver was given, from which `needs.rs` learns afterwards which
-/// formulas a contradiction rests on.
+/// A record of the clauses that the solver was given, from which `dependencies.rs` learns
+/// afterwards which formulas a contradiction rests on.
 #[derive(Default)]
 pub(super) struct Clauses {
     /// The number of the solver's variables. The first is always true.
@@ -196,13 +196,13 @@ impl<'a> Grounding<'a> {
     pub(super) fn are_equal(&self, one: Element, other: Element) -> bool {
         self.equal
             .get(&(one, other))
-            .is_some_and(|it| self.is_true(*it))
+            .is_some_and(|literal| self.is_true(*literal))
     }
 
     pub(super) fn is_less(&self, one: Element, other: Element) -> bool {
         self.at_most
             .get(&(other, one))
-            .is_some_and(|it| !self.is_true(*it))
+            .is_some_and(|literal| !self.is_true(*literal))
     }
 
     /// Adds one instance of the "for all" at this index.
@@ -329,7 +329,7 @@ impl<'a> Grounding<'a> {
     /// Adds the formula of the problem that has this index, or a conjunct of it.
     fn assert(&mut self, index: usize, formula: &Normal) {
         if let Normal::And(parts) = formula {
-            return parts.iter().for_each(|it| self.assert(index, it));
+            return parts.iter().for_each(|part| self.assert(index, part));
         }
         self.imply(self.truth, formula);
         // The clauses before the last are those of the formula's parts.
@@ -340,7 +340,7 @@ impl<'a> Grounding<'a> {
     /// Adds that a literal implies a formula.
     fn imply(&mut self, premise: Lit, formula: &Normal) {
         let parts = match formula {
-            Normal::And(parts) => return parts.iter().for_each(|it| self.imply(premise, it)),
+            Normal::And(parts) => return parts.iter().for_each(|part| self.imply(premise, part)),
             Normal::Or(parts) => parts,
             Normal::Atom(..) | Normal::Equal(..) | Normal::AtMost(..) | Normal::Quantified(_) => {
                 std::slice::from_ref(formula)
@@ -371,7 +371,7 @@ impl<'a> Grounding<'a> {
     }
 
     fn atom(&mut self, symbol: SymbolId, variables: &[VariableId]) -> Lit {
-        let row = row(variables.iter().map(|it| self.values[*it]));
+        let row = row(variables.iter().map(|variable| self.values[*variable]));
         if let Some(known) = self.atom_literals.get(&(symbol, row)) {
             return *known;
         }
@@ -389,7 +389,11 @@ impl<'a> Grounding<'a> {
     /// for each choice of values for its free variables.
     fn quantifier(&mut self, id: usize) -> Lit {
         let quantifier = &self.problem.quantifiers[id];
-        let outer: Vec<Element> = quantifier.free.iter().map(|it| self.values[*it]).collect();
+        let outer: Vec<Element> = quantifier
+            .free
+            .iter()
+            .map(|variable| self.values[*variable])
+            .collect();
         // The key must contain the values. In "each node has some vote", one witness for all nodes
         // would say that they have the same vote, and could prove something false. With the
         // values, the witnesses are the terms of a Skolem function, made when first needed.
@@ -407,7 +411,9 @@ impl<'a> Grounding<'a> {
             });
             return literal;
         }
-        let depths = outer.iter().map(|it| self.depths[usize::from(*it)] + 1);
+        let depths = outer
+            .iter()
+            .map(|element| self.depths[usize::from(*element)] + 1);
         let depth = depths.max().unwrap_or(0);
         // A witness is a new name, but need not be a new member: the solver may make it equal to an
         // older element. So nothing is assumed of it except the body, and that only if the literal

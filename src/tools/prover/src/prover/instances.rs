@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use super::grounding::{Element, Grounding, Row, Table, UNBOUND, Universal, row};
 use super::normal_form::{Normal, Problem, Quantifier};
 use super::structure::Structure;
-use super::work::Work;
+use super::work_limit::Work;
 use crate::logic::{SymbolId, VariableId};
 
 /// The structure that an assignment describes. Its members are classes of equal elements, and the
@@ -42,11 +42,11 @@ impl<'a> Candidate<'a> {
             let peers = || grounding.elements[sort].iter().copied();
             // The clauses make equality an equivalence, so all elements of a class find the same
             // first one. In a sort without equality, each element finds only itself.
-            let class = peers().find(|it| grounding.are_equal(*it, element));
+            let class = peers().find(|peer| grounding.are_equal(*peer, element));
             candidate.class.push(class.unwrap_or(element));
             // The clauses make the order total and transitive, so ranks compare as their elements
             // do. They may have gaps, since equal elements are all counted.
-            let smaller = peers().filter(|it| grounding.is_less(*it, element));
+            let smaller = peers().filter(|peer| grounding.is_less(*peer, element));
             candidate.rank.push(smaller.count());
             if class == Some(element) {
                 candidate.domains[sort].push(element);
@@ -97,7 +97,13 @@ impl<'a> Candidate<'a> {
             values[*variable] = *value;
         }
         self.find(quantifier, values, &mut |values| {
-            visit(quantifier.bound.iter().map(|it| values[*it]).collect())
+            visit(
+                quantifier
+                    .bound
+                    .iter()
+                    .map(|variable| values[*variable])
+                    .collect(),
+            )
         });
     }
 
@@ -110,7 +116,10 @@ impl<'a> Candidate<'a> {
         visit: &mut dyn FnMut(&[Element]) -> bool,
     ) -> bool {
         // A value that an earlier search has left behind would be taken for a choice of this one.
-        quantifier.bound.iter().for_each(|it| values[*it] = UNBOUND);
+        quantifier
+            .bound
+            .iter()
+            .for_each(|variable| values[*variable] = UNBOUND);
         self.extend(quantifier, &quantifier.bound, values, visit)
     }
 
@@ -151,7 +160,9 @@ impl<'a> Candidate<'a> {
         let rank = |variable: &VariableId| self.rank.get(usize::from(values[*variable]));
         match formula {
             Normal::Atom(sign, symbol, variables) => {
-                let row = row(variables.iter().map(|it| class(it).unwrap_or(UNBOUND)));
+                let row = row(variables
+                    .iter()
+                    .map(|variable| class(variable).unwrap_or(UNBOUND)));
                 if !row.contains(&UNBOUND) {
                     return Some(self.truths.contains_key(&(*symbol, row)) == *sign);
                 }
@@ -168,7 +179,10 @@ impl<'a> Candidate<'a> {
             Normal::Or(parts) => self.truth_of_parts(parts, true, values),
             Normal::Quantified(id) => {
                 let quantifier = &self.problem.quantifiers[*id];
-                let is_closed = quantifier.free.iter().all(|it| values[*it] != UNBOUND);
+                let is_closed = quantifier
+                    .free
+                    .iter()
+                    .all(|variable| values[*variable] != UNBOUND);
                 is_closed.then(|| {
                     // A find makes an "exists" true, and a "for all" false.
                     self.find(quantifier, values, &mut |_| true) != quantifier.is_universal
@@ -203,23 +217,31 @@ impl<'a> Candidate<'a> {
     ) -> Structure {
         let number = |element: Element| {
             // In a sort without an order all ranks are 0, and the class decides.
-            let key = |it: Element| (self.rank[usize::from(it)], self.class[usize::from(it)]);
+            let key = |member: Element| {
+                (
+                    self.rank[usize::from(member)],
+                    self.class[usize::from(member)],
+                )
+            };
             let domain = &self.domains[grounding.sorts[usize::from(element)]];
-            domain.iter().filter(|it| key(**it) < key(element)).count()
+            domain
+                .iter()
+                .filter(|other| key(**other) < key(element))
+                .count()
         };
         let symbols = self.problem.vocabulary.symbols.iter();
         let rows = symbols.zip(&self.tables).map(|(symbol, rows)| {
             let numbered = |row: &Row| {
                 row[..symbol.columns.len()]
                     .iter()
-                    .map(|it| number(*it))
+                    .map(|element| number(*element))
                     .collect()
             };
             rows.iter().map(numbered).collect::<BTreeSet<_>>()
         });
         let constants = constants
             .iter()
-            .map(|it| (*it, number(grounding.values[*it])));
+            .map(|constant| (*constant, number(grounding.values[*constant])));
         Structure {
             sizes: self.domains.iter().map(Vec::len).collect(),
             rows: rows.collect(),

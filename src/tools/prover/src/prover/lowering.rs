@@ -1,4 +1,5 @@
-//! Translates formulas into [flat](super::flat) ones, which have no functions and no quorums.
+//! Translates formulas into [flat](super::flat_formula) ones, which have no functions and no
+//! quorums.
 //!
 //! A function becomes a relation with at most one result. That a result exists is at first assumed
 //! only where an action needs it. This loses no soundness, and keeps most obligations decidable
@@ -13,7 +14,7 @@
 
 use std::rc::Rc;
 
-use super::flat::Flat;
+use super::flat_formula::Flat;
 use crate::logic::{
     Assigned, Binder, Column, Comparison, Extent, Formula, Kind, NODE, Quorum, Sort, SortId,
     Symbol, SymbolId, System, Term, Update, VariableId, Vocabulary,
@@ -82,7 +83,7 @@ impl Theory {
         values.extend(
             others
                 .iter()
-                .map(|it| self.vocabulary.new_variable(it, sort)),
+                .map(|name| self.vocabulary.new_variable(name, sort)),
         );
         for pair in values.windows(2) {
             let is_ascending = Flat::AtMost(pair[1], pair[0]).negated();
@@ -127,7 +128,7 @@ impl Theory {
         let columns = self.vocabulary.symbols[symbol].columns.clone();
         let variables = columns
             .iter()
-            .map(|it| self.vocabulary.new_variable("x", it.sort));
+            .map(|column| self.vocabulary.new_variable("x", column.sort));
         variables.collect()
     }
 
@@ -220,7 +221,10 @@ impl<'a> Lowering<'a> {
     /// Returns a variable for the result of a function. The innermost quantifier that binds one of
     /// the arguments binds the result too, so that no quantifiers begin to alternate.
     pub(super) fn result(&mut self, function: SymbolId, mut row: Vec<VariableId>) -> VariableId {
-        let binds = |scope: &Scope| row.iter().any(|it| scope.variables.contains(it));
+        let binds = |scope: &Scope| {
+            row.iter()
+                .any(|variable| scope.variables.contains(variable))
+        };
         // Further out, an argument would have no value yet. A result is itself a variable of its
         // scope, so in `f(g(X))` the result of `f` is bound with `X` too. If all arguments are
         // constants, so is the result.
@@ -261,7 +265,9 @@ impl<'a> Lowering<'a> {
     fn terms(&mut self, symbol: SymbolId, first: usize, terms: &[Term]) -> Vec<VariableId> {
         let columns = self.theory.vocabulary.symbols[symbol].columns.clone();
         let pairs = terms.iter().zip(&columns[first..]);
-        pairs.map(|(term, it)| self.term(term, it.sort)).collect()
+        pairs
+            .map(|(term, column)| self.term(term, column.sort))
+            .collect()
     }
 
     /// Translates `body` under a quantifier of `variables`. Returns all variables that the
@@ -295,8 +301,8 @@ impl<'a> Lowering<'a> {
             Formula::Atom(symbol, terms) => Flat::Atom(*symbol, self.terms(*symbol, 0, terms)),
             Formula::Compare(comparison, left, right) => self.compare(*comparison, [left, right]),
             Formula::Not(body) => self.formula(body).negated(),
-            Formula::And(parts) => Flat::And(parts.iter().map(|it| self.formula(it)).collect()),
-            Formula::Or(parts) => Flat::Or(parts.iter().map(|it| self.formula(it)).collect()),
+            Formula::And(parts) => Flat::And(parts.iter().map(|part| self.formula(part)).collect()),
+            Formula::Or(parts) => Flat::Or(parts.iter().map(|part| self.formula(part)).collect()),
             Formula::Quantified(binder, variables, body) => {
                 self.quantified(binder, variables, body)
             }
@@ -376,7 +382,7 @@ impl<'a> Lowering<'a> {
         let columns = self.theory.vocabulary.symbols[symbol].columns.clone();
         let mut ranges = Vec::new();
         for (argument, column) in arguments.iter_mut().zip(columns) {
-            let pattern = patterns.iter_mut().find(|it| *it == argument);
+            let pattern = patterns.iter_mut().find(|pattern| *pattern == argument);
             if let Some(pattern) = pattern.filter(|_| column.extent != Extent::Exact) {
                 let asked = self.theory.vocabulary.new_variable("asked", column.sort);
                 ranges.push(covers(column.extent, *argument, asked));

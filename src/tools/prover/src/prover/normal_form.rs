@@ -7,7 +7,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
-use super::flat::Flat;
+use super::flat_formula::Flat;
 use crate::logic::{SortId, SymbolId, VariableId, Vocabulary};
 
 /// A formula whose negations are at its leaves. The flag of a negated leaf is false.
@@ -48,11 +48,15 @@ impl<'a> Problem<'a> {
             quantifiers: Vec::new(),
             // An order needs equality even if no formula does: two elements that are each at most
             // the other are the same member.
-            has_equality: vocabulary.sorts.iter().map(|it| it.is_ordered).collect(),
+            has_equality: vocabulary
+                .sorts
+                .iter()
+                .map(|sort| sort.is_ordered)
+                .collect(),
         };
         problem.formulas = formulas
             .iter()
-            .map(|it| problem.convert(it, true))
+            .map(|formula| problem.convert(formula, true))
             .collect();
         problem
     }
@@ -99,13 +103,13 @@ impl<'a> Problem<'a> {
     ) -> Normal {
         // A variable that the body does not use can be dropped, since no sort is empty.
         let used = body.free_variables().into_iter();
-        let (bound, free) = used.partition(|it| variables.contains(it));
+        let (bound, free) = used.partition(|variable| variables.contains(variable));
         // A quantifier is numbered after its body, so those that are added from here on are exactly
         // the ones inside it. They already have the kind that the negations give them.
         let first_inner = self.quantifiers.len();
         let body = self.convert(body, sign);
         let inner = &self.quantifiers[first_inner..];
-        let has_exists = inner.iter().any(|it| !it.is_universal);
+        let has_exists = inner.iter().any(|quantifier| !quantifier.is_universal);
         self.quantifiers.push(Quantifier {
             is_universal,
             bound,
@@ -151,7 +155,7 @@ impl<'a> Problem<'a> {
             Normal::And(parts) | Normal::Or(parts) => {
                 parts
                     .iter()
-                    .for_each(|it| self.add_edges(it, varying, edges));
+                    .for_each(|part| self.add_edges(part, varying, edges));
             }
             Normal::Quantified(id) => {
                 let quantifier = &self.quantifiers[*id];
@@ -160,7 +164,7 @@ impl<'a> Problem<'a> {
                 let outer: BTreeSet<SortId> = quantifier
                     .free
                     .iter()
-                    .filter_map(|it| varying.get(it))
+                    .filter_map(|variable| varying.get(variable))
                     .flatten()
                     .copied()
                     .collect();

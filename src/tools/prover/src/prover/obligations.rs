@@ -7,7 +7,7 @@
 use std::rc::Rc;
 
 use super::conjuncts;
-use super::flat::Flat;
+use super::flat_formula::Flat;
 use super::lowering::{FlatUpdate, Lowering, Theory, covers};
 use crate::logic::{
     Action, Formula, Invariant, Kind, NamedFormula, SymbolId, System, Uses, VariableId,
@@ -28,7 +28,8 @@ pub(super) struct Obligation<'a> {
     pub(super) proves: Basis,
 }
 
-/// A part of the text that a proof may assume. `needs.rs` tries to do without them in this order.
+/// A part of the text that a proof may assume. `dependencies.rs` tries to do without them in this
+/// order.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Basis {
     Axiom(usize),
@@ -80,7 +81,8 @@ impl Step {
             };
             let is_mutable = theory.vocabulary.symbols[*symbol].kind != Kind::Immutable;
             // `init` starts from a blank state. Its updates read only immutable symbols (see
-            // `language/rules.rs`), so they contain no atoms that would have to be blanked too.
+            // `language/read_rules.rs`), so they contain no atoms that would have to be blanked
+            // too.
             let before = if self.is_first && is_mutable {
                 blank(theory, *symbol, row)
             } else {
@@ -90,8 +92,13 @@ impl Step {
             // Several updates of one symbol are either `emit`s, which only add rows, or stand in
             // branches that exclude each other. The atoms inside an update are not rewritten,
             // because all updates read the state before the step.
-            let updates = self.updates.iter().filter(|it| it.symbol == *symbol);
-            updates.fold(before, |before, it| updated(theory, it, row, before))
+            let updates = self
+                .updates
+                .iter()
+                .filter(|update| update.symbol == *symbol);
+            updates.fold(before, |before, update| {
+                updated(theory, update, row, before)
+            })
         })
     }
 }
@@ -223,7 +230,7 @@ pub(super) fn assumptions(system: &System, theory: &mut Theory) -> Vec<Rc<Flat>>
     let axioms = Builder::new(system, theory).axioms.into_iter();
     let mut formulas: Vec<Rc<Flat>> = axioms.map(|(formula, _)| formula).collect();
     for quorum in theory.quorums.clone() {
-        // An axiom such as "any two quorums meet" is true if there are no quorums, but then no
+        // An axiom such as "any two quorums intersect" is true if there are no quorums, but then no
         // action that needs one could be taken. The row consists of new constants, so this asks for
         // one quorum, for some arguments.
         formulas.push(Rc::new(Flat::Atom(quorum.of, theory.new_row(quorum.of))));
@@ -274,7 +281,11 @@ impl<'a, 't> Builder<'a, 't> {
     fn of_init(&mut self) -> Vec<Obligation<'a>> {
         let mut lowering = Lowering::new(self.theory);
         add_results(&mut lowering, self.system, None);
-        let updates = self.system.init.iter().map(|it| lowering.update(it));
+        let updates = self
+            .system
+            .init
+            .iter()
+            .map(|update| lowering.update(update));
         let step = Step {
             updates: updates.collect(),
             is_first: true,
@@ -298,7 +309,7 @@ impl<'a, 't> Builder<'a, 't> {
             updates: action
                 .updates
                 .iter()
-                .map(|it| lowering.update(it))
+                .map(|update| lowering.update(update))
                 .collect(),
             is_first: false,
         };
@@ -390,7 +401,7 @@ impl<'a, 't> Builder<'a, 't> {
             is_named || !(uses.is_exclusive || invariant.is_hidden)
         });
         assumed
-            .map(|(_, basis, it)| (Rc::clone(&it.whole), Some(*basis)))
+            .map(|(_, basis, formula)| (Rc::clone(&formula.whole), Some(*basis)))
             .collect()
     }
 }

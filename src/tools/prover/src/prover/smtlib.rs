@@ -4,7 +4,7 @@
 
 use std::rc::Rc;
 
-use super::flat::{Flat, constants};
+use super::flat_formula::{Flat, constants};
 use super::lowering::Theory;
 use crate::logic::{SortId, VariableId};
 
@@ -19,7 +19,7 @@ pub(super) fn script(theory: &Theory, title: &str, formulas: &[Rc<Flat>]) -> Str
         let sorts = symbol
             .columns
             .iter()
-            .map(|it| sort_name(theory, it.sort))
+            .map(|column| sort_name(theory, column.sort))
             .collect::<Vec<_>>()
             .join(" ");
         lines.push(format!("(declare-fun is.{} ({sorts}) Bool)", symbol.name));
@@ -30,11 +30,17 @@ pub(super) fn script(theory: &Theory, title: &str, formulas: &[Rc<Flat>]) -> Str
     for constant in constants {
         lines.push(format!("(declare-const {})", declaration(theory, constant)));
     }
-    lines.extend(theory.zeros.iter().flatten().map(|it| order(theory, *it)));
+    lines.extend(
+        theory
+            .zeros
+            .iter()
+            .flatten()
+            .map(|zero| order(theory, *zero)),
+    );
     lines.extend(
         formulas
             .iter()
-            .map(|it| format!("(assert {})", formula(theory, it))),
+            .map(|assertion| format!("(assert {})", formula(theory, assertion))),
     );
     lines.push("(check-sat)\n\n".into());
     lines.join("\n")
@@ -70,12 +76,17 @@ fn order(theory: &Theory, zero: VariableId) -> String {
 }
 
 fn formula(theory: &Theory, flat: &Flat) -> String {
-    let names = |variables: &[VariableId]| variables.iter().map(|it| name(theory, *it)).collect();
-    let parts = |parts: &[Flat]| parts.iter().map(|it| formula(theory, it)).collect();
+    let names = |variables: &[VariableId]| {
+        variables
+            .iter()
+            .map(|variable| name(theory, *variable))
+            .collect()
+    };
+    let parts = |parts: &[Flat]| parts.iter().map(|part| formula(theory, part)).collect();
     let quantified = |word: &str, bound: &[VariableId], body: &Flat| {
         let bound = bound
             .iter()
-            .map(|it| format!("({})", declaration(theory, *it)));
+            .map(|variable| format!("({})", declaration(theory, *variable)));
         format!(
             "({word} ({}) {})",
             bound.collect::<String>(),

@@ -1,4 +1,5 @@
-//! Decides whether flat formulas have a model, by model-based instantiation of quantifiers.
+//! Decides whether flat formulas (those without functions and quorums) have a model, by model-based
+//! instantiation of quantifiers.
 //!
 //! The SAT solver proposes a finite structure over the elements that are known so far. Each "for
 //! all" is evaluated in that structure, and its false instances are added as clauses. An "exists"
@@ -10,13 +11,13 @@ use std::rc::Rc;
 
 use foldhash::fast::FixedState;
 
-use super::flat::{Flat, constants};
+use super::flat_formula::{Flat, constants};
 use super::grounding::{Clauses, Element, Grounding};
 use super::instances::Candidate;
 use super::lowering::Theory;
 use super::normal_form::Problem;
 use super::structure::Structure;
-use super::work::{UNIT, Work};
+use super::work_limit::{UNIT, Work};
 use crate::logic::{SortId, VariableId};
 
 /// More instances in a round mean fewer rounds, and more clauses that no proof needs.
@@ -240,11 +241,14 @@ fn search(theory: &Theory, formulas: &[Rc<Flat>], elements_max: usize, work: &Wo
     // to be 0, which could prove something false.
     let mut all: Vec<VariableId> = theory.zeros.iter().flatten().copied().collect();
     let others = constants(formulas).into_iter();
-    all.extend(others.filter(|it| !theory.zeros.contains(&Some(*it))));
+    all.extend(others.filter(|constant| !theory.zeros.contains(&Some(*constant))));
     // The limits are tested only between steps, and a single step, such as asserting the formulas,
     // could otherwise add enough elements to fill the memory with their clauses.
-    let witnesses = problem.quantifiers.iter().filter(|it| !it.is_universal);
-    if all.len() + witnesses.map(|it| it.bound.len()).sum::<usize>() > 2 * ELEMENTS_MAX {
+    let witnesses = problem
+        .quantifiers
+        .iter()
+        .filter(|quantifier| !quantifier.is_universal);
+    if all.len() + witnesses.map(|witness| witness.bound.len()).sum::<usize>() > 2 * ELEMENTS_MAX {
         return Answer::GaveUp(None);
     }
     work.begin_search();
@@ -307,8 +311,9 @@ impl Search<'_> {
     /// formulas for elements up to that depth. Returns true if there was any.
     fn add_instances(&mut self, candidate: &Candidate<'_>, depth: Option<usize>) -> bool {
         let grounding = &self.grounding;
-        let is_due =
-            |it: &Element| depth.is_none_or(|max| grounding.depths[usize::from(*it)] <= max);
+        let is_due = |element: &Element| {
+            depth.is_none_or(|max| grounding.depths[usize::from(*element)] <= max)
+        };
         let mut values = grounding.values.clone();
         let mut found = Vec::new();
         for (index, universal) in grounding.universals.iter().enumerate() {

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::flat::Flat;
+use super::flat_formula::Flat;
 use crate::logic::{VariableId, Vocabulary};
 
 /// The members of each sort are the numbers from 0 on.

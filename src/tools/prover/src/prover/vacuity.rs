@@ -6,7 +6,7 @@
 use std::collections::BTreeSet;
 use std::rc::Rc;
 
-use super::flat::Flat;
+use super::flat_formula::Flat;
 use super::lowering::Lowering;
 use super::{Prover, obligations, solver};
 use crate::logic::{
@@ -130,7 +130,7 @@ impl<'a, 'p> Vacuity<'a, 'p> {
         let mut row = || {
             arguments
                 .iter()
-                .map(|it| self.new_variable(it.sort))
+                .map(|column| self.new_variable(column.sort))
                 .collect()
         };
         if !symbol.is_function {
@@ -162,7 +162,7 @@ impl<'a, 'p> Vacuity<'a, 'p> {
         let arguments = quorum
             .parameters
             .iter()
-            .map(|it| self.new_variable(*it))
+            .map(|sort| self.new_variable(*sort))
             .collect();
         let member = self.prover.theory.vocabulary.new_variable("M", NODE);
         let is_absentee = Formula::Compare(
@@ -186,7 +186,9 @@ impl<'a, 'p> Vacuity<'a, 'p> {
     fn impossible_action(&mut self, action: &Action) -> Option<Failure> {
         let mut rule_out = |count: &usize| {
             let guards = action.guards[..*count].iter();
-            self.is_impossible(&Formula::And(guards.map(|it| it.formula.clone()).collect()))
+            self.is_impossible(&Formula::And(
+                guards.map(|guard| guard.formula.clone()).collect(),
+            ))
         };
         let counts = (1..=action.guards.len()).rev();
         let count = counts.take_while(&mut rule_out).last()?;
@@ -210,19 +212,22 @@ impl<'a, 'p> Vacuity<'a, 'p> {
         Some(Failure::new(&action.name, "possible", cause))
     }
 
-    /// The relations of which some promise says that no row is ever true, however it says that.
+    /// The relations of which some safety property says that no row is ever true, however it says
+    /// that.
     pub(super) fn alarms(&mut self) -> Vec<Alarm> {
         let system = self.prover.system;
         let mut alarms = Vec::new();
         let invariants = system.invariants.iter().enumerate();
-        for (property, invariant) in invariants.filter(|(_, it)| it.is_safety) {
+        for (property, invariant) in invariants.filter(|(_, invariant)| invariant.is_safety) {
             let NamedFormula {
                 variables, body, ..
             } = &invariant.formula;
             let holds = body.clone().quantified(Binder::Forall, variables.clone());
             let mut negated = BTreeSet::new();
-            body.mentions(&mut |it| negated.extend((!it.is_positive).then_some(it.symbol)));
-            negated.retain(|it| system.vocabulary.symbols[*it].kind != Kind::Immutable);
+            body.mentions(&mut |mention| {
+                negated.extend((!mention.is_positive).then_some(mention.symbol));
+            });
+            negated.retain(|symbol| system.vocabulary.symbols[*symbol].kind != Kind::Immutable);
             for symbol in negated {
                 let row = self.prover.theory.new_row(symbol).into_iter();
                 let is_raised = Formula::Atom(symbol, row.map(Term::Variable).collect());

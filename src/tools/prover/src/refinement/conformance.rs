@@ -1,17 +1,19 @@
-//! Judges the logged steps of a foreign program by a specification. The command `conform` reads
-//! logs for this module.
+//! Checks the logged steps of an external implementation against a specification. The command
+//! `conform` reads logs for this module.
 //!
-//! A [`Judge`] keeps each node's local state and the facts that the node knows. It asks the same
-//! search as a [`Refinement`](crate::Refinement) whether actions explain a step. Two things differ:
+//! A [`Judge`] keeps each node's local state and the facts that the node knows. A *fact* is
+//! something that a message says, such as a vote: a node *says* facts by sending, and *hears* them
+//! by receiving. The judge asks the same search as a [`Refinement`](crate::Refinement) whether
+//! actions explain a step. Two things differ:
 //!
 //! - A program's log may have thousands of entries. So the search first tries only the values that
 //!   the step itself mentions, and its cost depends on what the step changes.
-//! - A search that fails is not yet a refusal. The step is refused only if its new state breaks a
-//!   proved invariant (`invariants.rs`), if `relaxation.rs` proves that no actions explain it, or
-//!   if the search has tried all states.
+//! - A search that fails does not yet show a violation. The step is *refused*, that is, reported as
+//!   a violation, only if its new state breaks a proved invariant (`invariants.rs`), if
+//!   `relaxation.rs` proves that no actions explain it, or if the search has tried all states.
 
 mod explanation;
-mod given;
+mod immutables;
 mod invariants;
 
 use std::collections::BTreeMap;
@@ -19,9 +21,9 @@ use std::rc::Rc;
 
 use quorate_machine::{NodeId, NodeSet};
 
+use super::cross_step_checks::{forced_truth, is_never_set};
 use super::diagnosis;
 use super::evaluation::{Evaluator, FEW_ROWS, Immutables};
-use super::ledger::{forced_truth, is_never_set};
 use super::program::Program;
 use super::relaxation::{Prospect, prospect};
 use super::search::{Point, Search};
@@ -31,7 +33,7 @@ use crate::logic::{Invariant, Kind, SortId, SymbolId, System};
 use crate::source::SpecificationError;
 use crate::specification::Specification;
 pub use explanation::{Comments, Explanation, Rule, comments};
-use given::{Given, Named};
+use immutables::{Given, Named};
 
 /// A row of a relation or a fact, or the arguments and the result of a function. The row of a local
 /// symbol leaves out the node.
@@ -207,7 +209,7 @@ impl<'a> Judge<'a> {
             problem.before = end.tables.into_iter().map(Rc::unwrap_or_clone).collect();
             let is_claimed = |action: &usize| {
                 let mut updates = self.program.actions[*action].updates.iter();
-                updates.any(|update| step.says.iter().any(|it| it.symbol == update.symbol))
+                updates.any(|update| step.says.iter().any(|fact| fact.symbol == update.symbol))
             };
             for action in &end.emitters {
                 self.is_taken[*action] = true;
@@ -391,15 +393,22 @@ impl<'a> Judge<'a> {
             completeness?;
             let mut all = Vec::new();
             for sort in 0..self.system.vocabulary.sorts.len() {
-                all.extend(wide.domain_with_gaps(sort).into_iter().map(|it| (sort, it)));
+                all.extend(
+                    wide.domain_with_gaps(sort)
+                        .into_iter()
+                        .map(|value| (sort, value)),
+                );
             }
             let mut widest = self.wide(problem, &all);
             let mut last_search = Search::new(self.program, &mut widest, *node, goal);
             match last_search.explain(before, &[]) {
-                // Nothing is given for the values in the gaps, so the search may have been blind.
+                // The log gives nothing for the values between those that it mentions, so the
+                // search may have missed an explanation.
                 _ if last_search.evaluator.finish().is_err() => {}
                 Ok(end) => return self.accept(problem, &last_search, end),
-                Err(it) => is_refused = it.is_exhausted && prospect == Prospect::WithoutGaps,
+                Err(dead_end) => {
+                    is_refused = dead_end.is_exhausted && prospect == Prospect::WithoutGaps;
+                }
             }
         }
         let source = &self.specification.source;
@@ -425,7 +434,11 @@ impl<'a> Judge<'a> {
         for (index, action) in self.program.actions.iter().enumerate() {
             let mut calls = end.calls.iter().filter(|call| call.action == index);
             if let Some((parameter, fact)) = action.free_choice
-                && let claims = problem.says.iter().filter(|it| it.symbol == fact).count()
+                && let claims = problem
+                    .says
+                    .iter()
+                    .filter(|said| said.symbol == fact)
+                    .count()
                 && let Some(call) = calls.nth(claims)
             {
                 return Err(explanation::of_unsaid_value(search, call, parameter, fact).into());
@@ -444,7 +457,7 @@ impl<'a> Judge<'a> {
     fn check_axioms(&self, evaluator: &mut Evaluator<'_>) -> Result<(), LogError> {
         let verdict = diagnosis::check_axioms(&self.specification.source, self.program, evaluator);
         self.given.check_complete(evaluator)?;
-        verdict.map_err(|it| LogError(format!("{}; change `given`", it.diagnosis)))
+        verdict.map_err(|failure| LogError(format!("{}; change `given`", failure.diagnosis)))
     }
 
     /// Ends a run. Tests the axioms on all values that were given in it.
@@ -483,7 +496,10 @@ impl<'a> Judge<'a> {
 
     fn has_taken(&self, index: usize) -> bool {
         let action = &self.program.actions[index];
-        let is_claimed = action.updates.iter().any(|it| self.is_said[it.symbol]);
+        let is_claimed = action
+            .updates
+            .iter()
+            .any(|update| self.is_said[update.symbol]);
         self.is_taken[index] && (is_claimed || !action.only_emits)
     }
 
@@ -500,22 +516,30 @@ impl<'a> Judge<'a> {
         self.system
             .invariants
             .iter()
-            .filter(|it| it.is_safety && forced_truth(&it.formula.body, &is_empty) == Some(true))
-            .map(|it| it.formula.name.as_str())
+            .filter(|invariant| {
+                invariant.is_safety
+                    && forced_truth(&invariant.formula.body, &is_empty) == Some(true)
+            })
+            .map(|invariant| invariant.formula.name.as_str())
             .collect()
     }
 
-    /// True if the actions so far have made some promise more than trivially true, whether or not
-    /// the log has said their facts. If there are promises about facts, only those count.
+    /// True if the actions so far have made some safety property more than trivially true, whether
+    /// or not the log has said their facts. If there are properties about facts, only those count.
     pub fn has_decided(&self) -> bool {
-        let promised = &self.program.promised;
-        let is_empty = |relation| is_never_set(self.system, relation, |it| self.has_taken(it));
-        let mut properties = self.system.invariants.iter().filter(|it| it.is_safety);
+        let safety_facts = &self.program.safety_facts;
+        let is_empty =
+            |relation| is_never_set(self.system, relation, |action| self.has_taken(action));
+        let mut properties = self
+            .system
+            .invariants
+            .iter()
+            .filter(|invariant| invariant.is_safety);
         properties.any(|Invariant { formula, .. }| {
-            let mut counts = promised.is_empty();
+            let mut counts = safety_facts.is_empty();
             formula
                 .body
-                .mentions(&mut |it| counts |= promised.contains(&it.symbol));
+                .mentions(&mut |mention| counts |= safety_facts.contains(&mention.symbol));
             counts && forced_truth(&formula.body, &is_empty) != Some(true)
         })
     }
@@ -541,7 +565,7 @@ pub mod unchecked {
         let mut tables = blank(judge.system);
         atoms
             .iter()
-            .for_each(|it| tables[it.symbol].insert(&it.values));
+            .for_each(|atom| tables[atom.symbol].insert(&atom.values));
         judge.nodes.insert(node, tables);
     }
 }
@@ -569,10 +593,12 @@ fn samples(
     let vocabulary = &system.vocabulary;
     let mut samples = Vec::new();
     let mut add = |id: SymbolId, row: &[Value]| {
-        let sorts = columns(&vocabulary.symbols[id]).iter().map(|it| it.sort);
+        let sorts = columns(&vocabulary.symbols[id])
+            .iter()
+            .map(|column| column.sort);
         samples.extend(sorts.zip(row.iter().copied()));
     };
-    hears.iter().for_each(|it| add(it.symbol, &it.values));
+    hears.iter().for_each(|fact| add(fact.symbol, &fact.values));
     for (id, symbol) in vocabulary.symbols.iter().enumerate() {
         if symbol.kind == Kind::Local {
             let mut last_lost = None;

@@ -1,4 +1,6 @@
-//! Says why a step does not refine: what no actions achieve, and which guard stands in the way.
+//! Explains a refinement violation: which effects of a step no actions produce, and which guard is
+//! in the way. As in `search.rs`, the *goal* is the node's abstract state after the step, a *call*
+//! is an action with its arguments, and a *descent* is a greedy search towards the goal.
 
 use std::cmp::Reverse;
 
@@ -21,7 +23,7 @@ pub(super) fn check_axioms(
     program: &Program,
     evaluator: &mut Evaluator<'_>,
 ) -> Result<(), Refusal> {
-    (0..program.axioms.len()).try_for_each(|it| check_axiom(source, program, it, evaluator))
+    (0..program.axioms.len()).try_for_each(|axiom| check_axiom(source, program, axiom, evaluator))
 }
 
 /// Tests one axiom. An axiom without a plan passes: see [`check_testable`].
@@ -32,7 +34,7 @@ pub(super) fn check_axiom(
     evaluator: &mut Evaluator<'_>,
 ) -> Result<(), Refusal> {
     let query = program.axioms[index].refutation.as_ref();
-    let is_refuted = query.is_ok_and(|it| evaluator.solve(it, &[], &mut |_| true));
+    let is_refuted = query.is_ok_and(|query| evaluator.solve(query, &[], &mut |_| true));
     evaluator.finish()?;
     if !is_refuted {
         return Ok(());
@@ -41,7 +43,7 @@ pub(super) fn check_axiom(
     let values: Vec<Value> = axiom
         .variables
         .iter()
-        .map(|it| evaluator.values[*it])
+        .map(|variable| evaluator.values[*variable])
         .collect();
     let phrases = phrases(evaluator, &axiom.variables, &values);
     let values = bindings(evaluator, &axiom.variables, values.into_iter());
@@ -61,16 +63,16 @@ pub(super) fn check_axiom(
     })
 }
 
-/// Fails if no finite set of values could refute some axiom, unless that one `is_excused`.
+/// Fails if no finite set of values could refute some axiom, unless that one `is_exempt`.
 pub(super) fn check_testable(
     source: &Source,
     system: &System,
     program: &Program,
-    is_excused: impl Fn(&str) -> bool,
+    is_exempt: impl Fn(&str) -> bool,
 ) -> Result<(), String> {
     for (axiom, planned) in system.axioms.iter().zip(&program.axioms) {
         if let Err(variable) = planned.refutation
-            && !is_excused(&axiom.name)
+            && !is_exempt(&axiom.name)
         {
             return Err(format!(
                 "the axiom `{}` ({}) cannot be tested, since `{}` may be any of infinitely many \
@@ -183,8 +185,8 @@ pub(super) fn describe(
     match misses.first() {
         Some(miss) => {
             let action = &search.evaluator.system.actions[miss.call.action];
-            let arguments = miss.call.arguments.iter().copied();
-            let arguments = bindings(search.evaluator, &action.parameters, arguments);
+            let values = miss.call.arguments.iter().copied();
+            let arguments = bindings(search.evaluator, &action.parameters, values);
             lines.push(format!(
                 "The nearest action is {}({}),",
                 action.name,
@@ -240,7 +242,7 @@ fn broken_guard(
     let system = search.evaluator.system;
     let mut rivals = misses
         .iter()
-        .take_while(|it| it.rank(system) == best.rank(system));
+        .take_while(|miss| miss.rank(system) == best.rank(system));
     let is_alone = rivals.all(|rival| rival.call.action == best.call.action);
     let ([guard], true) = (best.guards.as_slice(), is_alone) else {
         return None;
@@ -274,13 +276,15 @@ fn is_evident(search: &mut Search<'_, '_>, start: &Point, call: &Call, guard: us
     let updates = &search.program.actions[call.action].updates;
     let mut is_repeated = false;
     if let Formula::Not(done) = formula {
-        done.mentions(&mut |read| is_repeated |= updates.iter().any(|it| it.symbol == read.symbol));
+        done.mentions(&mut |read| {
+            is_repeated |= updates.iter().any(|update| update.symbol == read.symbol);
+        });
     }
     let is_unclaimed = |symbol: SymbolId| {
         system.vocabulary.symbols[symbol].kind == Kind::Fact
             && start.missing.iter().all(|(missing, _)| *missing != symbol)
     };
-    let lacks_fact = is_repeated && updates.iter().any(|it| is_unclaimed(it.symbol));
+    let lacks_fact = is_repeated && updates.iter().any(|update| is_unclaimed(update.symbol));
     !lacks_fact
         && !is_about_actor(system, action, formula)
         && search.is_relevant(start, call.action)
@@ -306,7 +310,10 @@ pub(super) fn near_misses(
             for (index, action) in actions.iter().enumerate() {
                 for waived in subsets(action.guards.len(), count) {
                     let system = search.evaluator.system;
-                    if !waived.iter().any(|it| is_about_kind(system, action, *it)) {
+                    if !waived
+                        .iter()
+                        .any(|guard| is_about_kind(system, action, *guard))
+                    {
                         misses.extend(near_miss(search, point, nearest, index, waived));
                     }
                 }
@@ -332,8 +339,8 @@ fn is_about_kind(system: &System, action: &Action, guard: usize) -> bool {
 /// True if no action can change whether a formula holds.
 fn is_fixed(system: &System, formula: &Formula) -> bool {
     let mut is_fixed = true;
-    formula.mentions(&mut |it| {
-        is_fixed &= system.vocabulary.symbols[it.symbol].kind == Kind::Immutable;
+    formula.mentions(&mut |mention| {
+        is_fixed &= system.vocabulary.symbols[mention.symbol].kind == Kind::Immutable;
     });
     is_fixed
 }
@@ -352,21 +359,21 @@ fn is_pretext(
 ) -> bool {
     let system = search.evaluator.system;
     let planned = &search.program.actions[action];
-    let writes = |symbol| planned.updates.iter().any(|it| it.symbol == symbol);
+    let writes = |symbol| planned.updates.iter().any(|update| update.symbol == symbol);
     let mut supplied = nearest
         .missing
         .iter()
-        .filter(|it| !after.missing.contains(it));
+        .filter(|row| !after.missing.contains(row));
     if planned.only_emits || supplied.any(|(symbol, _)| writes(*symbol)) {
         return false;
     }
     let mut stands_still = false;
     for guard in waived {
         let formula = &system.actions[action].guards[*guard].formula;
-        formula.mentions(&mut |it| {
-            stands_still |= system.vocabulary.symbols[it.symbol].is_function
-                && writes(it.symbol)
-                && before.tables[it.symbol] == after.tables[it.symbol];
+        formula.mentions(&mut |mention| {
+            stands_still |= system.vocabulary.symbols[mention.symbol].is_function
+                && writes(mention.symbol)
+                && before.tables[mention.symbol] == after.tables[mention.symbol];
         });
     }
     stands_still || !search.is_relevant(nearest, action)
@@ -418,7 +425,7 @@ fn near_miss(
     let end = search.descend(after, &[], &mut Vec::new());
     let guards = waived
         .iter()
-        .map(|it| &system.actions[action].guards[*it].formula);
+        .map(|guard| &system.actions[action].guards[*guard].formula);
     let is_invention = |guard: &&Formula| {
         is_lookup(guard) || is_about_actor(system, &system.actions[action], guard)
     };

@@ -1,4 +1,5 @@
-//! Runs the plans of a [program](super::program) on the tables of one node.
+//! Evaluates guards and updates on the state of one node, by running the query plans of a
+//! [program](super::program). The state has one table for each symbol of the specification.
 
 use std::cell::OnceCell;
 use std::rc::Rc;
@@ -14,7 +15,7 @@ use crate::logic::{self, COLUMNS_MAX, Comparison, Kind, NODE, SortId, SymbolId, 
 /// The state of a node: one table for each symbol. States share the tables in which they agree.
 pub(super) type Tables = [Rc<Table>];
 
-/// A narrow search still takes all rows of a scan that has no more than so many.
+/// Even with `is_narrow`, a scan of at most this many rows visits them all.
 pub(super) const FEW_ROWS: usize = 8;
 
 /// The meaning of the immutable symbols: the part of an abstraction that knows no machine.
@@ -23,7 +24,7 @@ pub(super) trait Immutables {
     fn relation(&self, name: &str, arguments: &[Value]) -> Option<bool>;
     fn function(&self, name: &str, arguments: &[Value]) -> Option<Value>;
 
-    /// The name by which a foreign program knows a value, if it has one.
+    /// The name by which an external implementation knows a value, if it has one.
     fn name(&self, _: SortId, _: Value) -> Option<String> {
         None
     }
@@ -134,7 +135,7 @@ impl<'a> Evaluator<'a> {
             .collect();
         let result = cells
             .pop_if(|_| symbol.is_function)
-            .map(|it| format!(" = {it}"))
+            .map(|result| format!(" = {result}"))
             .unwrap_or_default();
         format!("{}({}){result}", symbol.name, cells.join(", "))
     }
@@ -188,7 +189,11 @@ impl<'a> Evaluator<'a> {
             return values;
         }
         if declared.is_ordered {
-            values.extend(self.domain(sort).iter().map(|it| it.saturating_add(1)));
+            values.extend(
+                self.domain(sort)
+                    .iter()
+                    .map(|value| value.saturating_add(1)),
+            );
         } else {
             values.push(UNMENTIONED);
         }
@@ -220,10 +225,10 @@ impl<'a> Evaluator<'a> {
         if symbol.kind == Kind::Local {
             return tables[id].result(self.row(&terms[1..], tables).cells());
         }
-        let result = self
+        let answer = self
             .immutables
             .function(&symbol.name, self.row(terms, tables).cells());
-        let result = self.known(result, "function", &symbol.name).unwrap_or(0);
+        let result = self.known(answer, "function", &symbol.name).unwrap_or(0);
         let sort = &self.system.vocabulary.sorts[symbol.columns[terms.len()].sort];
         member(sort, result, &symbol.name).unwrap_or_else(|mistake| {
             self.unknown
@@ -284,13 +289,13 @@ impl<'a> Evaluator<'a> {
             Test::And(parts) => parts.iter().all(|part| self.holds(part, tables)),
             Test::Or(parts) => parts.iter().any(|part| self.holds(part, tables)),
             Test::HasSolution(query) => self.solve(query, tables, &mut |_| true),
-            Test::Members(quorum, node, body) => self.quorum(quorum, tables).is_some_and(|it| {
+            Test::Members(quorum, node, body) => self.quorum(quorum, tables).is_some_and(|rule| {
                 // A superset of a quorum is a quorum. So some quorum satisfies the body exactly if
                 // all the nodes that satisfy it form one.
-                it.is_reached_by(self.satisfying(it.voters(), *node, body, tables))
+                rule.is_reached_by(self.satisfying(rule.voters(), *node, body, tables))
             }),
             Test::Shared(quorums, node, body) => {
-                let quorums = quorums.iter().map(|it| self.quorum(it, tables));
+                let quorums = quorums.iter().map(|quorum| self.quorum(quorum, tables));
                 quorums.collect::<Option<Vec<_>>>().is_some_and(|quorums| {
                     let good = self.satisfying(quorums[0].voters(), *node, body, tables);
                     Quorum::meet(&quorums, good)
@@ -320,7 +325,7 @@ impl<'a> Evaluator<'a> {
                 let vocabulary = &self.system.vocabulary;
                 let sort = &vocabulary.sorts[vocabulary.sort_of(*variable)];
                 let exists =
-                    |it: &Value| !sort.is_enumeration() || *it < sort.values.len() as Value;
+                    |value: &Value| !sort.is_enumeration() || *value < sort.values.len() as Value;
                 value.filter(exists).is_some_and(|value| {
                     self.values[*variable] = value;
                     self.solve(rest, tables, visit)
@@ -476,6 +481,6 @@ impl<'a> Evaluator<'a> {
 
 /// Those of some ascending values that lie between two limits, each of which is included.
 pub(super) fn within(values: &[Value], [least, greatest]: [Option<Value>; 2]) -> &[Value] {
-    let values = &values[values.partition_point(|it| Some(*it) < least)..];
-    &values[..values.partition_point(|it| greatest.is_none_or(|greatest| *it <= greatest))]
+    let values = &values[values.partition_point(|value| Some(*value) < least)..];
+    &values[..values.partition_point(|value| greatest.is_none_or(|greatest| *value <= greatest))]
 }

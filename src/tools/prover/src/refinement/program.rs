@@ -1,4 +1,4 @@
-//! A specification with a [plan](super::query) for each of its guards and updates.
+//! A specification with a [query plan](super::query) for each of its guards and updates.
 
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -18,8 +18,8 @@ pub(crate) struct Program {
     /// The symbols that some guard reads.
     pub(super) guarded: BTreeSet<SymbolId>,
     /// The facts that some safety property has in a premise. Of code that never claims such a fact,
-    /// the property promises nothing.
-    pub(super) promised: BTreeSet<SymbolId>,
+    /// the property guarantees nothing.
+    pub(super) safety_facts: BTreeSet<SymbolId>,
     /// The actions that some step of this process has needed.
     pub(crate) taken: Marks,
 }
@@ -122,21 +122,28 @@ impl Program {
         let actions: Vec<PlannedAction> = system
             .actions
             .iter()
-            .map(|it| plan_action(system, it))
+            .map(|action| plan_action(system, action))
             .collect::<Result<_, _>>()?;
-        let mut promised = BTreeSet::new();
-        for safety in system.invariants.iter().filter(|it| it.is_safety) {
+        let mut safety_facts = BTreeSet::new();
+        for safety in system
+            .invariants
+            .iter()
+            .filter(|invariant| invariant.is_safety)
+        {
             safety.formula.body.mentions(&mut |mention| {
-                promised.extend((!mention.is_positive).then_some(mention.symbol));
+                safety_facts.extend((!mention.is_positive).then_some(mention.symbol));
             });
         }
-        promised.retain(|it| system.vocabulary.symbols[*it].kind == Kind::Fact);
-        let axioms = system.axioms.iter().map(|it| plan_axiom(system, it));
+        safety_facts.retain(|symbol| system.vocabulary.symbols[*symbol].kind == Kind::Fact);
+        let axioms = system.axioms.iter().map(|axiom| plan_axiom(system, axiom));
         Ok(Self {
             axioms: axioms.collect(),
             init: plan_updates(system, &system.init, &[])?,
-            guarded: actions.iter().flat_map(|it| it.reads.clone()).collect(),
-            promised,
+            guarded: actions
+                .iter()
+                .flat_map(|action| action.reads.clone())
+                .collect(),
+            safety_facts,
             taken: Marks::new(actions.len()),
             actions,
         })
@@ -144,7 +151,7 @@ impl Program {
 
     /// The sorts of which axioms speak, other than `node`. A sort may occur more than once.
     pub(super) fn sorts_of_axioms(&self) -> impl Iterator<Item = SortId> {
-        self.axioms.iter().flat_map(|it| &it.sorts).copied()
+        self.axioms.iter().flat_map(|axiom| &axiom.sorts).copied()
     }
 }
 
@@ -156,13 +163,15 @@ fn plan_axiom(system: &System, axiom: &NamedFormula) -> PlannedAxiom {
         if let Formula::Quantified(binder, bound, _) = part {
             variables.extend(bound);
             let quorums = binder.quorums().iter();
-            names.extend(quorums.map(|it| system.quorums[it.kind].name.clone()));
+            names.extend(quorums.map(|quorum| system.quorums[quorum.kind].name.clone()));
         }
     });
     axiom.body.mentions(&mut |mention| {
         names.insert(vocabulary.symbols[mention.symbol].name.clone());
     });
-    let sorts = variables.iter().map(|it| vocabulary.sort_of(*it));
+    let sorts = variables
+        .iter()
+        .map(|variable| vocabulary.sort_of(*variable));
     // The test tries the values that steps use, and so may miss a refutation among the others.
     let planner = Planner::new(vocabulary, &[]);
     let refutation = planner.query(&[(false, &axiom.body)], &axiom.variables, Accuracy::MayMiss);
@@ -182,7 +191,7 @@ fn plan_action(system: &System, action: &Action) -> Result<PlannedAction, Mistak
             // A guard that is wrongly false rejects a correct step. One that was wrongly true would
             // accept a wrong step.
             let test = planner.test(&guard.formula, Accuracy::MayMiss);
-            test.map_err(|it| unbounded(system, guard.span, &it))
+            test.map_err(|error| unbounded(system, guard.span, &error))
         })
         .collect::<Result<_, _>>()?;
     let updates = plan_updates(system, &action.updates, &action.parameters)?;
@@ -191,9 +200,12 @@ fn plan_action(system: &System, action: &Action) -> Result<PlannedAction, Mistak
     action
         .guards
         .iter()
-        .for_each(|it| it.formula.mentions(&mut read));
-    let own = action.updates.iter().filter(|it| !is_of_ghost(system, it));
-    own.for_each(|it| it.mentions(&mut read));
+        .for_each(|guard| guard.formula.mentions(&mut read));
+    let own = action
+        .updates
+        .iter()
+        .filter(|update| !is_of_ghost(system, update));
+    own.for_each(|update| update.mentions(&mut read));
     let effective = effective_parameters(system, action);
     Ok(PlannedAction {
         calls: plan_calls(system, action, &[]),
@@ -219,14 +231,21 @@ fn variables_of(update: &Update) -> BTreeSet<VariableId> {
 }
 
 fn effective_parameters(system: &System, action: &Action) -> Vec<VariableId> {
-    let own = action.updates.iter().filter(|it| !is_of_ghost(system, it));
+    let own = action
+        .updates
+        .iter()
+        .filter(|update| !is_of_ghost(system, update));
     let read: BTreeSet<VariableId> = own.flat_map(variables_of).collect();
     let parameters = action.parameters.iter().copied();
-    parameters.filter(|it| read.contains(it)).collect()
+    parameters
+        .filter(|parameter| read.contains(parameter))
+        .collect()
 }
 
 fn plan_effects(system: &System, action: &Action, effective: &[VariableId]) -> Option<Query> {
-    let mut chosen = effective.iter().filter(|it| **it != action.parameters[0]);
+    let mut chosen = effective
+        .iter()
+        .filter(|parameter| **parameter != action.parameters[0]);
     let only = *chosen
         .next()
         .filter(|_| chosen.next().is_none() && action.parameters.len() > 2)?;
@@ -246,7 +265,7 @@ fn free_choice(system: &System, action: &Action) -> Option<(VariableId, SymbolId
     action.parameters.iter().find_map(|parameter| {
         let sort = vocabulary.sort_of(*parameter);
         let mut guards = action.guards.iter();
-        let is_free = !guards.any(|it| it.formula.free_variables().contains(parameter));
+        let is_free = !guards.any(|guard| guard.formula.free_variables().contains(parameter));
         let mut readers = action.updates.iter().filter(|update| {
             !is_of_ghost(system, update) && variables_of(update).contains(parameter)
         });
@@ -274,7 +293,7 @@ fn plan_parameters(
 ) -> Query {
     let guards = action.guards.iter().enumerate();
     let kept = guards.filter(|(place, _)| !waived.contains(place));
-    let literals: Vec<Literal<'_>> = kept.map(|(_, it)| (true, &it.formula)).collect();
+    let literals: Vec<Literal<'_>> = kept.map(|(_, guard)| (true, &guard.formula)).collect();
     let planner = Planner::new(
         &system.vocabulary,
         &[&action.parameters[..1], given].concat(),
@@ -300,8 +319,9 @@ fn plan_updates(
     updates: &[Update],
     parameters: &[VariableId],
 ) -> Result<Vec<PlannedUpdate>, Mistake> {
-    let own = updates.iter().filter(|it| !is_of_ghost(system, it));
-    own.map(|it| plan_update(system, it, parameters)).collect()
+    let own = updates.iter().filter(|update| !is_of_ghost(system, update));
+    own.map(|update| plan_update(system, update, parameters))
+        .collect()
 }
 
 fn plan_update(
@@ -315,13 +335,13 @@ fn plan_update(
     let mut given = parameters.to_vec();
     given.extend(node.iter().flat_map(Term::variables));
     let mut patterns = update.patterns.clone();
-    patterns.retain(|it| !given.contains(it));
+    patterns.retain(|pattern| !given.contains(pattern));
 
     let planner = Planner::new(&system.vocabulary, &given);
     // An update has no safe direction of error: a row too many and a row too few both give a state
     // that the specification does not reach.
     let exactly = |literals: &[Literal<'_>]| planner.query(literals, &patterns, Accuracy::Exact);
-    let fail = |it: Unbounded| unbounded(system, update.span, &it);
+    let fail = |error: Unbounded| unbounded(system, update.span, &error);
     let effect = match &update.value {
         // An `emit` is the exception: with a row too few, the node only knows less than is true. So
         // it suffices to try the values that the step mentions.

@@ -116,11 +116,13 @@ impl<'a> Planner<'a> {
 
     pub(super) fn test(&self, formula: &Formula, accuracy: Accuracy) -> Result<Test, Unbounded> {
         let tests = |parts: &[Formula]| -> Result<Vec<Test>, Unbounded> {
-            parts.iter().map(|it| self.test(it, accuracy)).collect()
+            parts.iter().map(|part| self.test(part, accuracy)).collect()
         };
         Ok(match formula {
             Formula::Atom(symbol, terms) => Test::Atom(*symbol, terms.clone()),
-            Formula::Compare(it, left, right) => Test::Compare(*it, left.clone(), right.clone()),
+            Formula::Compare(comparison, left, right) => {
+                Test::Compare(*comparison, left.clone(), right.clone())
+            }
             Formula::Not(body) => self.test_literal((false, body), accuracy)?,
             Formula::And(parts) => Test::And(tests(parts)?),
             Formula::Or(parts) => Test::Or(tests(parts)?),
@@ -166,7 +168,9 @@ impl<'a> Planner<'a> {
     ) -> Result<Query, Unbounded> {
         let mut planner = self.clone();
         let mut open = Vec::new();
-        literals.iter().for_each(|it| split(*it, true, &mut open));
+        literals
+            .iter()
+            .for_each(|literal| split(*literal, true, &mut open));
         let mut query = Vec::new();
         while !open.is_empty() {
             query.push(planner.next(&mut open, accuracy)?);
@@ -193,7 +197,10 @@ impl<'a> Planner<'a> {
         open: &mut Vec<Literal<'_>>,
         accuracy: Accuracy,
     ) -> Result<Operation, Unbounded> {
-        if let Some(place) = open.iter().position(|it| self.unbound(*it).is_empty()) {
+        if let Some(place) = open
+            .iter()
+            .position(|literal| self.unbound(*literal).is_empty())
+        {
             return Ok(Operation::Filter(
                 self.test_literal(open.remove(place), accuracy)?,
             ));
@@ -216,7 +223,10 @@ impl<'a> Planner<'a> {
             self.bound.extend(self.unbound(open.remove(place)));
             return Ok(operation);
         }
-        let unbound: Vec<VariableId> = open.iter().flat_map(|it| self.unbound(*it)).collect();
+        let unbound: Vec<VariableId> = open
+            .iter()
+            .flat_map(|literal| self.unbound(*literal))
+            .collect();
         self.try_one(&unbound, open, accuracy)
     }
 
@@ -227,8 +237,8 @@ impl<'a> Planner<'a> {
         accuracy: Accuracy,
     ) -> Result<Operation, Unbounded> {
         // All nodes and all values of an enumeration are known, so trying each misses nothing.
-        let may_try = |it: &&VariableId| {
-            let sort = self.vocabulary.sort_of(**it);
+        let may_try = |variable: &&VariableId| {
+            let sort = self.vocabulary.sort_of(**variable);
             let is_finite = sort == NODE || self.vocabulary.sorts[sort].is_enumeration();
             accuracy == Accuracy::MayMiss || is_finite
         };
@@ -301,8 +311,10 @@ impl<'a> Planner<'a> {
             .clone()
             .map(|(term, column)| match term {
                 // A cell with `..` stands for many values, so it cannot give a variable its value.
-                Term::Variable(it) if column.extent == Extent::Exact && inner.bound.insert(*it) => {
-                    Cell::Binds(*it)
+                Term::Variable(variable)
+                    if column.extent == Extent::Exact && inner.bound.insert(*variable) =>
+                {
+                    Cell::Binds(*variable)
                 }
                 Term::Variable(_) | Term::Zero | Term::Value(..) | Term::Apply(..) => {
                     Cell::Fits(term.clone())
@@ -335,7 +347,9 @@ impl<'a> Planner<'a> {
         let wanted = self.unbound(literal);
         let plan = |part: &Literal<'_>| {
             let query = self.query(&[*part], &wanted, accuracy).ok()?;
-            let tries = query.iter().any(|it| matches!(it, Operation::Try(..)));
+            let tries = query
+                .iter()
+                .any(|operation| matches!(operation, Operation::Try(..)));
             (!tries || accuracy != Accuracy::MayMiss).then_some(query)
         };
         // A literal that is no disjunction would be planned by this function again, without end.
@@ -356,10 +370,14 @@ fn split<'a>((sign, formula): Literal<'a>, is_and: bool, parts: &mut Vec<Literal
     match formula {
         Formula::Not(body) => split((!sign, body), is_and, parts),
         Formula::And(inner) if sign == is_and => {
-            inner.iter().for_each(|it| split((sign, it), is_and, parts));
+            inner
+                .iter()
+                .for_each(|part| split((sign, part), is_and, parts));
         }
         Formula::Or(inner) if sign != is_and => {
-            inner.iter().for_each(|it| split((sign, it), is_and, parts));
+            inner
+                .iter()
+                .for_each(|part| split((sign, part), is_and, parts));
         }
         Formula::Atom(..)
         | Formula::Compare(..)

@@ -2,13 +2,15 @@
 //!
 //! A search that finds no explanation of a step has proved nothing, unless it has tried all states.
 //! With a log of some length it never has: there are too many ways to compact the log, to forget
-//! the commit index and to learn it again. But a foreign program must not be blamed on a guess.
+//! the commit index and to learn it again. But an external implementation must not be blamed on a
+//! guess.
 //!
 //! So this module solves an easier problem, in which no action takes a possibility away: a function
 //! that gets a new result may also keep each earlier one. That is the *delete relaxation* of
-//! automated planning (Bonet and Geffner, "Planning as heuristic search", 2001). Taking all calls
-//! until nothing new happens yields an [`Estimate`], which covers every state that the node could
-//! reach. If even that lacks a part of the goal, then no actions lead there.
+//! automated planning (Bonet and Geffner, "Planning as heuristic search", 2001). Taking all *calls*
+//! (actions with their arguments) until nothing new happens yields an [`Estimate`], which covers
+//! every state that the node could reach. If even that lacks a part of the *goal*, the node's state
+//! after the step, then no actions lead there.
 //!
 //! Two things make the estimate sharp enough:
 //!
@@ -92,7 +94,7 @@ pub(super) fn prospect(search: &Search<'_, '_>, before: &[Table]) -> Prospect {
             return Prospect::Open;
         };
         let mut estimates = estimates.values();
-        if !estimates.any(|it| it.may_have(relaxation.system, search.goal)) {
+        if !estimates.any(|estimate| estimate.may_have(relaxation.system, search.goal)) {
             return Prospect::Impossible;
         }
         if relaxation.repairs.as_ref() == Some(&repairs) {
@@ -111,11 +113,11 @@ impl<'r, 's, 'a> Relaxation<'r, 's, 'a> {
         let system = search.evaluator.system;
         let (mut rising, mut of_mode) = (Vec::new(), Vec::new());
         let symbols = system.vocabulary.symbols.iter().enumerate();
-        for (id, symbol) in symbols.filter(|(_, it)| it.kind == Kind::Local) {
+        for (id, symbol) in symbols.filter(|(_, symbol)| symbol.kind == Kind::Local) {
             match columns(symbol) {
                 [] => of_mode.push(id),
                 [result] if symbol.is_function => {
-                    let way = [&before[id], &search.goal[id]].map(|it| Some(it.result(&[])));
+                    let way = [&before[id], &search.goal[id]].map(|table| Some(table.result(&[])));
                     let is_short =
                         within(&search.evaluator.domain(result.sort), way).len() <= MODE_VALUES_MAX;
                     let is_rising = never_falls(system, id);
@@ -155,7 +157,7 @@ impl<'r, 's, 'a> Relaxation<'r, 's, 'a> {
         // The actions that may add something to the estimate of each mode.
         let all = || (0..actions.len()).collect::<BTreeSet<_>>();
         let mut pending: BTreeMap<Mode, _> =
-            estimates.keys().map(|it| (it.clone(), all())).collect();
+            estimates.keys().map(|mode| (mode.clone(), all())).collect();
         let mut latest = 0;
         while let Some((mode, mut due)) = pending.pop_first() {
             // An action is finished before the next one, so that a chain of appends is one change.
@@ -172,7 +174,8 @@ impl<'r, 's, 'a> Relaxation<'r, 's, 'a> {
                     continue;
                 };
                 let changed = estimate.merge(&outcome);
-                let affected = (0..actions.len()).filter(|it| self.is_affected(*it, &changed));
+                let affected =
+                    (0..actions.len()).filter(|action| self.is_affected(*action, &changed));
                 pending.entry(mode).or_default().extend(affected);
             }
             if self.estimator.work > WORK_MAX {
@@ -186,7 +189,11 @@ impl<'r, 's, 'a> Relaxation<'r, 's, 'a> {
     /// effective parameter. It stops at the first that may do, which says nothing about the gaps.
     fn has_guessed_witness(&self) -> bool {
         let actions = &self.search.program.actions;
-        let is_effective = |variable| actions.iter().any(|it| it.effective.contains(variable));
+        let is_effective = |variable| {
+            actions
+                .iter()
+                .any(|action| action.effective.contains(variable))
+        };
         !self.estimator.tried.iter().all(is_effective)
     }
 
@@ -194,7 +201,13 @@ impl<'r, 's, 'a> Relaxation<'r, 's, 'a> {
     fn first_estimate(&mut self, before: &[Table]) -> Estimate {
         let exact = Estimate::of(self.system, before);
         let mut first = exact.clone();
-        for update in self.search.program.init.iter().filter(|it| it.is_emit()) {
+        for update in self
+            .search
+            .program
+            .init
+            .iter()
+            .filter(|update| update.is_emit())
+        {
             let mut allow = |change: Change<'_>| first.allow(self.system, update.symbol, change);
             self.estimator
                 .changes(update, &exact, &exact.possible, &mut allow);
@@ -207,7 +220,7 @@ impl<'r, 's, 'a> Relaxation<'r, 's, 'a> {
         let planned = &self.search.program.actions[action];
         // An assignment looks at the old rows of its own symbol too, and an action that leaves the
         // mode takes the whole estimate along.
-        let mut assignments = planned.updates.iter().filter(|it| !it.is_emit());
+        let mut assignments = planned.updates.iter().filter(|update| !update.is_emit());
         !planned.reads.is_disjoint(changed)
             || assignments.any(|update| changed.contains(&update.symbol))
             || self.may_leave_mode(action) && !changed.is_empty()
@@ -262,7 +275,10 @@ impl<'r, 's, 'a> Relaxation<'r, 's, 'a> {
                 return;
             }
             // In another mode, a value that the call surely replaces is not possible any more.
-            for update in updates.iter().filter(|it| is_only_update(it, updates)) {
+            for update in updates
+                .iter()
+                .filter(|update| is_only_update(update, updates))
+            {
                 if let Some(values) = estimator.certain_values(update, estimate) {
                     after.replace(system, update.symbol, values);
                 }
@@ -272,7 +288,7 @@ impl<'r, 's, 'a> Relaxation<'r, 's, 'a> {
             for (mode, part) in whole.split(system, &of_mode) {
                 outcomes
                     .entry(mode)
-                    .and_modify(|it| _ = it.merge(&part))
+                    .and_modify(|outcome| _ = outcome.merge(&part))
                     .or_insert(part);
             }
         });
@@ -299,7 +315,7 @@ impl<'r, 's, 'a> Relaxation<'r, 's, 'a> {
         };
         // Many calls differ only in parameters that no update reads. One of them is enough, and the
         // guards that come last need not be tested for the others.
-        let is_filter = |it: &&Operation| matches!(it, Operation::Filter(_));
+        let is_filter = |operation: &&Operation| matches!(operation, Operation::Filter(_));
         let calls = planned.effects.as_ref().unwrap_or(&planned.calls);
         let filters = calls.iter().rev().take_while(is_filter).count();
         let (choices, filters) = calls.split_at(calls.len() - filters);
@@ -308,16 +324,22 @@ impl<'r, 's, 'a> Relaxation<'r, 's, 'a> {
         self.estimator
             .solve(choices, estimate, Certainty::May, &mut |estimator| {
                 key.clear();
-                key.extend(planned.effective.iter().map(|it| estimator.values[*it]));
+                key.extend(
+                    planned
+                        .effective
+                        .iter()
+                        .map(|parameter| estimator.values[*parameter]),
+                );
                 if !done.contains(&key) && estimator.has_solution(filters, estimate, Certainty::May)
                 {
                     // The memory of a key counts as work too.
                     estimator.work += 100;
                     done.insert(key.clone());
                     let mut updates = planned.updates.iter();
-                    if !updates.any(|it| goal.is_destroyed_by(it, estimator, estimate)) {
+                    if !updates.any(|update| goal.is_destroyed_by(update, estimator, estimate)) {
                         let mut effective = planned.effective.iter();
-                        self.has_used_gap |= effective.any(|it| estimator.is_in_ordered_gap(*it));
+                        self.has_used_gap |=
+                            effective.any(|parameter| estimator.is_in_ordered_gap(*parameter));
                         visit(estimator);
                     }
                 }
@@ -330,7 +352,7 @@ impl<'r, 's, 'a> Relaxation<'r, 's, 'a> {
 fn is_only_update(update: &PlannedUpdate, updates: &[PlannedUpdate]) -> bool {
     updates
         .iter()
-        .filter(|it| it.symbol == update.symbol)
+        .filter(|other| other.symbol == update.symbol)
         .count()
         == 1
 }
@@ -376,7 +398,10 @@ impl Goal<'_> {
 /// says that the new result is no less than the old one.
 fn never_falls(system: &System, function: SymbolId) -> bool {
     system.actions.iter().all(|action| {
-        let mut updates = action.updates.iter().filter(|it| it.symbol == function);
+        let mut updates = action
+            .updates
+            .iter()
+            .filter(|update| update.symbol == function);
         updates.all(|update| {
             let Assigned::Term(new) = &update.value else {
                 return false;
@@ -388,7 +413,9 @@ fn never_falls(system: &System, function: SymbolId) -> bool {
                 Formula::Compare(Comparison::AtMost, new.clone(), old).negated(),
             ];
             let guards = action.guards.iter().map(|guard| &guard.formula);
-            guards.chain(update.path()).any(|it| rises.contains(it))
+            guards
+                .chain(update.path())
+                .any(|condition| rises.contains(condition))
         })
     })
 }

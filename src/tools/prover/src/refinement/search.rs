@@ -1,9 +1,11 @@
-//! Searches for actions that lead from one view of a node to another.
+//! Searches for actions of a specification that lead from one *view* of a node (its local state and
+//! the facts that it knows) to another, the *goal*. A *call* is an action with values for its
+//! parameters, and a *row* is one true atom of a relation or one result of a function.
 //!
-//! Most steps are explained by a *descent*, which again and again takes the first action that
-//! brings the node closer to the goal. If that ends short of the goal, a best-first search tries
-//! detours, with a descent after each. It gives up after a fixed amount of work, which can raise a
-//! false alarm, but cannot hide a mistake: after `init`, only [`Search::take`] and
+//! Most steps are explained by a *descent*, a greedy search that repeatedly takes the first action
+//! that brings the node closer to the goal. If that ends short of the goal, a best-first search
+//! tries detours, with a descent after each. It gives up after a fixed amount of work, which can
+//! raise a false alarm, but cannot hide a mistake: after `init`, only [`Search::take`] and
 //! [`Search::emit_all`] change a state, and only for calls whose guards hold.
 
 use std::cmp::Reverse;
@@ -27,10 +29,11 @@ const WORK_PER_ROW: u64 = 20_000;
 /// The search for the calls of one action ends after this many operations.
 const CALLS_WORK_MAX: u64 = 30_000_000;
 /// A step may take an action once for each value between the old and the new result of a function,
-/// as when a log is applied again after a restart. The descents of a narrow search, whose calls
-/// are cheap, may together take so many further calls for that.
+/// as when a log is applied again after a restart. The descents of a narrow search (one that tries
+/// only the values of the step, so that calls are cheap) may together take so many further calls
+/// for that.
 const FURTHER_CALLS_MAX: usize = 30_000;
-/// The number of states that a trail keeps from the end of its descent.
+/// The number of final states of a descent that are kept for the diagnosis, as its *trail*.
 pub(super) const STATES_MAX: usize = 8;
 /// The most rows of the goal that one action of a descent may remove. A small limit ends the
 /// evaluation of a useless action early.
@@ -180,11 +183,12 @@ impl<'s, 'a> Search<'s, 'a> {
         let before: Vec<Rc<Table>> = tables.iter().cloned().map(Rc::new).collect();
         // Where two tables of facts differ, every row of the goal counts as missing at first.
         // `measure` strikes out those that are known, also through a range.
-        let claimed = (0..symbols.len()).filter(|it| is_fact(*it) && tables[*it] != self.goal[*it]);
+        let claimed = (0..symbols.len())
+            .filter(|symbol| is_fact(*symbol) && tables[*symbol] != self.goal[*symbol]);
         let mut point = Point {
             tables: before.clone(),
             missing: claimed
-                .flat_map(|it| (0..self.goal[it].len()).map(move |row| (it, row)))
+                .flat_map(|symbol| (0..self.goal[symbol].len()).map(move |row| (symbol, row)))
                 .collect(),
             distance: 0,
             calls: Vec::new(),
@@ -195,7 +199,7 @@ impl<'s, 'a> Search<'s, 'a> {
             .init
             .iter()
             // The facts of `init` are true in every state, so any step may use them.
-            .filter(|it| is_first || is_fact(it.symbol))
+            .filter(|update| is_first || is_fact(update.symbol))
         {
             self.update(update, &before, &mut point.tables);
         }
@@ -342,7 +346,9 @@ impl<'s, 'a> Search<'s, 'a> {
     fn remoteness(&self, point: &Point) -> (usize, Value) {
         let mut sum: Value = 0;
         let symbols = self.evaluator.system.vocabulary.symbols.iter().enumerate();
-        for (id, _) in symbols.filter(|(_, it)| it.kind == Kind::Local && it.is_function) {
+        for (id, _) in
+            symbols.filter(|(_, symbol)| symbol.kind == Kind::Local && symbol.is_function)
+        {
             let (ours, goal) = (&point.tables[id], &self.goal[id]);
             for (row, _) in ours.differences(goal) {
                 let arguments = &row[..row.len() - 1];
@@ -397,7 +403,12 @@ impl<'s, 'a> Search<'s, 'a> {
             });
             if !is_hopeless {
                 let parameters = &system.actions[action].parameters;
-                let arguments = || parameters.iter().map(|it| evaluator.values[*it]).collect();
+                let arguments = || {
+                    parameters
+                        .iter()
+                        .map(|parameter| evaluator.values[*parameter])
+                        .collect()
+                };
                 visit(scoring.score, &|| Call {
                     action,
                     arguments: arguments(),
@@ -410,7 +421,7 @@ impl<'s, 'a> Search<'s, 'a> {
     fn next_call(&mut self, point: &Point) -> Option<Call> {
         let actions = self.program.actions.iter().enumerate();
         actions
-            .filter(|(_, it)| !it.only_emits)
+            .filter(|(_, action)| !action.only_emits)
             .find_map(|(index, action)| {
                 let mut best: Option<(Score, Call)> = None;
                 if self.banned != Some(index) && self.is_relevant(point, index) {
@@ -455,7 +466,7 @@ impl<'s, 'a> Search<'s, 'a> {
                 let remoteness = self.remoteness(&point);
                 if nearest
                     .replace(remoteness)
-                    .is_some_and(|it| it <= remoteness)
+                    .is_some_and(|previous| previous <= remoteness)
                 {
                     break;
                 }
@@ -500,7 +511,7 @@ impl<'s, 'a> Search<'s, 'a> {
         let mut point = Rc::new(start);
         loop {
             let actions = self.program.actions.iter().enumerate();
-            for (index, action) in actions.filter(|(_, it)| !it.only_emits) {
+            for (index, action) in actions.filter(|(_, action)| !action.only_emits) {
                 self.score_calls(
                     &point,
                     (index, &action.calls),
@@ -524,7 +535,7 @@ impl<'s, 'a> Search<'s, 'a> {
                     .is_in_range(call)
                     .then(|| self.take(from, call))
                     .flatten();
-                if let Some(next) = next.filter(|it| seen.insert(identity(it))) {
+                if let Some(next) = next.filter(|point| seen.insert(identity(point))) {
                     break Rc::new(next);
                 }
             };
@@ -560,14 +571,14 @@ impl<'s, 'a> Search<'s, 'a> {
         is_wanted: impl Fn(usize) -> bool,
     ) -> Vec<usize> {
         let called = end.calls.iter().map(|call| call.action);
-        let mut needed: Vec<usize> = called.filter(|it| is_wanted(*it)).collect();
-        for &emitter in end.emitters.iter().filter(|it| is_wanted(**it)) {
+        let mut needed: Vec<usize> = called.filter(|action| is_wanted(*action)).collect();
+        for &emitter in end.emitters.iter().filter(|emitter| is_wanted(**emitter)) {
             self.banned = Some(emitter);
             let start = self.start(before, false);
             let without = end
                 .calls
                 .iter()
-                .try_fold(start, |point, it| self.take(&point, it));
+                .try_fold(start, |point, call| self.take(&point, call));
             if without.is_none_or(|point| point.distance != 0) {
                 needed.push(emitter);
             }
@@ -580,7 +591,7 @@ impl<'s, 'a> Search<'s, 'a> {
     pub(super) fn differences(&self, point: &Point) -> Vec<String> {
         let mut clauses = Vec::new();
         let symbols = self.evaluator.system.vocabulary.symbols.iter().enumerate();
-        for (id, symbol) in symbols.filter(|(_, it)| it.kind == Kind::Local) {
+        for (id, symbol) in symbols.filter(|(_, symbol)| symbol.kind == Kind::Local) {
             let ours = &point.tables[id];
             let goal = &self.goal[id];
             for row in goal.rows().filter(|row| !ours.has(row)) {
@@ -628,9 +639,11 @@ impl<'s, 'a> Search<'s, 'a> {
             .filter(|_| point.missing.len() == point.distance)?;
         let missing = self.goal[id].row(row);
         let differences = |row: &[Value]| row.iter().zip(missing).filter(|(a, b)| a != b).count();
-        let similar = point.tables[id].rows().filter(|row| differences(row) == 1);
-        // The first argument is usually the node that has said it.
-        let similar = similar.max_by_key(|row| row.first() == missing.first())?;
+        let similar = point.tables[id]
+            .rows()
+            .filter(|row| differences(row) == 1)
+            // The first argument is usually the node that has said it.
+            .max_by_key(|row| row.first() == missing.first())?;
         Some(self.show(id, similar))
     }
 
@@ -668,9 +681,9 @@ impl Scoring<'_> {
                     fact.cmp(&id).then_with(of_rows)
                 };
                 let missing = &self.point.missing;
-                let is_met = missing[missing.partition_point(|it| order(it).is_lt())..]
+                let is_met = missing[missing.partition_point(|entry| order(entry).is_lt())..]
                     .iter()
-                    .take_while(|it| order(it).is_eq())
+                    .take_while(|entry| order(entry).is_eq())
                     .any(|(_, wanted)| covers_row(columns(symbol), row, goal.row(*wanted)));
                 i64::from(is_met)
             }

@@ -14,7 +14,9 @@ pub(super) fn columns(symbol: &Symbol) -> &[Column] {
 
 /// The number of columns before the first one with a range.
 pub(super) fn exact_count(columns: &[Column]) -> usize {
-    let exact = columns.iter().take_while(|it| it.extent == Extent::Exact);
+    let exact = columns
+        .iter()
+        .take_while(|column| column.extent == Extent::Exact);
     exact.count()
 }
 
@@ -227,7 +229,7 @@ impl Table {
         // A range that ends below the value cannot include it.
         let is_up_to = columns
             .get(exact)
-            .is_some_and(|it| it.extent == Extent::UpTo);
+            .is_some_and(|column| column.extent == Extent::UpTo);
         self.rows_from(&row[..exact + usize::from(is_up_to)])
             .take_while(|given| is_same(&given[..exact], &row[..exact]))
             .any(|given| covers_row(columns, given, row))
@@ -276,7 +278,7 @@ impl Table {
             (self.earlier.len(), self.last.len)
         } else {
             let place = self.rows_from(row);
-            if place.peek().is_some_and(|it| is_same(it, row)) {
+            if place.peek().is_some_and(|other| is_same(other, row)) {
                 return;
             }
             (place.page, place.index)

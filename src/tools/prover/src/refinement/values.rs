@@ -1,4 +1,5 @@
-//! The values that an abstraction gives to the members of sorts.
+//! The values by which an abstraction (a refinement mapping) represents the members of sorts, which
+//! are the types of a specification.
 
 use std::hash::Hash;
 
@@ -42,7 +43,7 @@ pub(super) fn member(sort: &Sort, value: Value, user: &str) -> Result<Value, Str
         return Ok(value);
     }
     let position = sort.values.iter().position(|name| hashed(name) == value);
-    position.map(|it| it as Value).ok_or_else(|| {
+    position.map(|position| position as Value).ok_or_else(|| {
         format!(
             "gives `{user}` a value that `{}` lacks: give one of the names {:?}, or its position \
              from 0 on",

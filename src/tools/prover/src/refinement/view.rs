@@ -1,4 +1,5 @@
-//! The two things that an abstraction writes: views, and suggested actions.
+//! The two outputs of an abstraction (a refinement mapping): *views*, which are a node's state in
+//! the terms of the specification, and suggested actions.
 
 use quorate_machine::NodeId;
 
@@ -36,7 +37,8 @@ impl<'a> View<'a> {
         arguments.with_values(|row| self.add(Kind::Local, name, row));
     }
 
-    /// Adds a fact, such as `view.fact("vote", (from, term, to))`.
+    /// Adds a fact, such as `view.fact("vote", (from, term, to))`. A fact is a relation of the
+    /// specification that all nodes share, and that never becomes false again.
     pub fn fact(&mut self, name: &str, arguments: impl Arguments) {
         arguments.with_values(|row| self.add(Kind::Fact, name, row));
     }
@@ -61,7 +63,7 @@ impl<'a> View<'a> {
         if columns.len() != row.len() {
             let sorts = columns
                 .iter()
-                .map(|it| &*vocabulary.sorts[it.sort].name)
+                .map(|column| &*vocabulary.sorts[column.sort].name)
                 .collect::<Vec<_>>();
             let count = row.len();
             let sorts = sorts.join(", ");
@@ -97,7 +99,7 @@ impl<'a> View<'a> {
     /// Fails with the abstraction's first mistake.
     pub(super) fn finish(&self) -> Result<(), String> {
         let mistake = self.mistake.as_ref();
-        mistake.map_or(Ok(()), |it| Err(format!("its abstraction {it}")))
+        mistake.map_or(Ok(()), |mistake| Err(format!("its abstraction {mistake}")))
     }
 
     /// One table for each symbol of the specification.
@@ -152,14 +154,17 @@ impl<'a> Suggestions<'a> {
     fn add(&mut self, name: &str, arguments: &[Value]) {
         let arguments = [&[self.node.value()], arguments].concat();
         let mut actions = self.system.actions.iter();
-        match actions.position(|it| it.name == name && it.parameters.len() == arguments.len()) {
+        match actions
+            .position(|action| action.name == name && action.parameters.len() == arguments.len())
+        {
             Some(action) => {
                 let vocabulary = &self.system.vocabulary;
                 let parameters = self.system.actions[action].parameters.iter();
-                let sorts = parameters.map(|it| &vocabulary.sorts[vocabulary.sort_of(*it)]);
+                let sorts =
+                    parameters.map(|parameter| &vocabulary.sorts[vocabulary.sort_of(*parameter)]);
                 let members = sorts
                     .zip(arguments)
-                    .map(|(sort, it)| member(sort, it, name));
+                    .map(|(sort, argument)| member(sort, argument, name));
                 match members.collect() {
                     Ok(arguments) => self.calls.push(Call { action, arguments }),
                     Err(mistake) => self.mistake = Some(format!("its abstraction {mistake}")),

@@ -15,7 +15,7 @@ const SIZE_MAX: usize = 7;
 /// The solver leaves a question open after this many conflicts.
 const CONFLICTS_MAX: u64 = 5_000;
 
-/// The axioms of an instance, in a solver.
+/// The axioms of an instance (a specification whose sorts have fixed sizes), in a SAT solver.
 pub(crate) struct Axioms {
     pub sat: Sat,
 }
@@ -90,7 +90,7 @@ impl Axioms {
         }
         let literals = bits.into_iter();
         literals
-            .map(|it| self.sat.literal(&instance.circuit, it))
+            .map(|bit| self.sat.literal(&instance.circuit, bit))
             .collect()
     }
 
@@ -134,12 +134,13 @@ impl Axioms {
         } else {
             self.mixtures(instance)
         };
-        literals.extend(wishes.iter().filter_map(|it| self.sat.known(it.bit())));
+        literals.extend(wishes.iter().filter_map(|wish| self.sat.known(wish.bit())));
         if !self.sat.solve_granting(&mut literals) {
             return None;
         }
         let mut state = vec![false; instance.atoms];
-        // The solver does not know the atoms that no axiom mentions, and those get their wish.
+        // The solver does not know the atoms that no axiom mentions, so those get their preferred
+        // values.
         for wish in &wishes {
             state[wish.atom] = wish.truth;
         }
@@ -152,7 +153,8 @@ impl Axioms {
     }
 }
 
-/// The truth that an atom should have, unless the axioms and the wishes of lower ranks forbid it.
+/// A soft constraint: the truth value that an atom should have, unless the axioms and the wishes of
+/// lower ranks forbid it.
 struct Wish {
     rank: i32,
     atom: usize,
@@ -216,16 +218,19 @@ fn memberships(system: &System) -> BTreeSet<SymbolId> {
             };
             let nodes: Vec<Term> = variables
                 .iter()
-                .filter(|it| system.vocabulary.sort_of(**it) == NODE)
-                .map(|it| Term::Variable(*it))
+                .filter(|variable| system.vocabulary.sort_of(**variable) == NODE)
+                .map(|variable| Term::Variable(*variable))
                 .collect();
-            body.mentions(&mut |it| {
-                let symbol = &system.vocabulary.symbols[it.symbol];
+            body.mentions(&mut |mention| {
+                let symbol = &system.vocabulary.symbols[mention.symbol];
                 let is_binary = !symbol.is_function && symbol.columns.len() == 2;
-                let has_other_sort = symbol.columns.iter().any(|it| it.sort != NODE);
-                let has_witness = it.arguments.iter().any(|it| nodes.contains(it));
-                if it.is_positive && is_binary && has_other_sort && has_witness {
-                    found.insert(it.symbol);
+                let has_other_sort = symbol.columns.iter().any(|column| column.sort != NODE);
+                let has_witness = mention
+                    .arguments
+                    .iter()
+                    .any(|argument| nodes.contains(argument));
+                if mention.is_positive && is_binary && has_other_sort && has_witness {
+                    found.insert(mention.symbol);
                 }
             });
         });
@@ -270,9 +275,9 @@ fn allows(system: &System, sizes: &[usize], cluster: Cluster) -> bool {
 pub(crate) fn least(system: &System, cluster: Cluster) -> Option<Vec<usize>> {
     let sorts = &system.vocabulary.sorts;
     let uniform = |nodes: usize, others: usize| {
-        let sizes = sorts.iter().map(|it| {
-            if it.is_enumeration() {
-                it.values.len()
+        let sizes = sorts.iter().map(|sort| {
+            if sort.is_enumeration() {
+                sort.values.len()
             } else {
                 others
             }
@@ -282,15 +287,15 @@ pub(crate) fn least(system: &System, cluster: Cluster) -> Option<Vec<usize>> {
     let sizes = 1..=SIZE_MAX;
     let mut candidates = sizes
         .clone()
-        .flat_map(|others| sizes.clone().map(move |it| (it, others)));
+        .flat_map(|others| sizes.clone().map(move |nodes| (nodes, others)));
     let (nodes, others) =
         candidates.find(|&(nodes, others)| allows(system, &uniform(nodes, others), cluster))?;
     let mut least = uniform(nodes, others);
-    for sort in (0..sorts.len()).filter(|it| !sorts[*it].is_enumeration()) {
+    for sort in (0..sorts.len()).filter(|sort| !sorts[*sort].is_enumeration()) {
         let mut smaller =
-            (1..least[sort]).map(|it| [&least[..sort], &[it], &least[sort + 1..]].concat());
+            (1..least[sort]).map(|size| [&least[..sort], &[size], &least[sort + 1..]].concat());
         least = smaller
-            .find(|it| allows(system, it, cluster))
+            .find(|sizes| allows(system, sizes, cluster))
             .unwrap_or(least);
     }
     Some(least)

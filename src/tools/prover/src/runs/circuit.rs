@@ -149,5 +149,5 @@ pub(crate) fn in_all_lanes(state: &[bool]) -> Vec<Lanes> {
 
 /// The state in one lane.
 pub(crate) fn of_lane(states: &[Lanes], lane: usize) -> Vec<bool> {
-    states.iter().map(|it| it >> lane & 1 == 1).collect()
+    states.iter().map(|lanes| lanes >> lane & 1 == 1).collect()
 }

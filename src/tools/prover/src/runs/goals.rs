@@ -1,4 +1,6 @@
-//! The states that runs are sought for.
+//! The goals of the search for runs: states whose reachability shows that a proof is not vacuous,
+//! or that a property is false. A *side of a choice* is a disjunct, however the disjunction is
+//! spelt: see `logic/decomposition.rs`.
 
 use super::circuit::Bit;
 use super::instance::{Instance, TooLarge};
@@ -14,7 +16,7 @@ pub(crate) enum Goal {
     Action(usize),
     /// The first `count` guards of an action hold.
     Guards { action: usize, count: usize },
-    /// A property has something to say.
+    /// A premise of a safety property holds, so the property is not vacuously true.
     Premise(Premise),
     /// An action is possible, and the update with this index would change the state.
     Change { action: usize, update: usize },
@@ -22,12 +24,13 @@ pub(crate) enum Goal {
     Alternative(Alternative),
     /// A relation holds for some row that lacks this value.
     OtherThan(Argument),
-    /// The property or the other invariant with this index is false.
+    /// The safety property or the other invariant with this index is false.
     Broken(usize),
 }
 
-/// A condition under which a property is one side of a choice away from being broken. `A & B -> C`
-/// has three: `A & B`, `A & !C` and `B & !C`. If one never holds, that side could as well be false.
+/// A condition under which a safety property is one side of a choice away from being broken.
+/// `A & B -> C` has three: `A & B`, `A & !C` and `B & !C`. If one never holds, that side could as
+/// well be false.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Premise {
     /// An index into [`System::invariants`].
@@ -70,13 +73,19 @@ pub(crate) struct Alarm {
 impl Alarm {
     /// The alarm that an update changes, if it changes one.
     fn of(update: &Update, alarms: &[Self]) -> Option<Self> {
-        alarms.iter().copied().find(|it| it.symbol == update.symbol)
+        alarms
+            .iter()
+            .copied()
+            .find(|alarm| alarm.symbol == update.symbol)
     }
 
     /// The alarm that an action raises whenever it is taken. Such an action must never happen.
     fn raised_by(action: &Action, alarms: &[Self]) -> Option<Self> {
-        let mut certain = action.updates.iter().filter(|it| it.is_always_true());
-        certain.find_map(|it| Self::of(it, alarms))
+        let mut certain = action
+            .updates
+            .iter()
+            .filter(|update| update.is_always_true());
+        certain.find_map(|update| Self::of(update, alarms))
     }
 }
 
@@ -89,29 +98,32 @@ impl Goal {
                 continue;
             }
             let mut effects = system.effects(action);
-            goals.push(if effects.any(|it| Alarm::of(it, alarms).is_none()) {
-                Self::Action(index)
-            } else {
-                let count = action.guards.len();
-                Self::Guards {
-                    action: index,
-                    count,
-                }
-            });
+            goals.push(
+                if effects.any(|update| Alarm::of(update, alarms).is_none()) {
+                    Self::Action(index)
+                } else {
+                    let count = action.guards.len();
+                    Self::Guards {
+                        action: index,
+                        count,
+                    }
+                },
+            );
         }
         goals
     }
 
-    /// The premises of all properties. The guards of an action that raises an alarm are a part of the
-    /// property, so all but any one of them are a premise too.
+    /// The premises of all safety properties. The guards of an action that raises an alarm are a
+    /// part of the property, so all but any one of them are a premise too.
     pub(crate) fn premises(system: &System, alarms: &[Alarm]) -> Vec<Self> {
         let mut goals = Vec::new();
         let invariants = system.invariants.iter().enumerate();
-        for (property, invariant) in invariants.filter(|(_, it)| it.is_safety) {
+        for (property, invariant) in invariants.filter(|(_, invariant)| invariant.is_safety) {
             let mut demands = invariant.formula.body.demands();
             for action in &system.actions {
-                if Alarm::raised_by(action, alarms).is_some_and(|it| it.property == property) {
-                    let guards = action.guards.iter().map(|it| it.formula.clone());
+                if Alarm::raised_by(action, alarms).is_some_and(|alarm| alarm.property == property)
+                {
+                    let guards = action.guards.iter().map(|guard| guard.formula.clone());
                     demands.extend(Formula::And(guards.collect()).negated().demands());
                 }
             }
@@ -178,8 +190,8 @@ impl Goal {
             if declared.is_function || declared.kind == Kind::Immutable || is_alarm {
                 continue;
             }
-            for (column, it) in declared.columns.iter().enumerate() {
-                let sort = &system.vocabulary.sorts[it.sort];
+            for (column, declaration) in declared.columns.iter().enumerate() {
+                let sort = &system.vocabulary.sorts[declaration.sort];
                 let named = sort.values.len().max(usize::from(sort.is_ordered));
                 goals.extend((0..named).map(|value| {
                     Self::OtherThan(Argument {
@@ -238,17 +250,21 @@ impl Goal {
         let moves =
             |action: &usize| transitions.moves[transitions.of_action[*action].clone()].iter();
         match self {
-            Self::Action(action) => Ok(moves(action).map(|it| it.has_effect).collect()),
+            Self::Action(action) => Ok(moves(action)
+                .map(|transition| transition.has_effect)
+                .collect()),
             Self::Guards { action, count } => {
                 let action = &system.actions[*action];
-                let guards = action.guards[..*count].iter().map(|it| it.formula.clone());
+                let guards = action.guards[..*count]
+                    .iter()
+                    .map(|guard| guard.formula.clone());
                 instance.truths(&action.parameters, &Formula::And(guards.collect()))
             }
             Self::Premise(premise) => instance.truths(&premise.variables, &premise.formula),
             Self::Change { action, update } => {
                 let update = &system.actions[*action].updates[*update];
                 moves(action)
-                    .map(|it| changes(instance, it, update))
+                    .map(|transition| changes(instance, transition, update))
                     .collect()
             }
             Self::Alternative(alternative) => {

@@ -48,7 +48,7 @@ impl Table {
 /// All rows of numbers below these sizes, in lexicographic order.
 pub fn rows(sizes: Vec<usize>) -> impl Iterator<Item = Vec<usize>> {
     std::iter::successors(Some(vec![0; sizes.len()]), move |row| {
-        let column = (0..row.len()).rfind(|it| row[*it] + 1 < sizes[*it])?;
+        let column = (0..row.len()).rfind(|column| row[*column] + 1 < sizes[*column])?;
         let mut next = row.clone();
         next[column] += 1;
         next[column + 1..].fill(0);
@@ -89,7 +89,15 @@ impl<'a> Instance<'a> {
             .vocabulary
             .symbols
             .iter()
-            .map(|it| table(it.columns.iter().map(|it| sizes[it.sort]).collect()))
+            .map(|symbol| {
+                table(
+                    symbol
+                        .columns
+                        .iter()
+                        .map(|column| sizes[column.sort])
+                        .collect(),
+                )
+            })
             .collect();
         let sets = (0..sizes[NODE]).fold(1_usize, |sets, _| sets.saturating_mul(2));
         let quorums = system
@@ -129,7 +137,7 @@ impl<'a> Instance<'a> {
         Ok(())
     }
 
-    /// Allows as much work again, to tell a run that has been found.
+    /// Allows as much work again, to print a run that has been found.
     pub(crate) fn renew_budget(&mut self) {
         self.work = 0;
     }
@@ -158,7 +166,9 @@ impl<'a> Instance<'a> {
         let tables = self.tables();
         let circuit = &mut self.circuit;
         let mut rules = Vec::new();
-        for (_, table) in tables.filter(|(it, _)| it.is_function && is_included(it.kind)) {
+        for (_, table) in
+            tables.filter(|(symbol, _)| symbol.is_function && is_included(symbol.kind))
+        {
             let results = table.shape[table.shape.len() - 1];
             for first in table.atoms().step_by(results) {
                 let mut has_result = Bit::FALSE;
@@ -302,7 +312,7 @@ impl<'a> Instance<'a> {
         let circuit = &mut self.circuit;
         let table = &self.quorums[quorum.kind];
         Ok((0..sets)
-            .map(|it| look_up(circuit, table, &cases, it))
+            .map(|set| look_up(circuit, table, &cases, set))
             .collect())
     }
 
@@ -370,7 +380,7 @@ pub(crate) fn implied_atoms(symbol: &Symbol, table: &Table, row: &[usize]) -> Ve
         let value = match column.extent {
             Extent::Exact => None,
             Extent::UpTo => row[place].checked_sub(1),
-            Extent::From => Some(row[place] + 1).filter(|it| *it < table.shape[place]),
+            Extent::From => Some(row[place] + 1).filter(|next| *next < table.shape[place]),
         };
         Some(table.atom(&[&row[..place], &[value?], &row[place + 1..]].concat()))
     });

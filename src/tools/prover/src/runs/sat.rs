@@ -3,7 +3,7 @@
 use batsat::{Callbacks, ClauseKind, Lit, Solver, SolverInterface, SolverOpts, lbool};
 
 use super::circuit::{Bit, Circuit};
-use crate::meter::Meter;
+use crate::work_meter::Meter;
 
 // Rough costs of the solver's operations, in steps of work.
 const STEPS_PER_PROPAGATION: u64 = 1;
@@ -149,8 +149,9 @@ impl Sat {
         (answer != lbool::UNDEF).then_some(answer == lbool::TRUE)
     }
 
-    /// Finds a solution that grants many wishes, above all the first ones, and leaves only those in
-    /// `wishes`. Returns false if there is no solution, or if that is too hard to tell.
+    /// Finds a solution that satisfies many `wishes` (soft constraints), above all the first ones,
+    /// and leaves only those in `wishes`. Returns false if there is no solution, or if that is too
+    /// hard to tell.
     pub(crate) fn solve_granting(&mut self, wishes: &mut Vec<Lit>) -> bool {
         while let Some(is_solved) = self.solve(wishes) {
             if is_solved {
@@ -170,7 +171,7 @@ impl Sat {
     /// order.
     pub(crate) fn solve_preferring(&mut self, mut assumed: Vec<Lit>, wishes: &[Lit]) {
         let truths =
-            |sat: &Self| -> Vec<bool> { wishes.iter().map(|it| sat.is_true(*it)).collect() };
+            |sat: &Self| -> Vec<bool> { wishes.iter().map(|wish| sat.is_true(*wish)).collect() };
         let mut is_granted = truths(self);
         for (place, wish) in wishes.iter().enumerate() {
             assumed.push(*wish);

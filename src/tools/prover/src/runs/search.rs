@@ -1,4 +1,6 @@
-//! Seeks runs for some goals, in one small instance after the other.
+//! Searches for runs that reach some goals, in one small *instance* (a specification whose sorts
+//! have fixed sizes) after the other. A *written run* is a `run` line of the proof, which names the
+//! actions to take.
 
 use std::rc::Rc;
 
@@ -10,7 +12,7 @@ use super::goals::Goal;
 use super::instance::{Instance, TooLarge};
 use super::simulation::{self, Simulation};
 use super::transitions::{Trace, Transitions};
-use super::written::{TooHard, Unrolling};
+use super::written_runs::{TooHard, Unrolling};
 use crate::logic::{NODE, System};
 
 /// The most batches of runs in one instance.
@@ -57,10 +59,10 @@ impl Found {
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Purpose {
-    /// To show that a proof says something. Only the runs of realistic clusters count, which have
+    /// To show that a proof is not vacuous. Only the runs of realistic clusters count, which have
     /// faulty nodes and real majorities.
     Evidence,
-    /// To break a property.
+    /// To break a safety property.
     Refutation,
 }
 
@@ -357,7 +359,7 @@ impl<'a> Model<'a> {
         let transitions = Transitions::new(&mut instance)?;
         let goals = goals
             .iter()
-            .map(|it| it.bit(&mut instance, &transitions))
+            .map(|goal| goal.bit(&mut instance, &transitions))
             .collect::<Result<_, _>>()?;
         let model = Model {
             instance,
@@ -367,7 +369,8 @@ impl<'a> Model<'a> {
         Ok((model, axioms))
     }
 
-    /// The truth of every wire in one state, the same in all lanes.
+    /// The truth of every wire of the circuit in one state, the same in all 64 lanes (bits of a
+    /// word).
     pub(super) fn wires(&self, state: &[bool]) -> Vec<Lanes> {
         let circuit = &self.instance.circuit;
         let mut wires = Vec::new();
@@ -380,7 +383,7 @@ impl<'a> Model<'a> {
         let wires = self.wires(immutable);
         let initial = self.transitions.initial.iter();
         Trace {
-            start: initial.map(|it| it.read(&wires) != 0).collect(),
+            start: initial.map(|bit| bit.read(&wires) != 0).collect(),
             moves: Vec::new(),
         }
     }
@@ -433,16 +436,16 @@ impl<'a> Model<'a> {
             };
             let skipping = place
                 .checked_sub(offset)
-                .map(|it| it / width)
-                .filter(|it| *it < LANES)
-                .map_or(0, |it| 1 << it);
+                .map(|distance| distance / width)
+                .filter(|lane| *lane < LANES)
+                .map_or(0, |lane| 1 << lane);
             let next = &self.transitions.moves[*index];
             let lanes = next.is_useful.read(&wires) & !skipping & !has_arrived;
             next.apply(lanes, &wires, &mut states);
             each_lane(lanes).for_each(|lane| taken[lane].push(*index));
         }
         let runs = each_lane(has_arrived).map(|lane| &taken[lane]);
-        let moves = runs.min_by_key(|it| it.len())?.clone();
+        let moves = runs.min_by_key(|run| run.len())?.clone();
         let start = Rc::clone(&of.start);
         (moves.len() < of.moves.len()).then_some(Trace { start, moves })
     }

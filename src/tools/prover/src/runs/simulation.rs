@@ -1,9 +1,11 @@
-//! Random runs of an instance, 64 at a time.
+//! Random runs of an instance (a specification whose sorts have fixed sizes), 64 at a time: each in
+//! one bit, or *lane*, of a machine word.
 //!
-//! Moves that are drawn with equal chances would mostly raise terms and start elections, and never
-//! commit anything. So each run has tastes of its own, which change from time to time, as in Groce
-//! et al., "Swarm Testing", ISSTA 2012. And most runs go on from a state in which an earlier run
-//! saw something rare, as in Ecoffet et al., "First return, then explore", Nature 2021.
+//! *Moves* (actions with their arguments) that are drawn with equal chances would mostly raise
+//! terms and start elections, and never commit anything. So each run has its own weights for the
+//! actions, which change from time to time, as in Groce et al., "Swarm Testing", ISSTA 2012. And
+//! most runs go on from a state in which an earlier run saw something rare, as in Ecoffet et al.,
+//! "First return, then explore", Nature 2021.
 
 use std::rc::Rc;
 
@@ -16,7 +18,7 @@ use crate::logic::{Kind, NODE};
 
 /// The steps of a batch of runs.
 pub(crate) const STEPS: usize = 48;
-/// A run draws new tastes after this many steps.
+/// A run draws new weights after this many steps.
 const STEPS_PER_TASTE: usize = 16;
 
 /// A run, with its last state.
@@ -77,11 +79,14 @@ impl Simulation {
                 let is_fact = |symbol: usize| vocabulary.symbols[symbol].kind == Kind::Fact;
                 guard
                     .formula
-                    .mentions(&mut |it| reads_fact |= is_fact(it.symbol));
+                    .mentions(&mut |mention| reads_fact |= is_fact(mention.symbol));
             }
             reads_fact
         });
-        let shares = transitions.moves.iter().map(|it| share(instance, it));
+        let shares = transitions
+            .moves
+            .iter()
+            .map(|transition| share(instance, transition));
         Self {
             rng,
             origins: Vec::new(),
@@ -141,7 +146,7 @@ impl Simulation {
         let seen: Vec<&Landmark> = self
             .landmarks
             .iter()
-            .filter(|it| it.checkpoint.is_some())
+            .filter(|landmark| landmark.checkpoint.is_some())
             .collect();
         let mut batch = Batch {
             traces: Vec::new(),
@@ -193,12 +198,13 @@ impl Simulation {
     ) -> Vec<(usize, usize)> {
         // Some lanes may stray now and then, since the state that they head for may be unreachable.
         let may_stray = self.rng.u64(..) & self.rng.u64(..) & self.rng.u64(..) << 32;
-        let useful = |it: &Move| {
-            let lanes = it.is_useful.read(&self.wires) & batch.awake[it.arguments[0]];
+        let useful = |transition: &Move| {
+            let lanes =
+                transition.is_useful.read(&self.wires) & batch.awake[transition.arguments[0]];
             let Some(heading) = heading.filter(|_| lanes != 0) else {
                 return lanes;
             };
-            let astray = it
+            let astray = transition
                 .changes
                 .iter()
                 .filter(|(atom, _)| heading.is_astray[*atom]);
@@ -210,7 +216,7 @@ impl Simulation {
         let mut actions = Lottery::new();
         for (action, moves) in transitions.of_action.iter().enumerate() {
             let moves = transitions.moves[moves.clone()].iter();
-            for lane in each_lane(moves.fold(0, |lanes, it| lanes | useful(it))) {
+            for lane in each_lane(moves.fold(0, |lanes, transition| lanes | useful(transition))) {
                 actions.enter(lane, action, batch.weights[action][lane], &mut self.rng);
             }
         }
@@ -236,7 +242,7 @@ impl Simulation {
         // they have used up fewer of the few terms and indices.
         let trace = &batch.traces[lane];
         let kept = landmark.checkpoint.as_ref();
-        let is_shorter = kept.is_none_or(|it| trace.moves.len() < it.trace.moves.len());
+        let is_shorter = kept.is_none_or(|previous| trace.moves.len() < previous.trace.moves.len());
         if is_shorter || self.rng.u32(..landmark.visits) < 2 {
             let trace = trace.clone();
             let state = of_lane(&batch.states, lane);

@@ -1,4 +1,5 @@
-//! The initial state and the moves of an instance.
+//! The initial state and the transitions of an *instance*: a specification whose sorts have fixed
+//! sizes. A *move* is an action with its arguments.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -38,7 +39,8 @@ impl Move {
         }
     }
 
-    /// Makes the move in some lanes. `wires` are those of the states before any lane has moved.
+    /// Makes the move in some lanes, that is, in some of the 64 states that are evaluated at once.
+    /// `wires` are those of the states before any lane has moved.
     pub(crate) fn apply(&self, lanes: Lanes, wires: &[Lanes], states: &mut [Lanes]) {
         for (atom, truth) in &self.changes {
             states[*atom] = states[*atom] & !lanes | truth.read(wires) & lanes;
@@ -117,7 +119,7 @@ impl Move {
 /// The condition that one of an action's assignments and `emit`s applies.
 fn has_effect(system: &System, action: &Action) -> Formula {
     let effects = system.effects(action);
-    let conditions: Vec<Formula> = effects.map(|it| it.condition.clone()).collect();
+    let conditions: Vec<Formula> = effects.map(|update| update.condition.clone()).collect();
     if conditions.is_empty() || conditions.contains(&Formula::TRUE) {
         return Formula::TRUE;
     }
@@ -218,7 +220,7 @@ fn covered_atoms(instance: &Instance<'_>, update: &Update, arguments: &[usize]) 
         let row = offsets
             .iter()
             .zip(&ranges)
-            .map(|(it, range)| range.start + it);
+            .map(|(offset, range)| range.start + offset);
         table.atom(&row.collect::<Vec<_>>())
     });
     atoms.collect()

@@ -1,4 +1,5 @@
-//! Shows that each property owes something to the guards, by a run that breaks it without them.
+//! Shows that each safety property depends on the guards, by a run that breaks it without
+//! them.
 //!
 //! A property that holds whatever the nodes do says nothing about the protocol. That is so if it is
 //! always true, if it speaks of a value that no action assigns, or if a ghost that it reads is
@@ -15,13 +16,13 @@ use crate::logic::{
 use crate::report::Failure;
 use crate::source::Source;
 
-/// A failure for each property of which no run breaks some part, even without the guards.
+/// A failure for each safety property of which no run breaks some part, even without the guards.
 pub(crate) fn failures(source: &Source, system: &System, alarms: &[Alarm]) -> Vec<Failure> {
     let unguarded = without_guards(system, alarms);
     let goals: Vec<Goal> = (0..unguarded.invariants.len()).map(Goal::Broken).collect();
     let mut search = Search::new(&unguarded, Purpose::Refutation);
     search.add_goals(goals.iter().cloned());
-    // Without guards, most promises break within three steps of the smallest cluster.
+    // Without guards, most safety properties break within three steps of the smallest cluster.
     let smallest_first = [&[shape(2, 2, 2, false)], FOR_BUGS.as_slice()].concat();
     search.explore(&shapes(system, &smallest_first), &|search| {
         goals.iter().all(|goal| search.has_reached(goal))
@@ -29,9 +30,9 @@ pub(crate) fn failures(source: &Source, system: &System, alarms: &[Alarm]) -> Ve
     let demands = unguarded.invariants.iter().zip(&goals);
     let mut unbroken: Vec<&NamedFormula> = demands
         .filter(|(_, goal)| !search.has_reached(goal))
-        .map(|(it, _)| &it.formula)
+        .map(|(invariant, _)| &invariant.formula)
         .collect();
-    unbroken.dedup_by_key(|it| &it.name);
+    unbroken.dedup_by_key(|formula| &formula.name);
     let failures = unbroken
         .iter()
         .map(|demand| failure(source, system, demand, search.gave_up()));
@@ -45,7 +46,7 @@ fn failure(
     gave_up: Option<GaveUp>,
 ) -> Failure {
     let name = &demand.name;
-    let mut wholes = system.invariants.iter().map(|it| &it.formula);
+    let mut wholes = system.invariants.iter().map(|invariant| &invariant.formula);
     let is_whole = wholes.any(|whole| whole.name == *name && whole.body == demand.body);
     let (what, remedy) = if is_whole {
         ("", "write `by construction` after the property")
@@ -72,12 +73,14 @@ fn failure(
 }
 
 /// The system in which each action is always possible, and may take any branch of its `if`s. Its
-/// invariants are the demands of the properties. It keeps only the updates that those depend on,
-/// which makes it small, and keeps random runs from wasting their steps.
+/// invariants are the demands of the safety properties. It keeps only the updates that those depend
+/// on, which makes it small, and keeps random runs from wasting their steps.
 fn without_guards(system: &System, alarms: &[Alarm]) -> System {
     let mut demands = Vec::new();
     let properties = system.invariants.iter().enumerate();
-    for (index, property) in properties.filter(|(_, it)| it.is_safety && !it.is_by_construction) {
+    for (index, property) in
+        properties.filter(|(_, invariant)| invariant.is_safety && !invariant.is_by_construction)
+    {
         let own = alarms.iter().filter(|alarm| alarm.property == index);
         let of_alarms = own.flat_map(|alarm| demands_of_ghost(system, alarm.symbol));
         for body in property.formula.body.demands().into_iter().chain(of_alarms) {
@@ -92,8 +95,8 @@ fn without_guards(system: &System, alarms: &[Alarm]) -> System {
     let mut branches = Vec::new();
     for action in &system.actions {
         let mut updates = action.updates.clone();
-        updates.retain(|it| relevant.contains(&it.symbol));
-        branches.extend(each_branch(system, &updates).map(|it| unguarded(action, it)));
+        updates.retain(|update| relevant.contains(&update.symbol));
+        branches.extend(each_branch(system, &updates).map(|branch| unguarded(action, branch)));
         actions.push(unguarded(action, updates));
     }
     // The branches come last, since written runs name the actions by their indices.
@@ -105,12 +108,12 @@ fn without_guards(system: &System, alarms: &[Alarm]) -> System {
     }
 }
 
-/// If several conditions raise a ghost that is promised to stay false, the demands that none of
-/// them holds. Each is a part of the property, which one live condition must not excuse.
+/// If several conditions raise a ghost that must stay false, returns the demands that none of
+/// them holds. Each is a part of the safety property, and must be breakable by itself.
 fn demands_of_ghost(system: &System, alarm: SymbolId) -> Vec<Formula> {
     let mut demands = Vec::new();
-    let updates = system.actions.iter().flat_map(|it| &it.updates);
-    for update in updates.filter(|it| it.symbol == alarm) {
+    let updates = system.actions.iter().flat_map(|action| &action.updates);
+    for update in updates.filter(|update| update.symbol == alarm) {
         if let Assigned::Formula(value) = &update.value {
             let raises = Formula::And(vec![update.condition.clone(), value.clone()]);
             demands.extend(raises.negated().demands());
@@ -119,7 +122,7 @@ fn demands_of_ghost(system: &System, alarm: SymbolId) -> Vec<Formula> {
     // In `twice := twice | F`, the first side only keeps the alarm raised.
     demands.retain(|demand| {
         let mut reads_alarm = false;
-        demand.mentions(&mut |it| reads_alarm |= it.symbol == alarm);
+        demand.mentions(&mut |mention| reads_alarm |= mention.symbol == alarm);
         !reads_alarm
     });
     if demands.len() < 2 || system.vocabulary.symbols[alarm].kind != Kind::Ghost {
@@ -133,14 +136,14 @@ fn relevant_symbols(system: &System, demands: &[Invariant]) -> BTreeSet<SymbolId
     let mut pending = Vec::new();
     for demand in demands {
         let body = &demand.formula.body;
-        body.mentions(&mut |it| pending.push(it.symbol));
+        body.mentions(&mut |mention| pending.push(mention.symbol));
     }
     let mut relevant = BTreeSet::new();
     while let Some(symbol) = pending.pop() {
         if relevant.insert(symbol) {
-            let updates = system.actions.iter().flat_map(|it| &it.updates);
-            for update in updates.filter(|it| it.symbol == symbol) {
-                update.mentions(&mut |it| pending.push(it.symbol));
+            let updates = system.actions.iter().flat_map(|action| &action.updates);
+            for update in updates.filter(|update| update.symbol == symbol) {
+                update.mentions(&mut |mention| pending.push(mention.symbol));
             }
         }
     }
@@ -149,11 +152,11 @@ fn relevant_symbols(system: &System, demands: &[Invariant]) -> BTreeSet<SymbolId
 
 /// For each branch of an action's `if`s, and for none, the updates that apply there, without their
 /// conditions. `if F { S }` is only another way to write `require F  S`. The `if`s of ghosts stay:
-/// they belong to the property, and not to the protocol.
+/// they belong to the safety property, and not to the protocol.
 fn each_branch(system: &System, updates: &[Update]) -> impl Iterator<Item = Vec<Update>> {
-    let is_ghost = |it: &Update| system.vocabulary.symbols[it.symbol].kind == Kind::Ghost;
+    let is_ghost = |update: &Update| system.vocabulary.symbols[update.symbol].kind == Kind::Ghost;
     let mut paths: Vec<&[Formula]> = Vec::new();
-    for update in updates.iter().filter(|it| !is_ghost(it)) {
+    for update in updates.iter().filter(|update| !is_ghost(update)) {
         if !update.path().is_empty() && !paths.contains(&update.path()) {
             paths.push(update.path());
         }
@@ -163,8 +166,8 @@ fn each_branch(system: &System, updates: &[Update]) -> impl Iterator<Item = Vec<
     }
     paths.into_iter().map(move |path| {
         let mut taken = updates.to_vec();
-        taken.retain(|it| is_ghost(it) || path.starts_with(it.path()));
-        for update in taken.iter_mut().filter(|it| !is_ghost(it)) {
+        taken.retain(|update| is_ghost(update) || path.starts_with(update.path()));
+        for update in taken.iter_mut().filter(|update| !is_ghost(update)) {
             update.condition = Formula::TRUE;
         }
         taken
@@ -185,7 +188,9 @@ fn unguarded(action: &Action, updates: Vec<Update>) -> Action {
     let parameters = action.parameters.iter().copied();
     Action {
         name: action.name.clone(),
-        parameters: parameters.filter(|it| used.contains(it)).collect(),
+        parameters: parameters
+            .filter(|parameter| used.contains(parameter))
+            .collect(),
         guards: Vec::new(),
         updates,
         lemmas: Vec::new(),

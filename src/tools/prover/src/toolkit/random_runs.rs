@@ -1,4 +1,6 @@
-//! Runs one instance at random, and notes the truths of some predicates in the states it reaches.
+//! Runs one instance (a specification whose sorts have fixed sizes) at random, and records the
+//! truth values of some predicates in the states it reaches. 64 runs are made at once, each in one
+//! bit, or *lane*, of a machine word.
 
 use fastrand::Rng;
 
@@ -9,10 +11,10 @@ use crate::runs::axioms::Axioms;
 use crate::runs::circuit::{Bit, Lanes, in_all_lanes};
 use crate::runs::goals::Goal;
 use crate::runs::instance::{Instance, TooLarge};
+use crate::runs::run_text;
 use crate::runs::search::Model;
 use crate::runs::simulation::{Heading, STEPS, Simulation};
 use crate::runs::transitions::Trace;
-use crate::runs::wording;
 use crate::source::Source;
 use crate::specification::Specification;
 
@@ -48,7 +50,7 @@ struct Observation {
     block: Block,
 }
 
-/// A run that breaks a property or an invariant.
+/// A run that breaks a safety property or an invariant.
 struct Violation {
     /// An index into [`System::invariants`].
     invariant: usize,
@@ -116,7 +118,7 @@ impl<'a> RandomRuns<'a> {
     ///
     /// # Errors
     ///
-    /// If a run breaks a property or an invariant.
+    /// If a run breaks a safety property or an invariant.
     pub fn sample(&mut self) -> Result<Vec<Block>, Box<Failure>> {
         let mut observations = Vec::new();
         for batch in 0..BATCHES {
@@ -126,8 +128,11 @@ impl<'a> RandomRuns<'a> {
             // Consecutive states differ little, so every other one is enough.
             observations.extend(self.run(None, |steps| steps % 2 == batch % 2)?);
         }
-        observations.sort_by_key(|it| it.steps);
-        Ok(observations.into_iter().map(|it| it.block).collect())
+        observations.sort_by_key(|observation| observation.steps);
+        Ok(observations
+            .into_iter()
+            .map(|observation| observation.block)
+            .collect())
     }
 
     fn draw_initial_state(&mut self, is_realistic: bool) {
@@ -144,7 +149,7 @@ impl<'a> RandomRuns<'a> {
     ///
     /// # Errors
     ///
-    /// If a run breaks a property or an invariant.
+    /// If a run breaks a safety property or an invariant.
     pub fn sample_near(&mut self, state: &State) -> Result<Vec<Block>, Box<Failure>> {
         let instance = &self.model.instance;
         let mut is_astray = vec![false; instance.atoms];
@@ -160,7 +165,10 @@ impl<'a> RandomRuns<'a> {
             is_astray,
         };
         let observations = self.run(Some(&heading), |_| true)?;
-        Ok(observations.into_iter().map(|it| it.block).collect())
+        Ok(observations
+            .into_iter()
+            .map(|observation| observation.block)
+            .collect())
     }
 
     /// Makes one batch of runs, and observes them after the wanted numbers of steps.
@@ -202,7 +210,7 @@ impl<'a> RandomRuns<'a> {
     fn failure(&mut self, Violation { invariant, trace }: Violation) -> Failure {
         let trace = self.model.shorten(trace, self.model.goals[invariant]);
         let goal = Goal::Broken(invariant);
-        let run = wording::tell(self.source, &mut self.model, trace, &goal);
+        let run = run_text::tell(self.source, &mut self.model, trace, &goal);
         let is_property = self.model.instance.system.invariants[invariant].is_safety;
         Failure::of_run(run, is_property)
     }

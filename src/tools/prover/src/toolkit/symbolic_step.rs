@@ -1,4 +1,5 @@
-//! All steps of one instance at once, in a SAT solver.
+//! The transition relation of one instance (a specification whose sorts have fixed sizes), encoded
+//! for a SAT solver.
 
 /// A variable of the SAT solver, or its negation.
 pub use batsat::Lit;
@@ -9,7 +10,7 @@ use crate::runs::circuit::{Bit, Circuit};
 use crate::runs::instance::{Instance, Table, TooLarge, implied_atoms};
 use crate::runs::sat::{CircuitCopy, Sat};
 use crate::runs::transitions::{Move, Transitions};
-use crate::runs::written::take_one;
+use crate::runs::written_runs::take_one;
 
 /// The solver leaves a question open after this many conflicts, which take a few seconds.
 const CONFLICTS_MAX: u64 = 50_000;
@@ -47,7 +48,8 @@ pub struct SymbolicStep {
     predicates: Vec<Bit>,
     is_init: Lit,
     choices: Vec<Choice>,
-    /// The literals that each atom is as in an empty state, the most telling ones first.
+    /// For each atom, the literal which says that the atom has its value of an empty state. The
+    /// most important ones come first.
     blanks: Vec<Lit>,
 }
 
@@ -90,7 +92,7 @@ impl SymbolicStep {
             transitions
                 .moves
                 .iter()
-                .filter(|it| is_canonical(system, it)),
+                .filter(|transition| is_canonical(system, transition)),
         );
         let mut atoms_after = atoms_before.clone();
         let numbered = moves.iter().copied().enumerate();
@@ -126,7 +128,7 @@ impl SymbolicStep {
         })
     }
 
-    /// The truth of the property or invariant with this index into [`System::invariants`].
+    /// The truth of the safety property or invariant with this index into [`System::invariants`].
     pub fn invariant(&self, index: usize) -> BeforeAndAfter<Lit> {
         self.invariants[index]
     }
@@ -148,7 +150,10 @@ impl SymbolicStep {
 
     /// The assumptions that rule out every action but this one.
     pub fn no_action_but(&self, action: usize) -> impl Iterator<Item = Lit> {
-        let others = self.choices.iter().filter(move |it| it.action != action);
+        let others = self
+            .choices
+            .iter()
+            .filter(move |choice| choice.action != action);
         others.map(|other| !other.is_taken)
     }
 
@@ -157,7 +162,7 @@ impl SymbolicStep {
         self.sat.fresh()
     }
 
-    /// Demands for good that one of these literals is true.
+    /// Permanently requires that one of these literals is true.
     pub fn add_clause(&mut self, literals: impl Into<Vec<Lit>>) {
         self.sat.add_clause(literals);
     }
@@ -181,8 +186,10 @@ impl SymbolicStep {
         let mut moves = self.choices.iter().map(|choice| choice.is_taken);
         assumed.extend(moves.find(|is_taken| self.sat.is_true(*is_taken)));
         // The atoms that are blank already stay so, which saves most of the questions.
-        let (blank, filled): (Vec<Lit>, Vec<Lit>) =
-            self.blanks.iter().partition(|it| self.sat.is_true(**it));
+        let (blank, filled): (Vec<Lit>, Vec<Lit>) = self
+            .blanks
+            .iter()
+            .partition(|blank| self.sat.is_true(**blank));
         assumed.extend(blank);
         self.sat.solve_preferring(assumed, &filled);
         let state = |atoms: &[Lit]| State {
@@ -231,8 +238,8 @@ fn is_well_formed(instance: &mut Instance<'_>) -> Result<Bit, TooLarge> {
     Ok(instance.circuit.all(rules))
 }
 
-/// The literals that each atom is as in an empty state: first relations, then functions, then what
-/// is immutable, and the quorums last.
+/// For each atom, the literal which says that the atom has its value of an empty state: first
+/// relations, then functions, then what is immutable, and the quorums last.
 fn blanks(instance: &Instance<'_>, atoms: &[Lit]) -> Vec<Lit> {
     let mut tables: Vec<_> = instance.tables().collect();
     tables.sort_by_key(|(symbol, _)| (symbol.kind == Kind::Immutable, symbol.is_function));

@@ -12,7 +12,7 @@ use quorate_prover::{Cause, Failure, Report, Run, Specification, Verdict};
 
 use crate::brute_force::{Goal, Sizes, Space};
 use crate::generator::{generate, generate_with_enumeration};
-use crate::tree::Tree;
+use crate::syntax_tree::Tree;
 
 /// The most states of one size that are tried against a proof.
 const STATES_MAX: usize = 1_100;
@@ -64,12 +64,12 @@ fn goals(tree: &Tree) -> Vec<(Goal, String, String)> {
 fn compare(tree: &Tree, report: &Report, tally: &mut Tally) -> Result<(), String> {
     let sizes = (1..=3).flat_map(|nodes| (1..=3).map(move |terms| Sizes { nodes, terms }));
     let spaces: Vec<_> = sizes
-        .filter_map(|it| Some((it, Space::new(tree, it, STATES_MAX)?)))
+        .filter_map(|size| Some((size, Space::new(tree, size, STATES_MAX)?)))
         .collect();
     for (goal, step, formula) in goals(tree) {
         let mut failures = report.failures.iter();
-        let failure = failures.find(|it| it.step == step && it.formula == formula);
-        match (failure.map(|it| &it.cause), goal) {
+        let failure = failures.find(|failure| failure.step == step && failure.formula == formula);
+        match (failure.map(|failure| &failure.cause), goal) {
             // The report does not say how large the model of the axioms is.
             (None, Goal::Contradiction) => {}
             (Some(Cause::Counterexample(shown)), _) => {
@@ -87,7 +87,7 @@ fn compare(tree: &Tree, report: &Report, tally: &mut Tally) -> Result<(), String
             (Some(Cause::GaveUp(_)), _) => tally.open += 1,
             (
                 Some(
-                    Cause::Unsafe(_)
+                    Cause::Violation(_)
                     | Cause::FalseInvariant(_)
                     | Cause::Vacuous { .. }
                     | Cause::RunsGaveUp { .. },
@@ -103,7 +103,10 @@ fn compare(tree: &Tree, report: &Report, tally: &mut Tally) -> Result<(), String
             }
         }
     }
-    let failed = report.failures.iter().filter(|it| it.step != "axioms");
+    let failed = report
+        .failures
+        .iter()
+        .filter(|failure| failure.step != "axioms");
     tally.proved += report.obligations - failed.count();
     tally.specifications += 1;
     Ok(())
@@ -120,7 +123,13 @@ fn agrees_on(seeds: Range<u64>, generate: fn(u64) -> Tree) {
         let [text, proof] = tree.texts();
         let verdict = match Specification::from_text("random", &text, &proof).prove_briefly() {
             Ok(report) => compare(&tree, &report, &mut tally),
-            Err(error) if REFUSALS.iter().any(|it| error.message.contains(it)) => Ok(()),
+            Err(error)
+                if REFUSALS
+                    .iter()
+                    .any(|refusal| error.message.contains(refusal)) =>
+            {
+                Ok(())
+            }
             Err(error) => Err(error.to_string()),
         };
         if let Err(words) = verdict {
@@ -177,14 +186,14 @@ fn brute_force_can_follow_each_run() {
         let Ok(induction) = specification.prove_briefly() else {
             continue;
         };
-        let is_undecided = |it: &Failure| matches!(it.cause, Cause::GaveUp(_));
+        let is_undecided = |failure: &Failure| matches!(failure.cause, Cause::GaveUp(_));
         if induction.failures.iter().any(is_undecided) {
             continue;
         }
         let report = specification.prove().unwrap();
         let mut runs = Vec::new();
         for failure in report.failures {
-            if let Cause::Unsafe(run) | Cause::FalseInvariant(run) = failure.cause {
+            if let Cause::Violation(run) | Cause::FalseInvariant(run) = failure.cause {
                 assert_ne!(
                     induction.verdict(),
                     Verdict::Proved,
@@ -199,7 +208,7 @@ fn brute_force_can_follow_each_run() {
                     .runs()
                     .unwrap()
                     .into_iter()
-                    .map(|it| (it, None)),
+                    .map(|run| (run, None)),
             );
         }
         for (run, broken) in runs {

@@ -3,7 +3,7 @@
 //! The search shares no idea with the prover. A function is a table of results, a quorum is a set
 //! of sets of nodes, and statements run one after the other on a copy of the state.
 
-use crate::tree::{
+use crate::syntax_tree::{
     Application, Assigned, Connective, Extent, Formula, Kind, Open, Operator, Quantifier, Shape,
     Sort, Statement, Term, Tree, Uses, Variable,
 };
@@ -105,7 +105,7 @@ impl<'a> Space<'a> {
             let mut rows = vec![Vec::new()];
             for (sort, _) in &symbol.columns {
                 let longer = |row: Vec<usize>| {
-                    (0..sizes.of(*sort)).map(move |it| [&row, &[it][..]].concat())
+                    (0..sizes.of(*sort)).map(move |member| [&row, &[member][..]].concat())
                 };
                 rows = rows.into_iter().flat_map(longer).collect();
             }
@@ -142,7 +142,7 @@ impl<'a> Space<'a> {
                     return false;
                 }
             }
-            broken.is_none_or(|it| !self.is_valid(&tree.invariants[it].formula, &state, none))
+            broken.is_none_or(|index| !self.is_valid(&tree.invariants[index].formula, &state, none))
         })
     }
 
@@ -168,7 +168,7 @@ impl<'a> Space<'a> {
                 return true;
             }
             // Counts up, as an odometer does.
-            let Some(cell) = (0..state.len()).find(|it| state[*it] + 1 < ranges[*it]) else {
+            let Some(cell) = (0..state.len()).find(|cell| state[*cell] + 1 < ranges[*cell]) else {
                 return false;
             };
             state[cell] += 1;
@@ -225,10 +225,10 @@ impl<'a> Space<'a> {
             }
         }
         closed == *state
-            && invariants.all(|(index, it)| {
+            && invariants.all(|(index, invariant)| {
                 let is_assumed =
-                    uses.named.contains(&index) || !(uses.is_exclusive || it.is_hidden);
-                !is_assumed || self.is_valid(&it.formula, state, Values::default())
+                    uses.named.contains(&index) || !(uses.is_exclusive || invariant.is_hidden);
+                !is_assumed || self.is_valid(&invariant.formula, state, Values::default())
             })
     }
 
@@ -280,7 +280,9 @@ impl<'a> Space<'a> {
                 self.for_some(patterns, values, &mut |values| {
                     state[self.cell(target, &old, values)] = match value {
                         Assigned::Term(term) => self.value(term, &old, values),
-                        Assigned::Formula(it) => usize::from(self.holds(it, &old, values)),
+                        Assigned::Formula(formula) => {
+                            usize::from(self.holds(formula, &old, values))
+                        }
                     };
                     false
                 });
@@ -293,7 +295,10 @@ impl<'a> Space<'a> {
             } => {
                 let old = state.clone();
                 self.for_some(variables, values, &mut |values| {
-                    if filter.iter().all(|it| self.holds(it, &old, values)) {
+                    if filter
+                        .iter()
+                        .all(|formula| self.holds(formula, &old, values))
+                    {
                         let (symbol, row, _) = &self.cells[self.cell(fact, &old, values)];
                         self.emit(*symbol, row, state);
                     }

@@ -5,7 +5,7 @@
 
 use fastrand::Rng;
 
-use crate::tree::{
+use crate::syntax_tree::{
     Action, Application, Assigned, Connective, Definition, Extent, Formula, Invariant, Kind, Lemma,
     Open, Operator, Quantifier, Shape, Sort, Statement, Symbol, Term, Tree, Uses, Variable,
 };
@@ -41,7 +41,7 @@ impl Reader {
 
 impl Place {
     fn negated(self) -> Self {
-        let is_positive = self.is_positive.map(|it| !it);
+        let is_positive = self.is_positive.map(|sign| !sign);
         Self {
             is_positive,
             ..self
@@ -204,7 +204,7 @@ impl Generator {
             .tree
             .symbols
             .iter()
-            .any(|it| it.kind == Kind::Immutable);
+            .any(|symbol| symbol.kind == Kind::Immutable);
         if has_immutable && self.one_in(3) {
             let axiom = self.open(Reader::Timeless, 1);
             self.tree.axioms.push(axiom);
@@ -288,7 +288,7 @@ impl Generator {
     }
 
     fn update(&mut self, reader: Reader, kinds: &[Kind]) -> Option<Statement> {
-        let index = self.symbol(|it| kinds.contains(&it.kind))?;
+        let index = self.symbol(|symbol| kinds.contains(&symbol.kind))?;
         let symbol = self.tree.symbols[index].clone();
         let place = reader.place();
         if symbol.kind == Kind::Fact {
@@ -360,12 +360,12 @@ impl Generator {
     fn symbol(&mut self, fits: impl Fn(&Symbol) -> bool) -> Option<usize> {
         let is_careless = self.one_in(12);
         let is_free = |index: &usize| is_careless || !self.written.contains(index);
-        let all = (0..self.tree.symbols.len()).filter(|it| fits(&self.tree.symbols[*it]));
+        let all = (0..self.tree.symbols.len()).filter(|index| fits(&self.tree.symbols[*index]));
         self.pick(&all.filter(is_free).collect::<Vec<_>>())
     }
 
     fn application(&mut self, place: Place, shape: Shape) -> Option<Application> {
-        let index = self.symbol(|it| it.shape == shape && place.may_read(it.kind))?;
+        let index = self.symbol(|symbol| symbol.shape == shape && place.may_read(symbol.kind))?;
         let Symbol { kind, columns, .. } = self.tree.symbols[index].clone();
         let columns = columns.into_iter().enumerate();
         let arguments = columns
@@ -389,7 +389,11 @@ impl Generator {
         {
             return Some(Term::Apply(application));
         }
-        let variables = self.scope.iter().copied().filter(|it| it.sort == sort);
+        let variables = self
+            .scope
+            .iter()
+            .copied()
+            .filter(|variable| variable.sort == sort);
         let variable = self.pick(&variables.collect::<Vec<_>>());
         match (variable, sort) {
             (_, Sort::Term) if self.tree.values.is_some() && self.one_in(3) => self
@@ -431,7 +435,9 @@ impl Generator {
             2 => self.quantified(Quantifier::Forall, sort, place, depth),
             3 => self.quantified(Quantifier::Exists, sort, place, depth),
             4 | 5 => match self.application(place, Shape::Quorum) {
-                Some(it) => self.quantified(Quantifier::Members(it), Sort::Node, place, rest),
+                Some(quorum) => {
+                    self.quantified(Quantifier::Members(quorum), Sort::Node, place, rest)
+                }
                 None => self.formula(place, rest),
             },
             _ => {
@@ -451,7 +457,7 @@ impl Generator {
                     Connective::Implies => [place.negated(), place],
                     Connective::Or | Connective::And => [place, place],
                 };
-                let [left, right] = places.map(|it| Box::new(self.formula(it, rest)));
+                let [left, right] = places.map(|place| Box::new(self.formula(place, rest)));
                 Formula::Binary(connective, left, right)
             }
         }
@@ -501,12 +507,12 @@ impl Generator {
     }
 
     fn defined(&mut self, place: Place) -> Option<Formula> {
-        let readable = (0..self.readers.len()).filter(|it| self.readers[*it] <= place.reader);
+        let readable = (0..self.readers.len()).filter(|index| self.readers[*index] <= place.reader);
         let index = self.pick(&readable.collect::<Vec<_>>())?;
         let parameters = self.tree.definitions[index].parameters.clone();
         let arguments = parameters
             .iter()
-            .map(|it| self.argument(place, Kind::Local, it.level, it.sort))
+            .map(|parameter| self.argument(place, Kind::Local, parameter.level, parameter.sort))
             .collect::<Option<_>>()?;
         Some(Formula::Defined(Application { index, arguments }))
     }

@@ -84,7 +84,7 @@ fn three_quorums_meet_only_if_an_axiom_says_so() {
     assert!(failures(FAST).is_empty());
     let pairs = "any slow meets any fast & any fast meets any fast";
     let weaker = edited(FAST, "any slow meets any fast meets any fast", pairs);
-    assert!(matches!(failures(&weaker)[0].cause, Cause::Unsafe(_)));
+    assert!(matches!(failures(&weaker)[0].cause, Cause::Violation(_)));
 }
 
 /// The block of text that follows a heading in the book's page on the language.
@@ -101,7 +101,7 @@ fn one_emit_sends_a_whole_vector() {
     assert!(failures(text).is_empty(), "{:?}", failures(text));
     // The vector claims that the update depends on nothing.
     let empty = edited(text, "Q, seen(n, Q)) where", "Q, 0) where");
-    assert!(matches!(failures(&empty)[0].cause, Cause::Unsafe(_)));
+    assert!(matches!(failures(&empty)[0].cause, Cause::Violation(_)));
 }
 
 #[test]
@@ -109,5 +109,5 @@ fn a_copy_of_the_whole_system_can_consume_a_message() {
     let text = example("## Shared state");
     assert!(failures(text).is_empty(), "{:?}", failures(text));
     let kept = edited(text, "in_flight(w, p) := false;", "");
-    assert!(matches!(failures(&kept)[0].cause, Cause::Unsafe(_)));
+    assert!(matches!(failures(&kept)[0].cause, Cause::Violation(_)));
 }

@@ -47,7 +47,7 @@ for name in "${names[@]}"; do
     if output=$(run "$name" agreement:: a_proof_cannot a_statement_has 2>&1); then
         echo "SURVIVED  $name"
         survivors=$((survivors + 1))
-    elif reason=$(grep -m 1 -o '^seed [0-9]*\|^    mistakes::.*' <<<"$output"); then
+    elif reason=$(grep -m 1 -o '^seed [0-9]*\|^    error_messages::.*' <<<"$output"); then
         echo "caught    $name, by ${reason#    }"
     else
         echo "$output" >&2

@@ -1,8 +1,9 @@
 //! Reasons to trust the check that a machine refines a specification.
 //!
 //! - `models.rs` checks the small protocol of `election.rs`, and seeded bugs in it.
-//! - `slips.rs` has the mistakes that no single step shows, but a whole check must.
-//! - `steps.rs` checks single steps that are written down as rows, by means of `literal.rs`.
+//! - `wrong_abstractions.rs` has the mistakes that no single step shows, but a whole check must.
+//! - `steps.rs` checks single steps that are written down as rows, by means of
+//!   `literal_machine.rs`.
 //! - `enumerations.rs` gives values by their names and by their positions.
 //! - `agreement.rs` compares verdicts on random steps with a brute-force search.
 //! - `quorums.rs` does the same for the test whether quorums meet.
@@ -10,11 +11,11 @@
 mod agreement;
 mod election;
 mod enumerations;
-mod literal;
-mod quorums;
-mod slips;
-mod steps;
+mod literal_machine;
 mod models;
+mod quorums;
+mod steps;
+mod wrong_abstractions;
 
 use quorate_prover::Specification;
 

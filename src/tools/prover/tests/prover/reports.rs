@@ -37,7 +37,7 @@ fn each_invariant_and_the_axiom_are_needed() {
         assert_eq!(report.verdict(), Verdict::NotProved, "{line}");
     }
     let text = edited(ELECTION, "any majority meets any majority", "true");
-    assert_eq!(prove(&text, ELECTION_PROOF).verdict(), Verdict::Unsafe);
+    assert_eq!(prove(&text, ELECTION_PROOF).verdict(), Verdict::Violation);
 }
 
 #[test]
@@ -179,9 +179,9 @@ fn a_guard_is_needed_or_excused_and_not_both() {
         specification.guards().unwrap()
     };
     let unaccounted = |guards: Vec<GuardReport>| {
-        let guards = guards.into_iter().filter(|it| !it.is_accounted_for());
+        let guards = guards.into_iter().filter(|guard| !guard.is_accounted_for());
         guards
-            .map(|it| format!("{}: {}", it.action, it.guard))
+            .map(|guard| format!("{}: {}", guard.action, guard.guard))
             .collect::<Vec<_>>()
     };
     assert_eq!(guards("").len(), 3);

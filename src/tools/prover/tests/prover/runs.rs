@@ -1,4 +1,5 @@
-//! Honest slips that an induction alone calls proved, or cannot tell from a missing invariant.
+//! Plausible mistakes that an induction alone calls proved, or cannot tell from a missing
+//! invariant.
 
 use quorate_prover::{Cause, Failure, Report, Specification, Verdict};
 
@@ -151,7 +152,7 @@ fn an_action_that_only_a_lone_node_can_take_does_not_count() {
 #[test]
 fn an_axiom_may_not_rule_out_the_faulty_nodes() {
     let text = edited(PBFT.0, " & checkpoints M. checkpoint(M, s)", "");
-    assert_eq!(prove(&text, PBFT.1).verdict(), Verdict::Unsafe);
+    assert_eq!(prove(&text, PBFT.1).verdict(), Verdict::Violation);
     let text = format!("{text}axiom [someone_is_honest] honest(N)");
     is_vacuous(&text, PBFT.1, "the axioms make `honest` true everywhere");
 }
@@ -266,7 +267,7 @@ fn a_wrong_protocol_is_told_from_a_missing_invariant() {
         " & !used(n, b)",
     ] {
         let report = prove(&edited(PAXOS, guard, ""), "");
-        assert_eq!(report.verdict(), Verdict::Unsafe, "{guard}");
+        assert_eq!(report.verdict(), Verdict::Violation, "{guard}");
     }
 }
 
@@ -274,7 +275,7 @@ fn a_wrong_protocol_is_told_from_a_missing_invariant() {
 fn an_unsafe_run_is_short_and_has_the_usual_majorities() {
     let text = edited(ELECTION.0, "term(n) < t", "term(n) <= t");
     let report = prove(&text, ELECTION.1);
-    let Cause::Unsafe(run) = &report.failures[0].cause else {
+    let Cause::Violation(run) = &report.failures[0].cause else {
         panic!("{report}");
     };
     // Each of two leaders needs two votes.
@@ -339,7 +340,7 @@ fn a_written_run_is_evidence() {
 fn a_written_run_can_break_a_property() {
     let (text, run) = vault("!opened");
     assert_eq!(prove(&text, "").verdict(), Verdict::NotProved);
-    assert_eq!(prove(&text, &run).verdict(), Verdict::Unsafe);
+    assert_eq!(prove(&text, &run).verdict(), Verdict::Violation);
 }
 
 /// KAFKA-7128: a follower joins the in-sync replicas too early, and is elected without a record
@@ -350,7 +351,7 @@ fn a_written_run_of_24_steps_shows_a_lost_record_of_kafka() {
         elect, lead, follow, truncate, invite, expand,
         elect, lead, produce, follow, truncate, fetch, follow, truncate, fetch, commit";
     let report = prove(include_str!("kafka-joins-early.spec"), run);
-    assert_eq!(report.verdict(), Verdict::Unsafe, "{report}");
+    assert_eq!(report.verdict(), Verdict::Violation, "{report}");
     let headlines: Vec<String> = report.failures.iter().map(Failure::headline).collect();
     assert_eq!(headlines, ["a run of 24 steps breaks `one_record`"]);
 }
@@ -450,7 +451,7 @@ fn a_written_run_shows_figure_8_of_raft() {
             send, send, store, acknowledge, acknowledge, decide, apply"
     );
     let report = prove(&text, &run);
-    assert_eq!(report.verdict(), Verdict::Unsafe, "{report}");
+    assert_eq!(report.verdict(), Verdict::Violation, "{report}");
     assert_eq!(report.failures[0].formula, "write_stays");
 }
 

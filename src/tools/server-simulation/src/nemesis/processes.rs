@@ -117,11 +117,9 @@ impl Processes {
             if let Some(Ok(Some(status))) = child.as_mut().map(Child::try_wait) {
                 // Its process id may be used again, so it must get no further signal.
                 *child = None;
-                let log = fs::read_to_string(file(&self.directory, node, "log"))
-                    .unwrap_or_default();
-let last_line = log.lines()
-                    .next_back()
-                    .unwrap_or("nothing");
+                let log =
+                    fs::read_to_string(file(&self.directory, node, "log")).unwrap_or_default();
+                let last_line = log.lines().next_back().unwrap_or("nothing");
                 return Err(Violation::Stopped {
                     node: NodeId(node as u64),
                     reason: format!("{status}, after it logged {last_line}"),

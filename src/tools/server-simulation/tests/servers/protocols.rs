@@ -6,9 +6,9 @@ use quorate_protocols::consensus::pbft::Pbft;
 use quorate_protocols::consensus::raft::{Operation, Reply};
 use quorate_protocols::storage::causal::{self, Causal};
 use quorate_protocols::storage::gossip::{self, Gossip};
-use quorate_protocols::storage::rebalance::{self, Rebalance};
 use quorate_protocols::storage::quorum_register::Register;
 use quorate_protocols::storage::quorum_register::client::Request;
+use quorate_protocols::storage::rebalance::{self, Rebalance};
 use quorate_protocols::values::clock::Vector;
 use quorate_server_simulation::{Simulation, Workload};
 use quorate_udp::Deployment;
@@ -36,11 +36,11 @@ fn the_raft_of_the_paper_survives_faults() {
 #[test]
 fn the_strong_store_survives_faults() {
     let call = |number| match value(number) {
-        Some(value) => store::Call::Put("x".into(), value.to_string()),
-        None => store::Call::Get("x".into()),
+        Some(value) => strong_store::Call::Put("x".into(), value.to_string()),
+        None => strong_store::Call::Get("x".into()),
     };
-    let apply = |value: &mut Option<String>, call: &store::Call| {
-        if let store::Call::Put(_, new) = call {
+    let apply = |value: &mut Option<String>, call: &strong_store::Call| {
+        if let strong_store::Call::Put(_, new) = call {
             return value.replace(new.clone());
         }
         value.clone()
@@ -48,7 +48,7 @@ fn the_strong_store_survives_faults() {
     let workload = Workload::default()
         .clients(3, NodeSet::first(3), call)
         .linearizable(|_| (), apply);
-    let deployment = Deployment::protocol("store", &store::Store);
+    let deployment = Deployment::protocol("strong_store", &strong_store::Store);
     assert_passes(&Simulation::new(deployment, 3, workload), 10);
 }
 
@@ -72,7 +72,7 @@ fn the_quorum_register_survives_faults() {
     let workload = Workload::default()
         .clients(3, NodeSet::first(3), value)
         .linearizable(|_| (), apply);
-    let deployment = Deployment::machine("register", |me, members| {
+    let deployment = Deployment::machine("quorum_register", |me, members| {
         Register::new(me, Quorums::new(members, 2, 2).unwrap())
     });
     let simulation = Simulation::calling(deployment, 3, workload, |node, written| async move {

@@ -1,4 +1,4 @@
-//! The promises that a cluster serves while a link or a replica stays cut off, and that timeouts
+//! Two liveness properties: a cluster serves under a permanent partition, and timeouts
 //! shrink after a view change.
 
 use std::time::Duration;
@@ -29,20 +29,20 @@ fn is_served_at(nodes: &[&NodeState<Variant<Replica>>], proxies: NodeSet, call: 
     });
     proxies.all(|(proxy, state)| {
         let client = (proxy, call.request_id.client);
-        let mut records = states().filter_map(|it| it.durable.service.sessions.get(&client));
+        let mut records = states().filter_map(|state| state.durable.service.sessions.get(&client));
         state.volatile.waiting.is_empty() && records.any(|record| record.reply == Reply::Done)
     })
 }
 
-/// Adds both promises. Under each partition, every replica that is connected to a quorum must serve the
-/// new call `probe`. That includes a backup that cannot reach the primary.
+/// Adds both properties. Under each partition, every replica that is connected to a quorum must
+/// serve the new call `probe`. That includes a backup that cannot reach the primary.
 pub(super) fn with_permanent_partitions(model: Model, sizes: Sizes, probe: &Call) -> Model {
     let with_quorum = move |partition: &Partition| -> NodeSet {
         let peers = |node| {
             sizes
                 .replicas
                 .iter()
-                .filter(move |it| partition.connects(node, *it))
+                .filter(move |replica| partition.connects(node, *replica))
         };
         let replicas = sizes.replicas.iter();
         replicas

@@ -11,17 +11,17 @@
 use std::time::Duration;
 
 use quorate_checker::check::Check;
+use quorate_checker::model::{ClusterModel, kind};
 use quorate_checker::state::NodeState;
 use quorate_checker::value::fingerprint;
 use quorate_checker::variant::{Mutation, Variant};
-use quorate_checker::model::{ClusterModel, kind};
 use quorate_machine::{Input, NodeId, NodeSet, Outbox, Output, State};
 use quorate_protocols::consensus::pbft::{
     Call, Message, OPERATION_BYTES_MAX, Request, Signed, Timer, View, Watermarks,
 };
 
-use super::past::{Fate, Past};
-use super::promises::with_served_safety;
+use super::prefix::{Fate, Past};
+use super::properties::with_deployed_safety;
 use super::{FUTURE, Model, N0, N3, call, get, increment, put, request, scaled, seeded, since};
 use crate::consensus::pbft::bugs::Bug;
 use crate::consensus::pbft::forgeries::{Forgeries, OUTSIDER};
@@ -74,8 +74,8 @@ impl Mutation<Replica> for ByzantineClient {
     }
 }
 
-/// Loses all messages that a replica sends during the search. The fault-free run that checks
-/// progress then has to retransmit them.
+/// Drops all messages that a replica sends during the search. The fault-free run that checks
+/// liveness then has to retransmit them.
 #[derive(Debug)]
 struct MessagesLost;
 
@@ -170,7 +170,7 @@ fn sending(
         .fires_only_in_fair_suffix("all timers", |_| true)
         .never(kind!(fire Timer::Suspect))
         .never(kind!(deliver Message::Read));
-    with_served_safety(model, &replicas[0]).recovers_with(
+    with_deployed_safety(model, &replicas[0]).recovers_with(
         NOT_DEPOSED,
         Duration::from_secs(1),
         |now| is_undisturbed(&now.nodes().collect::<Vec<_>>()),
@@ -234,12 +234,12 @@ fn any_request(name: &str, bug: Option<Bug>) -> Model {
             let replicas = now.running().filter(|(node, _)| *node != OUTSIDER);
             let with_future = replicas.filter(|(_, state)| {
                 let mut pending = state.volatile.pending.values();
-                pending.any(|it| NOW < it.value.request_id.since)
+                pending.any(|request| NOW < request.value.request_id.since)
             });
             with_future.map(|(node, _)| node).eq([N3])
         })
         .describe(
-            "served settings, 4 correct replicas; a client sends any replicas a request with any \
+            "deployed settings, 4 correct replicas; a client sends any replicas a request with any \
              proxy, id, operation, size and signature; ordering waits for the fair suffix",
         )
 }
@@ -264,11 +264,12 @@ fn conflicting_requests(name: &str) -> Model {
                 replicas.flat_map(|(_, state)| state.volatile.pending.values())
             };
             pending().any(|one| {
-                pending().any(|it| one != it && one.value.request_id == it.value.request_id)
+                pending()
+                    .any(|other| one != other && one.value.request_id == other.value.request_id)
             })
         })
         .describe(
-            "served settings, 4 correct replicas with room for 1 request; a client sends any \
+            "deployed settings, 4 correct replicas with room for 1 request; a client sends any \
              replicas 2 requests that conflict or compete; ordering waits for the fair suffix",
         )
 }

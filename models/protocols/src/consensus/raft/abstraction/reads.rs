@@ -1,5 +1,5 @@
-//! The meaning of rounds, reads and replies in the terms of `raft-reads.spec`. Everything else
-//! means what it means for `raft.spec`.
+//! The meaning of heartbeat rounds, reads and replies in the terms of `raft-reads.spec`. Everything
+//! else means what it means for `raft.spec`.
 //!
 //! A reply does not name the state that it was read from. So each reply to a read is compared with
 //! what the member's store gives, at the indexes that the store passes through in that step.
@@ -17,15 +17,15 @@ use quorate_prover::{Abstraction, Quorum, Refinement, Suggestions, Trusted, Valu
 
 use super::{HasRaft, READ_INDEX, RaftAbstraction, Voters};
 
-/// The oracle for the reads of [`Raft`], or of the [`Server`] that contains it.
+/// Returns the refinement check for the reads of [`Raft`], or of the [`Server`] that contains it.
 ///
-/// It passes over the steps that [`READ_INDEX`] does not describe: those of a member that reads
-/// under leases, or that has other voters than the first.
+/// The check skips the steps that [`READ_INDEX`] does not describe: those of a member that reads
+/// under leases, or that has other voters than the initial ones.
 pub fn refinement<M: HasCalls>() -> Refinement<ReadsAbstraction<M>> {
     Refinement::new(&READ_INDEX, |step: &Step<'_, M>| {
         is_described(step).then(|| ReadsAbstraction::new(step))
     })
-    .among_other_models()
+    .allow_untaken_actions()
 }
 
 fn is_described<M: HasCalls>(step: &Step<'_, M>) -> bool {
@@ -36,9 +36,10 @@ fn is_described<M: HasCalls>(step: &Step<'_, M>) -> bool {
     raft.reads == Reads::ReadIndex && running.all(|state| is_first(state.members.membership))
 }
 
-/// A member that takes Raft's calls.
+/// A member that takes Raft's client requests.
 pub trait HasCalls: HasRaft + Machine<Call = Call> {
-    /// The call with this id, if the member keeps it in order to forward it to the leader.
+    /// The client request with this id, if the member keeps it in order to forward it to the
+    /// leader.
     fn kept_call(volatile: &Self::Volatile, call_id: CallId) -> Option<&Self::Call>;
 }
 
@@ -58,15 +59,16 @@ impl HasCalls for Server {
 #[derive(Debug, Hash)]
 pub struct ReadsAbstraction<M> {
     raft: RaftAbstraction<M>,
-    /// The calls that the step answers, unless they are known not to be reads. Each of these
-    /// replies has to be justified as the reply to a read. An answer that arrives for another call
-    /// says nothing, since its sender may have answered a command.
+    /// The client requests that the step answers, unless they are known not to be reads. Each of
+    /// these replies has to be justified as the reply to a read. An answer that arrives for another
+    /// request says nothing, since its sender may have answered a command.
     reads: Vec<CallId>,
     /// The step's replies to reads, as far as the member's own store gives them.
     answers: Vec<Answer>,
 }
 
-/// A true instance of the specification's `gives`.
+/// A tuple of the specification's relation `gives`: a reply that the store gives to a read at some
+/// index.
 #[derive(Debug, Hash, PartialEq, Eq)]
 struct Answer {
     read: Value,
@@ -74,7 +76,7 @@ struct Answer {
     reply: Value,
 }
 
-/// A member's knowledge of a call that it answers.
+/// A member's knowledge of a client request that it answers.
 enum Known<'a> {
     Read(&'a String),
     Command,
@@ -97,7 +99,7 @@ fn id_of(call: &Call) -> CallId {
     }
 }
 
-/// Looks for a call in the input of a step, and in the state before it.
+/// Looks for a client request in the input of a step, and in the state before it.
 fn look_up<'a, M: HasCalls>(step: &Step<'a, M>, call_id: CallId) -> Known<'a> {
     let input = match step.received {
         Some((_, Message::Forward(call))) => Some(call),
@@ -123,7 +125,7 @@ fn look_up<'a, M: HasCalls>(step: &Step<'a, M>, call_id: CallId) -> Known<'a> {
     }
 }
 
-/// The replies of a step, to its own clients and to the members that forwarded calls.
+/// The replies of a step, to its own clients and to the members that forwarded requests.
 fn replies<'a, M: HasRaft>(step: &Step<'a, M>) -> Vec<(CallId, &'a Reply)> {
     let mut replies = Vec::new();
     for &(_, message) in &step.sent {
@@ -160,8 +162,8 @@ fn source_of<M: HasRaft>(step: &Step<'_, M>, query: &String, reply: &Reply) -> O
     source
 }
 
-/// The answers to reads that a leader finishes without a reply. A server drops the reply to a call
-/// that it has given up.
+/// The answers to reads that a leader finishes without a reply. A server drops the reply to a
+/// client request that it has given up.
 fn unsent_answers<M: HasRaft>(step: &Step<'_, M>, sent: &[Answer]) -> Vec<Answer> {
     let leaders = (leader_of(&step.before), leader_of(&step.after));
     let ((Some(before), Some(after)), Some(state)) = (leaders, step.after.volatile) else {
@@ -169,7 +171,9 @@ fn unsent_answers<M: HasRaft>(step: &Step<'_, M>, sent: &[Answer]) -> Vec<Answer
     };
     let state = M::volatile(state);
     let waiting = after.reads.iter().map(|read| read.call_id.into());
-    let others: BTreeSet<Value> = waiting.chain(sent.iter().map(|it| it.read)).collect();
+    let others: BTreeSet<Value> = waiting
+        .chain(sent.iter().map(|answer| answer.read))
+        .collect();
     let reads = before.reads.iter();
     reads
         .filter(|read| !others.contains(&read.call_id.into()))
@@ -230,7 +234,8 @@ impl<M: HasCalls> ReadsAbstraction<M> {
 impl<M: HasCalls> Abstraction for ReadsAbstraction<M> {
     type Machine = M;
 
-    /// A step knows only the answers that it gives, and some steps are passed over.
+    /// Taken on trust: the abstraction of a step knows only the answers that the step gives, and
+    /// some steps are not checked.
     const TRUSTED: &'static [Trusted] = &[Trusted::Name("gives"), Trusted::UncheckedSteps];
 
     fn state(&self, state: &StateRef<'_, M>, view: &mut View<'_>) {
@@ -293,7 +298,7 @@ impl<M: HasCalls> Abstraction for ReadsAbstraction<M> {
         Some(self.answers.contains(&Answer { read, index, reply }))
     }
 
-    /// Spares the search from trying each index of the log for each read.
+    /// Spares the refinement check from trying each index of the log for each read.
     fn suggest(&self, step: &Step<'_, M>, suggestions: &mut Suggestions<'_>) {
         self.raft.suggest(step, suggestions);
         let Some(after) = leader_of(&step.after) else {

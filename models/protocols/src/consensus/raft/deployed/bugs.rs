@@ -11,18 +11,19 @@ use quorate_protocols::consensus::raft::server::{Call, Event, Message, Server, T
 use quorate_protocols::consensus::raft::{self, Leadership, MemberChange, Reply, Role, unchecked};
 
 use super::super::properties::A_LEADER_COMMITS;
-use super::partitions::{FREED, SERVES, STAYS_ALIVE};
 use super::history::ANSWERS;
-use super::impossible::IGNORED;
-use super::progress::{CATCHES_UP, PROMPT, STAYS, STEPS_DOWN};
+use super::invalid_messages::IGNORED;
+use super::liveness::{CATCHES_UP, PROMPT, STAYS, STEPS_DOWN};
+use super::models::{
+    Builder, backing_off, by_size, by_window, dead_voter, growing, lagging, lagging_with_window,
+    partition_while_writing, promoting, promoting_under_writes, quorum_checks,
+    without_quorum_checks,
+};
+use super::partitions::{FREED, SERVES, STAYS_ALIVE};
 use super::promotion::{FALLS_BEHIND, KEEPS_PACE};
 use super::properties::{BOUNDED, MESSAGES, ONE_ENTRY, SNAPSHOTS};
-use super::refusals::REFUSALS;
-use super::slow::{GROWS, WINDOW};
-use super::models::{
-    Builder, backing_off, by_size, by_window, partition_while_writing, dead_voter, growing, lagging,
-    lagging_with_window, promoting, promoting_under_writes, quorum_checks, without_quorum_checks,
-};
+use super::refused_requests::REFUSALS;
+use super::slow_networks::{GROWS, WINDOW};
 use crate::common::prelude::{name_of, with};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -297,8 +298,8 @@ impl Bug {
     }
 }
 
-/// Handles a call to change the members, as if the nodes in `presumed_alive` had already answered
-/// the poll by which the leader checks that the new voters are alive.
+/// Handles a client request to change the members, as if the nodes in `presumed_alive` had already
+/// answered the poll by which the leader checks that the new voters are alive.
 fn change_presuming(
     server: &Server,
     state: &mut State<Server>,
@@ -402,7 +403,7 @@ impl Mutation<Server> for Bug {
         mut outputs: Vec<Output<Server>>,
     ) -> Vec<Output<Server>> {
         let is_installed =
-            |it: &Output<Server>| matches!(it, Output::Event(Event::Installed { .. }));
+            |output: &Output<Server>| matches!(output, Output::Event(Event::Installed { .. }));
         if *self == Self::SnapshotWithoutMembers && outputs.iter().any(is_installed) {
             state.volatile.raft.members = before.volatile.raft.members;
         }

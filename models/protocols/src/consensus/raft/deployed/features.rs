@@ -1,9 +1,9 @@
 //! The features and faults that act only if a model triggers them, and the `sometimes` properties
 //! which show that a model does.
 
+use quorate_checker::model::ClusterModel;
 use quorate_checker::scope::observed;
 use quorate_checker::state::Snapshot;
-use quorate_checker::model::ClusterModel;
 use quorate_protocols::consensus::raft::server::Server;
 use quorate_protocols::consensus::raft::{Flow, Index, Pace, Progress, Role};
 
@@ -74,16 +74,19 @@ impl Feature {
             Self::Reads => state.ghost.has_read(),
             Self::Leases => state.ghost.has_read_by_lease(),
             Self::Snapshots => history.has_installed,
-            Self::Membership => running(state).any(|it| it.volatile.members.index > Index(0)),
+            Self::Membership => running(state).any(|node| node.volatile.members.index > Index(0)),
             Self::Transfer => {
-                history.has_transferred || running(state).any(|it| is_transferring(it.volatile))
+                history.has_transferred || running(state).any(|node| is_transferring(node.volatile))
             }
             Self::Window => running(state).any(|node| {
                 let last = node.durable.log.last().index;
-                matches!(&node.volatile.role, Role::Leader(leader)
-                    if leader.progress.values().any(|it| waits_for_window(server, it, last)))
+                let Role::Leader(leader) = &node.volatile.role else {
+                    return false;
+                };
+                let mut followers = leader.progress.values();
+                followers.any(|progress| waits_for_window(server, progress, last))
             }),
-            // The adversary counts the crashes that are left.
+            // The model's state counts the crashes that may still happen.
             Self::Crash => {
                 state.adversary.crashes < crashes
                     && state.running().count() == state.nodes().count()
@@ -92,7 +95,7 @@ impl Feature {
     }
 }
 
-/// A ghost that knows which reads have returned.
+/// A history variable that records which reads have returned.
 pub(super) trait HasReads {
     fn has_read(&self) -> bool;
     fn has_read_by_lease(&self) -> bool;
@@ -129,7 +132,7 @@ fn waits_for_window(server: &Server, progress: &Progress, last: Index) -> bool {
             let has_more = sending
                 .ahead
                 .last()
-                .is_some_and(|it| it.offset + 1 < pieces);
+                .is_some_and(|chunk| chunk.offset + 1 < pieces);
             (sending.ahead.len() + 1, has_more)
         }
     };

@@ -1,5 +1,5 @@
-//! Calls that a follower forwards to the leader, while the leader changes or crashes, or while the
-//! follower gives up.
+//! Requests that a follower forwards to the leader, while the leader changes or crashes, or while
+//! the follower times out.
 //!
 //! Each client increments a key, so a command that takes effect twice shows in a reply.
 
@@ -7,11 +7,11 @@ use std::mem::replace;
 
 use quorate_checker::calls::RETURNS;
 use quorate_checker::check::Check;
+use quorate_checker::model::kind;
 use quorate_checker::prefix::{N0, N1, N2};
 use quorate_checker::property::Property;
 use quorate_checker::state::{Snapshot, nobody_waits};
 use quorate_checker::variant::{Make, Mutation};
-use quorate_checker::model::kind;
 use quorate_machine::{Input, NodeSet, Outbox, Output, State};
 use quorate_protocols::consensus::raft::server::{Event, Message, Server, Timer};
 use quorate_protocols::consensus::raft::{self, Refusal, Role, Term};
@@ -19,11 +19,11 @@ use quorate_protocols::values::kv::Records;
 
 use super::super::properties::LINEARIZABLE;
 use super::super::script::Op::{Get, Increment};
-use super::beginnings::{ELECTED, FIRST_COMMIT};
 use super::history::ServerHistory;
-use super::kinds::{ELECTIONS, VOTE_REQUESTS};
 use super::models::Builder;
-use super::{CORRECT, Member, Model, QUIET, SOON, Setup, calls, reading, without};
+use super::prefixes::{ELECTED, FIRST_COMMIT};
+use super::transition_kinds::{ELECTIONS, VOTE_REQUESTS};
+use super::{BASE, CORRECT, Member, Model, SOON, Setup, calls, reading, without};
 use crate::common::prelude::{name_of, with};
 
 const DURABLE: Property = Property {
@@ -37,8 +37,8 @@ const LOST: &str = "a follower has an entry that its leader lost";
 
 type Seen<'a> = Snapshot<'a, Member, ServerHistory>;
 
-/// A model without clients that begins after the first commit. Once faults end, each call must
-/// return before its member would give it up.
+/// A model without clients that begins after the first commit. Once faults end, each request must
+/// return before it would time out at its member.
 fn elected(setup: Setup, name: &str, make: Make<'_, Server>) -> Model {
     let all = setup.nodes();
     setup
@@ -76,7 +76,7 @@ fn changing_leader(name: &str, make: Make<'_, Server>) -> Model {
         candidates: &[&[0], &[1]],
         checks_quorum: true,
         lossy_links: &[(2, 0), (2, 1)],
-        ..QUIET
+        ..BASE
     };
     elected(setup, name, make)
         .timers_fire_if("only n0 checks its quorum", |state, timer| {
@@ -122,7 +122,7 @@ fn failover(name: &str, make: Make<'_, Server>) -> Model {
         })
         .never(kind!(deliver raft::Message::Conflict))
         .describe(
-            "as served: three members, of which the third only listens; it forwards an increment \
+            "as deployed: three members, of which the third only listens; it forwards an increment \
              while the leader changes",
         )
 }
@@ -142,7 +142,7 @@ fn leader_crash(name: &str, make: Make<'_, Server>) -> Model {
             last[0] < last[1] && last[0].term == last[1].term && !has_leader
         })
         .describe(
-            "as served: three members; the second forwards an increment and a read, and may be \
+            "as deployed: three members; the second forwards an increment and a read, and may be \
              elected; the first may crash, also between sending an entry and writing it",
         )
 }
@@ -152,14 +152,14 @@ fn giving_up(name: &str, make: Make<'_, Server>) -> Model {
         members: 2,
         voters_min: 2,
         gives_up: true,
-        ..QUIET
+        ..BASE
     };
     let model = reading(elected(setup, name, make))
         .client_at(N1, calls(0, &[Increment, Get]))
         .crashes(N1, 1)
         .describe(
-            "as served: two members; the follower gives up an increment or a read at any time, and \
-             may crash",
+            "as deployed: two members; the follower gives up an increment or a read at any time, \
+             and may crash",
         );
     without(&[ELECTIONS, VOTE_REQUESTS], model)
 }

@@ -1,5 +1,5 @@
 //! The history of a cluster as `quorate serve` runs it: the history of Raft and its clients, plus
-//! the calls in progress.
+//! the requests in progress.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -17,9 +17,9 @@ use super::Member;
 pub(super) const ANSWERS: Property = Property {
     name: "each answer is due",
     meaning: "A call is answered at most once, and a change of the members only when committed.",
-    // The answer comes from the member that received the call. The whole change must be committed,
-    // and a node emits `Event::Committed` for an entry only after a leader has emitted an
-    // `Event::Decided` that covers the entry.
+    // The answer comes from the member that received the client request. The whole change must be
+    // committed, and a node emits `Event::Committed` for an entry only after a leader has emitted
+    // an `Event::Decided` that covers the entry.
 };
 
 #[derive(Clone, Default, PartialEq, Eq, Hash)]
@@ -99,8 +99,8 @@ impl Ghost<Member> for ServerHistory {
         self.waiting.retain(|_, (taker, _)| *taker != node);
     }
 
-    /// Renames the members that received calls. The node ids in the changes need no renaming,
-    /// because models that change their members are not symmetric.
+    /// Renames the members that received client requests. The node ids in the changes need no
+    /// renaming, because models that change their members are not symmetric.
     fn permuted(&self, permutation: &Permutation) -> Self {
         let mut permuted = self.clone();
         permuted.clients = Ghost::<Member>::permuted(&self.clients, permutation);

@@ -1,14 +1,18 @@
-//! The served models for what [the grid](super::grid) cannot reach: timers that fire at any time,
-//! limits in bytes, new members, dead members, and cuts that last. A *cut* is a set of links that
-//! are down. Most of these models also catch a seeded bug, so they take the machine as an argument.
+//! Models with the deployed settings (those of `quorate serve`, with smaller sizes), for what the
+//! [feature combinations](super::feature_combinations) cannot reach: timers that fire at any time,
+//! limits in bytes, new members, dead members, and permanent partitions. Most of these models also
+//! catch a seeded bug, so they take the machine as an argument.
+//!
+//! A *fair suffix* is the fair run without further faults that the checker starts from every
+//! reachable state, to check liveness.
 
 use std::time::Duration;
 
 use quorate_checker::check::Check;
+use quorate_checker::model::TransitionKind;
 use quorate_checker::prefix::{N0, N1, N2, N3, crash, deliver, fire, pattern};
 use quorate_checker::scope::{observed, of_nodes};
 use quorate_checker::variant::Make;
-use quorate_checker::model::TransitionKind;
 use quorate_machine::NodeSet;
 use quorate_protocols::consensus::raft::MemberChange::{AddLearner, Promote, Remove, Replace};
 use quorate_protocols::consensus::raft::server::{Call, Message, Server};
@@ -19,48 +23,51 @@ use quorate_protocols::consensus::raft::{
 use super::super::leases::TICK_MS;
 use super::super::script::Op::{Get, Increment, Put, Retry, ReuseRequestId, Since};
 use super::super::script::Script;
-use super::beginnings::{
+use super::features::{Feature, triggering};
+use super::invalid_messages::with_impossible_messages;
+use super::liveness::{with_catching_up, with_prompt_answers, with_staying, with_stepping_down};
+use super::partitions::{with_dead_node, with_freed_calls, with_permanent_partitions};
+use super::prefixes::{
     ADDITION_OF_N3, ELECTED, ELECTION_TIMER, FIRST_COMMIT, POLL_OF_N1, SECOND_ELECTION,
     two_commands,
 };
-use super::partitions::{with_dead_node, with_freed_calls, with_permanent_partitions};
-use super::features::{Feature, triggering};
-use super::impossible::with_impossible_messages;
-use super::kinds::{CHANGES, COMMANDS, ELECTIONS, PRE_VOTES, RETRIES, STALE, VOTE_REQUESTS, VOTES};
-use super::progress::{with_catching_up, with_prompt_answers, with_staying, with_stepping_down};
 use super::promotion::with_steady_writes;
 use super::properties::{MESSAGES, ONE_ENTRY, has_no_repeated_command, message_fits};
-use super::refusals::with_refusals;
-use super::slow::{with_growing_timeouts, with_window};
+use super::refused_requests::with_refusals;
+use super::slow_networks::{with_growing_timeouts, with_window};
+use super::transition_kinds::{
+    CHANGES, COMMANDS, ELECTIONS, PRE_VOTES, RETRIES, STALE, VOTE_REQUESTS, VOTES,
+};
 use super::{
-    APART, CORRECT, Model, QUIET, Setup, calls, changes, reading, snapshots, transfer, without,
+    APART, BASE, CORRECT, Model, Setup, calls, changes, reading, snapshots, transfer, without,
 };
 use crate::common::kv::{CONFLICT, FORGOTTEN, RETRIED};
 
 /// A time limit that is shorter than the timeout of an election or a transfer, but long enough for
-/// a lost call to be forwarded again.
+/// a lost request to be forwarded again.
 const BEFORE_ANY_TIMEOUT: Duration = Duration::from_millis(149);
 
 /// n0 leads the first term, and n1 may depose it.
 const TWO_TERMS: Setup = Setup {
     candidates: &[&[0], &[1]],
-    ..QUIET
+    ..BASE
 };
 
 const PAIR: Setup = Setup {
     members: 2,
     voters_min: 2,
-    ..QUIET
+    ..BASE
 };
 
-/// One member and a spare. The log is so short that the spare needs a snapshot to join.
+/// One member and a spare, which is a node that may become a member. The log is so short that the
+/// spare needs a snapshot to join.
 const GROWING: Setup = Setup {
     members: 1,
     spares: 1,
     voters_min: 1,
     snapshots: snapshots(1, 1),
     pending_max: 1,
-    ..QUIET
+    ..BASE
 };
 
 /// Adds the `sometimes` properties which show that the model triggers these features.
@@ -81,7 +88,7 @@ fn elected_with_leases(model: Model) -> Model {
 }
 
 /// n2 needs a snapshot, and may crash. Heartbeats come at any time. The second client has the
-/// `script`, whose first command is among the fixed steps.
+/// `script`, whose first command is in the scripted prefix.
 fn lagging_in(setup: Setup, script: Script, name: &str, make: Make<'_, Server>) -> Model {
     let setup = Setup {
         snapshots: snapshots(1, 1),
@@ -102,25 +109,27 @@ fn lagging_in(setup: Setup, script: Script, name: &str, make: Make<'_, Server>) 
 }
 
 pub(super) fn lagging(name: &str, make: Make<'_, Server>) -> Model {
-    let model = lagging_in(QUIET, &[Put("B"), Increment], name, make).never(RETRIES);
+    let model = lagging_in(BASE, &[Put("B"), Increment], name, make).never(RETRIES);
     // The time limit allows three heartbeats: one for the snapshot, one for the entries after it,
     // and one for the commit index.
     with_catching_up(model, Duration::from_millis(100)).describe(
-        "as served: three members, one term, heartbeats at any time; one needs a snapshot in \
+        "as deployed: three members, one term, heartbeats at any time; one needs a snapshot in \
          pieces and may crash, while the others commit",
     )
 }
 
-/// One chunk fills the window. The limit on the number of messages in flight is three, so the
-/// window is what holds chunks back.
+/// One chunk of a snapshot fills the flow-control window. The limit on the number of messages in
+/// flight is three, so the window is what holds chunks back.
 pub(super) fn lagging_with_window(name: &str, make: Make<'_, Server>) -> Model {
     let setup = Setup {
         messages_max: 3,
         window_bytes_max: 1,
-        ..QUIET
+        ..BASE
     };
-    let model = lagging_in(setup, &[Put("B")], name, make);
-    let model = without(&[COMMANDS, PRE_VOTES, STALE, VOTES], model);
+    let model = without(
+        &[COMMANDS, PRE_VOTES, STALE, VOTES],
+        lagging_in(setup, &[Put("B")], name, make),
+    );
     // Two more heartbeats pass before lost chunks are sent again.
     with_catching_up(with_window(model), Duration::from_millis(180))
         .describe("as deployed-snapshot, with a window, and without a further command")
@@ -140,21 +149,21 @@ fn growing_by(promotion: MemberChange, setup: Setup, name: &str, make: Make<'_, 
         .client_at(N0, script.concat())
         .client(calls(1, &[Get]))
         .crashes(0..2, 1);
-    let model = with_prompt_answers(with_impossible_messages(with_refusals(model)));
-    let model = with_catching_up(model, BEFORE_ANY_TIMEOUT);
+    let probed = with_impossible_messages(with_refusals(model));
+    let model = with_catching_up(with_prompt_answers(probed), BEFORE_ANY_TIMEOUT);
     showing(model, &[Feature::Snapshots, Feature::Transfer])
 }
 
 pub(super) fn growing(name: &str, make: Make<'_, Server>) -> Model {
     growing_by(Promote(N1), GROWING, name, make).describe(
-        "as served: a spare joins one member by a snapshot, is promoted and takes over; a put, a \
+        "as deployed: a spare joins one member by a snapshot, is promoted and takes over; a put, a \
          read at either, and one crash; heartbeats and quorum checks at any time",
     )
 }
 
 fn growing_jointly(name: &str, make: Make<'_, Server>) -> Model {
     let setup = Setup {
-        unserved: |raft| raft.changes = MemberChanges::Joint,
+        customize: |raft| raft.changes = MemberChanges::Joint,
         ..GROWING
     };
     growing_by(Replace(NodeSet::first(2)), setup, name, make)
@@ -163,7 +172,7 @@ fn growing_jointly(name: &str, make: Make<'_, Server>) -> Model {
 
 fn fixed_members(name: &str, make: Make<'_, Server>) -> Model {
     let setup = Setup {
-        unserved: |raft| raft.changes = MemberChanges::Never,
+        customize: |raft| raft.changes = MemberChanges::Never,
         ..GROWING
     };
     with_refusals(setup.model(name, make))
@@ -185,7 +194,7 @@ pub(super) fn promoting(name: &str, make: Make<'_, Server>) -> Model {
             &[&FIRST_COMMIT[..], &ADDITION_OF_N3].concat(),
         )
         .describe(
-            "as served: three members promote a learner, while one follower may depose the \
+            "as deployed: three members promote a learner, while one follower may depose the \
              leader; any partition begins meanwhile, and lasts",
         );
     with_permanent_partitions(model, NodeSet::first(4))
@@ -203,7 +212,7 @@ pub(super) fn promoting_under_writes(name: &str, make: Make<'_, Server>) -> Mode
         .client_at(N0, calls(0, &[Put("A"), Put("B")]))
         .begins_after("n0 elects itself", &[fire(N0, ELECTION_TIMER)])
         .never(ELECTIONS)
-        .describe("as served: one member promotes a learner, while writes commit without it");
+        .describe("as deployed: one member promotes a learner, while writes commit without it");
     showing(with_steady_writes(model), &[Feature::Membership])
 }
 
@@ -243,7 +252,9 @@ fn sized(setup: Setup, name: &str, make: Make<'_, Server>) -> Model {
         .model(name, make)
         .client_at(N0, script)
         .always(MESSAGES, move |state| {
-            state.messages().all(|it| message_fits(&server, it.message))
+            state
+                .messages()
+                .all(|sent| message_fits(&server, sent.message))
         });
     showing(with_prompt_answers(model), &[Feature::Membership])
 }
@@ -256,7 +267,7 @@ pub(super) fn by_size(name: &str, make: Make<'_, Server>) -> Model {
         ..GROWING
     };
     showing(sized(setup, name, make), &[Feature::Snapshots]).describe(
-        "as served: one member takes seven puts of several sizes, and a spare joins by a \
+        "as deployed: one member takes seven puts of several sizes, and a spare joins by a \
          snapshot; bytes limit the log and the messages",
     )
 }
@@ -270,8 +281,8 @@ pub(super) fn by_window(name: &str, make: Make<'_, Server>) -> Model {
         ..GROWING
     };
     with_window(sized(setup, name, make)).describe(
-        "as served: one member takes seven puts of several sizes, and a spare joins by the log; a \
-         window limits the bytes in flight",
+        "as deployed: one member takes seven puts of several sizes, and a spare joins by the log; \
+         a window limits the bytes in flight",
     )
 }
 
@@ -284,7 +295,8 @@ pub(super) fn backing_off(name: &str, make: Make<'_, Server>) -> Model {
     };
     // A leader that was elected with the doubled timeout may fail one more quorum check.
     with_stepping_down(with_growing_timeouts(setup.model(name, make)), 3).describe(
-        "as served: two members, three terms; the election timeout doubles after a failed election",
+        "as deployed: two members, three terms; the election timeout doubles after a failed \
+         election",
     )
 }
 
@@ -310,7 +322,7 @@ fn sessions(name: &str, make: Make<'_, Server>) -> Model {
             seen.ghost.clients.calls.forgotten
         })
         .describe(
-            "as served: one member with one crash remembers one of three clients, which retry, \
+            "as deployed: one member with one crash remembers one of three clients, which retry, \
              and use a request id twice",
         )
 }
@@ -327,8 +339,8 @@ fn concurrent_reads(name: &str, make: Make<'_, Server>) -> Model {
         .client_at(N0, calls(2, &[Get]))
         .begins_after(ELECTED, &FIRST_COMMIT)
         .describe(
-            "as served: two members; a put and three reads at the leader, which share rounds, and \
-             of which it takes two at a time",
+            "as deployed: two members; a put and three reads at the leader, which share rounds, \
+             and of which it takes two at a time",
         );
     let model = without(&[ELECTIONS, VOTE_REQUESTS], model);
     with_catching_up(with_prompt_answers(model), BEFORE_ANY_TIMEOUT)
@@ -341,21 +353,21 @@ pub(super) fn quorum_checks(name: &str, make: Make<'_, Server>) -> Model {
         lease_drift_ms: Some(TICK_MS),
         lossy_links: &[(0, 2), (2, 0), (1, 2), (2, 1)],
         repeats: true,
-        ..QUIET
+        ..BASE
     };
     let model = elected_with_leases(setup.model(name, make))
         .client_at(N0, calls(0, &[Get]))
         .describe(
-            "as served with leases: a leader of three reads, and checks its quorum at any time",
+            "as deployed with leases: a leader of three reads, and checks its quorum at any time",
         );
-    let model = without(&[PRE_VOTES, VOTE_REQUESTS, VOTES, STALE], model);
-    with_staying(with_stepping_down(model, 2))
+    let without_elections = without(&[PRE_VOTES, VOTE_REQUESTS, VOTES, STALE], model);
+    with_staying(with_stepping_down(without_elections, 2))
 }
 
 pub(super) fn without_quorum_checks(name: &str, make: Make<'_, Server>) -> Model {
     let setup = Setup {
         voters_min: 2,
-        unserved: |raft| raft.leadership = Leadership::UntilDeposed,
+        customize: |raft| raft.leadership = Leadership::UntilDeposed,
         ..TWO_TERMS
     };
     let model = setup
@@ -379,8 +391,8 @@ pub(super) fn partition_while_writing(name: &str, make: Make<'_, Server>) -> Mod
         .always(of_nodes(ONE_ENTRY), has_no_repeated_command)
         .begins_after(ELECTED, &FIRST_COMMIT)
         .describe(
-            "as served: three members; one forwards a put and may depose the leader; any partition \
-             begins meanwhile, and lasts",
+            "as deployed: three members; one forwards a put and may depose the leader; any \
+             partition begins meanwhile, and lasts",
         );
     with_freed_calls(with_permanent_partitions(model, NodeSet::first(3)))
 }
@@ -389,13 +401,13 @@ fn partition_with_leases(name: &str, make: Make<'_, Server>) -> Model {
     let setup = Setup {
         lease_drift_ms: Some(TICK_MS),
         lossy_links: APART,
-        ..QUIET
+        ..BASE
     };
     let model = elected_with_leases(setup.model(name, make))
         .client_at(N1, calls(0, &[Get]))
         .describe(
-            "as served with leases: three members; any partition begins while a read is forwarded, and \
-             lasts",
+            "as deployed with leases: three members; any partition begins while a read is \
+             forwarded, and lasts",
         );
     let model = without(&[PRE_VOTES, VOTE_REQUESTS, VOTES], reading(model));
     with_freed_calls(with_permanent_partitions(model, NodeSet::first(3)))
@@ -406,7 +418,7 @@ fn partition_among_five(name: &str, make: Make<'_, Server>) -> Model {
         members: 5,
         voters_min: 5,
         lossy_links: &[(0, 3), (0, 4)],
-        ..QUIET
+        ..BASE
     };
     let election = [
         fire(N0, ELECTION_TIMER),
@@ -423,7 +435,9 @@ fn partition_among_five(name: &str, make: Make<'_, Server>) -> Model {
         .model(name, make)
         .client_at(N0, calls(0, &[Put("A")]))
         .begins_after("n1 and n2 elect n0", &election)
-        .describe("as served: five members; any partition begins while a put is replicated, and lasts");
+        .describe(
+            "as deployed: five members; any partition begins while a put is replicated, and lasts",
+        );
     let model = without(&[ELECTIONS, VOTE_REQUESTS], model);
     with_permanent_partitions(model, NodeSet::first(5))
 }
@@ -442,7 +456,7 @@ fn partition_while_leaving(name: &str, make: Make<'_, Server>) -> Model {
         )
         .never(CHANGES)
         .describe(
-            "as served: n0 leads three members and removes n0; any partition that spares the \
+            "as deployed: n0 leads three members and removes n0; any partition that spares the \
              link between the others begins meanwhile, and lasts",
         );
     let last_voters = NodeSet::first(3).difference(N0.into());
@@ -456,7 +470,7 @@ pub(super) fn dead_voter(name: &str, make: Make<'_, Server>) -> Model {
     let setup = Setup {
         voters_min: 2,
         gives_up: true,
-        ..QUIET
+        ..BASE
     };
     let mut operator = changes(&[Remove(N1), Remove(N2)]);
     operator.insert(1, transfer(2));
@@ -473,7 +487,7 @@ pub(super) fn dead_voter(name: &str, make: Make<'_, Server>) -> Model {
             &[&FIRST_COMMIT[..], &last_answer].concat(),
         )
         .describe(
-            "as served: one of three members has just died; the operator tries to remove another \
+            "as deployed: one of three members has just died; the operator tries to remove another \
              and to hand over to the dead one, and then removes the dead one",
         );
     let model = without(&[TransitionKind::CRASH, ELECTIONS, PRE_VOTES], model);
@@ -504,7 +518,10 @@ pub(super) fn models() -> Vec<Check> {
         ("deployed-promotion-under-writes", promoting_under_writes),
         ("deployed-backoff", backing_off),
         ("deployed-partitions", partition_while_writing),
-        ("deployed-partitions-leader-removed", partition_while_leaving),
+        (
+            "deployed-partitions-leader-removed",
+            partition_while_leaving,
+        ),
         ("growing-jointly", growing_jointly),
     ];
     let by_state = by_state.map(|(name, build)| Check::holds(move || build(name, CORRECT)));

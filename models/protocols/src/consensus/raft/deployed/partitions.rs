@@ -1,11 +1,14 @@
-//! Progress of a cluster, as `quorate serve` runs it, while a member stays dead or a partition lasts. A
-//! partition is a set of links that are down.
+//! Liveness of a cluster, as `quorate serve` runs it, while a member stays dead or a partition
+//! lasts. A partition is a set of links that are down.
+//!
+//! A *fair suffix* is the fair run without further faults that the checker starts from every
+//! reachable state, to check liveness.
 
 use std::time::Duration;
 
 use quorate_checker::action::Partition;
-use quorate_checker::property::Property;
 use quorate_checker::property::FairSuffix;
+use quorate_checker::property::Property;
 use quorate_checker::state::{NodeState, Snapshot};
 use quorate_machine::{NodeId, NodeSet};
 use quorate_protocols::consensus::raft::{Role, Term};
@@ -43,7 +46,7 @@ type State<'a> = Snapshot<'a, Member, ServerHistory>;
 /// Adds [`SERVES`]. `last_voters` is the set of voters after all membership changes of the model.
 ///
 /// A membership takes effect as soon as it is appended. So a partition that leaves no majority of
-/// `last_voters` connected may stop even a correct cluster, and such cuts are not checked.
+/// `last_voters` connected may stop even a correct cluster, and such partitions are not checked.
 pub(super) fn with_permanent_partitions(model: Model, last_voters: NodeSet) -> Model {
     let all = NodeSet::first(model.len());
     let lasting_members = first_voters(&model).intersection(last_voters);
@@ -61,11 +64,12 @@ pub(super) fn with_permanent_partitions(model: Model, last_voters: NodeSet) -> M
     )
 }
 
-/// Adds [`STAYS_ALIVE`], and allows the `dead` node one crash. The fixed steps with which the model
-/// begins (`begins_after`) must end with that crash.
+/// Adds [`STAYS_ALIVE`], and allows the `dead` node one crash. The model's scripted prefix
+/// (`begins_after`) must end with that crash.
 ///
 /// The property is checked from every state in which that node is still down. The checker restarts
-/// all nodes before it checks progress, so a partition that isolates the node stands in for its death.
+/// all nodes before it checks liveness, so a partition that isolates the node stands in for its
+/// death.
 pub(super) fn with_dead_node(model: Model, dead: NodeId) -> Model {
     // New commands go to node 0, because it is the only node that the operator never tries to
     // remove.
@@ -81,7 +85,7 @@ pub(super) fn with_dead_node(model: Model, dead: NodeId) -> Model {
 }
 
 /// Adds [`FREED`]. Its time limit is just above the three seconds after which a member gives up a
-/// call.
+/// client request.
 pub(super) fn with_freed_calls(model: Model) -> Model {
     let is_free = |state: &State<'_>, _: &Partition| {
         state.running().all(|(_, node)| {
@@ -93,7 +97,9 @@ pub(super) fn with_freed_calls(model: Model) -> Model {
     };
     let partitions = Partition::partial(NodeSet::first(model.len()));
     let within = Duration::from_millis(3_200);
-    model.tolerates_partitions(FREED, within, partitions, is_free, |it, _| it.without_history())
+    model.tolerates_partitions(FREED, within, partitions, is_free, |suffix, _| {
+        suffix.without_history()
+    })
 }
 
 fn first_voters(model: &Model) -> NodeSet {
@@ -108,9 +114,12 @@ fn then_stays_and_serves(
     partition: &Partition,
     contacts: NodeSet,
 ) -> FairSuffix<Member, ServerHistory> {
-    assert!(!contacts.is_empty(), "no member must serve while {partition}");
-    // The time limit is shorter than the timeout after which a member abandons a call. So a call
-    // that is no longer pending was answered.
+    assert!(
+        !contacts.is_empty(),
+        "no member must serve while {partition}"
+    );
+    // The time limit is shorter than the timeout after which a member abandons a client request. So
+    // a request that is no longer pending was answered.
     let is_served = move |nodes: &[&NodeState<Member>]| {
         let mut called = (0..).map(NodeId).zip(nodes);
         called.all(|(id, node)| {
@@ -133,9 +142,9 @@ fn then_stays_and_serves(
 }
 
 /// Returns the working leader and its term, if there is one. A working leader is connected to a
-/// quorum despite the `partition`, and is not transferring its leadership. It has committed its whole log
-/// at every member that it is connected to, and these members have no pending call. If leases are
-/// on, the leader also holds its lease.
+/// quorum despite the `partition`, and is not transferring its leadership. It has committed its
+/// whole log at every member that it is connected to, and these members have no pending request. If
+/// leases are on, the leader also holds its lease.
 fn working_leader(state: &State<'_>, partition: &Partition) -> Option<(NodeId, Term)> {
     let mut leaders = running(state).filter(|node| {
         let Running {
@@ -150,9 +159,11 @@ fn working_leader(state: &State<'_>, partition: &Partition) -> Option<(NodeId, T
         let connected: NodeSet = members
             .everyone()
             .iter()
-            .filter(|it| partition.connects(*id, *it))
+            .filter(|member| partition.connects(*id, *member))
             .collect();
-        let mut nodes = state.running().filter(|(it, _)| connected.contains(*it));
+        let mut nodes = state
+            .running()
+            .filter(|(node, _)| connected.contains(*node));
         let uses_leases = leader.lease.pending.or(leader.lease.held).is_some();
         members.is_quorum(connected)
             && leader.transfer.is_none()

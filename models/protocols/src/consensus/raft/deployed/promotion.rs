@@ -1,7 +1,8 @@
 //! The promotion of a learner while clients keep writing (thesis §4.2.1).
 //!
-//! Steady load has no end, so no script can hold it. A [probe](crate::common::probes) continues
-//! each state of a lone voter instead, whose writes commit before the learner can have them.
+//! A client's script is finite, so it cannot model steady load. Instead, a
+//! [probe](crate::common::probes) keeps writing to a copy of the leader, from each reachable state.
+//! The leader is the only voter, so its writes commit before the learner can have them.
 
 use quorate_checker::prefix::N1;
 use quorate_checker::property::Property;
@@ -17,7 +18,7 @@ pub(super) const KEEPS_PACE: Property = Property {
     name: "a learner that keeps pace is promoted",
     meaning: "A learner that acknowledges each write before the next one commits can be promoted \
         at any moment.",
-    // This holds although it never has all committed entries.
+    // This holds although the learner never has all committed entries.
 };
 pub(super) const FALLS_BEHIND: Property = Property {
     name: "a learner that falls behind is refused",

@@ -138,7 +138,11 @@ pub(super) fn is_bounded<M: HasServer>(server: &Server, state: &State<M>) -> boo
     let messages_max = messages_max as usize;
     let is_paced = match &volatile.raft.role {
         Role::Leader(leader) => leader.progress.values().all(|progress| {
-            let chunks = progress.sending.iter().map(|it| it.ahead.len() + 1).sum();
+            let chunks = progress
+                .sending
+                .iter()
+                .map(|sending| sending.ahead.len() + 1)
+                .sum();
             progress.in_flight.len().max(chunks) <= messages_max
         }),
         Role::Follower { .. } | Role::PreCandidate { .. } | Role::Candidate { .. } => {
@@ -182,10 +186,10 @@ pub(in crate::consensus::raft) fn message_fits(server: &Server, message: &Messag
     }
 }
 
-/// True if a leader has committed its log, and no call, message or snapshot transfer is still in
-/// progress. A node that is not a member may still wait for a leader.
+/// True if a leader has committed its log, and no client request, message or snapshot transfer is
+/// still in progress. A node that is not a member may still wait for a leader.
 pub(super) fn is_at_rest<M: HasServer, G: Ghost<M>>(snapshot: &Snapshot<'_, M, G>) -> bool {
-    let is_quiet = |node: Running<'_>| {
+    let is_idle = |node: Running<'_>| {
         let Role::Leader(leader) = &node.volatile.role else {
             return false;
         };
@@ -206,8 +210,11 @@ pub(super) fn is_at_rest<M: HasServer, G: Ghost<M>>(snapshot: &Snapshot<'_, M, G
                     && volatile.unwritten.is_none()
                     && volatile.poll.is_none()
                     && leader.progress.get(&id).is_none_or(is_known)
-                    && snapshot.clients.iter().all(|it| it.waiting != Some(id))
+                    && snapshot
+                        .clients
+                        .iter()
+                        .all(|client| client.waiting != Some(id))
             })
     };
-    a_leader_committed(snapshot) && running(snapshot).any(is_quiet)
+    a_leader_committed(snapshot) && running(snapshot).any(is_idle)
 }

@@ -28,8 +28,9 @@ pub(super) struct Ended {
 
 /// Returns one abstraction for each key that the step mentions or changes.
 ///
-/// A fence, the clock and the numbers of operations belong to all keys at once. So one further
-/// abstraction stands for the remaining keys of each group that the step concerns.
+/// The fence (the stamp of the latest tombstone collection), the clock and the numbers of
+/// operations belong to all keys at once. So one further abstraction stands for the remaining keys
+/// of each group of replicas that the step concerns.
 pub(crate) fn of_step<M: HasDatabase>(step: &Step<'_, M>) -> Vec<KeyAbstraction<M>> {
     let keys = of_database(step).map(|step| keys(&step));
     let machine = PhantomData;
@@ -77,7 +78,7 @@ fn keys(step: &Step<'_, Database>) -> Vec<OneKey> {
         groups.insert(placement.replicas(""));
     }
     let mut keys: Vec<OneKey> = names.iter().map(|name| named_key(step, name)).collect();
-    // An answer to no request could reach any key, so it must not escape the oracle.
+    // An answer that matches no request could concern any key, so it must still be checked.
     let sent = step.sent.iter();
     let answers = sent.filter_map(|(to, message)| Some((*to, answered_in(message)?)));
     let is_stray = |answer: &_| keys.iter().all(|key| !key.operations.contains(answer));
@@ -98,7 +99,7 @@ fn may_hide_ballots(step: &Step<'_, Database>, key: &OneKey) -> bool {
         return false;
     };
     let promise = step.before.durable.promises.get(name);
-    let next = |state: &StateRef<'_, Database>| state.volatile.map(|it| it.next);
+    let next = |state: &StateRef<'_, Database>| state.volatile.map(|volatile| volatile.next);
     let has_begun = next(&step.before) != next(&step.after);
     active(&step.before, Some(name)).is_some()
         || (has_begun && promise.and_then(Promise::open_version).is_some())
@@ -115,16 +116,20 @@ fn keeps_commands(step: &Step<'_, Database>) -> bool {
         let Task::Transact(now) = &pending.task else {
             return true;
         };
-        let (mut commands, has_begun) = match before.pending.get(number).map(|it| &it.task) {
-            Some(Task::Transact(it)) => (it.commands.clone(), it.phase != Phase::Wait),
-            Some(_) => return false,
-            None => (Seq::new(), false),
-        };
+        let (mut commands, has_begun) =
+            match before.pending.get(number).map(|pending| &pending.task) {
+                Some(Task::Transact(transaction)) => (
+                    transaction.commands.clone(),
+                    transaction.phase != Phase::Wait,
+                ),
+                Some(_) => return false,
+                None => (Seq::new(), false),
+            };
         if commands == now.commands {
             return true;
         }
         let called = step.call.and_then(command_of);
-        commands.extend(called.filter(|it| !has_begun && *it.operation.key() == now.key));
+        commands.extend(called.filter(|command| !has_begun && *command.operation.key() == now.key));
         commands == now.commands
     })
 }
@@ -166,10 +171,18 @@ pub(crate) fn concerned<'a>(step: &Step<'a, Database>) -> (BTreeSet<&'a Key>, BT
     let numbers: Vec<&u64> = differences(&before.pending, &after.pending).collect();
     groups.extend(differences(&before.collections, &after.collections));
     for volatile in [before, after] {
-        let changed = numbers.iter().filter_map(|it| volatile.pending.get(*it));
+        let changed = numbers
+            .iter()
+            .filter_map(|number| volatile.pending.get(*number));
         keys.extend(changed.filter_map(|pending| key_of(&pending.task)));
-        let collections = groups.iter().filter_map(|it| volatile.collections.get(it));
-        keys.extend(collections.flat_map(|it| &it.cells).map(|(key, _)| key));
+        let collections = groups
+            .iter()
+            .filter_map(|group| volatile.collections.get(group));
+        keys.extend(
+            collections
+                .flat_map(|collection| &collection.cells)
+                .map(|(key, _)| key),
+        );
     }
     (keys, groups)
 }
@@ -193,8 +206,8 @@ fn named_key(step: &Step<'_, Database>, name: &Key) -> OneKey {
     key.name = Some(name.clone());
     key.operations = operations(step, name);
     key.ended = ended(step, name);
-    let running = active(&step.after, Some(name)).map(|(_, it)| &it.commands);
-    let commands = key.ended.iter().map(|it| &it.commands).chain(running);
+    let running = active(&step.after, Some(name)).map(|(_, transaction)| &transaction.commands);
+    let commands = key.ended.iter().map(|ended| &ended.commands).chain(running);
     key.commands = commands.cloned().collect();
 
     let mut versions = Vec::new();
@@ -218,7 +231,9 @@ pub(super) fn active<'a>(
     let key = key?;
     let mut pending = state.volatile?.pending.iter();
     pending.find_map(|(number, pending)| match &pending.task {
-        Task::Transact(it) if it.key == key => Some((operation_id(state, *number), &**it)),
+        Task::Transact(transaction) if transaction.key == key => {
+            Some((operation_id(state, *number), &**transaction))
+        }
         Task::Transact(_) | Task::Write(_) | Task::Read(_) | Task::Repair(_) => None,
     })
 }
@@ -246,27 +261,28 @@ pub(crate) fn operations(step: &Step<'_, Database>, key: &Key) -> Vec<(NodeId, O
         return operations;
     };
     let tickets = queues.get(key).into_iter().flatten();
-    operations.extend(tickets.map(|it| (it.bid.coordinator, it.bid.operation)));
+    operations.extend(tickets.map(|ticket| (ticket.bid.coordinator, ticket.bid.operation)));
     let own = pending
         .iter()
-        .filter(|(_, it)| key_of(&it.task) == Some(key));
+        .filter(|(_, pending)| key_of(&pending.task) == Some(key));
     operations.extend(own.map(|(number, _)| (step.node, operation_id(&step.before, *number))));
     operations
 }
 
 /// The transactions on `key` whose commands the step answers. One that fails while it is queued has
-/// never run, and so is no call of the specification.
+/// never run, and so is no `call` of the specification.
 fn ended(step: &Step<'_, Database>, key: &Key) -> Vec<Ended> {
     let (Some(before), Some(after)) = (step.before.volatile, step.after.volatile) else {
         return Vec::new();
     };
     let event_of = |command: &Command| {
         let mut events = step.events.iter().copied();
-        events.find(|it| answered_call(it) == command.call_id)
+        events.find(|event| answered_call(event) == command.call_id)
     };
     let end = |number, commands: Seq<Command>, decided: Option<&Version>| {
         let first = event_of(commands.first()?)?;
-        let denies = |it: &Command| event_of(it).is_some_and(|event| is_denial(it, event));
+        let denies =
+            |command: &Command| event_of(command).is_some_and(|event| is_denial(command, event));
         (!matches!(first, Event::Refused { .. })).then(|| Ended {
             operation: operation_id(&step.before, number),
             decided: decided.cloned(),
@@ -276,16 +292,18 @@ fn ended(step: &Step<'_, Database>, key: &Key) -> Vec<Ended> {
     };
     let removed = after.pending.removed_since(&before.pending);
     let earlier = removed.filter_map(|number| match &before.pending.get(number)?.task {
-        Task::Transact(it) if it.key == *key && it.phase != Phase::Wait => {
-            let [decided, _] = versions_in_phase(&it.phase);
-            end(*number, it.commands.clone(), decided)
+        Task::Transact(transaction)
+            if transaction.key == *key && transaction.phase != Phase::Wait =>
+        {
+            let [decided, _] = versions_in_phase(&transaction.phase);
+            end(*number, transaction.commands.clone(), decided)
         }
         Task::Transact(_) | Task::Write(_) | Task::Read(_) | Task::Repair(_) => None,
     });
-    // The sole replica of a key runs a whole transaction in the step of its call.
+    // The sole replica of a key runs a whole transaction in the step of its client request.
     let called = step.call.and_then(command_of);
     let at_once = called
-        .filter(|it| it.operation.key() == key)
+        .filter(|command| command.operation.key() == key)
         .and_then(|command| {
             let cell = step.after.durable.table.cells.get(key);
             let commands = Seq::from_iter([command]);
@@ -305,7 +323,7 @@ fn is_denial(command: &Command, event: &Event) -> bool {
     }
 }
 
-/// The command of a call, if the call is for a transaction.
+/// The command of a client request, if the request is for a transaction.
 fn command_of(call: &Call) -> Option<Command> {
     let Call::Transact {
         call_id,
@@ -394,7 +412,9 @@ fn versions_in_message<'a>(
             },
             _,
         ) if is_ours(operation) => {
-            let open = accepted.as_ref().and_then(|it| it.version.as_ref());
+            let open = accepted
+                .as_ref()
+                .and_then(|accepted| accepted.version.as_ref());
             [version.as_ref(), open]
         }
         _ => [key.find(cells_in(message)).and_then(Cell::version), None],
@@ -415,9 +435,9 @@ fn versions_in_state<'a>(
         return versions;
     };
     let collection = volatile.collections.get(&key.replicas);
-    let asked = collection.and_then(|it| key.find(&it.cells));
+    let asked = collection.and_then(|collection| key.find(&collection.cells));
     versions.push(asked.and_then(Cell::version));
-    let tasks = volatile.pending.values().map(|it| &it.task);
+    let tasks = volatile.pending.values().map(|pending| &pending.task);
     for task in tasks.filter(|task| key_of(task) == Some(name)) {
         if let Task::Transact(transaction) = task {
             versions.extend(versions_in_phase(&transaction.phase));
@@ -435,7 +455,9 @@ fn versions_in_phase(phase: &Phase) -> [Option<&Version>; 2] {
         | Phase::Recall {
             accepted, version, ..
         } => {
-            let open = accepted.as_ref().and_then(|it| it.version.as_ref());
+            let open = accepted
+                .as_ref()
+                .and_then(|accepted| accepted.version.as_ref());
             [version.as_ref(), open]
         }
         Phase::Propose { version, .. } => [version.as_ref(), None],

@@ -1,4 +1,5 @@
-//! The meaning of plain reads and writes in the terms of `quorums.spec`.
+//! The meaning of quorum reads and writes (those outside transactions) in the terms of
+//! `quorums.spec`.
 //!
 //! Each key is one instance of the specification. A key sees the operations on other keys as ids
 //! that are skipped, and their stamps as ticks of the clock.
@@ -23,10 +24,10 @@ use crate::storage::quorum_register::abstraction::{id_of, last_used_id};
 /// All levels. The value of a level in the specification is its position here.
 const LEVELS: [Level; 4] = [Level::One, Level::Two, Level::Quorum, Level::All];
 
-/// The oracle for a database in which the last write wins, and whose quorums are strict. It checks
-/// a node only until that node learns of a change of the ring.
+/// The refinement check for a database in which the last write wins, and whose quorums are strict.
+/// It checks a node only until that node learns of a change of the ring.
 pub(crate) fn refinement<M: HasDatabase>() -> Refinement<PlainKey<M>> {
-    Refinement::new(&QUORUMS, of_step).among_other_models()
+    Refinement::new(&QUORUMS, of_step).allow_untaken_actions()
 }
 
 /// Returns one abstraction for each key that the step mentions or changes, and one for the
@@ -51,7 +52,7 @@ pub(crate) struct PlainKey<M> {
 struct Instance {
     key: OneKey,
     /// The client's request for this key that the step takes, begins again or answers. The
-    /// specification is told of no other, so no operation can begin without a call.
+    /// specification is told of no other, so no operation can begin without a client request.
     request: Option<Request>,
 }
 
@@ -80,7 +81,7 @@ struct Access<'a> {
 }
 
 fn value_of(level: Level) -> Value {
-    let position = LEVELS.iter().position(|it| *it == level);
+    let position = LEVELS.iter().position(|other| *other == level);
     position.expect("all levels are listed") as Value
 }
 
@@ -89,13 +90,16 @@ fn level_of(value: Value) -> Option<Level> {
 }
 
 fn latest(me: NodeId, state: &StateRef<'_, Database>) -> Value {
-    let next = state.volatile.map(|it| it.next);
+    let next = state.volatile.map(|volatile| volatile.next);
     last_used_id(me, state.durable.incarnation, next)
 }
 
 /// The keys of a read or a write, as in [`Access`].
 fn keys_of(task: &Task) -> Vec<(&Key, Option<Value>)> {
-    let written = |cell: &Cell| cell.version().map(|it| content(it.value.as_ref(), None));
+    let written = |cell: &Cell| {
+        cell.version()
+            .map(|version| content(version.value.as_ref(), None))
+    };
     match task {
         Task::Write(write) => {
             let cells = write.writes.iter();
@@ -129,7 +133,11 @@ fn access<'a>(step: &Step<'a, Database>) -> Option<Access<'a>> {
         }) => (*call_id, *level, vec![(key, None)]),
         Some(Call::Transact { .. } | Call::Suspect { .. }) => return None,
         None => {
-            let is_answered = |call_id| step.events.iter().any(|it| answered_call(it) == call_id);
+            let is_answered = |call_id| {
+                step.events
+                    .iter()
+                    .any(|event| answered_call(event) == call_id)
+            };
             let (number, pending) = before.pending.iter().find(|(number, pending)| {
                 is_answered(pending.call_id) || !after.pending.contains_key(*number)
             })?;
@@ -153,17 +161,23 @@ fn access<'a>(step: &Step<'a, Database>) -> Option<Access<'a>> {
 fn instances(step: &Step<'_, Database>) -> Vec<Instance> {
     let access = access(step);
     let is_success = |event: &Event| matches!(event, Event::Wrote { .. } | Event::Read { .. });
-    let is_requested = |event| access.as_ref().map(|it| it.call_id) == Some(answered_call(event));
+    let is_requested =
+        |event| access.as_ref().map(|access| access.call_id) == Some(answered_call(event));
     assert!(
         step.events
             .iter()
-            .all(|it| !is_success(it) || is_requested(it)),
+            .all(|event| !is_success(event) || is_requested(event)),
         "a reply answers no call that is under way"
     );
     let placement = &step.machine.placement;
     let (mut names, mut groups) = concerned(step);
     names.extend(written_keys(step));
-    names.extend(access.iter().flat_map(|it| &it.keys).map(|(key, _)| *key));
+    names.extend(
+        access
+            .iter()
+            .flat_map(|access| &access.keys)
+            .map(|(key, _)| *key),
+    );
     if groups.is_empty() {
         groups.insert(placement.replicas(""));
     }
@@ -183,11 +197,11 @@ fn instances(step: &Step<'_, Database>) -> Vec<Instance> {
         }),
     };
     let mut instances: Vec<Instance> = names.into_iter().map(named).collect();
-    // An answer to no request could reach any key, so it must not escape the oracle.
+    // An answer that matches no request could concern any key, so it must still be checked.
     let is_stray = |answer: &_| {
         instances
             .iter()
-            .all(|it| !it.key.operations.contains(answer))
+            .all(|instance| !instance.key.operations.contains(answer))
     };
     let strays: Vec<_> = step
         .sent
@@ -237,11 +251,12 @@ fn operations(step: &Step<'_, Database>, name: &Key) -> Vec<(NodeId, OperationId
         let pending = step
             .before
             .volatile
-            .and_then(|it| it.pending.get(&operation.number));
+            .and_then(|volatile| volatile.pending.get(&operation.number));
         // A replica of one key of a batch says nothing of the others.
         operation.incarnation == step.before.durable.incarnation
             && step.machine.placement.replicas(name).contains(from)
-            && pending.is_some_and(|it| keys_of(&it.task).iter().any(|(key, _)| *key == name))
+            && pending
+                .is_some_and(|pending| keys_of(&pending.task).iter().any(|(key, _)| *key == name))
     };
     if let Message::Read { operation, key } = message
         && key == name
@@ -256,7 +271,9 @@ fn operations(step: &Step<'_, Database>, name: &Key) -> Vec<(NodeId, OperationId
         return vec![(from, *operation)];
     }
     let own = answered_in(message).filter(is_own);
-    own.map(|it| (step.node, it)).into_iter().collect()
+    own.map(|operation| (step.node, operation))
+        .into_iter()
+        .collect()
 }
 
 /// Adds that an operation writes this cell, or has found it.
@@ -277,7 +294,7 @@ impl Instance {
                 add_chosen(id_of(me, *operation), cell, view);
             }
         }
-        for (number, pending) in state.volatile.iter().flat_map(|it| &it.pending) {
+        for (number, pending) in state.volatile.iter().flat_map(|volatile| &volatile.pending) {
             self.add_pending(id_of(me, operation_id(state, *number)), pending, view);
         }
     }
@@ -338,7 +355,7 @@ impl Instance {
         } = message
             && is_ours(operation)
         {
-            let (operation, swept) = (id_of(to, *operation), fence.and_then(|it| it.swept));
+            let (operation, swept) = (id_of(to, *operation), fence.and_then(|fence| fence.swept));
             view.fact(
                 "answer",
                 (from, operation, stamp(cell.stamp()), stamp(swept)),
@@ -368,14 +385,20 @@ impl Instance {
         let replicas = self.key.replicas;
         let is_requested = |asked| {
             let request = self.request;
-            request.is_some_and(|it| (it.operation, it.level, it.written) == asked)
+            request
+                .is_some_and(|request| (request.operation, request.level, request.written) == asked)
         };
         Some(match (name, arguments) {
-            ("replica", &[node]) => replicas.iter().any(|it| Value::from(it.0) == node),
+            ("replica", &[node]) => replicas
+                .iter()
+                .any(|replica| Value::from(replica.0) == node),
             ("overlap", &[one, other]) => {
                 let levels = [level_of(one)?, level_of(other)?];
-                let needed: usize = levels.iter().map(|it| it.needed(replicas.len())).sum();
-                // The default level is promised to overlap, so the axiom tests its threshold.
+                let needed: usize = levels
+                    .iter()
+                    .map(|level| level.needed(replicas.len()))
+                    .sum();
+                // The default level is guaranteed to overlap, so the axiom tests its threshold.
                 levels == [Level::Quorum; 2] || needed > replicas.len()
             }
             ("client_writes", &[operation, level, value]) => {
@@ -390,7 +413,7 @@ impl Instance {
 impl<M: HasDatabase> Abstraction for PlainKey<M> {
     type Machine = M;
 
-    /// A step knows only its own call. The steps after a change of the ring are passed over.
+    /// A step knows only its own client request. The steps after a change of the ring are skipped.
     const TRUSTED: &'static [Trusted] = &[
         Trusted::Name("client_writes"),
         Trusted::Name("client_reads"),

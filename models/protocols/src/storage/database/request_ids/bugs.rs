@@ -2,6 +2,10 @@
 //!
 //! A *completion record* is the stored reply to a client's latest command. It is kept in the key's
 //! version, so that a retry gets the same reply and is not executed again.
+//!
+//! A version keeps only a few records, and older ones *expire*. In a *recall*, a coordinator asks
+//! the replicas for expired records. A version's *lineage* names the latest ancestor that each
+//! coordinator has made.
 
 #![expect(
     clippy::wildcard_enum_match_arm,
@@ -11,7 +15,7 @@
 use quorate_protocols::storage::database::{
     Accepted, Call, Cell, Command, Database, Message, Task, Version,
 };
-use quorate_protocols::storage::expired::{EXPIRED_MIN, Excerpt, Expired};
+use quorate_protocols::storage::expired_records::{EXPIRED_MIN, Excerpt, Expired};
 use quorate_protocols::values::kv::Records;
 
 use super::super::KEY;
@@ -29,7 +33,7 @@ pub(super) enum Bug {
     CollectedSessionAccepted,
     /// A replica does not keep the records that it sees expire.
     ExpiredNotKept,
-    /// A replica takes the records that it has seen expire for all that have expired.
+    /// A replica assumes that it has seen every record that has expired.
     MissedRecordsCountAsNone,
     /// The replicas' answers to a recall are empty.
     NothingRecalled,
@@ -161,7 +165,7 @@ impl Bug {
 }
 
 /// Adds a read to a running read that has its reply already. Returns false if there is none, or if
-/// the call is no read.
+/// the request is no read.
 fn joins(state: &mut State<Database>, call: &Call) -> bool {
     let pending = &mut state.volatile.pending;
     let first = pending.keys().next().copied();
@@ -170,8 +174,12 @@ fn joins(state: &mut State<Database>, call: &Call) -> bool {
     } = call
         && operation.is_read()
         && let Some(number) = first
-        && let Some(Task::Transact(running)) = pending.get_mut(&number).map(|it| &mut it.task)
-        && running.commands.iter().all(|it| it.operation == *operation)
+        && let Some(Task::Transact(running)) =
+            pending.get_mut(&number).map(|pending| &mut pending.task)
+        && running
+            .commands
+            .iter()
+            .all(|command| command.operation == *operation)
         && let Some(replies) = &mut running.replies
     {
         replies.extend(replies.last().cloned());

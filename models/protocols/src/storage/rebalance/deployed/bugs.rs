@@ -1,4 +1,6 @@
-//! Seeded bugs of a deployed cluster.
+//! Seeded bugs of a cluster with the settings of `quorate serve`.
+//!
+//! A *stamp* is a timestamp. A *collection* is one round of garbage collection of tombstones.
 
 use quorate_protocols::storage::database::{self, Cell, Fence, Level, Promises, Stamp, Task};
 use quorate_protocols::storage::rebalance::{Call, Message, Rebalance, Timer};

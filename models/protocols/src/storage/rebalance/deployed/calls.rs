@@ -1,4 +1,4 @@
-//! Calls of clients. [`numbered`] gives them their ids and clock readings.
+//! Client requests. [`numbered`] gives them their ids and clock readings.
 
 use quorate_protocols::storage::database::{self, Level};
 use quorate_protocols::storage::rebalance::{Call, Proposal};
@@ -62,7 +62,7 @@ pub(super) fn retried(command: &Call) -> [Call; 2] {
     [0, 1].map(|attempt| {
         let mut call = command.clone();
         if let Call::Database(database::Call::Transact { request_id, .. }) = &mut call {
-            // Until the call has its id, the serial number counts the earlier attempts.
+            // Until the client request has its id, the serial number counts the earlier attempts.
             *request_id = Some(RequestId::new(0, attempt));
         }
         call
@@ -76,7 +76,7 @@ pub(super) fn change(proposal: Proposal) -> Call {
     }
 }
 
-/// Gives the call the id `id`, and a clock reading of ten times the id.
+/// Gives the client request the id `id`, and a clock reading of ten times the id.
 pub(super) fn numbered(id: CallId, mut call: Call) -> Call {
     match &mut call {
         Call::Change { call_id, .. } | Call::Database(database::Call::Read { call_id, .. }) => {

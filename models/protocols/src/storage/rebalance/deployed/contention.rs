@@ -1,5 +1,5 @@
-//! Models in which ballots compete for one key. Those that need a third ballot begin after a fixed
-//! run.
+//! Models in which ballots compete for one key. Those that need a third ballot begin after a
+//! *prefix*: a fixed list of steps that runs before the search.
 //!
 //! A replica delays a ballot until the *turn* of the earlier one has ended, by its commit or by a
 //! timer. A proposal is *open* at a replica that has accepted it without knowing whether it was
@@ -13,7 +13,7 @@ use quorate_protocols::values::clock::HybridTime;
 
 use super::calls::{compare_and_set, delete, serial_read};
 use super::deployment::{Deployment, Timers, stamp};
-use super::{Model, client, has_collected, some_disk, model};
+use super::{Model, client, has_collected, model, some_disk};
 use crate::common::prelude::*;
 
 /// True if some ballot waits for another at this replica.
@@ -24,7 +24,9 @@ fn is_waited_for(volatile: &Volatile) -> bool {
 /// True if a transaction of this coordinator needs a new ballot.
 fn is_preempted(volatile: &Volatile) -> bool {
     let mut pending = volatile.pending.values();
-    pending.any(|it| matches!(&it.task, Task::Transact(it) if it.is_preempted))
+    pending.any(
+        |pending| matches!(&pending.task, Task::Transact(transaction) if transaction.is_preempted),
+    )
 }
 
 /// The time of the second ballot of node 0, which follows that of the read at node 2.
@@ -33,9 +35,9 @@ const SECOND_BALLOT: HybridTime = HybridTime {
     counter: 1,
 };
 
-/// The run after which `proposed_twice` begins. Only node 1 accepts the first proposal of node 0. A
-/// read at node 2 preempts that ballot. The second ballot of node 0 asks the nodes 2 and 3, so it
-/// does not find the first proposal, and proposes the change again.
+/// The prefix after which `proposed_twice` begins. Only node 1 accepts the first proposal of node
+/// 0. A read at node 2 preempts that ballot. The second ballot of node 0 asks the nodes 2 and 3, so
+/// it does not find the first proposal, and proposes the change again.
 const PROPOSED_TWICE: &[PrefixStep<Message, Timer>] = &[
     client_calls(0, N0),
     deliver(N0, N1, database!(Prepare { .. })),
@@ -110,13 +112,13 @@ pub(super) fn proposed_twice(name: &str, make: Make<'_, Rebalance>) -> Model {
         )
         .sometimes("the first proposal is chosen", |snapshot| {
             let mut disks = snapshot.durable_states();
-            disks.any(|(_, it)| it.database.table.cell("a").stamp() == Some(stamp(10)))
+            disks.any(|(_, disk)| disk.database.table.cell("a").stamp() == Some(stamp(10)))
         })
         .describe("four members; a change is proposed twice, and a read may finish either proposal")
 }
 
-/// The run after which `collected_change` begins. Node 1 has accepted the compare-and-set of node
-/// 0, but node 0 never learns of that. Node 1 then begins to read the value, and ends the turn
+/// The prefix after which `collected_change` begins. Node 1 has accepted the compare-and-set of
+/// node 0, but node 0 never learns of that. Node 1 then begins to read the value, and ends the turn
 /// of node 0.
 const CHOSEN_UNHEARD: &[PrefixStep<Message, Timer>] = &[
     client_calls(0, N0),
@@ -127,7 +129,7 @@ const CHOSEN_UNHEARD: &[PrefixStep<Message, Timer>] = &[
     fire(N1, pattern!(Timer::Database(database::Timer::Turn(_)))),
 ];
 
-/// The run from [`CHOSEN_UNHEARD`] until the nodes 1 and 2 have finished the compare-and-set for
+/// The steps from [`CHOSEN_UNHEARD`] until the nodes 1 and 2 have finished the compare-and-set for
 /// the read, and have chosen the delete.
 const DELETE_CHOSEN: &[PrefixStep<Message, Timer>] = &[
     deliver(N1, N2, database!(Prepare { .. })),
@@ -212,7 +214,7 @@ pub(super) fn collected_change(name: &str, make: Make<'_, Rebalance>) -> Model {
         .describe("three members; a change is chosen, deleted and collected before it is retried")
 }
 
-/// Moves the beginning of [`collected_change`] on, so that a seeded bug is found sooner.
+/// Extends the prefix of [`collected_change`], so that a seeded bug is found sooner.
 pub(super) fn after_the_delete(model: Model) -> Model {
     model.begins_after(
         "n1 finishes the change of n0, and a delete of its value is chosen",
@@ -220,8 +222,8 @@ pub(super) fn after_the_delete(model: Model) -> Model {
     )
 }
 
-/// The run after which `superseded` begins. Node 0 alone has accepted its change, and has told its
-/// client that the call timed out.
+/// The prefix after which `superseded` begins. Node 0 alone has accepted its change, and has told
+/// its client that the request timed out.
 const GIVEN_UP: &[PrefixStep<Message, Timer>] = &[
     client_calls(0, N0),
     deliver(N0, N1, database!(Prepare { .. })),
@@ -231,8 +233,8 @@ const GIVEN_UP: &[PrefixStep<Message, Timer>] = &[
 ];
 
 /// A model with an orphan: an accepted proposal whose coordinator has given up. The ballot that
-/// finishes the orphan competes with a read that supersedes the orphan, and with the collection
-/// that frees the promises of that read. A second read must agree with the first.
+/// finishes the orphan competes with a read that supersedes the orphan, and with the garbage
+/// collection that removes the promises of that read. A second read must agree with the first.
 pub(super) fn superseded(name: &str, make: Make<'_, Rebalance>) -> Model {
     use database::Message::{Commit, Fence, Fenced, Prepare, Propose};
     let deployment = Deployment::agreed(3, 0)
@@ -284,7 +286,9 @@ pub(super) fn superseded(name: &str, make: Make<'_, Rebalance>) -> Model {
 
 pub(super) fn models() -> Vec<Check> {
     vec![
-        Check::holds_by_subsumption(|| proposed_twice("deployed-proposed-twice", &Variant::correct)),
+        Check::holds_by_subsumption(|| {
+            proposed_twice("deployed-proposed-twice", &Variant::correct)
+        }),
         Check::holds_by_subsumption(|| {
             collected_change("deployed-collected-change", &Variant::correct)
                 .never(kind!(fire Timer::Database, database::Timer::Turn))

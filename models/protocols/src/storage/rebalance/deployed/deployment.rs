@@ -1,7 +1,7 @@
 //! A cluster as `quorate serve` builds it, the disks that it begins with, and a model's bounds.
 //!
 //! A *fair suffix* is the fair, fault-free run that the checker makes from every reachable state,
-//! to check progress. The bounds on messages and timers apply only before it.
+//! to check liveness. The bounds on messages and timers apply only before it.
 
 use std::sync::Arc;
 
@@ -15,7 +15,7 @@ use quorate_protocols::values::clock::HybridTime;
 
 use crate::common::prelude::*;
 
-/// The first stamp that node 0 gives at this clock reading.
+/// The first stamp (timestamp) that node 0 gives at this clock reading.
 pub(super) const fn stamp(physical: u64) -> Stamp {
     Stamp {
         time: HybridTime {
@@ -39,7 +39,8 @@ pub(super) struct Stored {
     pub(super) stamp: Stamp,
     /// The replicas that have stored the write.
     pub(super) holders: NodeSet,
-    /// The coordinator, if it still has its hint, and the replica that the hint is for.
+    /// The coordinator, if it still has its hint (the write, kept for a replica that missed it),
+    /// and the replica that the hint is for.
     pub(super) hint: Option<(NodeId, NodeId)>,
 }
 
@@ -50,7 +51,7 @@ pub(super) const HINTED_EARLIER: OperationId = OperationId {
 };
 
 impl Stored {
-    /// The cell that the write has left in a cluster that resolves conflicts so.
+    /// The cell that the write has left in a cluster with this way of resolving conflicts.
     pub(super) fn cell(&self, conflicts: Conflicts) -> Cell {
         let lineage = Lineage {
             made: Map::from_iter([(self.stamp.writer, self.stamp.time)]),
@@ -308,14 +309,15 @@ impl Deployment {
         self.variants(|me| make(self.machine(me)))
     }
 
-    /// The machines with as many retries as they are served with, if the model gives them fewer. A
-    /// call needs those retries to outlast the turn of a dead coordinator.
+    /// The machines with as many retries as the deployed settings allow, if the model gives them
+    /// fewer. A client request needs those retries to outlast the time for which replicas wait for
+    /// a dead coordinator's ballot.
     pub(super) fn patient_machines(
         &self,
         make: Make<'_, Rebalance>,
     ) -> Option<Vec<Variant<Rebalance>>> {
-        let served = Self::new(self.members, self.spares).machine(NodeId(0));
-        let retries_max = served.database.retries_max;
+        let deployed = Self::new(self.members, self.spares).machine(NodeId(0));
+        let retries_max = deployed.database.retries_max;
         let patient = |me| {
             let mut machine = self.machine(me);
             machine.database.retries_max = retries_max;
@@ -346,7 +348,7 @@ impl Deployment {
         self.nodes().iter().map(machine).collect()
     }
 
-    /// The differences from the served sizes and intervals, in words.
+    /// The differences from the deployed sizes and intervals, in words.
     fn scaled(&self) -> String {
         let intervals = "replicas clean up five times as often as by default";
         match self.sizes {
@@ -432,11 +434,11 @@ impl Mutation<Rebalance> for FasterCleanup {
     }
 
     fn delay(&self, correct: &Rebalance, timer: &Timer) -> Range<Duration> {
-        let served = correct.delay(timer);
+        let deployed = correct.delay(timer);
         if let Timer::Database(database::Timer::Collect | database::Timer::Finish) = timer {
-            served.start / 5..served.end / 5
+            deployed.start / 5..deployed.end / 5
         } else {
-            served
+            deployed
         }
     }
 }

@@ -6,7 +6,7 @@ use quorate_protocols::storage::rebalance::{Call, Proposal, Rebalance, Step};
 use super::calls::{change, numbered, write};
 use super::deployment::Deployment;
 use super::properties::Nodes;
-use super::{Model, FAIR_SUFFIX_MAX, client, is_quiet, stage_on};
+use super::{FAIR_SUFFIX_MAX, Model, client, is_quiescent, stage_on};
 use crate::common::prelude::*;
 use crate::storage::rebalance::VISIBLE;
 
@@ -55,8 +55,8 @@ fn operator_call(proposal: Proposal) -> Call {
     numbered(900, change(proposal))
 }
 
-/// A model of four members and a spare. `fate` returns the required outcome of the proposal, given
-/// the nodes that are down.
+/// A model of four members and a spare node that may join. `fate` returns the required outcome of
+/// the proposal, given the nodes that are down.
 fn model(
     name: &str,
     proposal: Proposal,
@@ -78,7 +78,7 @@ fn model(
     };
     // A majority need not have a write at ONE.
     let model = super::model(name, &deployment, clients, make).except(VISIBLE);
-    model.recovers_with(LACKING, FAIR_SUFFIX_MAX, is_quiet, |suffix| {
+    model.recovers_with(LACKING, FAIR_SUFFIX_MAX, is_quiescent, |suffix| {
         suffix
             .without_history()
             .without_calls()
@@ -123,7 +123,7 @@ pub(super) fn leave(name: &str, make: Make<'_, Rebalance>) -> Model {
                 .flat_map(|(_, durable)| durable.database.hints.values());
             hints.any(|hint| hint.missing.contains(LEAVING))
         })
-        .recovers_with(HINTS_FREED, FAIR_SUFFIX_MAX, is_quiet, |suffix| {
+        .recovers_with(HINTS_FREED, FAIR_SUFFIX_MAX, is_quiescent, |suffix| {
             suffix
                 .without_history()
                 .without_calls()

@@ -1,4 +1,4 @@
-//! Models that require progress while one link is down in one or both directions, or while one node
+//! Models that require liveness while one link is down in one or both directions, or while one node
 //! cannot receive, cannot send, or is isolated.
 
 use quorate_protocols::storage::database::{self, Level};
@@ -7,7 +7,7 @@ use quorate_protocols::storage::rebalance::{Call, Event, Message, Proposal, Reba
 use super::calls::{change, compare_and_set, increment, numbered, read, write};
 use super::deployment::{Deployment, deleted, nodes, written};
 use super::properties::{has_open_proposal, has_tombstone};
-use super::{Model, FAIR_SUFFIX_MAX, client, model};
+use super::{FAIR_SUFFIX_MAX, Model, client, model};
 use crate::common::prelude::*;
 use crate::storage::database::properties::SERVES_UNDER_PARTITIONS;
 use crate::storage::database::{UNDER_A_PARTITION, worst_placed};
@@ -20,15 +20,15 @@ pub(super) const CLEANS_UP: Property = Property {
 };
 pub(super) const CHANGE_ENDS: Property = Property {
     name: "a change ends while a partition lasts",
-    meaning: "While a partition lasts, the nodes that reach a majority finish a ring change, and serve \
-        writes.",
+    meaning: "While a partition lasts, the nodes that reach a majority finish a ring change, and \
+        serve writes.",
     // They learn the same steps. The change ends, unless a node that gains keys cannot reach a
     // majority.
 };
 
 const MEMBERS: NodeSet = NodeSet::first(3);
 
-/// The id of the call that is made while the partition lasts.
+/// The id of the client request that is made while the partition lasts.
 const NEW_CALL: CallId = 900;
 
 fn is_success(event: &Event) -> bool {
@@ -40,8 +40,8 @@ fn is_success(event: &Event) -> bool {
     )
 }
 
-/// Adds the property that, at each member that reaches a majority, the calls in progress end and
-/// `call` then succeeds.
+/// Adds the property that, at each member that reaches a majority, the client requests in progress
+/// end and `call` then succeeds.
 fn serving(model: Model, call: Call) -> Model {
     let call = numbered(NEW_CALL, call);
     model.tolerates_partitions(
@@ -69,8 +69,9 @@ pub(super) fn writes(name: &str, make: Make<'_, Rebalance>) -> Model {
         client(&[1], [read("x", Level::Quorum)]),
     ];
     let model = model(name, &deployment, clients, make);
-    serving(model, write("x", Some("B"), Level::Quorum))
-        .describe("three members; a partition begins during a write and a read, and a write follows")
+    serving(model, write("x", Some("B"), Level::Quorum)).describe(
+        "three members; a partition begins during a write and a read, and a write follows",
+    )
 }
 
 pub(super) fn transactions(name: &str, make: Make<'_, Rebalance>) -> Model {
@@ -100,7 +101,9 @@ pub(super) fn transactions(name: &str, make: Make<'_, Rebalance>) -> Model {
             },
             |suffix, _| suffix.without_history(),
         )
-        .describe("three members; a partition begins during an increment, whose coordinator may crash")
+        .describe(
+            "three members; a partition begins during an increment, whose coordinator may crash",
+        )
 }
 
 /// A model in which node 1 proposes a ring change, which must end while a partition lasts.
@@ -128,7 +131,11 @@ fn changing(
             stages.len() == 1
                 && running().all(|(_, state)| {
                     let view = machine.view(&state.durable);
-                    let has_to_wait = || view.moves().iter().any(|it| !it.gains().is_subset(able));
+                    let has_to_wait = || {
+                        view.moves()
+                            .iter()
+                            .any(|range| !range.gains().is_subset(able))
+                    };
                     state.volatile.call.is_none()
                         && state.durable.vote.accepted.is_none()
                         && match view.stage().step {
@@ -155,8 +162,9 @@ pub(super) fn join(name: &str, make: Make<'_, Rebalance>) -> Model {
             !matches!(route.message, Message::Ready { .. })
         });
     let proposal = deployment.machine(NodeId(0)).join(NodeId(3));
-    changing(name, &deployment, proposal, make)
-        .describe("a partition begins while a spare joins three members, before or after the switch")
+    changing(name, &deployment, proposal, make).describe(
+        "a partition begins while a spare joins three members, before or after the switch",
+    )
 }
 
 fn leave(name: &str) -> Model {

@@ -1,14 +1,14 @@
-//! Properties of a deployed cluster as a whole.
+//! Properties of a whole cluster with the settings of `quorate serve`.
 //!
 //! A *cell* is the stored value or tombstone of a key, and a *hint* is a write that a node keeps
 //! for replicas that missed it. [`OneMap`] knows the values that each key may have, according to
-//! the clients' calls and their answers.
+//! the clients' requests and their answers.
 
 use quorate_protocols::storage::database::{Cell, Cleanup, Key, Tombstones, Value};
 use quorate_protocols::storage::rebalance::{Durable, Rebalance, Step, Stream, View};
 use quorate_protocols::values::ring::Token;
 
-use super::one_map::OneMap;
+use super::history::OneMap;
 use crate::common::prelude::*;
 
 pub(super) const AS_ONE_MAP: Property = Property {
@@ -20,15 +20,15 @@ pub(super) const KEPT: Property = Property {
     name: "nothing is lost or comes back",
     meaning: "The newest version of a key on any disk is the last acknowledged one, or a later \
         one.",
-    // A later one has the value of a later call.
+    // A later one has the value of a later client request.
 };
 pub(super) const RESTS: Property = Property {
     name: "the cluster comes to rest",
     meaning: "Once faults end, all calls are answered, replicas agree, and no unfinished work or \
         garbage is left.",
-    // The remaining calls get right answers, and each cell is stored at all of its replicas and
-    // nowhere else. No call, hint, ballot or undecided proposal is left. Nor is any tombstone or
-    // promise that could be collected.
+    // The remaining client requests get right answers, and each cell is stored at all of its
+    // replicas and nowhere else. No request, hint, ballot or undecided proposal is left. Nor is any
+    // tombstone or promise that could be collected.
 };
 pub(super) const FINISHED: Property = Property {
     name: "orphaned proposals are finished",
@@ -55,13 +55,21 @@ pub(super) fn is_kept(machine: &Rebalance, nodes: &Nodes<'_>, map: &OneMap) -> b
             .filter_map(|node| Some(&node.durable()?.database))
     };
     map.values().all(|(key, values)| {
-        let mut cells: Vec<&Cell> = disks().filter_map(|it| it.table.cells.get(key)).collect();
+        let mut cells: Vec<&Cell> = disks()
+            .filter_map(|disk| disk.table.cells.get(key))
+            .collect();
         // After a ring change a hint may be the only copy. Where tombstones are collected a hint
-        // does not count as a copy, because a fence may reject it.
+        // does not count as a copy, because a replica may reject it as older than a collection.
         if machine.database.tombstones == Tombstones::Kept {
             let hints = disks().flat_map(|durable| durable.hints.values());
-            let writes = hints.filter(|it| it.lasts).flat_map(|hint| &hint.writes);
-            cells.extend(writes.filter(|(other, _)| other == key).map(|(_, it)| it));
+            let writes = hints
+                .filter(|hint| hint.lasts)
+                .flat_map(|hint| &hint.writes);
+            cells.extend(
+                writes
+                    .filter(|(other, _)| other == key)
+                    .map(|(_, cell)| cell),
+            );
         }
         let newest = cells.into_iter().max_by_key(|cell| cell.stamp());
         values.contains(&newest.and_then(value_of))
@@ -75,7 +83,10 @@ pub(super) fn is_kept(machine: &Rebalance, nodes: &Nodes<'_>, map: &OneMap) -> b
 /// moment.
 pub(super) fn is_visible(machine: &Rebalance, nodes: &Nodes<'_>, map: &OneMap) -> bool {
     let views = nodes.iter().filter_map(|node| node.durable());
-    let Some(view) = views.map(|it| machine.view(it)).max_by_key(View::stage) else {
+    let Some(view) = views
+        .map(|durable| machine.view(durable))
+        .max_by_key(View::stage)
+    else {
         return true;
     };
     let node = |id: NodeId| nodes.get(usize::try_from(id.0).ok()?);
@@ -94,13 +105,16 @@ pub(super) fn is_visible(machine: &Rebalance, nodes: &Nodes<'_>, map: &OneMap) -
         };
         let is_stale = |id: &NodeId| {
             let durable = node(*id).and_then(|node| node.durable());
-            durable.is_none_or(|it| !values.contains(&value_of(&it.database.table.cell(key))))
+            durable.is_none_or(|durable| {
+                !values.contains(&value_of(&durable.database.table.cell(key)))
+            })
         };
         replicas.iter().filter(is_stale).count() < replicas.majority()
     })
 }
 
-/// True if all nodes run, know the same settled ring, and have no call or ballot in progress.
+/// True if all nodes run, know the same ring with no change under way, and have no client request
+/// or ballot in progress.
 pub(super) fn is_idle(nodes: &Nodes<'_>) -> bool {
     let view = nodes.first().and_then(|node| node.durable()?.view.as_ref());
     view.is_none_or(|view| view.stage().step == Step::Settled)
@@ -122,7 +136,7 @@ pub(super) fn have_converged(machine: &Rebalance, nodes: &Nodes<'_>) -> bool {
     let disks = || {
         (0..)
             .map(NodeId)
-            .zip(nodes.iter().filter_map(|it| it.durable()))
+            .zip(nodes.iter().filter_map(|node| node.durable()))
     };
     disks().all(|(_, durable)| {
         let view = machine.view(durable);

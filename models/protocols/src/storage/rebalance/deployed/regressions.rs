@@ -6,7 +6,7 @@ use quorate_protocols::storage::rebalance::{Message, Rebalance};
 
 use crate::common::prelude::*;
 
-/// A bug that the full database had, while all its models held.
+/// A bug that the full database had, although all its models passed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Regression {
     /// A tombstone is collected between two promises of one ballot. The coordinator then takes the
@@ -74,9 +74,9 @@ fn received(input: &Input<Rebalance>) -> Option<&database::Message> {
     Some(message)
 }
 
-/// Handles a request to raise the fence, but does not report a key as in use for the sake of a
-/// promise that `is_ignored`. That function also gets the stamp of the collection. Any other input
-/// is returned.
+/// Handles the first message of a tombstone collection (`Message::Fence`). A Paxos promise normally
+/// keeps its key from being collected, but here it does not if `is_ignored` is true of it. That
+/// function also gets the stamp of the collection. Any other input is returned.
 pub(super) fn fence_ignoring(
     correct: &Rebalance,
     state: &mut State<Rebalance>,
@@ -102,7 +102,7 @@ pub(super) fn fence_ignoring(
                     || !durable
                         .promises
                         .get(key)
-                        .is_some_and(|it| is_ignored(it, upto))
+                        .is_some_and(|promise| is_ignored(promise, upto))
             });
         }
         out.push(output);

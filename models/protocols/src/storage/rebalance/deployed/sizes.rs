@@ -1,5 +1,5 @@
 //! Scenarios whose data is too large for one message or one step, and the smallest cluster. Most of
-//! their work is done in the fair suffix.
+//! their work is done in the fair suffix: the fair, fault-free run that checks liveness.
 
 use quorate_protocols::storage::database::{self, KEY_BYTES_MAX, Level, VALUE_BYTES_MAX};
 use quorate_protocols::storage::rebalance::{Call, Message, Proposal, Rebalance, Stream};
@@ -10,12 +10,12 @@ use super::calls::{
 };
 use super::deployment::{Deployment, Timers, deleted, nodes, written};
 use super::properties::{PROMPT, have_converged, is_idle};
-use super::{Model, State, client, has_collected, scripts_ended, some_disk, model};
+use super::{Model, State, client, has_collected, model, scripts_ended, some_disk};
 use crate::common::prelude::*;
 use crate::storage::rebalance::CONVERGE;
 
-/// Adds [`PROMPT`]: from an idle cluster in which no call has failed, the remaining calls succeed
-/// before any timer fires.
+/// Adds [`PROMPT`]: from an idle cluster in which no client request has failed, the remaining
+/// requests succeed before any timer fires.
 fn prompt(model: Model) -> Model {
     let is_healthy = |snapshot: &State<'_>| {
         let mut changes = snapshot.ghost.answers.values();
@@ -171,7 +171,12 @@ fn backlog() -> Model {
                     && collections.all(|collection| collection.resends < 2)
             },
         );
-    let model = model("deployed-backlog", &deployment, Vec::new(), &Variant::correct);
+    let model = model(
+        "deployed-backlog",
+        &deployment,
+        Vec::new(),
+        &Variant::correct,
+    );
     some_disk(model, "both tombstones are gone", |durable| {
         durable.database.table.cells.is_empty()
     })
@@ -202,7 +207,7 @@ pub(super) fn streams(name: &str, make: Make<'_, Rebalance>) -> Model {
     prompt(model(name, &deployment, clients, make))
         .sometimes("the spare has its keys", |state| {
             let mut running = state.running();
-            running.any(|(_, it)| it.volatile.stream == Stream::Done)
+            running.any(|(_, node)| node.volatile.stream == Stream::Done)
         })
         .describe("a spare streams in chunks from two of three members; then a member leaves")
 }
@@ -224,8 +229,8 @@ fn streams_of_four() -> Model {
     let name = "deployed-streams-of-four";
     prompt(model(name, &deployment, clients, &Variant::correct))
         .sometimes("two sources are a quorum of some ranges only", |state| {
-            state.running().any(|(_, it)| {
-                let stream = &it.volatile.stream;
+            state.running().any(|(_, node)| {
+                let stream = &node.volatile.stream;
                 matches!(stream, Stream::Pulling { complete, .. } if complete.len() == 2)
             })
         })

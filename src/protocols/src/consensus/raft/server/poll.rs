@@ -22,18 +22,19 @@ use super::{Event, Message, Server, Timer};
 /// A change of the voters that waits for a majority of the new voters to answer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Poll {
-    /// The call to answer.
+    /// The client request to answer.
     pub call_id: CallId,
     /// The membership after the change.
     pub membership: Membership,
-    /// The first round of heartbeats that began after the call.
+    /// The first round of heartbeats that began after the client request.
     pub round: u64,
     /// The leader, and the nodes that have answered that round or a later one.
     pub answered: NodeSet,
 }
 
 impl<A: Application> Server<A> {
-    /// Handles a call to change the membership: refuses the change, appends it, or begins a poll.
+    /// Handles a client request to change the membership: refuses the change, appends it, or begins
+    /// a poll.
     pub(super) fn on_change(
         &self,
         state: &mut State<Self>,
@@ -79,7 +80,7 @@ impl<A: Application> Server<A> {
     }
 
     /// Records `from` as having answered the poll, if `message` replies to a round that began after
-    /// the call.
+    /// the client request.
     pub(super) fn count_answer(state: &mut State<Self>, from: NodeId, message: &Message<A>) {
         if let Some(poll) = &mut state.volatile.poll
             && let Message::Appended { term, round, .. }

@@ -14,7 +14,7 @@
 use std::collections::{BTreeMap, BTreeSet, HashMap, VecDeque};
 
 use crate::engine::space::Space;
-use crate::engine::storage::numbers::{
+use crate::engine::storage::ids_and_hashes::{
     ActionId, Fingerprint, Input, NONE, RETRY, StateVector, low, short,
 };
 use crate::engine::storage::state_vectors::StateVectors;
@@ -290,7 +290,10 @@ impl Graph {
             ActionId::Fire(place, _) => ActionId::Fire(place, 0),
             ActionId::Call(_) | ActionId::Restart(..) | ActionId::Heal | ActionId::Fault => action,
         };
-        (kind, self.edges.iter().position(|(it, _)| *it == action))
+        (
+            kind,
+            self.edges.iter().position(|(taken, _)| *taken == action),
+        )
     }
 
     /// Builds a cycle through `entry` within a fair component. Each action that requires fairness
@@ -300,7 +303,11 @@ impl Graph {
         let mut postponed = self.enabled(entry);
         let mut steps = Vec::new();
         let mut at = entry;
-        while let Some(action) = postponed.iter().copied().min_by_key(|it| self.rank(*it)) {
+        while let Some(action) = postponed
+            .iter()
+            .copied()
+            .min_by_key(|action| self.rank(*action))
+        {
             let segment = self.segment(at, &members, |state, last| {
                 last == Some(action) || !self.enabled(state).contains(&action)
             });

@@ -1,31 +1,31 @@
 //! Evaluation of the properties in each visited state.
 //!
 //! Most states differ from some other only in their messages, and most properties never look at
-//! those. So a property is evaluated once for each combination of nodes and environment, which is
-//! the state's [core](crate::subsumption). Once the property has read the messages, it is evaluated
-//! in every state. Sets of properties are bit sets, indexed by the position of the property in the
-//! model.
+//! those. So a property is evaluated once for each combination of nodes and environment (the
+//! clients, history variables and fault budget), which is the state's [core](crate::subsumption).
+//! Once the property has read the messages, it is evaluated in every state. Sets of properties are
+//! bit sets, indexed by the position of the property in the model.
 //!
 //! A property is *decided* once a state violates it, or is an example of it in the case of a
-//! `sometimes`. Until then it is *open*. A *fair suffix* is the fair run, once faults end, that
-//! checks a `recovers` property from one state.
+//! `sometimes`. Until then it is *open* (undecided). A *fair suffix* is the fair run, once faults
+//! end, that checks a `recovers` property from one state.
 
 use crate::engine::outcome::Options;
 use crate::engine::properties::fair_suffix::{FairSuffixes, Start, SuffixSpace};
 use crate::engine::properties::symmetry_audit;
 use crate::engine::space::Space;
 use crate::engine::space::symmetry::Symmetry;
-use crate::engine::storage::interning::Interned;
-use crate::engine::storage::memo::Cache;
-use crate::engine::storage::numbers::{
+use crate::engine::storage::ids_and_hashes::{
     ENVELOPE, NODE, NONE, StateVector, VectorParts, bits, hash_all, low, mix, short,
 };
+use crate::engine::storage::interning::Interned;
+use crate::engine::storage::memo::Cache;
 use crate::engine::symmetry_images::Images;
 use crate::error::Rule;
-use crate::nodes::panics::raise;
-use crate::properties::property::{Condition, Kind, Pairs, DynProperty, Scope};
-use crate::values::value::{DynValue, fingerprint};
 use crate::models::DynModel;
+use crate::nodes::panics::raise;
+use crate::properties::property::{Condition, DynProperty, Kind, Pairs, Scope};
+use crate::values::value::{DynValue, fingerprint};
 
 /// Evaluates each property in every new state until it is decided.
 #[derive(Default)]
@@ -59,7 +59,8 @@ pub(crate) struct Evaluator<'w> {
     suffix_space: Option<SuffixSpace<'w>>,
     /// Fair suffixes that are yet to be looked up.
     pending: Vec<Pending>,
-    /// The images in which properties are evaluated too, if their symmetry is audited.
+    /// The permutations of node ids under which properties are evaluated too, if their symmetry is
+    /// audited.
     images: Vec<Images<'w>>,
     /// The number of images that may still be audited.
     images_left: usize,
@@ -149,7 +150,7 @@ impl<'w> Evaluator<'w> {
     ) -> u64 {
         let hashes: Vec<_> = vectors
             .iter()
-            .map(|it| hash_all(0, &it[..=space.node_count]))
+            .map(|vector| hash_all(0, &vector[..=space.node_count]))
             .inspect(|hash| self.cores.prefetch(*hash))
             .collect();
         let open = self.open;

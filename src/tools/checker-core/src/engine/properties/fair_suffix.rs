@@ -1,9 +1,10 @@
-//! The engine's fast check of `recovers` properties.
+//! The search engine's fast check of `recovers` properties.
 //!
 //! A *fair suffix* is one fair run that starts in a reachable state once faults end, and that must
-//! reach a *goal* within a limit. Its *plan* may ask for more: that it succeeds with some nodes
-//! permanently down, that the goal then stays true, or that a new call then succeeds. The *history*
-//! is the part of the environment that a fair suffix tracks.
+//! reach a *goal* within a limit. Its *plan* (the property's options) may ask for more: that it
+//! succeeds with some nodes permanently down, that the goal then stays true, or that a new call
+//! then succeeds. The *history* is the part of the environment (the clients, the history variables
+//! or *ghost*, and the fault budget) that a fair suffix tracks.
 //!
 //! [`crate::fair_suffix`] defines the schedule, and tests compare this implementation with
 //! it. A fair suffix is deterministic, so its result is cached at its start and before each timer
@@ -16,6 +17,9 @@
 //! The less a goal reads, the more fair suffixes share a result. The history, and the state of
 //! permanently failed nodes, distinguish fair suffixes only if the goal reads them. A goal is
 //! evaluated when no message is in flight.
+//!
+//! A *new call* is a client request that is made after the goal is reached. A client's *contacts*
+//! are the nodes that it may call. A `place` is the index of a node in the model.
 
 use std::time::Duration;
 
@@ -25,16 +29,18 @@ use smallvec::{SmallVec, smallvec};
 use crate::engine::space::interner::{Barrier, NodeStatus};
 use crate::engine::space::symmetry::Symmetry;
 use crate::engine::space::{Origin, Space, each_part};
-use crate::engine::storage::memo::{Cache, pair, scale};
-use crate::engine::storage::numbers::{
+use crate::engine::storage::ids_and_hashes::{
     ENVELOPE, ENVIRONMENT, Input, KINDS, NODE, NONE, StateVector, VectorParts, low, mix, places,
     select, short,
 };
-use crate::properties::property::{Condition, NewCall, Plan, DynProperty, Scope, Steadiness, Within};
+use crate::engine::storage::memo::{Cache, pair, scale};
+use crate::models::DynModel;
+use crate::properties::property::{
+    Condition, DynProperty, NewCall, Plan, Scope, Steadiness, Within,
+};
 use crate::states::state::{Client, Notice, Parts};
 use crate::steps::fair_suffix::{Attempt, Attempts, DELIVERIES_MAX, Watched, arriving_in_order};
 use crate::steps::rerun::Rerun;
-use crate::models::DynModel;
 
 /// The state space in which fair suffixes run. It is separate from the searched space, because
 /// fair suffixes exceed the bounds of the model.
@@ -146,7 +152,9 @@ impl<'w> SuffixSpace<'w> {
         let count = select(
             &mut inbox,
             envelopes,
-            envelopes.iter().map(|it| searched.receiver(*it) == place),
+            envelopes
+                .iter()
+                .map(|envelope| searched.receiver(*envelope) == place),
         )
         .len();
         for envelope in &mut inbox[..count] {
@@ -160,7 +168,7 @@ impl<'w> SuffixSpace<'w> {
             node = space.stepped(crash).after;
         }
         let first = steps.len();
-        let checks_safety = !space.interner.model.kept_in_fair_suffixes.is_empty();
+        let checks_safety = !space.interner.model.liveness.kept_properties.is_empty();
         let mut hash = 0;
         if count > 0 {
             space.interner.sort(&mut inbox[..count]);
@@ -179,7 +187,7 @@ impl<'w> SuffixSpace<'w> {
                     hash = space
                         .sent(step)
                         .iter()
-                        .fold(hash, |hash, it| mix(hash, (*it).into()));
+                        .fold(hash, |hash, envelope| mix(hash, (*envelope).into()));
                     steps.push(step);
                 }
             }
@@ -323,14 +331,14 @@ struct Schedule<'w> {
     history: History,
     /// Once a new client has taken over, the environment, if its ghost records that client's calls.
     recorded: Option<u32>,
-    /// The number of contacts that have got the new call, and have not answered it.
+    /// The number of nodes that have received the new call, and have not answered it.
     unanswered: usize,
     /// The messages in flight, in the order of sending.
     in_flight: Vec<u32>,
     /// The number of messages at the front of `in_flight` that have arrived.
     delivered: usize,
-    /// The number of messages at the front of `in_flight` that can be notices, because they are
-    /// older than the fair suffix.
+    /// The number of messages at the front of `in_flight` that can be disconnect notifications,
+    /// because they are older than the fair suffix.
     inherited: usize,
     /// The timers that are set, in no particular order.
     due: Vec<DueTimer>,
@@ -357,7 +365,7 @@ const WAITING: History = History::NewCall { is_served: false };
 
 impl<'w> FairSuffixes<'w> {
     pub(crate) fn new(limit: Within, property: &'w DynProperty, model: &'w DynModel) -> Self {
-        let kept = &model.for_fair_suffixes().kept_in_fair_suffixes;
+        let kept = &model.for_fair_suffixes().liveness.kept_properties;
         let partition = property.plan.partition.as_ref();
         let schedule = Schedule {
             plan: &property.plan,
@@ -445,10 +453,10 @@ impl<'w> FairSuffixes<'w> {
             let interner = &mut space.interner;
             let in_flight = image[count + 1..]
                 .iter()
-                .map(|it| interner.envelope_content(*it));
+                .map(|envelope| interner.envelope_content(*envelope));
             let arriving = arriving_in_order(interner.model, plan, *failed, running, in_flight)
                 .into_iter()
-                .filter_map(|it| interner.number_envelope(it));
+                .filter_map(|envelope| interner.number_envelope(envelope));
             let arriving: SmallVec<[u32; 32]> = arriving.collect();
             space.register(Origin::Initial);
             // These messages are older than those that the restarted nodes have just sent.
@@ -508,7 +516,7 @@ impl<'w> FairSuffixes<'w> {
         }
         self.bounds.resize(nodes.len(), [0; 2]);
         let mut hash = 0;
-        let mut is_quiet = true;
+        let mut has_no_arrivals = true;
         for (place, bounds) in self.bounds.iter_mut().enumerate() {
             let key = suffix_space.keys[place];
             let arrivals = &mut self.arrivals[scale(key, room)];
@@ -519,9 +527,9 @@ impl<'w> FairSuffixes<'w> {
             // nothing, because each hash includes a node's number, which implies its new index.
             hash = arrivals.hash.wrapping_add(hash);
             *bounds = arrivals.steps;
-            is_quiet &= bounds[0] == bounds[1];
+            has_no_arrivals &= bounds[0] == bounds[1];
         }
-        self.failures = if is_quiet { &plan.failures } else { &[] };
+        self.failures = if has_no_arrivals { &plan.failures } else { &[] };
         let hash = mix(hash, pair(short(self.failures.len()), history));
         self.good.prefetch(hash);
         Some(hash)
@@ -548,12 +556,12 @@ impl<'w> FairSuffixes<'w> {
         // overlaps the cache misses.
         let hashes = failures
             .iter()
-            .map(|it| self.schedule.hash_without(space, *it));
-        let hashes: SmallVec<[_; 16]> = hashes.inspect(|it| self.good.prefetch(*it)).collect();
+            .map(|failed| self.schedule.hash_without(space, *failed));
+        let hashes: SmallVec<[_; 16]> = hashes.inspect(|hash| self.good.prefetch(*hash)).collect();
         self.schedule.begin(space, NodeSet::EMPTY);
         // Messages are sorted by receiver first, and replies queue behind all of them. So applying
         // the arrivals node by node gives the order of the reference schedule.
-        for step in arrivals.iter().flat_map(|it| &self.steps[it.clone()]) {
+        for step in arrivals.iter().flat_map(|range| &self.steps[range.clone()]) {
             self.schedule.apply(space, *step);
         }
         self.path.clear();
@@ -792,7 +800,7 @@ impl Schedule<'_> {
     fn new_call(&mut self, space: &mut Space<'_>, place: usize, call: u32) {
         self.recorded = self
             .recorded
-            .map(|it| space.after_new_call(it, call, place));
+            .map(|recorded| space.after_new_call(recorded, call, place));
         self.step(space, place, Input::Call(call));
         self.test_assumption(space);
     }
@@ -892,7 +900,8 @@ impl Schedule<'_> {
         // The highest bit of the history's word is never set.
         let seed = self.history.word() | u64::from(self.is_beyond_assumption) << 63;
         let hash = self.hash_nodes(seed);
-        self.recorded.map_or(hash, |it| mix(hash, it.into()))
+        self.recorded
+            .map_or(hash, |recorded| mix(hash, recorded.into()))
     }
 
     fn hash_nodes(&self, seed: u64) -> u64 {
@@ -939,7 +948,7 @@ impl Schedule<'_> {
             self.failed |= space.interner.is_failure(observation);
             self.recorded = self
                 .recorded
-                .map(|it| space.after_observation(it, observation));
+                .map(|recorded| space.after_observation(recorded, observation));
             match &mut self.history {
                 History::Clients(clients) => {
                     *clients = space.clients_after_observation(*clients, observation);
@@ -952,7 +961,8 @@ impl Schedule<'_> {
                     let new_call = self.plan.new_call.as_ref();
                     *is_served |= new_call.is_some_and(|new_call| events.any(&*new_call.serves));
                     let events = space.interner.events(observation).iter();
-                    let answers = events.filter(|it| space.interner.model.answers_new_call(it));
+                    let answers =
+                        events.filter(|event| space.interner.model.answers_new_call(event));
                     self.unanswered = self.unanswered.saturating_sub(answers.count());
                 }
                 History::Rerun(rerun) => {
@@ -1003,8 +1013,9 @@ impl Schedule<'_> {
     #[inline]
     fn test_assumption(&mut self, space: &Space<'_>) {
         let interner = &space.interner;
-        if let Some(assumption) = &interner.model.assumed_in_fair_suffixes {
-            let is_kept = |it| (assumption.holds)(&interner.environment_content(it).ghost);
+        if let Some(assumption) = &interner.model.liveness.assumption {
+            let is_kept =
+                |environment| (assumption.holds)(&interner.environment_content(environment).ghost);
             self.is_beyond_assumption |= !self.environment().is_some_and(is_kept);
         }
     }
@@ -1027,7 +1038,9 @@ impl Schedule<'_> {
             };
             if safety.safe.get(key).is_none() {
                 if !self.look(space, |parts| {
-                    group.iter().all(|it| it.holds_in_fair_suffix(parts))
+                    group
+                        .iter()
+                        .all(|property| property.holds_in_fair_suffix(parts))
                 }) {
                     return false;
                 }
@@ -1042,17 +1055,20 @@ impl Schedule<'_> {
         running.map(|at| NodeId(at as u64)).collect()
     }
 
-    /// Queues the messages that no partition blocks, except those whose sender has yet to notice that the
-    /// connection has broken.
+    /// Queues the messages that no partition blocks, except those whose sender has yet to notice
+    /// that the connection has broken.
     #[cold]
     fn send_on_connections(&mut self, space: &Space<'_>, sent: &[u32]) {
         for &envelope in sent {
             let (from, to) = space.ends(envelope);
-            let is_pending = |it: &u32| {
-                space.envelopes.get(*it).notice == Some(Notice::Queued)
-                    && space.ends(*it) == (to, from)
+            let is_pending = |envelope: &u32| {
+                space.envelopes.get(*envelope).notice == Some(Notice::Queued)
+                    && space.ends(*envelope) == (to, from)
             };
-            let is_partitioned = self.barrier.as_ref().is_some_and(|it| it.blocks(from, to));
+            let is_partitioned = self
+                .barrier
+                .as_ref()
+                .is_some_and(|barrier| barrier.blocks(from, to));
             let inherited = &self.in_flight[self.delivered.min(self.inherited)..self.inherited];
             if !is_partitioned && !inherited.iter().any(is_pending) {
                 self.in_flight.push(envelope);

@@ -1,4 +1,5 @@
-//! Checks that dropping obsolete messages is sound, by searching the reduced model that drops them.
+//! Checks that dropping obsolete messages (those that can never have an effect again) is sound, by
+//! searching the reduced model that drops them.
 //!
 //! Searching with every message kept would be simpler, but all but the smallest models then have
 //! too many states. Soundness needs only two conditions in each state: every message that *may
@@ -15,15 +16,15 @@ use smallvec::SmallVec;
 
 use crate::engine::WALK;
 use crate::engine::space::{Forgeries, Origin, Space};
-use crate::engine::storage::numbers::{
+use crate::engine::storage::ids_and_hashes::{
     Fingerprint, Input, NONE, StateVector, VectorParts, bits, short,
 };
 use crate::engine::storage::state_vectors::StateVectors;
 use crate::engine::successors::Successors;
 use crate::error::SoundnessError;
-use crate::states::state::{AnyEnvelope, ModelState};
-use crate::values::value::Shared;
 use crate::models::DynModel;
+use crate::states::state::{DynEnvelope, ModelState};
+use crate::values::value::Shared;
 
 /// A bit set of message numbers.
 #[derive(Clone, Default)]
@@ -137,8 +138,8 @@ pub fn check_dropped(model: &DynModel, states_max: usize) -> Result<bool, Soundn
 }
 
 impl Space<'_> {
-    /// The messages that were dropped while the nodes booted, and during the fixed run that leads
-    /// to the model's initial state.
+    /// The messages that were dropped while the nodes booted, and during the prefix, the fixed
+    /// steps that lead to the model's initial state.
     fn dropped_before(&mut self, initial: &StateVector) -> Messages {
         let (_, prefix) = self.interner.model.begin();
         let whole = self.interner.model.clone().with_obsolete();
@@ -149,7 +150,7 @@ impl Space<'_> {
         for sent in state.network.iter() {
             let envelope = self.interner.number_envelope(sent.clone());
             if let Some(envelope) =
-                envelope.filter(|it| !self.parts(initial).envelopes.contains(it))
+                envelope.filter(|envelope| !self.parts(initial).envelopes.contains(envelope))
             {
                 dropped.insert(envelope);
             }
@@ -209,7 +210,10 @@ impl Space<'_> {
         for made in moves.chosen().iter().map(|at| moves.list[*at as usize]) {
             let step = made.step;
             if made.action == NONE && self.is_inert(vector, nodes[usize::from(made.place)], step) {
-                let sent = self.sent(step).iter().filter(|it| !envelopes.contains(it));
+                let sent = self
+                    .sent(step)
+                    .iter()
+                    .filter(|envelope| !envelopes.contains(envelope));
                 sent.for_each(|envelope| _ = dropped.insert(*envelope));
             }
         }
@@ -232,10 +236,13 @@ impl Space<'_> {
                     if !self.is_inert(vector, *node, step) {
                         return Err(self.refutation(vector, envelope, "has an effect"));
                     }
-                    let sent = self.sent(step).iter().filter(|it| !envelopes.contains(it));
+                    let sent = self
+                        .sent(step)
+                        .iter()
+                        .filter(|envelope| !envelopes.contains(envelope));
                     // A model that keeps all messages would also have the replies to a dropped
                     // message, so those replies must meet the conditions too.
-                    open.extend(sent.filter(|it| dropped.insert(**it)));
+                    open.extend(sent.filter(|envelope| dropped.insert(**envelope)));
                 }
             }
         }
@@ -248,11 +255,15 @@ impl Space<'_> {
                 ..
             } = *self.forgeries.get(before);
             let mut received = received.to_vec();
-            received.extend(dropped.iter().filter(|it| self.receiver(*it) == byzantine));
+            received.extend(
+                dropped
+                    .iter()
+                    .filter(|envelope| self.receiver(*envelope) == byzantine),
+            );
             self.interner.sort(&mut received);
             let after = self.forgeries(byzantine, &received);
-            let [before, after] = [before, after].map(|it| &self.forgeries.get(it).forged);
-            if let Some(forged) = after.iter().find(|it| !before.contains(it)) {
+            let [before, after] = [before, after].map(|number| &self.forgeries.get(number).forged);
+            if let Some(forged) = after.iter().find(|forgery| !before.contains(forgery)) {
                 return Err(self.refutation(vector, *forged, "cannot be forged"));
             }
         }
@@ -289,13 +300,15 @@ impl Space<'_> {
             envelopes,
         } = self.parts(vector);
         let interner = &self.interner;
-        let network = envelopes.iter().map(|it| interner.envelope_content(*it));
+        let network = envelopes
+            .iter()
+            .map(|envelope| interner.envelope_content(*envelope));
         let state = ModelState {
             nodes: interner.node_contents(nodes).into_iter().cloned().collect(),
             network: Shared::new(network.cloned().collect()),
             environment: interner.environment_content(environment).clone(),
         };
-        let AnyEnvelope {
+        let DynEnvelope {
             to, from, message, ..
         } = &**interner.envelope_content(envelope);
         format!(

@@ -7,10 +7,10 @@
 use quorate_machine::NodeId;
 
 use crate::engine::symmetry_images::Images;
+use crate::models::DynModel;
 use crate::properties::property::DynProperty;
 use crate::states::state::ModelState;
 use crate::values::permutation::Permutation;
-use crate::models::DynModel;
 
 /// With more permutations than this, only those that swap two nodes are tried.
 const PERMUTATIONS_MAX: usize = 24;
@@ -42,7 +42,7 @@ impl DynModel {
     /// Every pair of nodes that the model declares interchangeable.
     pub(crate) fn symmetric_pairs(&self) -> Vec<[NodeId; 2]> {
         let mut pairs = Vec::new();
-        for &kind in &self.symmetric {
+        for &kind in &self.reductions.symmetric {
             for one in kind {
                 let later = kind.iter().filter(|other| one < *other);
                 pairs.extend(later.map(|other| [one, other]));
@@ -53,7 +53,7 @@ impl DynModel {
 
     /// The [`permutations`] of this model, computed once.
     pub(crate) fn audited_permutations(&self) -> &[Permutation] {
-        self.audited.get_or_init(|| permutations(self))
+        self.caches.audited.get_or_init(|| permutations(self))
     }
 }
 
@@ -68,14 +68,20 @@ pub(crate) fn compare(
     // For a `recovers` property, compare its goal, its `when` condition, and the second goal that
     // `then_reaches` sets.
     let values = |case: &DynProperty, state: &ModelState| {
-        let second_goal = case.plan.new_call.as_ref().and_then(|it| it.until.as_ref());
+        let second_goal = case
+            .plan
+            .new_call
+            .as_ref()
+            .and_then(|new_call| new_call.until.as_ref());
         [Some(&case.condition), case.plan.when.as_ref(), second_goal]
-            .map(|condition| condition.map(|it| it.holds(&state.parts())))
+            .map(|condition| condition.map(|condition| condition.holds(&state.parts())))
     };
     let has_equal_image = |case: &DynProperty| {
         let expected = values(case, state);
         let counterparts = property.images_of(case, images.permutation);
-        counterparts.iter().any(|it| values(it, image) == expected)
+        counterparts
+            .iter()
+            .any(|counterpart| values(counterpart, image) == expected)
     };
     if property.fair_suffixes().iter().all(has_equal_image) {
         return Ok(());

@@ -17,13 +17,13 @@ use prefetch_index::prefetch_index;
 use serde::{Deserialize, Serialize};
 use smallvec::SmallVec;
 
+use crate::engine::storage::ids_and_hashes::{Fingerprint, short};
 use crate::engine::storage::memo::{Cache, WordMap, scale};
-use crate::engine::storage::numbers::{Fingerprint, short};
 
 /// The number of parts of the table, each with a lock of its own.
-const SHARDS: usize = 16;
+const STRIPES: usize = 16;
 
-/// Marks the value of a slot as an index in [`Shard::chains`]. A value without this bit is the
+/// Marks the value of a slot as an index in [`Stripe::chains`]. A value without this bit is the
 /// number of a set.
 const CHAIN: u32 = 1 << 31;
 
@@ -40,7 +40,7 @@ pub(crate) struct Word {
 
 /// The antichain of each core.
 pub(crate) struct Antichains {
-    shards: [Mutex<Shard>; SHARDS],
+    stripes: [Mutex<Stripe>; STRIPES],
     sets: boxcar::Vec<Box<[Word]>>,
     /// The number of each message, by its content hash.
     numbers: Mutex<WordMap<u32>>,
@@ -50,7 +50,7 @@ pub(crate) struct Antichains {
 
 /// A hash table with linear probing. Unlike hashbrown's, it lets a batch prefetch its slots.
 #[derive(Default)]
-struct Shard {
+struct Stripe {
     slots: Vec<Slot>,
     cores: usize,
     /// The number of maximal states: each set of messages counts once for each core that has it.
@@ -67,8 +67,8 @@ pub(crate) struct Key([u32; 3]);
 #[repr(align(16))]
 struct Slot {
     key: Key,
-    /// The number of the core's only set of messages, or an index in `Shard::chains` that is marked
-    /// with [`CHAIN`].
+    /// The number of the core's only set of messages, or an index in `Stripe::chains` that is
+    /// marked with [`CHAIN`].
     value: u32,
 }
 
@@ -109,13 +109,13 @@ impl Key {
         Self([core as u32, (core >> 32) as u32, (core >> 64) as u32 | 1])
     }
 
-    fn shard(self) -> usize {
-        self.0[0] as usize % SHARDS
+    fn stripe(self) -> usize {
+        self.0[0] as usize % STRIPES
     }
 
     /// The slot at which the search for this key begins.
     fn home(self, slots: usize) -> usize {
-        // `scale` reads the upper bits. The first word has chosen the shard, so use the second.
+        // `scale` reads the upper bits. The first word has chosen the stripe, so use the second.
         scale(u64::from(self.0[1]) << 32, slots)
     }
 }
@@ -123,7 +123,7 @@ impl Key {
 impl Default for Antichains {
     fn default() -> Self {
         Self {
-            shards: Default::default(),
+            stripes: Default::default(),
             sets: boxcar::Vec::new(),
             numbers: Mutex::default(),
             shrunk: (0..FILTER_WORDS).map(|_| AtomicU64::new(0)).collect(),
@@ -152,12 +152,12 @@ impl Antichains {
 
     /// The number of cores.
     pub(crate) fn cores(&self) -> usize {
-        self.shards.iter().map(|shard| lock(shard).cores).sum()
+        self.stripes.iter().map(|stripe| lock(stripe).cores).sum()
     }
 
     /// The number of maximal states: each set of messages counts once for each core that has it.
     pub(crate) fn maximal(&self) -> usize {
-        self.shards.iter().map(|shard| lock(shard).maximal).sum()
+        self.stripes.iter().map(|stripe| lock(stripe).maximal).sum()
     }
 
     /// The number of stored sets.
@@ -167,7 +167,10 @@ impl Antichains {
 
     /// The bytes of the slots and the sets.
     pub(crate) fn bytes(&self) -> usize {
-        let slots = self.shards.iter().map(|it| size_of_val(&*lock(it).slots));
+        let slots = self
+            .stripes
+            .iter()
+            .map(|stripe| size_of_val(&*lock(stripe).slots));
         let sets = self.sets.iter().map(|(_, set)| size_of_val(&**set));
         slots.chain(sets).sum()
     }
@@ -183,10 +186,10 @@ impl Antichains {
                 numbers.map(|at| self.sets[at].clone()).collect(),
             ))?;
         }
-        for shard in self.shards.iter().map(lock) {
-            for slots in shard.slots.chunks(PIECE) {
+        for stripe in self.stripes.iter().map(lock) {
+            for slots in stripe.slots.chunks(PIECE) {
                 let used = slots.iter().filter(|slot| slot.key != Key::default());
-                let cores = used.map(|slot| (slot.key, shard.antichain(slot).to_vec()));
+                let cores = used.map(|slot| (slot.key, stripe.antichain(slot).to_vec()));
                 write(&Record::Cores(cores.collect()))?;
             }
         }
@@ -201,20 +204,20 @@ impl Antichains {
             Record::Sets(sets) => sets.into_iter().for_each(|set| _ = self.sets.push(set)),
             Record::Cores(cores) => {
                 for (key, sets) in cores {
-                    let mut shard = lock(&self.shards[key.shard()]);
+                    let mut stripe = lock(&self.stripes[key.stripe()]);
                     // The keys come in the order of their slots. In a table that is still small,
                     // they would all collide at its beginning.
-                    let missing = (cores_in_all / SHARDS).saturating_sub(shard.cores);
-                    shard.reserve(missing + 1);
-                    let at = shard.find(key);
-                    shard.occupy(at, key, &sets);
+                    let missing = (cores_in_all / STRIPES).saturating_sub(stripe.cores);
+                    stripe.reserve(missing + 1);
+                    let at = stripe.find(key);
+                    stripe.occupy(at, key, &sets);
                 }
             }
         }
     }
 }
 
-impl Shard {
+impl Stripe {
     /// The index of the slot that has this key, or of the empty one where the key belongs.
     #[inline]
     fn find(&self, key: Key) -> usize {
@@ -309,8 +312,8 @@ pub(crate) trait Images {
 /// The buffers with which one worker compares states with the antichains.
 #[derive(Default)]
 pub(crate) struct Comparer {
-    /// The indices of the states of a batch, by the shard of their core.
-    by_shard: [Vec<usize>; SHARDS],
+    /// The indices of the states of a batch, by the stripe of their core.
+    by_stripe: [Vec<usize>; STRIPES],
     /// A dense bit set of the messages that are being compared. All words are zero between two
     /// uses.
     dense: Vec<u64>,
@@ -320,8 +323,8 @@ pub(crate) struct Comparer {
 
 impl Comparer {
     /// Compares states with the antichains of their `cores`, and adds those that none subsumes.
-    /// Returns the result for each state. The states are taken shard by shard, so that each lock is
-    /// taken once and the cache misses overlap.
+    /// Returns the result for each state. The states are taken stripe by stripe, so that each lock
+    /// is taken once and the cache misses overlap.
     pub(crate) fn offer(
         &mut self,
         shared: &Antichains,
@@ -329,43 +332,43 @@ impl Comparer {
         images: &mut impl Images,
     ) -> Vec<Standing> {
         let mut standings = vec![Standing::Subsumed; cores.len()];
-        let mut by_shard = std::mem::take(&mut self.by_shard);
+        let mut by_stripe = std::mem::take(&mut self.by_stripe);
         for (state, core) in cores.iter().enumerate() {
-            by_shard[core.shard()].push(state);
+            by_stripe[core.stripe()].push(state);
         }
-        for (shard, states) in shared.shards.iter().zip(&mut by_shard) {
+        for (stripe, states) in shared.stripes.iter().zip(&mut by_stripe) {
             if states.is_empty() {
                 continue;
             }
-            let mut shard = lock(shard);
+            let mut stripe = lock(stripe);
             // Growing moves the slots, so it must come before the prefetches.
-            shard.reserve(states.len());
+            stripe.reserve(states.len());
             for state in &*states {
-                prefetch_index(&shard.slots, cores[*state].home(shard.slots.len()));
+                prefetch_index(&stripe.slots, cores[*state].home(stripe.slots.len()));
             }
             for state in states.drain(..) {
-                standings[state] = self.offer_one(shared, &mut shard, cores[state], images, state);
+                standings[state] = self.offer_one(shared, &mut stripe, cores[state], images, state);
             }
         }
-        self.by_shard = by_shard;
+        self.by_stripe = by_stripe;
         standings
     }
 
     fn offer_one(
         &mut self,
         shared: &Antichains,
-        shard: &mut Shard,
+        stripe: &mut Stripe,
         core: Key,
         images: &mut impl Images,
         state: usize,
     ) -> Standing {
-        let at = shard.find(core);
-        if shard.slots[at].key != core {
+        let at = stripe.find(core);
+        if stripe.slots[at].key != core {
             let set = self.store(shared, images, state);
-            shard.occupy(at, core, &[set]);
+            stripe.occupy(at, core, &[set]);
             return Standing::Added { replaces: false };
         }
-        let known = shard.antichain(&shard.slots[at]);
+        let known = stripe.antichain(&stripe.slots[at]);
         let mut smaller = SmallVec::new();
         // Each known set is stored in only one of its images, so every image of the new state must
         // be compared with it.
@@ -378,7 +381,7 @@ impl Comparer {
             }
         }
         let set = self.store(shared, images, state);
-        shard.replace(at, &smaller, set);
+        stripe.replace(at, &smaller, set);
         Standing::Added {
             replaces: !smaller.is_empty(),
         }

@@ -16,8 +16,8 @@
 
 use std::collections::BTreeMap;
 
+use crate::engine::storage::ids_and_hashes::StateVector;
 use crate::engine::storage::level::Level;
-use crate::engine::storage::numbers::StateVector;
 
 pub(crate) struct Backlog {
     levels: BTreeMap<u32, Level>,

@@ -8,12 +8,15 @@
 //! In a search by subsumption each [core](crate::subsumption) has an owner,
 //! since all states with one core must be compared. A state is sent to that owner, which compares
 //! it, evaluates it and expands it.
+//!
+//! A search *by subsumption* skips a state if another one differs from it only by having more
+//! messages in flight.
 
 use std::collections::VecDeque;
 
+use crate::engine::storage::ids_and_hashes::{Fingerprint, StateVector, low, mix};
 use crate::engine::storage::level::Chunk;
 use crate::engine::storage::memo::scale;
-use crate::engine::storage::numbers::{Fingerprint, StateVector, low, mix};
 use crate::engine::storage::state_vectors::StateVectors;
 use crate::engine::storage::table::{Key, Table, key_of};
 
@@ -161,7 +164,7 @@ impl Shard {
         let candidates = self
             .asked
             .iter_mut()
-            .find(|it| it.open[process].is_some())?;
+            .find(|candidates| candidates.open[process].is_some())?;
         let indices = candidates.open[process].take()?;
         for at in new {
             candidates.is_new[*indices.get(*at)?] = true;

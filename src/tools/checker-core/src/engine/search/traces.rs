@@ -11,14 +11,17 @@
 //! A model may be too large for a breadth-first search to reach its violation.
 //! [`Search::long_trace`] then goes back through the states that a search by subsumption has
 //! expanded.
+//!
+//! A search *by subsumption* skips a state if another one differs from it only by having more
+//! messages in flight.
 
 use std::time::Instant;
 
 use crate::engine::outcome::{Progress, Watch};
 use crate::engine::search::Search;
 use crate::engine::space::interner::not_replayable;
+use crate::engine::storage::ids_and_hashes::{Fingerprint, StateVector, low};
 use crate::engine::storage::level::Level;
-use crate::engine::storage::numbers::{Fingerprint, StateVector, low};
 use crate::engine::successors::Successors;
 use crate::error::SearchError;
 
@@ -189,7 +192,8 @@ impl Search<'_> {
         let (core, messages) = wanted.split_at(self.space.node_count + 1);
         let missing = |next: &StateVector| {
             let (own_core, own) = next.split_at(core.len());
-            let is_subsumed = own_core == core && own.iter().all(|it| messages.contains(it));
+            let is_subsumed =
+                own_core == core && own.iter().all(|message| messages.contains(message));
             is_subsumed.then(|| messages.len() - own.len())
         };
         let before = missing(current).unwrap_or(usize::MAX);

@@ -13,28 +13,28 @@ use std::collections::BTreeSet;
 
 use quorate_machine::{NodeId, NodeSet};
 
+use crate::engine::storage::ids_and_hashes::{ActionId, ENVELOPE, Input, NODE, NONE, RETRY};
 use crate::engine::storage::interning::Interned;
-use crate::engine::storage::numbers::{ActionId, ENVELOPE, Input, NODE, NONE, RETRY};
 use crate::error::Rule;
 use crate::faults::network::Network;
+use crate::models::DynModel;
+pub(crate) use crate::models::builder::reductions::Steps;
 use crate::nodes::bound_reports::{Filters, watching_filters};
 use crate::nodes::input::NodeInput;
-use crate::nodes::node::{DynNode, Detail, DiskModel, Effect, Status};
+use crate::nodes::node::{Detail, DiskModel, DynNode, Effect, Status};
 use crate::nodes::panics::raise;
-use crate::properties::property::{Condition, Kind, Pairs, DynProperty, Scope};
+use crate::properties::property::{Condition, DynProperty, Kind, Pairs, Scope};
 use crate::states::action::{Action, Partition};
 use crate::states::state::{
-    Adversary, AnyEnvelope, Client, Environment, Failure, Parts, ModelState,
+    Adversary, Client, DynEnvelope, Environment, Failure, ModelState, Parts,
 };
 use crate::states::symmetry_signature::Signature;
 use crate::states::transition_kind::{TransitionKind, kind_of};
 use crate::steps::choices::each_effect;
-use crate::steps::inspector::Inspector;
 use crate::steps::fair_suffix;
+use crate::steps::rule_inspector::Inspector;
 use crate::values::permutation::Permutation;
 use crate::values::value::{DynValue, Shared, fingerprint};
-use crate::models::DynModel;
-pub(crate) use crate::models::builder::reductions::Steps;
 
 /// Combines a content hash with an index, so that equal content at different indices has different
 /// fingerprints.
@@ -59,7 +59,7 @@ struct Placed {
 
 /// A message, with the indices of its sender and its receiver.
 struct Sent {
-    content: Shared<AnyEnvelope>,
+    content: Shared<DynEnvelope>,
     from: usize,
     to: usize,
 }
@@ -81,7 +81,7 @@ pub(crate) struct Interner<'w> {
     envelopes: Interned<Sent>,
     /// The receivers of messages that got no number, because the model has no such node.
     pub(crate) unknown_receivers: BTreeSet<u64>,
-    /// The filters of inputs that the steps so far have met.
+    /// The input filters (bounds that withhold timers or messages) that have run so far.
     pub(crate) filters: Filters,
     /// The messages, sorted by content. `ranks` maps each message to its index in this list.
     ranked: Vec<u32>,
@@ -150,7 +150,7 @@ impl<'w> Interner<'w> {
     }
 
     /// The number of a message, if its receiver is a node of this model.
-    pub(crate) fn number_envelope(&mut self, content: Shared<AnyEnvelope>) -> Option<u32> {
+    pub(crate) fn number_envelope(&mut self, content: Shared<DynEnvelope>) -> Option<u32> {
         let fingerprint = placed(content.fingerprint(), ENVELOPES);
         let is = |other: &Sent| other.content == content;
         if let Some(found) = self.envelopes.find(fingerprint, is) {
@@ -167,7 +167,7 @@ impl<'w> Interner<'w> {
         let envelope = self.envelopes.add(fingerprint, sent);
         self.ranks.push(NONE);
         // A fair suffix has many messages, and sorts only those that it starts with.
-        if !self.model.is_fair_suffix {
+        if !self.model.liveness.is_fair_suffix {
             self.rank(envelope);
         }
         Some(envelope)
@@ -237,7 +237,7 @@ impl<'w> Interner<'w> {
         self.environments.get(environment)
     }
 
-    pub(crate) fn envelope_content(&self, envelope: u32) -> &Shared<AnyEnvelope> {
+    pub(crate) fn envelope_content(&self, envelope: u32) -> &Shared<DynEnvelope> {
         &self.envelopes.get(envelope).content
     }
 
@@ -254,8 +254,8 @@ impl<'w> Interner<'w> {
             .scripts
             .iter()
             .flatten()
-            .chain(&self.model.new_calls)
-            .chain(&self.model.reruns);
+            .chain(&self.model.liveness.new_calls)
+            .chain(&self.model.liveness.reruns);
         calls.nth(call as usize).expect("a call of this model")
     }
 
@@ -336,9 +336,11 @@ impl<'w> Interner<'w> {
             byzantine: faults.byzantine,
 
             properties: self.model.properties.clone(),
-            drops_obsolete: self.model.obsolete.is_some() && !self.model.is_fair_suffix,
-            steps: self.model.steps,
-            has_boundary: self.model.boundary.is_some() || self.model.queue_boundary().is_some(),
+            drops_obsolete: self.model.reductions.obsolete.is_some()
+                && !self.model.liveness.is_fair_suffix,
+            steps: self.model.reductions.steps,
+            has_boundary: self.model.bounds.boundary.is_some()
+                || self.model.queue_boundary().is_some(),
         }
     }
 
@@ -502,7 +504,7 @@ impl<'w> Interner<'w> {
         self.number_environment(next)
     }
 
-    /// The environment after a reset that the budget allows.
+    /// The environment after a connection reset that the budget allows.
     pub(crate) fn after_reset(&mut self, environment: u32) -> u32 {
         let mut next = self.environment_content(environment).clone();
         next.adversary.resets -= 1;
@@ -516,7 +518,7 @@ impl<'w> Interner<'w> {
         self.number_environment(next)
     }
 
-    /// The environments after each possible cut, or after the partition heals.
+    /// The environments after each possible partition, or after the partition heals.
     pub(crate) fn partitions(&mut self, environment: u32) -> Box<[u32]> {
         let environment = self.environment_content(environment).clone();
         let mut next = Vec::new();
@@ -575,8 +577,9 @@ impl<'w> Interner<'w> {
             }
             ENVELOPE => {
                 let content = &other.envelopes.get(part).content;
-                let image =
-                    permutation.map_or(content.clone(), |it| model.permuted_envelope(it, content));
+                let image = permutation.map_or(content.clone(), |permutation| {
+                    model.permuted_envelope(permutation, content)
+                });
                 let envelope = self
                     .number_envelope(image)
                     .expect("a message to a node of this model");
@@ -586,7 +589,7 @@ impl<'w> Interner<'w> {
             _ => {
                 let mut environment = permutation.map_or_else(
                     || other.environment_content(part).clone(),
-                    |it| other.permuted_environment(part, it),
+                    |permutation| other.permuted_environment(part, permutation),
                 );
                 environment.adversary.retire();
                 self.number_environment(environment)
@@ -597,7 +600,7 @@ impl<'w> Interner<'w> {
     /// The messages that a Byzantine node can forge from the `received` messages.
     pub(crate) fn forgeries(&mut self, byzantine: usize, received: &[u32]) -> Vec<u32> {
         let received = received.iter();
-        let seen: Vec<&AnyEnvelope> = received
+        let seen: Vec<&DynEnvelope> = received
             .map(|envelope| &*self.envelopes.get(*envelope).content)
             .collect();
         let id = NodeId(byzantine as u64);
@@ -615,10 +618,14 @@ impl<'w> Interner<'w> {
     pub(crate) fn is_obsolete_for(&self, node: u32, envelope: u32) -> bool {
         let Placed { place, content } = self.nodes.get(node);
         let sent = self.envelopes.get(envelope);
-        self.model.obsolete.as_ref().is_some_and(|obsolete| {
-            (sent.from != *place || (obsolete.sender)(&sent.content, content))
-                && (sent.to != *place || (obsolete.receiver)(&sent.content, content))
-        })
+        self.model
+            .reductions
+            .obsolete
+            .as_ref()
+            .is_some_and(|obsolete| {
+                (sent.from != *place || (obsolete.sender)(&sent.content, content))
+                    && (sent.to != *place || (obsolete.receiver)(&sent.content, content))
+            })
     }
 
     // Clients and timers, for fair suffixes.
@@ -635,8 +642,7 @@ impl<'w> Interner<'w> {
     }
 
     pub(crate) fn delay(&self, place: usize, timer: u32) -> u64 {
-        let delay =
-            || fair_suffix::delay(self.model, NodeId(place as u64), self.timers.get(timer));
+        let delay = || fair_suffix::delay(self.model, NodeId(place as u64), self.timers.get(timer));
         *self.delays[timer as usize][place]
             .get_or_init(|| u64::try_from(delay().as_nanos()).unwrap_or(u64::MAX))
     }
@@ -760,8 +766,10 @@ impl<'w> Interner<'w> {
         }
         let mut offers = Vec::new();
         for action in self.model.actions(&self.path.1) {
-            let next = self.model.apply(&self.path.1, &action);
-            let next = next.map(|next| self.numbers(&next));
+            let next = self
+                .model
+                .apply(&self.path.1, &action)
+                .map(|state| self.numbers(&state));
             offers.push((self.action_id(action), next));
         }
         offers
@@ -809,7 +817,7 @@ pub(crate) fn not_replayable(model: &DynModel) -> ! {
 /// no messages.
 fn fingerprint_of(environment: &Environment) -> u64 {
     let nodes: &[DynNode] = &[];
-    let no_messages: Vec<Shared<AnyEnvelope>> = Vec::new();
+    let no_messages: Vec<Shared<DynEnvelope>> = Vec::new();
     fingerprint(&(nodes, fingerprint(&no_messages), environment))
 }
 
@@ -856,7 +864,7 @@ pub(crate) struct Effects {
     pub(crate) sent: Vec<u32>,
     /// The timers that the step sets.
     pub(crate) timers: Vec<u32>,
-    /// The number of its observation, or [`crate::engine::storage::numbers::NONE`].
+    /// The number of its observation, or [`crate::engine::storage::ids_and_hashes::NONE`].
     pub(crate) observation: u32,
 }
 
@@ -887,14 +895,18 @@ pub(crate) struct Rules {
     pub(crate) has_boundary: bool,
 }
 
-/// A network cut, stored as the set of nodes that each node cannot reach.
+/// A network partition, stored as the set of nodes that each node cannot reach.
 #[derive(Debug)]
 pub(crate) struct Barrier(Box<[NodeSet]>);
 
 impl Barrier {
     pub(crate) fn new(partition: &Partition, node_count: usize) -> Self {
         let all = NodeSet::first(node_count);
-        let blocked = |from| all.iter().filter(move |to| partition.blocks(from, *to)).collect();
+        let blocked = |from| {
+            all.iter()
+                .filter(move |to| partition.blocks(from, *to))
+                .collect()
+        };
         Self(all.iter().map(blocked).collect())
     }
 

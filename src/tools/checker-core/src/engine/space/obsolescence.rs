@@ -1,8 +1,10 @@
 //! A memo table that records which node states consider which messages obsolete.
+//!
+//! A message is *obsolete* if it can never have an effect again. The search drops such messages.
 
 use crate::engine::space::interner::Interner;
+use crate::engine::storage::ids_and_hashes::bits;
 use crate::engine::storage::memo::Memo;
-use crate::engine::storage::numbers::bits;
 
 /// The maximum number of words in a row. Each word covers 32 messages.
 const WIDTH_MAX: usize = 256;
@@ -60,7 +62,10 @@ impl Obsolescence {
             }
             // `known` is zero if any answer is missing from the row, so `set` may be incomplete.
             if known == 0 {
-                selected.extend(some.iter().filter(|it| self.get(interner, node, **it)));
+                selected.extend(
+                    some.iter()
+                        .filter(|envelope| self.get(interner, node, **envelope)),
+                );
             } else {
                 bits(set).for_each(|at| selected.push(some[at]));
             }

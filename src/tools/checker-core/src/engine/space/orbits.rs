@@ -16,10 +16,10 @@ use std::ops::{AddAssign, SubAssign};
 use quorate_machine::NodeId;
 
 use crate::engine::space::interner::Interner;
-use crate::engine::storage::memo::WordMap;
-use crate::engine::storage::numbers::{
+use crate::engine::storage::ids_and_hashes::{
     ENVELOPE, ENVIRONMENT, Fingerprint, KINDS, NODE, VectorParts, mix, short,
 };
+use crate::engine::storage::memo::WordMap;
 use crate::values::permutation::Permutation;
 
 /// The maximum size of a group, which suffices for three symmetric nodes or two symmetric pairs.
@@ -74,11 +74,14 @@ pub(crate) struct Orbits {
 impl Orbits {
     pub(crate) fn new(group: Vec<Permutation>, node_count: usize) -> Self {
         let product = |first: &Permutation, second: &Permutation| {
-            let is_it = |it: &Permutation| {
+            let is_product = |candidate: &Permutation| {
                 let mut ids = (0..node_count as u64).map(NodeId);
-                ids.all(|id| it.node(id) == second.node(first.node(id)))
+                ids.all(|id| candidate.node(id) == second.node(first.node(id)))
             };
-            group.iter().position(is_it).expect("a group is closed")
+            group
+                .iter()
+                .position(is_product)
+                .expect("a group is closed")
         };
         let products = |first| group.iter().map(|second| product(first, second)).collect();
         Self {
@@ -134,7 +137,7 @@ impl Orbits {
         let mut sum = Images::default();
         for (kind, parts) in [(NODE, nodes), (ENVELOPE, envelopes)] {
             let known = self.of_parts(kind);
-            parts.iter().for_each(|it| sum += &known[*it as usize]);
+            parts.iter().for_each(|part| sum += &known[*part as usize]);
         }
         sum
     }

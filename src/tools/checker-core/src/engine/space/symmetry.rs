@@ -25,10 +25,10 @@ use smallvec::SmallVec;
 
 use crate::engine::space::orbits::{IMAGES, Orbits};
 use crate::engine::space::{Space, each_part};
-use crate::engine::storage::memo::WordMap;
-use crate::engine::storage::numbers::{
+use crate::engine::storage::ids_and_hashes::{
     self, ENVELOPE, ENVIRONMENT, Fingerprint, KINDS, NODE, StateVector, VectorParts, low, widen,
 };
+use crate::engine::storage::memo::WordMap;
 use crate::engine::storage::state_vectors::StateVectors;
 use crate::states::symmetry_signature::Signature;
 use crate::values::permutation::Permutation;
@@ -126,7 +126,10 @@ impl Symmetry {
             // Treating each class as one tie numbers every permutation. The group then has the same
             // indices as `permutations`, which `learn` relies on.
             self.permute(&classes, 0, &mut |_, _| {});
-            let group = self.permutations.iter().map(|it| it.permutation.clone());
+            let group = self
+                .permutations
+                .iter()
+                .map(|element| element.permutation.clone());
             Orbits::new(group.collect(), self.count)
         })
     }
@@ -349,7 +352,9 @@ impl Symmetry {
     fn sign_new_parts(&mut self, space: &Space<'_>) {
         for (signatures, members) in self.signatures.iter_mut().zip(self.members.chunks(LANES)) {
             for (kind, known) in signatures.iter_mut().enumerate() {
-                for part in numbers::short(known.len())..numbers::short(space.count(kind)) {
+                for part in
+                    ids_and_hashes::short(known.len())..ids_and_hashes::short(space.count(kind))
+                {
                     let sign = |member: &usize| {
                         space.interner.signature(
                             kind,
@@ -452,7 +457,7 @@ impl Symmetry {
             permutation: Permutation::new(nodes),
             fingerprints: Default::default(),
         });
-        let number = numbers::short(self.permutations.len() - 1);
+        let number = ids_and_hashes::short(self.permutations.len() - 1);
         self.numbers.insert(self.places.clone().into(), number);
         number
     }

@@ -2,7 +2,7 @@
 
 use hashbrown::HashTable;
 
-use crate::engine::storage::numbers::{hash_all, short};
+use crate::engine::storage::ids_and_hashes::{hash_all, short};
 
 /// Distinct values, numbered in the order of insertion, each with its content hash.
 ///

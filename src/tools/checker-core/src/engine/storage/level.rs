@@ -7,7 +7,7 @@ use std::io::{self, Read as _, Seek as _, SeekFrom, Write as _};
 
 use serde::{Deserialize, Serialize};
 
-use crate::engine::storage::numbers::{StateVector, short};
+use crate::engine::storage::ids_and_hashes::{StateVector, short};
 use crate::error::SearchError;
 
 /// State vectors that are expanded, sent and stored together. Each vector is prefixed by its

@@ -6,7 +6,7 @@ use std::hint::select_unpredictable;
 use hashbrown::HashMap;
 use prefetch_index::prefetch_index;
 
-use crate::engine::storage::numbers::{ODD, low, mix};
+use crate::engine::storage::ids_and_hashes::{ODD, low, mix};
 
 /// Hashes a word by one multiplication.
 #[derive(Default)]

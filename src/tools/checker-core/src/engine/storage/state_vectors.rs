@@ -1,6 +1,6 @@
 //! State vectors in one allocation.
 
-use crate::engine::storage::numbers::{Fingerprint, StateVector};
+use crate::engine::storage::ids_and_hashes::{Fingerprint, StateVector};
 
 /// State vectors of any length, with their fingerprints.
 #[derive(Default)]

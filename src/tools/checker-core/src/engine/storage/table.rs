@@ -9,8 +9,8 @@ use std::sync::{PoisonError, RwLock, RwLockReadGuard};
 
 use prefetch_index::prefetch_index;
 
+use crate::engine::storage::ids_and_hashes::{Fingerprint, low};
 use crate::engine::storage::memo::scale;
-use crate::engine::storage::numbers::{Fingerprint, low};
 
 /// The number of fingerprint bits that tell states apart. The upper eight of them choose a part of
 /// the table.

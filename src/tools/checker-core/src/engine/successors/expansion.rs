@@ -6,13 +6,19 @@
 //!
 //! The loops that run for every message and every move are short, so that their variables stay in
 //! registers, and seldom branch on the data, because such branches are often mispredicted.
+//!
+//! The *environment* is the part of a state outside the nodes and the messages: the clients, the
+//! history variables and the fault budget. A message is *obsolete*, and is dropped, once it can
+//! never have an effect again.
 
 #![expect(clippy::needless_bitwise_bool, reason = "`&&` and `||` branch")]
 
 use std::hint::select_unpredictable;
 
 use crate::engine::space::{DONE_WITH, Space};
-use crate::engine::storage::numbers::{NONE, StateVector, VectorParts, low, only_if, places};
+use crate::engine::storage::ids_and_hashes::{
+    NONE, StateVector, VectorParts, low, only_if, places,
+};
 use crate::engine::storage::state_vectors::StateVectors;
 use crate::engine::successors::moves::{NOBODY, Source};
 use crate::engine::successors::{Difference, Successors};
@@ -74,7 +80,11 @@ impl Space<'_> {
         if sink.saturates && sink.saturate(self, before, vector) {
             return;
         }
-        let Adversary { partitions, partition, .. } = self.environments.get(vector[self.node_count]).adversary;
+        let Adversary {
+            partitions,
+            partition,
+            ..
+        } = self.environments.get(vector[self.node_count]).adversary;
         if (partitions > 0 || partition.is_some()) && !self.is_starting(vector) {
             self.expand_partitions(vector, partition.is_some(), sink);
         }
@@ -269,8 +279,8 @@ impl Space<'_> {
         }
     }
 
-    /// Adds a successor for each partition of the network that may begin. If `heals`, a partition is in effect,
-    /// and the only successor is the one in which it heals.
+    /// Adds a successor for each partition of the network that may begin. If `heals`, a partition
+    /// is in effect, and the only successor is the one in which it heals.
     #[inline(never)]
     fn expand_partitions(&mut self, vector: &StateVector, heals: bool, sink: &mut Successors) {
         let before = vector[self.node_count];

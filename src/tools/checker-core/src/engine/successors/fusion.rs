@@ -14,13 +14,13 @@
 //!
 //! The *reach* of a node is the set of states that it can get to by invisible steps alone.
 //!
-//! Nothing is deferred while the network may still be cut, since a partition could block a deferred
-//! message.
+//! Nothing is deferred while the network may still be partitioned, since a partition could block a
+//! deferred message.
 
 use crate::engine::space::interner::{NodeStatus, Steps};
 use crate::engine::space::{InvisibleStep, Reach, Space, StepEntry};
+use crate::engine::storage::ids_and_hashes::{Input, NONE, StateVector, VectorParts, short};
 use crate::engine::storage::memo::WordMap;
-use crate::engine::storage::numbers::{Input, NONE, StateVector, VectorParts, short};
 
 impl Space<'_> {
     /// True if invisible steps are deferred in this state.
@@ -130,7 +130,7 @@ impl Space<'_> {
     fn look_alike(&self, one: u32, other: u32) -> bool {
         let covers = |one, other| {
             let mut sent = self.sent(other).iter();
-            sent.all(|it| self.sent(one).contains(it))
+            sent.all(|envelope| self.sent(one).contains(envelope))
         };
         self.stepped(one).observation == self.stepped(other).observation
             && covers(one, other)
@@ -147,9 +147,9 @@ impl Space<'_> {
                 .zip(nodes)
                 .flat_map(|(at, node)| self.steps(node, input).map(move |step| (at, step)))
                 .collect();
-            let steps = self.needed_steps(reach, &steps);
-            let steps = self.lists.put(&steps);
-            self.fusion.outcomes.insert(reach, input.key(), steps)
+            let needed = self.needed_steps(reach, &steps);
+            let list = self.lists.put(&needed);
+            self.fusion.outcomes.insert(reach, input.key(), list)
         })
     }
 

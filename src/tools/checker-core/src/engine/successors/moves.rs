@@ -7,6 +7,9 @@
 //!
 //! Consecutively expanded states share most of their views, so the moves of recent views are
 //! cached.
+//!
+//! A `place` is the index of a node in the model. The *environment* is the part of a state outside
+//! the nodes and the messages: the clients, the history variables and the fault budget.
 
 use std::ops::Range;
 
@@ -14,10 +17,10 @@ use quorate_machine::NodeId;
 
 use crate::engine::space::interner::NodeStatus;
 use crate::engine::space::{START, Space, StepEntry};
-use crate::engine::storage::memo::scale;
-use crate::engine::storage::numbers::{
+use crate::engine::storage::ids_and_hashes::{
     Fingerprint, Input, NONE, RETRY, StateVector, VectorParts, select, short,
 };
+use crate::engine::storage::memo::scale;
 use crate::states::state::Adversary;
 
 /// The maximum number of cached views.
@@ -353,7 +356,9 @@ impl Space<'_> {
             add(steps, self.lists.get(fused), NONE);
             reach = Some(index);
         } else {
-            let is_mine = envelopes.iter().map(|it| self.receiver(*it) == place);
+            let is_mine = envelopes
+                .iter()
+                .map(|envelope| self.receiver(*envelope) == place);
             for &envelope in select(&mut moves.inbox, envelopes, is_mine) {
                 if partition.is_none() || !self.blocks(partition, self.ends(envelope).0, place) {
                     for step in self.effective_steps(node, Input::Message(envelope)) {

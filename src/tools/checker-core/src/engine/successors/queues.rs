@@ -1,15 +1,18 @@
 //! The successors of a state on a network with queues. `steps/queues.rs` defines such
-//! networks, and `steps/connections.rs` the notices of broken connections. This file is a faster
-//! implementation of those definitions.
+//! networks, and `steps/connections.rs` the disconnect notifications (*notices*). This file is a
+//! faster implementation of those definitions.
 //!
 //! Each message carries its position in its queue, so the messages that a step adds depend on the
 //! lengths of the queues. The cache in `moves.rs` does not take those lengths into account. So the
 //! moves are built again for each state, although each step is still computed only once.
+//!
+//! A *reset* is a connection reset, which loses messages in flight on an ordered link. A `place` is
+//! the index of a node in the model.
 
 use smallvec::SmallVec;
 
 use crate::engine::space::{RESET, Space};
-use crate::engine::storage::numbers::{Input, NONE, StateVector, places, short};
+use crate::engine::storage::ids_and_hashes::{Input, NONE, StateVector, places, short};
 use crate::engine::successors::moves::Move;
 use crate::engine::successors::{Difference, Successors};
 use crate::states::state::Notice;
@@ -27,14 +30,16 @@ struct Queued {
 impl Queued {
     /// True if this message is still queued after the delivery of `received`.
     fn remains(&self, received: Option<Queued>) -> bool {
-        received.is_none_or(|it| it.queue != self.queue || it.position < self.position)
+        received.is_none_or(|received| {
+            received.queue != self.queue || received.position < self.position
+        })
     }
 }
 
 /// The newest message of a queue.
 fn newest<'a>(queued: impl IntoIterator<Item = &'a Queued>, queue: u32) -> Option<&'a Queued> {
-    let messages = queued.into_iter().filter(|it| it.queue == queue);
-    messages.max_by_key(|it| it.position)
+    let messages = queued.into_iter().filter(|message| message.queue == queue);
+    messages.max_by_key(|message| message.position)
 }
 
 /// The messages that a transition removes from a state, and those that it then adds.
@@ -67,14 +72,15 @@ impl Space<'_> {
         let is_starting = self.is_starting(vector);
         for first in queued.iter().filter(|_| !is_starting) {
             let (from, to) = self.ends(first.envelope);
-            let mut ends = queued.iter().filter(|it| {
-                it.is_notice && it.queue == first.queue && it.position < first.position
+            let mut ends = queued.iter().filter(|other| {
+                other.is_notice && other.queue == first.queue && other.position < first.position
             });
             let is_next = if first.is_notice {
                 ends.next().is_none()
             } else {
                 let begins_connection = |end: &Queued| end.position + 1 == first.position;
-                (first.position == 0 || ends.any(begins_connection)) && !self.blocks(partition, from, to)
+                (first.position == 0 || ends.any(begins_connection))
+                    && !self.blocks(partition, from, to)
             };
             if is_next {
                 for step in self.steps(vector[to], Input::Message(first.envelope)) {
@@ -158,7 +164,7 @@ impl Space<'_> {
         }
         let loses_inbox = self.rules.network.is_ordered() && action == Self::action(None, place);
         for message in queued {
-            if let Some(received) = received.filter(|it| it.queue == message.queue) {
+            if let Some(received) = received.filter(|received| received.queue == message.queue) {
                 change.removed.push(message.envelope);
                 if let Some(position) = message.position.checked_sub(received.position + 1) {
                     let moved = self.at_position(message.envelope, position);
@@ -169,10 +175,12 @@ impl Space<'_> {
             }
         }
         // Only the first message of a later connection arrives from behind the head of its queue.
-        if let Some(received) = received.filter(|it| !it.is_notice && it.position > 0) {
+        if let Some(received) =
+            received.filter(|received| !received.is_notice && received.position > 0)
+        {
             let (from, to) = self.ends(received.envelope);
             let overtaken = self.notice(from, to, Notice::Overtaken);
-            if queued.iter().all(|it| it.envelope != overtaken) {
+            if queued.iter().all(|other| other.envelope != overtaken) {
                 change.added.push(overtaken);
             }
         }
@@ -197,7 +205,7 @@ impl Space<'_> {
         let capacity = self.rules.link_capacity.unwrap_or(u32::MAX);
         let is_ordered = self.rules.network.is_ordered();
         let mut extended = SmallVec::<[Queued; 16]>::new();
-        let remaining = || queued.iter().filter(|it| it.remains(received));
+        let remaining = || queued.iter().filter(|message| message.remains(received));
         for at in 0..self.sent(step).len() {
             let envelope = self.sent(step)[at];
             if self.is_to_byzantine(envelope) {
@@ -213,17 +221,17 @@ impl Space<'_> {
             if self.rules.notice.is_some() {
                 // The sender has yet to notice that this connection has broken.
                 let (from, to) = self.ends(envelope);
-                if remaining().any(|it| it.is_notice && it.queue == self.link(to, from)) {
+                if remaining().any(|other| other.is_notice && other.queue == self.link(to, from)) {
                     continue;
                 }
             }
-            let ahead = || remaining().filter(|it| it.queue == queue);
+            let ahead = || remaining().filter(|other| other.queue == queue);
             // This step's own messages are not counted, so a link with room for one accepts them
             // all. Otherwise a step that sends more than the capacity could never be taken.
-            if is_ordered && capacity <= short(ahead().filter(|it| !it.is_notice).count()) {
+            if is_ordered && capacity <= short(ahead().filter(|other| !other.is_notice).count()) {
                 return false;
             }
-            let own = || extended.iter().filter(|it| it.queue == queue);
+            let own = || extended.iter().filter(|other| other.queue == queue);
             let position = short(ahead().count() + own().count());
             // An unordered link loses the copies that exceed its capacity.
             if is_ordered || position < capacity {
@@ -251,12 +259,14 @@ impl Space<'_> {
             if from == to || works && adversary.resets == 0 || !receives && first.position > 0 {
                 continue;
             }
-            let is_lost = |it: &&Queued| it.queue == first.queue && first.position <= it.position;
+            let is_lost = |message: &&Queued| {
+                message.queue == first.queue && first.position <= message.position
+            };
             let change = Change {
                 removed: queued
                     .iter()
                     .filter(is_lost)
-                    .map(|it| it.envelope)
+                    .map(|message| message.envelope)
                     .collect(),
                 ..Change::default()
             };
@@ -285,7 +295,7 @@ impl Space<'_> {
                 let directions = [(one, other), (other, one)];
                 let are_up = self.is_up(vector[one]) && self.is_up(vector[other]);
                 let is_stuck = directions.iter().any(|&(from, to)| {
-                    newest(queued, self.link(from, to)).is_some_and(|it| !it.is_notice)
+                    newest(queued, self.link(from, to)).is_some_and(|last| !last.is_notice)
                         && (!are_up || self.blocks(adversary.partition, from, to))
                 });
                 if !(is_stuck || are_up && adversary.resets > 0) {
@@ -316,11 +326,11 @@ impl Space<'_> {
         let queue = self.link(from, to);
         let last = newest(queued, queue);
         if !self.is_up(vector[to]) {
-            let lost = queued.iter().filter(|it| it.queue == queue);
-            change.removed.extend(lost.map(|it| it.envelope));
-        } else if last.is_none_or(|it| !it.is_notice) {
+            let lost = queued.iter().filter(|message| message.queue == queue);
+            change.removed.extend(lost.map(|message| message.envelope));
+        } else if last.is_none_or(|last| !last.is_notice) {
             let notice = self.notice(from, to, Notice::Queued);
-            let position = last.map_or(0, |it| it.position + 1);
+            let position = last.map_or(0, |last| last.position + 1);
             change.added.push(self.at_position(notice, position));
         }
     }

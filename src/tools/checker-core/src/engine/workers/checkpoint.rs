@@ -14,6 +14,9 @@
 //! states that wait there. The processes commit a level in two phases: each *prepares* the level by
 //! writing `manifest.new`, and none renames that file before all have written theirs. So after a
 //! crash, the last level that any process has committed is committed or prepared at every other.
+//!
+//! A search *by subsumption* skips a state if another one differs from it only by having more
+//! messages in flight.
 
 use std::fs::{self, File};
 use std::io::{self, BufRead as _, BufReader, BufWriter, Read as _, Write as _};
@@ -26,7 +29,7 @@ use serde::{Deserialize, Serialize};
 use crate::engine::hosts::Hosts;
 use crate::engine::outcome::Tally;
 use crate::engine::search::Search;
-use crate::engine::search::subsumer::Subsumer;
+use crate::engine::search::subsumption_worker::Subsumer;
 use crate::engine::space::Space;
 use crate::engine::space::interner::Interner;
 use crate::engine::space::symmetry::Symmetry;
@@ -36,8 +39,8 @@ use crate::engine::storage::table::{Key, fingerprints_of, key_of};
 use crate::engine::workers::exchange::{Decoder, Encoder, Parcel};
 use crate::engine::workers::frame;
 use crate::error::SearchError;
-use crate::values::value::fingerprint;
 use crate::models::DynModel;
+use crate::values::value::fingerprint;
 
 const COMMITTED: &str = "manifest";
 const PREPARED: &str = "manifest.new";
@@ -121,7 +124,10 @@ fn hash_file(path: &Path) -> io::Result<u64> {
 /// Hashes the name, initial state, scripts and rules of a model. Settings inside its machines are
 /// not visible here.
 pub(crate) fn hash_of(model: &DynModel) -> u64 {
-    let rules = format!("{:?}", (Interner::new(model).rules(), &model.symmetric));
+    let rules = format!(
+        "{:?}",
+        (Interner::new(model).rules(), &model.reductions.symmetric)
+    );
     fingerprint(&(model.name(), model.initial(), &model.scripts, rules))
 }
 
@@ -145,8 +151,8 @@ fn read_manifest(path: &Path) -> io::Result<Option<Manifest>> {
 /// Refuses a folder that holds a checkpoint written with a different list of hosts.
 fn require_same_hosts(folder: &Path, hosts: &[String]) -> Result<(), SearchError> {
     let entries = fs::read_dir(folder).into_iter().flatten().flatten();
-    let parts = entries.filter(|it| it.file_name().to_string_lossy().starts_with("process-"));
-    for part in parts.map(|it| it.path()).chain([folder.to_owned()]) {
+    let parts = entries.filter(|entry| entry.file_name().to_string_lossy().starts_with("process-"));
+    for part in parts.map(|entry| entry.path()).chain([folder.to_owned()]) {
         // A damaged manifest is reported by the process that needs it.
         if let Ok(Some(manifest)) = read_manifest(&part.join(COMMITTED))
             && manifest.hosts != hosts
@@ -215,7 +221,7 @@ impl Checkpoint {
             let committed = self.manifest(COMMITTED)?;
             if committed
                 .as_ref()
-                .is_some_and(|it| it.identity != self.identity)
+                .is_some_and(|manifest| manifest.identity != self.identity)
             {
                 return Err(io::Error::other("it is of another model or another build"));
             }
@@ -223,8 +229,8 @@ impl Checkpoint {
             // its level, so the file can be ignored.
             let prepared = self.manifest(PREPARED).unwrap_or_default();
             Ok(Kept {
-                committed: committed.map(|it| it.stamp),
-                prepared: prepared.map(|it| it.stamp),
+                committed: committed.map(|manifest| manifest.stamp),
+                prepared: prepared.map(|manifest| manifest.stamp),
             })
         })
     }
@@ -242,7 +248,7 @@ impl Checkpoint {
             let is_prepared = kept.committed != Some(stamp) && kept.prepared == Some(stamp);
             let manifest = self
                 .manifest(if is_prepared { PREPARED } else { COMMITTED })?
-                .filter(|it| it.stamp == stamp)
+                .filter(|manifest| manifest.stamp == stamp)
                 .ok_or_else(|| {
                     io::Error::other(format!(
                         "it lacks its part of level {}, which another process has kept",
@@ -323,7 +329,7 @@ impl Checkpoint {
             }
             // In a distributed search a process saves the keys that it owns, which are not the keys
             // of the states that it has found.
-            if let Some(added) = search.shard.as_mut().and_then(|it| it.added.as_mut()) {
+            if let Some(added) = search.shard.as_mut().and_then(|shard| shard.added.as_mut()) {
                 for piece in std::mem::take(added).chunks(1 << 12) {
                     frame::write(&mut keys, &piece)?;
                 }
@@ -361,8 +367,11 @@ impl Checkpoint {
             let depth = tally.depth;
             workers.resize(depth, 0);
             workers.push(count);
-            let antichains = search.subsumer.as_ref().map(|it| &it.antichains);
-            let hosts = self.hosts.as_ref().map(|it| it.addresses().to_vec());
+            let antichains = search
+                .subsumer
+                .as_ref()
+                .map(|subsumer| &subsumer.antichains);
+            let hosts = self.hosts.as_ref().map(|hosts| hosts.addresses().to_vec());
             let manifest = Manifest {
                 identity: self.identity,
                 hosts: hosts.unwrap_or_default(),
@@ -371,8 +380,9 @@ impl Checkpoint {
                 workers,
                 tally: tally.clone(),
                 share: Share {
-                    visited: antichains.map_or(search.table.count(), |it| it.maximal()),
-                    cores: antichains.map_or(0, |it| it.cores()),
+                    visited: antichains
+                        .map_or(search.table.count(), |antichains| antichains.maximal()),
+                    cores: antichains.map_or(0, |antichains| antichains.cores()),
                     waiting,
                 },
             };

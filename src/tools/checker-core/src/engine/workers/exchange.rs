@@ -1,4 +1,4 @@
-//! Exchange of states between workers, each of which is an engine of its own.
+//! Exchange of states between workers, each of which runs its own instance of the search engine.
 //!
 //! Each engine numbers nodes, messages and environments on its own. A state is sent as a vector of
 //! the sender's numbers. Before the first use of a number, the sender defines it by saying how that
@@ -10,10 +10,10 @@
 use serde::{Deserialize, Serialize};
 
 use crate::engine::space::{Origin, Space, each_part};
-use crate::engine::storage::level::{Chunk, Level};
-use crate::engine::storage::numbers::{
+use crate::engine::storage::ids_and_hashes::{
     ENVELOPE, ENVIRONMENT, Input, KINDS, NODE, NONE, StateVector, short,
 };
+use crate::engine::storage::level::{Chunk, Level};
 use crate::error::SearchError;
 use crate::states::state::Notice;
 
@@ -78,7 +78,7 @@ enum Definition {
         action: u32,
         after: u32,
     },
-    /// The environments after each possible cut, or after the partition heals.
+    /// The environments after each possible partition, or after the partition heals.
     AfterPartition { environment: u32, after: Vec<u32> },
 }
 
@@ -237,7 +237,7 @@ impl Encoder {
         // The alternatives of a step have consecutive numbers.
         let earlier = (0..step)
             .rev()
-            .take_while(|it| space.cause(*it) == (before, input));
+            .take_while(|earlier| space.cause(*earlier) == (before, input));
         self.definitions.push(Definition::Step {
             before,
             input,

@@ -1,4 +1,7 @@
 //! The bounds that make a model finite, and the declarations that narrow what it covers.
+//!
+//! A *fair suffix* is the fair run, once faults end, that checks a `recovers` property. Bounds are
+//! *lifted* (switched off) there. The *ghost* is the model's history variable.
 
 use std::sync::Arc;
 
@@ -6,21 +9,21 @@ use quorate_machine::{Machine, State};
 
 #[cfg(doc)]
 use crate::faults::network::Network;
+use crate::models::prefix::PrefixStep;
+use crate::models::{ClusterModel, DynModel};
 use crate::nodes::bounds::TimerBound;
 use crate::nodes::variant::{Mutation, Variant};
 use crate::properties::property::Condition;
 use crate::states::ghost::{DynGhost, Ghost};
-use crate::states::state::{Snapshot, ModelState};
+use crate::states::state::{ModelState, Snapshot};
 use crate::states::transition_kind::{TransitionKind, kind_of};
 use crate::values::value::DynValue;
-use crate::models::prefix::PrefixStep;
-use crate::models::{DynModel, ClusterModel};
 
 /// # Bounds
 impl<M: Machine, G: Ghost<Variant<M>>> ClusterModel<Variant<M>, G> {
     /// Makes the model finite by letting a timer fire only if `may_fire` is true, for example while
-    /// the term is below 3. Unlike [`ClusterModel::within`], this bound leaves the verdict PASS. The
-    /// bound is lifted in fair suffixes. `words` states the bound as a clause, for the verdict.
+    /// the term is below 3. Unlike [`ClusterModel::within`], this bound leaves the verdict PASS.
+    /// The bound is lifted in fair suffixes. `words` states the bound as a clause, for the verdict.
     ///
     /// ```
     /// # use quorate_checker::prelude::*;
@@ -48,7 +51,7 @@ impl<M: Machine, G: Ghost<Variant<M>>> ClusterModel<Variant<M>, G> {
     #[must_use]
     pub fn restricted_by(self, words: &str, bound: impl Mutation<M> + Clone) -> Self {
         self.with(|model| {
-            let unrestricted = &mut model.fair_suffix_machines;
+            let unrestricted = &mut model.liveness.machines;
             unrestricted.get_or_insert_with(|| model.machines.clone());
         })
         .vary(|machine| machine.bounded(words, bound.clone()))
@@ -90,8 +93,8 @@ impl<M: Machine, G: Ghost<M>> ClusterModel<M, G> {
         boundary: impl Fn(&Snapshot<'_, M, G>) -> bool + Send + Sync + 'static,
     ) -> Self {
         self.with(|model| {
-            model.boundary = Some(Condition::whole(boundary));
-            model.boundary_words = Some(words.to_owned());
+            model.bounds.boundary = Some(Condition::whole(boundary));
+            model.bounds.boundary_words = Some(words.to_owned());
         })
     }
 
@@ -107,16 +110,16 @@ impl<M: Machine, G: Ghost<M>> ClusterModel<M, G> {
     /// ```
     #[must_use]
     pub fn bounded_by(self, words: &str) -> Self {
-        self.with(|model| model.declared_bounds.push(words.to_owned()))
+        self.with(|model| model.bounds.declared.push(words.to_owned()))
     }
 
     /// As [`ClusterModel::bounded_by`], for a setting that the machines of
-    /// [`ClusterModel::fair_suffix_machines`] do not have. A simulation that runs those machines then
-    /// does not name the bound.
+    /// [`ClusterModel::fair_suffix_machines`] do not have. A simulation that runs those machines
+    /// then does not name the bound.
     #[must_use]
     pub fn bounded_by_setting(self, words: &str) -> Self {
         self.bounded_by(words)
-            .with(|model| model.bounds_of_settings.push(words.to_owned()))
+            .with(|model| model.bounds.of_settings.push(words.to_owned()))
     }
 
     /// Declares that the model's one node simulates a whole cluster, as a
@@ -124,20 +127,21 @@ impl<M: Machine, G: Ghost<M>> ClusterModel<M, G> {
     /// which give the cluster's size and faults, instead of those of that node.
     #[must_use]
     pub fn simulates(self, words: &str) -> Self {
-        self.with(|model| model.simulated = Some(words.to_owned()))
+        self.with(|model| model.bounds.simulated = Some(words.to_owned()))
     }
 
-    /// Declares that a kind of transition never changes the state in this model. The check fails if
-    /// this kind does change a state. Without such a declaration, a check with recorded counts
-    /// fails if some kind in its [coverage](crate::engine::TransitionCount) never changes a state,
-    /// since the model may then test less than intended.
+    /// Exempts a kind of transition from the coverage check, by declaring that it never changes the
+    /// state in this model. The check fails if this kind does change a state. Without such a
+    /// declaration, a check with recorded counts fails if some kind in its
+    /// [coverage](crate::engine::TransitionCount) never changes a state, since the model may then
+    /// test less than intended.
     ///
     /// Name a call, a message or a timer with [`kind!`](crate::model::kind), and a fault with a
     /// constant such as [`TransitionKind::CRASH`].
     ///
     /// A model in which some timer never fires is a model about the runs without that timeout, and
     /// its goals and deadlines were chosen for those. So a random run, which lifts the bounds,
-    /// checks the model's own progress properties only until such a timer has fired, and some runs
+    /// checks the model's own liveness properties only until such a timer has fired, and some runs
     /// hold those timers back. Safety and the built-in [`RETURNS`](crate::calls::RETURNS) are
     /// checked in any case.
     ///
@@ -181,17 +185,17 @@ impl<M: Machine, G: Ghost<M>> ClusterModel<M, G> {
     #[must_use]
     pub fn begins_after(self, words: &str, steps: &[PrefixStep<M::Message, M::Timer>]) -> Self {
         self.with(|model| {
-            model.prefix = steps.iter().copied().map(PrefixStep::erase).collect();
-            words.clone_into(&mut model.beginning);
+            model.prefix.steps = steps.iter().copied().map(PrefixStep::erase).collect();
+            words.clone_into(&mut model.prefix.description);
         })
     }
 
     /// Lets random runs begin when the nodes boot, and not after the steps of
-    /// [`ClusterModel::begins_after`]. Only then are the bounds inside the machines lifted for those runs.
-    /// No property of the model may rely on the steps.
+    /// [`ClusterModel::begins_after`]. Only then are the bounds inside the machines lifted for
+    /// those runs. No property of the model may rely on the steps.
     #[must_use]
     pub fn simulated_from_boot(self) -> Self {
-        self.with(|model| model.is_simulated_from_boot = true)
+        self.with(|model| model.prefix.is_skipped_in_simulations = true)
     }
 
     /// Assumes a condition that the properties need but no machine can enforce, such as a bound on
@@ -226,7 +230,7 @@ impl<M: Machine, G: Ghost<M>> ClusterModel<M, G> {
     }
 
     /// Keeps the timers for which `late` is true from firing in the search. They fire only in
-    /// fair suffixes, the runs that check progress once faults end. `words` names these timers,
+    /// fair suffixes, the runs that check liveness once faults end. `words` names these timers,
     /// for the verdict. A second call replaces the first.
     ///
     /// This removes schedules from the search. Use it only for timers at which a node resends a
@@ -253,13 +257,13 @@ impl<M: Machine, G: Ghost<M>> ClusterModel<M, G> {
             words: words.to_owned(),
             contains: Arc::new(move |timer| late(timer.typed())),
         };
-        self.with(|model| model.late = Some(late))
+        self.with(|model| model.bounds.late = Some(late))
     }
 
     /// Undoes [`ClusterModel::fires_only_in_fair_suffix`], so that all timers fire in the search.
     #[must_use]
     pub fn fires_all_timers(self) -> Self {
-        self.with(|model| model.late = None)
+        self.with(|model| model.bounds.late = None)
     }
 }
 
@@ -287,41 +291,50 @@ impl DynModel {
 
     /// True if some timers [fire only in fair suffixes](ClusterModel::fires_only_in_fair_suffix).
     pub(crate) fn defers_timers(&self) -> bool {
-        self.late.is_some()
+        self.bounds.late.is_some()
     }
 
     /// True if the timer may fire in the search itself, and not only in fair suffixes.
     pub(crate) fn may_fire(&self, timer: &DynValue) -> bool {
-        self.late
+        self.bounds
+            .late
             .as_ref()
             .is_none_or(|late| !(late.contains)(timer))
     }
 
-    /// True if the model declares that such a timer [never](ClusterModel::never) fires. In an enlarged
-    /// copy, also true if the model from which it was made fires the timer [only in fair
-    /// suffixes](ClusterModel::fires_only_in_fair_suffix).
+    /// True if the model declares that such a timer [never](ClusterModel::never) fires. In a
+    /// simulation model, also true if the model from which it was made fires the timer [only in
+    /// fair suffixes](ClusterModel::fires_only_in_fair_suffix).
     pub fn excludes(&self, timer: &DynValue) -> bool {
         let is_kind = |never: &TransitionKind| never.name() == kind_of("fire", timer);
-        self.formerly_late.iter().any(|late| (late.contains)(timer))
-            || self.never.iter().filter(|it| it.is_timer()).any(is_kind)
+        self.bounds
+            .formerly_late
+            .iter()
+            .any(|late| (late.contains)(timer))
+            || self
+                .never
+                .iter()
+                .filter(|kind| kind.is_timer())
+                .any(is_kind)
     }
 
     /// The timers that the model [excludes](Self::excludes), each kind or group in quotes.
     pub(crate) fn excluded_timers(&self) -> Vec<String> {
-        let never = self.never.iter().filter(|it| it.is_timer());
+        let never = self.never.iter().filter(|kind| kind.is_timer());
         let late = self
+            .bounds
             .formerly_late
             .iter()
-            .map(|it| format!("{:?}", it.words));
+            .map(|late| format!("{:?}", late.words));
         never
-            .map(|it| format!("{:?}", it.name()))
+            .map(|kind| format!("{:?}", kind.name()))
             .chain(late)
             .collect()
     }
 
     /// True if the model has a boundary: see [`ClusterModel::within`].
     pub fn is_bounded(&self) -> bool {
-        self.boundary.is_some()
+        self.bounds.boundary.is_some()
     }
 
     /// True if the state is within the model's boundary.
@@ -331,6 +344,7 @@ impl DynModel {
             return false;
         }
         let boundary = self
+            .bounds
             .boundary
             .as_ref()
             .filter(|_| !state.environment.is_starting());

@@ -5,15 +5,15 @@ use std::sync::Arc;
 
 use quorate_machine::Machine;
 
+use crate::models::{ClusterModel, DynModel};
 use crate::nodes::node::{downcast_machines, erase_machines};
-use crate::nodes::suspension::{HAS_MENDED, as_correct};
 use crate::nodes::variant::{Mutation, Variant};
+use crate::nodes::variant_switches::{HAS_SKIPPED_BUG, as_correct};
 use crate::states::ghost::Ghost;
-use crate::models::{DynModel, ClusterModel};
 
 /// # Seeded bugs
 impl<M: Machine, G: Ghost<M>> ClusterModel<M, G> {
-    /// Says that this model is `original` with a mistake in the settings of its machines, such as
+    /// Declares that this model is `original` with a misconfiguration, such as
     /// a small quorum or a flag that switches a bug on. Traces then mark each step in which a node
     /// of `original` would act otherwise. If there is none, they name the settings that differ.
     ///
@@ -39,8 +39,8 @@ impl<M: Machine, G: Ghost<Variant<M>>> ClusterModel<Variant<M>, G> {
     /// Seeds a bug into every node. Traces mark each step at which a node deviates from the
     /// correct machine.
     ///
-    /// [`ClusterModel::drop_obsolete`] hides a bug that reacts to obsolete messages, unless the bug says
-    /// that it [reads them](Mutation::reads_obsolete_messages).
+    /// [`ClusterModel::drop_obsolete`] hides a bug that reacts to obsolete messages, unless the bug
+    /// says that it [reads them](Mutation::reads_obsolete_messages).
     ///
     /// ```
     /// # use quorate_checker::prelude::*;
@@ -96,13 +96,13 @@ impl<M: Machine, G: Ghost<Variant<M>>> ClusterModel<Variant<M>, G> {
     pub fn with_bug(self, bug: impl Mutation<M> + Clone) -> Self {
         let seed = |machine: Variant<M>| machine.with_bug(bug.clone());
         // Fair suffixes that ran the correct code would hide a bug that only prevents progress.
-        let modified = self.fair_suffix_machines.as_deref().map(|machines| {
+        let mutated = self.liveness.machines.as_deref().map(|machines| {
             erase_machines(downcast_machines(machines).cloned().map(seed).collect())
         });
         self.vary(seed).with(|model| {
-            model.fair_suffix_machines = modified;
+            model.liveness.machines = mutated;
             if bug.reads_obsolete_messages() {
-                model.obsolete = None;
+                model.reductions.obsolete = None;
             }
         })
     }
@@ -127,16 +127,16 @@ impl DynModel {
     pub fn has_nodes_like(&self, other: &Self) -> bool {
         let types = |model: &Self| -> Vec<TypeId> {
             let machines = model.machines.iter();
-            machines.map(|it| it.as_any().type_id()).collect()
+            machines.map(|machine| machine.as_any().type_id()).collect()
         };
         types(self) == types(other)
     }
 
     /// True if the nodes have a seeded [`Mutation`], which [`as_correct`] switches off.
     pub fn has_seeded_code(&self) -> bool {
-        HAS_MENDED.set(false);
+        HAS_SKIPPED_BUG.set(false);
         // A copy has its own memo table, which the boots of correct machines may fill.
         as_correct(|| self.clone().booted());
-        HAS_MENDED.get()
+        HAS_SKIPPED_BUG.get()
     }
 }

@@ -4,11 +4,11 @@ use std::fmt;
 
 use quorate_machine::{CallId, Machine, NodeSet};
 
+use crate::models::{ClusterModel, DynModel};
 use crate::properties::scope::observed;
 use crate::states::ghost::Ghost;
 use crate::states::state::{Client, NEW_CALL};
 use crate::values::value::DynValue;
-use crate::models::{DynModel, ClusterModel};
 
 /// # Clients
 impl<M: Machine, G: Ghost<M>> ClusterModel<M, G> {
@@ -19,8 +19,8 @@ impl<M: Machine, G: Ghost<M>> ClusterModel<M, G> {
         self.script(None, calls.into_iter().map(Into::into).collect())
     }
 
-    /// As [`ClusterModel::client`], but the client calls only the nodes in `contacts`, regardless of
-    /// [`ClusterModel::contacts`].
+    /// As [`ClusterModel::client`], but the client calls only the nodes in `contacts`, regardless
+    /// of [`ClusterModel::contacts`].
     ///
     /// ```
     /// # use quorate_checker::prelude::*;
@@ -50,7 +50,7 @@ impl<M: Machine, G: Ghost<M>> ClusterModel<M, G> {
             if G::HAS_REPLY.is_some() {
                 let mut again = call.clone();
                 G::assign_id(&mut again, NEW_CALL + id);
-                self = self.with(|model| model.reruns.push(DynValue::new(again)));
+                self = self.with(|model| model.liveness.reruns.push(DynValue::new(again)));
             }
             G::assign_id(call, id);
             // A model has at most 64 properties, so only the first 32 calls get the property that

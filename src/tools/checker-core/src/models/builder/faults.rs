@@ -1,4 +1,7 @@
-//! The faults of a model: its network, crashes, lying disks, cuts and Byzantine nodes.
+//! The faults of a model: its network, crashes, lying disks, partitions and Byzantine nodes.
+//!
+//! The *adversary* chooses which faults happen, and what Byzantine nodes send. A *budget* is the
+//! most faults of one kind in a run.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -8,27 +11,29 @@ use quorate_machine::{Machine, NodeId, NodeSet};
 
 use crate::faults::budget::FaultBudget;
 use crate::faults::byzantine::{AnyOf, Byzantine, Derivation, erase_adversary};
-use crate::faults::derivation::Derived;
+use crate::faults::derived_forgeries::Derived;
 use crate::faults::domains::Domains;
 use crate::faults::network::Network;
 use crate::faults::tampering::Tampering;
+use crate::models::calls::{MachineOf, ModelOf};
+use crate::models::{ClusterModel, DynModel};
 use crate::nodes::node::DiskModel;
 use crate::nodes::watchdog::{Code, Running};
 use crate::states::action::Partition;
 use crate::states::ghost::Ghost;
-use crate::states::state::AnyEnvelope;
+use crate::states::state::DynEnvelope;
 use crate::values::value::{DynValue, Shared};
-use crate::models::calls::{MachineOf, ModelOf};
-use crate::models::{DynModel, ClusterModel};
 
 /// # Faults
 impl<M: Machine, G: Ghost<M>> ClusterModel<M, G> {
     /// Chooses what the network may do to messages. Default: [`Network::Repeating`], the only
-    /// network whose verdicts carry over to quorate's adapter.
+    /// network whose verdicts carry over to quorate's adapter, which runs a protocol on a real
+    /// network.
     ///
-    /// On the other networks messages can pile up without end: see [`ClusterModel::link_capacity`]. Those
-    /// networks also rule out [`ClusterModel::drop_obsolete`], [`ClusterModel::fuse_invisible_steps`] and
-    /// [`ClusterModel::fires_only_in_fair_suffix`], which rely on the repetition of messages.
+    /// On the other networks messages can pile up without end: see [`ClusterModel::link_capacity`].
+    /// Those networks also rule out [`ClusterModel::drop_obsolete`],
+    /// [`ClusterModel::fuse_invisible_steps`] and [`ClusterModel::fires_only_in_fair_suffix`],
+    /// which rely on the repetition of messages.
     ///
     /// ```
     /// # use quorate_checker::prelude::*;
@@ -47,12 +52,13 @@ impl<M: Machine, G: Ghost<M>> ClusterModel<M, G> {
     /// any later time, even across a partition. The network must be [ordered](Network::Ordered).
     ///
     /// Two nodes then share one connection for both directions. It breaks when either node crashes,
-    /// when one of the network's `resets` is spent on it, or, at no cost, while a message on it
-    /// waits for a partition to heal or for a node to restart. The newest messages in each direction may
-    /// be lost, and so is all that a node sends to the other while it knows only the old
-    /// connection. What a node sends after its notice travels on a new connection, and may arrive
-    /// **before or after** the other's notice. A Byzantine node can cause a notice at any time. If
-    /// a correct node sends `notice` itself, that is a message like any other.
+    /// when it is reset (which uses up one of the network's `resets`), or, without using one up,
+    /// while a message on it waits for a partition to heal or for a node to restart. The newest
+    /// messages in each direction may be lost, and so is all that a node sends to the other while
+    /// it knows only the old connection. What a node sends after its notice travels on a new
+    /// connection, and may arrive **before or after** the other's notice. A Byzantine node can
+    /// cause a notice at any time. If a correct node sends `notice` itself, that is a message like
+    /// any other.
     ///
     /// ```
     /// # use quorate_checker::prelude::*;
@@ -107,8 +113,8 @@ impl<M: Machine, G: Ghost<M>> ClusterModel<M, G> {
         self.with(|model| model.faults.disk = disk)
     }
 
-    /// Lets the adversary partition the network by any of `partitions`, and heal it again. One partition is in
-    /// force at a time, and a run has at most `budget` cuts.
+    /// Lets the adversary partition the network by any of `partitions`, and heal it again. One
+    /// partition is in force at a time, and a run has at most `budget` partitions.
     ///
     /// ```
     /// # use quorate_checker::prelude::*;
@@ -122,15 +128,20 @@ impl<M: Machine, G: Ghost<M>> ClusterModel<M, G> {
         self.with(|model| {
             let earlier = &model.faults;
             let is_kept = earlier.partition_budget == 0
-                || earlier.partition_budget <= budget && earlier.partitions.iter().all(|it| partitions.contains(it));
+                || earlier.partition_budget <= budget
+                    && earlier
+                        .partitions
+                        .iter()
+                        .all(|partition| partitions.contains(partition));
             model.require_kept(is_kept, "partitions");
             model.faults.partitions = partitions;
             model.faults.partition_budget = budget;
         })
     }
 
-    /// Makes `nodes` Byzantine. They run no machine, and may send whatever `adversary` offers. For a
-    /// `Protocol`, [`ClusterModel::byzantine_from`] derives the adversary, and only that one can sign.
+    /// Makes `nodes` Byzantine. They run no machine, and may send whatever `adversary` offers. For
+    /// a `Protocol`, [`ClusterModel::byzantine_from`] derives the adversary, and only that one can
+    /// sign.
     ///
     /// ```
     /// # use quorate_checker::prelude::*;
@@ -210,18 +221,18 @@ impl DynModel {
     }
 
     /// Every message that the Byzantine node `from` could send next, after it has received `seen`.
-    pub(crate) fn forge(&self, from: NodeId, seen: &[&AnyEnvelope]) -> Vec<Shared<AnyEnvelope>> {
+    pub(crate) fn forge(&self, from: NodeId, seen: &[&DynEnvelope]) -> Vec<Shared<DynEnvelope>> {
         let Some(forge) = &self.faults.forge else {
             return Vec::new();
         };
         let _running = Running::new(Code::Adversary);
         let forged = forge(from, seen)
             .into_iter()
-            .map(|(to, message)| AnyEnvelope::sent(from, to, message));
+            .map(|(to, message)| DynEnvelope::sent(from, to, message));
         // A Byzantine node may also close its connections at any time.
         let notices = self.correct_nodes().iter().filter_map(|to| {
             let notice = self.faults.notice.clone()?;
-            Some(AnyEnvelope::sent(from, to, notice))
+            Some(DynEnvelope::sent(from, to, notice))
         });
         forged.chain(notices).collect()
     }
@@ -245,18 +256,19 @@ impl DynModel {
         faults.byzantine = faults.byzantine.union(byzantine);
         faults.forge = Some(if let Some(derivation) = &mut faults.derivation {
             let (forge, premise) = (derivation.again)(faults.byzantine, all)?;
-            self.premises.retain(|it| *it != derivation.premise);
+            self.premises
+                .retain(|premise| *premise != derivation.premise);
             self.premises.push(premise.clone());
             derivation.premise = premise;
             forge
         } else {
-            // Any other adversary knows only the old nodes. But what a Byzantine node can say to one
-            // node, it can say to any.
+            // Any other adversary knows only the old nodes. But what a Byzantine node can say to
+            // one node, it can say to any.
             let receivers = added.difference(byzantine);
             Arc::new(move |me, seen| {
                 let mut forged = forge(me, seen);
                 let messages: BTreeSet<DynValue> =
-                    forged.iter().map(|(_, it)| it.clone()).collect();
+                    forged.iter().map(|(_, message)| message.clone()).collect();
                 for to in receivers {
                     forged.extend(messages.iter().map(|message| (to, message.clone())));
                 }
@@ -328,13 +340,15 @@ impl<P: Protocol> ModelOf<P> {
             Ok((erase_adversary::<MachineOf<P>>(adversary), premise))
         });
         match Derived::new(nodes, all, domains) {
-            Ok(adversary) if adversary.shape.is_signed_anywhere() && !P::SIGNS => self.with(|model| {
-                model.note_mistake(
-                    "the messages have signed values, but no node verifies them: add `const \
+            Ok(adversary) if adversary.shape.is_signed_anywhere() && !P::SIGNS => {
+                self.with(|model| {
+                    model.note_mistake(
+                        "the messages have signed values, but no node verifies them: add `const \
                      SIGNS: bool = true;` to the protocol"
-                        .to_owned(),
-                );
-            }),
+                            .to_owned(),
+                    );
+                })
+            }
             Ok(adversary) => {
                 let premise = adversary.premise();
                 self.rests_on(&premise)

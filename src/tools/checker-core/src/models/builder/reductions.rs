@@ -1,15 +1,18 @@
 //! The reductions that a model declares: obsolete messages, fused steps and symmetric nodes.
+//!
+//! A *reduction* shrinks the search without changing its verdict. A *soundness check* tests that
+//! claim in a small model.
 
 use std::sync::Arc;
 
 use quorate_machine::{Machine, NodeSet};
 
+use crate::models::{ClusterModel, DynModel};
 use crate::nodes::node::{DynNode, NodeState};
 use crate::properties::property::DynProperty;
 use crate::states::ghost::Ghost;
-use crate::states::state::{AnyEnvelope, Envelope};
+use crate::states::state::{DynEnvelope, Envelope};
 use crate::states::symmetry_signature::{Permute, Typed};
-use crate::models::{DynModel, ClusterModel};
 
 /// # Reductions
 impl<M: Machine, G: Ghost<M>> ClusterModel<M, G> {
@@ -42,7 +45,7 @@ impl<M: Machine, G: Ghost<M>> ClusterModel<M, G> {
         receiver: impl Fn(&Envelope<'_, M::Message>, &NodeState<M>) -> bool + Send + Sync + 'static,
     ) -> Self {
         self.with(|model| {
-            model.obsolete = Some(Obsolete {
+            model.reductions.obsolete = Some(Obsolete {
                 sender: Arc::new(move |sent, node| sender(&sent.typed(), node.typed())),
                 receiver: Arc::new(move |sent, node| receiver(&sent.typed(), node.typed())),
             });
@@ -54,7 +57,7 @@ impl<M: Machine, G: Ghost<M>> ClusterModel<M, G> {
     /// step.
     ///
     /// The same messages and events occur as without fusion, but intermediate states of nodes are
-    /// skipped. A model with a progress property, or with a property that reads the nodes, is
+    /// skipped. A model with a liveness property, or with a property that reads the nodes, is
     /// therefore refused: see [`ClusterModel::only_observed`].
     ///
     /// This reduction assumes that the network and the Byzantine nodes forget nothing;
@@ -65,13 +68,13 @@ impl<M: Machine, G: Ghost<M>> ClusterModel<M, G> {
     /// # use quorate_checker::prelude::*;
     /// # fn example<P: Protocol>(model: ModelOf<P>) -> ModelOf<P> {
     /// // `only_observed` keeps linearizability, and removes "every call returns", which is a
-    /// // progress property. Check progress in a smaller model without fusion.
+    /// // liveness property. Check liveness in a smaller model without fusion.
     /// model.only_observed().fuse_invisible_steps()
     /// # }
     /// ```
     #[must_use]
     pub fn fuse_invisible_steps(self) -> Self {
-        self.with(|model| model.steps = Steps::Fused)
+        self.with(|model| model.reductions.steps = Steps::Fused)
     }
 
     /// Keeps only the `always` and `sometimes` properties that read neither nodes nor messages,
@@ -103,7 +106,7 @@ impl<M: Machine, G: Ghost<M>> ClusterModel<M, G> {
 
 /// A function that tells whether a message is obsolete, given the state of its sender or its
 /// receiver.
-pub(crate) type IsObsolete = Arc<dyn Fn(&AnyEnvelope, &DynNode) -> bool + Send + Sync>;
+pub(crate) type IsObsolete = Arc<dyn Fn(&DynEnvelope, &DynNode) -> bool + Send + Sync>;
 
 /// The two conditions that together make a message obsolete: see [`ClusterModel::drop_obsolete`].
 #[derive(Clone)]
@@ -120,73 +123,77 @@ pub(crate) enum Steps {
     Single,
     /// One input of one node, with the invisible steps that led to it.
     Fused,
-    /// As `Fused`, but also while the network may still be cut, where fusion is unsound.
+    /// As `Fused`, but also while the network may still be partitioned, where fusion is unsound.
     FusedDespitePartitions,
 }
 
 impl DynModel {
     fn declare_symmetric(&mut self, nodes: NodeSet, permute: Arc<dyn Permute>) {
-        self.symmetric.push(nodes);
-        self.permute = Some(permute);
+        self.reductions.symmetric.push(nodes);
+        self.reductions.permute = Some(permute);
     }
 
     /// Switches off the fusion of invisible steps.
     #[must_use]
     pub fn without_fusion(mut self) -> Self {
-        self.steps = Steps::Single;
+        self.reductions.steps = Steps::Single;
         self
     }
 
     /// Switches off the symmetry reduction.
     #[must_use]
     pub fn without_symmetry(mut self) -> Self {
-        self.symmetric.clear();
+        self.reductions.symmetric.clear();
         self
     }
 
     /// Switches off the dropping of obsolete messages.
     #[must_use]
     pub fn with_obsolete(mut self) -> Self {
-        self.obsolete = None;
+        self.reductions.obsolete = None;
         self
     }
 
-    /// Switches on the [fusion of invisible steps](ClusterModel::fuse_invisible_steps), and keeps [only
-    /// the properties](ClusterModel::only_observed) that allow fusion.
+    /// Switches on the [fusion of invisible steps](ClusterModel::fuse_invisible_steps), and keeps
+    /// [only the properties](ClusterModel::only_observed) that allow fusion.
     #[must_use]
     pub fn fused(mut self) -> Self {
-        self.steps = Steps::Fused;
+        self.reductions.steps = Steps::Fused;
         self.properties.retain(DynProperty::is_of_environment);
         self
     }
 
-    /// Fuses invisible steps even while the network may still be cut. This is unsound: a deferred
-    /// message may be blocked by a partition, although it could have arrived earlier. The method exists
-    /// so that a test can show that the soundness check detects this.
+    /// Fuses invisible steps even while the network may still be partitioned. This is unsound: a
+    /// deferred message may be blocked by a partition, although it could have arrived earlier. The
+    /// method exists so that a test can show that the soundness check detects this.
     #[must_use]
     pub fn fused_despite_partitions(mut self) -> Self {
-        self.changing().steps = Steps::FusedDespitePartitions;
+        self.changing().reductions.steps = Steps::FusedDespitePartitions;
         self
     }
 
     /// True if invisible steps are fused.
     pub fn is_fused(&self) -> bool {
-        self.steps != Steps::Single
+        self.reductions.steps != Steps::Single
     }
 
     /// True if some nodes are declared symmetric.
     pub fn is_symmetric(&self) -> bool {
-        !self.symmetric.is_empty()
+        !self.reductions.symmetric.is_empty()
     }
 
     /// The number of permutations of the symmetric nodes; one if there are none.
     pub fn permutations(&self) -> usize {
-        let factors = self.symmetric.iter().flat_map(|kind| 1..=kind.len());
+        let factors = self
+            .reductions
+            .symmetric
+            .iter()
+            .flat_map(|kind| 1..=kind.len());
         factors.fold(1, usize::saturating_mul)
     }
 
     /// True if obsolete messages are dropped.
     pub fn drops_obsolete(&self) -> bool {
-        self.obsolete.is_some()
+        self.reductions.obsolete.is_some()
     }
 }

@@ -1,4 +1,5 @@
-//! Ties a model to a specification, and hands the steps of its nodes to the oracle.
+//! Declares that a model refines a specification, and passes the steps of its nodes to the
+//! *oracle*, which decides whether the specification allows a step.
 
 use std::marker::PhantomData;
 use std::sync::atomic::Ordering;
@@ -10,20 +11,21 @@ use quorate_drawing::Refusal;
 use quorate_machine::{Machine, NodeId, NodeSet};
 
 use crate::error::CheckError;
+use crate::models::{ClusterModel, DynModel};
 use crate::nodes::input::{NodeInput, Outcomes};
-use crate::nodes::node::{DynNode, Detail, Effect, Failure, FailureKind, NodeState};
+use crate::nodes::node::{Detail, DynNode, Effect, Failure, FailureKind, NodeState};
 use crate::nodes::panics::quietly;
 #[cfg(doc)]
 use crate::properties::refinement::Part;
 use crate::properties::refinement::{Conclusion, Contains, Oracle, REFINES, StateRef, Step};
 use crate::states::ghost::Ghost;
 use crate::values::value::{DynValue, Shared};
-use crate::models::{DynModel, ClusterModel};
 
 /// # Refinement
 impl<W: Machine, G: Ghost<W>> ClusterModel<W, G> {
     /// Adds the safety property [`REFINES`]: `oracle` accepts every step of every node that is not
-    /// Byzantine, and a crash in every state. A step that is refused ends its run.
+    /// Byzantine, and a crash in every state. A step that the oracle rejects is a refinement
+    /// violation, and ends its run.
     ///
     /// The property is violated at the step that makes a mistake, whether or not the model is large
     /// enough for the mistake to do harm. A second call replaces the oracle.
@@ -38,7 +40,7 @@ impl<W: Machine, G: Ghost<W>> ClusterModel<W, G> {
         let oracle = Typed::<W, M>::erased(Arc::new(oracle));
         self.except(REFINES).with(|model| {
             let unreached = Vec::new();
-            model.tie = Some(Tie::Refines { oracle, unreached });
+            model.conformance = Some(Conformance::Refines { oracle, unreached });
             model.forbid_failure(REFINES, |kind| matches!(kind, FailureKind::Refinement(_)));
         })
     }
@@ -55,11 +57,11 @@ impl<W: Machine, G: Ghost<W>> ClusterModel<W, G> {
     /// ```
     #[must_use]
     pub fn never_reaches(self, names: &[&str]) -> Self {
-        self.with(|model| match &mut model.tie {
-            Some(Tie::Refines { unreached, .. }) => {
+        self.with(|model| match &mut model.conformance {
+            Some(Conformance::Refines { unreached, .. }) => {
                 unreached.extend(names.iter().map(|&name| name.to_owned()));
             }
-            Some(Tie::Outside(_)) | None => model.note_mistake(
+            Some(Conformance::Outside(_)) | None => model.note_mistake(
                 "`.never_reaches(..)` speaks of a specification: put it after `.refines(..)`"
                     .into(),
             ),
@@ -72,15 +74,15 @@ impl<W: Machine, G: Ghost<W>> ClusterModel<W, G> {
     #[must_use]
     pub fn outside_specification(self, reason: &str) -> Self {
         self.except(REFINES)
-            .with(|model| model.tie = Some(Tie::Outside(reason.into())))
+            .with(|model| model.conformance = Some(Conformance::Outside(reason.into())))
     }
 }
 
 /// The relation of a model to a specification.
 #[derive(Clone)]
-pub(crate) enum Tie {
+pub(crate) enum Conformance {
     Refines {
-        oracle: Arc<dyn AnyOracle>,
+        oracle: Arc<dyn DynOracle>,
         /// The names that [`ClusterModel::never_reaches`] has declared.
         unreached: Vec<String>,
     },
@@ -89,10 +91,10 @@ pub(crate) enum Tie {
 }
 
 /// An [`Oracle`] with the type of its machine erased.
-pub(crate) trait AnyOracle: Send + Sync {
+pub(crate) trait DynOracle: Send + Sync {
     fn specification(&self) -> &str;
 
-    fn for_check(&self) -> Result<Option<Arc<dyn AnyOracle>>, CheckError>;
+    fn for_check(&self) -> Result<Option<Arc<dyn DynOracle>>, CheckError>;
 
     fn conclude(&self) -> Result<Vec<Conclusion>, CheckError>;
 
@@ -111,13 +113,13 @@ pub(crate) trait AnyOracle: Send + Sync {
 /// An oracle of `M` in a model of the wrapper `W`.
 struct Typed<W, M: Machine> {
     oracle: Arc<dyn Oracle<M>>,
-    /// The nodes, sizes of clusters and hashes of states for which a crash was accepted.
+    /// The nodes, sizes of clusters and hashes of states for which the oracle has accepted a crash.
     crashes: Mutex<HashSet<(NodeId, usize, u64), FixedState>>,
     wrapper: PhantomData<fn(W)>,
 }
 
 impl<W: Contains<M>, M: Machine> Typed<W, M> {
-    fn erased(oracle: Arc<dyn Oracle<M>>) -> Arc<dyn AnyOracle> {
+    fn erased(oracle: Arc<dyn Oracle<M>>) -> Arc<dyn DynOracle> {
         Arc::new(Self {
             oracle,
             crashes: Mutex::default(),
@@ -134,12 +136,12 @@ fn state_of<W: Contains<M>, M: Machine>(node: &DynNode) -> Option<StateRef<'_, M
     }))
 }
 
-impl<W: Contains<M>, M: Machine> AnyOracle for Typed<W, M> {
+impl<W: Contains<M>, M: Machine> DynOracle for Typed<W, M> {
     fn specification(&self) -> &str {
         self.oracle.specification()
     }
 
-    fn for_check(&self) -> Result<Option<Arc<dyn AnyOracle>>, CheckError> {
+    fn for_check(&self) -> Result<Option<Arc<dyn DynOracle>>, CheckError> {
         Ok(self.oracle.for_check()?.map(Self::erased))
     }
 
@@ -211,14 +213,14 @@ fn is_checked(before: &DynNode, effect: &Effect) -> bool {
 impl DynModel {
     /// The name of the specification that this model's steps must refine, if there is one.
     pub fn refined_specification(&self) -> Option<&str> {
-        self.oracle().map(AnyOracle::specification)
+        self.oracle().map(DynOracle::specification)
     }
 
     /// The reason that [`ClusterModel::outside_specification`] gave, if it was called.
     pub fn broken_assumption(&self) -> Option<&str> {
-        match self.tie.as_ref()? {
-            Tie::Outside(reason) => Some(reason),
-            Tie::Refines { .. } => None,
+        match self.conformance.as_ref()? {
+            Conformance::Outside(reason) => Some(reason),
+            Conformance::Refines { .. } => None,
         }
     }
 
@@ -233,7 +235,7 @@ impl DynModel {
         // A seeded bug passes only with a counterexample, which rests on no proof.
         if let Some(shared) = self.oracle().filter(|_| !self.expects_violation)
             && let Some(own) = shared.for_check()?
-            && let Some(Tie::Refines { oracle, .. }) = &mut model.tie
+            && let Some(Conformance::Refines { oracle, .. }) = &mut model.conformance
         {
             *oracle = own;
         }
@@ -245,7 +247,7 @@ impl DynModel {
     #[must_use]
     pub fn with_oracle_of(mut self, other: &Self) -> Self {
         assert_eq!(self.len(), other.len(), "an oracle serves one size");
-        self.changing().tie.clone_from(&other.tie);
+        self.changing().conformance.clone_from(&other.conformance);
         self
     }
 
@@ -255,39 +257,44 @@ impl DynModel {
     ///
     /// As [`Oracle::conclude`].
     pub fn conclude(&self) -> Result<Vec<Conclusion>, CheckError> {
-        self.oracle().map_or(Ok(Vec::new()), AnyOracle::conclude)
+        self.oracle().map_or(Ok(Vec::new()), DynOracle::conclude)
     }
 
     /// The names that [`ClusterModel::never_reaches`] has declared, if the model still refines.
     pub fn declared_unreached(&self) -> &[String] {
-        match &self.tie {
-            Some(Tie::Refines { unreached, .. }) if self.oracle().is_some() => unreached,
+        match &self.conformance {
+            Some(Conformance::Refines { unreached, .. }) if self.oracle().is_some() => unreached,
             Some(_) | None => &[],
         }
     }
 
     /// The oracle, unless the model has dropped the property. The model of a seeded bug usually
     /// has, so that its run goes on until the bug does harm.
-    fn oracle(&self) -> Option<&dyn AnyOracle> {
-        let Some(Tie::Refines { oracle, .. }) = &self.tie else {
+    fn oracle(&self) -> Option<&dyn DynOracle> {
+        let Some(Conformance::Refines { oracle, .. }) = &self.conformance else {
             return None;
         };
-        let is_kept = self.properties.iter().any(|it| it.name == REFINES);
+        let is_kept = self
+            .properties
+            .iter()
+            .any(|property| property.name == REFINES);
         is_kept.then_some(&**oracle)
     }
 
     /// The oracle that explains the steps of a trace. The model of a seeded bug has one too.
-    fn explaining_oracle(&self) -> Option<&dyn AnyOracle> {
-        let Some(Tie::Refines { oracle, .. }) = &self.tie else {
+    fn explaining_oracle(&self) -> Option<&dyn DynOracle> {
+        let Some(Conformance::Refines { oracle, .. }) = &self.conformance else {
             return None;
         };
         let mut properties = self.properties.iter().chain(&self.set_aside);
-        properties.any(|it| it.name == REFINES).then_some(&**oracle)
+        properties
+            .any(|property| property.name == REFINES)
+            .then_some(&**oracle)
     }
 
     /// The name of the specification whose actions a trace names.
     pub fn explained_specification(&self) -> Option<&str> {
-        self.explaining_oracle().map(AnyOracle::specification)
+        self.explaining_oracle().map(DynOracle::specification)
     }
 
     /// The names of the specification's actions of which a step consists. A step that has failed,
@@ -323,7 +330,7 @@ impl DynModel {
         detail: Detail,
     ) -> Option<Effect> {
         let machine = self.machine(node)?;
-        let outcomes = if self.is_fair_suffix {
+        let outcomes = if self.liveness.is_fair_suffix {
             Outcomes::Fair
         } else {
             Outcomes::Given(outcomes)
@@ -331,7 +338,7 @@ impl DynModel {
         let mut effect = machine.step(self.faults.disk, node, before, input, outcomes, detail)?;
         if !effect.choices.is_empty() {
             self.has_chosen.store(true, Ordering::Relaxed);
-            if self.is_fair_suffix {
+            if self.liveness.is_fair_suffix {
                 // A fair suffix is a single run, so its steps have no alternatives.
                 effect.choices.clear();
             }

@@ -1,17 +1,19 @@
-//! The properties of single states, and the choice among the properties that a model has.
+//! The properties of single states, and the methods that keep or remove some of a model's
+//! properties.
+//!
+//! A *fair suffix* is the fair run, once faults end, that checks a `recovers` property.
 
 use std::sync::Arc;
 
 use quorate_machine::{Machine, Value};
 
-use crate::properties::named::Property;
+use crate::models::ClusterModel;
+use crate::models::dyn_model::{DynModel, INVARIANTS, NO_PANIC};
 use crate::properties::property::dyn_property::NamedCondition;
-use crate::properties::property::{Condition, Kind, Pairs, DynProperty};
+use crate::properties::property::{Condition, DynProperty, Kind, Pairs, Property};
 use crate::properties::scope::Name;
 use crate::states::ghost::Ghost;
 use crate::values::value::DynValue;
-use crate::models::ClusterModel;
-use crate::models::dyn_model::{DynModel, INVARIANTS, NO_PANIC};
 
 /// # Safety
 impl<M: Machine, G: Ghost<M>> ClusterModel<M, G> {
@@ -43,8 +45,8 @@ impl<M: Machine, G: Ghost<M>> ClusterModel<M, G> {
 
     /// Adds the safety property that no key has two different values across all disks and messages,
     /// such as "a version names one value". `on_disk` and `in_message` extract the key-value pairs.
-    /// The property is evaluated once for each distinct set of pairs, whereas [`ClusterModel::always`]
-    /// would be evaluated for each state.
+    /// The property is evaluated once for each distinct set of pairs, whereas
+    /// [`ClusterModel::always`] would be evaluated for each state.
     ///
     /// ```
     /// # use quorate_checker::prelude::*;
@@ -106,7 +108,7 @@ impl<M: Machine, G: Ghost<M>> ClusterModel<M, G> {
         self.property(Kind::Sometimes, name.with_condition(condition))
     }
 
-    /// Says in one sentence what the last property of safety or progress promises. A counterexample
+    /// Says in one sentence what the last safety or liveness property guarantees. A counterexample
     /// shows the sentence under the property's name. For a name that is used in several places,
     /// write a [`Property`] instead.
     ///
@@ -123,15 +125,16 @@ impl<M: Machine, G: Ghost<M>> ClusterModel<M, G> {
     #[must_use]
     pub fn means(self, sentence: &'static str) -> Self {
         let mut properties = self.properties().iter();
-        let last =
-            properties.rposition(|it| it.kind != Kind::Sometimes && !self.is_built_in(it.name));
+        let last = properties.rposition(|property| {
+            property.kind != Kind::Sometimes && !self.is_built_in(property.name)
+        });
         self.with(|model| match last {
             Some(last) => model.properties[last].meaning = sentence,
             None => model.note_mistake("`.means(..)` must follow a property of your own".into()),
         })
     }
 
-    /// Declares that `property` is promised only within the model's bounds. A verdict
+    /// Declares that `property` must hold only within the model's bounds. A verdict
     /// that leaves it out says so.
     ///
     /// A [fair suffix](crate::fair_suffix) lifts the bounds, and must otherwise keep every
@@ -146,7 +149,11 @@ impl<M: Machine, G: Ghost<M>> ClusterModel<M, G> {
     pub fn only_within_bounds(self, property: impl Into<Property>) -> Self {
         let name = property.into().name;
         self.with(|model| {
-            if !model.properties.iter().any(|it| it.name == name) {
+            if !model
+                .properties
+                .iter()
+                .any(|property| property.name == name)
+            {
                 model.note_mistake(format!(
                     "no property is called {name:?}: add it before `.only_within_bounds(..)`"
                 ));
@@ -183,8 +190,9 @@ impl<M: Machine, G: Ghost<M>> ClusterModel<M, G> {
     pub fn except(self, property: impl AsRef<str>) -> Self {
         let name = property.as_ref();
         let guards = self.preconditions_of(&[name]);
-        let is_kept =
-            |it: &DynProperty| it.name != name && guards.iter().all(|guard| guard != it.name);
+        let is_kept = |property: &DynProperty| {
+            property.name != name && guards.iter().all(|guard| guard != property.name)
+        };
         self.with(|model| model.properties.retain(is_kept))
     }
 }
@@ -193,26 +201,30 @@ impl DynModel {
     /// The names of the `sometimes` properties which check that the `when` of one of the named
     /// properties is ever true.
     fn preconditions_of(&self, names: &[&str]) -> Vec<String> {
-        let named = self.properties.iter().filter(|it| names.contains(&it.name));
+        let named = self
+            .properties
+            .iter()
+            .filter(|property| names.contains(&property.name));
         named.flat_map(DynProperty::preconditions).collect()
     }
 
     pub(crate) fn is_built_in(&self, name: &str) -> bool {
-        self.built_in.contains(&name)
+        self.property_names.built_in.contains(&name)
     }
 
-    /// True if the model promises more than every model of its kind does, which is that no node
-    /// panics and that calls return. A `sometimes` property is no property.
+    /// True if the model has a property beyond the built-in ones, which say that no node
+    /// panics and that calls return. A `sometimes` property does not count.
     pub fn has_own_property(&self) -> bool {
         let mut properties = self.properties.iter();
-        properties.any(|it| it.kind != Kind::Sometimes && !self.is_built_in(it.name))
+        properties
+            .any(|property| property.kind != Kind::Sometimes && !self.is_built_in(property.name))
     }
 
     /// True if the model has a `recovers` property.
     pub(crate) fn has_fair_suffixes(&self) -> bool {
         self.properties
             .iter()
-            .any(|it| matches!(it.kind, Kind::Recovers { .. }))
+            .any(|property| matches!(property.kind, Kind::Recovers { .. }))
     }
 
     /// The properties to check, in the order in which a search reports its findings.
@@ -221,21 +233,31 @@ impl DynModel {
     }
 
     /// Adds a property whose fair suffix, if it has one, has the default options.
-    pub fn add_property(&mut self, property: impl Into<Property>, kind: Kind, condition: Condition) {
+    pub fn add_property(
+        &mut self,
+        property: impl Into<Property>,
+        kind: Kind,
+        condition: Condition,
+    ) {
         let property = property.into();
         let name = property.name;
-        if kind != Kind::Sometimes && !self.promised.contains(&name) {
-            self.promised.push(name);
+        if kind != Kind::Sometimes && !self.property_names.ever_added.contains(&name) {
+            self.property_names.ever_added.push(name);
         }
         self.properties
             .push(DynProperty::new(property, kind, condition));
     }
 
-    /// Keeps only the properties with these names. Unlike [`ClusterModel::only`], this method also drops
-    /// the test that the `when` of a kept property is ever true, unless that test is named too.
+    /// Keeps only the properties with these names. Unlike [`ClusterModel::only`], this method also
+    /// drops the test that the `when` of a kept property is ever true, unless that test is named
+    /// too.
     #[must_use]
     pub fn only(mut self, names: &[&str]) -> Self {
-        let known: Vec<&str> = self.properties.iter().map(|it| it.name).collect();
+        let known: Vec<&str> = self
+            .properties
+            .iter()
+            .map(|property| property.name)
+            .collect();
         for name in names.iter().filter(|name| !known.contains(name)) {
             let mistake = format!("no property is called {name:?}: choose from {known:?}");
             self.mistakes.push(mistake);
@@ -250,7 +272,7 @@ impl DynModel {
     #[must_use]
     pub fn only_to_violate(self, name: &str) -> Self {
         let mut others = self.properties.clone();
-        others.retain(|it| it.name != name);
+        others.retain(|other| other.name != name);
         let mut model = self.only(&[name]);
         model.changing().set_aside = others;
         model
@@ -260,25 +282,31 @@ impl DynModel {
     #[must_use]
     pub fn with_property(&self, property: &DynProperty) -> Self {
         let mut model = self.clone();
-        if !model.properties.iter().any(|it| it.name == property.name) {
+        if !model
+            .properties
+            .iter()
+            .any(|known| known.name == property.name)
+        {
             model.properties.push(property.clone());
         }
         model
     }
 
-    /// The `recovers` properties that were set aside for a safety property. It may be only their
-    /// fair suffixes that violate it.
+    /// The `recovers` properties that were removed so that only one safety property is checked.
+    /// That property may be violated only during their fair suffixes.
     pub(crate) fn spare_fair_suffixes(&self) -> impl Iterator<Item = &DynProperty> {
         let kept = self.properties.first();
-        let is_safety = kept.is_some_and(|it| it.kind == Kind::Always);
+        let is_safety = kept.is_some_and(|property| property.kind == Kind::Always);
         let others = self.set_aside.iter();
-        others.filter(move |it| is_safety && matches!(it.kind, Kind::Recovers { .. }))
+        others.filter(move |other| is_safety && matches!(other.kind, Kind::Recovers { .. }))
     }
 
     /// For each `recovers` property that was [set aside](Self::only_to_violate), a copy of this
     /// model that checks it too. Leaves out the copies that are invalid, or check no fair suffix.
     pub(crate) fn with_each_spare_fair_suffix(&self) -> impl Iterator<Item = Self> {
-        let models = self.spare_fair_suffixes().map(|it| self.with_property(it));
+        let models = self
+            .spare_fair_suffixes()
+            .map(|property| self.with_property(property));
         models.filter(|model| model.validate().is_ok() && model.checks_fair_suffixes())
     }
 }

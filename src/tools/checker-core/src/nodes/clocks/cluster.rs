@@ -76,8 +76,8 @@ pub trait SystemModel: Clone + fmt::Debug + Eq + Hash + Send + Sync + 'static {
     /// Wraps an event of a member as an event of the cluster.
     fn event(node: NodeId, event: <Self::Machine as Machine>::Event) -> Self::Event;
 
-    /// The delay of an action in a [fair suffix](crate::fair_suffix), the run that checks
-    /// progress once faults end. The delay is counted from the step that made the action possible.
+    /// The delay of an action in a [fair suffix](crate::fair_suffix), the run that checks liveness
+    /// once faults end. The delay is counted from the step that made the action possible.
     fn delay(action: &Self::Action) -> Range<Duration>;
 }
 
@@ -220,7 +220,8 @@ impl<S: SystemModel> ClusterStep<'_, S> {
     fn faults(&self) -> Happening {
         let ids = || self.cluster.machines.keys().copied();
         let links = ids().flat_map(|from| ids().map(move |to| (from, to)));
-        let is_partitioned = |&(from, to): &_| self.cluster.model.is_partitioned(self.state, from, to);
+        let is_partitioned =
+            |&(from, to): &_| self.cluster.model.is_partitioned(self.state, from, to);
         Happening::Faults {
             running: ids()
                 .filter(|id| S::member(self.state, *id).is_some())
@@ -321,7 +322,7 @@ impl<S: SystemModel> Machine for TimedCluster<S> {
             out.cancel_timer(action.clone());
         }
         // A timer that is still set is not set again, since that would restart its delay when
-        // progress is checked.
+        // liveness is checked.
         for action in possible.difference(&still_set) {
             out.set_timer(action.clone());
         }

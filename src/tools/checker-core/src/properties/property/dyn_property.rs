@@ -1,4 +1,10 @@
 //! Properties and the options of their fair suffixes, with their types erased.
+//!
+//! A *fair suffix* is the fair run, once faults end, that checks a `recovers` property. Its options
+//! are its *plan*. A *new call* is a client request that is made after the goal is reached, at some
+//! nodes, its *contacts*. The *ghost* is the model's history variable. The *environment* is the
+//! part of a state outside the nodes and the messages: the clients, the history variables and the
+//! fault budget.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -6,16 +12,15 @@ use std::sync::Arc;
 
 use quorate_machine::{Machine, NodeId, NodeSet};
 
-use crate::nodes::input::AnyEnvelope;
+use crate::nodes::input::DynEnvelope;
 use crate::nodes::node::{DynNode, NodeState};
 use crate::nodes::watchdog::{Code, Running};
-use crate::properties::named::Property;
 #[cfg(doc)]
 use crate::properties::property::FairSuffix;
-use crate::properties::property::{Kind, Within};
+use crate::properties::property::{Kind, Property, Within};
 use crate::states::action::Partition;
 use crate::states::ghost::Ghost;
-use crate::states::state::{Client, Observed, Parts, Snapshot, ModelState};
+use crate::states::state::{Client, ModelState, Observed, Parts, Snapshot};
 use crate::values::permutation::Permutation;
 use crate::values::value::DynValue;
 
@@ -41,7 +46,7 @@ pub struct Pairs {
     /// The pairs that a node keeps.
     pub(crate) of_node: Box<dyn Fn(&DynNode) -> Vec<[DynValue; 2]> + Send + Sync>,
     /// The pairs that a message carries.
-    pub(crate) of_message: Box<dyn Fn(&AnyEnvelope) -> Vec<[DynValue; 2]> + Send + Sync>,
+    pub(crate) of_message: Box<dyn Fn(&DynEnvelope) -> Vec<[DynValue; 2]> + Send + Sync>,
 }
 
 /// A condition on a state.
@@ -96,7 +101,8 @@ impl Condition {
     }
 
     pub(crate) fn any_of(conditions: Vec<Self>) -> Self {
-        let any = move |parts: &Parts<'_>| conditions.iter().any(|it| it.holds(parts));
+        let any =
+            move |parts: &Parts<'_>| conditions.iter().any(|condition| condition.holds(parts));
         Self::Of(Scope::Whole, Arc::new(any))
     }
 
@@ -140,7 +146,7 @@ pub struct NamedCondition {
 pub struct DynProperty {
     /// The name, which is unique within a model. The protocol's documentation uses the same name.
     pub name: &'static str,
-    /// The sentence that says what the property promises. Empty if nobody has given one.
+    /// The sentence that says what the property guarantees. Empty if nobody has given one.
     pub meaning: &'static str,
     /// Whether this is a property of safety, of reachability or of liveness.
     pub kind: Kind,
@@ -148,8 +154,8 @@ pub struct DynProperty {
     pub condition: Condition,
     /// The options of the fair suffix, for [`Kind::Recovers`].
     pub plan: Plan,
-    /// For [`Kind::Recovers`], one case for each permanent partition and each new call, with its own goal
-    /// and plan. May be empty if the property is its own only case.
+    /// For [`Kind::Recovers`], one case for each permanent partition and each new call, with its
+    /// own goal and plan. May be empty if the property is its own only case.
     pub(crate) cases: Vec<DynProperty>,
 }
 
@@ -178,12 +184,12 @@ impl DynProperty {
         }
     }
 
-    /// The names of the `sometimes` properties which check that progress is ever asked for.
+    /// The names of the `sometimes` properties which check that the goal is ever required.
     pub(crate) fn preconditions(&self) -> impl Iterator<Item = String> {
         let conditional = self
             .fair_suffixes()
             .iter()
-            .filter(|it| it.plan.when.is_some());
+            .filter(|case| case.plan.when.is_some());
         conditional.map(|case| precondition_of(self.name, case.plan.partition.as_ref()))
     }
 
@@ -199,8 +205,8 @@ impl DynProperty {
         cases
     }
 
-    /// The symmetric counterparts of `case`: the [fair suffixes](Self::fair_suffixes) whose partition
-    /// and whose called nodes result from renaming those of `case` by `permutation`.
+    /// The symmetric counterparts of `case`: the [fair suffixes](Self::fair_suffixes) whose
+    /// partition and whose called nodes result from renaming those of `case` by `permutation`.
     pub(crate) fn images_of(&self, case: &Self, permutation: &Permutation) -> Vec<&Self> {
         let is_image = |other: &&Self| {
             let partitions_match = case.plan.partition.as_ref().is_none_or(|partition| {
@@ -258,9 +264,9 @@ impl fmt::Debug for DynProperty {
     }
 }
 
-/// Given the name of a progress property, returns the name of the `sometimes` property which checks
-/// that its [condition](FairSuffix::when), under the lasting `partition` if there is one, is true in
-/// some state.
+/// Given the name of a liveness property, returns the name of the `sometimes` property which checks
+/// that its [condition](FairSuffix::when), under the permanent `partition` if there is one, is true
+/// in some state.
 pub(crate) fn precondition_of(name: &str, partition: Option<&Partition>) -> String {
     match partition {
         Some(partition) => format!("some state asks that {name}, while {partition}"),
@@ -281,7 +287,8 @@ pub struct Plan {
     pub(crate) partition: Option<Partition>,
     pub(crate) steadiness: Option<Steadiness>,
     pub(crate) new_call: Option<NewCall>,
-    /// The new calls after the first, which [`DynProperty::into_cases`] turns into cases of their own.
+    /// The new calls after the first, which [`DynProperty::into_cases`] turns into cases of their
+    /// own.
     pub(crate) further_new_calls: Vec<NewCall>,
     /// Set if the fair suffix ends with a [rerun](crate::steps::rerun) of the scripted calls.
     pub(crate) rerun: Option<Answers>,
@@ -314,8 +321,11 @@ impl Plan {
             self.failures
                 .extend(groups.filter(|group| !group.is_subset(old)));
         }
-        // A call on record has one copy for each of the old contacts.
-        if let Some(new_call) = self.new_call.as_mut().filter(|it| !it.is_recorded())
+        // A call that the ghost records has one copy for each of the old contacts.
+        if let Some(new_call) = self
+            .new_call
+            .as_mut()
+            .filter(|new_call| !new_call.is_recorded())
             && old.is_subset(new_call.contacts)
         {
             new_call.contacts = new_call.contacts.union(added);
@@ -324,7 +334,9 @@ impl Plan {
 
     /// True if the fair suffix ends with calls that the ghost does not see.
     pub(crate) fn hides_calls(&self) -> bool {
-        self.new_call.as_ref().is_some_and(|it| !it.is_recorded())
+        self.new_call
+            .as_ref()
+            .is_some_and(|new_call| !new_call.is_recorded())
     }
 }
 
@@ -381,7 +393,7 @@ pub(crate) struct NewCall {
 impl NewCall {
     /// The index in the model's list `new_calls` of the call that `node` gets.
     pub(crate) fn at(&self, node: NodeId) -> usize {
-        let place = self.contacts.iter().position(|it| it == node);
+        let place = self.contacts.iter().position(|contact| contact == node);
         let copy = self.copies.as_ref().zip(place);
         copy.map_or(self.call, |(copies, place)| copies[place])
     }

@@ -8,12 +8,12 @@
 use std::borrow::Cow;
 use std::collections::HashMap;
 
-use crate::properties::property::{Kind, DynProperty};
+use crate::models::DynModel;
+use crate::properties::property::{DynProperty, Kind};
 use crate::runs::run::{Run, is_of_environment};
 use crate::states::action::Action;
-use crate::states::state::{AnyEnvelope, ModelState};
+use crate::states::state::{DynEnvelope, ModelState};
 use crate::values::value::Shared;
-use crate::models::DynModel;
 
 /// A path, and the model whose scripts have just the [drawn](crate::models::random_calls) calls
 /// that the path makes.
@@ -47,12 +47,12 @@ enum Source {
 /// The messages of the step at `place`, each with its source.
 fn sources(
     place: usize,
-    sent: &[Shared<AnyEnvelope>],
-) -> impl Iterator<Item = (Source, Shared<AnyEnvelope>)> {
+    sent: &[Shared<DynEnvelope>],
+) -> impl Iterator<Item = (Source, Shared<DynEnvelope>)> {
     sent.iter().enumerate().map(move |(index, message)| {
         let earlier = sent[..index]
             .iter()
-            .filter(|it| it.to == message.to)
+            .filter(|other| other.to == message.to)
             .count();
         (Source::Sent { place, earlier }, message.clone())
     })
@@ -123,7 +123,11 @@ impl Run {
 /// The steps that are needed to violate the property. Long runs of steps are tried first, then
 /// shorter ones.
 fn needed(model: &DynModel, property: &str, steps: Vec<Step>) -> Vec<Step> {
-    let Some(property) = model.properties().iter().find(|it| it.name == property) else {
+    let Some(property) = model
+        .properties()
+        .iter()
+        .find(|candidate| candidate.name == property)
+    else {
         return steps;
     };
     let direct = violating(model, property, false, steps.iter());
@@ -196,7 +200,7 @@ struct Replay<'a> {
     model: Cow<'a, DynModel>,
     state: ModelState,
     /// The messages that those steps have sent this time.
-    sent: HashMap<Source, Shared<AnyEnvelope>>,
+    sent: HashMap<Source, Shared<DynEnvelope>>,
 }
 
 impl Replay<'_> {

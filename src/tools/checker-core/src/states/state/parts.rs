@@ -2,7 +2,7 @@
 
 use std::cell::Cell;
 
-use crate::nodes::input::AnyEnvelope;
+use crate::nodes::input::DynEnvelope;
 use crate::nodes::node::DynNode;
 use crate::states::state::{Environment, ModelState};
 use crate::values::value::Shared;
@@ -14,7 +14,7 @@ pub struct Parts<'a> {
     /// True if a condition has called `nodes`, which also shows the nodes that are down. Reading
     /// only the running nodes does not set this flag.
     pub(crate) were_all_read: Cell<bool>,
-    messages: Vec<&'a Shared<AnyEnvelope>>,
+    messages: Vec<&'a Shared<DynEnvelope>>,
     were_read: Cell<bool>,
     /// The clients, the ghost and the remaining faults.
     pub environment: &'a Environment,
@@ -23,7 +23,7 @@ pub struct Parts<'a> {
 impl<'a> Parts<'a> {
     pub(crate) fn new(
         nodes: impl IntoIterator<Item = &'a DynNode>,
-        messages: impl IntoIterator<Item = &'a Shared<AnyEnvelope>>,
+        messages: impl IntoIterator<Item = &'a Shared<DynEnvelope>>,
         environment: &'a Environment,
     ) -> Self {
         Self {
@@ -40,7 +40,7 @@ impl<'a> Parts<'a> {
         &self.nodes
     }
 
-    pub(crate) fn messages(&self) -> &[&'a Shared<AnyEnvelope>] {
+    pub(crate) fn messages(&self) -> &[&'a Shared<DynEnvelope>] {
         self.were_read.set(true);
         &self.messages
     }

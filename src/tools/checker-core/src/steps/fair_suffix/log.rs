@@ -1,15 +1,18 @@
 //! The steps of a fair suffix that fails, for the end of a counterexample.
+//!
+//! A *fair suffix* is the fair run, once faults end, that checks a `recovers` property. The *ghost*
+//! is the model's history variable.
 
 use quorate_machine::{NodeId, NodeSet};
 
+use crate::models::DynModel;
 use crate::nodes::input::NodeInput;
 use crate::properties::property::DynProperty;
 use crate::states::action::{Action, Partition};
-use crate::states::state::{AnyEnvelope, ModelState};
-use crate::steps::narration::failure;
+use crate::states::state::{DynEnvelope, ModelState};
 use crate::steps::fair_suffix::{Schedule, breaks_link, ending, failing, violation};
+use crate::steps::narration::failure;
 use crate::values::value::{DynValue, Shared};
-use crate::models::DynModel;
 
 /// A fair suffix that fails, with all its steps.
 #[expect(clippy::struct_excessive_bools, reason = "they are independent facts")]
@@ -75,7 +78,7 @@ impl DynModel {
         schedule.recovers(within);
         let failed = schedule.state.environment.failure.as_deref();
         let is_lost =
-            |sent: &Shared<AnyEnvelope>| breaks_link(&start.case.plan, start.failed, sent);
+            |sent: &Shared<DynEnvelope>| breaks_link(&start.case.plan, start.failed, sent);
         Some(Log {
             delivers: start.delivers,
             loses_some: self.faults.network.is_ordered() && state.network.iter().any(is_lost),

@@ -16,13 +16,15 @@
   const left = one(".main-flex-left"), right = one(".main-flex-right");
   const [statusHeading, status, propertyControls, global, discoveries, pathHeading, pathList, choicesHeading, oldChoices] = left.children;
   const propertiesHeading = element("h2"), properties = element("div", { id: "properties" }), choices = element("div", { id: "choices" });
-  // stateright only guesses the verdicts in each state. Its check boxes stay, and show the true ones.
-  for (const comment of [...left.childNodes].filter(it => it instanceof Comment)) ko.removeNode(comment);
+  // stateright only guesses the verdicts in each state. Its check boxes stay, and show the true
+  // ones.
+  for (const comment of [...left.childNodes].filter(child => child instanceof Comment)) ko.removeNode(comment);
   for (const replaced of [global, oldChoices]) replaced.remove();
   propertyControls.querySelector("h2").replaceWith(propertiesHeading);
   app.showCurrentStateProperties.subscribe(isOn => { properties.hidden = !isOn; });
   app.showCurrentStateProperties(true);
-  // stateright's links are called "Book" and "Source", which in the header would seem to be quorate's.
+  // stateright's links are called "Book" and "Source", which in the header would seem to be
+  // quorate's.
   const about = element("p", { id: "about" }, "About stateright: ", one(".header-links-container"));
   const pathBox = folded("The path, as text", pathHeading, pathList);
   left.prepend(propertyControls, properties, choicesHeading, choices);
@@ -30,7 +32,8 @@
   // The list begins with two entries before the first step. The style sheet hides the first.
   pathList.start = 0;
 
-  // The drawing has the first screen to itself. stateright's text of the state follows on the right side.
+  // The drawing has the first screen to itself. stateright's text of the state follows on the right
+  // side.
   const title = element("span", { id: "title" }), counterexample = element("div", { id: "counterexample" });
   const save = element("a", { id: "save", download: "counterexample.txt" }, "Save");
   one(".header").append(title, save);
@@ -59,7 +62,7 @@
   }
 
   function showProperties(verdicts) {
-    const list = verdict => element("ul", {}, ...verdicts.filter(it => it.verdict === verdict).map(it => element("li", { className: verdict }, it.name)));
+    const list = verdict => element("ul", {}, ...verdicts.filter(property => property.verdict === verdict).map(property => element("li", { className: verdict }, property.name)));
     // The drawing names the one property that matters, so even the other violated ones are folded.
     const headings = { violated: "Fail here or from here on", holds: "Hold here", reached: "Goals that are reached here", unreached: "Goals that are not reached here" };
     properties.replaceChildren();
@@ -81,8 +84,8 @@
         anchor.title = "";
         continue;
       }
-      if (!verdictsAt.has(path)) verdictsAt.set(path, fetch(`/.properties${path}`).then(it => it.json()));
-      const violated = (await verdictsAt.get(path)).filter(it => it.verdict === "violated").map(it => it.name);
+      if (!verdictsAt.has(path)) verdictsAt.set(path, fetch(`/.properties${path}`).then(response => response.json()));
+      const violated = (await verdictsAt.get(path)).filter(property => property.verdict === "violated").map(property => property.name);
       if (!app.showPerStateProperties()) return;
       anchor.dataset.verdict = violated.length > 0 ? "⚠" : "✓";
       anchor.title = violated.length > 0 ? `Fail here or from here on: ${violated.join(", ")}` : "No property fails here";
@@ -146,10 +149,12 @@
     select();
   }
 
-  // stateright walks back to the selected state one step at a time, so the update waits for the end.
+  // stateright walks back to the selected state one step at a time, so the update waits for the
+  // end.
   for (const observed of [app.selectedStep, app.farthestStep, app.isCompleteState]) observed.subscribe(() => queueMicrotask(update));
   if (app.farthestStep().path || !location.hash) update();
   const mendAddress = () => fetch(`/.choices${location.hash.slice("#/steps".length).split("?")[0]}`).then(({ ok }) => ok || location.replace("#/steps/0"));
-  // An address from before a change of the code may lead nowhere, which leaves stateright's page empty.
+  // An address from before a change of the code may lead nowhere, which leaves stateright's page
+  // empty.
   addEventListener("unhandledrejection", mendAddress);
 })();

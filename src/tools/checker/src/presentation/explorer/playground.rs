@@ -6,8 +6,8 @@
 //!
 //! In the addresses, `MODEL` is a number from the catalogue. `POSITION` is the number of a state
 //! that has been reached in that model, and `KEY` names an action. Earlier positions stay valid, so
-//! the page can undo steps without a request. Only a game that is almost full drops them, at its
-//! next start, and then gives their numbers to other states.
+//! the page can undo steps without a request. A *game* holds the positions of one model. It drops
+//! them only when it is almost full, at its next start, and then reuses their numbers.
 //!
 //! | address | answer |
 //! |---|---|
@@ -21,10 +21,10 @@
 //! | `/play/open/MODEL/POSITION` | a page that leads to the path in the Explorer |
 
 mod game;
+mod models;
 mod recording;
 mod show;
 mod view;
-mod models;
 
 use std::net::{IpAddr, TcpListener};
 use std::path::Path;
@@ -70,7 +70,7 @@ pub(crate) struct Playground<'a> {
 struct Table<'a> {
     check: &'a Check,
     recording: OnceLock<Option<Recording>>,
-    /// The seat of the check's own code, and for a seeded bug that of the correct code. Their
+    /// One `Seat` for the check's own code and, for a seeded bug, one for the correct code. Their
     /// numbers in an address are twice the index of the table, and the next one.
     seats: [Mutex<Option<Seat>>; 2],
 }
@@ -115,7 +115,11 @@ impl<'a> Playground<'a> {
         if !matches!(check.expected, Expected::Violates { .. }) {
             return;
         }
-        if let Some(table) = self.tables.iter().find(|it| std::ptr::eq(it.check, check)) {
+        if let Some(table) = self
+            .tables
+            .iter()
+            .find(|table| std::ptr::eq(table.check, check))
+        {
             let record = || Some(Recording::of_violation(self.protocol.name, violation));
             table.recording.get_or_init(record);
         }
@@ -164,7 +168,9 @@ impl<'a> Playground<'a> {
             .unwrap_or_else(PoisonError::into_inner);
         if question == "show" {
             // A random run has more calls than its model, so it is played in a copy of its own.
-            let recorded = self.recording(table).map(|it| it.run.model.as_str());
+            let recorded = self
+                .recording(table)
+                .map(|recording| recording.run.model.as_str());
             seat.take_if(|seat| recorded.is_some_and(|name| name != seat.source));
         }
         let Seat {
@@ -220,9 +226,9 @@ impl<'a> Playground<'a> {
             .unwrap_or_default();
         let (playground, note) = match code {
             Code::Recorded => {
-                let note =
+                let reason =
                     "The counterexample needs the bounds of its model, so it begins with them.";
-                let note = switches.has_own_machines.then(|| note.to_owned());
+                let note = switches.has_own_machines.then(|| reason.to_owned());
                 (model.playground_with(switches), note)
             }
             Code::Correct if model.expects_violation => {
@@ -242,7 +248,10 @@ impl<'a> Playground<'a> {
     fn catalogue(&self) -> Value {
         let number = |check: &Check| {
             let checks = self.protocol.checks();
-            checks.take_while(|it| !std::ptr::eq(*it, check)).count() * 2
+            checks
+                .take_while(|other| !std::ptr::eq(*other, check))
+                .count()
+                * 2
         };
         let entry = |check: &Check| {
             let model = check.model();

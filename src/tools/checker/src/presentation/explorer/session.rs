@@ -53,7 +53,10 @@ impl Session {
         let mut link = "0".to_owned();
         let mut state = model.initial();
         for action in path {
-            let place = model.actions(&state).iter().position(|it| it == action);
+            let place = model
+                .actions(&state)
+                .iter()
+                .position(|enabled| enabled == action);
             // stateright knows no path with a step that changes nothing.
             if let Some((place, next)) = place.zip(model.apply(&state, action)) {
                 link += &format!("/{place}");
@@ -61,8 +64,8 @@ impl Session {
             }
         }
         let mut properties = model.properties().iter();
-        let ends_with_fair_suffix =
-            properties.any(|it| Some(it.name) == violated && model.satisfies(it, &state));
+        let ends_with_fair_suffix = properties
+            .any(|property| Some(property.name) == violated && model.satisfies(property, &state));
         let oracle = model.clone().with_set_aside();
         Self {
             protocol: protocol.to_owned(),
@@ -128,12 +131,13 @@ impl Session {
         let (path, state) = self.follow(link)?;
         let mut properties: Vec<&DynProperty> = self.oracle.properties().iter().collect();
         // The property of the search comes first, and a wrong answer matters more than a late one.
-        properties.sort_by_key(|it| {
-            let is_known = self.violated.as_deref() == Some(it.name);
-            (!is_known, it.kind != Kind::Always)
+        properties.sort_by_key(|property| {
+            let is_known = self.violated.as_deref() == Some(property.name);
+            (!is_known, property.kind != Kind::Always)
         });
         let mut properties = properties.into_iter();
-        let violated = properties.find(|it| self.verdict(it, link, &state) == Verdict::Violated);
+        let violated =
+            properties.find(|property| self.verdict(property, link, &state) == Verdict::Violated);
         let widened = violated.map(|property| self.model.with_property(property));
         let model = widened.as_ref().unwrap_or(&self.model);
         let name = violated.map(|property| property.name);
@@ -153,8 +157,8 @@ impl Session {
     pub(super) fn properties(&self, link: &str) -> Option<Value> {
         let (path, state) = self.follow(link)?;
         let verdict = |property: &DynProperty| {
-            // The run of a seeded bug goes on after it has left the specification, so its state
-            // does not tell.
+            // The run of a seeded bug goes on after a refinement violation, so the last state does
+            // not show that violation.
             let has_left = property.name == REFINES && {
                 let run = describe(&self.protocol, &self.model, None, &path, Source::Given);
                 run.all_steps().any(|step| step.refusal.is_some())
@@ -166,7 +170,9 @@ impl Session {
             }
         };
         let properties = self.oracle.properties().iter();
-        let mut verdicts: Vec<_> = properties.map(|it| (verdict(it), it.name)).collect();
+        let mut verdicts: Vec<_> = properties
+            .map(|property| (verdict(property), property.name))
+            .collect();
         verdicts.sort_by_key(|(verdict, _)| *verdict);
         let verdicts = verdicts.into_iter();
         Some(

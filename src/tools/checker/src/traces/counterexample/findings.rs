@@ -1,6 +1,8 @@
 //! Says what is wrong with the last state of a counterexample.
+//!
+//! A *fair suffix* is the fair run, once faults end, that checks a `recovers` property.
 
-use quorate_checker_core::tooling::{DynModel, Log, DynProperty, explanations, quietly};
+use quorate_checker_core::tooling::{DynModel, DynProperty, Log, explanations, quietly};
 use quorate_drawing::Witness;
 
 use crate::property::Kind;

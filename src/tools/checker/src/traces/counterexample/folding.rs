@@ -4,6 +4,9 @@
 //! differ, so the run as a whole may never repeat. Each step is therefore compared on its own: it
 //! is folded away if an earlier step had the same input and outputs, or if two earlier steps
 //! differed from it only in numbers, as the elections of a livelock do.
+//!
+//! A *fair suffix* is the fair run, once faults end, that checks a `recovers` property. A *fold* is
+//! the summary that replaces consecutive hidden steps.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, HashMap, HashSet};
@@ -84,7 +87,7 @@ fn new_steps(model: &DynModel, steps: &[Taken]) -> Vec<bool> {
 fn without_numbers(text: &str) -> String {
     let is_node = |word: &str| {
         word.strip_prefix('n')
-            .is_some_and(|it| it.parse::<u8>().is_ok())
+            .is_some_and(|digits| digits.parse::<u8>().is_ok())
     };
     text.split(|letter: char| !letter.is_alphanumeric())
         .map(|word| {

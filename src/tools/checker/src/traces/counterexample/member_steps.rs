@@ -1,4 +1,6 @@
 //! Describes the run of a timed cluster once more, as the steps of its members.
+//!
+//! A *timed cluster* is several machines with a common clock, which are checked as a single node.
 
 use quorate_checker_core::tooling::DynProperty;
 use quorate_drawing::{Counterexample, Fold, Step, StepKind, Witness, WitnessKind};
@@ -50,12 +52,12 @@ pub(super) fn describe(cluster: &Counterexample, members: &MemberRun) -> Counter
         let of_cluster = cluster
             .witnesses
             .iter()
-            .filter(|it| it.kind == WitnessKind::Event);
-        let sentences = of_cluster.map(|it| {
+            .filter(|witness| witness.kind == WitnessKind::Event);
+        let sentences = of_cluster.map(|witness| {
             format!(
                 "Step {}: {}",
-                it.step.as_deref().unwrap_or_default(),
-                it.value
+                witness.step.as_deref().unwrap_or_default(),
+                witness.value
             )
         });
         run.findings.splice(..0, sentences);
@@ -81,7 +83,7 @@ fn shown_steps(cluster: &Counterexample, members: &MemberRun) -> Vec<Step> {
         } else {
             let mut parts: Vec<Step> = group
                 .iter()
-                .map(|it| step(&mut describer, members, it))
+                .map(|member_step| step(&mut describer, members, member_step))
                 .collect();
             parts[0].fold = fold(members, std::mem::take(&mut omitted), &group[0].before);
             // The specification judges the step of the cluster as a whole.
@@ -139,7 +141,12 @@ fn fold(members: &MemberRun, omitted: &[MemberStep], after: &ModelState) -> Opti
 /// The values that conflict, if the members' own model has the violated property too.
 fn witnesses(cluster: &Counterexample, members: &MemberRun) -> Vec<Witness> {
     let model = &members.model;
-    let is_violated = |it: &&DynProperty| cluster.property.iter().any(|named| named.name == it.name);
+    let is_violated = |property: &&DynProperty| {
+        cluster
+            .property
+            .iter()
+            .any(|named| named.name == property.name)
+    };
     let Some(property) = model.properties().iter().find(is_violated) else {
         return Vec::new();
     };

@@ -2,7 +2,7 @@
 //! the specification.
 
 use quorate_checker_core::tooling::{
-    DynNode, DynModel, Cause, Conduct, Effect, NodeInput, Taken, failure, network_changes,
+    Cause, Conduct, DynModel, DynNode, Effect, NodeInput, Taken, failure, network_changes,
     sentence_in,
 };
 use quorate_drawing::{Outcome, Sent, Step, StepKind, text};
@@ -15,7 +15,8 @@ use crate::state::ModelState;
 /// Describes the steps of one run, in their order.
 pub(super) struct Describer<'a> {
     pub(super) model: &'a DynModel,
-    /// True until a step leaves the specification. The later steps are in no state of it.
+    /// True until a step violates refinement. Later steps correspond to no state of the
+    /// specification.
     is_refining: bool,
 }
 
@@ -178,7 +179,11 @@ pub(super) fn outcome(model: &DynModel, node: NodeId, effect: &Effect) -> Outcom
     Outcome {
         state: model.print_node(node, &effect.after),
         sent: sent.collect(),
-        events: effect.events.iter().map(|it| format!("{it:?}")).collect(),
+        events: effect
+            .events
+            .iter()
+            .map(|event| format!("{event:?}"))
+            .collect(),
         timers: model.started_timers(node, effect),
         failure: effect.failure.as_deref().map(failure),
     }

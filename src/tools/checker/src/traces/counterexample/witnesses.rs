@@ -11,7 +11,7 @@
 
 use std::collections::BTreeSet;
 
-use quorate_checker_core::tooling::{DynGhost, DynNode, DynModel, NodeInput, DynProperty, quietly};
+use quorate_checker_core::tooling::{DynGhost, DynModel, DynNode, DynProperty, NodeInput, quietly};
 use quorate_drawing::{
     Change, Edit, Node, Witness, WitnessKind, changes, differing_fields, fields,
 };
@@ -100,10 +100,12 @@ impl Past {
         let mut fold = || {
             let all = self.observed.iter().enumerate();
             let kept = all.filter(|(place, _)| !left_out.contains(place));
-            kept.fold(first.clone(), |ghost, (_, it)| match &it.observation {
-                Observation::Call(client, call) => ghost.on_call(*client, it.node, call),
-                Observation::Event(event) => ghost.on_event(it.node, event),
-                Observation::Crash => ghost.on_crash(it.node),
+            kept.fold(first.clone(), |ghost, (_, observed)| {
+                match &observed.observation {
+                    Observation::Call(client, call) => ghost.on_call(*client, observed.node, call),
+                    Observation::Event(event) => ghost.on_event(observed.node, event),
+                    Observation::Crash => ghost.on_crash(observed.node),
+                }
             })
         };
         quietly(&mut fold).ok()
@@ -112,10 +114,14 @@ impl Past {
     /// The call that an event answers, if it answers one.
     fn call_of(&self, ghost: &DynGhost, event: &DynValue) -> Option<&DynValue> {
         let id = ghost.finished(event)?;
-        self.observed.iter().find_map(|it| match &it.observation {
-            Observation::Call(_, call) => Some(call).filter(|it| ghost.call_id(it) == Some(id)),
-            Observation::Event(_) | Observation::Crash => None,
-        })
+        self.observed
+            .iter()
+            .find_map(|observed| match &observed.observation {
+                Observation::Call(_, call) => {
+                    Some(call).filter(|call| ghost.call_id(call) == Some(id))
+                }
+                Observation::Event(_) | Observation::Crash => None,
+            })
     }
 }
 
@@ -172,8 +178,8 @@ impl Inquiry<'_> {
         }
         let all = self.past.observed.iter().enumerate();
         let events: Vec<_> = all
-            .filter_map(|(place, it)| match &it.observation {
-                Observation::Event(event) => Some((place, it, event)),
+            .filter_map(|(place, observed)| match &observed.observation {
+                Observation::Event(event) => Some((place, observed, event)),
                 Observation::Call(..) | Observation::Crash => None,
             })
             .collect();
@@ -227,8 +233,9 @@ impl Inquiry<'_> {
             .iter()
             .map(|(place, earlier)| {
                 let mut read = BTreeSet::new();
-                // One change seldom mends a conflict of two long values. But one change does cause a
-                // conflict between equal ones, so the states in which the property holds are tried too.
+                // One change seldom fixes a conflict of two long values. But one change does cause
+                // a conflict between equal ones, so the states in which the property holds are
+                // tried too.
                 let others = involved.iter().map(|(other, _)| &self.state.nodes[*other]);
                 for start in others.chain([earlier]) {
                     self.add_fields_read(*place, start, &mut read);
@@ -251,8 +258,8 @@ impl Inquiry<'_> {
     }
 
     /// The nodes for which the property holds with one of their earlier states, each with the
-    /// latest such state. The other nodes are put back to their beginning, so that one of two equal
-    /// nodes becomes necessary.
+    /// latest such state. The other nodes are put back to their first states, so that one of two
+    /// equal nodes becomes necessary.
     fn involved_nodes(&mut self) -> Vec<(usize, DynNode)> {
         let mut involved = Vec::new();
         for place in 0..self.state.nodes.len() {
@@ -265,7 +272,9 @@ impl Inquiry<'_> {
                 continue;
             };
             let mut tried = states.into_iter().rev().take(EARLIER_MAX).chain([first]);
-            if let Some(earlier) = tried.find(|it| self.holds_with(place, it) == Some(true)) {
+            if let Some(earlier) =
+                tried.find(|earlier| self.holds_with(place, earlier) == Some(true))
+            {
                 involved.push((place, earlier.clone()));
             } else if self.holds_with(place, first) == Some(false) {
                 self.state.nodes[place] = first.clone();
@@ -296,9 +305,12 @@ impl Inquiry<'_> {
                     };
                     let changes = changes(&printed, &other);
                     let changed: Vec<ReadField> = changes.iter().map(ReadField::of).collect();
-                    let outer = |it: &ReadField| (it.part, without_indices(&it.path));
+                    let outer = |field: &ReadField| (field.part, without_indices(&field.path));
                     // A change of a length can shift other fields, and then proves nothing.
-                    if changed.iter().all(|it| outer(it) == outer(&changed[0])) {
+                    if changed
+                        .iter()
+                        .all(|field| outer(field) == outer(&changed[0]))
+                    {
                         read.extend(changed);
                     }
                 }
@@ -317,7 +329,7 @@ fn neighbours(node: &DynNode, part: usize, bytes: &[u8], at: usize) -> Vec<DynNo
     let lower = bytes[at].checked_sub(1);
     let mut found = Vec::from_iter(decode(bytes[at].wrapping_add(1), 0));
     let mut lowered = Vec::from_iter(lower);
-    lowered.extend(lower.filter(|it| (1..8).contains(it)).map(|_| 0));
+    lowered.extend(lower.filter(|byte| (1..8).contains(byte)).map(|_| 0));
     for byte in lowered {
         // Only lengths and tags have content, and those are small.
         let most = if byte < 8 { REMOVED_MAX } else { 0 };
@@ -366,9 +378,9 @@ impl Reading {
     fn witnesses(&self) -> Vec<Witness> {
         fields(&self.state)
             .iter()
-            .filter(|it| self.has_read(it.part, &it.path))
+            .filter(|field| self.has_read(field.part, &field.path))
             .take(FIELDS_MAX)
-            .map(|it| field(self.node, &it.path, it.value))
+            .map(|read| field(self.node, &read.path, read.value))
             .collect()
     }
 }
@@ -389,7 +401,10 @@ fn conflicting_fields(one: &Reading, other: &Reading) -> Vec<Witness> {
     }
     // If the property reads one element of a collection, only that element is shown.
     let is_read_element = |field: &String| {
-        field.contains('[') && [one, other].iter().any(|it| it.has_read_exactly(field))
+        field.contains('[')
+            && [one, other]
+                .iter()
+                .any(|state| state.has_read_exactly(field))
     };
     let collections: Vec<String> = conflicts
         .iter()

@@ -88,13 +88,13 @@ impl Outline {
     }
 
     pub(crate) fn mentions(&self, lines: &Lines, name: &str) -> bool {
-        self.names_in(lines).iter().any(|it| it.text == name)
+        self.names_in(lines).iter().any(|found| found.text == name)
     }
 
     pub(crate) fn begins_with(&self, lines: &Lines, name: &str) -> bool {
         self.names_in(lines)
             .first()
-            .is_some_and(|it| it.text == name)
+            .is_some_and(|first| first.text == name)
     }
 
     fn add_tokens(&mut self, tokens: TokenStream) {
@@ -127,7 +127,10 @@ impl Outline {
 
 impl Visit<'_> for Outline {
     fn visit_item_enum(&mut self, item: &syn::ItemEnum) {
-        let variants = item.variants.iter().map(|it| it.ident.to_string());
+        let variants = item
+            .variants
+            .iter()
+            .map(|variant| variant.ident.to_string());
         self.enums.push(Enum {
             name: item.ident.to_string(),
             variants: variants.collect(),
@@ -230,7 +233,9 @@ fn string(expression: &Expr) -> Option<String> {
 
 /// The text of the doc comments among these attributes.
 fn documentation(attributes: &[Attribute]) -> String {
-    let comments = attributes.iter().filter(|it| it.path().is_ident("doc"));
+    let comments = attributes
+        .iter()
+        .filter(|attribute| attribute.path().is_ident("doc"));
     let lines = comments.filter_map(|comment| {
         let line = string(&comment.meta.require_name_value().ok()?.value)?;
         Some(line.strip_prefix(' ').unwrap_or(&line).to_owned())
@@ -239,8 +244,10 @@ fn documentation(attributes: &[Attribute]) -> String {
 }
 
 fn qualifier(before: &[TokenTree]) -> Qualifier {
-    let is =
-        |token: &TokenTree, sign| matches!(token, TokenTree::Punct(it) if it.as_char() == sign);
+    let is = |token: &TokenTree, sign| match token {
+        TokenTree::Punct(punct) => punct.as_char() == sign,
+        TokenTree::Group(_) | TokenTree::Ident(_) | TokenTree::Literal(_) => false,
+    };
     let name = |token: &TokenTree| match token {
         TokenTree::Ident(name) => name.to_string(),
         TokenTree::Group(_) | TokenTree::Punct(_) | TokenTree::Literal(_) => String::new(),

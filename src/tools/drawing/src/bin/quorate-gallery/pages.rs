@@ -10,7 +10,7 @@ use serde::Deserialize as _;
 use serde_json::{Value, json};
 
 use crate::data::{is_in_name, items, read, text, write};
-use crate::error::Result;
+use crate::error::{RenderError, Result};
 use crate::source::Sources;
 
 macro_rules! files {
@@ -65,8 +65,8 @@ pub(crate) fn render(out: &Path, repository: Option<&Path>) -> Result<usize> {
                 .map_err(|error| RenderError::parse(out.join(format!("{id}.json")), error))?;
             let bug = items(&listed["bugs"])
                 .iter()
-                .find(|it| it["name"] == entry["name"]);
-            let code = bug.and_then(|it| sources.seeded_bug(&it["declared_at"]));
+                .find(|bug| bug["name"] == entry["name"]);
+            let code = bug.and_then(|bug| sources.seeded_bug(&bug["declared_at"]));
             let context = context! {
                 protocol => shared.clone(),
                 place,

@@ -34,7 +34,7 @@ impl Sources {
             "src/papers/src",
             "src/protocols/src",
         ]
-        .map(|it| root.join(it))
+        .map(|directory| root.join(directory))
         .to_vec();
         while let Some(path) = waiting.pop() {
             if path.is_dir() {
@@ -61,7 +61,12 @@ impl Sources {
     /// bugs, and the machine's file, which has the same name as the folder.
     pub(crate) fn of(&self, protocol: &str) -> Self {
         let registers = |file: &&Rc<File>| {
-            file.path.ends_with("mod.rs") && file.outline.protocols.iter().any(|it| it == protocol)
+            file.path.ends_with("mod.rs")
+                && file
+                    .outline
+                    .protocols
+                    .iter()
+                    .any(|declared| declared == protocol)
         };
         let Some(folder) = self
             .0
@@ -71,22 +76,15 @@ impl Sources {
         else {
             return Self::default();
         };
-        let name_of = |path: &Path| match path.parent() {
-            // The model of `src/papers/src/raft.rs` is in the folder `raft_paper`. The two stores
-            // have no namesakes in `src/protocols`, so their folders need no such suffix.
-            Some(family)
-                if family.ends_with("src/papers/src")
-                    && !path.ends_with("cap.rs")
-                    && !path.ends_with("store.rs") =>
-            {
-                Some(format!("{}_paper", path.file_stem()?.display()).into())
-            }
-            Some(_) | None => path.file_stem().map(ToOwned::to_owned),
-        };
+        // The models in `models/X` are those of the machines in `src/X`. The folder of a paper that
+        // has a full version too, such as `raft_paper`, has a suffix that its file lacks.
+        let machines = Path::new("src").join(folder.iter().nth(1).unwrap_or_default());
+        let name = folder.file_name().unwrap_or_default().to_string_lossy();
+        let file_name = format!("{}.rs", name.trim_end_matches("_paper"));
         let belongs = |path: &Path| {
             path.starts_with(folder)
                 || path == Path::new(SHARED_BUGS)
-                || path.starts_with("src") && name_of(path).as_deref() == folder.file_name()
+                || path.starts_with(&machines) && path.ends_with(&file_name)
         };
         Self(
             self.0
@@ -110,7 +108,7 @@ impl Sources {
     /// The check at the place that the checker has exported for a seeded bug, and its file.
     fn check(&self, place: &Value) -> Option<(&File, Lines)> {
         let path = Path::new(place["file"].as_str()?);
-        let file = self.0.iter().find(|it| path.ends_with(&it.path))?;
+        let file = self.0.iter().find(|file| path.ends_with(&file.path))?;
         let line = usize::try_from(place["line"].as_u64()?)
             .ok()?
             .checked_sub(1)?;
@@ -125,15 +123,15 @@ impl Sources {
         let bugs_in = |lines: &Lines| {
             let names = home.outline.names_in(lines).iter();
             names
-                .map(|it| it.text.as_str())
-                .filter(|it| all.contains(it))
+                .map(|name| name.text.as_str())
+                .filter(|name| all.contains(name))
         };
         let mut own: Vec<&str> = bugs_in(&check).collect();
         if own.is_empty() {
             // A variable or a function that the check uses may name the bug.
             let used = home.outline.names_in(&check).iter();
             let definitions = used.filter_map(|name| home.definition(&name.text, check.start));
-            own.extend(definitions.flat_map(|it| bugs_in(&it.lines)));
+            own.extend(definitions.flat_map(|definition| bugs_in(&definition.lines)));
         }
         // Two enums of a protocol may have variants with the same name. So if the file of the check
         // defines the bug, only that file is searched.
@@ -178,32 +176,40 @@ impl File {
     /// The local variable or the function to which a name refers at this line.
     fn definition(&self, name: &str, line: usize) -> Option<&Definition> {
         let functions = &self.outline.functions;
-        let around = functions.iter().find(|it| it.lines.contains(&line))?;
+        let around = functions
+            .iter()
+            .find(|function| function.lines.contains(&line))?;
         let earlier = around.lines.start..line;
         let variables = self.outline.variables.iter();
         variables
-            .filter(|it| earlier.contains(&it.lines.start))
+            .filter(|variable| earlier.contains(&variable.lines.start))
             .chain(functions)
-            .find(|it| it.name == name)
+            .find(|definition| definition.name == name)
     }
 
     /// The names of seeded bugs: the variants of the enums that are called `Bug`, stand in a file
     /// `bugs.rs` or have a variant `Correct`, and all that implements `Mutation`.
     fn bugs(&self) -> impl Iterator<Item = &str> {
         let outline = &self.outline;
-        let modifies = |name: &String| {
+        let is_mutation = |name: &String| {
             let mut impls = outline.impls.iter();
-            impls
-                .any(|it| it.type_name == *name && it.trait_name.as_deref() == Some("Mutation"))
+            impls.any(|block| {
+                block.type_name == *name && block.trait_name.as_deref() == Some("Mutation")
+            })
         };
-        let enums = outline.enums.iter().filter(move |it| {
-            it.name == "Bug"
+        let enums = outline.enums.iter().filter(move |definition| {
+            definition.name == "Bug"
                 || self.path.ends_with("bugs.rs")
-                || modifies(&it.name)
-                || it.variants.iter().any(|name| name == "Correct")
+                || is_mutation(&definition.name)
+                || definition.variants.iter().any(|name| name == "Correct")
         });
-        let structs = outline.unit_structs.iter().filter(move |it| modifies(it));
-        let names = enums.flat_map(|it| &it.variants).chain(structs);
+        let structs = outline
+            .unit_structs
+            .iter()
+            .filter(move |name| is_mutation(name));
+        let names = enums
+            .flat_map(|definition| &definition.variants)
+            .chain(structs);
         names.map(String::as_str).filter(|name| *name != "Correct")
     }
 
@@ -253,10 +259,11 @@ impl File {
             let block = outline
                 .impls
                 .iter()
-                .find(|it| it.lines.contains(&lines.start));
+                .find(|block| block.lines.contains(&lines.start));
             let is_called =
-                block.is_none_or(|it| it.trait_name.is_none()) && called.contains(&name);
-            let is_method_of_bug = block.is_some_and(|it| own.contains(&it.type_name.as_str()));
+                block.is_none_or(|block| block.trait_name.is_none()) && called.contains(&name);
+            let is_method_of_bug =
+                block.is_some_and(|block| own.contains(&block.type_name.as_str()));
             if own_cases.is_empty() {
                 return (is_called || is_method_of_bug)
                     .then(|| self.excerpt(lines.clone(), &[], &[]));

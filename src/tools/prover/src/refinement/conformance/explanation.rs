@@ -1,5 +1,5 @@
-//! Words for the owner of a foreign program: what a specification expects, and why it refuses a
-//! step.
+//! Messages for the author of an external implementation: what a specification expects of a log,
+//! and why a step violates the specification.
 
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
@@ -65,11 +65,16 @@ pub struct Comments {
 /// If the text has a mistake.
 pub fn comments(specification: &Specification) -> Result<Comments, SpecificationError> {
     let (source, system) = (&specification.source, specification.system()?);
-    let of = |spans: &[Span]| spans.iter().map(|it| source.comment(*it).into()).collect();
+    let of = |spans: &[Span]| {
+        spans
+            .iter()
+            .map(|span| source.comment(*span).into())
+            .collect()
+    };
     let init = system
         .init
         .iter()
-        .filter(|it| system.vocabulary.symbols[it.symbol].kind != Kind::Ghost);
+        .filter(|update| system.vocabulary.symbols[update.symbol].kind != Kind::Ghost);
     Ok(Comments {
         sorts: of(&system.places.sorts),
         symbols: of(&system.places.symbols),
@@ -78,7 +83,8 @@ pub fn comments(specification: &Specification) -> Result<Comments, Specification
     })
 }
 
-/// Explains a step whose first descent has left this `trail`.
+/// Explains a step for which the first greedy search (see `search.rs`) has failed, after the states
+/// in `trail`.
 pub(super) fn of(
     source: &Source,
     search: &mut Search<'_, '_>,
@@ -105,7 +111,7 @@ fn differing(search: &Search<'_, '_>, point: &Point) -> Vec<SymbolId> {
     let symbols = system.vocabulary.symbols.iter().enumerate();
     let differing = symbols.filter(|(id, symbol)| match symbol.kind {
         Kind::Local => *point.tables[*id] != search.goal[*id],
-        Kind::Fact | Kind::Ghost | Kind::Immutable => point.missing.iter().any(|it| it.0 == *id),
+        Kind::Fact | Kind::Ghost | Kind::Immutable => point.missing.iter().any(|row| row.0 == *id),
     });
     differing.map(|(id, _)| id).collect()
 }
@@ -132,7 +138,12 @@ fn omitted_effect(
         .rfind(|call| omitted(call).next().is_some())?;
     let name = |update: &Update| &system.vocabulary.symbols[update.symbol].name;
     let labels: Vec<_> = omitted(call)
-        .map(|it| (it.span, format!("the step leaves `{}` as it was", name(it))))
+        .map(|update| {
+            (
+                update.span,
+                format!("the step leaves `{}` as it was", name(update)),
+            )
+        })
         .collect();
     let action = &system.actions[call.action].name;
     Some(Rule {
@@ -160,10 +171,10 @@ fn false_guards(
         (miss.faults(), Reverse(guard_count))
     })?;
     let action = &system.actions[miss.call.action];
-    let spans = miss.guards.iter().map(|it| action.guards[*it].span);
+    let spans = miss.guards.iter().map(|guard| action.guards[*guard].span);
     let quotes: Vec<String> = spans.clone().map(|span| source.quote(span)).collect();
-    let labels = miss.guards.iter().map(|it| label(search, miss, *it));
-    let labels: Vec<_> = spans.zip(labels).collect();
+    let texts = miss.guards.iter().map(|guard| label(search, miss, *guard));
+    let labels: Vec<_> = spans.zip(texts).collect();
     Some(Rule {
         cause: format!("`{}` requires `{}`", action.name, quotes.join("` and `")),
         text: format!(
@@ -181,12 +192,13 @@ fn writers(source: &Source, search: &Search<'_, '_>, nearest: &Point) -> Rule {
     let mut symbols = Vec::new();
     for id in differing(search, nearest) {
         let actions = system.actions.iter();
-        let writers = actions.filter(|action| action.updates.iter().any(|it| it.symbol == id));
-        let names: Vec<&str> = writers.map(|action| action.name.as_str()).collect();
-        let names = if names.is_empty() {
+        let writers =
+            actions.filter(|action| action.updates.iter().any(|update| update.symbol == id));
+        let writer_names: Vec<&str> = writers.map(|action| action.name.as_str()).collect();
+        let names = if writer_names.is_empty() {
             "none".to_owned()
         } else {
-            names.join(", ")
+            writer_names.join(", ")
         };
         let comment = match source.comment(system.places.symbols[id]) {
             "" => String::new(),
@@ -220,8 +232,8 @@ pub(super) fn of_unsaid_value(
 
 fn call_text(search: &Search<'_, '_>, call: &Call) -> String {
     let action = &search.evaluator.system.actions[call.action];
-    let arguments = call.arguments.iter().copied();
-    let arguments = bindings(search.evaluator, &action.parameters, arguments);
+    let values = call.arguments.iter().copied();
+    let arguments = bindings(search.evaluator, &action.parameters, values);
     format!("{}({})", action.name, arguments.join(", "))
 }
 
@@ -229,7 +241,7 @@ fn changes(search: &Search<'_, '_>, before: &[Table]) -> Vec<String> {
     let mut changes = Vec::new();
     let system = search.evaluator.system;
     let symbols = system.vocabulary.symbols.iter().enumerate();
-    for (id, symbol) in symbols.filter(|(_, it)| it.kind == Kind::Local) {
+    for (id, symbol) in symbols.filter(|(_, symbol)| symbol.kind == Kind::Local) {
         let (old, new) = (&before[id], &search.goal[id]);
         for (row, is_old) in old.differences(new) {
             let Some((_, arguments)) = row.split_last().filter(|_| symbol.is_function) else {
@@ -259,7 +271,11 @@ fn label(search: &mut Search<'_, '_>, miss: &NearMiss, guard: usize) -> String {
     let tables = &miss.point.tables;
     search.bind(&miss.call);
     let written = system.names_in(formula);
-    let with_values = |variable| match action.parameters.iter().position(|it| *it == variable) {
+    let with_values = |variable| match action
+        .parameters
+        .iter()
+        .position(|parameter| *parameter == variable)
+    {
         Some(place) => {
             let sort = system.vocabulary.sort_of(variable);
             search.evaluator.show(sort, miss.call.arguments[place])
@@ -286,7 +302,7 @@ fn label(search: &mut Search<'_, '_>, miss: &NearMiss, guard: usize) -> String {
     {
         // The search for a counterexample leaves its values in the variables.
         evaluator.holds(counterexample, tables);
-        let found = variables.iter().map(|it| evaluator.values[*it]);
+        let found = variables.iter().map(|variable| evaluator.values[*variable]);
         values = format!(" for {}", bindings(evaluator, variables, found).join(", "));
     } else if let Test::Members(quorum, node, body) = test
         && let Some(quorum) = evaluator.quorum(quorum, tables)
@@ -294,7 +310,7 @@ fn label(search: &mut Search<'_, '_>, miss: &NearMiss, guard: usize) -> String {
         let nodes = evaluator.satisfying(quorum.voters(), *node, body, tables);
         let names: Vec<String> = nodes
             .iter()
-            .map(|it| evaluator.show(NODE, it.value()))
+            .map(|node| evaluator.show(NODE, node.value()))
             .collect();
         reasons.push(format!(
             "the node knows that only of {{{}}}",
@@ -316,7 +332,7 @@ pub(super) fn results_in(
     tables: &Tables,
 ) -> Vec<String> {
     let mut read = BTreeSet::new();
-    formula.mentions(&mut |it| _ = read.insert(it.symbol));
+    formula.mentions(&mut |mention| _ = read.insert(mention.symbol));
     let mut rows = Vec::new();
     for id in read {
         let (symbol, table) = (&search.evaluator.system.vocabulary.symbols[id], &tables[id]);

@@ -23,7 +23,8 @@ pub(super) fn broken(specification: &Specification, search: &mut Search<'_, '_>)
     let system = search.evaluator.system;
     let tables: Vec<Rc<Table>> = search.goal.iter().cloned().map(Rc::new).collect();
     let mut invariants = system.invariants.iter();
-    let rule = invariants.find_map(|it| test(specification, search, &it.formula, &tables))?;
+    let rule = invariants
+        .find_map(|invariant| test(specification, search, &invariant.formula, &tables))?;
     let report = specification.prove_once().ok()?;
     (report.verdict() == Verdict::Proved).then_some(rule)
 }
@@ -36,7 +37,7 @@ fn test(
 ) -> Option<Rule> {
     let system = search.evaluator.system;
     // The invariant holds for all nodes, and so for the case that each of them is this one.
-    let is_node = |it: &VariableId| system.vocabulary.sort_of(*it) == NODE;
+    let is_node = |variable: &VariableId| system.vocabulary.sort_of(*variable) == NODE;
     let nodes: Vec<VariableId> = invariant
         .variables
         .iter()
@@ -55,8 +56,10 @@ fn test(
         return None;
     }
     let variables: Vec<VariableId> = local.free_variables().into_iter().collect();
-    let values = variables.iter().map(|it| search.evaluator.values[*it]);
-    let mut values = bindings(search.evaluator, &variables, values);
+    let assigned = variables
+        .iter()
+        .map(|variable| search.evaluator.values[*variable]);
+    let mut values = bindings(search.evaluator, &variables, assigned);
     values.extend(results_in(search, &local, tables));
     let (name, formula) = (&invariant.name, system.text(&local));
     Some(Rule {
@@ -82,13 +85,13 @@ fn weakened(
     let each = |parts: &[Formula]| {
         let parts = parts
             .iter()
-            .map(|it| weakened(system, it, nodes, is_positive));
+            .map(|part| weakened(system, part, nodes, is_positive));
         parts.collect()
     };
     let mut is_local = true;
-    formula.mentions(&mut |it| {
-        is_local &= system.vocabulary.symbols[it.symbol].kind == Kind::Local
-            && matches!(it.arguments[0], Term::Variable(owner) if nodes.contains(&owner));
+    formula.mentions(&mut |mention| {
+        is_local &= system.vocabulary.symbols[mention.symbol].kind == Kind::Local
+            && matches!(mention.arguments[0], Term::Variable(owner) if nodes.contains(&owner));
     });
     match formula {
         Formula::And(parts) => Formula::And(each(parts)),

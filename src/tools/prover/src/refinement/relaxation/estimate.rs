@@ -1,4 +1,5 @@
-//! A set of states of one node, in which each row and each result varies independently.
+//! An over-approximation of a set of states of one node, in which each row of a relation and each
+//! result of a function varies independently.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Deref;
@@ -91,7 +92,7 @@ impl Estimate {
 
     pub(super) fn results(&self, id: SymbolId, arguments: &[Value]) -> Values {
         let results = self.results[id].get(arguments);
-        results.map_or(Values::One(0), |it| Values::Many(Rc::clone(it)))
+        results.map_or(Values::One(0), |results| Values::Many(Rc::clone(results)))
     }
 
     /// The values of a symbol without arguments. Those of a relation are 0 and 1.
@@ -147,10 +148,13 @@ impl Estimate {
                     let of_goal = goal.rows().map(|row| &row[..row.len() - 1]);
                     of_goal
                         .chain(self.results[id].keys().map(Vec::as_slice))
-                        .all(|it| self.results(id, it).contains(&goal.result(it)))
+                        .all(|arguments| {
+                            self.results(id, arguments)
+                                .contains(&goal.result(arguments))
+                        })
                 }
                 Kind::Local => {
-                    goal.rows().all(is_possible) && self.certain[id].rows().all(|it| goal.has(it))
+                    goal.rows().all(is_possible) && self.certain[id].rows().all(|row| goal.has(row))
                 }
                 Kind::Fact => goal.rows().all(is_possible),
                 Kind::Ghost | Kind::Immutable => true,

@@ -1,4 +1,4 @@
-//! Runs the plans of a [program](crate::refinement::program) on a set of states at once.
+//! Runs the query plans of a [program](crate::refinement::program) on a set of states at once.
 //!
 //! Sorts are infinite. So all values of an ordered sort that lie between two mentioned ones form
 //! one *gap*, for which its least value stands. The values of a sort without an order that nothing
@@ -101,7 +101,7 @@ impl<'r, 'a> Estimator<'r, 'a> {
     /// The next value of the domain after `value`, or the one before it.
     fn neighbour(&self, sort: SortId, value: Value, direction: isize) -> Option<Value> {
         let domain = &self.domains[sort];
-        let place = domain.partition_point(|it| *it < value);
+        let place = domain.partition_point(|member| *member < value);
         domain.get(place.checked_add_signed(direction)?).copied()
     }
 
@@ -217,7 +217,7 @@ impl<'r, 'a> Estimator<'r, 'a> {
                 .zip(self.single(right, estimate))
         };
         match (comparison, certainty) {
-            (Comparison::Equal, Certainty::May) => lefts.iter().any(|it| rights.has(*it)),
+            (Comparison::Equal, Certainty::May) => lefts.iter().any(|left| rights.has(*left)),
             (Comparison::Equal, Certainty::Must) => singles().is_some_and(|(l, r)| l == r),
             (Comparison::AtMost, Certainty::May) => lefts.least() <= rights.greatest(),
             (Comparison::AtMost, Certainty::Must) => {
@@ -226,7 +226,7 @@ impl<'r, 'a> Estimator<'r, 'a> {
             }
             (Comparison::Next, Certainty::May) => lefts
                 .iter()
-                .any(|left| self.shifted(sort, *left, 1).any(|it| rights.has(it))),
+                .any(|left| self.shifted(sort, *left, 1).any(|next| rights.has(next))),
             (Comparison::Next, Certainty::Must) => {
                 singles().is_some_and(|(left, right)| left.checked_add(1) == Some(right))
             }
@@ -246,8 +246,8 @@ impl<'r, 'a> Estimator<'r, 'a> {
             Test::Atom(symbol, terms) => self.atom(*symbol, terms, of, certainty),
             Test::Compare(by, left, right) => self.compare((*by, left, right), of, certainty),
             Test::Not(body) => !self.holds(body, of, certainty.under_negation()),
-            Test::And(parts) => parts.iter().all(|it| self.holds(it, of, certainty)),
-            Test::Or(parts) => parts.iter().any(|it| self.holds(it, of, certainty)),
+            Test::And(parts) => parts.iter().all(|part| self.holds(part, of, certainty)),
+            Test::Or(parts) => parts.iter().any(|part| self.holds(part, of, certainty)),
             Test::HasSolution(query) => self.has_solution(query, of, certainty),
             Test::Members(quorum, node, body) => {
                 let mut satisfying = NodeSet::EMPTY;
@@ -274,7 +274,9 @@ impl<'r, 'a> Estimator<'r, 'a> {
         let name = &self.system().quorums[quorum.kind].name;
         self.has_row(&quorum.arguments, estimate, certainty, &|arguments| {
             let quorum = self.evaluator.immutables.quorum(name, arguments);
-            quorum.map_or(certainty == Certainty::May, |it| it.is_reached_by(nodes))
+            quorum.map_or(certainty == Certainty::May, |quorum| {
+                quorum.is_reached_by(nodes)
+            })
         })
     }
 
@@ -306,7 +308,7 @@ impl<'r, 'a> Estimator<'r, 'a> {
             Operation::Filter(test) => return self.holds(test, estimate, certainty) && go_on(self),
             Operation::Either(branches) => {
                 let mut branches = branches.iter();
-                return branches.any(|it| self.solve(it, estimate, certainty, &mut go_on));
+                return branches.any(|branch| self.solve(branch, estimate, certainty, &mut go_on));
             }
             Operation::Scan { .. } => {
                 let tables = match certainty {
@@ -329,9 +331,12 @@ impl<'r, 'a> Estimator<'r, 'a> {
                     Certainty::May => self.term(term, estimate).to_vec(),
                     Certainty::Must => Vec::from_iter(self.single(term, estimate)),
                 };
-                let shifted = sources.iter().flat_map(|it| self.shifted(sort, *it, *by));
+                let shifted = sources
+                    .iter()
+                    .flat_map(|source| self.shifted(sort, *source, *by));
                 // An exact value within a gap is not the gap.
-                let is_usable = |it: &Value| certainty == Certainty::May || !self.is_gap(sort, *it);
+                let is_usable =
+                    |value: &Value| certainty == Certainty::May || !self.is_gap(sort, *value);
                 (
                     *variable,
                     Rc::new(shifted.filter(is_usable).collect()),
@@ -376,8 +381,8 @@ impl<'r, 'a> Estimator<'r, 'a> {
     fn limits(&self, limits: &Limits, estimate: &Estimate) -> [Option<Value>; 2] {
         let values = |limit: &Option<Term>| Some(self.term(limit.as_ref()?, estimate));
         [
-            values(&limits.least).map(|it| it.least()),
-            values(&limits.greatest).map(|it| it.greatest()),
+            values(&limits.least).map(|values| values.least()),
+            values(&limits.greatest).map(|values| values.greatest()),
         ]
     }
 
@@ -421,7 +426,9 @@ impl<'r, 'a> Estimator<'r, 'a> {
         let mut cells = columns(&self.system().vocabulary.symbols[id])
             .iter()
             .zip(row);
-        if estimate.certain[id].has(row) || cells.any(|(it, value)| self.is_gap(it.sort, *value)) {
+        if estimate.certain[id].has(row)
+            || cells.any(|(column, value)| self.is_gap(column.sort, *value))
+        {
             return true;
         }
         let mut with_row = estimate.clone();
@@ -532,7 +539,7 @@ impl<'r, 'a> Estimator<'r, 'a> {
                     Extent::Exact => {}
                 }
             }
-            this.work += cells.iter().map(|it| it.len() as u64).product::<u64>();
+            this.work += cells.iter().map(|cell| cell.len() as u64).product::<u64>();
             any_row(&cells, &mut |row| {
                 visit(this, row);
                 false

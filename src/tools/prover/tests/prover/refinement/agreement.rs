@@ -15,10 +15,10 @@ use quorate_prover::conformance::{Atom, Edit, Judge, Objection, Step, unchecked}
 use quorate_prover::{Quorum, Specification, Value};
 
 use super::leaked;
-use super::literal::{Literal, Row};
+use super::literal_machine::{Literal, Row};
 use crate::brute_force::{Sizes, Space, State, Values};
 use crate::generator::{generate, generate_with_enumeration};
-use crate::tree::{Kind, Shape, Sort, Statement, Symbol, Tree, Variable};
+use crate::syntax_tree::{Kind, Shape, Sort, Statement, Symbol, Tree, Variable};
 
 /// The terms of the search. Refinement has infinitely many, so steps stay well below the largest.
 const SIZES: Sizes = Sizes { nodes: 2, terms: 7 };
@@ -54,7 +54,7 @@ impl Run<'_> {
     fn randomize(&mut self, cell: usize, state: &mut State) {
         let (symbol, row, range) = &self.space.cells[cell];
         let Symbol { kind, shape, .. } = *self.symbol(cell);
-        if row.iter().any(|it| *it >= TERMS_USED) {
+        if row.iter().any(|member| *member >= TERMS_USED) {
             return;
         }
         match kind {
@@ -72,7 +72,7 @@ impl Run<'_> {
         (0..before.len()).for_each(|cell| self.randomize(cell, &mut before));
         let action = &self.tree.actions[self.rng.usize(..self.tree.actions.len())];
         let values = self.arguments(&action.parameters[1..]);
-        let is_guard = |it: &Statement| matches!(it, Statement::Require(_));
+        let is_guard = |statement: &Statement| matches!(statement, Statement::Require(_));
         let (guards, updates) = action.body.split_at(action.body.partition_point(is_guard));
         let mut after = before.clone();
         let is_possible = self.space.run(guards, &mut after, values);
@@ -122,14 +122,17 @@ impl Run<'_> {
                 .vocabulary
                 .symbols
                 .iter()
-                .position(|it| it.name == name)
+                .position(|symbol| symbol.name == name)
         };
         judge.begin(SIZES.nodes);
         let literal = self.literal(states[0]);
         for (name, table) in &literal.immutable {
             let symbol = id(name).unwrap();
             let is_function = system.vocabulary.symbols[symbol].is_function;
-            for (arguments, result) in table.iter().filter(|(_, it)| is_function || **it != 0) {
+            for (arguments, result) in table
+                .iter()
+                .filter(|(_, result)| is_function || **result != 0)
+            {
                 let values = arguments
                     .iter()
                     .chain(is_function.then_some(result))
@@ -142,7 +145,7 @@ impl Run<'_> {
             let kind = system
                 .quorums
                 .iter()
-                .position(|it| it.name == *name)
+                .position(|quorum| quorum.name == *name)
                 .unwrap();
             for (arguments, thresholds) in table {
                 let (count, nodes) = thresholds[0];
@@ -151,7 +154,11 @@ impl Run<'_> {
         }
         let atom = |row: &Row| Atom {
             symbol: id(&row.name).unwrap(),
-            values: row.arguments.iter().map(|it| Value::from(*it)).collect(),
+            values: row
+                .arguments
+                .iter()
+                .map(|argument| Value::from(*argument))
+                .collect(),
         };
         let [old, new] = states.map(|state| self.rows(state));
         unchecked::assume(
@@ -187,7 +194,7 @@ impl Run<'_> {
             (*value != 0 && symbol.kind != Kind::Immutable).then(|| Row {
                 is_fact,
                 name: format!("s{index}"),
-                arguments: arguments.map(|it| *it as u64).collect(),
+                arguments: arguments.map(|argument| *argument as u64).collect(),
             })
         });
         rows.collect()
@@ -198,7 +205,7 @@ impl Run<'_> {
         for ((index, row, _), value) in self.space.cells.iter().zip(state) {
             let name = format!("s{index}");
             let symbol = &self.tree.symbols[*index];
-            let arguments = row.iter().map(|it| *it as Value).collect();
+            let arguments = row.iter().map(|argument| *argument as Value).collect();
             if symbol.shape == Shape::Quorum {
                 let table = literal.quorums.entry(name).or_default();
                 table.insert(arguments, vec![threshold(&self.space.families[*value])]);
@@ -214,7 +221,9 @@ impl Run<'_> {
     /// `None` if there are too many states to tell.
     fn reaches(&self, start: &State, goal: &State) -> Option<bool> {
         let is_goal = |state: &State| {
-            let has_more = |it: usize| self.symbol(it).kind == Kind::Fact && state[it] > goal[it];
+            let has_more = |symbol: usize| {
+                self.symbol(symbol).kind == Kind::Fact && state[symbol] > goal[symbol]
+            };
             (0..goal.len()).all(|cell| state[cell] == goal[cell] || has_more(cell))
         };
         let mut seen = BTreeSet::from([start.clone()]);

@@ -114,7 +114,7 @@ impl Protocol for Election {
 
 /// A mistake in the abstraction.
 #[derive(Clone, Copy, PartialEq, Eq, Hash)]
-pub(crate) enum Slip {
+pub(crate) enum AbstractionBug {
     Panics,
     /// Says that a node which has not voted has voted for itself.
     StartsWrong,
@@ -125,16 +125,16 @@ pub(crate) enum Slip {
 #[derive(Hash)]
 pub(crate) struct Meaning {
     member: Member<Election>,
-    slip: Option<Slip>,
+    bug: Option<AbstractionBug>,
 }
 
 pub(crate) fn refinement(
     specification: &'static Specification,
-    slip: Option<Slip>,
+    bug: Option<AbstractionBug>,
 ) -> Refinement<Meaning> {
     Refinement::new(specification, move |step: &Step<'_, Member<Election>>| {
         let member = step.machine.clone();
-        [Meaning { member, slip }]
+        [Meaning { member, bug }]
     })
 }
 
@@ -143,12 +143,16 @@ impl Abstraction for Meaning {
 
     fn state(&self, state: &StateRef<'_, Self::Machine>, view: &mut View<'_>) {
         let me = self.member.id;
-        let vote = state.durable.or(state.volatile.and_then(|it| it.vote));
-        if let Some(candidate) = vote.or((self.slip == Some(Slip::StartsWrong)).then_some(me)) {
+        let vote = state
+            .durable
+            .or(state.volatile.and_then(|volatile| volatile.vote));
+        if let Some(candidate) =
+            vote.or((self.bug == Some(AbstractionBug::StartsWrong)).then_some(me))
+        {
             view.local("voted", candidate);
         }
         if let Some(volatile) = state.volatile
-            && self.slip != Some(Slip::ForgetsVoters)
+            && self.bug != Some(AbstractionBug::ForgetsVoters)
         {
             for voter in volatile.voters {
                 view.fact("vote", (voter, me));
@@ -157,7 +161,10 @@ impl Abstraction for Meaning {
     }
 
     fn message(&self, from: NodeId, to: NodeId, message: &Message, view: &mut View<'_>) {
-        assert!(self.slip != Some(Slip::Panics), "a message is unexpected");
+        assert!(
+            self.bug != Some(AbstractionBug::Panics),
+            "a message is unexpected"
+        );
         match message {
             Message::Ask => view.fact("asks", from),
             Message::Vote => view.fact("vote", (from, to)),

@@ -3,7 +3,7 @@
 use quorate_machine::NodeSet;
 use quorate_prover::{Argument, Value};
 
-use super::literal::{Literal, Row};
+use super::literal_machine::{Literal, Row};
 use super::{assert_says, leaked};
 
 const TEXT: &str = "\

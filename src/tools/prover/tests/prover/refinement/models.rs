@@ -6,7 +6,7 @@ use quorate_checker::prelude::*;
 use quorate_checker::tooling::DynModel;
 use quorate_prover::{Specification, Verdict};
 
-use super::election::{Election, Message, PROOF, SPECIFICATION, Slip, TEXT, refinement};
+use super::election::{AbstractionBug, Election, Message, PROOF, SPECIFICATION, TEXT, refinement};
 use super::{assert_says, leaked};
 
 const BUGS: [Election; 5] = [
@@ -126,16 +126,19 @@ fn stateright_and_the_simulation_give_the_same_verdicts() {
 
 #[test]
 fn a_mistake_in_the_abstraction_fails_a_step() {
-    let slipped =
-        |model: ModelOf<Election>, slip| model.refines(refinement(&SPECIFICATION, Some(slip)));
+    let with_bug =
+        |model: ModelOf<Election>, bug| model.refines(refinement(&SPECIFICATION, Some(bug)));
     assert_says(
-        &violation(slipped(without_refinement(Election::Correct), Slip::Panics)),
+        &violation(with_bug(
+            without_refinement(Election::Correct),
+            AbstractionBug::Panics,
+        )),
         "its abstraction panics: a message is unexpected",
     );
     assert_says(
-        &violation_at_boot(slipped(
+        &violation_at_boot(with_bug(
             without_refinement(Election::Correct),
-            Slip::StartsWrong,
+            AbstractionBug::StartsWrong,
         )),
         "with an empty disk, it must be in the initial state of election.spec, but `init` does not
          set voted(n0, n0)",
@@ -143,7 +146,10 @@ fn a_mistake_in_the_abstraction_fails_a_step() {
     // Among five nodes, the winning step needs a vote that an earlier step has received.
     let five = ClusterModel::of("five", 5, Election::Correct).client_at(NodeId(0), [()]);
     assert_says(
-        &violation(slipped(five.except(RETURNS), Slip::ForgetsVoters)),
+        &violation(with_bug(
+            five.except(RETURNS),
+            AbstractionBug::ForgetsVoters,
+        )),
         "its guard `majority M. vote(M, n)` (election.spec:19) is false",
     );
 }

@@ -4,7 +4,7 @@ use fastrand::Rng;
 use quorate_machine::{NodeId, NodeSet};
 use quorate_prover::{Specification, Value};
 
-use super::literal::Literal;
+use super::literal_machine::Literal;
 
 const NODES: usize = 4;
 
@@ -56,7 +56,7 @@ fn the_test_is_exact_for_single_thresholds() {
     let sets = sets();
     let thresholds = |of: &NodeSet| {
         (0..=of.len() + 1)
-            .map(|it| vec![(it, *of)])
+            .map(|count| vec![(count, *of)])
             .collect::<Vec<_>>()
     };
     let quorums: Vec<Thresholds> = sets.iter().flat_map(thresholds).collect();
@@ -115,8 +115,11 @@ fn the_test_is_exact_for_three_quorums() {
             let count = rng.usize(of.len() / 2..=of.len());
             let table = [(Vec::new(), vec![(count, of)])].into();
             literal.quorums.insert(name.into(), table);
-            let quorums = sets.iter().filter(|it| it.intersection(of).len() >= count);
-            let narrowed = quorums.flat_map(|set| shared.iter().map(|it| it.intersection(*set)));
+            let quorums = sets
+                .iter()
+                .filter(|set| set.intersection(of).len() >= count);
+            let narrowed =
+                quorums.flat_map(|set| shared.iter().map(|common| common.intersection(*set)));
             shared = narrowed.collect();
         }
         let truth = !shared.contains(&NodeSet::EMPTY);

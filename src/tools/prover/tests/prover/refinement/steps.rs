@@ -1,6 +1,6 @@
 //! Verdicts on single steps, and the messages about mistakes in an abstraction.
 
-use super::literal::{Literal, Row};
+use super::literal_machine::{Literal, Row};
 use super::{assert_says, leaked};
 
 const TEXT: &str = "\

@@ -1,4 +1,8 @@
 //! The states that have been reached in the playground of one model, and the steps between them.
+//!
+//! A *playground* is the copy of a model that a person steps through in the browser. A *position*
+//! is a numbered state that has been reached there, and a *game* holds all positions. A *forgery*
+//! is a message from a Byzantine node.
 
 use quorate_checker_core::tooling::{DynModel, DynProperty, Run, sentence_in};
 use quorate_drawing::Counterexample;
@@ -11,7 +15,7 @@ use crate::presentation::explorer::playground::show::{Code, Show, broken_assumpt
 use crate::presentation::explorer::playground::view::{self, key};
 use crate::property::Kind;
 use crate::refinement::REFINES;
-use crate::state::{AnyEnvelope, ModelState};
+use crate::state::{DynEnvelope, ModelState};
 use crate::traces::counterexample::describe;
 use crate::traces::origin::Source;
 use crate::value::Shared;
@@ -54,7 +58,7 @@ struct Position {
 pub(super) struct Game {
     run: Run,
     /// The safety properties, even those that a seeded bug has set aside. The bug's own is first,
-    /// unless it is promised only within the bounds that the playground lifts.
+    /// unless it is guaranteed only within the bounds that the playground lifts.
     safety: Vec<DynProperty>,
     /// The states by their numbers. The initial state has the number 0.
     positions: Vec<Position>,
@@ -62,10 +66,13 @@ pub(super) struct Game {
 
 impl Game {
     pub(super) fn new(playground: DynModel) -> Self {
-        // The run of a seeded bug goes on after it has left the specification.
-        let set_aside = playground.set_aside.iter().filter(|it| it.name != REFINES);
+        // The run of a seeded bug goes on after a refinement violation.
+        let set_aside = playground
+            .set_aside
+            .iter()
+            .filter(|property| property.name != REFINES);
         let properties = playground.properties().iter().chain(set_aside);
-        let safety = properties.filter(|it| it.kind == Kind::Always);
+        let safety = properties.filter(|property| property.kind == Kind::Always);
         Self {
             safety: safety.cloned().collect(),
             positions: vec![Position {
@@ -153,18 +160,18 @@ impl Game {
         let before = &self.positions[from].state;
         let Position { state, origin } = &self.positions[position];
         let taken = origin.as_ref().filter(|_| position != from);
-        let emitted = taken
-            .map(|(_, action)| model.events(before, action));
-let events = emitted.iter()
+        let emitted = taken.map(|(_, action)| model.events(before, action));
+        let events = emitted
+            .iter()
             .flatten()
             .map(|(_, event)| view::event(model, event));
         let (sent, lost) = if model.chosen_network().has_queues() {
             queue_changes(before, &action, state)
         } else {
-            // A repeated message changes no state, but it flies again. One that the model has not
-            // taken, such as a message to an unknown node, does not.
+            // A repeated message changes no state, but the page shows it in flight again. One that
+            // the model has not taken, such as a message to an unknown node, does not.
             let mut sent = outputs.sent;
-            sent.retain(|it| state.network.contains(it));
+            sent.retain(|envelope| state.network.contains(envelope));
             (sent, Vec::new())
         };
         let node = action.node();
@@ -178,7 +185,7 @@ let events = emitted.iter()
         }
         let mut answer = json!({
             "sentence": sentence,
-            "node": node.map(|it| it.0),
+            "node": node.map(|id| id.0),
             "call": view::call(model, before, &action).filter(|_| position != from),
             "events": events.collect::<Value>(),
             "sent": sent.iter().map(view::message).collect::<Value>(),
@@ -229,7 +236,10 @@ let events = emitted.iter()
     ) -> Result<Counterexample, PlayError> {
         let state = &self.position(position)?.state;
         let model = self.model();
-        let violated = self.safety.iter().find(|it| !model.satisfies(it, state));
+        let violated = self
+            .safety
+            .iter()
+            .find(|property| !model.satisfies(property, state));
         let widened = violated.map(|property| model.with_property(property));
         let model = widened.as_ref().unwrap_or(model);
         let name = violated.map(|property| property.name);
@@ -278,14 +288,16 @@ fn queue_changes(
     before: &ModelState,
     action: &Action,
     after: &ModelState,
-) -> (Vec<Shared<AnyEnvelope>>, Vec<Shared<AnyEnvelope>>) {
+) -> (Vec<Shared<DynEnvelope>>, Vec<Shared<DynEnvelope>>) {
     let mut lost = before.network.to_vec();
     let mut take_out = |wanted: &str| {
-        let found = lost.iter().position(|it| view::message_key(it) == wanted);
+        let found = lost
+            .iter()
+            .position(|envelope| view::message_key(envelope) == wanted);
         found.map(|at| lost.remove(at)).is_some()
     };
     take_out(&key(action));
     let mut sent = after.network.to_vec();
-    sent.retain(|it| !take_out(&view::message_key(it)));
+    sent.retain(|envelope| !take_out(&view::message_key(envelope)));
     (sent, lost)
 }

@@ -74,7 +74,7 @@ function words(action) {
 
 function whyNoCall({ actions, calls_left }) {
   if (calls_left === 0) return "All the calls of one play are made. Start over, or undo some.";
-  return actions.some(it => it.kind === "new_call") ? "No client calls a node of this kind." : "";
+  return actions.some(action => action.kind === "new_call") ? "No client calls a node of this kind." : "";
 }
 
 // Faults and timers come first, since the list of calls may be long.
@@ -87,14 +87,14 @@ export async function openNodeMenu(timeline, index, button, act) {
     return open(button, `n${index} forges a message`, ...(await forgeries(timeline, index, act)));
   const kinds = ORDER.filter(kind => kind !== "fire" || !timeline.isTimed);
   const actions = kinds.flatMap(kind =>
-    view.actions.filter(it => it.node === index && it.kind === kind),
+    view.actions.filter(action => action.node === index && action.kind === kind),
   );
   const content = actions.map(action =>
     choice(act, ...words(action), () => timeline.take(action.key)),
   );
   if (view.failure)
     content.push(element("p", { className: "hint" }, "Nothing happens after a node has failed."));
-  else if (node.status === "up" && !actions.some(it => it.kind === "new_call") && whyNoCall(view))
+  else if (node.status === "up" && !actions.some(action => action.kind === "new_call") && whyNoCall(view))
     content.push(element("p", { className: "hint" }, whyNoCall(view)));
   if (timeline.isTimed)
     content.push(
@@ -118,7 +118,7 @@ export async function openNodeMenu(timeline, index, button, act) {
 // A field to search the forgeries of a Byzantine node, and their list.
 async function forgeries(timeline, index, act) {
   const all = await ask(`forgeries/${timeline.model}/${timeline.scene.view.position}`);
-  const own = all.filter(it => it.from === index && !timeline.isPartition(it));
+  const own = all.filter(forgery => forgery.from === index && !timeline.isBlocked(forgery));
   if (own.length === 0)
     return [
       element(
@@ -127,7 +127,7 @@ async function forgeries(timeline, index, act) {
         "No message that it can forge would change anything now.",
       ),
     ];
-  const choices = own.map(it => choice(act, `To n${it.to}`, it.text, () => timeline.take(it.key)));
+  const choices = own.map(forgery => choice(act, `To n${forgery.to}`, forgery.text, () => timeline.take(forgery.key)));
   const search = element("input", {
     type: "search",
     placeholder: `Search ${own.length} forgeries`,
@@ -140,12 +140,12 @@ async function forgeries(timeline, index, act) {
 // Hides the elements whose text lacks a word of the query.
 export function filter(elements, query) {
   const wanted = query.toLowerCase().split(" ");
-  for (const it of elements)
-    it.hidden = !wanted.every(word => it.textContent.toLowerCase().includes(word));
+  for (const candidate of elements)
+    candidate.hidden = !wanted.every(word => candidate.textContent.toLowerCase().includes(word));
 }
 
 export function openMessageMenu(timeline, id, button, act) {
-  const flight = timeline.scene.flights.find(it => it.id === id);
+  const flight = timeline.scene.flights.find(flight => flight.id === id);
   if (!flight) return;
   const obstacle = timeline.obstacle(flight);
   const choices = [
@@ -154,7 +154,7 @@ export function openMessageMenu(timeline, id, button, act) {
   if (timeline.network === "ordered") {
     // An ordered link loses messages only when it breaks, which is an action of the model.
     const breaks = timeline.scene.view.actions.filter(
-      it => it.kind === "break" && isOnLink(it, flight),
+      action => action.kind === "break" && isOnLink(action, flight),
     );
     choices.push(
       ...breaks.map(action => choice(act, "Break", action.text, () => timeline.take(action.key))),

@@ -6,9 +6,9 @@ use quorate_checker_core::tooling::{DynModel, Run, Switches, guarded};
 
 use crate::Network;
 use crate::check::{Check, Suite};
+use crate::model::DiskModel;
 use crate::presentation::explorer::playground::recording::Recording;
 use crate::presentation::explorer::playground::show::{Code, Show};
-use crate::model::DiskModel;
 
 /// The correct model that is marked for the playground, or else the first one of those that are
 /// most like a deployment.
@@ -37,7 +37,7 @@ pub(super) fn switches_for(bug: &DynModel, recording: &Recording) -> Switches {
     };
     let own = Switches {
         has_own_machines: true,
-        is_mended: false,
+        is_fixed: false,
     };
     let usual = show(Switches::default());
     if !usual.is_whole && usual.steps.len() < show(own).steps.len() {
@@ -56,16 +56,16 @@ pub(super) fn without_bug(
 ) -> Option<(DynModel, Option<String>)> {
     let reason = if bug.has_seeded_code() {
         let switches = Switches {
-            is_mended: true,
+            is_fixed: true,
             ..switches
         };
-        let mended = bug.clone().playground_with(switches);
-        if guarded(|| mended.initial()).is_ok() {
-            return Some((mended, None));
+        let fixed = bug.clone().playground_with(switches);
+        if guarded(|| fixed.initial()).is_ok() {
+            return Some((fixed, None));
         }
         "The given beginning of this bug's model needs the bug"
     } else {
-        "This mistake lies in a setting or an assumption, and has no switch in the code"
+        "This bug lies in a setting or an assumption, and has no switch in the code"
     };
     let calls = |model: &DynModel| format!("{:?}", model.scripts);
     let likeness = |model: &DynModel| {

@@ -22,7 +22,7 @@ let notice = "";
 
 // ---- Moves ----
 
-let queue = Property.resolve();
+let queue = Promise.resolve();
 let pending = 0;
 
 // Makes a move after those that are under way, and then draws the page. A new violation pauses the
@@ -36,7 +36,7 @@ function act(move) {
     notice = "";
     try {
       await move();
-      const isUnsafe = violations(timeline.scene).some(it => !known.includes(it));
+      const isUnsafe = violations(timeline.scene).some(name => !known.includes(name));
       if (!timeline.upcoming && (isUnsafe || wasShowing)) isPlaying = false;
     } catch (error) {
       notice = `The playground has stopped: ${error.message}`;
@@ -68,8 +68,8 @@ function begin(chosen, started) {
   drawModel();
 }
 
-// A model promises its properties only after its prefix, which may fix the order of some calls. A
-// seeded bug promises nothing, and is played from the very start.
+// A model's properties hold only after its prefix, which may fix the order of some client requests.
+// A seeded bug guarantees nothing, and is played from the very start.
 async function beginAsChecked(chosen, model = chosen.model) {
   if (chosen.violates || !chosen.has_prefix) return begin(chosen, await Timeline.start(model));
   begin(chosen, await Show.start(model));
@@ -91,7 +91,7 @@ async function toggle(bug) {
     const { cue } = timeline.scene;
     await showMe(bug, model);
     // The viewer wants to see what the correct code does in place of the mistake.
-    const correction = timeline.steps.findIndex(it => it.is_correction);
+    const correction = timeline.steps.findIndex(step => step.is_correction);
     return timeline.skipTo(correction < 0 ? cue : Math.min(cue, correction + 1));
   }
   const moves = timeline.moves();
@@ -107,7 +107,7 @@ async function toggle(bug) {
     .filter(Boolean)
     .join(" ");
   // A violation that is over by the last step would go unnoticed.
-  const unsafe = timeline.frames.findIndex(it => violations(it).length > 0);
+  const unsafe = timeline.frames.findIndex(frame => violations(frame).length > 0);
   if (unsafe >= 0 && violations(timeline.scene).length === 0) timeline.rewind(unsafe);
 }
 
@@ -175,10 +175,10 @@ function drawCatalogue() {
 function drawModel() {
   const { name, summary, violates, model } = entry;
   const isUsual = model === catalogue.usual?.model;
-  const isMended = timeline.model !== model;
-  const className = violates && !isMended ? "" : "correct";
-  const mark = element("mark", { className }, isMended ? `without ${name}` : name);
-  const words = isMended ? (timeline.note ?? "The correct code, on the same cluster") : summary;
+  const isFixed = timeline.model !== model;
+  const className = violates && !isFixed ? "" : "correct";
+  const mark = element("mark", { className }, isFixed ? `without ${name}` : name);
+  const words = isFixed ? (timeline.note ?? "The correct code, on the same cluster") : summary;
   const summaryParts = isUsual ? [catalogue.summary || summary] : [mark, " ", ...prose(words)];
   one("#summary").replaceChildren(...summaryParts);
   one("#summary").title = words;
@@ -256,15 +256,15 @@ function drawMotion() {
 
 function drawPanel({ view, log }) {
   // A protocol's own properties are added after the built-in ones, and matter more here.
-  const rank = it => 2 * it.holds + (it.name !== entry.violates);
+  const rank = property => 2 * property.holds + (property.name !== entry.violates);
   const properties = view.properties.toReversed().sort((one, other) => rank(one) - rank(other));
-  const holding = properties.filter(it => it.holds).length;
+  const holding = properties.filter(property => property.holds).length;
   one("#safety").textContent = `${holding} of ${properties.length} hold`;
   one("#properties").replaceChildren(
-    ...properties.map(it => element("li", { className: it.holds ? "holds" : "violated" }, it.name)),
+    ...properties.map(property => element("li", { className: property.holds ? "holds" : "violated" }, property.name)),
   );
   const waits = [...new Set(view.waits_at)].map(node => `n${node}`).join(", ");
-  const hasCalls = view.calls_left === 0 || view.actions.some(it => it.kind === "new_call");
+  const hasCalls = view.calls_left === 0 || view.actions.some(action => action.kind === "new_call");
   const left = hasCalls ? `${view.calls_left} calls left` : "";
   one("#clients").textContent = waits ? `waiting at ${waits}` : left;
   const line = ({ node, text, kind }) =>
@@ -276,7 +276,7 @@ function drawPanel({ view, log }) {
       text,
     );
   one("#log").replaceChildren(...log.toReversed().map(line));
-  const isCallable = hasCalls || view.actions.some(it => it.kind === "call");
+  const isCallable = hasCalls || view.actions.some(action => action.kind === "call");
   one("#log").dataset.empty = isCallable ? "Click a node to call it." : "No client can call now.";
 }
 

@@ -1,5 +1,6 @@
-//! A counterexample as a list of cues, which a playground can play: its prefix, its steps, and the
-//! fair schedule with which it may end.
+//! A counterexample as a list of *cues*, the recorded steps that a playground can replay: its
+//! prefix (the fixed first steps), its own steps, and the fair suffix (the fair schedule once
+//! faults end) with which it may end.
 //!
 //! A playground is another model than the one that was searched, and may even run other code. So a
 //! cue names its action by content, and says which effect that action has had in the recorded run.
@@ -7,7 +8,7 @@
 use std::fs;
 use std::path::Path;
 
-use quorate_checker_core::tooling::{DynModel, Cause, Effect, Log, sentence_in};
+use quorate_checker_core::tooling::{Cause, DynModel, Effect, Log, sentence_in};
 use quorate_drawing::diagram::{Charge, Diagram};
 use quorate_drawing::{Counterexample, Node, Step};
 use quorate_machine::{NodeId, NodeSet};
@@ -26,7 +27,7 @@ use crate::traces::origin::Source;
 use crate::traces::saved_trace;
 use crate::value::fingerprint;
 
-/// The most steps of a fair schedule that are played. One that never settles has ten thousand.
+/// The most steps of a fair schedule that are played. One that never quiesces has ten thousand.
 const SCHEDULE_STEPS_MAX: usize = 300;
 
 /// A run, and the words that go with it.
@@ -52,11 +53,12 @@ pub(super) struct Cue {
 /// The words for one step, as the page gets them. Backticks mark code.
 #[derive(Clone, Default, Serialize)]
 pub(super) struct Words {
-    /// The id that the step has in the trace, such as `p3`. Empty if it is no step of the trace.
+    /// The id that the step has in the trace, such as `p3` for the third step of the prefix. Empty
+    /// if it is no step of the trace.
     pub(super) id: String,
     pub(super) sentence: String,
     pub(super) remarks: Vec<String>,
-    /// The faults of the step. Empty unless it is a mistake.
+    /// The ways in which the step is wrong. Empty for a correct step.
     pub(super) mistake: Vec<String>,
     /// True if the step is played quickly, as most heartbeats of a timed cluster are.
     pub(super) is_routine: bool,
@@ -144,8 +146,8 @@ impl Recording {
         let violated = model
             .properties()
             .iter()
-            .find(|it| Some(it.name) == property);
-        let log = violated.and_then(|it| model.log_fair_suffix(&state, it));
+            .find(|declared| Some(declared.name) == property);
+        let log = violated.and_then(|violated| model.log_fair_suffix(&state, violated));
         let mut left_out = 0;
         if let Some(members) = MemberRun::of(model, path, log.as_ref()) {
             cues = of_members(&members);
@@ -170,7 +172,7 @@ impl Recording {
 fn add_words(cues: &mut [Cue], run: &Counterexample, diagram: &Diagram) {
     let first_of_cycle = run.cycle.map(|number| run.prefix.len() + number - 1);
     for (place, (row, step)) in diagram.rows.iter().zip(run.all_steps()).enumerate() {
-        let Some(Cue { words, .. }) = cues.iter_mut().find(|it| it.words.id == row.id) else {
+        let Some(Cue { words, .. }) = cues.iter_mut().find(|cue| cue.words.id == row.id) else {
             continue;
         };
         if first_of_cycle == Some(place) {
@@ -179,7 +181,11 @@ fn add_words(cues: &mut [Cue], run: &Counterexample, diagram: &Diagram) {
                 .push("The steps from here on can repeat forever.".to_owned());
         }
         words.remarks.extend(row.remarks.iter().cloned());
-        words.mistake = row.mistake.iter().map(|it| sentence(it, step)).collect();
+        words.mistake = row
+            .mistake
+            .iter()
+            .map(|phrase| sentence(phrase, step))
+            .collect();
         let mut outcomes = step.result.iter().zip(&step.correct);
         words.changes_timing =
             run.is_timed && outcomes.any(|(actual, correct)| actual.timers != correct.timers);
@@ -193,7 +199,7 @@ fn of_members(members: &MemberRun) -> Vec<Cue> {
     let of_search = members
         .steps
         .iter()
-        .filter(|it| !it.cluster_id.starts_with('r'));
+        .filter(|step| !step.cluster_id.starts_with('r'));
     let played = members
         .steps
         .iter()
@@ -224,11 +230,15 @@ fn of_members(members: &MemberRun) -> Vec<Cue> {
     cues.collect()
 }
 
-/// A charge against a step, with the whole state view of a correct node if the ring shows another.
+/// Describes one way in which a step is wrong, with the whole state view of a correct node if that
+/// differs.
 fn sentence(charge: &Charge, step: &Step) -> String {
-    let correct = step.correct.as_ref().filter(|_| !charge.state_view.is_empty());
+    let correct = step
+        .correct
+        .as_ref()
+        .filter(|_| !charge.state_view.is_empty());
     let state_view = correct
-        .and_then(|it| it.state.state_view.as_ref())
+        .and_then(|outcome| outcome.state.state_view.as_ref())
         .map(ToString::to_string);
     let items: Vec<String> = state_view
         .into_iter()

@@ -49,9 +49,9 @@ export class Show extends Timeline {
     scene.shown = 0;
     // A timed cluster loses a message at once if its link is cut, and never delivers it later.
     if (this.isPerforming && this.isTimed)
-      scene.flights = scene.flights.filter(it => !this.isPartition(it) || it.progress < WAITS_AT);
+      scene.flights = scene.flights.filter(flight => !this.isBlocked(flight) || flight.progress < WAITS_AT);
     // A message that the rest of the show never delivers stays in flight, but is drawn faintly.
-    const awaited = this.isPerforming && new Set(this.steps.slice(scene.cue).map(it => it.key));
+    const awaited = this.isPerforming && new Set(this.steps.slice(scene.cue).map(step => step.key));
     for (const flight of scene.flights) flight.isIdle = awaited && !awaited.has(flight.key);
     super.commit(...move);
   }
@@ -65,7 +65,7 @@ export class Show extends Timeline {
   awaitedFlight() {
     const { message } = this.upcoming;
     if (!message) return undefined;
-    const find = () => this.scene.flights.find(it => it.key === message.key);
+    const find = () => this.scene.flights.find(flight => flight.key === message.key);
     if (!find()) this.launch(message);
     return find();
   }
@@ -91,7 +91,7 @@ export class Show extends Timeline {
     const share = time < left ? time / left : 1;
     const flight = this.awaitedFlight();
     if (flight) flight.progress += (1 - flight.progress) * share;
-    const timer = scene.timers.find(it => it.key === this.upcoming.key);
+    const timer = scene.timers.find(timer => timer.key === this.upcoming.key);
     if (timer) timer.left -= timer.left * share;
     return share === 1;
   }

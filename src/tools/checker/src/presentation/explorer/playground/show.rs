@@ -1,5 +1,7 @@
 //! "Show me": plays a [`Recording`] in a playground, which takes every step itself. So a viewer can
 //! take over anywhere, and can see what the correct code does with the same inputs.
+//!
+//! A *cue* is one recorded step. A *coin* is the number that decides the random choices of a step.
 
 use quorate_checker_core::tooling::{DynModel, DynProperty, Run};
 use serde::Serialize;
@@ -19,7 +21,7 @@ pub(super) struct Show {
     ending: Vec<String>,
     /// False if the playground could not follow the recording to its end.
     pub(super) is_whole: bool,
-    /// The safety properties that are false in some state of the show.
+    /// The safety properties that are false in some state of the replay.
     violated: Vec<&'static str>,
 }
 
@@ -65,7 +67,7 @@ impl Show {
             is_whole: false,
             violated: Vec::new(),
         };
-        // A playground that cannot begin at the boot has taken its prefix already.
+        // A playground that cannot start from boot has already run its prefix.
         let given = run.model().begin().1.len();
         let mut has_deviated = false;
         show.note_violations(run, safety);
@@ -151,7 +153,7 @@ fn ending_with_bug(recording: &Recording) -> Vec<String> {
         ));
     }
     sentences.push(format!("“{}” is violated.", property.name));
-    sentences.extend(Some(property.property()).filter(|it| !it.is_empty()));
+    sentences.extend(Some(property.labelled_meaning()).filter(|sentence| !sentence.is_empty()));
     sentences.extend(recording.evidence.iter().cloned());
     sentences
 }
@@ -166,7 +168,7 @@ fn ending_without_bug(
         Some(name) => format!("Even without the bug, these steps violate “{name}”."),
     };
     let run = &recording.run;
-    let is_checked = |name: &str| safety.iter().any(|it| it.name == name);
+    let is_checked = |name: &str| safety.iter().any(|property| property.name == name);
     let advice = match &run.property {
         Some(property) if !is_checked(&property.name) => Some(format!(
             "A playground does not check “{}”. {GO_ON}",
@@ -203,10 +205,11 @@ fn take(run: &mut Run, cue: &Cue) -> Result<(Step, bool), String> {
         effect.map(|(node, effect)| Seen::new(model, node, &effect)) == cue.effect
     };
     let branches = model.branches(state, action.clone());
-let best = branches.iter()
+    let best = branches
+        .iter()
         .enumerate()
         .rev()
-        .max_by_key(|(_, it)| (is_as_recorded(it), it.outcomes() == outcomes));
+        .max_by_key(|(_, branch)| (is_as_recorded(branch), branch.outcomes() == outcomes));
     let (coin, branch) = best.ok_or("the node cannot take this input")?;
     if let Some(words) = broken_assumption(model, state, branch) {
         return Err(format!("this model assumes that {words}"));
@@ -245,9 +248,11 @@ fn find(run: &Run, recorded: &Action) -> Option<Action> {
 fn find_call(run: &Run, recorded: &Action, text: &str) -> Option<Action> {
     let calls = run.possible(|action| {
         action.node() == recorded.node()
-            && view::call(run.model(), run.state(), action).is_some_and(|it| it == text)
+            && view::call(run.model(), run.state(), action).is_some_and(|call| call == text)
     });
-    calls.into_iter().min_by_key(|it| key(it) != key(recorded))
+    calls
+        .into_iter()
+        .min_by_key(|call| key(call) != key(recorded))
 }
 
 /// The reason why a model does not offer an action.
@@ -263,7 +268,7 @@ fn obstacle(state: &ModelState, deed: &Deed) -> &'static str {
     };
     if let Action::Deliver(sent) = action {
         let mut in_flight = state.network.iter().map(view::message_key);
-        if in_flight.any(|it| it == view::message_key(sent)) {
+        if in_flight.any(|envelope| envelope == view::message_key(sent)) {
             "the message cannot arrive yet"
         } else {
             "no such message is in flight"

@@ -63,9 +63,9 @@ function ring(count, width, height) {
     (_, at) => (2 * Math.PI * (isOdd ? at : at - 0.5)) / count,
   );
   const points = angles.map(angle => ({ x: Math.sin(angle), y: -Math.cos(angle) }));
-  const widest = Math.max(...points.map(it => it.x));
-  const highest = Math.min(...points.map(it => it.y));
-  const lowest = Math.max(...points.map(it => it.y));
+  const widest = Math.max(...points.map(point => point.x));
+  const highest = Math.min(...points.map(point => point.y));
+  const lowest = Math.max(...points.map(point => point.y));
   const top = MARGIN + card.height / 2;
   const bottom = height - top;
   const reach = width / 2 - card.width - NODE_RADIUS - 2 * MARGIN;
@@ -89,8 +89,8 @@ export class Stage {
     this.links = this.nodes.flatMap((_, to) =>
       Array.from({ length: to }, (_, from) => this.makeLink(from, to)),
     );
-    one("#nodes").replaceChildren(...this.nodes.map(it => it.box));
-    one("#links").replaceChildren(...this.links.map(it => it.button));
+    one("#nodes").replaceChildren(...this.nodes.map(node => node.box));
+    one("#links").replaceChildren(...this.links.map(link => link.button));
     one("#messages").replaceChildren();
     this.arrange();
   }
@@ -109,7 +109,7 @@ export class Stage {
 
   makeLink(from, to) {
     const onclick = () => this.on.link(from, to);
-    const ariaLabel = `Partition the link between n${from} and n${to}`;
+    const ariaLabel = `Cut the link between n${from} and n${to}`;
     return {
       from,
       to,
@@ -154,7 +154,7 @@ export class Stage {
       const { box, button, card, bubble } = this.nodes[index];
       const content = element("div", { className: "state_view", innerHTML: node.state_view });
       const timers = scene.timers
-        .filter(it => it.node === index)
+        .filter(timer => timer.node === index)
         .map(timer => this.timerName(timer));
       const status = { up: "", down: "down", byzantine: "Byzantine" }[node.status];
       const heading = element(
@@ -182,7 +182,7 @@ export class Stage {
       box.classList.toggle("acts", scene.node === index);
       button.ariaLabel = [`n${index}`, node.kind, status, role].filter(Boolean).join(", ");
       if (scene.node === index && scene.events.length > 0) {
-        const answer = scene.events.find(it => it.is_answer);
+        const answer = scene.events.find(event => event.is_answer);
         bubble.textContent = answer
           ? shortened(answer.text, 30)
           : shortLabel(scene.events.at(-1).label);
@@ -191,7 +191,7 @@ export class Stage {
       }
     }
     for (const { from, to, button } of this.links) {
-      const [forth, back] = [laneName(from, to), laneName(to, from)].map(it => scene.partitions.has(it));
+      const [forth, back] = [laneName(from, to), laneName(to, from)].map(lane => scene.blockedLanes.has(lane));
       button.ariaPressed = forth || back;
       // The arrow points in the direction that still works.
       button.dataset.sign = forth === back ? "✕" : forth ? "←" : "→";
@@ -211,18 +211,18 @@ export class Stage {
   // Draws what changes with time.
   drawMotion(scene) {
     for (const [index, { rings }] of this.nodes.entries()) {
-      const timers = scene.timers.filter(it => it.node === index);
+      const timers = scene.timers.filter(timer => timer.node === index);
       for (const [at, circle] of rings.entries()) {
         circle.style.strokeDasharray = `${timers[at]?.left ?? 0} 1`;
         if (timers[at]) circle.style.setProperty("--hue", hues.timer(timers[at].label));
       }
     }
     for (const [id, button] of this.messages) {
-      if (scene.flights.some(it => it.id === id)) continue;
+      if (scene.flights.some(flight => flight.id === id)) continue;
       button.remove();
       this.messages.delete(id);
     }
-    const lanes = Map.groupBy(scene.flights, it => laneName(it.from, it.to));
+    const lanes = Map.groupBy(scene.flights, flight => laneName(flight.from, flight.to));
     this.drawLabels([...lanes.values()].flatMap(lane => this.drawLane(lane)));
   }
 
@@ -257,8 +257,8 @@ export class Stage {
       bottom: y + radius,
     });
     const taken = [
-      ...messages.filter(it => !it.isIdle).map(it => around(it, DOT_RADIUS)),
-      ...this.spots.map(it => around(it, NODE_RADIUS / 2)),
+      ...messages.filter(message => !message.isIdle).map(message => around(message, DOT_RADIUS)),
+      ...this.spots.map(spot => around(spot, NODE_RADIUS / 2)),
     ];
     for (const { button, x, y, isIdle } of messages) {
       const { left, top, width, height } = button.label;
@@ -269,11 +269,11 @@ export class Stage {
         bottom: y + top + height,
       };
       const covers = taken.some(
-        it =>
-          it.left < label.right &&
-          label.left < it.right &&
-          it.top < label.bottom &&
-          label.top < it.bottom,
+        other =>
+          other.left < label.right &&
+          label.left < other.right &&
+          other.top < label.bottom &&
+          label.top < other.bottom,
       );
       button.classList.toggle("crowded", Boolean(covers || isIdle));
       if (!covers && !isIdle) taken.push(label);

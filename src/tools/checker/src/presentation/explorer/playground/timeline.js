@@ -12,7 +12,7 @@ const HURRY_FLIGHTS = 0.7;
 // However fast time runs, a timer can be seen for this long.
 const TIMER_FLIGHTS_MIN = 0.25;
 // The part of a link at which a partition stops a message.
-const PARTITION_AT = 0.5;
+const BLOCKED_AT = 0.5;
 const LOG_LINES_MAX = 50;
 
 // Asks the server. Returns null if it says that a step is not possible.
@@ -25,7 +25,7 @@ export async function ask(path, method = "GET") {
 
 // One direction of a link. A counterexample may cut only one.
 export const laneName = (from, to) => `${from}>${to}`;
-export const violations = scene => scene.view.properties.filter(it => !it.holds).map(it => it.name);
+export const violations = scene => scene.view.properties.filter(property => !property.holds).map(property => property.name);
 const between = (least, most) => least + Math.random() * (most - least);
 const isAlike = (one, other) =>
   one.from === other.from && one.to === other.to && one.label === other.label;
@@ -33,9 +33,9 @@ const isAlike = (one, other) =>
 // The views of the server and the log are never changed, so the copies share them.
 const copy = scene => ({
   ...scene,
-  flights: scene.flights.map(it => ({ ...it })),
-  timers: scene.timers.map(it => ({ ...it })),
-  partitions: new Set(scene.partitions),
+  flights: scene.flights.map(flight => ({ ...flight })),
+  timers: scene.timers.map(timer => ({ ...timer })),
+  blockedLanes: new Set(scene.blockedLanes),
 });
 
 export class Timeline {
@@ -55,13 +55,13 @@ export class Timeline {
     this.model = model;
     this.note = note;
     this.network = network.kind;
-    // True if the protocol promises nothing unless each timer fires in its time.
+    // True if the protocol guarantees nothing unless each timer fires in its time.
     this.isTimed = is_timed;
     this.scene = {
       view,
       flights: [],
       timers: [],
-      partitions: new Set(),
+      blockedLanes: new Set(),
       log: [],
       clockMs: 0,
       shortestMs: Infinity,
@@ -88,7 +88,7 @@ export class Timeline {
   }
 
   moves() {
-    return this.frames.slice(1, this.at + 1).map(it => it.move);
+    return this.frames.slice(1, this.at + 1).map(frame => frame.move);
   }
 
   // Makes those moves of another timeline that are possible here, and returns their number.
@@ -98,8 +98,8 @@ export class Timeline {
       const { flights } = this.scene;
       // In another model a message may differ in a detail, such as the value that a client writes.
       const flight =
-        flights.find(it => it.key === move.key) ??
-        (move.message && flights.findLast(it => isAlike(it, move.message)));
+        flights.find(flight => flight.key === move.key) ??
+        (move.message && flights.findLast(flight => isAlike(flight, move.message)));
       if (move.type === "take") await this.take(flight?.key ?? move.key, move.coin, flight);
       if (move.type === "drop" && flight && this.network !== "ordered") this.drop(flight);
       if (move.type === "duplicate" && flight && this.network === "repeating")
@@ -122,19 +122,19 @@ export class Timeline {
     // The frames of one position share their view, since idle heartbeats may go on for hours.
     if (step.view.position !== scene.view.position) scene.view = step.view;
     this.remove(flight);
-    for (const lost of step.lost) this.remove(scene.flights.findLast(it => it.key === lost));
+    for (const lost of step.lost) this.remove(scene.flights.findLast(flight => flight.key === lost));
     for (const message of step.sent) this.launch(message);
     this.setTimers([key, ...step.set]);
-    const lines = step.events.map(it => ({
+    const lines = step.events.map(event => ({
       node: step.node,
-      text: it.text,
-      kind: it.is_answer ? "reply" : "event",
+      text: event.text,
+      kind: event.is_answer ? "reply" : "event",
     }));
     if (step.call) lines.unshift({ node: step.node, text: step.call, kind: "call" });
     // Once a client waits for replies, other events would only push those out of sight.
     const log = [...scene.log, ...lines];
-    const hasReplies = log.some(it => it.kind === "reply") || scene.view.waits_at.length > 0;
-    scene.log = log.filter(it => !hasReplies || it.kind !== "event").slice(-LOG_LINES_MAX);
+    const hasReplies = log.some(line => line.kind === "reply") || scene.view.waits_at.length > 0;
+    scene.log = log.filter(line => !hasReplies || line.kind !== "event").slice(-LOG_LINES_MAX);
     this.commit(
       { type: "take", key, coin, message: flight },
       step.sentence,
@@ -165,23 +165,23 @@ export class Timeline {
   }
 
   toggleLink(one, other) {
-    const { partitions } = this.scene;
+    const { blockedLanes } = this.scene;
     const lanes = [laneName(one, other), laneName(other, one)];
-    const heals = lanes.some(it => partitions.has(it));
+    const heals = lanes.some(lane => blockedLanes.has(lane));
     for (const lane of lanes) {
-      if (heals) partitions.delete(lane);
-      else partitions.add(lane);
+      if (heals) blockedLanes.delete(lane);
+      else blockedLanes.add(lane);
     }
     this.commit(
       { type: "link", ends: [one, other] },
-      `the link between n${one} and n${other} ${heals ? "heals" : "is partition"}`,
+      `the link between n${one} and n${other} ${heals ? "heals" : "is cut"}`,
     );
   }
 
   // Cuts just the `blocked` directions, each a sender and a receiver. If it `loses`, the network
   // also drops all messages in flight.
   setNetwork(blocked, loses, sentence) {
-    this.scene.partitions = new Set(blocked.map(ends => laneName(...ends)));
+    this.scene.blockedLanes = new Set(blocked.map(ends => laneName(...ends)));
     if (loses && this.network !== "ordered") this.scene.flights = [];
     this.commit({ type: "network", blocked, loses, sentence }, sentence);
   }
@@ -194,39 +194,39 @@ export class Timeline {
   }
 
   remove(flight) {
-    this.scene.flights = this.scene.flights.filter(it => it.id !== flight?.id);
+    this.scene.flights = this.scene.flights.filter(other => other.id !== flight?.id);
   }
 
   // Makes the timers those of the view. A timer runs on, unless its key is among the `restarted`.
   setTimers(restarted) {
     const { scene } = this;
-    const running = scene.timers.filter(it => !restarted.includes(it.key));
+    const running = scene.timers.filter(timer => !restarted.includes(timer.key));
     const started = timer => ({
       ...timer,
       delayMs: between(timer.least_ms, timer.most_ms),
       left: 1,
     });
-    const timers = scene.view.actions.filter(it => it.kind === "fire");
-    scene.timers = timers.map(timer => running.find(it => it.key === timer.key) ?? started(timer));
+    const timers = scene.view.actions.filter(action => action.kind === "fire");
+    scene.timers = timers.map(timer => running.find(other => other.key === timer.key) ?? started(timer));
     // A timer without a delay means "at once", and says nothing about the speed of the network.
-    const delays = timers.map(it => it.least_ms).filter(it => it > 0);
+    const delays = timers.map(timer => timer.least_ms).filter(delay => delay > 0);
     scene.shortestMs = Math.min(scene.shortestMs, ...delays);
   }
 
   // ---- Time ----
 
-  isPartition(message) {
-    return !message.is_notice && this.scene.partitions.has(laneName(message.from, message.to));
+  isBlocked(message) {
+    return !message.is_notice && this.scene.blockedLanes.has(laneName(message.from, message.to));
   }
 
   // The reason why a message cannot be delivered now, or null.
   obstacle(flight) {
     const { view, flights } = this.scene;
     const { status } = view.nodes[flight.to];
-    if (this.isPartition(flight)) return "the link is partition";
+    if (this.isBlocked(flight)) return "the link is cut";
     if (status === "down") return `n${flight.to} is down`;
     if (status === "byzantine") return `n${flight.to} is Byzantine, and has read it already`;
-    const first = flights.find(it => it.from === flight.from && it.to === flight.to);
+    const first = flights.find(other => other.from === flight.from && other.to === flight.to);
     if (this.network === "ordered" && first !== flight) return "an earlier message is ahead of it";
     return flight.refusedAt === view.position ? "the model does not allow it" : null;
   }
@@ -241,7 +241,7 @@ export class Timeline {
   }
 
   end(flight) {
-    return this.isPartition(flight) ? Math.max(PARTITION_AT, flight.progress) : 1;
+    return this.isBlocked(flight) ? Math.max(BLOCKED_AT, flight.progress) : 1;
   }
 
   flightMs() {
@@ -256,11 +256,11 @@ export class Timeline {
   next() {
     const { flights, timers } = this.scene;
     const arrivals = flights
-      .filter(it => !this.waits(it))
+      .filter(flight => !this.waits(flight))
       .map(flight => ({ flight, wait: (this.end(flight) - flight.progress) / flight.pace }));
     const firings = timers.map(timer => ({ timer, wait: timer.left * this.duration(timer) }));
     return [...arrivals, ...firings].reduce(
-      (first, it) => (first && first.wait <= it.wait ? first : it),
+      (first, next) => (first && first.wait <= next.wait ? first : next),
       null,
     );
   }
@@ -284,7 +284,7 @@ export class Timeline {
       this.moveMessages(time);
       return false;
     }
-    const isIdle = this.scene.flights.every(it => this.waits(it));
+    const isIdle = this.scene.flights.every(flight => this.waits(flight));
     this.idle = isIdle ? this.idle + time : 0;
     const hurry = isIdle
       ? Math.min(Math.exp(this.idle / HURRY_FLIGHTS), this.duration(next.timer) / TIMER_FLIGHTS_MIN)

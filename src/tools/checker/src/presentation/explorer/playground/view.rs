@@ -2,13 +2,13 @@
 
 use std::fmt::Debug;
 
-use quorate_checker_core::tooling::{DynModel, NodeInput, DynProperty, Run, failure, sentence_in};
+use quorate_checker_core::tooling::{DynModel, DynProperty, NodeInput, Run, failure, sentence_in};
 use quorate_drawing::{Node, StateView, html, name};
 use quorate_machine::NodeId;
 use serde_json::{Value, json};
 
 use crate::action::Action;
-use crate::state::{AnyEnvelope, ModelState};
+use crate::state::{DynEnvelope, ModelState};
 use crate::value::{DynValue, Shared, fingerprint};
 
 /// The name of an action in an address. A key depends only on the action's content, so it names the
@@ -21,7 +21,7 @@ pub(super) fn key(action: &Action) -> String {
 }
 
 /// The key of a message's delivery, which stays the same while the message advances in a queue.
-pub(super) fn message_key(sent: &Shared<AnyEnvelope>) -> String {
+pub(super) fn message_key(sent: &Shared<DynEnvelope>) -> String {
     let content = (sent.from, sent.to, &sent.message, sent.notice.is_some());
     format!("{:x}", fingerprint(&content))
 }
@@ -34,7 +34,7 @@ fn label(value: &dyn Debug) -> String {
     name(&format!("{value:?}"))
 }
 
-pub(super) fn message(sent: &Shared<AnyEnvelope>) -> Value {
+pub(super) fn message(sent: &Shared<DynEnvelope>) -> Value {
     json!({
         "key": message_key(sent),
         "from": sent.from.0,
@@ -65,20 +65,27 @@ pub(super) fn event(model: &DynModel, event: &DynValue) -> Value {
 pub(super) fn state(run: &Run, safety: &[DynProperty]) -> Value {
     let model = run.model();
     let state = run.state();
-    let nodes = model.print_nodes(state);
-    let nodes: Value = nodes
+    let printed = model.print_nodes(state);
+    let nodes: Value = printed
         .iter()
-        .zip(html::state_views(&nodes))
-        .map(|(it, state_view)| node(it, &state_view))
+        .zip(html::state_views(&printed))
+        .map(|(described, state_view)| node(described, &state_view))
         .collect();
-    let waits = state.environment.clients.iter().filter_map(|it| it.waiting);
-    let verdict = |it: &DynProperty| json!({ "name": it.name, "holds": model.satisfies(it, state) });
-    let actions = run.possible(|it| !matches!(it, Action::Deliver(_)));
+    let waits = state
+        .environment
+        .clients
+        .iter()
+        .filter_map(|client| client.waiting);
+    let verdict = |property: &DynProperty| {
+        let holds = model.satisfies(property, state);
+        json!({ "name": property.name, "holds": holds })
+    };
+    let actions = run.possible(|action| !matches!(action, Action::Deliver(_)));
     json!({
         "nodes": nodes,
         "waits_at": waits.map(|node| node.0).collect::<Value>(),
         "calls_left": model.calls_left(state),
-        "actions": actions.iter().filter_map(|it| action(run, it)).collect::<Value>(),
+        "actions": actions.iter().filter_map(|possible| action(run, possible)).collect::<Value>(),
         "properties": safety.iter().map(verdict).collect::<Value>(),
         "failure": state.environment.failure.as_deref().map(failure),
     })
@@ -103,7 +110,7 @@ fn action(run: &Run, action: &Action) -> Option<Value> {
             "client": client,
             "text": call(model, run.state(), action),
         }),
-        // Such a call keeps its id, so only a show may make it.
+        // Such a call keeps its id, so only the replay of a recording may make it.
         Action::NewCall { call, .. } if model.is_call_of_fair_suffix(call) => return None,
         Action::NewCall { call, .. } => json!({ "kind": "new_call", "text": format!("{call:?}") }),
         Action::Fire { node, timer } => {
@@ -124,7 +131,8 @@ fn action(run: &Run, action: &Action) -> Option<Value> {
             "to": to.0,
             "text": sentence_in(model, run.state(), action),
         }),
-        // A model has one partition at a time. The page cuts any links, by withholding their messages.
+        // A model has one partition at a time. The page cuts any links, by withholding their
+        // messages.
         Action::Partition(_)
         | Action::Heal
         | Action::LiftBounds
@@ -133,6 +141,6 @@ fn action(run: &Run, action: &Action) -> Option<Value> {
         | Action::Choosing { .. } => return None,
     };
     described["key"] = key(action).into();
-    described["node"] = action.node().map(|it| it.0).into();
+    described["node"] = action.node().map(|id| id.0).into();
     Some(described)
 }

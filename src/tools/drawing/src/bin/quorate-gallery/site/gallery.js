@@ -26,7 +26,8 @@ function search() {
   const plain = text => ` ${words(text).join(" ")} `;
   const entries = all("li", list).map(item => ({ item, real: all("p", item).length / 10, title: plain(one("a", item).text), text: plain(`${item.textContent} ${item.dataset.words}`) }));
   function update() {
-    // A word matches the beginning of one, a number only itself. The address of an issue counts as its name.
+    // A word matches the beginning of one, a number only itself. The address of an issue counts as
+    // its name.
     const asked = words(field.value.replace(/\S*github\.com|\b(issues?|pull)\b/g, ""));
     const terms = asked.map(word => /\d/.test(word) ? ` ${word} ` : ` ${word.replace(/(...)s$/, "$1")}`), phrase = ` ${asked.join(" ")}`;
     const fits = text => terms.length > 0 && terms.every(term => text.includes(term));

@@ -1,0 +1,787 @@
+//! The application that executes a [`StateMachine`]. A snapshot of it is the whole state, encoded
+//! at once.
+//!
+//! The state machine is a user's code, which may panic, and whose values may not survive their
+//! encoding. Each such failure stops as little as it can:
+//!
+//! | what fails | what follows |
+//! |---|---|
+//! | the encoding of a command, or `read` | the command is refused, and never logged |
+//! | the encoding of a reply | the command has taken effect, and its client is told so |
+//! | the encoding of the state | no snapshot is taken, so the log is kept |
+//! | `apply`, or the conversion of the state | the member stops: the state may be half changed |
+//! | the decoding of a logged command or of a snapshot | the member stops, and names what does not fit |
+//!
+//! Two releases of a program may encode one value differently, for example after a new field. So
+//! may two processes, if the value has a hash table. So whatever the members must agree on depends
+//! only on the bytes in the log, which are the same at every member, and never on a member's own
+//! encoding.
+//!
+//! A command is logged in one or more *forms*: one encoding for each version of the state machine
+//! that can express it.
+
+use alloc::boxed::Box;
+use alloc::format;
+use alloc::string::{String, ToString};
+use alloc::sync::Arc;
+use alloc::vec::Vec;
+use core::any::Any;
+use core::cmp::Ordering;
+use core::fmt::{self, Debug};
+use core::hash::{Hash, Hasher};
+use core::marker::PhantomData;
+
+use serde::ser::Error as _;
+use serde::{Deserialize, Deserializer, Serialize, Serializer};
+
+use super::state_machine::{AnyReply, AnyState, Loaded, load, oldest, upgrade};
+use super::{Application, Encoded, Parts, Piece, StateMachine, Store};
+use crate::values::bytes::Bytes;
+use crate::values::kv::{Digest, Record};
+use crate::values::ring::murmur3;
+use quorate_machine::encoding::Unencodable;
+
+/// The size of one part of an encoded state, in bytes.
+const PART_BYTES: usize = 1024;
+/// The number of commands after which a snapshot that has failed is tried again. Each attempt takes
+/// a pass over the state.
+const RETRY_COMMANDS: u32 = 10_000;
+/// The longest command that a session keeps beside its reply, in bytes.
+const KEPT_COMMAND_BYTES_MAX: usize = 1024;
+
+/// The way in which a [`UserApplication`] runs the code of its state machine. Only a crate with
+/// `std` can catch a panic, so the server brings a guard of its own.
+pub trait Guard: Copy + Ord + Hash + Send + Sync + 'static {
+    /// Runs a user's code.
+    ///
+    /// # Errors
+    ///
+    /// If the code panics.
+    fn run<T>(code: impl FnOnce() -> T) -> Result<T, Panicked>;
+}
+
+/// The error for a panic that a [`Guard`] has caught.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{message}")]
+pub struct Panicked {
+    /// The message of the panic.
+    pub message: String,
+}
+
+/// The reason why a state or a reply has no encoding that could be read.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+enum EncodingError {
+    /// The encoding does not give the value back.
+    #[error(transparent)]
+    Unencodable(#[from] Unencodable),
+    /// The user's implementation of `Serialize` or `Deserialize` has panicked.
+    #[error("an encoding panicked: {0}")]
+    Panicked(Panicked),
+}
+
+/// The guard that catches nothing, so that the checker reports each panic as a counterexample.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct Unguarded;
+
+impl Guard for Unguarded {
+    fn run<T>(code: impl FnOnce() -> T) -> Result<T, Panicked> {
+        Ok(code())
+    }
+}
+
+/// Wraps a [`StateMachine`] so that it can be the application of [`Raft`](super::Raft).
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct UserApplication<S, G = Unguarded> {
+    content: Content,
+    /// The version and the bytes from which the content was decoded, until the next instruction.
+    /// A snapshot is written again with these. Otherwise `decode` would see other bytes after an
+    /// edit of the state's type, or with a hash table, and would take that for a loss of data.
+    source: Local<Option<(u32, Bytes)>>,
+    /// The reason why this member's last attempt at a snapshot failed, if it did. Never set in a
+    /// snapshot.
+    snapshot_fault: Option<SnapshotFault>,
+    types: PhantomData<(S, G)>,
+}
+
+/// Data of this process that is no part of the state. All values of this type count as equal.
+#[derive(Clone, Default)]
+struct Local<T>(T);
+
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
+struct SnapshotFault {
+    /// The text of the [`EncodingError`], which itself has no order, and so cannot be in a state.
+    reason: String,
+    /// The number of commands until the next attempt.
+    commands_left: u32,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+enum Content {
+    /// Nothing was written yet. Programs of different versions must begin with equal states, so
+    /// the version is not their own: it is 0 until an upgrade or the first command decides it.
+    Empty {
+        version: u32,
+    },
+    Live(Shared),
+    /// The log or a snapshot holds data of this version, which this program cannot decode.
+    Unknown {
+        version: u32,
+        /// The part that does not fit, if the program has that version.
+        misfit: Option<String>,
+    },
+    /// The state machine of this version has panicked, with this message.
+    Panicked {
+        version: u32,
+        message: String,
+    },
+}
+
+/// A state that the latest snapshot shares until the next command.
+#[derive(Clone)]
+struct Shared(Arc<dyn AnyState>);
+
+/// The content of a log entry, or a read.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[serde(bound = "")]
+pub enum Instruction<S: StateMachine> {
+    /// A client's command.
+    Command(Encoded<S::Command>),
+    /// Converts the state to this version, unless it has that or a later one.
+    Upgrade(u32),
+}
+
+/// The reply to an [`Instruction`].
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[serde(bound = "")]
+pub enum Applied<S: StateMachine> {
+    /// The reply of the state machine.
+    Reply(Encoded<S::Reply>),
+    /// An upgrade or a membership change is complete.
+    Done,
+    /// The request id was already used for another command. See [`Application::CONFLICT`].
+    Conflict,
+    /// See [`Application::FORGOTTEN`].
+    Forgotten,
+    /// The command has no form for this version, which the state has. Nothing changed.
+    OtherVersion(u32),
+    /// The command was sent as a read, because it changes nothing in the state of the member that
+    /// took it. In the leader's state it is not a read. Nothing changed, and the client may try
+    /// again.
+    NotARead,
+    /// The command was a read, and has failed for this reason. Nothing changed.
+    ReadFailed(String),
+    /// The command was executed, but its reply cannot be encoded. The reason is left out, because
+    /// sessions keep replies, and its text differs between builds.
+    ReplyLost,
+    /// A reply as a session keeps it, with the command that got it. No client gets this.
+    Kept(Encoded<S::Command>, Box<Self>),
+}
+
+impl<S: StateMachine, G: Guard> UserApplication<S, G> {
+    /// The earliest version that this program can execute. The latest is `S::VERSION`.
+    pub fn oldest_version() -> u32 {
+        oldest::<S>()
+    }
+
+    /// The state, unless no command was executed yet or the state has another version.
+    pub fn get(&self) -> Option<&S> {
+        (self.state()? as &dyn Any).downcast_ref()
+    }
+
+    /// The version in which this member would execute the next command.
+    pub fn current_version(&self) -> u32 {
+        match &self.content {
+            Content::Empty { version: 0 } => oldest::<S>(),
+            Content::Empty { version }
+            | Content::Unknown { version, .. }
+            | Content::Panicked { version, .. } => *version,
+            Content::Live(state) => state.0.version(),
+        }
+    }
+
+    /// Prepares a command for the log. Returns false if it has no form for the state's version, and
+    /// so has to wait for an upgrade.
+    ///
+    /// A command that may be the first one takes the initial state with it. Until the first
+    /// snapshot, a restart executes the log from there, and the next release may have another
+    /// `Default`.
+    pub fn admits(&self, command: &mut Encoded<S::Command>) -> bool {
+        if let Content::Empty { .. } = self.content {
+            let initial_states = command.forms.iter().filter_map(|(version, _)| {
+                let bytes = G::run(|| load::<S>(*version, None)?.ok()?.encode().ok());
+                Some((*version, Bytes::from(&bytes.ok()??)))
+            });
+            command.initial_states = initial_states.collect();
+        }
+        command.form(self.current_version()).is_some()
+    }
+
+    /// The reply of [`StateMachine::read`] in this state, if it has one.
+    pub fn try_read(&self, command: &Encoded<S::Command>) -> Option<Applied<S>> {
+        let version = self.version_for(command);
+        let form = command.form(version)?;
+        let reply = G::run(|| match self.state() {
+            Some(state) => state.read(form),
+            None => load::<S>(version, None)?.ok()?.read(form),
+        });
+        Some(match reply {
+            Ok(reply) => Self::replied(version, &*reply?)
+                .unwrap_or_else(|error| Applied::ReadFailed(error.to_string())),
+            Err(panic) => Applied::ReadFailed(format!("`read` panicked: {panic}")),
+        })
+    }
+
+    /// The reason why this member takes no snapshots, if its last attempt has failed.
+    pub fn snapshot_fault(&self) -> Option<&str> {
+        Some(&self.snapshot_fault.as_ref()?.reason)
+    }
+
+    /// The bytes of the state, which are known to be readable. Without a state they are empty.
+    fn encoded_state(&self) -> Result<Vec<u8>, EncodingError> {
+        self.state()
+            .map_or(Ok(Vec::new()), |state| Self::encoding(|| state.encode()))
+    }
+
+    fn replied(version: u32, reply: &dyn AnyReply) -> Result<Applied<S>, EncodingError> {
+        let bytes = Self::encoding(|| reply.to_bytes())?;
+        let forms = [(version, Bytes::from(&bytes))];
+        Ok(Applied::Reply(Encoded::new(forms.into())))
+    }
+
+    fn encoding(
+        encode: impl FnOnce() -> Result<Vec<u8>, Unencodable>,
+    ) -> Result<Vec<u8>, EncodingError> {
+        let encoded = G::run(encode).map_err(EncodingError::Panicked)?;
+        Ok(encoded?)
+    }
+
+    fn state(&self) -> Option<&dyn AnyState> {
+        match &self.content {
+            Content::Live(state) => Some(&*state.0),
+            Content::Empty { .. } | Content::Unknown { .. } | Content::Panicked { .. } => None,
+        }
+    }
+
+    /// The content that `make` gives, which returns `None` for a version that this program lacks.
+    fn content_of(version: u32, make: impl FnOnce() -> Loaded) -> Content {
+        match G::run(make).map(Option::transpose) {
+            Ok(Ok(Some(state))) => Content::Live(Shared(state)),
+            Ok(Ok(None)) => Content::Unknown {
+                version,
+                misfit: None,
+            },
+            Ok(Err(error)) => Content::Unknown {
+                version,
+                misfit: Some(format!("its state does not fit: {error}")),
+            },
+            Err(Panicked { message }) => Content::Panicked { version, message },
+        }
+    }
+
+    /// The version in which a command is executed. The first command decides it, by the oldest
+    /// version that it has a form for, so that members with an older program can follow.
+    fn version_for(&self, command: &Encoded<S::Command>) -> u32 {
+        match (&self.content, command.forms.last()) {
+            (Content::Empty { version: 0 }, Some((oldest, _))) => *oldest,
+            _ => self.current_version(),
+        }
+    }
+
+    fn apply(&mut self, command: &Encoded<S::Command>) -> Applied<S> {
+        let version = self.version_for(command);
+        let Some(form) = command.form(version) else {
+            return Applied::OtherVersion(version);
+        };
+        if let Content::Empty { .. } = self.content {
+            // A read under a request id is logged, and must not decide the version.
+            if let Some(reply @ Applied::Reply(_)) = self.try_read(command) {
+                return reply;
+            }
+            let initial = command
+                .initial_states
+                .iter()
+                .find(|(of, _)| *of == version)
+                .map(|(_, bytes)| &**bytes);
+            self.content = Self::content_of(version, || load::<S>(version, initial));
+        }
+        if let Content::Live(Shared(state)) = &mut self.content {
+            let reply = G::run(|| {
+                if Arc::get_mut(state).is_none() {
+                    *state = state.copy();
+                }
+                let state = Arc::get_mut(state).expect("nobody shares a new copy");
+                state.apply(form)
+            });
+            self.content = match reply {
+                Ok(Ok(reply)) => {
+                    if let Some(fault) = &mut self.snapshot_fault {
+                        fault.commands_left = fault.commands_left.saturating_sub(1);
+                    }
+                    return Self::replied(version, &*reply).unwrap_or(Applied::ReplyLost);
+                }
+                Ok(Err(error)) => Content::Unknown {
+                    version,
+                    misfit: Some(format!("a command does not fit: {error}")),
+                },
+                Err(Panicked { message }) => Content::Panicked { version, message },
+            };
+        }
+        // The member stops before this reply can leave it.
+        Applied::OtherVersion(version)
+    }
+
+    fn upgrade(&mut self, to: u32) {
+        match &mut self.content {
+            Content::Empty { version } => *version = to.max(*version),
+            Content::Live(Shared(state)) if state.version() < to => {
+                self.content = Self::content_of(to, || upgrade::<S>(&**state, to).map(Ok));
+                self.snapshot_fault = None;
+            }
+            Content::Live(_) | Content::Unknown { .. } | Content::Panicked { .. } => {}
+        }
+    }
+}
+
+fn concatenate<'a>(parts: impl Iterator<Item = &'a Bytes>) -> Vec<u8> {
+    parts.map(|part| &**part).collect::<Vec<_>>().concat()
+}
+
+impl<S: StateMachine, G: Guard> Application for UserApplication<S, G> {
+    type Operation = Instruction<S>;
+    type Query = Instruction<S>;
+    type Reply = Applied<S>;
+    type Key = u64;
+    type Part = Bytes;
+
+    const DONE: Applied<S> = Applied::Done;
+    const CONFLICT: Applied<S> = Applied::Conflict;
+    const FORGOTTEN: Applied<S> = Applied::Forgotten;
+
+    fn execute(&mut self, instruction: &Instruction<S>) -> Applied<S> {
+        self.source.0 = None;
+        match instruction {
+            Instruction::Command(command) => self.apply(command),
+            Instruction::Upgrade(version) => {
+                self.upgrade(*version);
+                Applied::Done
+            }
+        }
+    }
+
+    fn read(&self, instruction: &Instruction<S>) -> Applied<S> {
+        match instruction {
+            Instruction::Command(command) => self.try_read(command).unwrap_or(Applied::NotARead),
+            Instruction::Upgrade(version) if *version <= self.current_version() => Applied::Done,
+            Instruction::Upgrade(_) => Applied::NotARead,
+        }
+    }
+
+    /// Encodes the whole store and cuts the bytes into parts. The sessions are included, because a
+    /// reply that is stored in a session may be larger than a message.
+    fn split(store: &Store<Self>) -> Store<Self, Parts<Self>> {
+        // Only a store that `prepare_snapshot` has refused has no encoding. `join` refuses that.
+        let mut bytes = postcard::to_allocvec(store).unwrap_or_default();
+        // A new leader continues the transfer that the old one has begun. If the two run different
+        // releases, their bytes may differ, and the hash shows that. The transfer then restarts.
+        bytes.extend(murmur3(&bytes).0.to_le_bytes());
+        let values = (0..)
+            .zip(bytes.chunks(PART_BYTES).map(Bytes::from))
+            .collect();
+        Store {
+            values,
+            ..Store::default()
+        }
+    }
+
+    fn join(parts: &Store<Self, Parts<Self>>) -> Option<Store<Self>> {
+        let bytes = concatenate(parts.values.values());
+        let (bytes, hash) = bytes.split_last_chunk()?;
+        if murmur3(bytes).0 != u64::from_le_bytes(*hash) {
+            return None;
+        }
+        let (store, rest) = postcard::take_from_bytes(bytes).ok()?;
+        rest.is_empty().then_some(store)
+    }
+
+    /// A command's digest is that of its latest form, without the version.
+    fn digest(instruction: &Instruction<S>) -> Digest {
+        match instruction {
+            Instruction::Command(command) => form_digests(command).next().unwrap_or(Digest(0)),
+            Instruction::Upgrade(_) => Digest::of(&(2_u8, instruction)),
+        }
+    }
+
+    fn kept(instruction: &Instruction<S>, reply: &Applied<S>) -> Applied<S> {
+        if let Instruction::Command(command) = instruction
+            && forms_bytes(&command.forms) <= KEPT_COMMAND_BYTES_MAX
+        {
+            Applied::Kept(Encoded::new(command.forms.clone()), Box::new(reply.clone()))
+        } else {
+            reply.clone()
+        }
+    }
+
+    /// A retry may come through another release, which encodes the command in other bytes. So the
+    /// commands are compared as values. If that is impossible, the outcome is reported as unknown.
+    /// A conflict would tell the client that its command was not executed, and to send it again.
+    fn repeat(instruction: &Instruction<S>, record: &Record<Applied<S>>) -> Applied<S> {
+        let (first, reply) = if let Applied::Kept(first, reply) = &record.reply {
+            (Some(first), &**reply)
+        } else {
+            (None, &record.reply)
+        };
+        let is_retry = match instruction {
+            Instruction::Command(command)
+                if form_digests(command).any(|digest| digest == record.digest) =>
+            {
+                Some(true)
+            }
+            Instruction::Command(command) => {
+                first.and_then(|first| G::run(|| command.equals::<S>(first)).ok()?)
+            }
+            Instruction::Upgrade(_) => Some(Self::digest(instruction) == record.digest),
+        };
+        match is_retry {
+            Some(true) => reply.clone(),
+            Some(false) => Self::CONFLICT,
+            None => Self::FORGOTTEN,
+        }
+    }
+
+    // The numbers allow for the names of fields and variants, for lengths, and for integers.
+
+    fn operation_bytes(instruction: &Instruction<S>) -> usize {
+        match instruction {
+            Instruction::Command(command) => {
+                forms_bytes(&command.forms) + forms_bytes(&command.initial_states) + 40
+            }
+            Instruction::Upgrade(_) => 20,
+        }
+    }
+
+    fn piece_bytes(piece: &Piece<Self>) -> usize {
+        match piece {
+            Piece::Value(_, part) => part.len() + 30,
+            // `split` puts the sessions into the parts.
+            Piece::Session(..) => 0,
+        }
+    }
+
+    fn prepare_snapshot(&mut self) -> bool {
+        if self
+            .snapshot_fault
+            .as_ref()
+            .is_none_or(|fault| fault.commands_left == 0)
+        {
+            self.snapshot_fault = self.encoded_state().err().map(|error| SnapshotFault {
+                reason: error.to_string(),
+                commands_left: RETRY_COMMANDS,
+            });
+        }
+        self.snapshot_fault.is_none()
+    }
+
+    fn is_upgrade(instruction: &Instruction<S>) -> bool {
+        matches!(instruction, Instruction::Upgrade(_))
+    }
+
+    fn failure(&self) -> Option<String> {
+        let version = match &self.content {
+            Content::Empty { .. } | Content::Live(_) => return None,
+            Content::Unknown {
+                misfit: Some(misfit),
+                ..
+            } => {
+                return Some(format!(
+                    "this program cannot read the cluster's data, and nothing was lost: {misfit}. \
+                     Run a program whose types fit: see \"Editing your types\" in quorate's book"
+                ));
+            }
+            Content::Unknown { version, .. } => *version,
+            Content::Panicked { version, message } => {
+                return Some(format!(
+                    "the state machine of version {version} panicked ({message}), and nothing was \
+                     lost: see \"A command that panics\" in quorate's book"
+                ));
+            }
+        };
+        let advice = if S::VERSION < version {
+            "the cluster was upgraded, so start the new program"
+        } else {
+            "keep the state machine of that version as `PREVIOUS`"
+        };
+        Some(format!(
+            "the cluster has data of version {version}, which this program of version {} cannot \
+             read, and nothing was lost: {advice}",
+            S::VERSION
+        ))
+    }
+}
+
+/// The digests of the forms of a command, the latest first.
+fn form_digests<T>(command: &Encoded<T>) -> impl Iterator<Item = Digest> {
+    command.forms.iter().map(|(_, bytes)| Digest::of(bytes))
+}
+
+/// An upper bound on the encoded size of these versions with their bytes.
+fn forms_bytes(forms: &[(u32, Bytes)]) -> usize {
+    forms.iter().map(|(_, bytes)| bytes.len() + 11).sum()
+}
+
+impl<S, G> Default for UserApplication<S, G> {
+    fn default() -> Self {
+        Self {
+            content: Content::Empty { version: 0 },
+            source: Local::default(),
+            snapshot_fault: None,
+            types: PhantomData,
+        }
+    }
+}
+
+/// The encoding of a [`Content`].
+#[derive(Serialize, Deserialize)]
+enum Stored {
+    Empty(u32),
+    Live(u32, Bytes),
+    Unknown(u32),
+}
+
+impl<S: StateMachine, G: Guard> Serialize for UserApplication<S, G> {
+    fn serialize<T: Serializer>(&self, serializer: T) -> Result<T::Ok, T::Error> {
+        if let Some((version, bytes)) = &self.source.0 {
+            return Stored::Live(*version, bytes.clone()).serialize(serializer);
+        }
+        let stored = match &self.content {
+            Content::Empty { version } => Stored::Empty(*version),
+            Content::Live(Shared(state)) => {
+                let bytes = self.encoded_state().map_err(T::Error::custom)?;
+                Stored::Live(state.version(), Bytes::from(&bytes))
+            }
+            Content::Unknown { version, .. } | Content::Panicked { version, .. } => {
+                Stored::Unknown(*version)
+            }
+        };
+        stored.serialize(serializer)
+    }
+}
+
+/// A state that this program cannot decode is no error yet, because a later record of the journal
+/// may replace it.
+impl<'de, S: StateMachine, G: Guard> Deserialize<'de> for UserApplication<S, G> {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        // Only `decode` needs the source, which takes as much memory as the state.
+        let is_by_name = deserializer.is_human_readable();
+        let mut source = None;
+        let content = match Stored::deserialize(deserializer)? {
+            Stored::Empty(version) => Content::Empty { version },
+            Stored::Live(version, bytes) => {
+                source = is_by_name.then(|| (version, bytes.clone()));
+                Self::content_of(version, || load::<S>(version, Some(&bytes)))
+            }
+            Stored::Unknown(version) => Content::Unknown {
+                version,
+                misfit: None,
+            },
+        };
+        Ok(Self {
+            content,
+            source: Local(source),
+            ..Self::default()
+        })
+    }
+}
+
+impl<S, G> Debug for UserApplication<S, G> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match &self.content {
+            Content::Live(state) => state.fmt(f),
+            Content::Empty { .. } => f.write_str("Empty"),
+            Content::Unknown { .. } | Content::Panicked { .. } => self.content.fmt(f),
+        }
+    }
+}
+
+impl<S: StateMachine> Debug for Instruction<S> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Command(command) => command.fmt(f),
+            Self::Upgrade(version) => write!(f, "upgrade to version {version}"),
+        }
+    }
+}
+
+impl Debug for Shared {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.0.fmt(f)
+    }
+}
+
+impl Ord for Shared {
+    /// Each step compares the snapshot with its former self, which must not take a pass over it.
+    fn cmp(&self, other: &Self) -> Ordering {
+        if Arc::ptr_eq(&self.0, &other.0) {
+            Ordering::Equal
+        } else {
+            self.0.compare(&*other.0)
+        }
+    }
+}
+
+impl PartialOrd for Shared {
+    fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
+        Some(self.cmp(other))
+    }
+}
+
+impl PartialEq for Shared {
+    fn eq(&self, other: &Self) -> bool {
+        self.cmp(other) == Ordering::Equal
+    }
+}
+
+impl Eq for Shared {}
+
+impl Hash for Shared {
+    fn hash<H: Hasher>(&self, hasher: &mut H) {
+        self.0.hash_into(hasher);
+    }
+}
+
+impl<T> Ord for Local<T> {
+    fn cmp(&self, _: &Self) -> Ordering {
+        Ordering::Equal
+    }
+}
+
+impl<T> PartialOrd for Local<T> {
+    fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
+        Some(self.cmp(other))
+    }
+}
+
+impl<T> PartialEq for Local<T> {
+    fn eq(&self, _: &Self) -> bool {
+        true
+    }
+}
+
+impl<T> Eq for Local<T> {}
+
+impl<T> Hash for Local<T> {
+    fn hash<H: Hasher>(&self, _: &mut H) {}
+}
+
+/// A user's state in a snapshot, which the journal stores through `encode` and `decode`.
+#[cfg(test)]
+mod tests {
+    use std::collections::HashMap;
+
+    use quorate_machine::encoding::{decode, encode};
+    use quorate_machine::{Data, state};
+
+    use super::*;
+
+    /// Like an `im::HashMap`, this is ordered and hashed in the order of its iteration, which
+    /// differs between equal values.
+    #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+    struct Counts(HashMap<u32, u32>);
+
+    impl Ord for Counts {
+        fn cmp(&self, other: &Self) -> Ordering {
+            self.0.iter().cmp(&other.0)
+        }
+    }
+
+    impl PartialOrd for Counts {
+        fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
+            Some(self.cmp(other))
+        }
+    }
+
+    impl Hash for Counts {
+        fn hash<H: Hasher>(&self, hasher: &mut H) {
+            self.0.iter().for_each(|entry| entry.hash(hasher));
+        }
+    }
+
+    impl Data for Counts {}
+
+    impl StateMachine for Counts {
+        type Command = u32;
+        type Reply = ();
+
+        fn apply(&mut self, key: u32) {
+            *self.0.entry(key).or_default() += 1;
+        }
+    }
+
+    state! {
+        #[derive(Default)] struct Sum { sum: u32 }
+        #[derive(Default)] struct SumAndLast { sum: u32, last: Option<u32> }
+    }
+
+    impl StateMachine for Sum {
+        type Command = u32;
+        type Reply = ();
+
+        fn apply(&mut self, term: u32) {
+            self.sum += term;
+        }
+    }
+
+    impl StateMachine for SumAndLast {
+        type Command = u32;
+        type Reply = ();
+
+        fn apply(&mut self, term: u32) {
+            self.sum += term;
+            self.last = Some(term);
+        }
+    }
+
+    fn execute<S: StateMachine<Command = u32>>(member: &mut UserApplication<S>, command: u32) {
+        let encoded = Encoded::command::<S>(&command).unwrap();
+        member.execute(&Instruction::Command(encoded));
+    }
+
+    fn after<S: StateMachine<Command = u32>>(
+        commands: impl IntoIterator<Item = u32>,
+    ) -> UserApplication<S> {
+        let mut member = UserApplication::default();
+        for command in commands {
+            execute(&mut member, command);
+        }
+        member
+    }
+
+    fn restarted<Old: StateMachine, New: StateMachine>(
+        member: &UserApplication<Old>,
+    ) -> UserApplication<New> {
+        decode(&encode(member).unwrap()).unwrap()
+    }
+
+    #[test]
+    fn members_with_a_hash_map_agree_and_can_restart() {
+        for count in [8, 800] {
+            let one = after::<Counts>(0..count);
+            let other = after::<Counts>(0..count);
+            assert_eq!(one, other);
+            assert_eq!(restarted(&one), other);
+        }
+    }
+
+    #[test]
+    fn a_snapshot_is_read_after_a_harmless_edit_and_then_follows_its_commands() {
+        let mut member: UserApplication<SumAndLast> = restarted(&after::<Sum>([1, 2]));
+        assert_eq!(member.get(), Some(&SumAndLast { sum: 3, last: None }));
+        execute(&mut member, 4);
+        assert_eq!(restarted(&member), after::<SumAndLast>([1, 2, 4]));
+    }
+
+    #[test]
+    fn a_snapshot_that_would_lose_a_zero_stops_the_member() {
+        let member: UserApplication<Sum> = restarted(&after::<SumAndLast>([0]));
+        assert!(member.failure().unwrap().contains("`last`"));
+    }
+}

@@ -1,0 +1,192 @@
+//! A machine that does what its requests tell it to do, and reports its other inputs.
+
+use std::ops::Range;
+use std::time::Duration;
+
+use quorate_machine::protocol::{Answer, CallIds, Calls};
+use quorate_machine::{CallId, Machine, NodeId, Outbox, State, Value};
+use quorate_udp::Deployment;
+use serde::{Deserialize, Serialize};
+
+use crate::{harness, ms};
+
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub(crate) struct ScriptedMachine;
+
+pub(crate) fn deployment() -> Deployment<ScriptedMachine> {
+    Deployment::machine("scripted", |_, _| ScriptedMachine)
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+pub(crate) enum Action {
+    Store(u64),
+    Send(NodeId, Message),
+    /// Sets a timer, whose name is also its shortest delay in milliseconds.
+    SetTimer(u64),
+    CancelTimer(u64),
+    /// Gives the first of these answers to the request's first attempt, and so on.
+    Answer(Vec<Answer<()>>),
+    /// Lets this many milliseconds pass.
+    Take(u64),
+    Choose,
+    Panic,
+    BreakInvariant,
+    NeedRemedy,
+    /// From now on, each check of the invariant takes a millisecond.
+    SlowInvariant,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+pub(crate) enum Message {
+    Text(String),
+    /// `Some(())` does not survive its encoding.
+    Lossy(Option<()>),
+}
+
+pub(crate) fn send(to: u64, text: &str) -> Action {
+    Action::Send(NodeId(to), Message::Text(text.into()))
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+pub(crate) struct Call {
+    pub(crate) id: Option<CallId>,
+    pub(crate) request_id: (u64, u64),
+    pub(crate) actions: Vec<Action>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+pub(crate) enum Event {
+    Answered(CallId, Answer<()>),
+    Received(NodeId, Message),
+    Fired(u64),
+    Chose(usize),
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+pub(crate) struct Volatile {
+    /// Every client request so far, with its repetitions.
+    pub(crate) calls: Vec<Call>,
+}
+
+impl Volatile {
+    fn was_told(&self, action: &Action) -> bool {
+        self.calls.iter().any(|call| call.actions.contains(action))
+    }
+}
+
+impl Machine for ScriptedMachine {
+    type Call = Call;
+    type Message = Message;
+    type Timer = u64;
+    type Event = Event;
+    type Durable = u64;
+    type Volatile = Volatile;
+
+    fn boot(&self, _: &mut u64, _: &mut Outbox<Self>) -> Volatile {
+        Volatile::default()
+    }
+
+    fn on_call(&self, state: &mut State<Self>, call: Call, out: &mut Outbox<Self>) {
+        let attempt = state
+            .volatile
+            .calls
+            .iter()
+            .filter(|earlier| **earlier == call)
+            .count();
+        state.volatile.calls.push(call.clone());
+        for action in call.actions {
+            match action {
+                Action::Store(value) => state.durable = value,
+                Action::Send(to, message) => out.send(to, message),
+                Action::SetTimer(timer) => out.set_timer(timer),
+                Action::CancelTimer(timer) => out.cancel_timer(timer),
+                Action::Answer(answers) => {
+                    let answer = answers[attempt.min(answers.len() - 1)].clone();
+                    out.emit(Event::Answered(call.id.unwrap(), answer));
+                }
+                Action::Take(time) => harness::pass(ms(time)),
+                Action::Choose => {
+                    let outcome = out.choose(1_000_000);
+                    out.emit(Event::Chose(outcome));
+                }
+                Action::Panic => panic!("told to panic"),
+                Action::BreakInvariant | Action::NeedRemedy | Action::SlowInvariant => {}
+            }
+        }
+    }
+
+    fn on_message(
+        &self,
+        _: &mut State<Self>,
+        from: NodeId,
+        message: Message,
+        out: &mut Outbox<Self>,
+    ) {
+        out.emit(Event::Received(from, message));
+    }
+
+    /// Each timer cancels the one with ten times its delay.
+    fn on_timer(&self, _: &mut State<Self>, timer: u64, out: &mut Outbox<Self>) {
+        out.cancel_timer(timer * 10);
+        out.emit(Event::Fired(timer));
+    }
+
+    fn delay(&self, timer: &u64) -> Range<Duration> {
+        ms(*timer)..ms(timer * 2)
+    }
+
+    fn holds(&self, state: &State<Self>) -> bool {
+        if state.volatile.was_told(&Action::SlowInvariant) {
+            harness::pass(ms(1));
+        }
+        !state.volatile.was_told(&Action::BreakInvariant)
+    }
+
+    fn remedy(&self, state: &State<Self>) -> Option<String> {
+        state
+            .volatile
+            .was_told(&Action::NeedRemedy)
+            .then(|| "upgrade".into())
+    }
+
+    fn call_id(call: &Call) -> Option<CallId> {
+        call.id
+    }
+
+    fn answered(event: &Event) -> Option<(CallId, Answer<()>)> {
+        let Event::Answered(id, answer) = event else {
+            return None;
+        };
+        Some((*id, answer.clone()))
+    }
+}
+
+impl Calls for ScriptedMachine {
+    type Request = Vec<Action>;
+    type Reply = ();
+
+    fn call(&self, _: &State<Self>, ids: CallIds, actions: Vec<Action>) -> Call {
+        Call {
+            id: Some(ids.call),
+            request_id: (ids.client, ids.serial),
+            actions,
+        }
+    }
+
+    fn answer(event: Event) -> Answer<()> {
+        Self::answered(&event).unwrap().1
+    }
+
+    /// A client request is repeated if it has several answers.
+    fn is_retryable(&self, call: &Call) -> bool {
+        matches!(&call.actions[..], [Action::Answer(answers), ..] if answers.len() > 1)
+    }
+}
+
+pub(crate) fn reply() -> Action {
+    Action::Answer(vec![Answer::Reply(())])
+}
+
+pub(crate) fn encoded(value: &impl Value) -> Vec<u8> {
+    quorate_machine::encoding::encode(value).unwrap()
+}

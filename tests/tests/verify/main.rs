@@ -1,0 +1,487 @@
+//! Every check of the registry as a test of its own: `cargo test raft`,
+//! `cargo test raft -- --ignored`.
+//!
+//! - A model must be exhausted with every property kept, in exactly the number of states that
+//!   `models/counts.json` gives.
+//! - A seeded bug must violate its property in exactly the number of steps given there, and its
+//!   file in `traces/` must be such a trace.
+//! - The reductions that the models use must pass their soundness checks, and an audit in each
+//!   model.
+//! - The correct code must pass the trace of each seeded bug: see [`twins`].
+//! - stateright must verify each model that it can exhaust, and confirm the seeded bugs: see
+//!   [`second_opinion`].
+//! - Each pair of features of full Raft must share a model: see [`deployed`].
+//! - A model must recover, also after one more failure, or the book must say why not.
+//! - Each specification must be proved, and models must refine it: see [`proofs`].
+//! - Each specification must be unsafe with its protocol's classic mistake: see [`mistakes`].
+//! - The tables of the documents must be those of the registry.
+//! - What the book copies from the headers of source files must be up to date: see [`headers`].
+//!
+//! A run shows its [`progress`], and if it passes, it ends with a [`summary`] of what it has shown.
+//!
+//! With `BLESS=1` in the environment, the tests write their counts, traces and tables instead of
+//! comparing them. Read the difference before you commit it.
+//!
+//! A plain `cargo test` runs the checks that [`selection`] chooses. The others are ignored tests,
+//! as are the soundness checks and the audits, and `cargo test -- --ignored` runs those. `BLESS=1`
+//! searches the checks of both commands. `DEEP=1` runs everything, and the models that take minutes
+//! each.
+
+mod chapter;
+mod counts;
+mod deployed;
+mod graft;
+mod headers;
+mod mistakes;
+mod overview;
+mod partitions;
+mod progress;
+mod proofs;
+mod rows;
+mod second_opinion;
+mod selection;
+mod summary;
+mod tables;
+mod transitions;
+mod twins;
+
+use std::collections::BTreeSet;
+use std::env;
+use std::fmt::Write as _;
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::process::ExitCode;
+use std::sync::{Arc, Mutex};
+
+use libtest_mimic::{Arguments, Failed, Trial};
+use quorate_checker::check::{Check, Counts, Depth, Settings, Suite};
+use quorate_checker::property::Kind;
+use quorate_checker::saved_trace;
+use quorate_checker::tooling::record;
+use quorate_checker::trace::{self, Source};
+use quorate_papers_models::counts::Table;
+use quorate_workspace_tests::repository::root;
+use similar::TextDiff;
+
+use progress::trial;
+use transitions::Transitions;
+
+/// The allocator of `cargo model`. Searches make and drop many small values.
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+
+fn main() -> ExitCode {
+    trace::set_program("cargo model");
+    let arguments = Arguments::from_args();
+    let transitions = match Table::read()
+        .map_err(Into::into)
+        .and_then(|_| Transitions::read())
+    {
+        Ok(transitions) => transitions,
+        Err(error) => {
+            eprintln!("error: {error}");
+            return ExitCode::FAILURE;
+        }
+    };
+    let registry = Arc::new(suites());
+    let searched: Vec<_> = registry.iter().map(selection::searched).collect();
+    let mut tests = deployed::tests();
+    tests.extend(proofs::tests(&registry));
+    tests.extend(mistakes::tests());
+    for (at, searched) in searched.iter().enumerate() {
+        tests.extend(tests_of(&registry, at, searched));
+    }
+    if is_set("BLESS") {
+        return bless(&arguments, tests);
+    }
+    // The following tests read the stored traces, so they cannot run while `BLESS` writes those.
+    tests.extend(twins::tests(&registry));
+    let measurements = transitions::measurements(&registry).into_iter();
+    tests.extend(measurements.map(|measurement| long_if(true, measurement)));
+    let first = [
+        documents(&registry),
+        vec![chapter::test(&registry)],
+        second_opinion::tests(&registry, &searched, &transitions),
+    ];
+    let tests: Vec<Trial> = first.into_iter().flatten().chain(tests).collect();
+    let (tests, left_out) = without_ignored(&arguments, tests);
+    let names = |tests: &[Trial]| {
+        let wanted = tests.iter().filter(|test| !arguments.is_filtered_out(test));
+        wanted.map(|test| test.name().to_owned()).collect()
+    };
+    let passed = names(&tests);
+    let conclusion = progress::run(&arguments, &registry, tests);
+    if !arguments.list && !conclusion.has_failed() {
+        print!("{}", summary::of(&registry, &passed, &names(&left_out)));
+    }
+    conclusion.exit_code()
+}
+
+/// Separates the tests that this run would ignore, so that it does not print a line for each.
+fn without_ignored(arguments: &Arguments, tests: Vec<Trial>) -> (Vec<Trial>, Vec<Trial>) {
+    tests
+        .into_iter()
+        .partition(|test| !arguments.is_ignored(test))
+}
+
+/// Leaves a test to `cargo test -- --ignored`, if `is_long` is true.
+fn long_if(is_long: bool, test: Trial) -> Trial {
+    test.with_ignored_flag(is_long && !is_set("DEEP"))
+}
+
+/// Runs the checks, and then writes the other generated files from what those have written.
+fn bless(arguments: &Arguments, checks: Vec<Trial>) -> ExitCode {
+    let (checks, _) = without_ignored(arguments, checks);
+    let checked = libtest_mimic::run(arguments, checks);
+    let table = Table::read().expect("the checks have written a valid table");
+    let repinned = Arc::new(suites().into_iter().map(|suite| table.pin(suite)).collect());
+    let measured = libtest_mimic::run(arguments, transitions::measurements(&repinned));
+    // Any count may appear in several tables, so all of them are written, whatever the filter.
+    let all = Arguments {
+        filter: None,
+        ..arguments.clone()
+    };
+    let written = libtest_mimic::run(&all, documents(&repinned));
+    if checked.has_failed() || measured.has_failed() {
+        return ExitCode::FAILURE;
+    }
+    written.exit_code()
+}
+
+/// The name of the suite that has the refuted cells of the CAP matrix.
+const MATRIX: &str = "matrix";
+
+/// Every protocol and the CAP matrix, with their stored counts.
+fn suites() -> Vec<Suite> {
+    let mut suites = quorate_models::registry();
+    suites.push(quorate_models::cap_matrix());
+    suites
+}
+
+fn is_set(variable: &str) -> bool {
+    env::var_os(variable).is_some()
+}
+
+/// Compares a file with what it should be, or writes it.
+fn compare(path: &Path, expected: &str) -> Result<(), Failed> {
+    let kept = fs::read_to_string(path).unwrap_or_default();
+    if kept == expected {
+        return Ok(());
+    }
+    if is_set("BLESS") {
+        let folder = path.parent().ok_or("a file has a folder")?;
+        fs::create_dir_all(folder)?;
+        fs::write(path, expected)?;
+        return Ok(());
+    }
+    let path = path.display();
+    let lines = TextDiff::from_lines(kept.as_str(), expected);
+    let difference = lines
+        .unified_diff()
+        .context_radius(1)
+        .header("kept", "found")
+        .to_string();
+    Err(format!("{path} differs; if it should, BLESS=1 writes it.\n{difference}").into())
+}
+
+/// The ending of the name of a search whose result is stored, such as the trace of a seeded bug. By
+/// this ending, `.ci/run` leaves these searches to its stage `seeded-bugs`.
+const SEARCHED_AGAIN: &str = " searched again";
+
+/// The tests of one protocol. `searched` has the checks that a plain `cargo test` searches.
+fn tests_of(registry: &Arc<Vec<Suite>>, at: usize, searched: &BTreeSet<String>) -> Vec<Trial> {
+    let protocol = &registry[at];
+    let mut tests = Vec::new();
+    for (place, check) in protocol.checks().enumerate() {
+        if check.depth == Depth::Deep && !is_set("DEEP") {
+            continue;
+        }
+        if place < protocol.models.len() {
+            let name = format!("{}::{} audited", protocol.name, check.name());
+            let shared = Arc::clone(registry);
+            let audit = trial(name, move || {
+                let states = if is_set("DEEP") {
+                    3_000_000
+                } else {
+                    quorate_models::AUDITED_STATES
+                };
+                shared[at].models[place].audit(states)?;
+                Ok(())
+            });
+            tests.push(long_if(true, audit));
+        }
+        let mut name = format!("{}::{}", protocol.name, check.name());
+        let is_long = !searched.contains(&check.name()) && !is_set("BLESS");
+        if is_long && place >= protocol.models.len() {
+            let shared = Arc::clone(registry);
+            let replayed = format!("{name} replayed");
+            tests.push(trial(replayed, move || replay(&shared[at], place)));
+            name += SEARCHED_AGAIN;
+        }
+        let shared = Arc::clone(registry);
+        let search = trial(name, move || run(&shared[at], place));
+        tests.push(long_if(is_long, search));
+    }
+    for (place, check) in protocol.soundness_checks.iter().enumerate() {
+        let name = format!("{}::soundness check: {}", protocol.name, check.name);
+        let shared = Arc::clone(registry);
+        let test = trial(name, move || Ok(shared[at].soundness_checks[place].run()?));
+        tests.push(long_if(true, test));
+    }
+    tests
+}
+
+fn run(protocol: &Suite, place: usize) -> Result<(), Failed> {
+    let check = protocol.checks().nth(place).ok_or("a check")?;
+    // As in `cargo model check`, where all checks share the samples. The audits test more of them.
+    let settings = Settings::one_of(usize::MAX);
+    let (report, found) = check.recount(protocol.name, &settings)?;
+    let trace = report.trace.unwrap_or_default();
+    if let Some(mismatch) = report.mismatch {
+        return Err(format!("{mismatch}\n{trace}").into());
+    }
+    counts::compare_line(protocol.name, check, found)?;
+    if let Counts::Trace { steps } = found {
+        let file = trace_of(protocol, &report.model);
+        let kept = kept_trace(protocol.name, check, &file, steps);
+        compare(&file, &kept.unwrap_or(trace))?;
+    }
+    Ok(())
+}
+
+/// Takes the steps of a seeded bug's stored trace, which must lead to the violation.
+fn replay(protocol: &Suite, place: usize) -> Result<(), Failed> {
+    let check = protocol.checks().nth(place).ok_or("a check")?;
+    let Some(Counts::Trace { steps }) = check.counts() else {
+        return Err("a seeded bug needs the length of its trace: BLESS=1 writes it".into());
+    };
+    let file = trace_of(protocol, &check.name());
+    let kept = kept_trace(protocol.name, check, &file, steps).ok_or(format!(
+        "{} leads to no violation in {steps} steps; if it should not, BLESS=1 searches again",
+        file.display()
+    ))?;
+    compare(&file, &kept)
+}
+
+/// Prints the trace that is stored in `file` anew, if its steps still lead to the violation and no
+/// trace is shorter. It is preferred to the trace that the search has just found, so that a change
+/// rewrites only the traces that it makes wrong.
+fn kept_trace(protocol: &str, check: &Check, file: &Path, shortest: usize) -> Option<String> {
+    let model = check.model();
+    let property = model.properties().first()?.name;
+    let path = saved_trace::follow(&model, property, &fs::read_to_string(file).ok()?)?;
+    (path.len() == shortest).then(|| trace::page(protocol, &model, property, &path, Source::Search))
+}
+
+fn trace_of(protocol: &Suite, bug: &str) -> PathBuf {
+    let folder = root().join("tests/traces").join(protocol.name);
+    folder.join(format!("{bug}.txt"))
+}
+
+/// The tests of what is written of the registry.
+fn documents(registry: &Arc<Vec<Suite>>) -> Vec<Trial> {
+    let mut tests = Vec::new();
+    let shared = Arc::clone(registry);
+    tests.push(trial(
+        "documents::every check has counts, and all counts have a check",
+        move || counts::match_the_checks(&shared),
+    ));
+    let shared = Arc::clone(registry);
+    tests.push(trial(
+        "documents::every model has been measured for stateright",
+        move || transitions::match_the_models(&shared),
+    ));
+    let shared = Arc::clone(registry);
+    tests.push(trial(
+        "documents::the list of larger models names only models",
+        move || selection::larger_models_exist(&shared),
+    ));
+    let shared = Arc::clone(registry);
+    tests.push(trial(
+        "documents::every trace has a seeded bug",
+        move || every_trace_has_a_bug(&shared),
+    ));
+    let shared = Arc::clone(registry);
+    tests.push(trial(
+        "documents::every model recovers, or says why not",
+        move || every_model_recovers(&shared),
+    ));
+    let shared = Arc::clone(registry);
+    tests.push(trial(
+        "documents::every protocol tolerates permanent partitions, or says why not",
+        move || between(&root().join(PARTITIONS_PAGE), &partitions::table(&shared)?),
+    ));
+    let shared = Arc::clone(registry);
+    tests.push(trial(
+        "documents::the seeded bugs that refinement catches",
+        move || between(&root().join(EVIDENCE_PAGE), &proofs::evidence(&shared)?),
+    ));
+    let shared = Arc::clone(registry);
+    tests.push(trial("documents::README.md", move || {
+        between(&root().join("README.md"), &overview::protocols(&shared)?)
+    }));
+    tests.push(trial("documents::the specifications", || {
+        between(&root().join(PROOFS_PAGE), &overview::proved()?)
+    }));
+    tests.extend(pages_of_protocols(registry));
+    let shared = Arc::clone(registry);
+    tests.push(trial("documents::tests/deep/README.md", move || {
+        let folder = root().join("tests/deep");
+        let runs = record::read(&folder.join("runs.json"))?;
+        tables::require_commits(&runs)?;
+        tables::require_checks(&shared, &runs)?;
+        between(&folder.join("README.md"), &tables::deep(&shared, &runs))
+    }));
+    tests
+}
+
+/// The tests of the pages that describe the checks of each protocol.
+fn pages_of_protocols(registry: &Arc<Vec<Suite>>) -> Vec<Trial> {
+    let shared = Arc::clone(registry);
+    let mut tests = vec![trial(format!("documents::{COUNTS_PAGE}"), move || {
+        let table = tables::summary(&shared, &Transitions::read()?);
+        between(&root().join(COUNTS_PAGE), &table)
+    })];
+    tests.push(trial(
+        "documents::the headers that the book copies",
+        pages_have_current_headers,
+    ));
+    for protocol in registry.iter() {
+        if overview::quotes_properties(protocol.name) {
+            let name = protocol.name;
+            let page = root().join(format!("src/book/protocols/{name}.md"));
+            tests.push(trial(
+                format!("documents::the properties of {name}"),
+                move || after_line(&page, BEGIN_PROPERTIES, &overview::quoted_properties(name)),
+            ));
+        }
+    }
+    tests
+}
+
+/// Compares the text that the pages of protocols copy from source files with those files' headers.
+fn pages_have_current_headers() -> Result<(), Failed> {
+    let _guard = PAGE_LOCK.lock()?;
+    for file in fs::read_dir(root().join(PROTOCOLS_FOLDER))? {
+        let file = file?;
+        let path = file.path();
+        if path.extension().is_some_and(|kind| kind == "md") {
+            let page = format!("{PROTOCOLS_FOLDER}/{}", file.file_name().to_string_lossy());
+            let text = fs::read_to_string(&path)?;
+            compare(&path, &headers::regenerate(&root(), &page, &text)?)?;
+        }
+    }
+    Ok(())
+}
+
+fn every_trace_has_a_bug(registry: &[Suite]) -> Result<(), Failed> {
+    let mut expected = BTreeSet::new();
+    for protocol in registry {
+        let bugs = protocol.bugs.iter();
+        expected.extend(bugs.map(|bug| trace_of(protocol, &bug.name())));
+    }
+    for folder in fs::read_dir(root().join("tests/traces"))? {
+        let folder = folder?.path();
+        if !folder.is_dir() {
+            continue;
+        }
+        for file in fs::read_dir(&folder)? {
+            let file = file?.path();
+            if !expected.contains(&file) {
+                return Err(format!("{} is of no seeded bug: remove it", file.display()).into());
+            }
+        }
+    }
+    Ok(())
+}
+
+/// Compares the checks of liveness that models lack with the table of exceptions, in both
+/// directions.
+fn every_model_recovers(registry: &[Suite]) -> Result<(), Failed> {
+    let text = fs::read_to_string(root().join(LIVENESS_PAGE))?;
+    let table = text
+        .lines()
+        .skip_while(|line| *line != "| models | ask for no | because |");
+    let mut listed = Vec::new();
+    for row in table.skip(2).take_while(|line| line.starts_with('|')) {
+        let ["", models, lack, _, ""] = row.split('|').map(str::trim).collect::<Vec<_>>()[..]
+        else {
+            return Err(format!("expected three columns: {row}").into());
+        };
+        listed.extend(
+            models
+                .split(", ")
+                .map(|pattern| (pattern.trim_matches('`'), lack)),
+        );
+    }
+    let mut unused: BTreeSet<_> = listed.iter().collect();
+    let mut wrong = String::new();
+    for protocol in registry {
+        for check in &protocol.models {
+            let model = check.model();
+            let name = format!("{}/{}", protocol.name, model.name());
+            let properties = || model.properties().iter();
+            let lack = if properties().any(|property| !property.failures().is_empty()) {
+                None
+            } else if properties().any(|property| matches!(property.kind, Kind::Recovers { .. })) {
+                (model.len() != 2).then_some("further failure")
+            } else {
+                Some("liveness")
+            };
+            let row = listed
+                .iter()
+                .filter(|_| lack.is_some())
+                .find(|(pattern, _)| {
+                    *pattern == name
+                        || pattern
+                            .strip_suffix('*')
+                            .is_some_and(|start| name.starts_with(start))
+                });
+            unused.retain(|other| Some(*other) != row);
+            let excused = row.map(|(_, lack)| *lack);
+            if lack != excused {
+                let _ = writeln!(
+                    wrong,
+                    "{name} lacks {lack:?}, and {LIVENESS_PAGE} says {excused:?}"
+                );
+            }
+        }
+    }
+    for (pattern, _) in unused {
+        let _ = writeln!(wrong, "{pattern} in {LIVENESS_PAGE} is no model");
+    }
+    if wrong.is_empty() {
+        Ok(())
+    } else {
+        Err(wrong.into())
+    }
+}
+
+const COUNTS_PAGE: &str = "src/book/protocols/counts.md";
+const PARTITIONS_PAGE: &str = "src/book/concepts/partitions.md";
+const EVIDENCE_PAGE: &str = "src/book/proofs/seeded-bugs.md";
+const LIVENESS_PAGE: &str = "src/book/concepts/liveness.md";
+const PROOFS_PAGE: &str = "src/book/proofs/specifications.md";
+const PROTOCOLS_FOLDER: &str = "src/book/protocols";
+
+const BEGIN: &str = "<!-- the registry: BLESS=1 cargo test documents -->\n";
+const BEGIN_PROPERTIES: &str = "<!-- the properties: BLESS=1 cargo test documents -->\n";
+const END: &str = "<!-- end -->";
+
+/// Held while a page is read and written, since two tests may write different parts of one page.
+static PAGE_LOCK: Mutex<()> = Mutex::new(());
+
+/// Compares what stands in a file between the lines [`BEGIN`] and [`END`].
+fn between(path: &Path, expected: &str) -> Result<(), Failed> {
+    after_line(path, BEGIN, expected)
+}
+
+/// Compares what stands in a file between the line `begin` and the next [`END`].
+fn after_line(path: &Path, begin: &str, expected: &str) -> Result<(), Failed> {
+    let _guard = PAGE_LOCK.lock()?;
+    let text = fs::read_to_string(path)?;
+    let missing = || format!("{} lacks the line {begin}", path.display());
+    let (before, rest) = text.split_once(begin).ok_or_else(missing)?;
+    let (_, after) = rest.split_once(END).ok_or_else(missing)?;
+    compare(path, &format!("{before}{begin}{expected}{END}{after}"))
+}

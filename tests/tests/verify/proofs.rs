@@ -1,0 +1,311 @@
+//! The checks of specifications: each is proved, the models of its protocols refine it, each of
+//! its actions is taken, and seeded bugs leave it.
+//!
+//! `.ci/run proofs` also removes each guard, and has z3 confirm each obligation.
+
+use std::collections::BTreeMap;
+use std::fmt::Write as _;
+use std::fs;
+use std::sync::Arc;
+
+use libtest_mimic::{Failed, Trial};
+use quorate_checker::check::{Check, Depth, Expected, Suite};
+use quorate_checker::engine::{Options, ignore_progress, search};
+use quorate_checker::refinement::REFINES;
+use quorate_checker::state::FailureKind;
+use quorate_checker::{saved_trace, simulation};
+use quorate_machine::{NodeId, NodeSet};
+use quorate_models::consensus::raft::abstraction::{CHANGING_VOTERS, RaftAbstraction, Voters};
+use quorate_models::{simulations, specifications};
+use quorate_protocols::consensus::raft::Raft;
+use quorate_prover::cli::BuiltIn;
+use quorate_prover::{Verdict, pair};
+
+use super::progress::trial;
+use super::second_opinion::violates_safety;
+use super::trace_of;
+
+/// The most states of one model in which an action is looked for.
+const STATES_MAX: usize = 100_000;
+/// The most runs of a simulation in which an action is looked for.
+const SEEDS_MAX: u64 = 100;
+/// The actions that a specification has only for other people's implementations. The suite
+/// `conform` has a log that takes them.
+const FOREIGN_ACTIONS: [(&str, &str); 2] = [("raft", "truncate"), ("raft", "rewind")];
+
+pub(super) fn tests(registry: &Arc<Vec<Suite>>) -> Vec<Trial> {
+    let mut tests = Vec::new();
+    for built_in in specifications() {
+        let name = built_in.specification.name();
+        tests.push(trial(format!("proofs::{name} is proved"), move || {
+            let report = built_in.specification.prove_once()?;
+            if report.verdict() == Verdict::Proved {
+                Ok(())
+            } else {
+                Err(report.to_string().into())
+            }
+        }));
+        let shared = Arc::clone(registry);
+        tests.push(trial(
+            format!("proofs::each action of {name} is taken"),
+            move || each_action_is_taken(&shared, built_in),
+        ));
+    }
+    let shared = Arc::clone(registry);
+    tests.push(trial(
+        "proofs::every model refines, or says why not",
+        move || every_model_refines(&shared),
+    ));
+    tests.push(trial(
+        "proofs::the quorums of neighbouring members of raft meet",
+        quorums_of_raft_meet,
+    ));
+    tests
+}
+
+/// The protocols that have a specification.
+fn specified(registry: &[Suite]) -> impl Iterator<Item = &Suite> {
+    let all = specifications();
+    let is_specified = move |name| {
+        all.iter()
+            .any(|built_in| built_in.protocols.contains(&name))
+    };
+    registry
+        .iter()
+        .filter(move |suite| is_specified(suite.name))
+}
+
+fn every_model_refines(registry: &[Suite]) -> Result<(), Failed> {
+    let mut silent = Vec::new();
+    for protocol in specified(registry) {
+        for model in protocol.models.iter().map(Check::model) {
+            if model
+                .refined_specification()
+                .or(model.broken_assumption())
+                .is_none()
+            {
+                silent.push(format!("{}/{}", protocol.name, model.name()));
+            }
+        }
+    }
+    if silent.is_empty() {
+        return Ok(());
+    }
+    Err(format!(
+        "add `refines` or `outside_specification` to {}",
+        silent.join(", ")
+    )
+    .into())
+}
+
+/// Searches the models of a specification, the smallest first, until each action has been needed.
+/// The simulation has to supply an action that takes too long to reach for any model. This is the
+/// test that `Refinement::allow_untaken_actions` asks for.
+fn each_action_is_taken(registry: &[Suite], built_in: BuiltIn) -> Result<(), Failed> {
+    let specification = built_in.specification;
+    let protocols = registry
+        .iter()
+        .filter(|suite| built_in.protocols.contains(&suite.name));
+    let mut checks: Vec<&Check> = protocols
+        .flat_map(|suite| &suite.models)
+        .filter(|check| check.depth == Depth::Default)
+        .collect();
+    checks.sort_by_key(|check| match check.expected {
+        Expected::Holds(size) => size.states(),
+        Expected::Unpinned | Expected::Violates { .. } => usize::MAX,
+    });
+    let mut models = checks
+        .iter()
+        .filter_map(|check| check.model_with_only(REFINES.name))
+        .filter(|model| {
+            let mut names = model
+                .refined_specification()
+                .unwrap_or_default()
+                .split(" and ");
+            names.any(|name| name == specification.name())
+        });
+    let subjects = simulations()
+        .into_iter()
+        .filter(|subject| built_in.protocols.contains(&subject.name()));
+    let plans: Vec<_> = subjects
+        .map(|subject| subject.plan(simulation::Options::default()))
+        .collect();
+    let mut runs = (0..SEEDS_MAX).flat_map(|seed| plans.iter().map(move |plan| (plan, seed)));
+    loop {
+        let mut untaken = specification.untaken_actions()?;
+        untaken.retain(|action| !FOREIGN_ACTIONS.contains(&(specification.name(), action)));
+        if untaken.is_empty() {
+            return Ok(());
+        }
+        let Some(model) = models.next() else {
+            let (plan, seed) = runs
+                .next()
+                .ok_or_else(|| format!("no model and no run needs {untaken:?}"))?;
+            plan.run(seed).map_err(|failure| failure.to_string())?;
+            continue;
+        };
+        let options = Options {
+            states_max: Some(STATES_MAX),
+            samples: 0,
+            ..Options::default()
+        };
+        search(&model, options, &mut ignore_progress);
+    }
+}
+
+/// Tests the axiom of `raft-members.spec` on all pairs of configurations of four nodes, joint or
+/// not. The simulator's tests do the same for one configuration of each size up to 64.
+fn quorums_of_raft_meet() -> Result<(), Failed> {
+    let nodes = NodeSet::first(4);
+    let abstraction = RaftAbstraction::new(&Raft::new(NodeId(0), nodes, 0), Voters::Changing);
+    let joint = |outgoing| (1..16).map(move |voters| pair(outgoing, voters));
+    let samples: Vec<_> = (0..16).flat_map(joint).collect();
+    Ok(CHANGING_VOTERS.check_axioms(&abstraction, nodes, &samples)?)
+}
+
+/// The number of the first step of a seeded bug's stored trace that does not refine, if one does
+/// not, and the number of all steps.
+fn first_refused(check: &Check, trace: &str) -> Option<(usize, usize)> {
+    let Expected::Violates { property, .. } = check.expected else {
+        return None;
+    };
+    let model = check.model_with_only(REFINES.name)?;
+    let path = saved_trace::follow(&check.model(), property, trace)?;
+    let mut state = model.initial();
+    let mut steps = 0;
+    while state.environment.failure.is_none() {
+        state = model.apply(&state, path.get(steps)?).unwrap_or(state);
+        steps += 1;
+    }
+    let kind = &state.environment.failure?.kind;
+    matches!(kind, FailureKind::Refinement(_)).then_some((steps, path.len()))
+}
+
+/// The verdict of refinement alone on the stored trace of one seeded bug.
+struct Outcome {
+    bug: String,
+    /// The property that the bug violates.
+    property: &'static str,
+    is_of_safety: bool,
+    /// True if the bug's model breaks an assumption of the specification on purpose.
+    is_outside: bool,
+    /// The first step that is refused, and the number of all steps.
+    refused: Option<(usize, usize)>,
+}
+
+fn outcomes(protocol: &Suite) -> Result<Vec<Outcome>, Failed> {
+    let mut outcomes = Vec::new();
+    for bug in &protocol.bugs {
+        let model = bug.model();
+        let trace = fs::read_to_string(trace_of(protocol, model.name())).unwrap_or_default();
+        outcomes.push(Outcome {
+            bug: bug.name(),
+            property: model.properties().first().ok_or("a property")?.name,
+            is_of_safety: violates_safety(bug),
+            is_outside: model.broken_assumption().is_some(),
+            refused: first_refused(bug, &trace),
+        });
+    }
+    Ok(outcomes)
+}
+
+/// A table with a row for each protocol that has a specification, and then a section for each. A
+/// change of an abstraction that lets a bug through changes this text.
+pub(super) fn evidence(registry: &[Suite]) -> Result<String, Failed> {
+    let mut table = String::from(
+        "\n| protocol | seeded bugs of safety | caught by refinement alone | outside the \
+         specification | the others violate |\n|---|--:|--:|--:|---|\n",
+    );
+    let mut sections = String::new();
+    for protocol in specified(registry) {
+        let outcomes = outcomes(protocol)?;
+        table += &row(protocol.name, &outcomes);
+        sections += &section(protocol, &outcomes)?;
+    }
+    Ok(table + &sections + "\n")
+}
+
+/// Divides the seeded bugs of safety into those that are caught, those that are outside the
+/// specification, and the others.
+fn row(protocol: &str, outcomes: &[Outcome]) -> String {
+    let of_safety = || outcomes.iter().filter(|outcome| outcome.is_of_safety);
+    let missed = || of_safety().filter(|outcome| outcome.refused.is_none());
+    let all = of_safety().count();
+    let caught = all - missed().count();
+    let outside = missed().filter(|outcome| outcome.is_outside).count();
+    let mut others: BTreeMap<&str, usize> = BTreeMap::new();
+    for outcome in missed().filter(|outcome| !outcome.is_outside) {
+        *others.entry(outcome.property).or_default() += 1;
+    }
+    let others = others
+        .iter()
+        .map(|(property, bugs)| format!("*{property}* ({bugs})"))
+        .collect::<Vec<_>>()
+        .join(", ");
+    format!("| [`{protocol}`](#{protocol}) | {all} | {caught} | {outside} | {others} |\n")
+}
+
+/// The models of a protocol that are outside its specification, and the outcome of each seeded bug.
+fn section(protocol: &Suite, outcomes: &[Outcome]) -> Result<String, Failed> {
+    let models: Vec<_> = protocol.models.iter().map(Check::model).collect();
+    let refining = models
+        .iter()
+        .filter(|model| model.refined_specification().is_some());
+    let mut text = format!(
+        "\n## `{}`\n\n{} of {} models have the property.\n",
+        protocol.name,
+        refining.count(),
+        models.len()
+    );
+    let outside = models
+        .iter()
+        .filter_map(|model| Some((model.broken_assumption()?, model.name())));
+    for (reason, names) in grouped(outside) {
+        writeln!(text, "In {names}, {reason}.")?;
+    }
+    let (caught, missed): (Vec<_>, Vec<_>) = outcomes
+        .iter()
+        .partition(|outcome| outcome.refused.is_some());
+    writeln!(
+        text,
+        "\nRefinement refuses {} of the {} stored traces.\n",
+        caught.len(),
+        outcomes.len()
+    )?;
+    text += "| the property that the bug violates | refused (step/steps) | not refused |\n";
+    text += "|---|---|---|\n";
+    let mut properties = Vec::new();
+    for Outcome { property, .. } in caught.iter().chain(&missed) {
+        if !properties.contains(property) {
+            properties.push(*property);
+            let refused = cell(&caught, property);
+            let others = cell(&missed, property);
+            writeln!(text, "| {property} | {refused} | {others} |")?;
+        }
+    }
+    Ok(text)
+}
+
+/// Lists those of the bugs that violate `property`.
+fn cell(outcomes: &[&Outcome], property: &str) -> String {
+    let own = outcomes
+        .iter()
+        .filter(|outcome| outcome.property == property);
+    let entries = own.map(|outcome| match outcome.refused {
+        Some((step, all)) => format!("`{}` ({step}/{all})", outcome.bug),
+        None => format!("`{}`", outcome.bug),
+    });
+    entries.collect::<Vec<_>>().join(", ")
+}
+
+/// Joins the names that have the same key, in the order in which the keys first occur.
+fn grouped<'a>(pairs: impl Iterator<Item = (&'a str, &'a str)>) -> Vec<(&'a str, String)> {
+    let mut groups: Vec<(&str, String)> = Vec::new();
+    for (key, name) in pairs {
+        match groups.iter_mut().find(|group| group.0 == key) {
+            Some((_, names)) => *names += &format!(", `{name}`"),
+            None => groups.push((key, format!("`{name}`"))),
+        }
+    }
+    groups
+}

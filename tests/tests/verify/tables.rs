@@ -1,0 +1,177 @@
+//! The tables of the documents, as the registry and the record of deep runs give them.
+
+use std::fmt::Write as _;
+
+use quorate_checker::check::{Check, Depth, Expected, Size, Suite};
+use quorate_checker::engine::Subsumed;
+use quorate_checker::tooling::record::Run;
+use quorate_checker::tooling::{DynModel, size_in_words};
+
+use super::second_opinion::violates_safety;
+use super::transitions::Transitions;
+
+/// The figures of the checks that `cargo test` and `cargo test -- --ignored` run. No deep check is
+/// among them.
+#[derive(Default)]
+struct Figures {
+    models: usize,
+    scenarios: usize,
+    subsumed_models: usize,
+    verified_models: usize,
+    bugs: usize,
+    confirmed_bugs: usize,
+}
+
+impl Figures {
+    fn of<'a>(protocols: impl IntoIterator<Item = &'a Suite>, transitions: &Transitions) -> Self {
+        let mut figures = Self::default();
+        let checks = protocols
+            .into_iter()
+            .flat_map(|protocol| protocol.checks().map(move |check| (protocol, check)))
+            .filter(|(_, check)| check.depth == Depth::Default);
+        for (protocol, check) in checks {
+            match check.expected {
+                Expected::Holds(size) => {
+                    if check.is_scenario() {
+                        figures.scenarios += 1;
+                    } else {
+                        figures.models += 1;
+                    }
+                    figures.subsumed_models += usize::from(matches!(size, Size::Subsumed(_)));
+                    figures.verified_models +=
+                        usize::from(transitions.is_verified(protocol, check));
+                }
+                Expected::Violates { .. } => {
+                    figures.bugs += 1;
+                    figures.confirmed_bugs += usize::from(violates_safety(check));
+                }
+                Expected::Unpinned => {}
+            }
+        }
+        figures
+    }
+
+    fn cells(&self) -> String {
+        format!(
+            "{} | {} | {} | {} | {} | {}",
+            self.models,
+            self.scenarios,
+            self.subsumed_models,
+            self.verified_models,
+            self.bugs,
+            self.confirmed_bugs
+        )
+    }
+}
+
+/// The numbers of models and seeded bugs of each protocol.
+pub(super) fn summary(registry: &[Suite], transitions: &Transitions) -> String {
+    let mut text = String::from(
+        "| protocol | | models | scenarios | searched by subsumption | verified by stateright \
+         | seeded bugs | bugs that stateright confirms |\n\
+         |---|---|---:|---:|---:|---:|---:|---:|\n",
+    );
+    let protocols = || registry.iter().filter(|suite| !suite.models.is_empty());
+    for protocol in protocols() {
+        let Suite { name, summary, .. } = protocol;
+        let cells = Figures::of([protocol], transitions).cells();
+        let link = format!("[`{name}`]({name}.md)");
+        let _ = writeln!(text, "| {link} | {summary} | {cells} |");
+    }
+    let all = Figures::of(protocols(), transitions);
+    text + &format!("| all | | {} |\n", all.cells())
+}
+
+fn size_of_run(run: &Run) -> Size {
+    match run.cores {
+        Some(cores) => Size::Subsumed(Subsumed {
+            cores,
+            maximal: run.states,
+        }),
+        None => Size::States {
+            unique: run.states,
+            generated: run.transitions,
+        },
+    }
+}
+
+/// True if a run is one of this check as it is pinned today.
+fn is_run_of(run: &Run, protocol: &Suite, check: &Check) -> bool {
+    let has_result = match check.expected {
+        Expected::Holds(size) => run.verdict == "PASS" && size_of_run(run) == size,
+        Expected::Violates { .. } => run.verdict == "VIOLATION",
+        Expected::Unpinned => false,
+    };
+    has_result
+        && (run.protocol.as_str(), &run.model) == (protocol.name, &check.name())
+        && run.properties == check.model().properties().len()
+}
+
+/// Requires each run to name a plain commit hash, as `--record` writes it. Whether the commit
+/// exists is not tested, since a shallow clone or an archive lacks the history.
+pub(super) fn require_commits(runs: &[Run]) -> Result<(), String> {
+    let is_hash =
+        |text: &str| text.len() >= 7 && text.chars().all(|digit| digit.is_ascii_hexdigit());
+    match runs.iter().find(|run| !is_hash(&run.commit)) {
+        Some(run) => Err(format!(
+            "the run of {}/{} names {:?}, which nobody can check out: record it again",
+            run.protocol, run.model, run.commit
+        )),
+        None => Ok(()),
+    }
+}
+
+/// Requires each run to be of a check that exists, so that a rename does not silently drop it.
+pub(super) fn require_checks(registry: &[Suite], runs: &[Run]) -> Result<(), String> {
+    let has_check = |run: &Run| {
+        registry
+            .iter()
+            .any(|protocol| protocol.name == run.protocol && protocol.check(&run.model).is_some())
+    };
+    match runs.iter().find(|run| !has_check(run)) {
+        Some(run) => Err(format!(
+            "there is no check {}/{}: rename or remove its run",
+            run.protocol, run.model
+        )),
+        None => Ok(()),
+    }
+}
+
+/// The deep checks: those with a recorded run, with its figures, and the others, without any.
+pub(super) fn deep(registry: &[Suite], runs: &[Run]) -> String {
+    let mut recorded = String::from(
+        "| check | | verdict | searched | seconds | workers | commit | date |\n\
+         |---|---|---|---:|---:|---:|---|---|\n",
+    );
+    let mut unrecorded = String::new();
+    for protocol in registry {
+        for check in protocol.checks().filter(|check| check.depth == Depth::Deep) {
+            let bounds = bounds(&check.model());
+            let head = format!("`{}/{}` | {bounds}", protocol.name, check.name());
+            let _ = match runs.iter().find(|run| is_run_of(run, protocol, check)) {
+                Some(run) => writeln!(
+                    recorded,
+                    "| {head} | {} | {} | {:.0} | {} | {} | {} |",
+                    run.verdict,
+                    size_in_words(size_of_run(run)),
+                    run.seconds,
+                    run.workers,
+                    run.commit,
+                    run.date
+                ),
+                None => writeln!(unrecorded, "| {head} |"),
+            };
+        }
+    }
+    if !unrecorded.is_empty() {
+        recorded += "\n## Without a recorded run\n\nNothing is claimed for these.\n\n";
+        recorded += &format!("| check | |\n|---|---|\n{unrecorded}");
+    }
+    recorded
+}
+
+/// The summary of a model, and below it all its bounds, as one cell of a table.
+fn bounds(model: &DynModel) -> String {
+    let bounds = model.bounds().join("; ").replace('|', "\\|");
+    format!("{}<br>*Bounds:* {bounds}", model.summary())
+}
