@@ -2,20 +2,25 @@
 //!
 //! A model is as small as its search needs it to be. A person who plays with it needs no such
 //! bounds. A playground is never searched.
+//!
+//! A *fair suffix* is the fair run, once faults end, that checks a `recovers` property. The
+//! *prefix* is the fixed sequence of steps after which a model's search starts. To *lift* a bound
+//! is to switch it off.
 
 use std::sync::Arc;
 
 use quorate_machine::NodeSet;
 
 use crate::faults::network::Network;
-use crate::nodes::node::{AnyMachine, DynNode, DiskModel};
-use crate::nodes::suspension::{Part, as_correct, without};
-use crate::properties::property::{Condition, Kind, DynProperty};
+use crate::models::DynModel;
+use crate::models::mode::Menu;
+use crate::models::mode::{Mode, Workload};
+use crate::nodes::node::{DiskModel, DynMachine, DynNode};
+use crate::nodes::variant_switches::{Part, as_correct, without};
+use crate::properties::property::{Condition, DynProperty, Kind};
 use crate::states::action::Partition;
 use crate::states::state::ModelState;
 use crate::values::value::DynValue;
-use crate::models::DynModel;
-use crate::models::playground_calls::Menu;
 
 /// More crashes, partitions and resets than anybody will click.
 const FAULTS: u8 = 100;
@@ -30,12 +35,12 @@ pub struct Switches {
     pub has_own_machines: bool,
     /// Switches the [seeded code](DynModel::has_seeded_code) off. A prefix that the playground
     /// keeps may need the bug, and then the model has no initial state.
-    pub is_mended: bool,
+    pub is_fixed: bool,
 }
 
 impl Switches {
     const OWN_MACHINES: &str = "+own-machines";
-    const MENDED: &str = "+without-bug";
+    const FIXED: &str = "+without-bug";
 
     /// The name of the model from which the playground with this name is made. Returns `None` for
     /// the name of any other model.
@@ -43,7 +48,7 @@ impl Switches {
         let name = name.strip_suffix(DynModel::PLAYGROUND)?;
         Some(
             name.trim_end_matches(Self::OWN_MACHINES)
-                .trim_end_matches(Self::MENDED),
+                .trim_end_matches(Self::FIXED),
         )
     }
 
@@ -51,7 +56,7 @@ impl Switches {
     pub(super) fn named(name: &str) -> Self {
         Self {
             has_own_machines: name.contains(Self::OWN_MACHINES),
-            is_mended: name.contains(Self::MENDED),
+            is_fixed: name.contains(Self::FIXED),
         }
     }
 }
@@ -65,10 +70,10 @@ impl DynModel {
     /// [new clients](crate::models::playground_calls).
     ///
     /// The playground begins when the nodes boot, and not after the model's prefix, unless a safety
-    /// property is false until then. The model's promises may still rely on that prefix.
+    /// property is false until then. The model's properties may still rely on that prefix.
     ///
-    /// The playground of a timed cluster has its [members](crate::model::ClusterModel::with_members) as
-    /// its nodes.
+    /// The playground of a timed cluster has its
+    /// [members](crate::model::ClusterModel::with_members) as its nodes.
     #[must_use]
     pub fn playground(self) -> Self {
         self.playground_with(Switches::default())
@@ -80,31 +85,32 @@ impl DynModel {
         if let Some(members) = self.of_members() {
             return members.playground_with(switches);
         }
-        // A property that probes a node remembers its verdicts, so it must not see the bug first.
-        if switches.is_mended {
-            self.changing().mend();
+        // A property that runs handlers to probe a node caches its results, so it must not see the
+        // bug first.
+        if switches.is_fixed {
+            self.changing().switch_off_bugs();
         }
-        self.menu = Some(Menu::of(&self));
+        let menu = Menu::of(&self);
         if self.is_safe_at_boot() {
-            self.prefix.clear();
+            self.prefix.steps.clear();
         }
-        let has_whole_machines = match self.fair_suffix_machines {
+        let has_full_machines = match self.liveness.machines {
             None => self.can_lift_bounds(),
-            Some(_) => !switches.has_own_machines && self.whole_machines().is_some(),
+            Some(_) => !switches.has_own_machines && self.full_machines().is_some(),
         };
         // If only one of the two models had its bounds lifted, they would differ in correct steps.
-        let keeps_settings = has_whole_machines || self.fair_suffix_machines.is_none();
+        let keeps_settings = has_full_machines || self.liveness.machines.is_none();
         let original = self.original_like_this();
         self.original = original
-            .filter(|_| keeps_settings && !switches.is_mended)
+            .filter(|_| keeps_settings && !switches.is_fixed)
             .map(|mut original| {
-                original.use_whole_machines();
+                original.use_full_machines();
                 Arc::new(original)
             });
         if switches.has_own_machines {
             self.name += Switches::OWN_MACHINES;
         } else {
-            self.use_whole_machines();
+            self.use_full_machines();
         }
         let model = self.changing();
         model.name += Self::PLAYGROUND;
@@ -112,16 +118,26 @@ impl DynModel {
         model.lift_bounds();
         model.faults.link_capacity = None;
         let bounded = &model.only_within_bounds;
-        model.set_aside.retain(|it| !bounded.contains(&it.name));
-        model.is_simulation = true;
-        model.is_playground = true;
-        model.late = None;
-        if !has_whole_machines {
+        model
+            .set_aside
+            .retain(|property| !bounded.contains(&property.name));
+        model.mode = Mode::Playground {
+            workload: Workload {
+                rounds: model.mode.rounds(),
+                drawn: model.mode.drawn().cloned(),
+            },
+            menu,
+            unbounded: model.mode.unbounded().cloned().map(Arc::new),
+        };
+        model.bounds.late = None;
+        if !has_full_machines {
             let mut lifted = model.clone();
             lifted
                 .machines
                 .clone_from(&model.for_fair_suffixes().machines);
-            model.changing().lifted = Some(Arc::new(lifted));
+            if let Mode::Playground { unbounded, .. } = &mut model.changing().mode {
+                *unbounded = Some(Arc::new(lifted));
+            }
         }
         self
     }
@@ -131,7 +147,7 @@ impl DynModel {
     /// marked as mistakes.
     pub(super) fn original_like_this(&self) -> Option<Self> {
         let mut original = Self::clone(self.original.as_ref()?);
-        original.prefix.clone_from(&self.prefix);
+        original.prefix.steps.clone_from(&self.prefix.steps);
         original.faults.disk = self.faults.disk;
         Some(original)
     }
@@ -139,16 +155,16 @@ impl DynModel {
     /// The model whose machines take the steps from `state`: see
     /// [`Action::LiftBounds`](crate::action::Action::LiftBounds).
     pub(crate) fn with_machines_of(&self, state: &ModelState) -> &Self {
-        self.lifted
-            .as_deref()
+        self.mode
+            .unbounded()
             .filter(|_| state.environment.adversary.has_lifted_bounds)
             .unwrap_or(self)
     }
 
-    fn mend(&mut self) {
-        self.name += Switches::MENDED;
+    fn switch_off_bugs(&mut self) {
+        self.name += Switches::FIXED;
         self.summary = format!("without the bug, which was: {}", self.summary);
-        let for_fair_suffixes = self.fair_suffix_machines.iter_mut().flatten();
+        let for_fair_suffixes = self.liveness.machines.iter_mut().flatten();
         for machine in self.machines.iter_mut().chain(for_fair_suffixes) {
             *machine = without(Part::SeededBugs, machine);
         }
@@ -163,12 +179,12 @@ impl DynModel {
 
     /// True if the model's fair suffixes have machines of their own, which a playground prefers.
     pub fn has_other_machines(&self) -> bool {
-        self.fair_suffix_machines.is_some()
+        self.liveness.machines.is_some()
     }
 
-    /// True if the model [begins after](crate::model::ClusterModel::begins_after) given steps.
+    /// True if the model [begins after](crate::model::ClusterModel::begins_after) a prefix.
     pub fn has_prefix(&self) -> bool {
-        !self.prefix.is_empty()
+        !self.prefix.steps.is_empty()
     }
 
     /// True if the event ends a call, so that a playground shows it as a reply.
@@ -178,37 +194,38 @@ impl DynModel {
 
     fn is_safe_at_boot(&self) -> bool {
         let booted = self.booted();
-        let is_kept =
-            |it: &&DynProperty| it.kind == Kind::Always && !self.only_within_bounds.contains(&it.name);
+        let is_kept = |property: &&DynProperty| {
+            property.kind == Kind::Always && !self.only_within_bounds.contains(&property.name)
+        };
         let mut safety = self.properties.iter().filter(is_kept);
-        safety.all(|it| self.satisfies(it, &booted))
+        safety.all(|property| self.satisfies(property, &booted))
     }
 
     /// The machines of the fair suffixes, which lack even the bounds that cannot be lifted.
     /// Returns `None` if there are none, or if they cannot replace the model's own.
-    fn whole_machines(&self) -> Option<Vec<Arc<dyn AnyMachine>>> {
-        let mut whole = self.clone();
-        whole.machines = self.fair_suffix_machines.clone()?;
+    fn full_machines(&self) -> Option<Vec<Arc<dyn DynMachine>>> {
+        let mut full = self.clone();
+        full.machines = self.liveness.machines.clone()?;
         // Some bounds put something on the first disk, and the properties may rely on that.
         let disks = |model: &Self| -> Vec<u64> {
             let nodes = model.booted().nodes;
             nodes.iter().map(DynNode::durable_fingerprint).collect()
         };
-        (self.can_lift_bounds() && disks(&whole) == disks(self)).then_some(whole.machines)
+        (self.can_lift_bounds() && disks(&full) == disks(self)).then_some(full.machines)
     }
 
     /// Puts the machines of the fair suffixes in place of the model's own, if that is possible.
-    pub(super) fn use_whole_machines(&mut self) {
-        if let Some(machines) = self.whole_machines() {
+    pub(super) fn use_full_machines(&mut self) {
+        if let Some(machines) = self.full_machines() {
             self.changing().machines = machines;
             self.drop_bounds_of_settings();
         }
     }
 
-    /// Ceases to name the bounds that the machines of the fair suffixes do not have.
+    /// Removes from the verdict the bounds that the machines of the fair suffixes do not have.
     pub(super) fn drop_bounds_of_settings(&mut self) {
-        let lifted = &self.bounds_of_settings;
-        self.declared_bounds.retain(|it| !lifted.contains(it));
+        let lifted = &self.bounds.of_settings;
+        self.bounds.declared.retain(|bound| !lifted.contains(bound));
     }
 
     fn allow_faults_at_will(&mut self) {
@@ -229,17 +246,17 @@ impl DynModel {
     /// False if the model has a prefix, whose steps may rely on the bounds inside its machines, or
     /// lying disks, which a machine without bounds does not have.
     fn can_lift_bounds(&self) -> bool {
-        self.prefix.is_empty() && self.faults.disk == DiskModel::Honest
+        self.prefix.steps.is_empty() && self.faults.disk == DiskModel::Honest
     }
 
     /// Lifts the model's boundary, and [if it can](Self::can_lift_bounds), its other bounds.
     pub(super) fn lift_bounds(&mut self) {
-        self.boundary = None;
-        self.boundary_words = None;
+        self.bounds.boundary = None;
+        self.bounds.boundary_words = None;
         if self.can_lift_bounds() {
             // A message that is obsolete within the bounds may matter beyond them.
-            self.obsolete = None;
-            self.formerly_late = self.late.take();
+            self.reductions.obsolete = None;
+            self.bounds.formerly_late = self.bounds.late.take();
             for machine in &mut self.machines {
                 *machine = without(Part::Bounds, machine);
             }

@@ -1,21 +1,27 @@
-//! The copies of a model that go beyond it. An enlarged copy has more nodes, Byzantine nodes, calls
-//! and crashes, and no bounds. A simulation samples it: like a playground, it is never searched.
-//! Another copy has only other ids for its calls.
+//! Copies of a model that exceed its bounds. A simulation model has more nodes, Byzantine nodes,
+//! calls and crashes, and no bounds. It is explored by random runs, and never searched
+//! exhaustively. Another copy differs only in the ids of its calls, which descend.
 //!
 //! The name of a copy says how it was made, as in `chain+9-nodes-8-rounds`. So a saved run of it
 //! can be replayed and explored by a program that knows only the original model.
+//!
+//! A *round* is one repetition of the workload: every client's script of calls, and the model's
+//! crashes. To *draw* calls is to generate them from a random seed. The *prefix* is the fixed
+//! sequence of steps after which a model's search starts.
 
 use std::sync::Arc;
 
 use quorate_machine::{CallId, NodeSet};
 
 use crate::error::CheckError;
+use crate::models::DynModel;
+use crate::models::describe_bounds::counted;
+use crate::models::mode::{Mode, Workload};
 use crate::nodes::panics::guarded;
 use crate::properties::property::{Kind, Within};
 use crate::runs::playground::Switches;
 use crate::states::action::Action;
 use crate::states::state::Client;
-use crate::models::DynModel;
 
 /// The number of rounds of a model that can repeat its calls, unless another is asked for.
 const ROUNDS: usize = 8;
@@ -24,13 +30,14 @@ const ROUNDS_MAX: usize = 100;
 
 /// The end of the name of the copy whose calls have descending ids.
 const DESCENDING_IDS: &str = "+descending-ids";
-/// The end of the name of the enlarged copy that keeps its scripts, although it has random calls.
+/// The end of the name of the simulation model that keeps its scripts, although it has random
+/// calls.
 const SCRIPTED: &str = "-scripted";
 
-/// The size of a simulation model. Whatever is left open follows from the model.
+/// The size of a simulation model. A field that is `None` gets its default from the model.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Scaling {
-    /// The number of nodes, up to 64. The default is that of the model.
+    /// The number of nodes, up to 63. The default is that of the model.
     pub nodes: Option<usize>,
     /// The number of Byzantine nodes. By default they keep their share: 1 of 4 become 2 of 7, and 3
     /// of 10. If they are no minority in the model, their number stays.
@@ -39,6 +46,12 @@ pub struct Scaling {
     /// The default is eight, or one if the model does not number its calls itself. With
     /// `ClusterModel::random_calls`, a round is up to sixteen calls that the seed draws.
     pub rounds: Option<usize>,
+}
+
+impl Scaling {
+    /// The most nodes of a simulation. A set of nodes holds 64, and some protocols need one more
+    /// node, which is no member.
+    pub const NODES_MAX: usize = 63;
 }
 
 impl Scaling {
@@ -65,12 +78,12 @@ impl DynModel {
     ///
     /// # Errors
     ///
-    /// If the model is not valid, or cannot be enlarged in this way.
+    /// If the model is not valid, or cannot be scaled in this way.
     pub fn simulation_model(&self, size: Scaling) -> Result<Self, CheckError> {
         self.validate()?;
-        if self.is_simulated_from_boot && !self.prefix.is_empty() {
+        if self.prefix.is_skipped_in_simulations && !self.prefix.steps.is_empty() {
             let mut from_boot = self.clone();
-            from_boot.prefix.clear();
+            from_boot.prefix.steps.clear();
             return from_boot.simulation_model(size);
         }
         let nodes = size.nodes.unwrap_or(self.len());
@@ -81,37 +94,41 @@ impl DynModel {
             0 => format!("+{nodes}-nodes-{rounds}-rounds"),
             byzantine => format!("+{nodes}-nodes-{byzantine}-byzantine-{rounds}-rounds"),
         };
-        guarded(|| model.use_whole_machines())?;
-        model.original = guarded(|| self.enlarged_original(nodes))?.map(Arc::new);
-        model.rounds = rounds;
+        guarded(|| model.use_full_machines())?;
+        model.original = guarded(|| self.scaled_original(nodes))?.map(Arc::new);
         model.faults.crashes = guarded(|| self.crashes_in(rounds))?;
-        model.symmetric.clear();
+        model.reductions.symmetric.clear();
         model.lift_bounds();
         // `lift_bounds` keeps these properties if the machines cannot drop their bounds. But they
         // may also assume the scripted calls or the budgets of faults, which grow here.
         model.drop_bounded_properties();
-        model.properties.retain(|it| it.kind != Kind::Eventually);
-        model.is_simulation = true;
+        model
+            .properties
+            .retain(|property| property.kind != Kind::Eventually);
+        model.mode = Mode::Simulation(Workload {
+            rounds,
+            drawn: None,
+        });
         if model.random_calls.is_some() {
-            model.clear_scripts()?;
+            model.clear_scripts(rounds)?;
         } else {
             model.repeat(rounds);
         }
         Ok(model)
     }
 
-    /// The model [with which this one is compared](DynModel::compare_with), with the machines of an
-    /// enlarged copy. Returns `None` if there is no such model, or if it cannot have that size.
-    fn enlarged_original(&self, nodes: usize) -> Option<Self> {
+    /// The model [with which this one is compared](DynModel::compare_with), with the machines of a
+    /// simulation model. Returns `None` if there is no such model, or if it cannot have that size.
+    fn scaled_original(&self, nodes: usize) -> Option<Self> {
         let original = self.original_like_this()?;
-        let mut enlarged = original.resized(nodes, None).ok()?;
-        enlarged.use_whole_machines();
-        Some(enlarged)
+        let mut scaled = original.resized(nodes, None).ok()?;
+        scaled.use_full_machines();
+        Some(scaled)
     }
 
-    /// As [`DynModel::simulation_model`] for a model with random calls, and with the same properties, but
-    /// the clients follow their scripts. They do so once, since a property may rely on no value
-    /// being written twice.
+    /// As [`DynModel::simulation_model`] for a model with random calls, and with the same
+    /// properties, but the clients follow their scripts. They do so once, since a property may rely
+    /// on no value being written twice.
     ///
     /// # Errors
     ///
@@ -129,7 +146,8 @@ impl DynModel {
     /// Removes the properties that hold only within the bounds.
     pub(super) fn drop_bounded_properties(&mut self) {
         let bounded = &self.only_within_bounds;
-        self.properties.retain(|it| !bounded.contains(&it.name));
+        self.properties
+            .retain(|property| !bounded.contains(&property.name));
     }
 
     /// The budget of crashes for so many rounds. Those of the prefix count once: they may stage a
@@ -138,7 +156,7 @@ impl DynModel {
         let (_, prefix) = self.begin();
         let staged = prefix
             .iter()
-            .filter(|it| matches!(it, Action::Crash(_)))
+            .filter(|action| matches!(action, Action::Crash(_)))
             .count();
         let free = (self.faults.crashes as usize).saturating_sub(staged);
         u32::try_from(free.saturating_mul(rounds).saturating_add(staged)).unwrap_or(u32::MAX)
@@ -148,7 +166,7 @@ impl DynModel {
     /// model.
     fn checked_rounds(&self, wanted: Option<usize>) -> Result<usize, String> {
         // Only a model that numbers its calls itself has reruns.
-        let can_repeat = !self.reruns.is_empty() || self.random_calls.is_some();
+        let can_repeat = !self.liveness.reruns.is_empty() || self.random_calls.is_some();
         let rounds = wanted.unwrap_or(if can_repeat { ROUNDS } else { 1 });
         if !(1..=ROUNDS_MAX).contains(&rounds) {
             Err(format!(
@@ -166,15 +184,16 @@ impl DynModel {
     fn resized(&self, nodes: usize, byzantine: Option<usize>) -> Result<Self, String> {
         if nodes != self.len() && !self.can_grow() {
             return Err(format!(
-                "can only have its {} nodes: build another model for another number. Nodes are \
-                 added only to a model of `ClusterModel::of`, which needs `.simulated_from_boot()` if it \
-                 has `.begins_after(..)`",
-                self.len()
+                "has a fixed size of {}: build another model for another size. Nodes are \
+                 added only to a model of `ClusterModel::of`, which needs \
+                 `.simulated_from_boot()` if it has `.begins_after(..)`",
+                counted(self.len(), "node", "nodes")
             ));
-        } else if !(self.len()..=64).contains(&nodes) {
+        } else if nodes != self.len() && !(self.len()..=Scaling::NODES_MAX).contains(&nodes) {
             return Err(format!(
-                "cannot have {nodes} nodes: choose {} to 64",
-                self.len()
+                "cannot have {nodes} nodes: choose {} to {}",
+                self.len(),
+                Scaling::NODES_MAX
             ));
         }
         let added = NodeSet::first(nodes).difference(NodeSet::first(self.len()));
@@ -183,20 +202,20 @@ impl DynModel {
         let mut model = self.clone();
         if nodes != self.len() {
             model.build_machines(nodes);
-            model.summary = format!("{}, enlarged to {nodes} nodes", self.summary);
+            model.summary = format!("{}, scaled to {nodes} nodes", self.summary);
             let attack = model.extend_attack(added, new_byzantine);
             attack.map_err(|why| format!("cannot have {nodes} nodes, since {why}"))?;
             model.include_new_nodes(self.correct_nodes());
-            model.adapt_progress(nodes.div_ceil(self.len()));
+            model.adapt_liveness(nodes.div_ceil(self.len()));
             // The new machines have no bounds, on which this reduction may rely.
-            model.obsolete = None;
+            model.reductions.obsolete = None;
         }
         Ok(model)
     }
 
     /// True if the model can make the machines of a larger cluster, and has no prefix to repeat.
     fn can_grow(&self) -> bool {
-        self.resize.is_some() && self.prefix.is_empty()
+        self.resize.is_some() && self.prefix.steps.is_empty()
     }
 
     /// Builds the machines of a cluster with so many `nodes` anew, from the protocol's settings.
@@ -205,7 +224,7 @@ impl DynModel {
         let Some(resize) = self.resize else {
             return;
         };
-        let without_bounds = self.fair_suffix_machines.take();
+        let without_bounds = self.liveness.machines.take();
         self.machines = resize(without_bounds.as_ref().unwrap_or(&self.machines), nodes);
         if without_bounds.is_some() {
             self.drop_bounds_of_settings();
@@ -254,9 +273,10 @@ impl DynModel {
         }
     }
 
-    /// Adapts the progress properties to a cluster that is up to `factor` times as large. Those
-    /// about permanent partitions are dropped, since a side that had a majority may no longer have one.
-    fn adapt_progress(&mut self, factor: usize) {
+    /// Adapts the liveness properties to a cluster that is up to `factor` times as large. Those
+    /// about permanent partitions are dropped, since a side that had a majority may no longer have
+    /// one.
+    fn adapt_liveness(&mut self, factor: usize) {
         let factor = u32::try_from(factor).unwrap_or(u32::MAX);
         let scale = |kind: &mut Kind| {
             // The timers of all nodes count.
@@ -267,18 +287,22 @@ impl DynModel {
                 *count = count.saturating_mul(factor);
             }
         };
-        self.properties.retain(|it| it.permanent_partitions().is_empty());
+        self.properties
+            .retain(|property| property.permanent_partitions().is_empty());
         for property in &mut self.properties {
             scale(&mut property.kind);
-            property.cases.iter_mut().for_each(|it| scale(&mut it.kind));
+            property
+                .cases
+                .iter_mut()
+                .for_each(|case| scale(&mut case.kind));
         }
     }
 
     /// The number of calls in the script of a client, before it was repeated or drawn.
     pub(crate) fn calls_per_round(&self, client: usize) -> usize {
-        match &self.drawn {
+        match self.mode.drawn() {
             Some(drawn) => drawn.scripted[client],
-            None => self.scripts[client].len() / self.rounds,
+            None => self.scripts[client].len() / self.mode.rounds(),
         }
     }
 
@@ -305,18 +329,18 @@ impl DynModel {
                 }
             }
         }
-        self.rounds = rounds;
     }
 
     /// A copy in which the ids of the scripted calls descend. Ids are unique, but a deployment
-    /// promises no order, so a protocol that relies on one must fail here. The properties that hold
-    /// only within the bounds are dropped, and so are the `sometimes` properties, which name calls.
+    /// guarantees no order, so a protocol that relies on one must fail here. The properties that
+    /// hold only within the bounds are dropped, and so are the `sometimes` properties, which name
+    /// calls.
     ///
     /// Returns `None` if the model has fewer than two calls, if it does not number them itself, or
     /// if it has a prefix, whose steps may name ids.
     pub fn with_descending_ids(&self) -> Option<Self> {
         // Only a model that numbers its calls itself has reruns, one for each call.
-        if self.reruns.len() < 2 || !self.prefix.is_empty() {
+        if self.liveness.reruns.len() < 2 || !self.prefix.steps.is_empty() {
             return None;
         }
         let mut model = self.clone();
@@ -325,11 +349,13 @@ impl DynModel {
             *call = self.ghost.with_id(call, id);
         }
         model.drop_bounded_properties();
-        model.properties.retain(|it| it.kind != Kind::Sometimes);
+        model
+            .properties
+            .retain(|property| property.kind != Kind::Sometimes);
         Some(model)
     }
 
-    /// The copy of this model that has the given name: a playground, an enlarged one, or that
+    /// The copy of this model that has the given name: a playground, a simulation model, or that
     /// with descending ids. For any other name, this is the model itself.
     ///
     /// # Errors
@@ -337,7 +363,7 @@ impl DynModel {
     /// As [`DynModel::simulation_model`].
     pub fn copy_named(&self, name: &str) -> Result<Self, CheckError> {
         if let Some(played) = Switches::model_of_playground(name) {
-            // The playground of a random run is that of an enlarged copy.
+            // The playground of a random run is that of a simulation model.
             let model = self.copy_named(played)?;
             return Ok(model.playground_with(Switches::named(name)));
         }
@@ -347,13 +373,16 @@ impl DynModel {
         };
         match size() {
             Some((size, SCRIPTED)) => self.simulation_model_with_scripts(size),
-            Some((size, calls)) => self.simulation_model(size)?.with_calls_named(calls).ok_or_else(|| {
-                CheckError::InvalidModel(format!(
-                    "{name} names calls that {} cannot draw: restore that name, or the model's \
+            Some((size, calls)) => self
+                .simulation_model(size)?
+                .with_calls_named(calls)
+                .ok_or_else(|| {
+                    CheckError::InvalidModel(format!(
+                        "{name} names calls that {} cannot draw: restore that name, or the model's \
                      `.random_calls(..)`",
-                    self.name
-                ))
-            }),
+                        self.name
+                    ))
+                }),
             None if name.ends_with(DESCENDING_IDS) => {
                 Ok(self.with_descending_ids().unwrap_or_else(|| self.clone()))
             }
