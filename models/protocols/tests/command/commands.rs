@@ -5,6 +5,7 @@ use std::fs;
 use std::path::Path;
 use std::process::{Command, Output};
 
+use quorate_checker::drawing::text::with_single_spaces;
 use quorate_checker::tooling::record;
 use quorate_models::ROOT;
 use serde_json::Value;
@@ -19,9 +20,103 @@ fn printed(arguments: &str, status: i32) -> String {
     String::from_utf8(output.stdout).unwrap()
 }
 
+/// The standard error of a command, without the wrapping of its lines.
+fn errors_of(output: &Output) -> String {
+    with_single_spaces(&String::from_utf8_lossy(&output.stderr))
+}
+
+#[test]
+fn list_has_a_row_for_each_property_model_and_seeded_bug() {
+    let listed = printed("list raft_paper", 0);
+    for expected in [
+        "Election Safety safety 13 vote-forgotten, counts-old-votes",
+        "elections 1,451 3 0 1 crash 2 terms; no heartbeats",
+        "vote-forgotten 8 ",
+    ] {
+        assert!(
+            with_single_spaces(&listed).contains(expected),
+            "{expected}\n{listed}"
+        );
+    }
+}
+
+#[test]
+fn a_wrong_name_gets_a_suggestion() {
+    for (arguments, advice) in [
+        ("check paxos", "did you mean paxos_paper or paxos_commit?"),
+        ("check commit", "paxos_commit or two_phase_commit?"),
+        ("list store", "cap_store or strong_store?"),
+        ("check raft_paper figure", "did you mean figure-8"),
+        ("prove raft_papr", "did you mean raft_paper"),
+        ("prove register", "did you mean quorum_register?"),
+        ("simulate last-write-win", "did you mean last-write-wins?"),
+        ("simulate last-write-wins/none", "has no seeded bug called"),
+        (
+            "check no-write-back",
+            "as in `quorum_register no-write-back`",
+        ),
+        ("check raft_papr/elections", "did you mean raft_paper"),
+        ("list raft_paper/figure", "did you mean figure-8"),
+        ("check zookeeper", "the command `list` prints the names"),
+    ] {
+        let errors = errors_of(&model(arguments));
+        assert!(errors.contains(advice), "{arguments}: {errors}");
+    }
+}
+
+/// The standard output of a command that must succeed, without the wrapping of its lines.
+fn words_of(arguments: &str) -> String {
+    with_single_spaces(&printed(arguments, 0))
+}
+
+#[test]
+fn a_model_can_be_named_as_it_is_cited() {
+    for (command, expected) in [
+        ("check cap_store/ap", "ap PASS 65"),
+        ("trace cap_store/ap --fault-free", "cap_store/ap"),
+        ("simulate cap_store/ap --seeds 1", "ap PASS (random runs)"),
+        ("list cap_store/ap", "ap 65"),
+        ("audit cap_store/ap", "no rule is broken; rests on: "),
+    ] {
+        let words = words_of(command);
+        assert!(words.contains(expected), "{command}: {words}");
+    }
+}
+
+#[test]
+fn the_row_of_a_timed_cluster_claims_only_what_is_checked() {
+    let listed = words_of("list failure_detector");
+    assert!(
+        listed.contains("published 5,982 3 - see other bounds 3 members"),
+        "{listed}"
+    );
+    assert!(!listed.contains("any message may be lost"), "{listed}");
+}
+
+#[test]
+fn a_simulation_says_what_it_has_run() {
+    let scaled = words_of("simulate cap_store ap --seeds 1");
+    assert!(
+        scaled.contains("partitions are simulated as lost messages"),
+        "{scaled}"
+    );
+    let own = words_of("simulate quorum_register --nodes 9 --seeds 1 --details");
+    for expected in ["nodes: 9,", "never happened: action ", "steps refined: "] {
+        assert!(own.contains(expected), "{expected}\n{own}");
+    }
+    assert!(words_of("simulate --help").contains("last-write-wins"));
+}
+
+#[test]
+fn the_table_of_reductions_fits_a_terminal_of_100_columns() {
+    let table = printed("reductions cap_store ap", 0);
+    assert!(table.contains("no symmetry  keep obsolete"), "{table}");
+    assert!(table.lines().all(|line| line.len() <= 100), "{table}");
+}
+
 #[test]
 fn list_prints_properties_bounds_and_seeded_bugs() {
-    let listed = printed("list raft_paper", 0);
+    let listed = printed("list raft_paper --details", 0);
     let words = listed.split_whitespace().collect::<Vec<_>>().join(" ");
     for expected in [
         "Checked in 13 models. Violated by vote-forgotten, counts-old-votes.",
@@ -35,14 +130,14 @@ fn list_prints_properties_bounds_and_seeded_bugs() {
     assert!(target.contains(stored), "{target}");
 
     let output = model("list raft_papr");
-    let errors = String::from_utf8(output.stderr).unwrap();
-    assert!(errors.contains("the nearest are raft_paper"), "{errors}");
+    let errors = errors_of(&output);
+    assert!(errors.contains("did you mean raft_paper"), "{errors}");
     assert_eq!(output.status.code(), Some(2));
 }
 
 #[test]
 fn list_fits_a_terminal_of_100_columns() {
-    for protocol in ["raft", "rebalance", "matrix"] {
+    for protocol in ["raft", "raft --details", "pbft", "rebalance", "matrix"] {
         // The length of a command depends on the place of the checkout.
         let listed = printed(&format!("list {protocol}"), 0);
         for line in listed.lines().filter(|line| !line.contains("cargo model ")) {
@@ -55,22 +150,29 @@ fn list_fits_a_terminal_of_100_columns() {
 fn a_saved_counterexample_is_printed_and_replayed() {
     let folder = tempfile::tempdir().unwrap();
     let save = folder.path().display();
-    printed(&format!("check quorum_register no-write-back --save {save}"), 0);
-    let file = format!("{save}/register/no-write-back.txt");
+    printed(
+        &format!("check quorum_register no-write-back --save {save}"),
+        0,
+    );
+    let file = format!("{save}/quorum_register/no-write-back.txt");
     let saved = fs::read_to_string(&file).unwrap();
     let steps = |trace: &str| trace.split_once("\n 1  ").unwrap().1.to_owned();
     let again = printed(&format!("trace {file} --format steps"), 0);
     assert_eq!(steps(&again), steps(&saved));
     let counterexample = printed(&format!("trace {file}"), 0);
     assert!(
-        counterexample.contains("^ MISTAKE. The specification forbids this step: `finish_get`"),
+        counterexample.contains("^ BUG. The specification forbids this step: `finish_get`"),
         "{counterexample}"
     );
     assert!(printed(&format!("replay {file}"), 1).contains("still fails"));
 
-    // The correct register stands for the mended code. Its reader writes back before it answers.
-    let mended = saved.replacen("quorum_register/no-write-back", "quorum_register/two-gets", 1);
-    fs::write(&file, mended).unwrap();
+    // The correct register stands for the fixed code. Its reader writes back before it answers.
+    let fixed = saved.replacen(
+        "quorum_register/no-write-back",
+        "quorum_register/two-gets",
+        1,
+    );
+    fs::write(&file, fixed).unwrap();
     let verdict = printed(&format!("replay {file}"), 0);
     assert!(verdict.contains("passes") && verdict.contains("another effect is step"));
     fs::write(
@@ -85,14 +187,16 @@ fn a_saved_counterexample_is_printed_and_replayed() {
 fn a_file_that_is_no_trace_gets_advice() {
     let folder = tempfile::tempdir().unwrap();
     let file = folder.path().join("file.txt");
-    let trace =
-        fs::read_to_string(format!("{ROOT}/tests/traces/quorum_register/no-write-back.txt")).unwrap();
+    let trace = fs::read_to_string(format!(
+        "{ROOT}/tests/traces/quorum_register/no-write-back.txt"
+    ))
+    .unwrap();
     for (text, advice) in [
         (None, "cannot read"),
         (Some("notes".to_owned()), "no saved counterexample"),
         (
             Some(trace.replacen("no-write-back", "gone", 1)),
-            "register/gone, which",
+            "quorum_register/gone, which",
         ),
         (
             Some(trace.replacen("# \"", "# \"old ", 1)),
@@ -102,7 +206,7 @@ fn a_file_that_is_no_trace_gets_advice() {
         text.inspect(|text| fs::write(&file, text).unwrap());
         for command in ["replay", "trace", "explore --address 127.0.0.1:0"] {
             let output = model(&format!("{command} {}", file.display()));
-            let errors = String::from_utf8(output.stderr).unwrap();
+            let errors = errors_of(&output);
             assert!(errors.contains(advice), "{command}: {errors}");
             assert_eq!(output.status.code(), Some(2));
         }
@@ -148,7 +252,7 @@ fn a_record_needs_a_commit_that_holds_the_code() {
     let root = folder.path();
     let assert_refused = |reason: &str| {
         let output = record_in(root, "pre-vote");
-        let errors = String::from_utf8(output.stderr).unwrap();
+        let errors = errors_of(&output);
         assert!(errors.contains(reason), "{errors}");
         assert_eq!(output.status.code(), Some(2));
         assert!(output.stdout.is_empty(), "nothing is searched");
@@ -198,14 +302,16 @@ fn a_verdict_names_its_engine_and_what_it_rests_on() {
     };
     let ours = printed("--workers 1");
     assert!(
-        ours.contains("every property holds in all 872 states"),
+        with_single_spaces(&ours).contains("pre-vote PASS 872 2 "),
         "{ours}"
     );
     assert!(
-        ours.contains("in one scenario: 2 nodes") && !ours.contains("rests on"),
+        ours.contains("scenarios (") && !ours.contains("rests on"),
         "{ours}"
     );
     let detailed = printed("--workers 1 --details");
+    assert!(detailed.contains("every property holds in all 872 states"));
+    assert!(detailed.contains("in one scenario: 2 nodes"));
     assert!(detailed.contains("rests on: {n0, n1} are interchangeable"));
     let theirs = printed("--workers 2 --engine stateright --details");
     assert!(theirs.contains("stateright searched 1 of these 1") && !theirs.contains("symmetry"));
@@ -240,8 +346,8 @@ fn the_order_of_the_events_of_one_step_breaks_no_symmetry() {
 
 #[test]
 fn check_runs_the_smallest_models_first() {
-    let reports = model("check quorum_register --states 1 --format json").stdout;
-    let reports: Vec<Value> = serde_json::from_slice(&reports).unwrap();
+    let json = model("check quorum_register --states 1 --format json").stdout;
+    let reports: Vec<Value> = serde_json::from_slice(&json).unwrap();
     let transitions = |report: &Value| report["expected"]["holds"]["generated"].as_u64();
     let sizes: Vec<u64> = reports.iter().filter_map(transitions).collect();
     assert!(sizes.len() > 3 && sizes.is_sorted(), "{sizes:?}");
@@ -258,10 +364,15 @@ fn a_copy_of_a_model_and_too_many_nodes_get_advice() {
             "check cap_store cp-in-a-row+descending-ids",
             "a copy of the model",
         ),
-        ("simulate raft --nodes 64", "at most 63 nodes"),
+        ("simulate raft --nodes 64", "1..=63"),
+        ("simulate raft --nodes 100", "1..=63"),
+        (
+            "simulate failure_detector two --nodes 5",
+            "has a fixed size",
+        ),
     ] {
         let output = model(arguments);
-        let errors = String::from_utf8(output.stderr).unwrap();
+        let errors = errors_of(&output);
         assert!(errors.contains(advice), "{arguments}: {errors}");
         assert_eq!(output.status.code(), Some(2));
     }

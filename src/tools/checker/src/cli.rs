@@ -1,5 +1,5 @@
 //! The checker's command line. A program's `main` only has to call [`main`] with its *registry*:
-//! the list of its protocols, each with its models (finite models) and its seeded bugs.
+//! the list of its protocols, each with its models and its seeded bugs.
 //!
 //! This file passes each command to the module of the same name. `arguments.rs` defines the
 //! commands, and `selection.rs` finds the protocols and the checks that they name.
@@ -13,6 +13,7 @@ mod list;
 pub(crate) mod printing;
 pub(crate) mod progress;
 mod reductions;
+mod results;
 pub(crate) mod saved_traces;
 mod selection;
 mod simulate;
@@ -26,6 +27,7 @@ use std::sync::atomic::AtomicBool;
 
 use clap::{ArgMatches, Args as _, FromArgMatches as _, Parser as _};
 use quorate_checker_core::tooling::{DynModel, guarded};
+use quorate_drawing::terminal::fit;
 use quorate_simulation::Simulated;
 use signal_hook::consts::SIGPIPE;
 use signal_hook::flag;
@@ -35,9 +37,12 @@ use crate::cli::arguments::{
     Arguments, CheckArguments, Command, ReplayArguments, Target, parser_without_replay,
     refuse_naming_options,
 };
+use crate::cli::explore::Address;
+use crate::cli::printing::print_error;
 use crate::cli::saved_traces::{is_trace, replay_traces};
 use crate::cli::selection::require_distinct_names;
 pub use crate::cli::selection::{SelectError, UnknownName, find, find_check, select};
+pub use crate::cli::simulate::with_simulations;
 use crate::presentation::export::{ExportError, export, render, schema};
 use crate::traces::origin::{quoted, set_program};
 
@@ -46,7 +51,7 @@ use crate::traces::origin::{quoted, set_program};
 /// The exit code is 0 if every result is as expected, and 1 if some result is not. It is 2 if the
 /// arguments are bad, or if a mistake in a model or a protocol leaves a check without a verdict.
 pub fn main(registry: &[Suite]) -> ExitCode {
-    execute(registry, &parser(registry).get_matches(), Extras::default())
+    execute(registry, &parse(parser(registry)), Extras::default())
 }
 
 /// The shell command that started this program, as traces and help texts print it.
@@ -60,6 +65,20 @@ pub fn parser(registry: &[Suite]) -> clap::Command {
     let example = format!("Example: {} replay FILE.txt", program());
     let replay = ReplayArguments::augment_args(clap::Command::new("replay"));
     parser_without_replay(registry).subcommand(replay.after_help(example).display_order(2))
+}
+
+/// Parses the arguments of this process as clap's `get_matches` does, but wraps an error that is
+/// wider than the terminal.
+pub fn parse(parser: clap::Command) -> ArgMatches {
+    parser.try_get_matches().unwrap_or_else(|error| {
+        let message = error.to_string();
+        let wrapped = fit(&message);
+        if !error.use_stderr() || wrapped == message {
+            error.exit();
+        }
+        eprint!("{wrapped}");
+        std::process::exit(error.exit_code())
+    })
 }
 
 /// A function that writes the gallery, a static site with the traces of these protocols, into a
@@ -103,7 +122,7 @@ pub fn execute(registry: &[Suite], matches: &ArgMatches, extras: Extras<'_>) -> 
     });
     done.unwrap_or_else(|error| Err(error.into()))
         .unwrap_or_else(|problem| {
-            eprintln!("{}: {problem}", program());
+            print_error(&problem);
             ExitCode::from(2)
         })
 }
@@ -131,6 +150,10 @@ impl<W: Into<DynModel>> Main for W {}
 fn run(registry: &[Suite], command: Command, extras: Extras<'_>) -> Result<ExitCode, String> {
     registry.iter().try_for_each(require_distinct_names)?;
     let selected = |target: Target| select(registry, &target.protocol, target.model);
+    let listening = |named| Address {
+        named,
+        flag: "--address",
+    };
     match command {
         Command::Gallery { out } => extras.gallery.unwrap_or(gallery_by_program)(registry, &out)
             .map(|()| ExitCode::SUCCESS)
@@ -139,9 +162,17 @@ fn run(registry: &[Suite], command: Command, extras: Extras<'_>) -> Result<ExitC
             print!("{}", schema());
             Ok(ExitCode::SUCCESS)
         }
-        Command::List { protocol, format } => {
-            list::list(registry, protocol.as_deref(), format, extras.traces)
-        }
+        Command::List {
+            protocol,
+            details,
+            format,
+        } => list::list(
+            registry,
+            protocol.as_deref(),
+            format,
+            details,
+            extras.traces,
+        ),
         Command::Check(arguments) => check::check(registry, &arguments),
         Command::Trace {
             protocol, format, ..
@@ -164,13 +195,24 @@ fn run(registry: &[Suite], command: Command, extras: Extras<'_>) -> Result<ExitC
             ..
         } => trace::trace(select(registry, &protocol, model)?, property, format),
         Command::Explore { target, address } if is_trace(target.protocol.as_ref()) => {
-            explore::of_file(registry, target.protocol.as_ref(), extras.traces, address)
+            explore::of_file(
+                registry,
+                target.protocol.as_ref(),
+                extras.traces,
+                listening(address),
+            )
         }
         Command::Explore { target, address } => {
             // The name of the only protocol is also the default, and so asks for no special model.
             let is_named = target.model.is_some() || find(registry, &target.protocol).is_err();
             let is_only = registry.len() == 1;
-            explore::explore(selected(target)?, is_named, is_only, extras.traces, address)
+            explore::explore(
+                selected(target)?,
+                is_named,
+                is_only,
+                extras.traces,
+                listening(address),
+            )
         }
         Command::Simulate(simulate) => simulate.run(registry, extras.subjects),
         Command::Reductions { selection, states } => {

@@ -4,35 +4,44 @@ use std::fs::OpenOptions;
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
-use std::time::Instant;
+use std::time::{Duration, Instant};
+
+use quorate_drawing::suggestions::{did_you_mean, nearest};
+use quorate_drawing::terminal::{Column, Table, WIDTH_MAX, fit};
 
 use crate::finding::{Finding, Search, SearchOptions};
 use crate::prover::Effort;
-use crate::report::{GuardReport, Verdict};
+use crate::report::{GuardReport, Report, Verdict};
 use crate::source::SpecificationError;
 use crate::specification::{ReadError, Specification, separator, stem};
 
 /// Prove that specifications are safe for any number of nodes, and search for the invariants that a
 /// proof lacks.
 #[derive(clap::Args, Debug)]
-#[command(after_help = "\
-The exit status is 0 if everything is PROVED; 1 for VIOLATION, FALSE INVARIANT, NOT PROVED or VACUOUS;
-2 for a mistake in the arguments or in a file; and 3 if the prover GAVE UP.")]
+#[command(max_term_width = WIDTH_MAX, after_help = "\
+The exit status is 0 if everything is PROVED; 1 for VIOLATION, FALSE INVARIANT, NOT PROVED or \
+VACUOUS; 2 for a mistake in the arguments or in a file; and 3 if the prover GAVE UP.")]
+#[expect(clippy::struct_excessive_bools, reason = "each is a flag")]
 pub struct Prove {
     /// Files NAME.spec, each with an optional NAME.proof beside it; or the names of specifications
     /// or protocols that this program has built in [default: all that it has]
     #[arg(value_name = "NAME|FILE")]
     targets: Vec<String>,
+    /// Print a paragraph in place of each row, with the time and the remarks: what the proof did
+    /// not need, and what never happened in its runs.
+    #[arg(long)]
+    details: bool,
     /// After the proof, remove each guard in turn. Fail unless the proof then breaks, or lists the
     /// guard as `unneeded`.
     #[arg(long)]
     guards: bool,
-    /// After the proof, print its runs: one for each action, and one for a premise of each property.
+    /// After the proof, print its runs: one for each action, and one for a premise of each
+    /// property.
     #[arg(long)]
     runs: bool,
     /// Print the proof obligations in SMT-LIB instead. Another solver, such as `z3 -in`, must
     /// answer `unsat` to each.
-    #[arg(long, conflicts_with_all = ["guards", "runs"])]
+    #[arg(long, conflicts_with_all = ["guards", "runs", "details"])]
     smtlib: bool,
     /// Give up on an obligation within this much work. A unit takes about a second, but counts
     /// steps, so the verdict is the same on every machine. An obligation that takes more than one
@@ -99,7 +108,7 @@ impl Prove {
     /// Runs the command, and returns its exit status. Without a `search`, proofs are only checked.
     pub fn run(&self, built_in: &[BuiltIn], search: Option<Search>) -> ExitCode {
         let verdicts = self.prove_all(built_in, search, &mut io::stdout().lock());
-        let is_failure = |it: &Verdict| !matches!(it, Verdict::Proved | Verdict::GaveUp);
+        let is_failure = |verdict: &Verdict| !matches!(verdict, Verdict::Proved | Verdict::GaveUp);
         ExitCode::from(match verdicts {
             Ok(verdicts) if verdicts.iter().any(is_failure) => 1,
             Ok(verdicts) if verdicts.contains(&Verdict::GaveUp) => 3,
@@ -107,7 +116,7 @@ impl Prove {
             // The reader has seen enough, as `head` does.
             Err(Error::Write(error)) if error.kind() == io::ErrorKind::BrokenPipe => 2,
             Err(error) => {
-                eprintln!("{error}");
+                eprintln!("{}", fit_prose(&error.to_string()));
                 2
             }
         })
@@ -126,14 +135,14 @@ impl Prove {
         let mut files = Vec::new();
         let mut chosen: Vec<&BuiltIn> = Vec::new();
         for target in &self.targets {
-            let is_named = |it: &&BuiltIn| names(it).any(|name| name == target);
+            let is_named = |candidate: &&BuiltIn| names(candidate).any(|name| name == target);
             let found = built_in.iter().filter(is_named).collect::<Vec<_>>();
             if found.is_empty() {
                 let proof = PathBuf::from(stem(Path::new(target)) + ".proof");
                 // To write a proof twice would declare its invariants twice.
-                let place = |it: &Path| {
-                    let folder = Path::new(".").join(it).parent()?.canonicalize().ok()?;
-                    Some(folder.join(it.file_name()?))
+                let place = |file: &Path| {
+                    let folder = Path::new(".").join(file).parent()?.canonicalize().ok()?;
+                    Some(folder.join(file.file_name()?))
                 };
                 let specification = read(target, built_in)?;
                 if files
@@ -162,8 +171,8 @@ impl Prove {
                 first.specification.name()
             )));
         }
-        let chosen = chosen.iter().map(|it| Target {
-            specification: it.specification,
+        let chosen = chosen.iter().map(|built_in| Target {
+            specification: built_in.specification,
             proof: None,
         });
         let files = files.iter().map(|(specification, proof)| Target {
@@ -171,12 +180,13 @@ impl Prove {
             proof: Some(proof),
         });
         let targets: Vec<Target<'_>> = chosen.chain(files).collect();
-        let widths = targets.iter().map(|it| it.specification.name().len());
-        let width = widths.max().unwrap_or(0);
-        targets
+        let mut table = Results::new(&targets, self.details);
+        let verdicts = targets
             .iter()
-            .map(|it| self.prove(it, search, width, out))
-            .collect()
+            .map(|target| self.prove(target, search, &mut table, out))
+            .collect();
+        table.finish(out)?;
+        verdicts
     }
 
     /// Checks a proof, and completes it if it is too weak and a search is allowed.
@@ -201,7 +211,7 @@ impl Prove {
         &self,
         target: &Target<'_>,
         search: Option<Search>,
-        width: usize,
+        table: &mut Results,
         out: &mut dyn Write,
     ) -> Result<Verdict, Error> {
         if self.smtlib {
@@ -215,24 +225,17 @@ impl Prove {
             addition => &target.specification.extended(addition),
         };
         let report = &finding.report;
-        let name = specification.name();
-        let seconds = started.elapsed().as_secs_f64();
-        let obligations = report.obligations;
-        let runs = report.runs;
-        writeln!(
-            out,
-            "{name:width$}  {obligations:>4} obligations  {runs:>2} runs  {seconds:>5.2} s  \
-             {report}"
-        )?;
+        table.print(specification.name(), report, started.elapsed(), out)?;
+        table.needs_header |= self.guards || self.runs || !finding.addition.is_empty();
         match (search, report.verdict()) {
-            (None, Verdict::NotProved) => writeln!(out, "\n{HOW_TO_GET_SEARCH}")?,
-            (Some(_), Verdict::FalseInvariant) => writeln!(out, "{IF_OUT_OF_DATE}")?,
+            (None, Verdict::NotProved) => print(out, &format!("\n{HOW_TO_GET_SEARCH}"))?,
+            (Some(_), Verdict::FalseInvariant) => print(out, IF_OUT_OF_DATE)?,
             _ => {}
         }
         self.deliver(target, &finding, out)?;
         if self.runs {
             for run in specification.runs()? {
-                writeln!(out, "\nA run for `{}`\n{run}", run.about)?;
+                print(out, &format!("\nA run for `{}`\n{run}", run.about))?;
             }
         }
         if !self.guards || report.verdict() != Verdict::Proved {
@@ -240,12 +243,14 @@ impl Prove {
         }
         let guards = specification.guards_with(self.effort())?;
         for guard in &guards {
-            writeln!(
+            print(
                 out,
-                "  {}: `{}`\n      {}",
-                guard.action,
-                guard.guard,
-                describe(guard)
+                &format!(
+                    "  {}: `{}`\n      {}",
+                    guard.action,
+                    guard.guard,
+                    describe(guard)
+                ),
             )?;
         }
         let is_sound = guards.iter().all(GuardReport::is_accounted_for);
@@ -268,10 +273,16 @@ impl Prove {
             .filter(|_| self.searching.write && !finding.addition.is_empty());
         // The file comes first, so that a reader who closes the output early does not lose it.
         let saved = path.map(|path| (path, append(path, &finding.addition)));
-        write!(out, "{finding}")?;
+        // The lines to add are printed as they are saved, so that they can be copied.
+        let text = finding.to_string();
+        let prose = text.strip_suffix(&finding.addition).unwrap_or(&text);
+        write!(out, "{}{}", fit(prose), &text[prose.len()..])?;
         match saved {
             Some((path, Ok(()))) => {
-                writeln!(out, "\nThese lines were added to {}.", path.display())?;
+                print(
+                    out,
+                    &format!("\nThese lines were added to {}.", path.display()),
+                )?;
             }
             Some((path, Err(error))) => {
                 return Err(Error::Save {
@@ -280,21 +291,160 @@ impl Prove {
                 });
             }
             None if finding.addition.is_empty() => {}
-            None => writeln!(
-                out,
-                "\nNothing was saved. `prove {0}.spec --write` adds these lines to {0}.proof.",
-                target
+            None => {
+                let name = target
                     .proof
-                    .map_or(target.specification.name().into(), stem)
-            )?,
+                    .map_or(target.specification.name().into(), stem);
+                let command = format!("`prove {name}.spec --write`");
+                print(
+                    out,
+                    &format!("\nNothing was saved. {command} adds these lines to {name}.proof."),
+                )?;
+            }
         }
         Ok(())
     }
 }
 
+/// The index of the column `result`.
+const RESULT_COLUMN: usize = 1;
+
+/// The table of verdicts, with one row for each specification.
+#[expect(clippy::struct_excessive_bools, reason = "they are independent")]
+struct Results {
+    table: Table,
+    /// True if each row is replaced by a paragraph.
+    has_details: bool,
+    /// True before the first row, and after other output has interrupted the table.
+    needs_header: bool,
+    rows: usize,
+    /// The number of rows with the verdict PROVED.
+    proved: usize,
+    /// True if the axioms of some proved specification limit its size.
+    has_limits: bool,
+    /// True if some remark is counted, but not printed.
+    hides_remarks: bool,
+}
+
+impl Results {
+    fn new(targets: &[Target<'_>], has_details: bool) -> Self {
+        let names = targets.iter().map(|target| target.specification.name());
+        let table = Table::new([
+            Column::left("specification").fitting(names),
+            Column::left("result"),
+            Column::right("obligations"),
+            Column::right("remarks"),
+            Column::left("safety properties"),
+        ]);
+        Self {
+            table,
+            has_details,
+            needs_header: true,
+            rows: 0,
+            proved: 0,
+            has_limits: false,
+            hides_remarks: false,
+        }
+    }
+
+    /// Prints the row of a specification, and all the reasons unless it is proved.
+    fn print(
+        &mut self,
+        name: &str,
+        report: &Report,
+        time: Duration,
+        out: &mut dyn Write,
+    ) -> io::Result<()> {
+        if self.rows > 0 && self.needs_header {
+            writeln!(out)?;
+        }
+        self.rows += 1;
+        let Report {
+            obligations, runs, ..
+        } = report;
+        if self.has_details {
+            let seconds = time.as_secs_f64();
+            let figures = format!("{obligations} obligations, {runs} runs, {seconds:.2} s");
+            return print(out, &format!("{name}: {figures}\n{report}"));
+        }
+        let result = report.verdict().to_string();
+        if self.needs_header {
+            self.table.widen(RESULT_COLUMN, &result);
+            write!(out, "{}", self.table.header())?;
+        }
+        let row = self.table.row(&[
+            name,
+            &result,
+            &obligations.to_string(),
+            &report.remarks.len().to_string(),
+            &report.safety.join(", "),
+        ]);
+        let is_proved = report.verdict() == Verdict::Proved;
+        self.needs_header = !is_proved;
+        if !is_proved {
+            let qualification = report.qualification().map(|clause| format!("\n  {clause}"));
+            let reasons = qualification.unwrap_or_default() + &report.explanation();
+            return print(out, &format!("{}{reasons}", row.trim_end()));
+        }
+        write!(out, "{row}")?;
+        self.proved += 1;
+        self.hides_remarks |= !report.remarks.is_empty();
+        if let Some(limits) = report.size_limits() {
+            self.has_limits = true;
+            print(out, &format!("  only for {limits}"))?;
+        }
+        Ok(())
+    }
+
+    /// Prints the notes below the table.
+    fn finish(self, out: &mut dyn Write) -> io::Result<()> {
+        if self.proved == 0 {
+            return Ok(());
+        }
+        let exception = if self.has_limits {
+            ", unless a limit is noted"
+        } else {
+            ""
+        };
+        let Self { proved, rows, .. } = self;
+        print(
+            out,
+            &format!("\nPROVED for any size{exception}: {proved} of {rows}."),
+        )?;
+        if self.hides_remarks {
+            print(
+                out,
+                "--details prints the remarks. Each names something that a proof did not need, or \
+                 that never happened in its runs, which may show a mistake in the specification.",
+            )?;
+        }
+        Ok(())
+    }
+}
+
+/// Prints some lines within the width of the terminal.
+fn print(out: &mut dyn Write, text: &str) -> io::Result<()> {
+    writeln!(out, "{}", fit_prose(text))
+}
+
+/// Wraps each long line, except those of an excerpt from a file, whose marks must stay aligned.
+fn fit_prose(text: &str) -> String {
+    let fit_line = |line: &str| {
+        let after_number =
+            line.trim_start_matches(|sign: char| sign == ' ' || sign.is_ascii_digit());
+        if after_number.starts_with('|') {
+            line.to_owned()
+        } else {
+            fit(line)
+        }
+    };
+    let lines: Vec<String> = text.split('\n').map(fit_line).collect();
+    lines.join("\n")
+}
+
 /// Prints a line on standard error. A line that cannot be written is no reason to stop a proof.
 fn notify(notice: &str) {
-    _ = writeln!(io::stderr(), "{notice}");
+    _ = writeln!(io::stderr(), "{}", fit(notice));
 }
 
 /// Adds lines to a proof. To append keeps whatever its author has written during the search.
@@ -320,12 +470,12 @@ fn read(target: &str, built_in: &[BuiltIn]) -> Result<Specification, Error> {
             return error.into();
         }
         let mut known: Vec<&str> = built_in.iter().flat_map(names).collect();
-        known.sort_unstable();
-        known.dedup();
-        Error::Usage(format!(
-            "{target:?} has no specification: name a file NAME.spec, or one of {}",
-            known.join(", ")
-        ))
+        // Of two names that differ only in hyphens, the one with underscores is the protocol's.
+        known.sort_by_key(|name| (name.replace('-', "_"), name.contains('-')));
+        known.dedup_by_key(|name| name.replace('-', "_"));
+        let advice = did_you_mean(&nearest(target, known.iter().copied()))
+            .unwrap_or_else(|| format!("name a file NAME.spec, or one of {}", known.join(", ")));
+        Error::Usage(format!("{target:?} has no specification; {advice}"))
     })
 }
 

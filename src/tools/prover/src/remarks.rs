@@ -1,30 +1,25 @@
 //! Remarks on what a proof did not need, and on what never happened in its runs.
 //!
-//! A slip in a property or in a declaration can leave a specification that is safe, but for a dull
-//! reason. No tool can know that, since a correct text may have a spare guard too. But its author
-//! can, if the verdict says that agreement holds without any majority.
+//! A mistake in a safety property or in a declaration can leave a specification that is safe, but
+//! for a trivial reason. No tool can know that, since a correct text may have a spare guard too.
+//! But its author can, if the verdict says that agreement holds without any majority.
 
 use std::fmt;
 
+use quorate_drawing::terminal::{WIDTH_MAX, fit_to};
 use quorate_drawing::text::lines_of;
 
 use crate::source::{Source, Span};
 
-/// The width at which a list of remarks goes on in the next line.
-const WIDTH: usize = 100;
-
-/// The most lines of remarks. Together with the verdict, they fit into ten.
-const LINES_MAX: usize = 9;
-
 /// Something that a reader of a proof should know. It does not change the verdict. The kinds are
-/// sorted by how likely they are to show a slip.
+/// sorted by how likely they are to show a mistake.
 ///
 /// What a proof does not need, it does not need at any size. But the remarks about runs speak of
 /// random runs in small clusters, which can miss what is rare or deep.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 #[non_exhaustive]
 pub enum Remark {
-    /// No run changes this symbol of the specification, although no property forbids that.
+    /// No run changes this symbol of the specification, although no safety property forbids that.
     Unchanged(String),
     /// In every run, a relation or a fact holds only with one value for one of its arguments.
     FixedArgument {
@@ -35,15 +30,16 @@ pub enum Remark {
         /// The value: 0, or a member of an enumeration.
         value: String,
     },
-    /// No action, promise or axiom reads this immutable symbol.
+    /// No action, safety property or axiom reads this immutable symbol.
     Unread(String),
-    /// All properties hold without an axiom, or without the guards that wait for a quorum.
+    /// All safety properties hold without an axiom, or without the guards that wait for a quorum.
     Unneeded(Assumption),
-    /// All properties hold without this guard, and the proof does not list it as `unneeded`.
+    /// All safety properties hold without this guard, and the proof does not list it as `unneeded`.
     UnneededGuard(Quote),
-    /// A part of a property says something only where this formula holds, and it holds in no run.
+    /// A part of a safety property says something only where this formula holds, and it holds in no
+    /// run.
     UnmetPremise {
-        /// The name of the property.
+        /// The name of the safety property.
         property: String,
         /// The formula, for some values of its variables.
         formula: String,
@@ -52,14 +48,14 @@ pub enum Remark {
     IdleStatement(Quote),
     /// No step of any run depends on this side of an `|` or an `->` in an action.
     IdleSide(Quote),
-    /// Some promises hold without an axiom or a quorum that others need.
+    /// Some safety properties hold without an axiom or a quorum that others need.
     UnneededFor {
-        /// The names of those properties.
+        /// The names of those safety properties.
         properties: Vec<String>,
         /// The axiom or the quorum.
         assumption: Assumption,
     },
-    /// This property is marked `by construction`, so it may hold even without the guards.
+    /// This safety property is marked `by construction`, so it may hold even without the guards.
     ByConstruction(String),
 }
 
@@ -116,7 +112,7 @@ impl Remark {
             Self::UnmetPremise { .. } => "never true in the runs",
             Self::IdleStatement(_) => "without effect in the runs",
             Self::IdleSide(_) => "alternatives not needed in the runs",
-            Self::UnneededFor { .. } => "not needed for some promises",
+            Self::UnneededFor { .. } => "not needed for some properties",
             Self::ByConstruction(_) => "marked `by construction`",
         }
     }
@@ -144,26 +140,18 @@ impl Remark {
     }
 }
 
-/// A list for each kind of remark. If there are many, each list keeps to one line, however long, so
-/// that no kind pushes another out of sight.
+/// A list for each kind of remark. A line ends between two items, unless one item alone is too
+/// long.
 pub(crate) fn lines(remarks: &[Remark]) -> Vec<String> {
-    let wrapped = wrapped_at(remarks, WIDTH);
-    if wrapped.len() <= LINES_MAX {
-        return wrapped;
-    }
-    wrapped_at(remarks, usize::MAX)
-}
-
-fn wrapped_at(remarks: &[Remark], width: usize) -> Vec<String> {
     let mut lines = Vec::new();
     for list in remarks.chunk_by(|one, next| one.heading() == next.heading()) {
         let mut items: Vec<String> = list.iter().map(|remark| remark.item() + ",").collect();
-        items[0] = format!("  {}: {}", list[0].heading(), items[0]);
-        lines.extend(lines_of(items, "      ", width));
+        items.insert(0, format!("  {}:", list[0].heading()));
+        lines.extend(lines_of(items, "      ", WIDTH_MAX));
         // No comma follows the last item.
         if let Some(last) = lines.last_mut() {
             last.pop();
         }
     }
-    lines
+    lines.iter().map(|line| fit_to(line, WIDTH_MAX)).collect()
 }

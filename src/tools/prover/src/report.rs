@@ -11,7 +11,7 @@ pub enum Verdict {
     /// allow. And runs show that each action happens, and that each property needs the guards.
     Proved,
     /// A run breaks a safety property.
-    Unsafe,
+    Violation,
     /// A run breaks another invariant. No run was found that breaks a safety property.
     FalseInvariant,
     /// Some step breaks an invariant, but no run was found that does. The step may begin in a state
@@ -28,7 +28,7 @@ impl fmt::Display for Verdict {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
             Self::Proved => "PROVED",
-            Self::Unsafe => "VIOLATION",
+            Self::Violation => "VIOLATION",
             Self::FalseInvariant => "FALSE INVARIANT",
             Self::NotProved => "NOT PROVED",
             Self::Vacuous => "VACUOUS",
@@ -74,7 +74,7 @@ pub struct Failure {
 #[derive(Clone, Debug)]
 pub enum Cause {
     /// A run breaks a safety property.
-    Unsafe(Run),
+    Violation(Run),
     /// A run breaks another invariant.
     FalseInvariant(Run),
     /// An obligation is false.
@@ -107,13 +107,52 @@ impl Report {
     }
 
     fn gravest(&self) -> Option<&Failure> {
-        let decided = self.failures.iter().find(|it| !it.is_undecided());
+        let decided = self.failures.iter().find(|failure| !failure.is_undecided());
         decided.or(self.failures.first())
     }
 
-    fn write_remarks(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let lines = remarks::lines(&self.remarks);
-        lines.iter().try_for_each(|line| write!(f, "\n{line}"))
+    /// The sizes for which a proof holds, or `None` if it holds for any size.
+    pub(crate) fn size_limits(&self) -> Option<String> {
+        let limits: Vec<String> = self
+            .limited_sorts
+            .iter()
+            .map(|(sort, limit)| format!("at most {limit} of `{sort}`"))
+            .collect();
+        (!limits.is_empty())
+            .then(|| format!("{}, as the axioms allow no more", limits.join(" and ")))
+    }
+
+    /// The search for runs that gave up, if one did.
+    fn open_search(&self) -> Option<&Failure> {
+        self.failures
+            .iter()
+            .find(|failure| failure.is_open_search())
+    }
+
+    /// The clause that follows the verdict NOT PROVED.
+    pub(crate) fn qualification(&self) -> Option<&'static str> {
+        (self.verdict() == Verdict::NotProved).then(|| match self.open_search() {
+            Some(_) => "not inductive, and the search for a run gave up",
+            None => "not inductive, and no run was found",
+        })
+    }
+
+    /// The lines below the verdict, each preceded by its line break.
+    pub(crate) fn explanation(&self) -> String {
+        let mut text = String::new();
+        for failure in &self.failures {
+            text += &format!("\n  - {}", failure.headline());
+        }
+        for line in remarks::lines(&self.remarks) {
+            text += &format!("\n{line}");
+        }
+        if let Some(first) = self.gravest() {
+            text += &format!("\n\n{first}");
+            if let Some(search) = self.open_search().filter(|_| !first.is_open_search()) {
+                text += &format!("\n\n{search}");
+            }
+        }
+        text
     }
 }
 
@@ -133,7 +172,7 @@ impl Failure {
         let step = run.steps.last().map_or("init", |(name, _)| name).to_owned();
         let formula = run.about.clone();
         let cause = if breaks_property {
-            Cause::Unsafe
+            Cause::Violation
         } else {
             Cause::FalseInvariant
         };
@@ -142,7 +181,7 @@ impl Failure {
 
     fn verdict(&self) -> Verdict {
         match self.cause {
-            Cause::Unsafe(_) => Verdict::Unsafe,
+            Cause::Violation(_) => Verdict::Violation,
             Cause::FalseInvariant(_) => Verdict::FalseInvariant,
             Cause::Counterexample(_) => Verdict::NotProved,
             Cause::Contradiction | Cause::Vacuous { .. } => Verdict::Vacuous,
@@ -154,6 +193,10 @@ impl Failure {
     pub fn is_about_induction(&self) -> bool {
         let is_open = matches!(self.cause, Cause::Counterexample(_) | Cause::GaveUp(_));
         is_open && (&*self.step, &*self.formula) != ("axioms", "satisfiable")
+    }
+
+    fn is_open_search(&self) -> bool {
+        matches!(self.cause, Cause::RunsGaveUp { .. })
     }
 
     pub(crate) fn is_undecided(&self) -> bool {
@@ -168,7 +211,7 @@ impl Failure {
             cause,
         } = self;
         match cause {
-            Cause::Unsafe(run) | Cause::FalseInvariant(run) => match run.steps.len() {
+            Cause::Violation(run) | Cause::FalseInvariant(run) => match run.steps.len() {
                 0 => format!("the initial state breaks `{formula}`"),
                 1 => format!("a run of one step breaks `{formula}`"),
                 count => format!("a run of {count} steps breaks `{formula}`"),
@@ -187,7 +230,7 @@ impl Failure {
 impl fmt::Display for Failure {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match &self.cause {
-            Cause::Unsafe(run) => write!(
+            Cause::Violation(run) => write!(
                 f,
                 "{run}\n\nNo invariant can help. Correct an action, an axiom or the property."
             ),
@@ -210,36 +253,16 @@ impl fmt::Display for Failure {
 
 impl fmt::Display for Report {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Some(first) = self.gravest() else {
-            let limits = self
-                .limited_sorts
-                .iter()
-                .map(|(sort, limit)| format!("at most {limit} of `{sort}`"));
-            let sizes = match limits.collect::<Vec<_>>().join(" and ").as_str() {
-                "" => "any size".to_owned(),
-                limits => format!("{limits}, as the axioms allow no more"),
-            };
+        if self.verdict() == Verdict::Proved {
+            let sizes = self.size_limits().unwrap_or_else(|| "any size".to_owned());
             write!(f, "PROVED for {sizes}: {}", self.safety.join(", "))?;
-            return self.write_remarks(f);
-        };
-        write!(f, "{}", self.verdict())?;
-        let is_of_runs = |it: &&Failure| matches!(it.cause, Cause::RunsGaveUp { .. });
-        let open_search = self.failures.iter().find(is_of_runs);
-        if self.verdict() == Verdict::NotProved {
-            f.write_str(match open_search {
-                Some(_) => ": not inductive, and the search for a run gave up",
-                None => ": not inductive, and no run was found",
-            })?;
+        } else {
+            write!(f, "{}", self.verdict())?;
         }
-        for failure in &self.failures {
-            write!(f, "\n  - {}", failure.headline())?;
+        if let Some(qualification) = self.qualification() {
+            write!(f, ": {qualification}")?;
         }
-        self.write_remarks(f)?;
-        write!(f, "\n\n{first}")?;
-        match open_search {
-            Some(failure) if !is_of_runs(&first) => write!(f, "\n\n{failure}"),
-            Some(_) | None => Ok(()),
-        }
+        f.write_str(&self.explanation())
     }
 }
 

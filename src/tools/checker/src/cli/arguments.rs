@@ -5,6 +5,7 @@ use std::path::PathBuf;
 
 use clap::builder::RangedU64ValueParser;
 use clap::{Arg, ArgMatches, Args, CommandFactory as _, Parser, Subcommand, ValueEnum};
+use quorate_drawing::terminal::WIDTH_MAX;
 
 use crate::check::{Check, Engine, Suite};
 use crate::cli::program;
@@ -15,7 +16,7 @@ use crate::traces::origin::quoted;
 /// Checks distributed protocols in every reachable state of finite models, and shows how seeded
 /// bugs violate them.
 #[derive(Parser)]
-#[command(version)]
+#[command(version, max_term_width = WIDTH_MAX)]
 pub(super) struct Arguments {
     #[command(subcommand)]
     pub(super) command: Option<Command>,
@@ -29,6 +30,10 @@ pub(super) enum Command {
         /// The protocol to describe. A program with one protocol needs none [default: list the
         /// protocols]
         protocol: Option<String>,
+        /// Print a paragraph in place of each row, with the meaning of each property, and the
+        /// description and the full bounds of each model.
+        #[arg(long)]
+        details: bool,
         /// The output format.
         #[arg(long, value_enum, default_value_t = Format::Text)]
         format: Format,
@@ -37,7 +42,7 @@ pub(super) enum Command {
     /// one.
     Check(CheckArguments),
     /// Print a counterexample, which is a shortest one unless the output says otherwise. For a
-    /// model whose properties hold, print a run in which all calls return.
+    /// model whose properties hold, print a run in which all client requests return.
     Trace {
         /// The name of a protocol, as `list` prints it; or a saved counterexample, FILE.txt.
         protocol: String,
@@ -64,14 +69,14 @@ pub(super) enum Command {
     /// Print the JSON Schema of the output of --format json.
     Schema,
     /// Open the counterexample of a model or seeded bug in stateright's Explorer. A model that
-    /// holds, or a protocol alone, opens as a playground, with calls, crashes and partitions at will. In
-    /// place of the protocol you can name a saved counterexample, FILE.txt.
+    /// holds, or a protocol alone, opens as a playground, with client requests, crashes and
+    /// partitions at will.
     Explore {
         #[command(flatten)]
         target: Target,
-        /// The address to listen on.
-        #[arg(long, default_value = "127.0.0.1:3000")]
-        address: SocketAddr,
+        /// The address to listen on [default: 127.0.0.1:3000, or a free port if that is in use]
+        #[arg(long)]
+        address: Option<SocketAddr>,
     },
     /// Run clusters that are too large to search, under random faults. Each step must keep the
     /// properties and refine the specification, and the cluster must recover. A failing run is
@@ -109,10 +114,10 @@ pub(super) struct ReplayArguments {
     pub(super) files: Vec<PathBuf>,
 }
 
-/// One model or seeded bug.
+/// One model or seeded bug, or a saved counterexample.
 #[derive(Args)]
 pub(super) struct Target {
-    /// The name of a protocol, as `list` prints it.
+    /// The name of a protocol, as `list` prints it; or a saved counterexample, FILE.txt.
     pub(super) protocol: String,
     /// The model or the seeded bug [default: the first model]
     pub(super) model: Option<String>,
@@ -172,8 +177,8 @@ pub(super) struct CheckArguments {
     /// target/counterexamples]
     #[arg(long, value_name = "DIR")]
     pub(super) save: Option<PathBuf>,
-    /// Print also what each verdict assumes, such as that a reduction is sound, and the figures of
-    /// its search: transitions, time, and the chance of a hash collision. JSON always has them.
+    /// Print a paragraph in place of each row: all bounds, the limits of the refinement, what the
+    /// verdict assumes, and the figures of its search. JSON always has them.
     #[arg(long)]
     pub(super) details: bool,
     /// Print how often each kind of action changed something.
@@ -198,7 +203,7 @@ pub(super) enum TraceFormat {
     Diagram,
     /// Every step with all its effects. Saved as FILE.txt, this text can be replayed.
     Steps,
-    /// The same diagram as a state view.
+    /// The same diagram as an image.
     Svg,
     /// One JSON value, as the command `schema` describes it.
     Json,
@@ -231,7 +236,10 @@ const NAMING_OPTION: &str = "naming-option";
 /// [`refuse_naming_options`] can show the right form. clap would only call them unexpected.
 fn with_naming_options(parser: clap::Command) -> clap::Command {
     parser.mut_subcommands(|command| {
-        if command.get_positionals().all(|it| it.get_id() != "model") {
+        if command
+            .get_positionals()
+            .all(|argument| argument.get_id() != "model")
+        {
             return command;
         }
         command.arg(
@@ -258,7 +266,7 @@ pub(super) fn refuse_naming_options(
     };
     let mut words = vec![program.to_owned(), command.to_owned()];
     if registry.len() > 1 {
-        words.push(value("protocol").map_or("PROTOCOL".to_owned(), |it| quoted(it)));
+        words.push(value("protocol").map_or("PROTOCOL".to_owned(), |protocol| quoted(protocol)));
     }
     words.push(quoted(model));
     Err(format!(

@@ -3,6 +3,7 @@
 use std::process::ExitCode;
 
 use crate::check::{Check, Expected, Suite};
+use crate::cli::printing::print_wrapped;
 use crate::cli::selection::Selection;
 
 pub(super) fn audit(
@@ -17,16 +18,14 @@ pub(super) fn audit(
             check.model().validate()?;
             let done = match check.audit(states_max) {
                 Ok(premises) if premises.is_empty() => "no rule is broken".to_owned(),
-                Ok(premises) => format!("no rule is broken; rests on {}", premises.join("; ")),
+                Ok(premises) => format!("no rule is broken; rests on: {}", premises.join("; ")),
                 Err(refutation) => {
                     code = ExitCode::FAILURE;
                     format!("VIOLATION: {refutation}")
                 }
             };
-            println!(
-                "{:44} {done}",
-                format!("{}/{}", protocol.name, check.name())
-            );
+            let name = format!("{}/{}", protocol.name, check.name());
+            print_wrapped(&format!("{name:32} "), &done);
         }
     }
     Ok(code)

@@ -1,23 +1,28 @@
 //! The command `check`: searches models, and compares each result with the expected one.
 
 pub(crate) mod hosts;
-mod lanes;
 mod order;
+mod parallel_checks;
 
+use std::path::Path;
 use std::process::ExitCode;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use crate::check::{Check, Depth, Engine, Expected, Settings, Suite};
+use quorate_drawing::terminal::labelled;
+
+use crate::check::{Check, Depth, Engine, Expected, Report, Settings, Suite};
 use crate::cli::arguments::{CheckArguments, Format};
 use crate::cli::check::hosts::processes;
-use crate::cli::check::lanes::run_all;
 use crate::cli::check::order::{Job, cheapest_first};
+use crate::cli::check::parallel_checks::run_all;
 use crate::cli::interrupt::stop_on_interrupt;
-use crate::cli::printing::no_verdict;
-use crate::cli::saved_traces::{print_next_commands, save};
-use crate::cli::verdict::{Shown, Totals, print_heading, print_row};
+use crate::cli::printing::{no_verdict, print_wrapped};
+use crate::cli::results::{Method, Results};
+use crate::cli::saved_traces::save;
+use crate::cli::verdict::{Shown, Totals, is_bug};
 use crate::engine::{Options, Subsumption, Workers};
+use crate::error::CheckError;
 use crate::presentation::export::json;
 use crate::presentation::record::Recorder;
 
@@ -51,45 +56,44 @@ pub(super) fn check(registry: &[Suite], arguments: &CheckArguments) -> Result<Ex
             || job.1.depth == Depth::Deep
             || all < states(job) * settings.workers.threads
     };
-    let mut heading = ("", "");
-    for jobs in jobs.chunk_by(|one, next| !is_shared(one) && !is_shared(next)) {
-        run_all(
-            jobs,
-            arguments.engine,
-            &settings,
-            &stopped,
-            &mut |(protocol, check), report| {
-                if let Some(recorder) = &recorder {
-                    recorder.add(protocol.name, &check.name(), &report)?;
-                }
-                let report = report.map_err(|error| no_verdict(protocol, check, &error))?;
-                if is_text {
-                    print_heading(protocol, report.expected, &mut heading);
-                    print_row(check, &report, shown(arguments));
-                }
-                if let Some(trace) = &report.trace {
-                    let file = save(
-                        arguments.save.as_deref(),
-                        protocol.name,
-                        &report.model,
-                        trace,
-                    );
-                    if let Some(file) = file.filter(|_| is_text && report.mismatch.is_some()) {
-                        print_next_commands(&file);
-                    }
-                }
-                totals.add(&report);
-                reports.push(report);
-                Ok(())
-            },
-        )?;
+    let mut tables = Tables {
+        jobs: &jobs,
+        shown: shown(arguments),
+        printed: 0,
+        open: None,
+    };
+    let mut take = |(protocol, check): Job<'_>, report: Result<Report, CheckError>| {
+        if let Some(recorder) = &recorder {
+            recorder.add(protocol.name, &check.name(), &report)?;
+        }
+        let report = report.map_err(|error| no_verdict(protocol, check, &error))?;
+        let folder = arguments.save.as_deref();
+        let trace = report.trace.as_ref();
+        let saved = trace.and_then(|trace| save(folder, protocol.name, &report.model, trace));
+        if is_text {
+            tables.print(&report, saved.as_deref());
+        }
+        totals.add(&report);
+        reports.push(report);
+        Ok(())
+    };
+    let ran = jobs
+        .chunk_by(|one, next| !is_shared(one) && !is_shared(next))
+        .try_for_each(|jobs| run_all(jobs, arguments.engine, &settings, &stopped, &mut take));
+    // After an error or Ctrl-C, the rows so far still need their legend.
+    if let Some(results) = tables.open {
+        results.finish();
     }
+    ran?;
     if is_text {
         totals.print(stopped.load(Ordering::Relaxed), arguments.details);
         let all = arguments.selection.checks(registry, |_| true)?;
         let skipped = all.iter().flat_map(|(_, checks)| checks).count() - jobs.len();
         if skipped > 0 {
-            println!("Deep checks that were not run: {skipped}. --deep adds them.");
+            print_wrapped(
+                "",
+                &format!("Deep checks that were not run: {skipped}. --deep adds them."),
+            );
         }
     } else {
         println!("{}", json(&reports));
@@ -97,6 +101,47 @@ pub(super) fn check(registry: &[Suite], arguments: &CheckArguments) -> Result<Ex
     Ok(ExitCode::from(u8::from(
         !totals.failed.is_empty() || reports.len() < jobs.len(),
     )))
+}
+
+/// Prints the results of all jobs. Each protocol has a table of models, and one of seeded bugs.
+struct Tables<'a> {
+    jobs: &'a [Job<'a>],
+    shown: Shown,
+    /// The number of jobs whose results are printed.
+    printed: usize,
+    /// The table that lacks further rows, if there is one.
+    open: Option<Results<'a>>,
+}
+
+impl<'a> Tables<'a> {
+    /// Prints the result of the next job. `saved` is the file of its counterexample.
+    fn print(&mut self, report: &Report, saved: Option<&Path>) {
+        let mut results = self.open.take().unwrap_or_else(|| self.begin_table());
+        results.print(report, saved);
+        self.printed += 1;
+        if results.is_complete() {
+            results.finish();
+        } else {
+            self.open = Some(results);
+        }
+    }
+
+    /// Lays out the table of the next job, and prints its protocol's title if that is new.
+    fn begin_table(&self) -> Results<'a> {
+        let (done, pending) = self.jobs.split_at(self.printed);
+        let (protocol, _) = pending[0];
+        match done.last() {
+            Some((last, _)) if last.name == protocol.name => {}
+            Some(_) => print!("\n{}", labelled("", &protocol.title())),
+            None => print_wrapped("", &protocol.title()),
+        }
+        let table_of = |(protocol, check): &Job<'_>| (protocol.name, is_bug(check.expected));
+        let checks = pending
+            .iter()
+            .take_while(|job| table_of(job) == table_of(&pending[0]))
+            .map(|(_, check)| *check);
+        Results::new(checks.collect(), Method::Search, self.shown)
+    }
 }
 
 fn shown(arguments: &CheckArguments) -> Shown {

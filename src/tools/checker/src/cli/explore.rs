@@ -1,13 +1,35 @@
 //! The command `explore`: a counterexample in stateright's Explorer, and the playground.
 
-use std::net::{SocketAddr, TcpListener};
+use std::io::ErrorKind;
+use std::net::{Ipv4Addr, SocketAddr, TcpListener};
 use std::path::Path;
 use std::process::ExitCode;
+
+use quorate_drawing::terminal::fit;
 
 use crate::check::{Check, Suite, Violation};
 use crate::cli::printing::no_verdict;
 use crate::cli::{progress, saved_traces};
 use crate::presentation::explorer::{Explorer, Playground, Session};
+
+/// The port of the Explorer, if it is free and the user names no address.
+const DEFAULT_PORT: u16 = 3000;
+
+/// The address at which the Explorer listens.
+#[derive(Clone, Copy)]
+pub(super) struct Address {
+    /// The address that the user has named, if any.
+    pub(super) named: Option<SocketAddr>,
+    /// The option that names it.
+    pub(super) flag: &'static str,
+}
+
+impl Address {
+    fn first_choice(self) -> SocketAddr {
+        self.named
+            .unwrap_or((Ipv4Addr::LOCALHOST, DEFAULT_PORT).into())
+    }
+}
 
 /// Serves the counterexample of a check, if it has one, and the playground. Unless the user has
 /// named the check, or the program has only one protocol, nothing is searched, and the playground
@@ -17,7 +39,7 @@ pub(super) fn explore(
     is_named: bool,
     is_only_protocol: bool,
     traces: Option<&Path>,
-    address: SocketAddr,
+    address: Address,
 ) -> Result<ExitCode, String> {
     let listener = listen(address)?;
     let mut violation = None;
@@ -31,7 +53,7 @@ pub(super) fn explore(
         }
     }
     let named = (is_named || violation.is_some()).then_some(check);
-    let playground = Playground::new(protocol, named, traces, address.ip());
+    let playground = Playground::new(protocol, named, traces, address.first_choice().ip());
     if let Some(violation) = violation {
         if let Some(playground) = &playground {
             playground.remember(check, &violation);
@@ -46,7 +68,7 @@ pub(super) fn explore(
         return serve(listener, session, playground.as_ref());
     }
     let session = Session::new(protocol.name, check.model().playground(), &[], None);
-    let title = protocol.title();
+    let title = fit(&protocol.title());
     serve_after(listener, session, playground.as_ref(), |address| {
         format!("{title}\nhttp://{address}/play (Ctrl-C to stop)")
     })
@@ -56,7 +78,7 @@ pub(super) fn of_file(
     registry: &[Suite],
     file: &Path,
     traces: Option<&Path>,
-    address: SocketAddr,
+    address: Address,
 ) -> Result<ExitCode, String> {
     let listener = listen(address)?;
     let ((protocol, check), replayed) = saved_traces::open(registry, file)?;
@@ -64,15 +86,29 @@ pub(super) fn of_file(
     let run = &replayed.run;
     let copy = check.model().copy_named(&run.model)?;
     let model = copy.with_forgeries_of(&replayed.path);
-    let property = run.property.as_ref().map(|it| it.name.as_str());
+    let property = run.property.as_ref().map(|property| property.name.as_str());
     let session = Session::new(&run.protocol, model, &replayed.path, property);
-    let playground = Playground::new(protocol, Some(check), traces, address.ip());
+    let playground = Playground::new(protocol, Some(check), traces, address.first_choice().ip());
     serve(listener, session, playground.as_ref())
 }
 
-pub(super) fn listen(address: SocketAddr) -> Result<TcpListener, String> {
-    TcpListener::bind(address)
-        .map_err(|error| format!("cannot listen at {address}: {error}; choose another address"))
+/// Listens at the address. If the user has named none and the default port is in use, the system
+/// chooses a free port.
+pub(super) fn listen(address: Address) -> Result<TcpListener, String> {
+    let wanted = address.first_choice();
+    let listener = match TcpListener::bind(wanted) {
+        Err(error) if error.kind() == ErrorKind::AddrInUse && address.named.is_none() => {
+            TcpListener::bind((wanted.ip(), 0))
+        }
+        listener => listener,
+    };
+    listener.map_err(|error| {
+        format!(
+            "cannot listen at {wanted}: {error}; choose another address with {}=IP:PORT, where \
+             port 0 takes any free one",
+            address.flag
+        )
+    })
 }
 
 /// Prints the address of the session's path and that of the playground, and serves both.
@@ -81,7 +117,7 @@ pub(super) fn serve(
     session: Session,
     playground: Option<&Playground<'_>>,
 ) -> Result<ExitCode, String> {
-    let title = session.title();
+    let title = fit(&session.title());
     let link = session.link().to_owned();
     serve_after(listener, session, playground, |address| {
         let mut lines = format!("{title}\nhttp://{address}/#/steps/{link} (Ctrl-C to stop)");
@@ -106,4 +142,28 @@ fn serve_after(
     println!("{}", lines(address));
     explorer.serve(playground);
     Ok(ExitCode::SUCCESS)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn address(named: Option<SocketAddr>) -> Address {
+        let flag = "--address";
+        Address { named, flag }
+    }
+
+    #[test]
+    fn a_second_explorer_takes_a_free_port() {
+        let listeners = [(); 2].map(|()| listen(address(None)).unwrap());
+        let [first, second] = listeners.map(|listener| listener.local_addr().unwrap());
+        assert_ne!(first.port(), second.port());
+    }
+
+    #[test]
+    fn a_named_address_that_is_in_use_is_an_error_that_names_the_flag() {
+        let taken = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap();
+        let error = listen(address(taken.local_addr().ok())).unwrap_err();
+        assert!(error.contains("--address"), "{error}");
+    }
 }

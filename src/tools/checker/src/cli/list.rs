@@ -6,37 +6,71 @@ use std::env;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
-use crate::check::{Check, Depth, Expected, Suite};
+use quorate_drawing::terminal::{Column, Table, fit};
+use quorate_drawing::text::wrap;
+
+use crate::check::{Check, Depth, Expected, Size, Suite};
 use crate::cli::arguments::Format;
-use crate::cli::printing::{print_wrapped, size_in_words};
+use crate::cli::printing::{
+    name_column, print_subsumption_note, print_wrapped, size_in_words, states_cell, states_column,
+};
 use crate::cli::program;
-use crate::cli::selection::chosen;
+use crate::cli::results::bound_columns::{BoundColumns, bounds_of};
+use crate::cli::selection::{chosen, find, find_check};
 use crate::presentation::export::{Listed, file_name, json};
 use crate::property::Kind;
 use crate::traces::origin::quoted;
 
 /// The indentation of the lines below a name.
 const DETAIL: &str = "      ";
+/// The width at which the name of a property is wrapped in its column.
+const PROPERTY_WIDTH: usize = 45;
 
 /// `traces` is the folder of the [stored counterexamples](super::Extras::traces).
 pub(super) fn list(
     registry: &[Suite],
     protocol: Option<&str>,
     format: Format,
+    has_details: bool,
     traces: Option<&Path>,
 ) -> Result<ExitCode, String> {
-    let protocols = chosen(registry, protocol)?;
+    // `PROTOCOL/CHECK` lists the protocol, in which that check has its row.
+    let protocols = match protocol.and_then(|name| name.split_once('/')) {
+        Some((protocol, check)) => {
+            let protocol = find(registry, protocol)?;
+            find_check(protocol, check)?;
+            vec![protocol]
+        }
+        None => chosen(registry, protocol)?,
+    };
     if format == Format::Json {
         let listed: Vec<Listed> = protocols.into_iter().map(Listed::new).collect();
         println!("{}", json(&listed));
     } else if let [protocol] = protocols[..] {
         print_wrapped("", &protocol.title());
-        print_properties(protocol);
-        print_models(protocol);
-        print_bugs(protocol, traces);
+        if has_details {
+            describe_properties(protocol);
+            describe_models(protocol);
+            describe_bugs(protocol);
+        } else {
+            print_properties(protocol);
+            print_models(protocol, Depth::Default);
+            print_models(protocol, Depth::Deep);
+            print_bugs(protocol);
+            let advice =
+                "--details adds the meaning of each property, and a description of each model.";
+            println!("\n{}", fit(advice));
+        }
+        print_next_commands(protocol, traces);
     } else {
+        let names = protocols.iter().map(|protocol| protocol.name);
+        let table = Table::new([
+            Column::left("protocol").fitting(names),
+            Column::left("description"),
+        ]);
+        print!("{}", table.header());
         for protocol in protocols {
-            print_wrapped(&format!("{:15} ", protocol.name), protocol.summary);
+            print!("{}", table.row(&[protocol.name, protocol.summary]));
         }
     }
     Ok(ExitCode::SUCCESS)
@@ -75,16 +109,17 @@ impl ListedProperty {
     }
 }
 
-fn print_properties(protocol: &Suite) {
+/// The safety properties and the liveness properties of a protocol, by their names.
+fn properties(protocol: &Suite) -> [(&'static str, BTreeMap<&'static str, ListedProperty>); 2] {
     let mut safety: BTreeMap<&str, ListedProperty> = BTreeMap::new();
-    let mut progress = BTreeMap::new();
+    let mut liveness = BTreeMap::new();
     for check in protocol.checks() {
         let model = check.model();
         for property in model.properties() {
             let of_kind = match property.kind {
                 Kind::Always => &mut safety,
-                Kind::Recovers { .. } | Kind::Eventually => &mut progress,
-                // Such a property tests the model, and promises nothing of the protocol.
+                Kind::Recovers { .. } | Kind::Eventually => &mut liveness,
+                // Such a property tests the model, and guarantees nothing about the protocol.
                 Kind::Sometimes => continue,
             };
             let listed = of_kind.entry(property.name).or_default();
@@ -99,7 +134,109 @@ fn print_properties(protocol: &Suite) {
             }
         }
     }
-    for (kind, properties) in [("Safety", safety), ("Progress", progress)] {
+    [("Safety", safety), ("Liveness", liveness)]
+}
+
+fn print_properties(protocol: &Suite) {
+    let mut rows = Vec::new();
+    for (kind, properties) in properties(protocol) {
+        for (name, listed) in properties {
+            rows.push([
+                wrap("", "  ", name, PROPERTY_WIDTH),
+                kind.to_lowercase(),
+                listed.models.to_string(),
+                listed.bugs.join(", "),
+            ]);
+        }
+    }
+    let table = Table::new([
+        Column::left("property").fitting(rows.iter().map(|[name, ..]| name)),
+        Column::left("kind").fitting(["liveness"]),
+        Column::right("models"),
+        Column::left("seeded bugs that violate it"),
+    ]);
+    print!("\n{}", table.header());
+    for row in rows {
+        print!("{}", table.row(&row));
+    }
+}
+
+fn print_models(protocol: &Suite, depth: Depth) {
+    let all = protocol.models.iter();
+    let checks: Vec<&Check> = all.filter(|check| check.depth == depth).collect();
+    if checks.is_empty() {
+        return;
+    }
+    let rows = checks.iter().map(|check| bounds_of(&check.model()));
+    let bounds = BoundColumns::new(rows.collect());
+    let names = checks.iter().map(|check| check.name());
+    let first_columns = match depth {
+        Depth::Default => [name_column("model", names), states_column(&checks)],
+        Depth::Deep => [name_column("deep model", names), Column::right("")],
+    };
+    let table = Table::new(first_columns.into_iter().chain(bounds.columns()));
+    print!("\n{}", table.header());
+    let mut has_subsumed = false;
+    for (index, check) in checks.iter().enumerate() {
+        let states = match (check.expected, depth) {
+            (Expected::Holds(size), Depth::Default) => {
+                let is_subsumed = matches!(size, Size::Subsumed(_));
+                has_subsumed |= is_subsumed;
+                states_cell(size.states(), is_subsumed)
+            }
+            // Ordinary test runs do not confirm the size of a deep model.
+            _ => String::new(),
+        };
+        let mut cells = vec![check.name(), states];
+        cells.extend(bounds.cells(index));
+        print!("{}", table.row(&cells));
+    }
+    print!("\n{}", bounds.legend());
+    if has_subsumed {
+        print_subsumption_note();
+    }
+    let scenarios = checks.iter().filter(|check| check.is_scenario());
+    let scenarios: Vec<String> = scenarios.map(|check| check.name()).collect();
+    if depth == Depth::Deep {
+        print_wrapped("", "A deep model is checked only by name, or with --deep.");
+    } else if !scenarios.is_empty() {
+        print_wrapped(
+            "scenarios (scripts with a little branching): ",
+            &scenarios.join(", "),
+        );
+    }
+}
+
+/// The name of a seeded bug, with a remark if it is checked only on request.
+fn bug_name(bug: &Check) -> String {
+    match bug.depth {
+        Depth::Default => bug.name(),
+        Depth::Deep => format!("{} (deep)", bug.name()),
+    }
+}
+
+fn print_bugs(protocol: &Suite) {
+    if protocol.bugs.is_empty() {
+        return;
+    }
+    let table = Table::new([
+        name_column("seeded bug", protocol.bugs.iter().map(bug_name)),
+        Column::right("steps"),
+        Column::left("description"),
+    ]);
+    print!("\n{}", table.header());
+    for bug in &protocol.bugs {
+        let steps = match bug.expected {
+            Expected::Violates { steps, .. } => steps.map(|steps| steps.to_string()),
+            Expected::Unpinned | Expected::Holds(_) => None,
+        };
+        let cells = [bug_name(bug), steps.unwrap_or_default(), bug.summary()];
+        print!("{}", table.row(&cells));
+    }
+}
+
+fn describe_properties(protocol: &Suite) {
+    for (kind, properties) in properties(protocol) {
         if !properties.is_empty() {
             println!("\n{kind} properties");
         }
@@ -109,7 +246,7 @@ fn print_properties(protocol: &Suite) {
     }
 }
 
-fn print_models(protocol: &Suite) {
+fn describe_models(protocol: &Suite) {
     let mut models: Vec<&Check> = Vec::new();
     let mut scenarios = Vec::new();
     let mut deep = Vec::new();
@@ -143,11 +280,10 @@ fn print_models(protocol: &Suite) {
     }
 }
 
-fn print_bugs(protocol: &Suite, traces: Option<&Path>) {
-    let Some(first) = protocol.bugs.first() else {
-        return;
-    };
-    println!("\nSeeded bugs");
+fn describe_bugs(protocol: &Suite) {
+    if !protocol.bugs.is_empty() {
+        println!("\nSeeded bugs");
+    }
     for bug in &protocol.bugs {
         let Expected::Violates { property, steps } = bug.expected else {
             continue;
@@ -158,15 +294,16 @@ fn print_bugs(protocol: &Suite, traces: Option<&Path>) {
             Some(1) => " in 1 step".to_owned(),
             Some(count) => format!(" in {count} steps"),
         };
-        let model = bug.model();
-        let name = match bug.depth {
-            Depth::Default => model.name().to_owned(),
-            Depth::Deep => format!("{} (deep)", model.name()),
-        };
         let violation = format!("Violates \"{property}\"{length}.");
-        print_entry(&name, &[model.summary(), &violation]);
+        print_entry(&bug_name(bug), &[&bug.summary(), &violation]);
     }
+}
 
+/// Says how to see the counterexample of the first seeded bug.
+fn print_next_commands(protocol: &Suite, traces: Option<&Path>) {
+    let Some(first) = protocol.bugs.first() else {
+        return;
+    };
     let example = first.name();
     let stored = traces.and_then(|folder| stored_trace(folder, protocol.name, &example));
     let target = if let Some(file) = stored {

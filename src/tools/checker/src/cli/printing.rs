@@ -1,14 +1,52 @@
 //! The formatting that several commands share.
 
-use quorate_drawing::text::wrap;
+use quorate_drawing::terminal::{Column, fit, labelled};
 
-use crate::check::{Check, Size, Suite};
+use crate::check::{Check, Expected, Size, Suite};
+use crate::cli::program;
 use crate::engine::Subsumed;
 use crate::error::CheckError;
 
-/// Prints a label and a text beside it, within 100 columns.
+/// A longer name does not widen its column, but gets a line of its own.
+const NAME_MAX: usize = 24;
+
+/// Prints a label and a text beside it, within the width of the terminal.
 pub(super) fn print_wrapped(label: &str, text: &str) {
-    print!("{}", wrap(label, &" ".repeat(label.len()), text, 100));
+    print!("{}", labelled(label, text));
+}
+
+/// Prints an error after the name of the program, within the width of the terminal.
+pub(super) fn print_error(error: &str) {
+    eprintln!("{}", fit(&format!("{}: {error}", program())));
+}
+
+/// The first column of a table that needs its room for other columns.
+pub(super) fn name_column(title: &'static str, names: impl Iterator<Item = String>) -> Column {
+    Column::left(title).fitting(names.filter(|name| name.len() <= NAME_MAX))
+}
+
+/// The column for the numbers of states of these checks. Its last place is for the mark of
+/// [`states_cell`].
+pub(super) fn states_column(checks: &[&Check]) -> Column {
+    let cells = checks.iter().map(|check| match check.expected {
+        Expected::Holds(size) => states_cell(size.states(), false),
+        Expected::Unpinned | Expected::Violates { .. } => states_cell(999_999, false),
+    });
+    Column::right("states ").fitting(cells)
+}
+
+/// A number of states, with a mark if they were counted by subsumption.
+pub(super) fn states_cell(states: usize, is_subsumed: bool) -> String {
+    thousands(states) + if is_subsumed { "*" } else { " " }
+}
+
+/// Explains the mark of [`states_cell`].
+pub(super) fn print_subsumption_note() {
+    print_wrapped(
+        "*   ",
+        "by subsumption: counts only the states with the largest sets of messages, which cover the \
+         rest",
+    );
 }
 
 pub(super) fn no_verdict(protocol: &Suite, check: &Check, error: &CheckError) -> String {

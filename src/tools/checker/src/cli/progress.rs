@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use indicatif::{ProgressBar, ProgressFinish, ProgressStyle};
 use quorate_checker_core::tooling::resident_megabytes;
-use quorate_drawing::text::wrap;
+use quorate_drawing::terminal::{INDENT, labelled};
 
 use crate::check::{Check, Expected, Size};
 use crate::cli::interrupt::{stop_on_interrupt, unless};
@@ -35,7 +35,7 @@ fn print_advice_if_due(bar: &ProgressBar) {
     if let Some((advice, due)) = ADVICE.get()
         && *due <= Instant::now()
     {
-        PRINTED.call_once(|| bar.suspend(|| eprint!("{}", wrap("    ", "    ", advice, 100))));
+        PRINTED.call_once(|| bar.suspend(|| eprint!("{}", labelled(INDENT, advice))));
     }
 }
 
@@ -82,9 +82,9 @@ impl<'a> Display<'a> {
 
     /// Says at once that a property is violated, since the search for a trace may take minutes.
     pub(super) fn announce(&mut self, progress: &Progress) {
-        let is_news = |it: &Violation| {
+        let is_news = |found: &Violation| {
             self.announced
-                .is_none_or(|last| it.has_trace && !last.has_trace)
+                .is_none_or(|last| found.has_trace && !last.has_trace)
         };
         let Some(violation) = progress.violation.filter(is_news) else {
             return;
@@ -99,7 +99,8 @@ impl<'a> Display<'a> {
             "Looking for a trace"
         };
         let Self { model, bar, .. } = self;
-        bar.suspend(|| eprintln!("    {model}: a property is violated. {next}."));
+        let news = format!("{model}: a property is violated. {next}.");
+        bar.suspend(|| eprint!("{}", labelled(INDENT, &news)));
     }
 
     pub(super) fn update(&mut self, progress: &Progress) {
@@ -129,7 +130,8 @@ impl<'a> Display<'a> {
         if self.bar.is_hidden() {
             self.due = now + now.min(PAUSE_MAX);
             let share = total.map(|total| format!(", {}%", progress.unique * 100 / total.max(1)));
-            eprintln!("    {}: {figures}{}", self.model, share.unwrap_or_default());
+            let line = format!("{}: {figures}{}", self.model, share.unwrap_or_default());
+            eprint!("{}", labelled(INDENT, &line));
             return;
         }
         self.due = now + REFRESH;

@@ -2,8 +2,14 @@
 
 use std::process::ExitCode;
 
+use quorate_drawing::terminal::{Column, Table};
+
 use crate::check::{Check, Count, Depth, Expected, Reductions, Suite};
+use crate::cli::printing::name_column;
 use crate::cli::selection::Selection;
+
+/// Follows the name of a model that is checked by subsumption.
+const SUBSUMPTION_MARK: &str = " *";
 
 pub(super) fn reductions(
     registry: &[Suite],
@@ -15,38 +21,40 @@ pub(super) fn reductions(
     };
     for (protocol, checks) in selection.checks(registry, is_wanted)? {
         println!("\n{}", protocol.name);
-        let titles = [
-            "",
-            "states",
-            "maximal",
-            "no symmetry",
-            "keep obsolete",
-            "neither",
-            "fused steps",
-        ];
-        print_reductions(titles.map(String::from));
+        let table = table(&checks);
+        print!("{}", table.header());
         for check in checks {
             check.model().validate()?;
-            print_reductions(cells(&check.reductions(states_max)));
+            print!("{}", table.row(&cells(&check.reductions(states_max))));
         }
     }
     Ok(ExitCode::SUCCESS)
 }
 
-fn print_reductions([model, states, maximal, symmetry, obsolete, neither, fused]: [String; 7]) {
-    println!(
-        "{model:34} {states:>9} {maximal:>9} {symmetry:>11} {obsolete:>13} {neither:>8} {fused:>11}"
-    );
+fn table(checks: &[&Check]) -> Table {
+    let names = checks.iter().map(|check| check.name() + SUBSUMPTION_MARK);
+    let numbers = |title| Column::right(title).fitting([">2000000"]);
+    Table::new([
+        name_column("model", names),
+        numbers("states"),
+        numbers("maximal"),
+        numbers("no symmetry"),
+        numbers("keep obsolete"),
+        numbers("neither"),
+        numbers("fused steps"),
+        // The last column of a table is for text that may be wrapped, and this one has none.
+        Column::left(""),
+    ])
 }
 
 /// The row of a model in the table of reductions.
-fn cells(counts: &Reductions) -> [String; 7] {
+fn cells(counts: &Reductions) -> [String; 8] {
     let number = |count| match count {
         Count::Exactly(count) => count.to_string(),
         Count::MoreThan(count) => format!(">{count}"),
     };
     let (mark, own) = match counts.maximal {
-        Some(maximal) if counts.subsumes => (" *", maximal),
+        Some(maximal) if counts.subsumes => (SUBSUMPTION_MARK, maximal),
         Some(_) | None => ("", counts.reduced),
     };
     [
@@ -57,6 +65,7 @@ fn cells(counts: &Reductions) -> [String; 7] {
         factor(counts.with_obsolete, own),
         factor(counts.with_neither, own),
         factor(counts.fused, counts.reduced),
+        String::new(),
     ]
 }
 

@@ -4,10 +4,11 @@ use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::{fs, io};
 
+use quorate_drawing::terminal::fit;
 use quorate_drawing::text::{head, with_single_spaces};
 
 use crate::check::{Check, Suite};
-use crate::cli::printing::print_wrapped;
+use crate::cli::printing::{print_error, print_wrapped};
 use crate::cli::program;
 use crate::presentation::export::file_name;
 use crate::traces::origin::quoted;
@@ -59,7 +60,9 @@ impl From<OpenError> for String {
 
 /// True if an argument names a saved counterexample.
 pub(crate) fn is_trace(argument: &Path) -> bool {
-    argument.extension().is_some_and(|it| it == "txt")
+    argument
+        .extension()
+        .is_some_and(|extension| extension == "txt")
 }
 
 /// Writes a trace to `PROTOCOL/MODEL.txt` in `folder`, and returns that path. A failure is only
@@ -75,7 +78,7 @@ pub(super) fn save(
     let folder = folder.unwrap_or(&usual).join(file_name(protocol));
     let file = folder.join(file_name(model) + ".txt");
     let written = fs::create_dir_all(&folder).and_then(|()| fs::write(&file, trace));
-    let complain = |error: &_| eprintln!("{}: cannot save {}: {error}", program(), file.display());
+    let complain = |error: &_| print_error(&format!("cannot save {}: {error}", file.display()));
     written.inspect_err(complain).ok().map(|()| file)
 }
 
@@ -83,7 +86,8 @@ pub(super) fn save(
 pub(super) fn print_next_commands(file: &Path) {
     let file = quoted(&file.to_string_lossy());
     let program = program();
-    println!("\nThe counterexample is saved. To see all its steps, and to try it after a change:");
+    let advice = "The counterexample is saved. To see all its steps, and to try it after a change:";
+    println!("\n{}", fit(advice));
     println!("    {program} explore {file}");
     println!("    {program} replay {file}");
 }
@@ -112,7 +116,7 @@ pub(super) fn open<'a>(
         let check = protocol.checks().find(|check| {
             let rest = rest.strip_prefix(&with_single_spaces(&check.name()));
             // A plus sign begins the name of a copy, such as the playground.
-            rest.is_some_and(|it| it.starts_with([':', '+']))
+            rest.is_some_and(|rest| rest.starts_with([':', '+']))
         })?;
         Some((protocol, check))
     };
@@ -128,7 +132,8 @@ pub(super) fn open<'a>(
 /// Says on standard error if what is shown is no longer what was saved.
 pub(super) fn warn_of_changes(replayed: &Replayed) {
     if replayed.first_change.is_some() || matches!(replayed.ending, Ending::Differs { .. }) {
-        eprintln!("The code has changed since this run was saved. {replayed}");
+        let warning = format!("The code has changed since this run was saved. {replayed}");
+        eprintln!("{}", fit(&warning));
     }
 }
 
@@ -147,7 +152,7 @@ pub(crate) fn replay_traces(registry: &[Suite], files: &[PathBuf]) -> Result<Exi
     }
     Ok(if endings.contains(&Ending::Fails) {
         ExitCode::FAILURE
-    } else if endings.iter().all(|it| *it == Ending::Passes) {
+    } else if endings.iter().all(|ending| *ending == Ending::Passes) {
         ExitCode::SUCCESS
     } else {
         ExitCode::from(DIFFERS)

@@ -3,6 +3,8 @@
 use std::collections::BTreeSet;
 
 use clap::Args;
+use quorate_drawing::suggestions::{did_you_mean, nearest};
+use quorate_drawing::text::enumeration;
 
 use crate::check::{Check, Suite};
 use crate::error::CheckError;
@@ -11,27 +13,32 @@ use crate::error::CheckError;
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum UnknownName {
     /// No protocol has the name.
-    #[error("no protocol is called {name:?}; the nearest are {}", nearest.join(", "))]
+    #[error(
+        "no protocol is called {name:?}; {}",
+        protocol_advice(name, nearest, owners)
+    )]
     Protocol {
         /// The name that was asked for.
         name: String,
-        /// Up to three similar names, the most similar first.
+        /// The similar names, if there are any, with the most similar first.
         nearest: Vec<String>,
+        /// The protocols that have a model or a seeded bug with the name.
+        owners: Vec<&'static str>,
     },
     /// The protocol has no model or seeded bug with the name.
     #[error(
-        "{protocol} has no model or seeded bug called {name:?}; the nearest are {}",
-        nearest.join(", ")
+        "{protocol} has no model or seeded bug called {name:?}; {}",
+        advice(nearest)
     )]
     Check {
         /// The protocol that was searched.
         protocol: &'static str,
         /// The name that was asked for.
         name: String,
-        /// Up to three similar names, the most similar first.
+        /// The similar names, if there are any, with the most similar first.
         nearest: Vec<String>,
     },
-    /// The name is that of a copy of a model, such as an enlarged one, which is never searched.
+    /// The name is that of a copy of a model, such as a simulation model, which is never searched.
     #[error(
         "{name:?} is a copy of the model {original:?}: name that model, or to see a run of the \
          copy, give `trace`, `explore` or `replay` the file in which the run was saved"
@@ -89,7 +96,12 @@ pub fn find<'a>(registry: &'a [Suite], name: &str) -> Result<&'a Suite, UnknownN
         .find(|protocol| plain(protocol.name) == plain(name))
         .ok_or_else(|| UnknownName::Protocol {
             name: name.to_owned(),
-            nearest: nearest(name, names),
+            nearest: nearest(name.split_once('/').map_or(name, |(first, _)| first), names),
+            owners: registry
+                .iter()
+                .filter(|protocol| protocol.check(name).is_some())
+                .map(|protocol| protocol.name)
+                .collect(),
         })
 }
 
@@ -152,7 +164,7 @@ impl Selection {
         let with_checks = |protocol: &'a Suite| {
             let checks = match &model {
                 Some(name) => vec![find_check(protocol, name)?],
-                None => protocol.checks().filter(|it| is_wanted(it)).collect(),
+                None => protocol.checks().filter(|check| is_wanted(check)).collect(),
             };
             Ok((protocol, checks))
         };
@@ -165,11 +177,18 @@ impl Selection {
 ///
 /// In a program with one protocol, a single name is that of a check, unless only the protocol has
 /// it. Such a protocol is often named after its first model, and the name then means that model.
+/// A single name may also be `PROTOCOL/CHECK`, as the output cites a check.
 pub(super) fn names<'a>(
     registry: &[Suite],
     first: &'a str,
     second: Option<String>,
 ) -> (&'a str, Option<String>) {
+    if second.is_none()
+        && let Some((protocol, check)) = first.split_once('/')
+        && find(registry, protocol).is_ok()
+    {
+        return (protocol, Some(check.to_owned()));
+    }
     match (registry, &second) {
         ([only], None) if only.check(first).is_some() || find(registry, first).is_err() => {
             (only.name, Some(first.to_owned()))
@@ -201,11 +220,22 @@ pub fn select<'a>(
     Ok((protocol, check))
 }
 
-fn nearest(name: &str, known: impl Iterator<Item = String>) -> Vec<String> {
-    let mut known: Vec<String> = known.collect();
-    known.sort_by_key(|other| strsim::damerau_levenshtein(name, other));
-    known.truncate(3);
-    known
+fn advice(nearest: &[String]) -> String {
+    did_you_mean(nearest).unwrap_or_else(|| "the command `list` prints the names".to_owned())
+}
+
+fn protocol_advice(name: &str, nearest: &[String], owners: &[&str]) -> String {
+    let Some(first) = owners.first() else {
+        return advice(nearest);
+    };
+    let hint = format!(
+        "it is a model or seeded bug of {}: name the protocol too, as in `{first} {name}`",
+        enumeration(owners)
+    );
+    match did_you_mean(nearest) {
+        Some(question) => format!("{hint}; or {question}"),
+        None => hint,
+    }
 }
 
 /// Rejects two checks with one name, since commands, checkpoints and records identify a check by

@@ -8,38 +8,38 @@ use std::time::{Duration, Instant};
 use clap::Args;
 use clap::builder::RangedU64ValueParser;
 use quorate_checker_core::tooling::Scaling;
-use quorate_drawing::text;
+use quorate_drawing::suggestions::nearest;
+use quorate_drawing::terminal::{Column, INDENT, Table, fit};
 use quorate_simulation::{Failure, Options, Simulated, Tally};
 
-use crate::check::{Check, Expected, RUNS_MIN, Sampling, Suite};
-use crate::cli::explore::{self, listen, serve};
-use crate::cli::printing::{no_verdict, print_wrapped};
-use crate::cli::saved_traces::{print_next_commands, save};
-use crate::cli::selection::{names, select};
-use crate::cli::verdict::{Shown, count_runs, failed, not_caught, print_row, sampled};
+use crate::check::{Check, RUNS_MIN, Sampling, Suite};
+use crate::cli::explore::{self, Address, listen, serve};
+use crate::cli::printing::{no_verdict, print_wrapped, thousands};
+use crate::cli::results::{Method, Results};
+use crate::cli::saved_traces::save;
+use crate::cli::selection::{SelectError, UnknownName, find, names, select};
+use crate::cli::verdict::{CAUGHT, ERROR, NOT_CAUGHT, Shown, VIOLATION};
+use crate::engine::Verdict;
 use crate::presentation::explorer::Session;
-
-/// The most members of a system under test. Some systems need one more node, which is no member.
-const SYSTEM_MEMBERS_MAX: usize = 63;
 
 #[derive(Args, Debug)]
 pub(super) struct Simulate {
     /// The name of a protocol. A program with one protocol needs none [default: the protocols that
     /// have a simulation of their own, or else all]
     protocol: Option<String>,
-    /// A model to enlarge, or a seeded bug [default: the protocol's own simulation, or else a few
-    /// models with different promises and faults]
+    /// A model to scale up, or a seeded bug [default: the protocol's own simulation, or else a few
+    /// models with different properties and faults]
     model: Option<String>,
-    /// The number of members; PBFT gets at least four [default: that of the model, or one that each
-    /// seed draws]
-    #[arg(long, value_parser = RangedU64ValueParser::<usize>::new().range(1..=64))]
+    /// The number of members, at most 63; PBFT gets at least four [default: that of the model, or
+    /// one that each seed draws]
+    #[arg(long, value_parser = node_count())]
     nodes: Option<usize>,
     /// The number of Byzantine nodes in a model that has some [default: their share in the model,
     /// so that 1 of 4 become 2 of 7]
     #[arg(long)]
     byzantine: Option<usize>,
-    /// The most times that a model's clients make their calls, and that its crashes happen
-    /// [default: 8, if the calls can be repeated]
+    /// The most times that a model's clients make their requests, and that its crashes happen
+    /// [default: 8, if the requests can be repeated]
     #[arg(long)]
     rounds: Option<usize>,
     /// Begin no further run of a protocol after this many seconds.
@@ -54,50 +54,183 @@ pub(super) struct Simulate {
     /// Go on after a violation, and list every failing seed.
     #[arg(long)]
     keep_going: bool,
-    /// Open the first failing run in stateright's Explorer, which listens on this address.
+    /// Print also what each verdict assumes, and how often each kind of event happened.
+    #[arg(long)]
+    details: bool,
+    /// Open the first failing run in stateright's Explorer, which listens on this address [default:
+    /// 127.0.0.1:3000, or a free port if that is in use]
     #[arg(long, value_name = "ADDRESS", conflicts_with = "keep_going")]
-    #[arg(num_args = 0..=1, require_equals = true, default_missing_value = "127.0.0.1:3000")]
-    explore: Option<SocketAddr>,
+    #[arg(require_equals = true)]
+    #[expect(clippy::option_option, reason = "clap's form of an optional value")]
+    explore: Option<Option<SocketAddr>>,
+}
+
+fn node_count() -> RangedU64ValueParser<usize> {
+    (1..=Scaling::NODES_MAX as u64).into()
+}
+
+/// Adds to the help of `simulate` the names that only that command takes, which `list` lacks.
+pub fn with_simulations(
+    parser: clap::Command,
+    registry: &[Suite],
+    systems: &[&dyn Simulated],
+) -> clap::Command {
+    let names = unlisted_names(registry, systems).join(", ");
+    parser.mut_subcommands(|command| {
+        if command.get_name() != "simulate" || names.is_empty() {
+            return command;
+        }
+        let example = command.get_after_help().cloned().unwrap_or_default();
+        command.after_help(format!(
+            "PROTOCOL may also be a simulation that `list` does not print: {names}\n\n{example}"
+        ))
+    })
+}
+
+/// The names of the systems that are no protocols of the registry.
+fn unlisted_names(registry: &[Suite], systems: &[&dyn Simulated]) -> Vec<&'static str> {
+    let names = systems.iter().map(|system| system.name());
+    names.filter(|name| find(registry, name).is_err()).collect()
 }
 
 /// The simulation of one protocol.
 enum Chosen<'a> {
     /// The protocol has a simulation of its own, with clusters and clients that each seed draws.
     SystemUnderTest(&'a dyn Simulated),
-    /// The model or the seeded bug that the user has named is enlarged.
+    /// The model or the seeded bug that the user has named is scaled up.
     Named(&'a Suite, &'a Check),
-    /// Some of the protocol's models are enlarged.
+    /// Some of the protocol's models are scaled up.
     Protocol(&'a Suite),
+}
+
+/// The table of the protocols that have simulations of their own.
+struct SystemTable {
+    table: Table,
+    /// True before the first row, and after other output has interrupted the table.
+    needs_header: bool,
+    /// True if some row holds only within the bounds.
+    has_bounds: bool,
+    /// True if some row names a specification.
+    has_specification: bool,
+}
+
+impl SystemTable {
+    fn new(names: &[&str]) -> Self {
+        let table = Table::new([
+            Column::left("protocol").fitting(names),
+            Column::left("result").fitting([Verdict::PassRandomRuns { runs: 0 }.to_string()]),
+            Column::right("runs").fitting(["99,999"]),
+            Column::right("seconds"),
+            Column::left("refines"),
+        ]);
+        Self {
+            table,
+            needs_header: true,
+            has_bounds: false,
+            has_specification: false,
+        }
+    }
+
+    fn print_row(
+        &mut self,
+        name: &str,
+        result: &str,
+        runs: u64,
+        time: Duration,
+        specification: Option<String>,
+    ) {
+        if std::mem::take(&mut self.needs_header) {
+            print!("{}", self.table.header());
+        }
+        self.has_specification |= specification.is_some();
+        let runs = thousands(usize::try_from(runs).unwrap_or(usize::MAX));
+        let seconds = format!("{:.1}", time.as_secs_f64());
+        let cells = [
+            name,
+            result,
+            &runs,
+            &seconds,
+            &specification.unwrap_or_default(),
+        ];
+        print!("{}", self.table.row(&cells));
+    }
+
+    /// Prints the notes below the table. `nodes` is the number of members that the user has chosen.
+    fn finish(self, nodes: Option<usize>) {
+        if self.has_bounds || nodes.is_some() {
+            println!();
+        }
+        if let Some(nodes) = nodes {
+            let size = format!("{nodes}, unless the protocol needs more");
+            print_wrapped("nodes: ", &size);
+        }
+        if self.has_bounds {
+            print_wrapped(
+                "bounds: ",
+                "each seed draws a cluster with tiny limits, and about a hundred faults and \
+                 requests",
+            );
+        }
+        if self.has_specification {
+            // These runs keep no record of the actions and facts of their steps, without which
+            // nobody can tell which properties say anything about them.
+            print_wrapped(
+                "refines: ",
+                "each step is checked against this specification, but steps are not compared with \
+                 each other; `check` names the proved properties that apply",
+            );
+        }
+    }
 }
 
 impl Simulate {
     /// Runs the command. As for `check`, the exit status is 1 if some result is not as expected.
     pub(super) fn run(
-        &self,
+        mut self,
         registry: &[Suite],
         systems: &[&dyn Simulated],
     ) -> Result<ExitCode, String> {
-        let names = self.names(registry, systems).into_iter();
+        self.split_citation(systems);
+        let names = self.names(registry, systems);
         let chosen: Vec<Chosen<'_>> = names
+            .iter()
             .map(|name| self.choose(name, registry, systems))
             .collect::<Result<_, _>>()?;
+        let is_system = |one: &Chosen<'_>| matches!(one, Chosen::SystemUnderTest(_));
+        let has_systems = chosen.iter().any(is_system);
+        let mut table = SystemTable::new(&names);
         let mut is_all_well = true;
-        for one in chosen {
+        for (index, one) in chosen.into_iter().enumerate() {
+            if index > 0 && !is_system(&one) {
+                println!();
+            }
             is_all_well &= match one {
-                Chosen::SystemUnderTest(system) => self.run_system(system)?,
+                Chosen::SystemUnderTest(system) => self.run_system(system, &mut table)?,
                 Chosen::Named(protocol, check) => self.run_models(registry, protocol, &[check])?,
                 Chosen::Protocol(protocol) => self.run_protocol(registry, protocol)?,
             };
         }
+        table.finish(self.nodes.filter(|_| has_systems));
         Ok(ExitCode::from(u8::from(!is_all_well)))
+    }
+
+    /// Reads `SYSTEM/BUG` as two names. [`select`] does the same for the protocols of the registry.
+    fn split_citation(&mut self, systems: &[&dyn Simulated]) {
+        if self.model.is_none()
+            && let Some((name, bug)) = self.protocol.as_ref().and_then(|name| name.split_once('/'))
+            && systems.iter().any(|system| system.name() == name)
+        {
+            self.model = Some(bug.to_owned());
+            self.protocol = Some(name.to_owned());
+        }
     }
 
     /// The names of the protocols to simulate.
     fn names(&self, registry: &[Suite], systems: &[&dyn Simulated]) -> Vec<&str> {
         match &self.protocol {
             Some(name) => vec![name],
-            None if systems.is_empty() => registry.iter().map(|it| it.name).collect(),
-            None => systems.iter().map(|it| it.name()).collect(),
+            None if systems.is_empty() => registry.iter().map(|protocol| protocol.name).collect(),
+            None => systems.iter().map(|system| system.name()).collect(),
         }
     }
 
@@ -113,27 +246,34 @@ impl Simulate {
         registry: &'a [Suite],
         systems: &[&'a dyn Simulated],
     ) -> Result<Chosen<'a>, String> {
-        let system = systems.iter().copied().find(|it| it.name() == name);
-        if let Some(system) = system.filter(|it| self.suits(*it)) {
+        let system = systems.iter().copied().find(|system| system.name() == name);
+        if let Some(system) = system.filter(|system| self.suits(*system)) {
             if self.rounds.is_some() || self.byzantine.is_some() {
                 return Err(format!(
-                    "{name} draws its own calls and faults: leave out --rounds and --byzantine, or \
-                     name a model"
-                ));
-            }
-            if self.nodes.is_some_and(|nodes| nodes > SYSTEM_MEMBERS_MAX) {
-                return Err(format!(
-                    "{name} is simulated with at most {SYSTEM_MEMBERS_MAX} nodes: choose fewer"
+                    "{name} draws its own requests and faults: leave out --rounds and \
+                     --byzantine, or name a model"
                 ));
             }
             return Ok(Chosen::SystemUnderTest(system));
         }
-        let (protocol, check) = select(registry, name, self.model.clone()).map_err(|error| {
-            // `list` does not print the seeded bugs that only a simulation has.
-            let bugs = system.into_iter().flat_map(Simulated::bug_names);
-            let lines = bugs.map(|(bug, about)| format!("\nIts simulation has {bug}: {about}"));
-            format!("{error}{}", lines.collect::<String>())
-        })?;
+        let (protocol, check) =
+            select(registry, name, self.model.clone()).map_err(|mut error| {
+                // `list` prints neither the names nor the seeded bugs that only a simulation has.
+                let bugs = system.into_iter().flat_map(Simulated::bug_names);
+                let lines: String = bugs
+                    .map(|(bug, about)| format!("\nIts simulation has {bug}: {about}"))
+                    .collect();
+                if let SelectError::Unknown(UnknownName::Protocol {
+                    nearest: similar, ..
+                }) = &mut error
+                {
+                    if let Some(bug) = system.and(self.model.as_ref()) {
+                        return format!("{name} has no seeded bug called {bug:?}{lines}");
+                    }
+                    similar.extend(nearest(name, unlisted_names(registry, systems)));
+                }
+                format!("{error}{lines}")
+            })?;
         let first = self.protocol.as_deref();
         let model = first.and_then(|first| names(registry, first, self.model.clone()).1);
         if model.is_some() || protocol.models.is_empty() {
@@ -162,7 +302,7 @@ impl Simulate {
         let mut others: Vec<String> = protocol.models.iter().map(Check::name).collect();
         others.retain(|name| checks.iter().all(|check| check.name() != *name));
         if is_all_well && !others.is_empty() {
-            print_wrapped("    not simulated, unless named: ", &others.join(", "));
+            print_wrapped("not simulated, unless named: ", &others.join(", "));
         }
         Ok(is_all_well)
     }
@@ -177,23 +317,7 @@ impl Simulate {
     ) -> Result<bool, String> {
         let count = u32::try_from(checks.len()).unwrap_or(u32::MAX);
         let time = Duration::from_secs(self.seconds) / count;
-        println!("{}\n", protocol.title());
-        for check in checks {
-            if !self.run_model(registry, protocol, check, time)? {
-                return Ok(false);
-            }
-        }
-        Ok(true)
-    }
-
-    /// Simulates a model, and prints its verdict. Returns true if that is the expected one.
-    fn run_model(
-        &self,
-        registry: &[Suite],
-        protocol: &Suite,
-        check: &Check,
-        time: Duration,
-    ) -> Result<bool, String> {
+        print_wrapped("", &protocol.title());
         let sampling = Sampling {
             size: self.size(),
             time: Some(time),
@@ -201,31 +325,43 @@ impl Simulate {
             announce: |run| eprintln!("    seed {} fails.", run.seed),
             ..Sampling::of(self.seeds())
         };
-        let report = check
-            .simulate(protocol.name, &sampling)
-            .map_err(|error| no_verdict(protocol, check, &error))?;
         let shown = Shown {
-            details: report.refuted.is_none(),
-            coverage: report.refuted.is_none(),
+            details: self.details,
+            coverage: self.details,
         };
-        print_row(check, &report, shown);
-        // `check` has many seeded bugs and tells none of their counterexamples, but here one was asked for.
-        if let (Expected::Violates { .. }, Some(run)) = (report.expected, &report.counterexample) {
-            print!("\n{}", text::counterexample(run));
-        }
-        let trace = report.trace.as_ref();
-        if let Some(file) = trace.and_then(|it| save(None, protocol.name, &report.model, it)) {
-            print_next_commands(&file);
-            if let Some(address) = self.explore {
-                explore::of_file(registry, &file, None, address)?;
+        let mut results = Results::new(checks.to_vec(), Method::Simulation(self.size()), shown);
+        let mut outcome = Ok(true);
+        let mut saved = None;
+        for check in checks {
+            outcome = check
+                .simulate(protocol.name, &sampling)
+                .map_err(|error| no_verdict(protocol, check, &error))
+                .map(|report| {
+                    let trace = report.trace.as_ref();
+                    saved = trace.and_then(|trace| save(None, protocol.name, &report.model, trace));
+                    results.print(&report, saved.as_deref());
+                    report.mismatch.is_none()
+                });
+            if outcome != Ok(true) {
+                break;
             }
         }
-        Ok(report.mismatch.is_none())
+        results.finish();
+        if let Some((file, address)) = saved.zip(self.address()) {
+            explore::of_file(registry, &file, None, address)?;
+        }
+        outcome
+    }
+
+    /// The address of the Explorer, if the user has asked for it.
+    fn address(&self) -> Option<Address> {
+        let flag = "--explore";
+        self.explore.map(|named| Address { named, flag })
     }
 
     /// Runs the seeds of a system under test, and prints its verdict. Returns true if that is the
     /// expected one.
-    fn run_system(&self, system: &dyn Simulated) -> Result<bool, String> {
+    fn run_system(&self, system: &dyn Simulated, table: &mut SystemTable) -> Result<bool, String> {
         let name = system.name();
         let proved = system
             .prove()
@@ -239,69 +375,72 @@ impl Simulate {
         let mut tally = Tally::default();
         let mut runs = 0;
         let mut failures = 0;
+        let mut first_failure = None;
         for seed in self.seeds() {
             runs += 1;
             match plan.run(seed) {
                 Ok(more) => tally.add(&more),
                 Err(failure) if self.keep_going => {
                     failures += 1;
-                    println!("{name}: seed {seed} violates {}", failure.property());
+                    print_wrapped(
+                        "",
+                        &format!("{name}: seed {seed} violates {}", failure.property()),
+                    );
+                    table.needs_header = true;
                 }
                 Err(failure) => {
-                    let time = started.elapsed();
-                    println!("{name}: seed {seed} fails, after {time:.1?}. Shrinking it.");
-                    self.show(name, plan.shrink(&failure))?;
-                    return Ok(is_bug);
+                    failures += 1;
+                    first_failure = Some(failure);
+                    break;
                 }
             }
             if started.elapsed() >= Duration::from_secs(self.seconds) {
                 break;
             }
         }
-        let seconds = started.elapsed().as_secs_f64();
-        let size = format!("{}, in {seconds:.1} s", count_runs(runs));
-        let print_verdict = |verdict: &str| print_wrapped(&format!("{name}: "), verdict);
-        if failures > 0 {
-            print_verdict(&format!("VIOLATION: {failures} of {size}"));
-            return Ok(is_bug);
-        } else if is_bug {
-            print_verdict(&not_caught(&size));
-            return Ok(false);
-        }
         let missing = tally.missing();
-        let gap = (!missing.is_empty()).then(|| format!("no run has met {}", missing.join(", ")));
+        let gap = (!missing.is_empty()).then(|| format!("never happened: {}", missing.join(", ")));
         // A cluster of a given size may be unable to have some of a protocol's rare events.
         let is_excused = runs < RUNS_MIN || self.nodes.is_some();
-        let failure = gap.as_deref().filter(|_| !is_excused);
-        match failure {
-            Some(why) => {
-                print_verdict(&failed(why));
-                println!("    no violation in {size}");
-            }
-            None => print_verdict(&sampled(&size)),
+        let is_too_tame = gap.is_some() && !is_excused;
+        let result = match (is_bug, failures) {
+            (true, 0) => NOT_CAUGHT.to_owned(),
+            (true, _) => CAUGHT.to_owned(),
+            (false, 0) if is_too_tame => ERROR.to_owned(),
+            (false, 0) => Verdict::PassRandomRuns { runs }.to_string(),
+            (false, _) => VIOLATION.to_owned(),
+        };
+        let has_passed = !is_bug && failures == 0;
+        let refined = proved.filter(|_| has_passed);
+        table.print_row(name, &result, runs, started.elapsed(), refined);
+        if let Some(failure) = first_failure {
+            print_wrapped(
+                INDENT,
+                &format!("seed {} fails. Shrinking it.", failure.seed),
+            );
+            table.needs_header = true;
+            self.show(name, plan.shrink(&failure))?;
+        } else if failures > 0 {
+            print_wrapped(INDENT, &format!("failing runs: {failures}"));
         }
-        print_wrapped(
-            "    within the bounds: ",
-            "each seed draws a cluster with tiny limits, and about a hundred faults and calls",
-        );
-        if let Some(specification) = proved {
-            // These runs keep no record of the actions and facts of their steps, without which
-            // nobody can tell which promises say anything about them.
-            let words = "in each step alone; `check` names the proved promises that apply";
-            print_wrapped("    refines: ", &format!("{specification}, {words}"));
+        if !has_passed {
+            return Ok(is_bug && failures > 0);
         }
-        print_wrapped("    happened: ", &tally.to_string());
-        if let Some(note) = gap.as_deref().filter(|_| is_excused) {
-            print_wrapped("    note: ", note);
+        table.has_bounds = true;
+        if let Some(gap) = gap {
+            print_wrapped(if is_excused { "    note: " } else { INDENT }, &gap);
         }
-        Ok(failure.is_none())
+        if self.details {
+            print_wrapped("    happened: ", &tally.to_string());
+        }
+        Ok(!is_too_tame)
     }
 
     /// Prints the shrunk failure of a system under test, and opens it in the Explorer if that is
     /// asked for.
     fn show(&self, protocol: &str, failure: Failure) -> Result<(), String> {
-        println!("{failure}");
-        let Some(address) = self.explore else {
+        println!("\n{}", fit(&failure.to_string()));
+        let Some(address) = self.address() else {
             let seed = failure.seed;
             println!("\nTo step through the run, add: --from {seed} --explore");
             return Ok(());

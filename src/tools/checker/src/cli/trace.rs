@@ -44,7 +44,7 @@ pub(super) fn trace(
     let trace = if let Some(property) = &property {
         check.trace_to(protocol.name, property)
     } else {
-        let search = progress::watched(check, |it| check.watched_trace(protocol.name, it))?;
+        let search = progress::watched(check, |watch| check.watched_trace(protocol.name, watch))?;
         if search.was_stopped && matches!(search.found, Ok(None)) {
             return Err("the search was stopped before it had a trace".to_owned());
         }

@@ -1,15 +1,24 @@
-//! The text that `check` and `simulate` print: headings, the verdict of each check, and the totals.
+//! The words of `check` and `simulate` for one verdict, the paragraph of `--details`, and the
+//! totals. `results.rs` lays the verdicts out as tables.
 
+use quorate_drawing::terminal::{INDENT, width};
 use quorate_drawing::text::wrap;
 
-use crate::check::{Check, Engine, Expected, FailingRun, Report, Suite};
+use crate::check::{Check, Engine, Expected, FailingRun, Report};
 use crate::cli::printing::{print_wrapped, thousands};
+use crate::engine::Verdict;
 use crate::traces::origin::{Source, command};
+
+pub(super) const VIOLATION: &str = "VIOLATION";
+pub(super) const CAUGHT: &str = "CAUGHT";
+pub(super) const NOT_CAUGHT: &str = "NOT CAUGHT";
+/// The result of a check that fails for another reason than its verdict.
+pub(super) const ERROR: &str = "ERROR";
 
 /// The parts of a report that are printed only on request.
 #[derive(Clone, Copy)]
 pub(super) struct Shown {
-    /// The assumptions of the verdict, and the figures of its search.
+    /// A paragraph in place of a row, with all bounds and assumptions, and the search's figures.
     pub(super) details: bool,
     /// The number of steps of each kind.
     pub(super) coverage: bool,
@@ -44,9 +53,10 @@ impl Totals {
     pub(super) fn print(&self, is_stopped: bool, has_details: bool) {
         println!();
         if is_stopped {
-            println!(
+            print_wrapped(
+                "",
                 "Interrupted: the totals are of the checks that ran. A run with --checkpoint DIR \
-                 can be resumed."
+                 can be resumed.",
             );
         }
         let all = self.models + self.bugs;
@@ -55,7 +65,7 @@ impl Totals {
             let names = self.failed.join(", ");
             print_wrapped(
                 "",
-                &format!("Checks that ERROR: {count} of {all} ({names})."),
+                &format!("Checks that failed: {count} of {all} ({names})."),
             );
             return;
         }
@@ -77,134 +87,99 @@ impl Totals {
             println!("Seeded bugs: {}. Every one is caught.", self.bugs);
         }
         if self.by_stateright > 0 {
-            println!(
+            let agreement = format!(
                 "stateright searched {} of these {all}, and agrees with quorate's engine, which \
                  alone checks `eventually`.",
                 self.by_stateright
             );
+            print_wrapped("", &agreement);
         }
         if self.models > 0 && !has_details {
-            println!("--details adds what a verdict assumes, and the figures of its search.");
+            print_wrapped(
+                "",
+                "--details adds what a verdict assumes, and the figures of its search.",
+            );
         }
     }
 }
 
-/// Prints the headings for a check's protocol and kind, unless they equal the `last` headings.
-pub(super) fn print_heading(protocol: &Suite, expected: Expected, last: &mut (&str, &str)) {
-    let title = match expected {
-        Expected::Violates { .. } => "Seeded bugs: each must be caught",
-        Expected::Unpinned | Expected::Holds { .. } => {
-            "Models: every property must hold in every state"
-        }
-    };
-    if last.0 != protocol.name {
-        println!("\n{}", protocol.title());
-    }
-    if *last != (protocol.name, title) {
-        println!("\n  {title}");
-    }
-    *last = (protocol.name, title);
+pub(super) fn is_bug(expected: Expected) -> bool {
+    matches!(expected, Expected::Violates { .. })
 }
 
-pub(super) fn print_row(check: &Check, report: &Report, shown: Shown) {
-    let is_bug = matches!(report.expected, Expected::Violates { .. });
-    let is_refuted = report.verdict == "VIOLATION";
-    // The first line of a model that fails says why, so that nobody takes it for a success.
-    let failure = report.mismatch.as_deref().filter(|_| !is_bug);
-    let verdict = match failure {
-        Some(why) if is_refuted => format!("VIOLATION: {why}"),
-        Some(why) if report.verdict == "INCONCLUSIVE" => format!("INCONCLUSIVE: {why}"),
-        Some(why) => failed(why),
-        None => verdict(report),
-    };
-    if report.runs.is_some() || report.beyond_bounds.is_some() {
-        // The name of a copy says how it was made, and is too long to share a line.
-        println!("    {}", report.model);
-        print_wrapped("      ", &verdict);
-    } else {
-        print_wrapped(&format!("    {:24} ", report.model), &verdict);
+/// The result of a check in a word or two. A check that fails is never called PASS or CAUGHT.
+pub(super) fn result(report: &Report) -> String {
+    let is_expected = report.mismatch.is_none();
+    match (is_bug(report.expected), &report.verdict) {
+        (true, Verdict::Violation { .. }) if is_expected => CAUGHT.to_owned(),
+        (true, Verdict::Violation { .. }) => ERROR.to_owned(),
+        (true, _) => NOT_CAUGHT.to_owned(),
+        (false, Verdict::Pass | Verdict::PassRandomRuns { .. }) if !is_expected => ERROR.to_owned(),
+        (false, verdict) => verdict.to_string(),
     }
-    for FailingRun { seed, property } in report.runs.iter().flat_map(|it| &it.failing) {
-        println!("      seed {seed} violates {property:?}");
-    }
-    if failure.is_some() && !is_refuted {
-        println!("      no violation in {}", size(report));
-    }
+}
+
+/// Prints the verdict of a check as `--details` shows it.
+pub(super) fn print_paragraph(check: &Check, report: &Report) {
+    print_wrapped("", &report.model);
+    print_wrapped(INDENT, &format!("{}: {}", result(report), finding(report)));
     if report.refuted.is_none() {
+        if report.mismatch.is_some() {
+            print_wrapped(INDENT, &format!("no violation in {}", size(report)));
+        }
         print_bounds(check, report);
     }
     for specification in &report.refines {
-        print_wrapped("      refines: ", specification);
+        print_wrapped("    refines: ", specification);
     }
-    if shown.details {
-        print_details(report);
-    }
-    if let Some(mismatch) = &report.mismatch {
-        if is_bug {
-            print_wrapped("      the check fails: ", mismatch);
-        }
-        print_further_failures(report);
-        if let Some(run) = &report.counterexample {
-            print!("\n{}", quorate_drawing::text::counterexample(run));
-        }
-    }
-    if report.mismatch.is_none() {
-        report
-            .notes()
-            .for_each(|note| print_wrapped("      note: ", note));
-    }
-    // A wrong receiver may also be the cause of a mismatch, so this note is printed in either case.
-    if report.expected == Expected::Unpinned {
-        for receiver in &report.unknown_receivers {
-            println!("      note: messages to n{receiver} are lost, as the model has no such node");
-        }
-    }
-    if shown.coverage {
-        let fired = report.coverage.iter().map(ToString::to_string);
-        print_wrapped("      ", &fired.collect::<Vec<_>>().join(", "));
-    }
+    print_details(report);
 }
 
-/// The verdict of a seeded bug, or of a model whose check passes.
-fn verdict(report: &Report) -> String {
+/// The clause that follows the result in a paragraph.
+fn finding(report: &Report) -> String {
+    if let Some(reason) = &report.mismatch {
+        return reason.clone();
+    }
     let size = size(report);
-    match (report.expected, &report.counterexample) {
-        (Expected::Violates { property, .. }, Some(counterexample)) => {
+    match (&report.verdict, &report.counterexample) {
+        (Verdict::Violation { property }, Some(counterexample)) => {
             let steps = counterexample.steps.len();
             let plural = if steps == 1 { "" } else { "s" };
             format!("violates \"{property}\" in {steps} step{plural}")
         }
-        (Expected::Violates { property, .. }, None) if report.refuted.is_some() => {
-            format!("violates \"{property}\"")
+        (Verdict::Violation { property }, None) => format!("violates \"{property}\""),
+        (Verdict::PassRandomRuns { .. } | Verdict::Inconclusive { .. }, _) => {
+            format!("no violation in {size}")
         }
-        (Expected::Violates { .. }, None) => not_caught(&size),
-        (Expected::Unpinned | Expected::Holds { .. }, _) if report.runs.is_some() => sampled(&size),
-        (Expected::Unpinned | Expected::Holds { .. }, _) if report.cores.is_some() => {
-            format!("PASS: every property holds in {size}, which cover all others")
+        (Verdict::Pass, _) if report.cores.is_some() => {
+            format!("every property holds in {size}, which cover all others")
         }
-        (Expected::Unpinned | Expected::Holds { .. }, _) => {
-            format!("PASS: every property holds in all {size}")
-        }
+        (Verdict::Pass, _) => format!("every property holds in all {size}"),
     }
 }
 
-/// The verdict of a check that has found no violation, and fails for another reason.
-pub(super) fn failed(why: &str) -> String {
-    format!("ERROR: {why}")
-}
-
-/// The verdict of random runs of this `size` that have found no violation.
-pub(super) fn sampled(size: &str) -> String {
-    format!("PASS (random runs): no violation in {size}")
-}
-
-/// The verdict of a seeded bug that states or runs of this `size` have not shown.
-pub(super) fn not_caught(size: &str) -> String {
-    format!("NOT CAUGHT in {size}")
+/// Prints what a verdict does not show, and the coverage if that is asked for.
+pub(super) fn print_notes(report: &Report, shown: Shown) {
+    if report.mismatch.is_none() {
+        report
+            .notes()
+            .for_each(|note| print_wrapped("    note: ", note));
+    }
+    // A wrong receiver may also be the cause of a mismatch, so this note is printed in either case.
+    if report.expected == Expected::Unpinned {
+        for receiver in &report.unknown_receivers {
+            let note = format!("messages to n{receiver} are lost, as the model has no such node");
+            print_wrapped("    note: ", &note);
+        }
+    }
+    if shown.coverage {
+        let fired: Vec<String> = report.coverage.iter().map(ToString::to_string).collect();
+        print_wrapped(INDENT, &fired.join(", "));
+    }
 }
 
 /// The work behind a verdict, as in "1,233 states" or "120 runs with 9,300 steps in all, in 3.0 s".
-fn size(report: &Report) -> String {
+pub(super) fn size(report: &Report) -> String {
     match &report.runs {
         Some(runs) => format!(
             "{} with {} steps in all, in {:.1} s",
@@ -217,7 +192,7 @@ fn size(report: &Report) -> String {
 }
 
 /// A number of runs, as in "1 run" and "1,200 runs".
-pub(super) fn count_runs(runs: u64) -> String {
+fn count_runs(runs: u64) -> String {
     let plural = if runs == 1 { "" } else { "s" };
     let runs = thousands(usize::try_from(runs).unwrap_or(usize::MAX));
     format!("{runs} run{plural}")
@@ -225,33 +200,34 @@ pub(super) fn count_runs(runs: u64) -> String {
 
 fn print_bounds(check: &Check, report: &Report) {
     let label = if report.is_scenario {
-        "      in one scenario: "
+        "    in one scenario: "
     } else {
-        "      within the bounds: "
+        "    within the bounds: "
     };
     // A report has a kinder network among its premises, but the capacity of its links is a bound.
     let mut bounds = report.bounds.clone();
     bounds.extend(check.model().describe_network());
-    print!("{}", wrap(label, "        ", &bounds.join("; "), 100));
+    print!("{}", wrap(label, "      ", &bounds.join("; "), width()));
 }
 
 /// Prints the assumptions of a verdict, and the figures of its search.
 fn print_details(report: &Report) {
     if !report.premises.is_empty() {
-        print_wrapped("      rests on: ", &report.premises.join("; "));
+        print_wrapped("    rests on: ", &report.premises.join("; "));
     }
     if report.runs.is_some() {
         return;
     }
-    println!(
-        "      search: {} states, {} transitions, {} properties, {:.2} s",
+    let figures = format!(
+        "{} states, {} transitions, {} properties, {:.2} s",
         thousands(report.unique),
         thousands(report.generated),
         report.properties,
         report.seconds
     );
+    print_wrapped("    search: ", &figures);
     if let Some(cores) = report.cores.filter(|_| report.counterexample.is_none()) {
-        let so_far = if report.verdict == "PASS" {
+        let so_far = if report.verdict == Verdict::Pass {
             ""
         } else {
             " so far"
@@ -261,30 +237,37 @@ fn print_details(report: &Report) {
              its largest sets of messages{so_far}, which cover the smaller ones",
             thousands(cores)
         );
-        print_wrapped("      by subsumption: ", &text);
+        print_wrapped("    by subsumption: ", &text);
     }
     if let Some(reason) = &report.no_subsumption {
-        print_wrapped("      no subsumption: ", reason);
+        print_wrapped("    no subsumption: ", reason);
     }
     if report.collision > 0.0 && report.refuted.is_none() {
-        println!(
-            "      hashes: the chance that a collision hid a state is at most {:.1e}",
+        let chance = format!(
+            "the chance that a collision hid a state is at most {:.1e}",
             report.collision
         );
+        print_wrapped("    hashes: ", &chance);
     }
 }
 
-/// Names the properties that fail besides the one in the mismatch.
-fn print_further_failures(report: &Report) {
+/// Names the seeds that fail, and the properties that fail besides the one in the mismatch.
+pub(super) fn print_failure(report: &Report) {
+    for FailingRun { seed, property } in report.runs.iter().flat_map(|runs| &runs.failing) {
+        print_wrapped(INDENT, &format!("seed {seed} violates {property:?}"));
+    }
+    if report.mismatch.is_none() {
+        return;
+    }
     let is_further = |property: &&&str| Some(**property) != report.refuted;
     for property in report.violated.iter().filter(is_further) {
-        println!("      also violated: {property:?}");
-        let command = command(&report.protocol, &report.model, property, Source::Property);
+        print_wrapped("    also violated: ", &format!("{property:?}"));
         // `trace` does not know the copies of a model.
-        let command = command.filter(|_| report.beyond_bounds.is_none());
-        command.inspect(|command| println!("        {command}"));
+        command(&report.protocol, &report.model, property, Source::Property)
+            .filter(|_| report.beyond_bounds.is_none())
+            .inspect(|command| println!("      {command}"));
     }
     for property in report.unreached.iter().filter(is_further) {
-        println!("      also never happens: {property:?}");
+        print_wrapped("    also never happens: ", &format!("{property:?}"));
     }
 }

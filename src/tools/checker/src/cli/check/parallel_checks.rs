@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use indicatif::ProgressBar;
 use quorate_checker_core::tooling::{DynModel, guarded};
+use quorate_drawing::terminal::{INDENT, labelled};
 
 use crate::check::{Engine, Expected, Report, Settings};
 use crate::cli::check::order::Job;
@@ -72,7 +73,7 @@ fn run_one(
     let mut display = progress::Display::new(bar, check.name(), check.expected);
     let processes = settings.workers.processes.as_ref();
     // The first process shows the progress of all.
-    let is_first = processes.is_none_or(|it| it.hosts().process() == 0);
+    let is_first = processes.is_none_or(|processes| processes.hosts().process() == 0);
     let mut watch = |progress: &Progress| {
         if is_first {
             display.announce(progress);
@@ -105,6 +106,7 @@ const LONG: Duration = Duration::from_secs(3);
 
 fn warn_of_growth(model: &DynModel, bar: &ProgressBar) {
     if let Some(growth) = growth(model) {
-        bar.suspend(|| eprintln!("    {} may have no end: {growth}", model.name()));
+        let warning = format!("{} may have no end: {growth}", model.name());
+        bar.suspend(|| eprint!("{}", labelled(INDENT, &warning)));
     }
 }
