@@ -1,0 +1,552 @@
+//! The words of the README's table of protocols, each with the evidence that it rests on.
+
+use quorate_checker::check::{Check, Expected, Suite};
+use quorate_checker::tooling::DynModel;
+use quorate_models::specifications;
+use quorate_prover::Specification;
+
+/// The handwritten part of a protocol's row.
+pub(super) struct Row {
+    /// The protocol's name, for a reader who does not know quorate.
+    pub(super) title: &'static str,
+    pub(super) protocol: &'static str,
+    /// The main properties that are proved of a specification.
+    pub(super) proved: &'static [Theorem],
+    /// The main property that no specification states.
+    pub(super) checked: Checked,
+}
+
+/// A property that is proved of a specification, and checked of the code.
+pub(super) struct Theorem {
+    /// The property in a few words, which must say no more than the `safety` lines do.
+    pub(super) words: &'static str,
+    specification: &'static str,
+    /// The names of the `safety` lines that state the property.
+    safety: &'static [&'static str],
+    /// The properties that state the property for the code.
+    properties: &'static [&'static str],
+}
+
+/// A property that is only checked, within the bounds of some models.
+pub(super) struct Checked {
+    /// The property in a few words.
+    pub(super) words: &'static str,
+    /// The properties that state the property.
+    properties: &'static [&'static str],
+}
+
+impl Theorem {
+    /// The specification, or an error if it lacks one of the `safety` lines.
+    pub(super) fn specification(&self) -> Result<&'static Specification, String> {
+        let name = self.specification;
+        let specification = specifications()
+            .into_iter()
+            .map(|built_in| built_in.specification)
+            .find(|specification| specification.name() == name)
+            .ok_or(format!(
+                "the README cites {name}.spec, which does not exist"
+            ))?;
+        let properties = specification
+            .properties()
+            .map_err(|error| error.to_string())?;
+        match self.safety.iter().find(|line| !properties.contains(line)) {
+            Some(line) => Err(format!(
+                "the README's {:?} needs `safety [{line}]` in {name}.spec",
+                self.words
+            )),
+            None => Ok(specification),
+        }
+    }
+
+    /// True if a model refines the specification, and also checks the property of the code. A model
+    /// of another mode of the protocol would do only the first.
+    fn is_tied_to_code_by(&self, model: &DynModel) -> bool {
+        let refined = model.refined_specification().unwrap_or_default();
+        refined
+            .split(" and ")
+            .any(|name| name == self.specification)
+            && self.properties.iter().all(|name| checks(model, name))
+    }
+}
+
+/// The words by which a verdict names the network that the README states above its table.
+const NETWORK: &str = "any message may be lost, repeated or late";
+
+/// The protocols whose models have a common clock, and with it their own network and crashes.
+const TIMED: [&str; 2] = ["failure_detector", "split_brain"];
+
+impl Row {
+    /// Requires that `models` bear out this row, and the paragraph above the table.
+    pub(super) fn confirm(&self, protocol: &Suite, models: &[DynModel]) -> Result<(), String> {
+        let lacks = |what: &str| {
+            Err(format!(
+                "the README's row of {} needs {what}",
+                self.protocol
+            ))
+        };
+        for theorem in self.proved {
+            if !models.iter().any(|model| theorem.is_tied_to_code_by(model)) {
+                return lacks(&format!(
+                    "a model that refines {}.spec and checks {:?}",
+                    theorem.specification, theorem.properties
+                ));
+            }
+        }
+        let of_theorems = self.proved.iter().flat_map(|theorem| theorem.properties);
+        for name in of_theorems.chain(self.checked.properties) {
+            if !models.iter().any(|model| checks(model, name)) {
+                return lacks(&format!("a model that checks {name:?}"));
+            }
+            if !protocol.bugs.iter().any(|bug| violates(bug, name)) {
+                return lacks(&format!("a seeded bug that violates {name:?}"));
+            }
+        }
+        if TIMED.contains(&self.protocol) {
+            return Ok(());
+        }
+        if models.iter().all(|model| model.fault_budget().crashes == 0) {
+            return lacks("a model with a crash");
+        }
+        for model in models {
+            if !model.bounds().iter().any(|bound| bound.contains(NETWORK)) {
+                return lacks(&format!("that in {}, {NETWORK}", model.name()));
+            }
+        }
+        Ok(())
+    }
+}
+
+/// True if a model has the property with this name.
+fn checks(model: &DynModel, name: &str) -> bool {
+    model
+        .properties()
+        .iter()
+        .any(|property| property.name == name)
+}
+
+/// True if a seeded bug violates the property with this name.
+fn violates(bug: &Check, name: &str) -> bool {
+    matches!(bug.expected, Expected::Violates { property, .. } if property == name)
+}
+
+/// The `safety` lines of `quorum-register.spec`. Together they are Lynch's conditions for
+/// linearizability.
+const LINEARIZABLE_REGISTER: &[&str] = &[
+    "done_answers_put",
+    "got_answers_get",
+    "returned_have_tags",
+    "one_tag",
+    "puts_are_ordered",
+    "real_time",
+    "gets_return_last_put",
+];
+
+/// The rows, in the order of the textbook chapter.
+pub(super) const ROWS: &[Row] = &[
+    Row {
+        title: "A store that chooses consistency or availability; `matrix` tries every quorum size",
+        protocol: "cap_store",
+        proved: &[Theorem {
+            words: "the consistent mode is linearizable",
+            specification: "quorum-register",
+            safety: LINEARIZABLE_REGISTER,
+            properties: &["linearizable"],
+        }],
+        checked: Checked {
+            words: "the available mode always answers, and converges",
+            properties: &["answers locally", "all copies converge"],
+        },
+    },
+    Row {
+        title: "Two-phase commit",
+        protocol: "two_phase_commit",
+        proved: &[Theorem {
+            words: "all nodes commit, or none does",
+            specification: "two-phase-commit",
+            safety: &["agreement"],
+            properties: &["AC1 agreement"],
+        }],
+        checked: Checked {
+            words: "transactions finish",
+            properties: &["transactions finish"],
+        },
+    },
+    Row {
+        title: "Paxos Commit",
+        protocol: "paxos_commit",
+        proved: &[Theorem {
+            words: "all nodes commit, or none does",
+            specification: "paxos-commit",
+            safety: &["agreement"],
+            properties: &["AC1 agreement"],
+        }],
+        checked: Checked {
+            words: "no single crash blocks it",
+            properties: &["AC5 non-blocking"],
+        },
+    },
+    Row {
+        title: "A store with a leader",
+        protocol: "strong_store",
+        proved: &[Theorem {
+            words: "no committed write is lost, and no reply is stale",
+            specification: "strong-store",
+            safety: &["one_chain", "writes_follow", "replies_are_current"],
+            properties: &["committed writes survive"],
+        }],
+        checked: Checked {
+            words: "linearizable, which adds that no request takes effect twice",
+            properties: &["linearizable"],
+        },
+    },
+    Row {
+        title: "Basic gossip, as in Demers et al., 1987",
+        protocol: "epidemics_paper",
+        proved: &[Theorem {
+            words: "no node replaces a value by an older one",
+            specification: "epidemics",
+            safety: &["never_back"],
+            properties: &["a replaced value never returns"],
+        }],
+        checked: Checked {
+            words: "all nodes converge",
+            properties: &["all sites converge"],
+        },
+    },
+    Row {
+        title: "Gossip for large clusters",
+        protocol: "gossip",
+        proved: &[Theorem {
+            words: "no deleted value comes back; with last-writer-wins, nodes that have the same \
+                    writes agree",
+            specification: "gossip",
+            safety: &["no_resurrection", "same_writes_same_value"],
+            properties: &["no resurrection", "same writes, same state"],
+        }],
+        checked: Checked {
+            words: "all nodes converge",
+            properties: &["convergence"],
+        },
+    },
+    Row {
+        title: "Logical clocks",
+        protocol: "clock",
+        proved: &[
+            Theorem {
+                words: "a cause has a lower timestamp than its effect",
+                specification: "lamport",
+                safety: &["clock_condition"],
+                properties: &["clock condition"],
+            },
+            Theorem {
+                words: "vector clocks also tell which events are unrelated",
+                specification: "vector-clock",
+                safety: &["only_causes_are_below"],
+                properties: &["strong clock condition"],
+            },
+        ],
+        checked: Checked {
+            words: "hybrid clocks (a counter plus wall-clock time) stay close to wall-clock time",
+            properties: &["bounded by the physical clocks", "within the drift"],
+        },
+    },
+    Row {
+        title: "Causal consistency",
+        protocol: "causal",
+        proved: &[Theorem {
+            words: "no effect is seen before its cause",
+            specification: "causal",
+            safety: &["causal_delivery", "gets_are_delivered", "gets_are_fresh"],
+            properties: &["causal delivery"],
+        }],
+        checked: Checked {
+            words: "clients read their writes, and updates arrive",
+            properties: &["read your writes", "everything is delivered everywhere"],
+        },
+    },
+    Row {
+        title: "Paxos, as in the paper",
+        protocol: "paxos_paper",
+        proved: &[Theorem {
+            words: "only one value is chosen",
+            specification: "paxos",
+            safety: &["only_one_value"],
+            properties: &["only a single value is chosen"],
+        }],
+        checked: Checked {
+            words: "requests are answered",
+            properties: &["every call returns"],
+        },
+    },
+    Row {
+        title: "Raft, as in the paper",
+        protocol: "raft_paper",
+        proved: &[Theorem {
+            words: "all nodes apply the same log",
+            specification: "raft",
+            safety: &["state_machine_safety", "in_order"],
+            properties: &["State Machine Safety"],
+        }],
+        checked: Checked {
+            words: "linearizable",
+            properties: &["linearizable"],
+        },
+    },
+    Row {
+        title: "Raft, with all extensions",
+        protocol: "raft",
+        proved: &[Theorem {
+            words: "all nodes apply the same log, and no commit is lost, even as members change",
+            specification: "raft-members",
+            safety: &["state_machine_safety", "in_order", "write_stays"],
+            properties: &["State Machine Safety", "committed entries survive"],
+        }],
+        checked: Checked {
+            words: "linearizable",
+            properties: &["linearizable"],
+        },
+    },
+    Row {
+        title: "Viewstamped Replication",
+        protocol: "vsr",
+        proved: &[Theorem {
+            words: "all nodes apply the same log, and no commit is lost",
+            specification: "vsr",
+            safety: &["agreement", "in_order", "commits_survive"],
+            properties: &["committed operations survive"],
+        }],
+        checked: Checked {
+            words: "linearizable",
+            properties: &["linearizable"],
+        },
+    },
+    Row {
+        title: "PBFT, as in the paper",
+        protocol: "pbft_paper",
+        proved: &[Theorem {
+            words: "correct replicas agree, if fewer than a third lie",
+            specification: "pbft",
+            safety: &["agreement"],
+            properties: &["Agreement"],
+        }],
+        checked: Checked {
+            words: "linearizable",
+            properties: &["linearizable"],
+        },
+    },
+    Row {
+        title: "PBFT, with all extensions",
+        protocol: "pbft",
+        proved: &[Theorem {
+            words: "correct replicas agree, if fewer than a third lie",
+            specification: "pbft",
+            safety: &["agreement"],
+            properties: &["Agreement"],
+        }],
+        checked: Checked {
+            words: "linearizable",
+            properties: &["linearizable"],
+        },
+    },
+    Row {
+        title: "Quorum reads and writes",
+        protocol: "quorum_register",
+        proved: &[Theorem {
+            words: "linearizable",
+            specification: "quorum-register",
+            safety: LINEARIZABLE_REGISTER,
+            properties: &["linearizable"],
+        }],
+        checked: Checked {
+            words: "requests are answered",
+            properties: &["calls return"],
+        },
+    },
+    Row {
+        title: "Merkle trees",
+        protocol: "merkle",
+        proved: &[Theorem {
+            words: "a client notices if a server rewrites its append-only log",
+            specification: "merkle",
+            safety: &["append_only"],
+            properties: &["accepted heads are append-only"],
+        }],
+        checked: Checked {
+            words: "a server that shows different logs to two clients is caught",
+            properties: &["a fork is found"],
+        },
+    },
+    Row {
+        title: "Repair by Merkle trees",
+        protocol: "merkle_sync",
+        proved: &[Theorem {
+            words: "no replica replaces a value by an older one",
+            specification: "epidemics",
+            safety: &["never_back"],
+            properties: &["no resurrection"],
+        }],
+        checked: Checked {
+            words: "replicas converge",
+            properties: &["converged"],
+        },
+    },
+    Row {
+        title: "Failure detection by heartbeats",
+        protocol: "failure_detector",
+        proved: &[],
+        checked: Checked {
+            words: "every crash is detected in time, if delays are bounded",
+            properties: &["strong completeness"],
+        },
+    },
+    Row {
+        title: "SWIM membership",
+        protocol: "swim",
+        proved: &[Theorem {
+            words: "a member's old status never replaces a newer one",
+            specification: "swim",
+            safety: &["never_back", "no_revival"],
+            properties: &["no revival by a stale alive"],
+        }],
+        checked: Checked {
+            words: "crashes are detected, and all nodes agree on the members",
+            properties: &["strong completeness", "views converge"],
+        },
+    },
+    Row {
+        title: "Split-brain prevention",
+        protocol: "split_brain",
+        proved: &[Theorem {
+            words: "when one side of a partition takes over, all other sides have stopped \
+                    (assuming fixed members, bounded delays, and clocks that agree)",
+            specification: "split-brain",
+            safety: &["one_side"],
+            properties: &["one side"],
+        }],
+        checked: Checked {
+            words: "nodes rejoin after the partition",
+            properties: &["rejoin"],
+        },
+    },
+    Row {
+        title: "Leases and fencing",
+        protocol: "lease",
+        proved: &[Theorem {
+            words: "one holder at a time, if clock drift is bounded",
+            specification: "lease",
+            safety: &["one_holder"],
+            properties: &["one holder at a time"],
+        }],
+        checked: Checked {
+            words: "an expired lease goes to another node",
+            properties: &["a lease passes on"],
+        },
+    },
+    Row {
+        title: "A singleton service",
+        protocol: "singleton",
+        proved: &[],
+        checked: Checked {
+            words: "one writer for each fencing token, and the service fails over",
+            properties: &["one writer per epoch", "the service runs again"],
+        },
+    },
+    Row {
+        title: "That service on top of SWIM",
+        protocol: "membership",
+        proved: &[],
+        checked: Checked {
+            words: "the same, whatever SWIM believes",
+            properties: &["one writer per epoch", "the service runs again"],
+        },
+    },
+    Row {
+        title: "A database like Cassandra",
+        protocol: "database",
+        proved: &[
+            Theorem {
+                words: "while no node joins or leaves, quorum reads see all completed quorum \
+                        writes",
+                specification: "quorums",
+                safety: &["reads_are_fresh"],
+                properties: &["acknowledged writes are visible"],
+            },
+            Theorem {
+                words: "under the same condition, its optional Paxos mode loses no write",
+                specification: "database",
+                safety: &["one_chain", "applied_is_true", "answers_are_current"],
+                properties: &["a command takes effect at one moment"],
+            },
+        ],
+        checked: Checked {
+            words: "replicas converge; in Paxos mode, each key is linearizable",
+            properties: &["replicas converge", "linearizable"],
+        },
+    },
+    Row {
+        title: "Nodes that join or leave that database",
+        protocol: "rebalance",
+        proved: &[Theorem {
+            words: "a read finds a timestamp at least as high as that of each earlier complete \
+                    write",
+            specification: "ring-change",
+            safety: &["nothing_is_lost"],
+            properties: &["regular"],
+        }],
+        checked: Checked {
+            words: "a change of the ring ends",
+            properties: &["a change ends"],
+        },
+    },
+    Row {
+        title: "Exponential back-off",
+        protocol: "backoff",
+        proved: &[],
+        checked: Checked {
+            words: "every client is served",
+            properties: &["everyone is served"],
+        },
+    },
+    Row {
+        title: "Retries and circuit breakers",
+        protocol: "retries",
+        proved: &[Theorem {
+            words: "no request is executed twice",
+            specification: "retries",
+            safety: &["at_most_once"],
+            properties: &["executed at most once"],
+        }],
+        checked: Checked {
+            words: "requests are answered",
+            properties: &["calls return"],
+        },
+    },
+    Row {
+        title: "Batching",
+        protocol: "batch",
+        proved: &[Theorem {
+            words: "items are appended in order, and none twice",
+            specification: "batch",
+            safety: &["in_order", "once"],
+            properties: &["order is kept", "executed at most once"],
+        }],
+        checked: Checked {
+            words: "requests are answered",
+            properties: &["calls return"],
+        },
+    },
+    Row {
+        title: "A read-through cache",
+        protocol: "cache",
+        proved: &[Theorem {
+            words: "each reply gives the age of its value in timer ticks, and never understates it",
+            specification: "cache",
+            safety: &["age_is_true"],
+            properties: &["reported age is an upper bound"],
+        }],
+        checked: Checked {
+            words: "unused values are freed",
+            properties: &["cached values are freed"],
+        },
+    },
+];
