@@ -1,10 +1,8 @@
 //! Lists and paragraphs.
 
+use quorate_drawing::terminal::WIDTH_MAX;
 pub(crate) use quorate_drawing::text::enumeration;
 use quorate_drawing::text::wrap;
-
-/// The column at which lines are wrapped.
-pub(crate) const WIDTH: usize = 100;
 
 /// The first of some items, and the number of the others.
 pub(crate) fn at_most(count: usize, items: &[String]) -> Vec<String> {
@@ -21,5 +19,5 @@ pub(crate) fn counted(count: usize, noun: &str) -> String {
 }
 
 pub(crate) fn paragraph(text: &str) -> String {
-    wrap("", "", text, WIDTH)
+    wrap("", "", text, WIDTH_MAX)
 }

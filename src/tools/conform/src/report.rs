@@ -1,9 +1,10 @@
 //! The messages for a step that is not accepted, and for the verdict on a whole log.
 
+use quorate_drawing::terminal::WIDTH_MAX;
 use quorate_drawing::text::wrap;
 use quorate_prover::conformance::{Explanation, Judge, Step};
 
-use crate::formatting::{WIDTH, at_most, counted, enumeration, paragraph};
+use crate::formatting::{at_most, counted, enumeration, paragraph};
 use crate::reader::Reader;
 
 /// The most facts or changes that a report lists in one place.
@@ -109,7 +110,7 @@ impl Finding<'_> {
         ];
         for (title, items) in parts.iter().filter(|(_, items)| !items.is_empty()) {
             let items = at_most(ITEMS_MAX, items).join("; ");
-            text += &wrap(title, &" ".repeat(title.len()), &items, WIDTH);
+            text += &wrap(title, &" ".repeat(title.len()), &items, WIDTH_MAX);
         }
         text += &format!("\n{}", paragraph(&self.reason()));
         text.extend(

@@ -1,11 +1,12 @@
 //! Lists the symbols that a log can use, each as JSON with the comment of its declaration.
 
+use quorate_drawing::terminal::WIDTH_MAX;
 use quorate_drawing::text::wrap;
 use quorate_prover::Specification;
 use quorate_prover::conformance::comments;
 use quorate_prover::toolkit::{Kind, NODE, SortId, Symbol, System};
 
-use crate::formatting::{WIDTH, enumeration, paragraph};
+use crate::formatting::{enumeration, paragraph};
 use crate::reader::sorts_of;
 
 /// The column at which the comments begin.
@@ -89,7 +90,7 @@ fn entry(shape: &str, comment: &str) -> String {
         return format!("  {shape}\n");
     }
     let first = format!("{:COMMENT_COLUMN$}", format!("  {shape}  "));
-    wrap(&first, &" ".repeat(COMMENT_COLUMN), comment, WIDTH)
+    wrap(&first, &" ".repeat(COMMENT_COLUMN), comment, WIDTH_MAX)
 }
 
 fn placeholders(system: &System, sorts: &[SortId]) -> Vec<String> {

@@ -12,9 +12,8 @@
 use super::wrap;
 use crate::counterexample::{Counterexample, Property, Status};
 use crate::diagram::{Cell, Diagram, Line, Piece, Row};
+use crate::terminal::WIDTH_MAX;
 
-/// Lines are wrapped at this column.
-const WIDTH: usize = 100;
 /// The columns that are left to the words, however many lanes there are.
 const WORDS_MIN: usize = 50;
 /// The fewest columns for the id of a step, and the columns of each lane.
@@ -27,7 +26,7 @@ pub fn counterexample(run: &Counterexample) -> String {
     let run = run.drawn();
     let diagram = Diagram::of(run);
     let id_width = ID_MIN.max(diagram.id_width());
-    let paragraph = |text: &str| wrap("", "", text, WIDTH);
+    let paragraph = |text: &str| wrap("", "", text, WIDTH_MAX);
     let title = format!("{}/{}: {}", run.protocol, run.model, run.summary);
     let mut text = paragraph(title.trim_end_matches([':', ' ']));
     text += &paragraph(&format!("{}.", run.headline));
@@ -56,7 +55,7 @@ pub fn counterexample(run: &Counterexample) -> String {
         text += "\nThe evidence:\n";
     }
     for sentence in &diagram.evidence {
-        text += &wrap("  ", "    ", sentence, WIDTH);
+        text += &wrap("  ", "    ", sentence, WIDTH_MAX);
     }
     if let Some(narration) = &run.narration {
         let why = narration.why.replace("**", "");
@@ -179,7 +178,7 @@ impl Page<'_> {
     /// Adds a text to the right of the lanes. Its first line has this `margin`.
     fn add(&mut self, margin: &str, first: &str, text: &str) {
         let idle = self.idle_margin();
-        let width = WORDS_MIN.max(WIDTH.saturating_sub(idle.chars().count()));
+        let width = WORDS_MIN.max(WIDTH_MAX.saturating_sub(idle.chars().count()));
         for (at, line) in wrap(first, "      ", text, width).lines().enumerate() {
             self.text += if at == 0 { margin } else { &idle };
             self.text += line;
