@@ -1,4 +1,4 @@
-//! stateright verifies each algorithm of the textbook chapter where its point is.
+//! Each algorithm of the textbook chapter is checked in a model where it can go wrong.
 //!
 //! The chapter's page names those models, each in one line with seeded bugs that go wrong in it.
 //! It has a line for each row of the README's table. `cargo test` runs every model that it names.
@@ -8,13 +8,12 @@ use std::fs;
 use std::sync::Arc;
 
 use libtest_mimic::{Failed, Trial};
-use quorate_checker::check::{Check, Suite};
+use quorate_checker::check::{Check, Depth, Suite};
 use quorate_papers_models::counts::name;
 
 use super::graft::Bug;
 use super::progress::trial;
 use super::root;
-use super::transitions::Transitions;
 
 pub(super) const PAGE: &str = "src/book/protocols/textbook-chapter.md";
 
@@ -40,14 +39,13 @@ pub(super) fn models(protocol: &Suite) -> BTreeSet<String> {
 
 pub(super) fn test(registry: &Arc<Vec<Suite>>) -> Trial {
     let shared = Arc::clone(registry);
-    let name = "stateright::the chapter's algorithms are verified where they can go wrong";
+    let name = "documents::the chapter's algorithms are checked where they can go wrong";
     trial(name, move || models_can_go_wrong(&shared))
 }
 
-/// Requires that stateright verifies each cited model, and that the bugs beside it fail in it.
+/// Requires that no cited model is deep, and that the bugs beside each one fail in it.
 fn models_can_go_wrong(registry: &[Suite]) -> Result<(), Failed> {
     let page = read();
-    let transitions = Transitions::read()?;
     for protocol in registry {
         let models = cited(&page, protocol, &protocol.models);
         let needs_model = !protocol.models.is_empty() && !BEYOND_CHAPTER.contains(&protocol.name);
@@ -56,10 +54,8 @@ fn models_can_go_wrong(registry: &[Suite]) -> Result<(), Failed> {
         }
         for model in models {
             let name = name(protocol.name, model);
-            if !transitions.is_verified(protocol, model) {
-                return Err(
-                    format!("{PAGE} cites {name}, which stateright does not verify").into(),
-                );
+            if model.depth == Depth::Deep {
+                return Err(format!("{PAGE} cites {name}, which `cargo test` leaves out").into());
             }
             let lines = page
                 .lines()

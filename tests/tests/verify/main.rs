@@ -1,15 +1,14 @@
 //! Every check of the registry as a test of its own: `cargo test raft`,
 //! `cargo test raft -- --ignored`.
 //!
-//! - A model must be exhausted with every property kept, in exactly the number of states that
-//!   `models/counts.json` gives.
+//! - stateright must exhaust each model with every property kept, in exactly the number of states
+//!   that `models/counts.json` gives.
 //! - A seeded bug must violate its property in exactly the number of steps given there, and its
 //!   file in `traces/` must be such a trace.
 //! - The reductions that the models use must pass their soundness checks, and an audit in each
 //!   model.
 //! - The correct code must pass the trace of each seeded bug: see [`twins`].
-//! - stateright must verify each model that it can exhaust, and confirm the seeded bugs: see
-//!   [`second_opinion`].
+//! - The plain and the compiled definition of a step must agree: see [`definitions`].
 //! - Each pair of features of full Raft must share a model: see [`deployed`].
 //! - A model must recover, also after one more failure, or the book must say why not.
 //! - Each specification must be proved, and models must refine it: see [`proofs`].
@@ -29,6 +28,7 @@
 
 mod chapter;
 mod counts;
+mod definitions;
 mod deployed;
 mod graft;
 mod headers;
@@ -38,11 +38,9 @@ mod partitions;
 mod progress;
 mod proofs;
 mod rows;
-mod second_opinion;
 mod selection;
 mod summary;
 mod tables;
-mod transitions;
 mod twins;
 
 use std::collections::BTreeSet;
@@ -54,7 +52,7 @@ use std::process::ExitCode;
 use std::sync::{Arc, Mutex};
 
 use libtest_mimic::{Arguments, Failed, Trial};
-use quorate_checker::check::{Check, Counts, Depth, Settings, Suite};
+use quorate_checker::check::{Check, Counts, Depth, Engine, Settings, Suite};
 use quorate_checker::property::Kind;
 use quorate_checker::saved_trace;
 use quorate_checker::tooling::record;
@@ -64,7 +62,6 @@ use quorate_workspace_tests::repository::root;
 use similar::TextDiff;
 
 use progress::trial;
-use transitions::Transitions;
 
 /// The allocator of `cargo model`. Searches make and drop many small values.
 #[global_allocator]
@@ -73,16 +70,10 @@ static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 fn main() -> ExitCode {
     trace::set_program("cargo model");
     let arguments = Arguments::from_args();
-    let transitions = match Table::read()
-        .map_err(Into::into)
-        .and_then(|_| Transitions::read())
-    {
-        Ok(transitions) => transitions,
-        Err(error) => {
-            eprintln!("error: {error}");
-            return ExitCode::FAILURE;
-        }
-    };
+    if let Err(error) = Table::read() {
+        eprintln!("error: {error}");
+        return ExitCode::FAILURE;
+    }
     let registry = Arc::new(suites());
     let searched: Vec<_> = registry.iter().map(selection::searched).collect();
     let mut tests = deployed::tests();
@@ -96,14 +87,10 @@ fn main() -> ExitCode {
     }
     // The following tests read the stored traces, so they cannot run while `BLESS` writes those.
     tests.extend(twins::tests(&registry));
-    let measurements = transitions::measurements(&registry).into_iter();
-    tests.extend(measurements.map(|measurement| long_if(true, measurement)));
-    let first = [
-        documents(&registry),
-        vec![chapter::test(&registry)],
-        second_opinion::tests(&registry, &searched, &transitions),
-    ];
-    let tests: Vec<Trial> = first.into_iter().flatten().chain(tests).collect();
+    tests.extend(definitions::tests(&registry));
+    let mut first = documents(&registry);
+    first.push(chapter::test(&registry));
+    let tests: Vec<Trial> = first.into_iter().chain(tests).collect();
     let (tests, left_out) = without_ignored(&arguments, tests);
     let names = |tests: &[Trial]| {
         let wanted = tests.iter().filter(|test| !arguments.is_filtered_out(test));
@@ -135,14 +122,13 @@ fn bless(arguments: &Arguments, checks: Vec<Trial>) -> ExitCode {
     let checked = libtest_mimic::run(arguments, checks);
     let table = Table::read().expect("the checks have written a valid table");
     let repinned = Arc::new(suites().into_iter().map(|suite| table.pin(suite)).collect());
-    let measured = libtest_mimic::run(arguments, transitions::measurements(&repinned));
     // Any count may appear in several tables, so all of them are written, whatever the filter.
     let all = Arguments {
         filter: None,
         ..arguments.clone()
     };
     let written = libtest_mimic::run(&all, documents(&repinned));
-    if checked.has_failed() || measured.has_failed() {
+    if checked.has_failed() {
         return ExitCode::FAILURE;
     }
     written.exit_code()
@@ -193,7 +179,18 @@ fn tests_of(registry: &Arc<Vec<Suite>>, at: usize, searched: &BTreeSet<String>) 
     let protocol = &registry[at];
     let mut tests = Vec::new();
     for (place, check) in protocol.checks().enumerate() {
-        if check.depth == Depth::Deep && !is_set("DEEP") {
+        let mut name = format!("{}::{}", protocol.name, check.name());
+        let is_left_out = check.depth == Depth::Deep && !is_set("DEEP");
+        let is_long = !searched.contains(&check.name()) && !is_set("BLESS");
+        if (is_long || is_left_out) && place >= protocol.models.len() {
+            let shared = Arc::clone(registry);
+            let replayed = trial(format!("{name} replayed"), move || {
+                replay(&shared[at], place)
+            });
+            tests.push(long_if(is_left_out, replayed));
+            name += SEARCHED_AGAIN;
+        }
+        if is_left_out {
             continue;
         }
         if place < protocol.models.len() {
@@ -209,14 +206,6 @@ fn tests_of(registry: &Arc<Vec<Suite>>, at: usize, searched: &BTreeSet<String>) 
                 Ok(())
             });
             tests.push(long_if(true, audit));
-        }
-        let mut name = format!("{}::{}", protocol.name, check.name());
-        let is_long = !searched.contains(&check.name()) && !is_set("BLESS");
-        if is_long && place >= protocol.models.len() {
-            let shared = Arc::clone(registry);
-            let replayed = format!("{name} replayed");
-            tests.push(trial(replayed, move || replay(&shared[at], place)));
-            name += SEARCHED_AGAIN;
         }
         let shared = Arc::clone(registry);
         let search = trial(name, move || run(&shared[at], place));
@@ -239,6 +228,10 @@ fn run(protocol: &Suite, place: usize) -> Result<(), Failed> {
     let trace = report.trace.unwrap_or_default();
     if let Some(mismatch) = report.mismatch {
         return Err(format!("{mismatch}\n{trace}").into());
+    }
+    if report.engine != Engine::Stateright && check.depth == Depth::Default {
+        let reasons = report.own_search;
+        return Err(format!("stateright has given up ({reasons:?}): mark it `.deep()`").into());
     }
     counts::compare_line(protocol.name, check, found)?;
     if let Counts::Trace { steps } = found {
@@ -288,11 +281,6 @@ fn documents(registry: &Arc<Vec<Suite>>) -> Vec<Trial> {
     ));
     let shared = Arc::clone(registry);
     tests.push(trial(
-        "documents::every model has been measured for stateright",
-        move || transitions::match_the_models(&shared),
-    ));
-    let shared = Arc::clone(registry);
-    tests.push(trial(
         "documents::the list of larger models names only models",
         move || selection::larger_models_exist(&shared),
     ));
@@ -339,7 +327,7 @@ fn documents(registry: &Arc<Vec<Suite>>) -> Vec<Trial> {
 fn pages_of_protocols(registry: &Arc<Vec<Suite>>) -> Vec<Trial> {
     let shared = Arc::clone(registry);
     let mut tests = vec![trial(format!("documents::{COUNTS_PAGE}"), move || {
-        let table = tables::summary(&shared, &Transitions::read()?);
+        let table = tables::summary(&shared);
         between(&root().join(COUNTS_PAGE), &table)
     })];
     tests.push(trial(

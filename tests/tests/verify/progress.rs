@@ -21,12 +21,8 @@ struct Heading {
 /// The heading of each subject, in a run that prints headings.
 static HEADINGS: OnceLock<BTreeMap<String, Heading>> = OnceLock::new();
 
-/// The subject of a test: `raft` for both `raft::crash` and `stateright::raft::crash`.
+/// The subject of a test: `raft` for `raft::crash`.
 fn subject(name: &str) -> &str {
-    let repeated = name.strip_prefix("stateright::");
-    let name = repeated
-        .filter(|argument| argument.contains("::"))
-        .unwrap_or(name);
     name.split("::").next().unwrap_or(name)
 }
 

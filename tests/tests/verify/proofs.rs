@@ -11,6 +11,7 @@ use std::sync::Arc;
 use libtest_mimic::{Failed, Trial};
 use quorate_checker::check::{Check, Depth, Expected, Suite};
 use quorate_checker::engine::{Options, ignore_progress, search};
+use quorate_checker::property::Kind;
 use quorate_checker::refinement::REFINES;
 use quorate_checker::state::FailureKind;
 use quorate_checker::{saved_trace, simulation};
@@ -22,7 +23,6 @@ use quorate_prover::cli::BuiltIn;
 use quorate_prover::{Verdict, pair};
 
 use super::progress::trial;
-use super::second_opinion::violates_safety;
 use super::trace_of;
 
 /// The most states of one model in which an action is looked for.
@@ -198,10 +198,12 @@ fn outcomes(protocol: &Suite) -> Result<Vec<Outcome>, Failed> {
     for bug in &protocol.bugs {
         let model = bug.model();
         let trace = fs::read_to_string(trace_of(protocol, model.name())).unwrap_or_default();
+        // The model of a seeded bug has only the property that the bug violates.
+        let property = model.properties().first().ok_or("a property")?;
         outcomes.push(Outcome {
             bug: bug.name(),
-            property: model.properties().first().ok_or("a property")?.name,
-            is_of_safety: violates_safety(bug),
+            property: property.name,
+            is_of_safety: property.kind == Kind::Always,
             is_outside: model.broken_assumption().is_some(),
             refused: first_refused(bug, &trace),
         });

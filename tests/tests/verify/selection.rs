@@ -8,8 +8,7 @@
 //! - for each property that none of those has, the smallest model that has it.
 //!
 //! It searches for a seeded bug if the book cites it. Of the other seeded bugs, it replays the
-//! stored trace. stateright repeats whatever `cargo test` searches, if it can: see
-//! [`second_opinion`](super::second_opinion).
+//! stored trace.
 //!
 //! The book states this rule in `internals/tests.md`.
 

@@ -10,6 +10,7 @@ use quorate_checker::refinement::REFINES;
 use quorate_checker::tooling::thousands;
 use quorate_models::specifications;
 
+use super::definitions::PLAIN;
 use super::{MATRIX, SEARCHED_AGAIN};
 
 /// Summarises a run. `passed` has the names of its tests, and `left_out` those of the tests that it
@@ -31,7 +32,7 @@ pub(super) fn of(
     text
 }
 
-const EXHAUSTED: &str = "models searched completely";
+const EXHAUSTED: &str = "models searched completely by stateright";
 
 /// The numbers of models and seeded bugs that some tests cover.
 #[derive(Default)]
@@ -39,9 +40,8 @@ struct Tally {
     models: usize,
     states: usize,
     refining_models: usize,
-    verified_models: usize,
+    compared_models: usize,
     found_bugs: usize,
-    confirmed_bugs: usize,
     replayed_bugs: usize,
     /// The refuted cells of the CAP matrix. They are checked like seeded bugs, in correct code.
     cells: usize,
@@ -68,13 +68,12 @@ impl Tally {
 
     fn add(&mut self, protocol: &Suite, check: &Check, tests: &BTreeSet<String>) {
         let name = format!("{}::{}", protocol.name, check.name());
-        let by_engine = tests.contains(&name) || tests.contains(&format!("{name}{SEARCHED_AGAIN}"));
-        let by_stateright = tests.contains(&format!("stateright::{name}"));
+        let by_search = tests.contains(&name) || tests.contains(&format!("{name}{SEARCHED_AGAIN}"));
         let by_replay = tests.contains(&format!("{name} replayed"));
         match check.expected {
             Expected::Holds(size) => {
-                self.verified_models += usize::from(by_stateright);
-                if !by_engine {
+                self.compared_models += usize::from(tests.contains(&format!("{name}{PLAIN}")));
+                if !by_search {
                     return;
                 }
                 self.models += 1;
@@ -92,11 +91,10 @@ impl Tally {
                 }
             }
             Expected::Violates { .. } if protocol.name == MATRIX => {
-                self.cells += usize::from(by_engine || by_stateright || by_replay);
+                self.cells += usize::from(by_search || by_replay);
             }
             Expected::Violates { .. } => {
-                self.found_bugs += usize::from(by_engine);
-                self.confirmed_bugs += usize::from(by_stateright);
+                self.found_bugs += usize::from(by_search);
                 self.replayed_bugs += usize::from(by_replay);
             }
             Expected::Unpinned => {}
@@ -120,9 +118,11 @@ fn lines(registry: &[Suite], tests: &BTreeSet<String>) -> String {
             tally.refining_models,
             "of those refine a specification at each step",
         ),
-        (tally.verified_models, "models verified again by stateright"),
-        (tally.found_bugs, "seeded bugs found by a search"),
-        (tally.confirmed_bugs, "seeded bugs confirmed by stateright"),
+        (
+            tally.compared_models,
+            "models compared with the plain definition of a step",
+        ),
+        (tally.found_bugs, "seeded bugs found by stateright"),
         (
             tally.replayed_bugs,
             "more seeded bugs shown by their stored traces",
@@ -149,13 +149,11 @@ pub(super) fn of_subject(
         let words = match subject {
             "documents" => "the tables of the README and the book, against the models",
             "proofs" => "each specification is proved for any size, and fails with a mistake",
-            "stateright" => "its models cover every protocol and every kind of fault",
             _ => "further tests",
         };
         return vec![words.to_owned()];
     };
     let tally = Tally::of(slice::from_ref(protocol), tests);
-    let by_stateright = tally.verified_models + tally.confirmed_bugs;
     // The README counts all of a protocol's models, and some of them are long tests.
     let all = protocol
         .models
@@ -170,7 +168,11 @@ pub(super) fn of_subject(
     let amounts = [
         (tally.models, "model", of_all.as_str()),
         (tally.found_bugs + tally.replayed_bugs, "seeded bug", ""),
-        (by_stateright, "check", " again by stateright"),
+        (
+            tally.compared_models,
+            "comparison",
+            " of plain and compiled steps",
+        ),
         (tally.cells, "cell", " of the CAP matrix to refute"),
         (tally.audits, "audit", ""),
     ]

@@ -7,9 +7,6 @@ use quorate_checker::engine::Subsumed;
 use quorate_checker::tooling::record::Run;
 use quorate_checker::tooling::{DynModel, size_in_words};
 
-use super::second_opinion::violates_safety;
-use super::transitions::Transitions;
-
 /// The figures of the checks that `cargo test` and `cargo test -- --ignored` run. No deep check is
 /// among them.
 #[derive(Default)]
@@ -17,19 +14,17 @@ struct Figures {
     models: usize,
     scenarios: usize,
     subsumed_models: usize,
-    verified_models: usize,
     bugs: usize,
-    confirmed_bugs: usize,
 }
 
 impl Figures {
-    fn of<'a>(protocols: impl IntoIterator<Item = &'a Suite>, transitions: &Transitions) -> Self {
+    fn of<'a>(protocols: impl IntoIterator<Item = &'a Suite>) -> Self {
         let mut figures = Self::default();
         let checks = protocols
             .into_iter()
-            .flat_map(|protocol| protocol.checks().map(move |check| (protocol, check)))
-            .filter(|(_, check)| check.depth == Depth::Default);
-        for (protocol, check) in checks {
+            .flat_map(Suite::checks)
+            .filter(|check| check.depth == Depth::Default);
+        for check in checks {
             match check.expected {
                 Expected::Holds(size) => {
                     if check.is_scenario() {
@@ -38,13 +33,8 @@ impl Figures {
                         figures.models += 1;
                     }
                     figures.subsumed_models += usize::from(matches!(size, Size::Subsumed(_)));
-                    figures.verified_models +=
-                        usize::from(transitions.is_verified(protocol, check));
                 }
-                Expected::Violates { .. } => {
-                    figures.bugs += 1;
-                    figures.confirmed_bugs += usize::from(violates_safety(check));
-                }
+                Expected::Violates { .. } => figures.bugs += 1,
                 Expected::Unpinned => {}
             }
         }
@@ -53,32 +43,26 @@ impl Figures {
 
     fn cells(&self) -> String {
         format!(
-            "{} | {} | {} | {} | {} | {}",
-            self.models,
-            self.scenarios,
-            self.subsumed_models,
-            self.verified_models,
-            self.bugs,
-            self.confirmed_bugs
+            "{} | {} | {} | {}",
+            self.models, self.scenarios, self.subsumed_models, self.bugs,
         )
     }
 }
 
 /// The numbers of models and seeded bugs of each protocol.
-pub(super) fn summary(registry: &[Suite], transitions: &Transitions) -> String {
+pub(super) fn summary(registry: &[Suite]) -> String {
     let mut text = String::from(
-        "| protocol | | models | scenarios | searched by subsumption | verified by stateright \
-         | seeded bugs | bugs that stateright confirms |\n\
-         |---|---|---:|---:|---:|---:|---:|---:|\n",
+        "| protocol | | models | scenarios | searched by subsumption | seeded bugs |\n\
+         |---|---|---:|---:|---:|---:|\n",
     );
     let protocols = || registry.iter().filter(|suite| !suite.models.is_empty());
     for protocol in protocols() {
         let Suite { name, summary, .. } = protocol;
-        let cells = Figures::of([protocol], transitions).cells();
+        let cells = Figures::of([protocol]).cells();
         let link = format!("[`{name}`]({name}.md)");
         let _ = writeln!(text, "| {link} | {summary} | {cells} |");
     }
-    let all = Figures::of(protocols(), transitions);
+    let all = Figures::of(protocols());
     text + &format!("| all | | {} |\n", all.cells())
 }
 

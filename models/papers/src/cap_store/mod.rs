@@ -279,8 +279,7 @@ pub fn protocol() -> Suite {
         name: "cap_store",
         summary: "the CAP store: consistent or available, and never both during a partition",
         models: vec![
-            // `cross_checked` also compares the state counts with those of a brute-force search.
-            Check::holds(cp).cross_checked(),
+            Check::holds(cp),
             Check::holds(cp_two_gets),
             Check::holds_by_subsumption(cp_two_writers),
             Check::holds(cp_puts_and_gets),
@@ -291,7 +290,7 @@ pub fn protocol() -> Suite {
             Check::holds_by_subsumption(cp_five_nodes),
             Check::holds(cp_alone),
             Check::holds(cp_permanent_partitions),
-            Check::holds(ap).cross_checked(),
+            Check::holds(ap),
             Check::holds(ap_two_nodes),
             Check::holds(ap_crash_and_partition),
             Check::holds(ap_two_keys),

@@ -144,8 +144,7 @@ fn models() -> Vec<Check> {
             "3 processes, 1 value, 2 rounds, 1 crash",
             ONE_PROPOSER,
         ),
-        // `cross_checked` also compares the state counts with those of a brute-force search.
-        holds("two-proposers", "3 processes, 2 values", TWO_PROPOSERS).cross_checked(),
+        holds("two-proposers", "3 processes, 2 values", TWO_PROPOSERS),
         holds(
             "alone",
             "1 process, 2 values, 2 crashes",

@@ -334,7 +334,7 @@ fn second_primary(narrow: fn(Domains<Message>) -> Domains<Message>) -> Model {
         .describe("2 views, 1 crash; a request was executed, and the next primary is Byzantine")
 }
 
-/// A part of [`second_primary`] that is small enough for stateright.
+/// A small part of [`second_primary`].
 fn forged_new_view() -> Model {
     let narrow = |messages: Domains<Message>| {
         let is_of_others = |view_change: &Signed<ViewChange>| view_change.by != N1;

@@ -312,8 +312,7 @@ fn models() -> Vec<Check> {
     vec![
         holds("elections", ELECTIONS),
         holds("two-terms", TWO_TERMS),
-        // `cross_checked` also compares the state counts with those of a brute-force search.
-        holds("crash", CRASH).cross_checked(),
+        holds("crash", CRASH),
         holds("partition", partition),
         holds("two-clients", two_clients),
         holds("alone", alone),

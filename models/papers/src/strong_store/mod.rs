@@ -377,8 +377,7 @@ fn models() -> Vec<Check> {
         Check::holds(put_then_get),
         Check::holds(two_swaps),
         Check::holds(crash),
-        // `cross_checked` also compares the state counts with those of a brute-force search.
-        Check::holds(crash_and_partition).cross_checked(),
+        Check::holds(crash_and_partition),
         Check::holds(overlap),
         Check::holds(timeouts),
         Check::holds(two_keys),

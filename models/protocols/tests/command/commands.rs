@@ -8,10 +8,10 @@ use std::process::{Command, Output};
 use quorate_checker::drawing::text::with_single_spaces;
 use quorate_checker::tooling::record;
 use quorate_models::ROOT;
-use serde_json::Value;
+use serde_json::{Value, json};
 use tempfile::TempDir;
 
-use super::model;
+use super::{between, model};
 
 /// The standard output of a command that must have this exit status.
 fn printed(arguments: &str, status: i32) -> String {
@@ -294,27 +294,76 @@ fn a_record_keeps_the_last_successful_run_of_each_model() {
 }
 
 #[test]
-fn a_verdict_names_its_engine_and_what_it_rests_on() {
+fn a_verdict_names_what_it_rests_on() {
     let printed = |arguments: &str| {
         let output = model(&format!("check raft pre-vote {arguments}"));
         assert!(output.status.success());
         String::from_utf8(output.stdout).unwrap()
     };
-    let ours = printed("--workers 1");
+    let brief = printed("--workers 1");
     assert!(
-        with_single_spaces(&ours).contains("pre-vote PASS 872 2 "),
-        "{ours}"
+        with_single_spaces(&brief).contains("pre-vote PASS 872 2 "),
+        "{brief}"
     );
     assert!(
-        ours.contains("scenarios (") && !ours.contains("rests on"),
-        "{ours}"
+        brief.contains("scenarios (") && !brief.contains("rests on"),
+        "{brief}"
     );
     let detailed = printed("--workers 1 --details");
     assert!(detailed.contains("every property holds in all 872 states"));
     assert!(detailed.contains("in one scenario: 2 nodes"));
     assert!(detailed.contains("rests on: {n0, n1} are interchangeable"));
-    let theirs = printed("--workers 2 --engine stateright --details");
-    assert!(theirs.contains("stateright searched 1 of these 1") && !theirs.contains("symmetry"));
+}
+
+#[test]
+fn check_says_which_search_it_has_used_and_why() {
+    for (options, engine, reason) in [
+        ("", "stateright", None),
+        (" --workers 1", "stateright", None),
+        (" --workers 2 --engine stateright", "stateright", None),
+        (" --engine quorate", "quorate's own", Some("on request")),
+        (
+            " --workers 2",
+            "quorate's own",
+            Some("to share a model among threads"),
+        ),
+        (" --exact", "quorate's own", Some("to compare whole states")),
+    ] {
+        let words = words_of(&format!("check raft pre-vote --details{options}"));
+        let figures = format!("search: {engine}, 872 states");
+        assert!(words.contains(&figures), "{words}");
+        assert_eq!(words.contains("Searched by stateright."), reason.is_none());
+        let said = between(&words, "quorate's own search was used ", '.').next();
+        assert_eq!(said, reason, "{words}");
+    }
+}
+
+#[test]
+fn stateright_finds_a_bug_and_the_own_search_its_counterexample() {
+    let folder = tempfile::tempdir().unwrap();
+    let save = folder.path().display();
+    let command = format!("check quorum_register no-write-back --save {save}");
+    let words = words_of(&command);
+    let sentences = "Searched by stateright. quorate's own search was used to find a shortest \
+                     counterexample.";
+    assert!(words.contains(sentences), "{words}");
+    let json = printed(&format!("{command} --format json"), 0);
+    let reports: Value = json.parse().unwrap();
+    assert_eq!(reports[0]["engine"], "stateright");
+    assert_eq!(reports[0]["own_search"], json!(["counterexample"]));
+}
+
+#[test]
+fn stateright_is_refused_with_an_option_that_only_the_own_search_has() {
+    for (flag, value) in [("--exact", ""), ("--memory", " 8")] {
+        let output = model(&format!(
+            "check raft pre-vote --engine stateright {flag}{value}"
+        ));
+        let errors = errors_of(&output);
+        let advice = format!("only quorate's own search has {flag}: leave out");
+        assert!(errors.contains(&advice), "{errors}");
+        assert_eq!(output.status.code(), Some(2));
+    }
 }
 
 #[test]

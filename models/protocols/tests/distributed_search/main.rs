@@ -88,8 +88,8 @@ impl Cluster {
     }
 }
 
-/// The reports, without the figures that measure work, and without the limits of refinement. Those
-/// differ, since each process compares only its own steps with each other.
+/// The reports, without the choice of the search, the figures that measure work, and the limits of
+/// refinement. Those differ, since each process compares only its own steps with each other.
 fn facts(output: &Output) -> Vec<Value> {
     let errors = String::from_utf8_lossy(&output.stderr);
     assert!(!errors.contains("panicked"), "{errors}");
@@ -98,8 +98,9 @@ fn facts(output: &Output) -> Vec<Value> {
         .iter_mut()
         .map(|report| report.as_object_mut().unwrap())
     {
-        report.remove("seconds");
-        report.remove("collision");
+        for name in ["engine", "own_search", "seconds", "collision"] {
+            report.remove(name);
+        }
         for words in report["refines"].as_array_mut().unwrap() {
             *words = words.as_str().unwrap().split(',').next().into();
         }
@@ -126,7 +127,7 @@ fn assert_refused(outputs: &[Output], reason: &str) {
 #[test]
 fn verdicts_counts_and_traces_equal_those_of_one_process() {
     let cluster = Cluster::of(3);
-    let alone = facts(&cluster.alone("small --workers 1"));
+    let alone = facts(&cluster.alone("small --workers 1 --engine quorate"));
     assert!(alone.iter().any(|report| !report["cores"].is_null()));
     assert!(alone.iter().any(|report| !report["trace"].is_null()));
     for workers in [1, 2] {
@@ -135,8 +136,20 @@ fn verdicts_counts_and_traces_equal_those_of_one_process() {
             assert!(output.status.success());
             let printed = String::from_utf8_lossy(&output.stdout);
             assert!(printed.contains("only the steps of this process"));
+            assert!(printed.contains("\"hosts\"") && !printed.contains("\"stateright\""));
         }
     }
+    // stateright expands a part of the level of a violation, which adds to the coverage.
+    let by_stateright = facts(&cluster.alone("small --workers 1"));
+    let [theirs, own] = [by_stateright, alone].map(|mut reports| {
+        for report in &mut reports {
+            if !report["trace"].is_null() {
+                report["coverage"] = Value::Null;
+            }
+        }
+        reports
+    });
+    assert_eq!(theirs, own);
 }
 
 #[test]

@@ -12,7 +12,7 @@ PATH=$PATH:/usr/sbin:/sbin
 # With transparent huge pages, a process has about 20 MB more resident, and that amount varies from
 # run to run. So both the single process and the three are measured without them.
 export MIMALLOC_ALLOW_THP=0
-command=("$@" --workers 1)
+command=("$@" --workers 1 --engine quorate)
 work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT
 fail() { echo "FAILED: $*"; tail -n 5 "$work"/*.log; exit 1; }

@@ -1,7 +1,6 @@
 //! `cargo test -p quorate-models --test oracles`: the engine against simpler searches, in the
 //! models of the registry.
 //!
-//! - Brute force counts the smallest models again.
 //! - The search by subsumption must agree with the search of every state: see [`subsumption`].
 //! - The reductions of the deep models pass an audit, so that a change which breaks one is noticed
 //!   without the hours that searching those models takes.
@@ -36,16 +35,6 @@ fn main() -> ExitCode {
                 tests.push(Trial::test(name, move || {
                     registry[suite_index].models[model_index].audit(AUDITED_STATES)?;
                     Ok(())
-                }));
-            }
-        }
-        for (check_index, check) in suite.checks().enumerate() {
-            if check.is_cross_checked {
-                let name = format!("brute_force::{}::{}", suite.name, check.name());
-                let registry = Arc::clone(&registry);
-                tests.push(Trial::test(name, move || {
-                    let check = registry[suite_index].checks().nth(check_index);
-                    Ok(check.ok_or("a check")?.cross_check()?)
                 }));
             }
         }

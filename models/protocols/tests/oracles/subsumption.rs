@@ -1,12 +1,13 @@
 //! The search by subsumption against the search of every state.
 //!
 //! - In each small model both must reach the same cores and decide the same properties, and the
-//!   maximal states must be those of the definition. In the models that `obstacles.txt` lists, the
-//!   engine must refuse to use subsumption instead.
-//! - A search by subsumption must find each seeded bug of the default checks within a budget, that
-//!   is, refute some property. The bugs that `costly_bugs.txt` lists are searched only with
-//!   `DEEP=1`, which raises the budget. If the model of a bug has an obstacle, the engine searches
-//!   every state.
+//!   maximal states must be those of the definition. stateright's search is compared in this way,
+//!   and quorate's own must count as many cores and maximal states. In the models that
+//!   `obstacles.txt` lists, the engine must refuse to use subsumption instead.
+//! - quorate's own search by subsumption must find each seeded bug of the default checks within a
+//!   budget, that is, refute some property. A depth-first search, such as stateright's, may come to
+//!   a shallow bug last. The bugs that `costly_bugs.txt` lists are searched only with `DEEP=1`,
+//!   which raises the budget. If the model of a bug has an obstacle, every state is searched.
 //!
 //! Pinned counts and those two lists decide which tests run. The engine has no say in that, so a
 //! defect that makes a search larger fails a test, and does not turn it off.
@@ -17,7 +18,7 @@ use std::sync::Arc;
 use libtest_mimic::{Failed, Trial};
 use quorate_checker::check::{Check, Depth, Expected, Size, Suite};
 use quorate_checker::engine::{
-    Options, Stop, Subsumption, Verdict, Workers, ignore_progress, search_with,
+    Choice, Options, Reason, Stop, Subsumption, Verdict, Workers, ignore_progress, search_with,
 };
 use quorate_checker::subsumption::compare;
 
@@ -95,9 +96,22 @@ pub(super) fn tests(registry: &Arc<Vec<Suite>>) -> Vec<Trial> {
     tests
 }
 
+/// The options of quorate's own search by subsumption.
+fn own_search() -> Options {
+    Options {
+        engine: Choice::Quorate(Reason::Requested),
+        subsumption: Subsumption::Always,
+        without_trace: true,
+        ..Options::default()
+    }
+}
+
 fn agrees(check: &Check) -> Result<(), Failed> {
     let counts = compare(&check.model(), Subsumption::Always, 1)?;
     counts.ok_or("subsumption does not apply; if that is right, add the model to obstacles.txt")?;
+    let workers = Workers::default();
+    let own = search_with(&check.model(), own_search(), &workers, &mut ignore_progress)?;
+    assert_eq!(own.subsumed, counts, "quorate's own search");
     Ok(())
 }
 
@@ -115,11 +129,9 @@ fn finds_bug(check: &Check) -> Result<(), Failed> {
         STATES_MAX
     };
     let options = Options {
-        subsumption: Subsumption::Always,
         stop: Stop::AtViolation,
         states_max: Some(states_max),
-        without_trace: true,
-        ..Options::default()
+        ..own_search()
     };
     let workers = Workers::default();
     let outcome = search_with(&check.model(), options, &workers, &mut ignore_progress)?;

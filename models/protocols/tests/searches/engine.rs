@@ -1,17 +1,17 @@
-//! The engine against brute force on random models, alone and with several workers.
+//! Both searches against brute force on random models, and quorate's own with several workers.
 
 use std::fs;
 use std::path::Path;
 
 use proptest::prelude::*;
-use quorate_checker::brute_force::{Counts, count};
+use quorate_checker::brute_force::{Counts, compare, count};
 use quorate_checker::check::{Count, Engine, Settings};
 use quorate_checker::engine::{
     Options, Outcome, Stop, Verdict, Workers, example, ignore_progress, search, search_with,
 };
 use quorate_checker::error::CheckError;
+use quorate_checker::plain_model::PlainModel;
 use quorate_checker::property::Kind;
-use quorate_checker::reference::Reference;
 use quorate_checker::tooling::DynModel;
 use quorate_checker::tooling::network::Hosts;
 use quorate_checker::trace::replay;
@@ -20,20 +20,22 @@ use quorate_models::storage::quorum_register;
 use quorate_papers_models::counts::Table;
 use stateright::{Checker, Model as _};
 
-use crate::random_models::{Plan, RETURNS, RETURNS_BY_SNAPSHOT, as_brute_force, comparing, plan};
+use crate::random_models::{
+    ENGINES, OWN_SEARCH, Plan, RETURNS, RETURNS_BY_SNAPSHOT, as_brute_force, comparing,
+    each_search, plan,
+};
 
 proptest! {
     #![proptest_config(comparing(750))]
 
     #[test]
-    fn the_engine_counts_what_brute_force_counts(plan in plan()) {
+    fn each_search_counts_what_brute_force_counts(plan in plan()) {
         prop_assume!(plan.is_small());
         let expected = count(plan.model());
         let model = plan.model();
-        for exact in [false, true] {
-            let options = Options { exact, ..as_brute_force() };
+        for options in each_search() {
             let outcome = search(&model, options, &mut ignore_progress);
-            prop_assert_eq!(&Counts::from(&outcome), &expected);
+            prop_assert_eq!(&Counts::from(&outcome), &expected, "{:?}", options);
             // The two ways to follow a fair suffix agree.
             let steps = |name| {
                 let mut findings = outcome.findings.iter();
@@ -47,7 +49,7 @@ proptest! {
     fn a_trace_is_a_shortest_one_and_only_its_end_decides_the_property(plan in plan()) {
         prop_assume!(plan.is_small());
         let model = plan.model();
-        let outcome = search(&model, as_brute_force(), &mut ignore_progress);
+        let outcome = search(&model, as_brute_force(plan.engine()), &mut ignore_progress);
         for finding in outcome.findings {
             let path = example(&model, finding.property);
             prop_assert_eq!(path.as_ref().map(Vec::len), finding.steps);
@@ -81,7 +83,7 @@ proptest! {
             (true, Stop::Never),
             (false, Stop::AtViolation),
         ] {
-            let options = Options { exact, stop, ..Options::default() };
+            let options = Options { engine: OWN_SEARCH, exact, stop, ..Options::default() };
             let workers = Workers { threads, ..Workers::default() };
             let alone = search(&model, options, &mut ignore_progress);
             let together =
@@ -89,11 +91,29 @@ proptest! {
             prop_assert_eq!(facts(&together), facts(&alone));
         }
     }
+
+    #[test]
+    fn stateright_finds_what_the_own_search_finds(plan in plan()) {
+        prop_assume!(plan.is_small());
+        let model = DynModel::from(plan.model());
+        let both = |stop| ENGINES.map(|engine| {
+            search(&model, Options { engine, stop, ..Options::default() }, &mut ignore_progress)
+        });
+        let [theirs, own] = both(Stop::Never);
+        prop_assert_eq!(facts(&theirs), facts(&own));
+        // stateright expands a part of the level of a violation, which adds to the coverage.
+        let [theirs, own] = both(Stop::AtViolation).map(|outcome| {
+            let counts = (Counts::from(&outcome), outcome.depth, outcome.waiting);
+            (counts, outcome.verdict, outcome.trace)
+        });
+        prop_assert_eq!(theirs, own);
+    }
 }
 
 /// Everything in an outcome that does not depend on the number of workers.
 pub(crate) fn facts(outcome: &Outcome) -> String {
     let Outcome {
+        own_search: _,
         subsumed: _,
         obstacle: _,
         is_trace_shortest: _,
@@ -108,7 +128,7 @@ pub(crate) fn facts(outcome: &Outcome) -> String {
         coverage,
         without_effect,
         always_met,
-        bytes: _,
+        collision: _,
         findings,
         verdict,
         trace,
@@ -129,9 +149,9 @@ fn violated_model() -> DynModel {
 }
 
 #[test]
-fn stateright_gives_the_same_verdicts() {
-    let mut on_two_threads = Settings::default();
-    on_two_threads.workers.threads = 2;
+fn both_searches_and_the_plain_definition_agree_on_a_real_protocol() {
+    let mut own_search = Settings::default();
+    own_search.options.engine = OWN_SEARCH;
     let protocol = Table::stored().pin(quorum_register::protocol());
     for name in [
         "two-replicas",
@@ -141,15 +161,23 @@ fn stateright_gives_the_same_verdicts() {
     ] {
         let check = protocol.check(name).expect("a check of the register");
         let theirs = check
-            .run_by_stateright(protocol.name, &on_two_threads, &mut ignore_progress)
+            .run(protocol.name, &Settings::default(), &mut ignore_progress)
             .expect("the model is valid");
         assert_eq!(theirs.engine, Engine::Stateright);
         let ours = check
-            .run(protocol.name, &Settings::default(), &mut ignore_progress)
+            .run(protocol.name, &own_search, &mut ignore_progress)
             .expect("no other process is needed");
         assert_eq!(theirs.mismatch, None, "{name}");
         assert_eq!(theirs.verdict, ours.verdict, "{name}");
-        assert_eq!(theirs.refuted, ours.refuted, "{name}");
+        assert_eq!(theirs.trace, ours.trace, "{name}");
+        assert_eq!(ours.mismatch, None, "{name}");
+        // The plain definition has replayed the counterexample of a seeded bug.
+        let states_max = if ours.trace.is_some() {
+            20_000
+        } else {
+            usize::MAX
+        };
+        compare(check.model().without_symmetry(), states_max).expect(name);
     }
 }
 
@@ -177,20 +205,24 @@ fn a_malformed_list_of_hosts_is_refused_with_a_reason() {
 
 #[test]
 fn a_budget_is_no_verdict() {
-    let options = Options {
-        states_max: Some(100),
-        ..Options::default()
-    };
-    let outcome = search(&two_phase(4), options, &mut ignore_progress);
-    assert_eq!(outcome.verdict.to_string(), "INCONCLUSIVE");
-    assert!(outcome.unique < 1_568 && 0 < outcome.waiting);
-    let options = Options {
-        stop: Stop::AtViolation,
-        ..Options::default()
-    };
-    let outcome = search(&two_phase(4), options, &mut ignore_progress);
-    assert_eq!(outcome.verdict.to_string(), "PASS");
-    assert_eq!((outcome.unique, outcome.waiting), (1_568, 0));
+    for engine in ENGINES {
+        let options = Options {
+            engine,
+            states_max: Some(100),
+            ..Options::default()
+        };
+        let outcome = search(&two_phase(4), options, &mut ignore_progress);
+        assert_eq!(outcome.verdict.to_string(), "INCONCLUSIVE");
+        assert!(outcome.unique < 1_568 && 0 < outcome.waiting);
+        let options = Options {
+            engine,
+            stop: Stop::AtViolation,
+            ..Options::default()
+        };
+        let outcome = search(&two_phase(4), options, &mut ignore_progress);
+        assert_eq!(outcome.verdict.to_string(), "PASS");
+        assert_eq!((outcome.unique, outcome.waiting), (1_568, 0));
+    }
 }
 
 #[test]
@@ -199,8 +231,9 @@ fn a_violation_is_found_without_its_trace() {
         let mut stages = state.running().map(|(_, node)| &node.volatile);
         !stages.any(|stage| *stage == Stage::Committed)
     });
-    let found = |without_trace| {
+    let found = |engine, without_trace| {
         let options = Options {
+            engine,
             stop: Stop::AtViolation,
             without_trace,
             ..Options::default()
@@ -209,9 +242,11 @@ fn a_violation_is_found_without_its_trace() {
         assert_eq!(outcome.verdict.to_string(), "VIOLATION");
         (outcome.findings, outcome.trace.map(|trace| trace.len()))
     };
-    let (findings, steps) = found(false);
-    assert_eq!(found(true), (findings, None));
-    assert!(steps.is_some());
+    for engine in ENGINES {
+        let (findings, steps) = found(engine, false);
+        assert_eq!(found(engine, true), (findings, None));
+        assert!(steps.is_some());
+    }
 }
 
 #[test]
@@ -321,33 +356,47 @@ fn a_property_that_panics_ends_all_workers() {
         assert!(state.messages().count() < 12);
         true
     });
-    let workers = Workers {
-        threads: 3,
-        ..Workers::default()
-    };
-    let outcome = search_with(&model, Options::default(), &workers, &mut ignore_progress);
-    assert!(matches!(outcome, Err(CheckError::Panicked { .. })));
+    // With one thread, the search is stateright's.
+    for threads in [1, 3] {
+        let workers = Workers {
+            threads,
+            ..Workers::default()
+        };
+        let outcome = search_with(&model, Options::default(), &workers, &mut ignore_progress);
+        assert!(matches!(outcome, Err(CheckError::Panicked { .. })));
+    }
 }
 
 #[test]
-fn the_engine_has_the_counts_of_stateright_and_shortest_examples() {
+fn both_searches_have_the_counts_of_the_plain_model_and_examples_are_shortest() {
     let model = || {
         two_phase(3).sometimes("all commit", |state| {
             let stages = state.running().map(|(_, node)| &node.volatile);
             stages.take(3).all(|stage| *stage == Stage::Committed)
         })
     };
-    let theirs = Reference::new(model()).checker().spawn_bfs().join();
-    let ours = search(&model(), Options::default(), &mut ignore_progress);
-    assert_eq!(ours.verdict, Verdict::Pass);
-    assert_eq!(ours.unique, theirs.unique_state_count());
-    assert_eq!(ours.generated, theirs.state_count());
-    assert_eq!(ours.depth, theirs.max_depth());
+    let plain = PlainModel::new(model()).checker().spawn_bfs().join();
+    for engine in ENGINES {
+        let compiled = search(&model(), as_brute_force(engine), &mut ignore_progress);
+        assert_eq!(compiled.verdict, Verdict::Pass);
+        assert_eq!(compiled.unique, plain.unique_state_count());
+        assert_eq!(compiled.generated, plain.state_count());
+        assert_eq!(compiled.depth, plain.max_depth());
+    }
     let path = example(&model(), "all commit").expect("all may commit");
     // Three prepare, the manager receives three messages and decides, three receive the decision.
     assert_eq!(path.len(), 10);
-    let their_path = theirs.discovery("all commit").expect("all may commit");
-    assert!(path.len() <= their_path.into_actions().len());
+    let plain_path = plain.discovery("all commit").expect("all may commit");
+    assert!(path.len() <= plain_path.into_actions().len());
+}
+
+#[track_caller]
+pub(crate) fn assert_equals_brute_force(model: &DynModel) {
+    let expected = count(model.clone());
+    for engine in ENGINES {
+        let outcome = search(model, as_brute_force(engine), &mut ignore_progress);
+        assert_eq!(Counts::from(&outcome), expected, "{engine:?}");
+    }
 }
 
 /// The new client request of a fair suffix causes messages without end, which a request at the next
@@ -360,8 +409,7 @@ fn endless_deliveries_after_a_new_call_are_a_violation_in_both() {
         messages_max: 2,
         ..Plan::default()
     };
-    let outcome = search(&plan.model(), as_brute_force(), &mut ignore_progress);
-    assert_eq!(Counts::from(&outcome), count(plan.model()));
+    assert_equals_brute_force(&plan.model());
 }
 
 /// Two restarts send different messages, and the arrivals after them leave the same node. Few
@@ -375,8 +423,7 @@ fn fair_suffixes_differ_by_what_a_restart_sends() {
         messages_max: 4,
         ..Plan::default()
     };
-    let outcome = search(&plan.model(), as_brute_force(), &mut ignore_progress);
-    assert_eq!(Counts::from(&outcome), count(plan.model()));
+    assert_equals_brute_force(&plan.model());
 }
 
 /// With one node, the key of a safe history once equalled that of a safe node with another history.
@@ -390,6 +437,5 @@ fn a_fair_suffix_of_one_node_is_checked_by_its_history() {
         messages_max: 2,
         ..Plan::default()
     };
-    let outcome = search(&plan.model(), as_brute_force(), &mut ignore_progress);
-    assert_eq!(Counts::from(&outcome), count(plan.model()));
+    assert_equals_brute_force(&plan.model());
 }

@@ -1,4 +1,4 @@
-//! The searches against brute force, stateright and published counts.
+//! stateright's search and quorate's own, against brute force and published counts.
 #![allow(missing_docs, reason = "the names say it; this crate is not published")]
 
 mod engine;

@@ -10,8 +10,8 @@ use quorate_checker::brute_force::count;
 use quorate_checker::engine::{Options, Outcome, Stop, Verdict, ignore_progress, search};
 use quorate_checker::ghost::NoGhost;
 use quorate_checker::model::{Byzantine, ClusterModel, DiskModel, NO_PANIC};
+use quorate_checker::plain_model::PlainModel;
 use quorate_checker::prefix::{N1, PrefixStep, fire, pattern};
-use quorate_checker::reference::Reference;
 use quorate_checker::state::{Envelope, FailureKind, ModelState};
 use quorate_checker::tooling::DynModel;
 use quorate_checker::trace::{Source, page, replay};
@@ -19,6 +19,8 @@ use quorate_checker::value::{DynValue, fingerprint};
 use quorate_machine::{Machine, NodeId, NodeSet, Outbox, State};
 use quorate_models::published::{Message, Stage, Timer, TwoPhase, two_phase};
 use stateright::{Checker as _, Model as _};
+
+use crate::random_models::ENGINES;
 
 /// Searches up to the first violation.
 fn refute(model: &DynModel) -> Outcome {
@@ -29,11 +31,19 @@ fn refute(model: &DynModel) -> Outcome {
     search(model, options, &mut ignore_progress)
 }
 
-/// The distinct states and the transitions.
+/// The distinct states and the transitions, on which both searches must agree.
 fn states(model: &DynModel) -> (usize, usize) {
-    let outcome = search(model, Options::default(), &mut ignore_progress);
-    assert_eq!(outcome.verdict, Verdict::Pass);
-    (outcome.unique, outcome.generated)
+    let [theirs, own] = ENGINES.map(|engine| {
+        let options = Options {
+            engine,
+            ..Options::default()
+        };
+        let outcome = search(model, options, &mut ignore_progress);
+        assert_eq!(outcome.verdict, Verdict::Pass);
+        (outcome.unique, outcome.generated)
+    });
+    assert_eq!(theirs, own);
+    theirs
 }
 
 #[test]
@@ -46,7 +56,7 @@ fn two_phase_commit_has_the_states_that_tlc_counts() {
 }
 
 #[test]
-fn brute_force_and_stateright_count_the_same_with_one_thread_and_with_two() {
+fn brute_force_and_the_plain_model_count_the_same_with_one_thread_and_with_two() {
     for resources in [3, 4, 5] {
         let (unique, generated) = states(&two_phase(resources));
         let brute_force = count(two_phase(resources));
@@ -56,7 +66,7 @@ fn brute_force_and_stateright_count_the_same_with_one_thread_and_with_two() {
         );
         for threads in [1, 2] {
             let checker = || {
-                let model = Reference::new(two_phase(resources));
+                let model = PlainModel::new(two_phase(resources));
                 model.checker().threads(threads)
             };
             let breadth_first = checker().spawn_bfs().join();
@@ -358,7 +368,7 @@ fn a_model_with_a_prefix_has_the_states_after_it() {
     assert_ne!(aborted.initial(), two_phase(2).initial());
     let (some, _) = states(&aborted);
     assert!(1 < some && some < all, "{some} of {all}");
-    let theirs = Reference::new(aborted).checker().spawn_bfs().join();
+    let theirs = PlainModel::new(aborted).checker().spawn_bfs().join();
     assert_eq!(theirs.unique_state_count(), some);
     // A prefix must name exactly one possible action at each step.
     let none = fire(N1, pattern!(Timer::Commit));

@@ -12,7 +12,7 @@ use quorate_checker::tooling::DynModel;
 use quorate_checker::tooling::network::{Connector, Deliver, Event, Hosts, Link, NetworkError};
 
 use crate::engine::facts;
-use crate::random_models::{comparing, plan};
+use crate::random_models::{OWN_SEARCH, comparing, plan};
 
 struct Port {
     deliver: Deliver,
@@ -101,7 +101,7 @@ proptest! {
         prop_assume!(plan.is_small());
         let model = DynModel::from(plan.model());
         for stop in [Stop::Never, Stop::AtViolation] {
-            let options = Options { stop, ..Options::default() };
+            let options = Options { engine: OWN_SEARCH, stop, ..Options::default() };
             let alone = search(&model, options, &mut ignore_progress);
             for outcome in together(&model, options, count, threads) {
                 prop_assert_eq!(facts(&outcome), facts(&alone));

@@ -6,7 +6,7 @@ use std::time::Duration;
 use proptest::prelude::*;
 use quorate_checker::action::Partition;
 use quorate_checker::brute_force::states_up_to;
-use quorate_checker::engine::Options;
+use quorate_checker::engine::{Choice, Options, Reason};
 use quorate_checker::ghost::Ghost;
 use quorate_checker::model::{Byzantine, ClusterModel, DiskModel};
 use quorate_checker::scope::{observed, of_clients, of_nodes};
@@ -251,7 +251,18 @@ pub(crate) fn is_within(model: &DynModel, states_max: usize) -> bool {
     states_up_to(model, states_max).is_some()
 }
 
+/// quorate's own search, which has one thread unless a test gives it more.
+pub(crate) const OWN_SEARCH: Choice = Choice::Quorate(Reason::Requested);
+
+/// The default, which is stateright's search, and quorate's own.
+pub(crate) const ENGINES: [Choice; 2] = [Choice::Automatic, OWN_SEARCH];
+
 impl Plan {
+    /// One of the two searches, for a test that need not run both on each model.
+    pub(crate) fn engine(&self) -> Choice {
+        ENGINES[usize::from(self.seed.is_multiple_of(2))]
+    }
+
     /// True if [`Plan::model`] is small enough to be compared with brute force.
     pub(crate) fn is_small(&self) -> bool {
         is_within(&self.model(), 4_000)
@@ -456,10 +467,18 @@ pub(crate) const RETURNS: &str = "calls return";
 /// The same goal, evaluated on whole states.
 pub(crate) const RETURNS_BY_SNAPSHOT: &str = "calls return, by snapshot";
 
-/// The options with which the engine's findings are those of brute force.
-pub(crate) fn as_brute_force() -> Options {
+/// The options with which the findings of a search are those of brute force.
+pub(crate) fn as_brute_force(engine: Choice) -> Options {
     Options {
+        engine,
         blames_fair_suffixes: true,
         ..Options::default()
     }
+}
+
+/// The options of each search whose counts must be those of brute force: stateright's, and
+/// quorate's own with fingerprints and with whole states.
+pub(crate) fn each_search() -> [Options; 3] {
+    let [stateright, own] = ENGINES.map(as_brute_force);
+    [stateright, own, Options { exact: true, ..own }]
 }

@@ -49,7 +49,8 @@ proptest! {
         let fused = || plan.observed().fuse_invisible_steps();
         let checked = fusion::check_soundness(fused)?;
         prop_assert!(checked.reduced <= checked.states);
-        let reduced = search_all(&fused());
+        let options = Options { engine: plan.engine(), ..Options::default() };
+        let reduced = search(&fused(), options, &mut ignore_progress);
         prop_assert_eq!(decided(&reduced), decided(&search_all(&plan.observed())));
         // Traces show single steps.
         for (property, _) in decided(&reduced).into_iter().filter(|(_, is_decided)| *is_decided) {

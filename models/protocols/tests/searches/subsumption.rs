@@ -10,9 +10,10 @@ use proptest::strategy::ValueTree as _;
 use proptest::test_runner::TestRunner;
 use quorate_checker::check::{Check, Counts, Report, Settings};
 use quorate_checker::engine::{
-    Obstacle, Options, Outcome, Progress, Stop, Subsumption, SubsumptionBug, Verdict, Workers,
-    ignore_progress, search, search_with,
+    Choice, Obstacle, Options, Outcome, Progress, Stop, Subsumption, SubsumptionBug, Verdict,
+    Workers, ignore_progress, search, search_with,
 };
+use quorate_checker::property::Kind;
 use quorate_checker::subsumption::compare;
 use quorate_checker::tooling::DynModel;
 use quorate_checker::trace::replay;
@@ -23,17 +24,18 @@ use quorate_models::published::{Stage, two_phase};
 use quorate_models::storage::quorum_register;
 use quorate_papers_models::counts::Table;
 
-use crate::random_models::{Plan, comparing, is_within, plan};
+use crate::random_models::{ENGINES, OWN_SEARCH, Plan, comparing, is_within, plan};
 
-fn subsuming() -> Options {
+fn subsuming(engine: Choice) -> Options {
     Options {
+        engine,
         subsumption: Subsumption::Always,
         ..Options::default()
     }
 }
 
-fn subsume(model: &DynModel) -> Outcome {
-    search(model, subsuming(), &mut ignore_progress)
+fn subsume(model: &DynModel, engine: Choice) -> Outcome {
+    search(model, subsuming(engine), &mut ignore_progress)
 }
 
 /// The model of a plan, unless it has too many states for the oracle.
@@ -54,7 +56,24 @@ proptest! {
     #[test]
     fn subsumption_finds_the_same_cores_and_verdicts(plan in plan(), threads in 1..4_usize) {
         prop_assume!(small(&plan).is_some());
-        prop_assert!(compare(&plan.monotone(), Subsumption::Always, threads)?.is_some());
+        let model = DynModel::from(plan.monotone());
+        // With one thread, this compares stateright's search.
+        let counts = compare(&model, Subsumption::Always, threads)?;
+        prop_assert!(counts.is_some());
+        let [theirs, own] = ENGINES.map(|engine| {
+            let options =
+                Options { without_trace: true, blames_fair_suffixes: true, ..subsuming(engine) };
+            search(&model, options, &mut ignore_progress)
+        });
+        prop_assert_eq!((theirs.subsumed, own.subsumed), (counts, counts));
+        for (property, (theirs, own)) in
+            model.properties().iter().zip(theirs.findings.iter().zip(&own.findings))
+        {
+            // The order of a search decides from which subsumed states it tries a fair suffix.
+            if !matches!(property.kind, Kind::Recovers { .. }) {
+                prop_assert_eq!(theirs.steps.is_some(), own.steps.is_some(), "{}", property.name);
+            }
+        }
     }
 
     #[test]
@@ -63,7 +82,8 @@ proptest! {
         let model = DynModel::from(plan.monotone()).without_liveness();
         for stop in [Stop::AtViolation, Stop::Never] {
             let all = search(&model, Options { stop, ..Options::default() }, &mut ignore_progress);
-            let subsumed = search(&model, Options { stop, ..subsuming() }, &mut ignore_progress);
+            let options = Options { stop, ..subsuming(plan.engine()) };
+            let subsumed = search(&model, options, &mut ignore_progress);
             prop_assert_eq!(subsumed.trace, all.trace);
         }
     }
@@ -78,7 +98,8 @@ fn random_models_with_each_kind_of_fault_have_subsumed_states() {
             continue;
         };
         let all = search(&model, Options::default(), &mut ignore_progress).unique;
-        let subsumed = subsume(&model).subsumed.expect("there is no obstacle");
+        let subsumed = subsume(&model, plan.engine()).subsumed;
+        let subsumed = subsumed.expect("there is no obstacle");
         let kinds = [
             plan.crashes > 0,
             plan.crashes > 0 && plan.has_lying_disks,
@@ -128,6 +149,10 @@ fn the_oracle_catches_each_seeded_bug() {
 
 #[test]
 fn whatever_may_not_be_monotone_is_named_and_every_state_is_visited() {
+    ENGINES.into_iter().for_each(assert_names_obstacles);
+}
+
+fn assert_names_obstacles(engine: Choice) {
     let model = || two_phase(3).only(&[]);
     let states = search(&model(), Options::default(), &mut ignore_progress).unique;
     let never = model().sometimes("never", |state| state.messages().count() > 100);
@@ -157,25 +182,26 @@ fn whatever_may_not_be_monotone_is_named_and_every_state_is_visited() {
             Obstacle::Eventually("ends"),
         ),
     ] {
-        let outcome = subsume(&model);
+        let outcome = subsume(&model, engine);
         assert_eq!(outcome.obstacle, Some(obstacle));
         assert_eq!((outcome.subsumed, outcome.unique), (None, states));
     }
-    let fused = subsume(&model().fuse_invisible_steps());
+    let fused = subsume(&model().fuse_invisible_steps(), engine);
     assert_eq!(
         (fused.subsumed, fused.obstacle),
         (None, Some(Obstacle::Fused))
     );
 
     let reached = model().sometimes("reached", |state| state.messages().count() > 2);
-    let outcome = subsume(&reached.within("a node runs", |state| state.running().count() > 0));
+    let bounded = reached.within("a node runs", |state| state.running().count() > 0);
+    let outcome = subsume(&bounded, engine);
     assert!(outcome.subsumed.is_some() && outcome.verdict == Verdict::Pass);
 }
 
 /// Searches by subsumption, and stops the breadth-first search for a shortest trace at once.
-fn without_shortest_trace(model: &DynModel) -> Outcome {
+fn without_shortest_trace(model: &DynModel, engine: Choice) -> Outcome {
     let mut has_trace = false;
-    search(model, subsuming(), &mut |progress: &Progress| {
+    search(model, subsuming(engine), &mut |progress: &Progress| {
         has_trace |= progress
             .violation
             .is_some_and(|violation| violation.has_trace);
@@ -198,8 +224,8 @@ fn a_violation_that_is_too_deep_for_a_shortest_trace_has_a_longer_one() {
             .collect::<Vec<_>>()
     };
     let models = plans().take(150).filter_map(|plan| small(&plan));
-    for model in models.flat_map(each_alone) {
-        let outcome = without_shortest_trace(&model);
+    for (model, engine) in models.flat_map(each_alone).zip(ENGINES.into_iter().cycle()) {
+        let outcome = without_shortest_trace(&model, engine);
         let (Verdict::Violation { property }, Some(trace)) = (outcome.verdict, outcome.trace)
         else {
             continue;
@@ -219,32 +245,31 @@ fn a_violation_that_is_too_deep_for_a_shortest_trace_has_a_longer_one() {
 #[test]
 fn a_violation_is_reported_even_if_the_search_for_its_trace_is_stopped() {
     let check = Check::holds(|| paxos(2, 3, Proposers::Bug));
-    let settings = Settings {
-        options: subsuming(),
-        ..Settings::default()
-    };
-    // The depth falls when the second search begins.
-    let mut deepest = 0;
-    let mut is_stopped = false;
-    let mut watch = |progress: &Progress| {
-        is_stopped |= progress.depth < deepest;
-        deepest = progress.depth;
-        if is_stopped {
-            ControlFlow::Break(())
-        } else {
-            ControlFlow::Continue(())
-        }
-    };
-    let report = check.run("paxos", &settings, &mut watch).unwrap();
-    assert_eq!((report.refuted, report.trace), (Some(AGREEMENT), None));
-    assert!(report.mismatch.unwrap().contains("is violated, but"));
+    for engine in ENGINES {
+        let settings = Settings {
+            options: subsuming(engine),
+            ..Settings::default()
+        };
+        let mut is_stopped = false;
+        let mut watch = |progress: &Progress| {
+            is_stopped |= progress.violation.is_some();
+            if is_stopped {
+                ControlFlow::Break(())
+            } else {
+                ControlFlow::Continue(())
+            }
+        };
+        let report = check.run("paxos", &settings, &mut watch).unwrap();
+        assert_eq!((report.refuted, report.trace), (Some(AGREEMENT), None));
+        assert!(report.mismatch.unwrap().contains("is violated, but"));
+    }
 }
 
 #[test]
 fn a_violation_is_announced_and_keeps_a_trace_if_the_search_for_a_shortest_one_is_stopped() {
     let check = Check::holds(|| paxos(2, 3, Proposers::Bug));
     let settings = Settings {
-        options: subsuming(),
+        options: subsuming(Choice::Automatic),
         ..Settings::default()
     };
     let mut announced = Vec::new();
@@ -302,17 +327,19 @@ fn a_longer_trace_has_no_needless_step_and_says_that_it_may_not_be_shortest() {
     let model = move || paxos(2, 3, Proposers::Bug).symmetric(acceptors);
     let check = Check::violates(AGREEMENT, model);
     let stop = Stop::AtViolation;
+    // The budget must suffice for the search by subsumption, and not for a breadth-first one. That
+    // depends on the order of the search.
     let quickly = Options {
         stop,
         without_trace: true,
-        ..subsuming()
+        ..subsuming(OWN_SEARCH)
     };
     let enough = search(&check.model(), quickly, &mut ignore_progress).unique + 1;
     let report = run(
         &check,
         Options {
             states_max: Some(enough),
-            ..subsuming()
+            ..subsuming(OWN_SEARCH)
         },
     );
     let trace = report.trace.expect("the bug is found");
@@ -379,7 +406,7 @@ fn resume(
     let options = Options {
         states_max: Some(states),
         memory: Some(10_000),
-        ..subsuming()
+        ..subsuming(OWN_SEARCH)
     };
     Ok(search_with(model, options, &workers, &mut ignore_progress)?)
 }
@@ -392,7 +419,7 @@ fn symmetric_model() -> DynModel {
 #[test]
 fn a_search_by_subsumption_resumes_with_any_number_of_workers() {
     let model = symmetric_model().without_liveness();
-    let whole = subsume(&model);
+    let whole = subsume(&model, OWN_SEARCH);
     let folder = tempfile::tempdir().unwrap();
     let resume = |threads, states| resume(&model, folder.path(), threads, states).unwrap();
     for (threads, states) in [

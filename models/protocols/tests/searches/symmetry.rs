@@ -1,4 +1,4 @@
-//! Symmetry: the engine's reduction against brute force, and its soundness check on random models.
+//! Symmetry: both searches against brute force, and the soundness check, on random models.
 
 use std::ops::Range;
 use std::time::Duration;
@@ -6,7 +6,7 @@ use std::time::Duration;
 use proptest::prelude::*;
 use quorate_checker::action::Partition;
 use quorate_checker::brute_force::{Counts, count};
-use quorate_checker::engine::{Options, example, ignore_progress, search};
+use quorate_checker::engine::{Choice, Options, example, ignore_progress, search};
 use quorate_checker::ghost::{Ghost, NoGhost};
 use quorate_checker::model::ClusterModel;
 use quorate_checker::property::Kind;
@@ -20,7 +20,8 @@ use quorate_machine::{CallId, Machine, Map, NodeId, NodeSet, Outbox, State};
 use quorate_models::published::two_phase;
 use serde::{Deserialize, Serialize};
 
-use crate::random_models::{as_brute_force, comparing, is_within};
+use crate::engine::assert_equals_brute_force;
+use crate::random_models::{as_brute_force, comparing, each_search, is_within};
 
 /// A machine whose behaviour is a hash of its seed, its input and the numbers of nodes that it
 /// knows, never of their ids: unless it is biased, nodes are symmetric.
@@ -242,17 +243,16 @@ proptest! {
     #![proptest_config(comparing(220))]
 
     #[test]
-    fn the_engine_counts_one_state_of_each_class_of_permutations(plan in plan()) {
+    fn each_search_counts_one_state_of_each_class_of_permutations(plan in plan()) {
         prop_assume!(plan.is_small());
         let expected = count(plan.model());
         let model = plan.model();
-        for exact in [false, true] {
-            let options = Options { exact, ..as_brute_force() };
+        for options in each_search() {
             let outcome = search(&model, options, &mut ignore_progress);
-            prop_assert_eq!(&Counts::from(&outcome), &expected);
+            prop_assert_eq!(&Counts::from(&outcome), &expected, "{:?}", options);
         }
         // Without the reduction there are more states, and the same results for the properties.
-        let whole = search(&plan.whole(), as_brute_force(), &mut ignore_progress);
+        let whole = search(&plan.whole(), as_brute_force(Choice::Automatic), &mut ignore_progress);
         prop_assert!(expected.unique <= whole.unique);
         prop_assert_eq!(&Counts::from(&whole).decided, &expected.decided);
         let checked = check_soundness(|| plan.model());
@@ -407,7 +407,6 @@ impl Forgetful {
 #[test]
 fn a_ring_of_messages_differs_from_one_in_the_other_direction() {
     let all = NodeSet::first(3);
-    let model = || ClusterModel::new("rings", vec![Forgetful(all); 3], NoGhost).symmetric(all);
-    let outcome = search(&model(), Options::default(), &mut ignore_progress);
-    assert_eq!(Counts::from(&outcome), count(model()));
+    let model = ClusterModel::new("rings", vec![Forgetful(all); 3], NoGhost).symmetric(all);
+    assert_equals_brute_force(&model);
 }

@@ -1,25 +1,33 @@
-//! The checker's search engine (*the engine*): breadth-first over every reachable state of a
-//! [`ClusterModel`](crate::model::ClusterModel), or [by subsumption](crate::subsumption) over only
-//! the states that no other state subsumes by having more messages in flight. `search_passes.rs`
-//! chooses between the two, and `liveness_diagnosis.rs` checks whether a liveness violation hides a
-//! safety violation. `run_statistics.rs` gives random runs the same kind of outcome.
+//! The *engine*: a model in compiled form, and the two searches that explore that form.
 //!
-//! The engine finds the same states as a naive search that calls
-//! [`DynModel::apply`](crate::tooling::DynModel::apply) for every action; a test compares the two
-//! on random models. A state is a short vector of numbers, each of which stands for a node, a
-//! message or the *environment*: the clients, history variables and fault budget (see `space.rs`).
-//! The engine
+//! # The compiled form
 //!
-//! - computes each distinct step of a node once, and evaluates each property once for each distinct
-//!   value of the part of the state that the property reads;
-//! - searches level by level, so that a counterexample is a shortest one;
-//! - keeps 9 to 14 bytes for each visited state, and a packed vector for each state that waits to
-//!   be expanded;
-//! - reports PASS only if no state is left and the model's boundary excluded no state.
+//! A state is a short vector of numbers, each of which stands for a node, a message or the
+//! *environment*: the clients, history variables and fault budget (see `space.rs`). Each distinct
+//! step of a node is computed once, and each property is evaluated once for each distinct value of
+//! the part of the state that the property reads. The states are the same as those of a naive
+//! search that calls [`DynModel::apply`](crate::tooling::DynModel::apply) for every action, which
+//! [`brute_force::compare`](crate::brute_force::compare) checks.
 //!
-//! States are told apart by 72-bit fingerprints, where stateright and TLC have 64. With *n* states
-//! the chance that two share one is about *n*² / 2⁷³ ([`collision`]), and every report states that
-//! chance. [`Options::exact`] keeps whole state vectors instead.
+//! # The two searches
+//!
+//! - **stateright** explores a model, unless there is a [`Reason`] against it. It searches breadth
+//!   first, or depth first if states are skipped [by subsumption](crate::subsumption), because
+//!   another state has more messages in flight. See `stateright_search.rs`.
+//! - **quorate's own search** does what stateright cannot do. It shares one model among threads or
+//!   processes, writes checkpoints, checks `eventually`, and finds a shortest counterexample once a
+//!   violation is known. It keeps 9 to 14 bytes for each visited state. See `workers.rs`.
+//!
+//! Both give the same [`Outcome`], and report PASS only if no state is left and the model's
+//! boundary excluded no state. `search_passes.rs` chooses the searches of one check, and
+//! `liveness_diagnosis.rs` checks whether a liveness violation hides a safety violation.
+//! `run_statistics.rs` gives random runs the same kind of outcome.
+//!
+//! # Hashes
+//!
+//! stateright tells states apart by fingerprints of 64 bits, and quorate's search by 72. With *n*
+//! states the chance that two share one is about *n*² / 2⁶⁵ or *n*² / 2⁷³, and every report states
+//! that chance. [`Options::exact`] keeps whole state vectors instead.
 //!
 //! Some caches rely on 64-bit hashes, too. Results of properties are kept in caches of at most 2²⁴
 //! entries, so a collision hides a given violation with a chance of 2⁻⁴⁰. The steps that a node can
@@ -28,13 +36,14 @@
 //!
 //! # Traces
 //!
-//! To build a trace, the engine walks backwards from the violation through the expanded levels. A
-//! search keeps those levels only if it has a single worker and expects a violation. Any other
-//! search saves that memory, and is repeated up to the level of the violation if it finds one.
+//! To build a trace, quorate's search walks backwards from the violation through the expanded
+//! levels. It keeps those levels only if it has a single worker and expects a violation. After any
+//! other search, also stateright's, the levels up to the violation are expanded again. That is
+//! quick, because their steps are known and no property is evaluated.
 //!
 //! # Liveness
 //!
-//! [`Kind::Eventually`] is about infinite runs. Once every state is known, the engine builds the
+//! [`Kind::Eventually`] is about infinite runs. Once every state is known, quorate builds the
 //! whole state graph without symmetry and looks for a fair cycle that misses the goal. The graph
 //! stores every transition, which limits this check to a few million transitions.
 //!
@@ -42,9 +51,10 @@
 //!
 //! Each of these modules builds on those before it, and says where to begin reading it: `storage`
 //! (containers), `space` (a model as numbers), `successors`, `properties`, `search` (one worker)
-//! and `workers` (threads, processes and checkpoints). `outcome.rs` defines the options and the
-//! results, which all of them share.
+//! and then either `stateright_search` or `workers` (threads, processes and checkpoints).
+//! `outcome.rs` and `choice.rs` define the options and the results, which all of them share.
 
+mod choice;
 mod coverage;
 pub(crate) mod hosts;
 mod liveness_diagnosis;
@@ -54,6 +64,7 @@ pub(crate) mod run_statistics;
 mod search;
 mod search_passes;
 mod space;
+mod stateright_search;
 mod storage;
 mod successors;
 pub(crate) mod symmetry_images;
@@ -62,10 +73,11 @@ mod workers;
 use std::collections::HashSet;
 use std::ops::ControlFlow;
 
+pub use crate::engine::choice::{Choice, Reason, STATERIGHT_DEPTH_MAX, STATERIGHT_STATES_MAX};
 pub use crate::engine::coverage::TransitionCount;
 pub use crate::engine::outcome::{
     Finding, Obstacle, Options, Outcome, Progress, SMALL, Stop, Subsumed, Subsumption,
-    SubsumptionBug, Verdict, Violation, Watch, collision,
+    SubsumptionBug, Verdict, Violation, Watch,
 };
 use crate::engine::properties::cycles;
 pub use crate::engine::properties::obsolescence_audit::check_dropped;
@@ -73,6 +85,7 @@ use crate::engine::search::Search;
 use crate::engine::search_passes::actions;
 pub use crate::engine::space::Sizes;
 use crate::engine::space::Space;
+pub(crate) use crate::engine::space::interner::not_replayable;
 pub use crate::engine::workers::Workers;
 pub use crate::engine::workers::processes::Processes;
 use crate::error::CheckError;
@@ -83,7 +96,8 @@ use crate::states::action::Action;
 
 const READABLE: &str = "states on disk can be read back";
 
-/// Explores `model` with one worker. Calls `watch` regularly, which may stop the search.
+/// Explores `model`, by default with stateright. Calls `watch` regularly, which may stop the
+/// search.
 ///
 /// If a [fair suffix](crate::fair_suffix) violates a safety property, the verdict names
 /// that property, and the trace ends in the state from which the fair suffix starts. Such a

@@ -25,6 +25,8 @@ mod steps;
 
 mod runs;
 
+mod stateright_properties;
+
 pub mod engine;
 
 mod oracles;
@@ -33,7 +35,7 @@ mod reductions;
 
 pub mod tooling;
 
-pub mod reference;
+pub mod plain_model;
 
 pub use faults::network::Network;
 #[doc(inline)]

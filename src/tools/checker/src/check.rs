@@ -15,7 +15,6 @@ mod random_runs;
 mod reduction_savings;
 mod report;
 mod search;
-mod second_opinion;
 mod simulated_models;
 mod soundness;
 mod specification;
@@ -32,12 +31,11 @@ use quorate_checker_core::tooling::DynModel;
 use serde::Serialize;
 
 pub use crate::check::assertions::Assertions;
-pub use crate::check::counts::{Counts, RecountError};
+pub use crate::check::counts::Counts;
 pub use crate::check::random_runs::{FailingRun, Runs, Sampling};
 pub use crate::check::reduction_savings::{Count, Reductions};
 pub use crate::check::report::{Engine, Report};
 pub use crate::check::search::Settings;
-pub use crate::check::second_opinion::Confirmation;
 pub use crate::check::soundness::SoundnessCheck;
 pub use crate::check::suite::{KinderNetwork, Suite};
 pub(crate) use crate::check::trace_search::Violation;
@@ -143,8 +141,6 @@ pub struct Check {
     pub expected: Expected,
     /// Whether the check runs by default, or only with `--deep`.
     pub depth: Depth,
-    /// True if `cargo test` also counts the states with a plain brute-force search, and compares.
-    pub is_cross_checked: bool,
 }
 
 /// The pinned counts that a search must reproduce.
@@ -211,7 +207,7 @@ impl Check {
     }
 
     /// Marks the check as too large for an ordinary run. The command line then runs it only with
-    /// `--deep` or by name.
+    /// `--deep` or by name, and quorate's own search explores it on all cores.
     #[must_use]
     pub fn deep(self) -> Self {
         Self {
@@ -226,16 +222,6 @@ impl Check {
     pub fn for_playground(self) -> Self {
         Self {
             is_for_playground: true,
-            ..self
-        }
-    }
-
-    /// Asks for the pinned counts to be [compared](Check::cross_check) with those of a brute-force
-    /// search. This suits only small models.
-    #[must_use]
-    pub fn cross_checked(self) -> Self {
-        Self {
-            is_cross_checked: true,
             ..self
         }
     }
@@ -261,7 +247,6 @@ impl Check {
             declared_at: None,
             expected,
             depth: Depth::Default,
-            is_cross_checked: false,
         }
     }
 

@@ -3,9 +3,8 @@
 //!
 //! A [`ClusterModel`](model::ClusterModel) consists of nodes that run a
 //! [`quorate_machine::Machine`], clients with scripts, a budget of faults, and properties.
-//! The checker's search engine, [`engine::search()`], visits every reachable state, or only the
-//! states with the largest sets of messages in flight ([`subsumption`]), and gives one of three
-//! verdicts:
+//! [`engine::search()`] has stateright visit every reachable state, or only the states with the
+//! largest sets of messages in flight ([`subsumption`]), and gives one of three verdicts:
 //!
 //! - PASS: every property holds in the whole model.
 //! - INCONCLUSIVE: no violation was found, but the search was cut short.
@@ -65,10 +64,11 @@
 //! 2. **`core/models`** builds that check's model, by the methods in `builder`, and validates it.
 //!    The model says what may go wrong (**`core/faults`**) and what must hold
 //!    (**`core/properties`**, and `core/models/linearizability.rs`).
-//! 3. `check/search.rs` starts **`core/engine`**. Its `workers.rs` shares each level of the search
-//!    among threads, and stops at a limit. Its `search.rs` expands one worker's states, and
-//!    `storage/level.rs` spills those that wait to disk. The states that the engine may skip, and
-//!    the tests that this is sound, are in **`core/reductions`**.
+//! 3. `check/search.rs` starts **`core/engine`**. Its `stateright_search.rs` hands the compiled
+//!    form of the model to stateright, and its `search.rs` expands the states. For the reasons in
+//!    `choice.rs`, quorate's own search runs instead: `workers.rs` shares each level among threads.
+//!    The states that a search may skip, and the tests that this is sound, are in
+//!    **`core/reductions`**.
 //! 4. For each state (**`core/states`**), `core/steps/transitions.rs` defines the possible actions
 //!    and their results. **`core/steps`** also has the fair suffix, which is the fair schedule
 //!    that tests liveness, and the inspector, which tests determinism. The engine's `successors`
@@ -85,10 +85,11 @@
 //!    **`presentation`** has the JSON, and the Explorer and the playground with their `.js` and
 //!    `.css` files.
 //!
-//! Three other searches can replace step 3. `core/reference.rs` hands the same steps to
-//! stateright. **`core/oracles`** searches by brute force, to test the engine. For `simulate`,
-//! `check/random_runs.rs` takes runs (**`core/runs`**) of a larger copy of the model. Their steps
-//! and faults are chosen at random by `simulation_model/walk.rs` in the crate `quorate-simulation`.
+//! Three things take their steps from `transitions.rs` without the engine. `core/plain_model.rs`
+//! hands them to stateright's Explorer. **`core/oracles`** searches by brute force, to test the
+//! engine. For `simulate`, `check/random_runs.rs` takes runs (**`core/runs`**) of a larger copy of
+//! the model. Their steps and faults are chosen at random by `simulation_model/walk.rs` in the
+//! crate `quorate-simulation`.
 
 // Each of these modules imports only from those above it. The test `tidy` checks that.
 mod traces;
@@ -107,8 +108,8 @@ pub use cli::main;
 #[doc(inline)]
 pub use quorate_checker_core::{
     Network, action, bounds, brute_force, calls, causality, clocks, contract, engine, error,
-    explanation, fair_suffix, fusion, ghost, histories, model, obsolete_messages, prefix, property,
-    reference, refinement, scope, state, state_view, subsumption, symmetry, value, variant,
+    explanation, fair_suffix, fusion, ghost, histories, model, obsolete_messages, plain_model,
+    prefix, property, refinement, scope, state, state_view, subsumption, symmetry, value, variant,
 };
 /// The forms in which a [counterexample] is shown: a diagram and a list of steps, as text and as
 /// HTML.

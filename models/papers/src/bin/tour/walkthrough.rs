@@ -4,8 +4,8 @@
 use std::process::ExitCode;
 
 use quorate_checker::action::Action;
-use quorate_checker::check::{Check, Settings, Suite};
-use quorate_checker::engine::{self, Options, example, ignore_progress, search};
+use quorate_checker::check::{Check, Suite};
+use quorate_checker::engine::{self, Choice, Options, example, ignore_progress, search};
 use quorate_checker::refinement::REFINES;
 use quorate_checker::state::FailureKind;
 use quorate_checker::tooling::thousands;
@@ -16,10 +16,9 @@ use quorate_prover::Verdict;
 
 use crate::{Outcome, figure};
 
-/// The models that both stateright and quorate's engine search. stateright needs them small.
-const SMALL_MODELS: [&str; 2] = ["two-terms", "crash"];
-/// The model in which a rule is then removed, and the seeded bug that removes it.
-const LARGE_MODEL: &str = "figure-8";
+/// The models that stateright searches.
+const MODELS: [&str; 3] = ["two-terms", "crash", "figure-8"];
+/// The seeded bug that removes a rule in the last of those models.
 const BUG: &str = "figure-8-counted";
 
 pub(crate) fn run() -> ExitCode {
@@ -75,31 +74,26 @@ fn check(suite: &Suite) -> Outcome {
     heading("2. Check the code", "src/papers/src/raft.rs");
     println!("   Try every order of events in small clusters, with lost and repeated messages.");
     println!("   Safety must hold, and the specification must allow each step of the code.\n");
-    print_row("", "states", "stateright", "our checker");
-    for name in SMALL_MODELS {
+    print_row("", "states", "stateright");
+    for name in MODELS {
         let model = find(suite, name)?.model().without_liveness();
-        let check = Check::holds(move || model.clone());
-        // This runs both searches, and has a mismatch unless they find the same number of states.
-        let settings = Settings::one_of(usize::MAX);
-        let report = check.run_by_stateright(suite.name, &settings, &mut ignore_progress)?;
-        if let Some(mismatch) = report.mismatch {
-            return Err(format!("{mismatch}\n{}", report.trace.unwrap_or_default()).into());
+        let options = Options {
+            engine: Choice::Stateright,
+            ..Options::default()
+        };
+        let outcome = search(&model, options, &mut ignore_progress);
+        if outcome.verdict != engine::Verdict::Pass {
+            let advice = format!("`cargo tour check raft_paper {name}` shows why");
+            return Err(format!("the model {name} is {}: {advice}", outcome.verdict).into());
         }
-        print_row(&check.summary(), &thousands(report.unique), "PASS", "PASS");
+        let verdict = outcome.verdict.to_string();
+        print_row(model.summary(), &thousands(outcome.unique), &verdict);
     }
-    let model = find(suite, LARGE_MODEL)?.model().without_liveness();
-    let outcome = search(&model, Options::default(), &mut ignore_progress);
-    if outcome.verdict != engine::Verdict::Pass {
-        let advice = format!("`cargo tour check raft_paper {LARGE_MODEL}` shows why");
-        return Err(format!("the model {LARGE_MODEL} is {}: {advice}", outcome.verdict).into());
-    }
-    let states = thousands(outcome.unique);
-    print_row(model.summary(), &states, "not run", "PASS");
     Ok(())
 }
 
-fn print_row(cluster: &str, states: &str, stateright: &str, engine: &str) {
-    println!("   {cluster:<44}{states:>7}   {stateright:<12}{engine}");
+fn print_row(cluster: &str, states: &str, verdict: &str) {
+    println!("   {cluster:<44}{states:>7}   {verdict}");
 }
 
 fn remove_a_rule(suite: &Suite) -> Outcome {

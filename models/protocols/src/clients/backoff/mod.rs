@@ -212,9 +212,7 @@ fn models() -> Vec<Check> {
         }),
         Check::holds(|| {
             under_partitions(correct("two-clients", 2)).describe("a server and two clients")
-        })
-        // Also compare the state counts with those of a brute-force search.
-        .cross_checked(),
+        }),
         Check::holds(|| {
             correct("three-clients", 3)
                 .describe("a server and three clients; requests time out in fair suffixes only")

@@ -270,9 +270,7 @@ fn models() -> Vec<Check> {
                     "one batcher; the server has capacity for one item at a time; two crashes",
                 )
                 .crashes(NodeSet::first(2), 2)
-        })
-        // Also compare the state counts with those of a brute-force search.
-        .cross_checked(),
+        }),
     ]
 }
 

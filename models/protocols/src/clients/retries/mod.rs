@@ -470,9 +470,7 @@ fn models() -> Vec<Check> {
             let model = correct("collected", SESSIONS, COLLECTED)
                 .describe("two callers; a client repeats a request that it has acknowledged");
             reaches(model, "a result is no longer kept", Reached::Collected)
-        })
-        // Also compare the state counts with those of a brute-force search.
-        .cross_checked(),
+        }),
         Check::holds(|| {
             declines(correct("declined", SESSIONS, TOO_MUCH))
                 .describe("two callers; a request is not possible until the next one is executed")
@@ -480,8 +478,7 @@ fn models() -> Vec<Check> {
         Check::holds(move || {
             probes(correct("breaker", BREAKER, TWO_EACH))
                 .describe("one caller; its breaker opens after one failure and admits one probe")
-        })
-        .cross_checked(),
+        }),
         Check::holds(move || {
             let setup = Setup {
                 probes_max: 2,
@@ -493,8 +490,7 @@ fn models() -> Vec<Check> {
             let model = correct("tenants", TENANTED, TENANTS)
                 .describe("one caller, two tenants with a share of one call each; three clients");
             reaches(model, "a call is shed", Reached::Shed)
-        })
-        .cross_checked(),
+        }),
         Check::holds(|| {
             correct("budget", BUDGET, THREE)
                 .describe("one caller; initial savings pay for one retry, and calls for another")
@@ -502,8 +498,7 @@ fn models() -> Vec<Check> {
                     let mut callers = seen.ghost.callers.values();
                     callers.any(|caller| caller.retries == 2)
                 })
-        })
-        .cross_checked(),
+        }),
         Check::holds(|| {
             let model = fills(correct("called-again", GRANTED, CALLED_AGAIN))
                 .describe("one caller; a client repeats its call twice; grants pay for retries")

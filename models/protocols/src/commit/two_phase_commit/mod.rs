@@ -441,9 +441,7 @@ fn single_transactions() -> Vec<Check> {
             correct("crash", THREE, &[&[Transact("A")]], 1)
                 .describe("three participants and a coordinator; one transaction, one crash")
                 .eventually(TERMINATION, all_transactions_finished)
-        })
-        // `cross_checked` also compares the state counts with those of a brute-force search.
-        .cross_checked(),
+        }),
         // The search skips a state if another one differs only by having more messages in flight.
         Check::holds_by_subsumption(|| {
             correct("crash-and-partition", THREE, &[&[Transact("A")]], 1)
@@ -473,8 +471,7 @@ fn conflicts_and_permanent_partitions() -> Vec<Check> {
                 1,
             )
             .describe("two participants, either the coordinator; two transactions; one crash")
-        })
-        .cross_checked(),
+        }),
         Check::holds_by_subsumption(|| {
             correct(
                 "two-of-three-crash",

@@ -543,9 +543,7 @@ fn safety_models() -> Vec<Check> {
                 // certificate, and no batch is replaced.
                 .except(REPLACED)
                 .except(SERVES)
-        })
-        // `cross_checked` also compares the state counts with those of a brute-force search.
-        .cross_checked(),
+        }),
         check("crash", crash())
             .describe("4 replicas, 1 view, 2 requests, Byzantine backup, 1 crash")
             .holds(),

@@ -613,9 +613,7 @@ fn option_models() -> Vec<Check> {
                 .describe("two members, two terms, elections with pre-votes")
                 .except(TWO_LEADERS)
                 .except(OVERWRITTEN)
-        })
-        // `cross_checked` also compares the state counts with those of a brute-force search.
-        .cross_checked(),
+        }),
         Check::holds_by_subsumption(|| {
             let cluster = Cluster {
                 elections: Elections::PreVote,

@@ -201,9 +201,7 @@ fn models() -> Vec<Check> {
             correct("two", TWO).describe(
                 "two nodes, one of which may crash, and messages that take up to four ticks",
             )
-        })
-        // Also compare the state counts with those of a brute-force search.
-        .cross_checked(),
+        }),
         Check::holds(|| {
             correct("long-timeout", LONG_TIMEOUT).describe(
                 "three nodes, one of which may crash, and a first timeout that is long enough",

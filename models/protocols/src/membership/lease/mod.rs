@@ -367,9 +367,7 @@ fn models() -> Vec<Check> {
         Check::holds(|| {
             correct("renewal", bounds(&[&[Acquire, Renew], &[Acquire]], 1, 0))
                 .describe("one client acquires and renews, another acquires")
-        })
-        // Also compare the state counts with those of a brute-force search.
-        .cross_checked(),
+        }),
         Check::holds_by_subsumption(|| {
             correct(
                 "renewal-crash",

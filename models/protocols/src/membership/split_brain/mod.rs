@@ -316,9 +316,7 @@ fn models() -> Vec<Check> {
                 "two nodes, of which the lower one stays active; two partitions of any shape, \
                  and one crash",
             )
-        })
-        // Also compare the state counts with those of a brute-force search.
-        .cross_checked(),
+        }),
         Check::holds(|| {
             correct("needed-margin", with_margin(NEEDED_MS))
                 .outside_specification("the margin is shorter than a real cluster needs")

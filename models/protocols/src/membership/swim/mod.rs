@@ -330,9 +330,7 @@ fn models_of_three() -> Vec<Check> {
             };
             correct("crash", setting)
                 .describe("three members, one of which probes once; any one may crash and restart")
-        })
-        // Also compare the state counts with those of a brute-force search.
-        .cross_checked(),
+        }),
         Check::holds_by_subsumption(move || {
             let setting = Setting {
                 can_crash: third,

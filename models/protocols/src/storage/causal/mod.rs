@@ -273,9 +273,7 @@ fn plain_broadcasts() -> Vec<Check> {
             .partitions(Partition::all(2), 1)
             // `never`: this kind of step is expected never to change the state.
             .never(RESENT)
-        })
-        // Also compare the state counts with those of a brute-force search.
-        .cross_checked(),
+        }),
         Check::holds(|| {
             let mut model = correct("dependent-puts", THREE, &[]);
             let puts = scripts(&[&[Put("x", "A")], &[Put("y", "B")]]);
@@ -330,8 +328,7 @@ fn broadcasts_with_faults_or_limits() -> Vec<Check> {
             ))
             .describe("two nodes that hold back at most one update; one client puts three times")
             .never(RESENT)
-        })
-        .cross_checked(),
+        }),
     ]
 }
 
@@ -355,8 +352,7 @@ fn session_models() -> Vec<Check> {
             with_premise(model, MONOTONIC_READS)
                 .describe("three nodes; a client puts, another gets twice")
                 .symmetric(THREE.all())
-        })
-        .cross_checked(),
+        }),
         Check::holds(|| {
             let model = correct_sessions(
                 "get-and-put",

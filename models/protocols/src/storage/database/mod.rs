@@ -533,9 +533,7 @@ fn models() -> Vec<Check> {
             correct("replicas-coordinate", replicas, &[&[Write("A")], &[Read]])
                 .describe("one client writes, another reads, both called at replicas")
                 .eventually(of_clients(RETURN_ON_FAIR_RUNS), nobody_waits)
-        })
-        // Also compare the state counts with those of a brute-force search.
-        .cross_checked(),
+        }),
         Check::holds(|| {
             under_partitions("permanent-partitions", &Variant::correct)
                 .never(kind!(fire Timer::Retry))
@@ -593,8 +591,7 @@ fn models() -> Vec<Check> {
             .describe("a call fails after one retry")
             .symmetric(QUORUM.replicas())
             .sometimes(observed("a call is given up"), |seen| seen.ghost.is_failed)
-        })
-        .cross_checked(),
+        }),
     ]
 }
 

@@ -281,8 +281,7 @@ fn cell_models() -> Vec<Check> {
         Check::holds(|| {
             batches("batches", &Variant::correct)
                 .describe("a batch of two keys with one replica each, and one crash of any node")
-        })
-        .cross_checked(),
+        }),
         Check::holds(|| {
             concurrent("siblings", Conflicts::Siblings)
                 .describe("two concurrent writes, called at replicas")
@@ -291,8 +290,7 @@ fn cell_models() -> Vec<Check> {
                 // At level ONE the coordinator's own copy is enough, and there are no hints, so
                 // nobody waits for an acknowledgement.
                 .never(kind!(deliver Message::Written))
-        })
-        .cross_checked(),
+        }),
     ]
 }
 

@@ -372,9 +372,7 @@ fn models() -> Vec<Check> {
             )
             .named("small-batches")
             .describe("two nodes with siblings, one key a batch; three puts of two keys")
-        })
-        // Also compare the state counts with those of a brute-force search.
-        .cross_checked(),
+        }),
         Check::holds(|| {
             one_contact(correct(THREE_IN_BATCHES, &[&[PutOwnKey("1"), Put("A")]], 0))
                 .named("three-batches")

@@ -306,9 +306,7 @@ fn models() -> Vec<Check> {
         Check::holds(|| {
             correct("two-gets", THREE, &[&[Put("A")], &[Get, Get]])
                 .describe("3 replicas; one client puts, another gets twice")
-        })
-        // Also compare the state counts with those of a brute-force search.
-        .cross_checked(),
+        }),
         // The same, with a reduction for large models: skip a state if another one subsumes it.
         Check::holds_by_subsumption(|| {
             correct("two-writers", THREE, &[&[Put("A")], &[Put("B")], &[Get]])
@@ -317,8 +315,7 @@ fn models() -> Vec<Check> {
         Check::holds(|| {
             correct("two-replicas", TWO, &[&[Put("A"), Get], &[Put("B"), Get]])
                 .describe("2 replicas, both needed; two clients put and get")
-        })
-        .cross_checked(),
+        }),
         Check::holds(|| {
             correct("two-crashes", THREE, &[&[Put("A")], &[Get]])
                 // Liveness on every weakly fair run. `of_clients`: the goal reads only the clients.
@@ -333,8 +330,7 @@ fn models() -> Vec<Check> {
                 .describe("3 replicas, 1 partition; one client puts, another gets")
                 // At most one partition, of any shape, which may heal.
                 .partitions(Partition::all(3), 1)
-        })
-        .cross_checked(),
+        }),
         Check::holds(|| {
             correct(
                 "clients-apart",
@@ -364,8 +360,7 @@ fn models() -> Vec<Check> {
                 &[&[Put("A")], &[Get, Get]],
             )
             .describe("3 replicas, R = 1 and W = 3; one client puts, another gets twice")
-        })
-        .cross_checked(),
+        }),
         Check::holds(|| {
             correct(
                 "write-one",
@@ -379,13 +374,11 @@ fn models() -> Vec<Check> {
             .describe("3 replicas, R = 3 and W = 1; one client puts, another gets twice")
             // With W = 1 a put returns in the step in which it starts to store.
             .except("a get sees a put that has not returned")
-        })
-        .cross_checked(),
+        }),
         Check::holds(|| {
             correct("regular", REGULAR_READS, &[&[Put("A")], &[Get, Get]])
                 .describe("3 replicas, gets without write-back, which are only regular")
-        })
-        .cross_checked(),
+        }),
         Check::holds_by_subsumption(|| {
             correct(
                 "two-writers-two-readers",

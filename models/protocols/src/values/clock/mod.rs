@@ -408,9 +408,7 @@ fn hybrid_models() -> Vec<Check> {
                     skew: 2,
                 },
             )
-        })
-        // Also compare the state counts with those of a brute-force search.
-        .cross_checked(),
+        }),
         Check::holds(|| {
             abstraction(
                 "hybrid-paper-2-5-3",

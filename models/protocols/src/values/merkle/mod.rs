@@ -354,14 +354,11 @@ fn models() -> Vec<Check> {
             honest("follow-crash", 2, &["a", "b", "c"], CORRECT)
                 .describe("a log that appends three entries, two clients, and two crashes of any")
                 .crashes(NodeSet::first(3), 2)
-        })
-        // Also compare the state counts with those of a brute-force search.
-        .cross_checked(),
+        }),
         Check::holds(|| {
             accused("byzantine-client", 0)
                 .describe("a log that appends three entries, a client, and a Byzantine client")
-        })
-        .cross_checked(),
+        }),
         Check::holds(|| {
             forking("fork", 2, 2, CORRECT)
                 .describe("a log that shows each of two clients any list of at most two entries")

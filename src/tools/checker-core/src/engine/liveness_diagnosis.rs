@@ -32,6 +32,10 @@ pub(super) fn run(
     workers: &Workers,
     watch: &mut Watch<'_>,
 ) -> Result<Outcome, SearchError> {
+    let options = Options {
+        engine: workers.choice_for(options),
+        ..options
+    };
     let mut outcome = search_passes::run(model, options, workers, watch)?;
     if options.blames_fair_suffixes {
         return Ok(outcome);
@@ -42,12 +46,19 @@ pub(super) fn run(
         ..workers.clone()
     };
     let mut elapsed = outcome.elapsed;
+    let mut own_search = outcome.own_search.clone();
     let mut search = |model: &DynModel, options| {
-        search_passes::run(model, options, &workers, watch)
-            .inspect(|outcome| elapsed += outcome.elapsed)
+        search_passes::run(model, options, &workers, watch).inspect(|outcome| {
+            elapsed += outcome.elapsed;
+            own_search.extend(&outcome.own_search);
+        })
+    };
+    let after_violation = Options {
+        engine: options.engine.after_violation(),
+        ..options
     };
     if model.checks_fair_suffixes() && outcome.findings.iter().any(is_failed_fair_suffix) {
-        explain_failed_fair_suffix(&mut outcome, model, options, &mut search)?;
+        explain_failed_fair_suffix(&mut outcome, model, after_violation, &mut search)?;
     } else if violated(&outcome).is_none() && outcome.waiting == 0 {
         for copy in model.with_each_spare_fair_suffix() {
             if adopt_violation(&mut outcome, &copy, &search(&copy, with_trace(options))?) {
@@ -56,10 +67,11 @@ pub(super) fn run(
         }
     }
     if violated(&outcome).is_some_and(|at| outcome.findings[at].kind != Kind::Always) {
-        prefer_safety(&mut outcome, model, options, &mut search)?;
+        prefer_safety(&mut outcome, model, after_violation, &mut search)?;
     }
     outcome.trace.take_if(|_| options.without_trace);
     outcome.elapsed = elapsed;
+    outcome.own_search = own_search;
     Ok(outcome)
 }
 

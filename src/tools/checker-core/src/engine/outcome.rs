@@ -11,10 +11,10 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
+use crate::engine::choice::{Choice, Reason};
 use crate::engine::coverage::{self, Influence, TransitionCount};
 use crate::engine::space::Sizes;
 use crate::engine::storage::ids_and_hashes::bits;
-use crate::engine::storage::table::BITS;
 use crate::models::DynModel;
 use crate::properties::property::{DynProperty, Kind};
 use crate::states::action::Action;
@@ -143,6 +143,8 @@ pub struct Subsumed {
 /// Options of a search.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Options {
+    /// The search that explores the model. By default that is stateright's.
+    pub engine: Choice,
     /// The condition under which the search stops early.
     pub stop: Stop,
     /// Whether to search by subsumption. By default every state is visited.
@@ -152,10 +154,12 @@ pub struct Options {
     /// Stop after finding about this number of states, including those that subsumption skips. If
     /// states are left unexpanded and no violation was found, the verdict is INCONCLUSIVE.
     pub states_max: Option<usize>,
-    /// Stop in the same way after about this number of levels, or of rounds with subsumption.
+    /// Stop in the same way at the states that are this many transitions away from the initial one.
+    /// With subsumption, quorate's own search counts rounds instead.
     pub depth_max: Option<usize>,
-    /// Bytes of memory for states that wait to be expanded; 256 MB by default. Further states spill
-    /// to temporary files. The set of visited states stays in memory.
+    /// Bytes of memory for states that wait to be expanded. Further states spill to temporary
+    /// files. The set of visited states stays in memory. This selects quorate's own search, whose
+    /// default is 256 MB.
     pub memory: Option<usize>,
     /// Report the violated property and the number of steps, but no trace.
     pub without_trace: bool,
@@ -178,13 +182,14 @@ pub struct Options {
 }
 
 /// The progress of a search.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, Default)]
 pub struct Progress {
     /// Distinct states so far.
     pub unique: usize,
     /// The number of distinct states that were restored from a checkpoint.
     pub resumed: usize,
-    /// The level that is being expanded. The initial state is level 1.
+    /// The level that is being expanded, where the initial state is level 1. In a depth-first
+    /// search, the length of the longest path so far.
     pub depth: usize,
     /// The resident memory of the other processes together, in megabytes, if there are any.
     pub megabytes_elsewhere: Option<u64>,
@@ -193,6 +198,8 @@ pub struct Progress {
     /// Set when a violation is found, before the search for its trace begins. Set again if a first
     /// trace is known, while the search for a shortest one goes on.
     pub violation: Option<Violation>,
+    /// Set once, when stateright's search gives way to quorate's own, which starts anew.
+    pub handover: Option<Reason>,
 }
 
 /// A violation whose trace is still being looked for.
@@ -218,6 +225,9 @@ pub type Watch<'a> = dyn FnMut(&Progress) -> ControlFlow<()> + Send + 'a;
 /// states that are not maximal, the order determines whether that failure is found.
 #[derive(Debug)]
 pub struct Outcome {
+    /// The reasons for which quorate's own search was used. Unless one of them
+    /// [replaces stateright](Reason::replaces_stateright), stateright has explored the model.
+    pub own_search: BTreeSet<Reason>,
     /// The size of the model, if it was searched by subsumption.
     pub subsumed: Option<Subsumed>,
     /// The reason why the model cannot be searched by subsumption, if one is known.
@@ -227,7 +237,8 @@ pub struct Outcome {
     /// Transitions within the boundary, plus one for the initial state.
     pub generated: usize,
     /// The number of levels, which is the number of states on the longest of the shortest paths.
-    /// With subsumption, the number of rounds.
+    /// With subsumption, the length of stateright's longest path, or the number of rounds of
+    /// quorate's own search.
     pub depth: usize,
     /// Transitions that lead outside the boundary and were not followed.
     pub cut_off: usize,
@@ -239,7 +250,7 @@ pub struct Outcome {
     pub sizes: Sizes,
     /// Transitions by kind of event, including the kinds that never changed a state. In a model
     /// that fuses invisible steps, each worker counts such a step when it computes it, not in every
-    /// state.
+    /// state. If the search has ended early, these counts depend on its order.
     pub coverage: Vec<TransitionCount>,
     /// A clause for each input filter and Byzantine node that had no effect in the states of the
     /// search.
@@ -248,8 +259,8 @@ pub struct Outcome {
     pub always_met: Vec<&'static str>,
     /// The ids to which messages were sent, although the model has no node with such an id.
     pub unknown_receivers: BTreeSet<u64>,
-    /// Size of the set of visited states, in bytes.
-    pub bytes: usize,
+    /// An upper bound on the probability that a hash collision made two states count as one.
+    pub collision: f64,
     /// Findings for each property, in the model's order.
     pub findings: Vec<Finding>,
     /// Whether a property was refuted and, if none was, whether all states were explored.
@@ -269,7 +280,7 @@ pub struct Finding {
     pub kind: Kind,
     /// Length of a shortest path to a counterexample, or to an example of a `sometimes`, if there
     /// is one. A fused step may count as one although it stands for several actions. With
-    /// subsumption this is instead the round in which the state was found.
+    /// subsumption this is instead the `depth` at which the state was found.
     pub steps: Option<usize>,
 }
 
@@ -326,13 +337,14 @@ impl fmt::Display for Verdict {
     }
 }
 
-/// An upper bound on the probability that two of `unique` states share a fingerprint, or that two
-/// of `parts` distinct nodes, messages and other parts of states share a 64-bit hash.
+/// An upper bound on the probability that two of `unique` states share a fingerprint of so many
+/// `bits`, or that two of `parts` distinct nodes, messages and other parts of states share a 64-bit
+/// hash.
 #[expect(clippy::cast_precision_loss, reason = "a bound for people")]
-pub fn collision(unique: usize, parts: usize) -> f64 {
+fn collision(unique: usize, bits: i32, parts: usize) -> f64 {
     let unique = unique as f64;
     let parts = parts as f64;
-    unique * unique / 2_f64.powi(BITS + 1) + parts * parts / 2_f64.powi(65)
+    unique * unique / 2_f64.powi(bits + 1) + parts * parts / 2_f64.powi(65)
 }
 
 /// The counts of one worker, or the sums over all workers. [`Outcome`] explains the fields.
@@ -441,12 +453,12 @@ impl Tally {
         Some(Obstacle::Property(properties[first].name))
     }
 
-    /// The outcome, without a trace.
+    /// The outcome, without a trace, of a search that tells states apart by so many bits.
     pub(crate) fn outcome(
         self,
         properties: &[DynProperty],
         elapsed: Duration,
-        bytes: usize,
+        fingerprint_bits: i32,
     ) -> Outcome {
         let findings: Vec<Finding> = properties
             .iter()
@@ -466,6 +478,7 @@ impl Tally {
         let verdict = Verdict::new(violated, vacuous, self.cut_off, self.waiting);
         let always_met = bits(self.always_met.unwrap_or(0)).map(|at| properties[at].name);
         Outcome {
+            own_search: BTreeSet::new(),
             subsumed: self.subsumed,
             obstacle: self.obstacle(properties),
             unique: self.unique,
@@ -479,7 +492,7 @@ impl Tally {
             without_effect: self.influence.without_effect(),
             always_met: always_met.collect(),
             unknown_receivers: self.unknown_receivers,
-            bytes,
+            collision: collision(self.unique, fingerprint_bits, self.sizes.hashed()),
             findings,
             verdict,
             trace: None,

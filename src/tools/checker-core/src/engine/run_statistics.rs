@@ -192,6 +192,7 @@ impl<'w> Sample<'w> {
             without_effect.extend(silent.iter().map(unheard));
         }
         Outcome {
+            own_search: BTreeSet::new(),
             subsumed: None,
             obstacle: None,
             unique: 0,
@@ -205,7 +206,7 @@ impl<'w> Sample<'w> {
             without_effect,
             always_met: self.always_met,
             unknown_receivers: self.unknown_receivers,
-            bytes: 0,
+            collision: 0.0,
             findings: findings.collect(),
             verdict: match violated {
                 Some(property) => Verdict::Violation { property },

@@ -3,13 +3,14 @@
 //!
 //! A search *by subsumption* skips a state if a known state has the same [core](crate::subsumption)
 //! and more messages. The states that remain are *maximal*. They are stored in the shared
-//! *antichains* (one set of maximal states for each core), and expanded in rounds, lowest *rank*
-//! first (see [`backlog`]).
+//! *antichains* (one set of maximal states for each core), and quorate's own search expands them in
+//! rounds, lowest *rank* first (see [`backlog`]).
 //!
 //! # Submodules
 //!
 //! Begin with [`Search`], in this file.
 //!
+//! - [`single_states`] serves stateright, which keeps the visited and the waiting states itself.
 //! - [`traces`] walks back from a violation to find a shortest trace.
 //! - [`subsumption_worker`], [`antichains`] and [`backlog`] serve a search by subsumption.
 //! - [`process_ownership`] decides which process owns a state, if there are several.
@@ -17,6 +18,7 @@
 pub(super) mod antichains;
 pub(super) mod backlog;
 pub(super) mod process_ownership;
+mod single_states;
 pub(super) mod subsumption_worker;
 mod traces;
 
@@ -24,8 +26,8 @@ use std::sync::Arc;
 
 use hashbrown::HashTable;
 
-use crate::engine::coverage::Influence;
-use crate::engine::outcome::{Options, Subsumption, SubsumptionBug, Tally};
+use crate::engine::coverage::{self, Influence};
+use crate::engine::outcome::{Options, Subsumed, Subsumption, SubsumptionBug, Tally};
 use crate::engine::properties::evaluator::Evaluator;
 use crate::engine::search::antichains::Standing;
 use crate::engine::search::backlog::Backlog;
@@ -143,17 +145,24 @@ impl<'w> Search<'w> {
         if self.subsumer.is_some() {
             return self.expand_maximal(sources);
         }
-        self.tally.generated += self.space.expand(&sources, &mut self.successors);
-        self.record(&sources);
-        let has_keys = self.space.orbits.is_some() || self.symmetry.is_trivial();
         // The boundary is tested on the built state, and before the lookup, so that every
         // transition that it cuts off is counted. An exact search needs the built state too.
-        let keeps = has_keys && self.exact.is_none() && !self.space.rules.has_boundary;
+        let may_look_up = self.exact.is_none() && !self.space.rules.has_boundary;
+        self.expand_all(&sources, may_look_up);
+    }
+
+    /// Expands `sources` without subsumption. Unless this `may_look_up` the successors at once, it
+    /// puts all of them that are within the boundary into the batch.
+    fn expand_all(&mut self, sources: &[&StateVector], may_look_up: bool) {
+        self.tally.generated += self.space.expand(sources, &mut self.successors);
+        self.record(sources);
+        let has_keys = self.space.orbits.is_some() || self.symmetry.is_trivial();
+        let keeps = has_keys && may_look_up;
         let successors = &self.successors;
         let batch = &mut self.batch;
         if keeps && let Some(shard) = &mut self.shard {
             return shard.propose(&self.table, &successors.keys, |at, numbers| {
-                successors.build(at, self.space.node_count, &sources, numbers);
+                successors.build(at, self.space.node_count, sources, numbers);
             });
         }
         let wanted = if keeps {
@@ -163,7 +172,7 @@ impl<'w> Search<'w> {
         };
         for at in wanted {
             batch.push(&[], successors.keys[at]);
-            successors.build(at, self.space.node_count, &sources, &mut batch.numbers);
+            successors.build(at, self.space.node_count, sources, &mut batch.numbers);
         }
         if keeps {
             self.keep_batch(&(0..self.batch.len()).collect::<Vec<_>>());
@@ -204,14 +213,7 @@ impl<'w> Search<'w> {
     /// expanded in its place. For every other state, the properties are evaluated and the new
     /// successors are queued.
     fn saturate_or_expand(&mut self, sources: &[&StateVector]) -> StateVectors {
-        self.tally.generated += self.space.expand(sources, &mut self.successors);
-        self.record(sources);
-        // `grew` is sorted, because the sources are expanded in order.
-        let grew = &self.successors.grew;
-        let saturated = (0..)
-            .zip(sources)
-            .filter(|(at, _)| grew.binary_search(at).is_err());
-        self.evaluate(&saturated.map(|(_, vector)| *vector).collect::<Vec<_>>());
+        self.expand_and_evaluate(sources);
         if self.shard.is_some() {
             let mut all = StateVectors::default();
             for (at, key) in self.successors.keys.iter().enumerate() {
@@ -221,15 +223,33 @@ impl<'w> Search<'w> {
             }
             self.distribute(&all);
         } else {
-            let successors = &self.successors;
-            let batch = &mut self.batch;
-            for at in self.table.insert(&successors.keys) {
-                batch.push(&[], successors.keys[at]);
-                successors.build(at, self.space.node_count, sources, &mut batch.numbers);
-            }
+            self.build_new_successors(sources);
             self.keep_within_boundary();
         }
         std::mem::take(&mut self.successors.grown)
+    }
+
+    /// Computes the successors of `sources` in a search by subsumption, and evaluates the sources
+    /// that cannot gain messages. Returns the properties that those decide.
+    fn expand_and_evaluate(&mut self, sources: &[&StateVector]) -> u64 {
+        self.tally.generated += self.space.expand(sources, &mut self.successors);
+        self.record(sources);
+        // `grew` is sorted, because the sources are expanded in order.
+        let grew = &self.successors.grew;
+        let saturated = (0..)
+            .zip(sources)
+            .filter(|(at, _)| grew.binary_search(at).is_err());
+        self.evaluate(&saturated.map(|(_, vector)| *vector).collect::<Vec<_>>())
+    }
+
+    /// Puts the successors of `sources` into the batch, unless they have been there before.
+    fn build_new_successors(&mut self, sources: &[&StateVector]) {
+        let successors = &self.successors;
+        let batch = &mut self.batch;
+        for at in self.table.insert(&successors.keys) {
+            batch.push(&[], successors.keys[at]);
+            successors.build(at, self.space.node_count, sources, &mut batch.numbers);
+        }
     }
 
     /// Keeps the new states whose cores this process owns, and sets the others aside for their
@@ -350,8 +370,33 @@ impl<'w> Search<'w> {
         }
     }
 
+    /// This worker's tally, with the figures that are too costly to update after each level: the
+    /// coverage, the signs of vacuity, and the counts of the antichains.
+    pub(crate) fn full_tally(&self) -> Tally {
+        let mut tally = self.tally.clone();
+        let interner = &self.space.interner;
+        tally.sizes = tally.sizes.max(self.space.sizes());
+        tally.coverage = coverage::join(tally.coverage, self.space.coverage());
+        tally.influence.join(self.influence());
+        let always_met = self.evaluator.always_met(interner.model);
+        tally.always_met = Some(tally.always_met.unwrap_or(u64::MAX) & always_met);
+        tally.unknown_receivers.extend(&interner.unknown_receivers);
+        // Resuming a finished search restores its counts but loads no antichains. The empty
+        // antichains must not overwrite those counts.
+        if let Some(Subsumer { antichains, .. }) = &self.subsumer
+            && antichains.cores() > 0
+        {
+            tally.sizes.message_sets = antichains.sets();
+            tally.subsumed = Some(Subsumed {
+                cores: antichains.cores(),
+                maximal: antichains.maximal(),
+            });
+        }
+        tally
+    }
+
     /// The effects that the model's input filters and Byzantine nodes have had at this worker.
-    pub(crate) fn influence(&self) -> Influence {
+    fn influence(&self) -> Influence {
         let mut influence = Influence::default();
         let model = self.space.interner.model;
         self.space.note_filters(&mut influence);
@@ -363,22 +408,19 @@ impl<'w> Search<'w> {
         influence
     }
 
-    /// The properties whose goals have always been met at this worker, a bit for each.
-    pub(crate) fn always_met(&self) -> u64 {
-        self.evaluator.always_met(self.space.interner.model)
-    }
-
-    fn evaluate(&mut self, vectors: &[&StateVector]) {
-        for property in bits(
-            self.evaluator
-                .decide(&self.space, &mut self.symmetry, vectors),
-        ) {
+    /// Evaluates the open properties in these states, and returns those that they decide.
+    fn evaluate(&mut self, vectors: &[&StateVector]) -> u64 {
+        let decided = self
+            .evaluator
+            .decide(&self.space, &mut self.symmetry, vectors);
+        for property in bits(decided) {
             self.tally.decided[property].get_or_insert(self.tally.depth);
         }
         let bug = self.subsumer.as_ref().and_then(|subsumer| subsumer.bug);
         if bug != Some(SubsumptionBug::TrustsProperties) {
             self.tally.read_messages |= self.evaluator.read_messages;
         }
+        decided
     }
 
     /// Counts the states that wait to be expanded. With subsumption, first moves them all into the
@@ -447,15 +489,5 @@ impl<'w> Search<'w> {
         self.begin();
         self.visit();
         self.end_level_alone()
-    }
-
-    /// Bytes of the set of visited states.
-    pub(crate) fn bytes(&self) -> usize {
-        let exact = self.exact.as_ref();
-        let visited = exact.map_or(self.table.bytes(), |(vectors, numbers)| {
-            vectors.bytes() + numbers.capacity() * 5
-        });
-        let subsumer = self.subsumer.as_ref();
-        visited + subsumer.map_or(0, |subsumer| subsumer.antichains.bytes())
     }
 }

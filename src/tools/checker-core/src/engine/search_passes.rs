@@ -4,17 +4,21 @@
 //! A search by subsumption skips each state for which another state differs only by having more
 //! messages. An *obstacle* is a feature of the model that rules out such a search.
 
+use std::collections::BTreeSet;
 use std::ops::ControlFlow;
 use std::time::Instant;
 
+use crate::engine::choice::{Choice, Reason};
 use crate::engine::outcome::{
-    Obstacle, Options, Outcome, PERMUTATIONS_MAX, Progress, SMALL, Stop, Subsumption, Verdict,
-    Violation, Watch,
+    Obstacle, Options, Outcome, PERMUTATIONS_MAX, Progress, SMALL, Stop, Subsumption, Tally,
+    Verdict, Violation, Watch,
 };
 use crate::engine::properties::cycles;
 use crate::engine::search::Search;
 use crate::engine::space::Space;
 use crate::engine::space::interner::not_replayable;
+use crate::engine::stateright_search;
+use crate::engine::storage::table;
 use crate::engine::workers::{self, Workers};
 use crate::error::SearchError;
 use crate::models::DynModel;
@@ -41,9 +45,11 @@ pub(crate) fn run(
         watch,
         was_stopped: false,
         has_trace: false,
+        own_search: BTreeSet::new(),
     };
     let mut outcome = stages.choose()?;
     outcome.elapsed = started.elapsed();
+    outcome.own_search = stages.own_search;
     Ok(outcome)
 }
 
@@ -56,6 +62,8 @@ struct Stages<'a, 'b> {
     was_stopped: bool,
     /// True once some trace to a violation is known.
     has_trace: bool,
+    /// The reasons for which quorate's own search has been used so far.
+    own_search: BTreeSet<Reason>,
 }
 
 impl Stages<'_, '_> {
@@ -123,7 +131,7 @@ impl Stages<'_, '_> {
     }
 
     fn all_states_because(&mut self, obstacle: Option<Obstacle>) -> Result<Outcome, SearchError> {
-        let mut outcome = breadth_first(self.model, self.options, self.workers, self.watch, false)?;
+        let mut outcome = self.breadth_first(self.options, self.workers)?;
         outcome.obstacle = obstacle.or(outcome.obstacle);
         Ok(outcome)
     }
@@ -140,18 +148,118 @@ impl Stages<'_, '_> {
             checkpoint: None,
             ..self.workers.clone()
         };
-        let mut watch = |progress: &Progress| -> ControlFlow<()> {
-            let flow = (self.watch)(progress);
-            self.was_stopped |= flow.is_break();
-            flow
-        };
-        breadth_first(self.model, options, &workers, &mut watch, self.has_trace)
+        self.breadth_first(options, &workers)
     }
 
     fn by_subsumption(&mut self) -> Result<Outcome, SearchError> {
         let started = Instant::now();
-        let (tally, search) = workers::run(self.model, self.options, self.workers, self.watch)?;
-        Ok(tally.outcome(self.model.properties(), started.elapsed(), search.bytes()))
+        let properties = self.model.properties();
+        self.explore(self.options, self.workers, |_, tally, _, bits| {
+            Ok(tally.outcome(properties, started.elapsed(), bits))
+        })
+    }
+
+    /// Explores the model once. `conclude` gets the tally, the search with the steps that it has
+    /// computed, and the number of bits by which it has told states apart.
+    fn explore(
+        &mut self,
+        mut options: Options,
+        workers: &Workers,
+        conclude: impl FnOnce(&mut Self, Tally, &mut Search<'_>, i32) -> Result<Outcome, SearchError>,
+    ) -> Result<Outcome, SearchError> {
+        let mut watch = |progress: &Progress| {
+            let flow = (self.watch)(progress);
+            self.was_stopped |= flow.is_break();
+            flow
+        };
+        let reason = match options.engine {
+            Choice::Quorate(reason) => reason,
+            Choice::Automatic | Choice::Stateright => {
+                match stateright_search::run(self.model, options, &mut watch) {
+                    Ok((tally, mut search)) => {
+                        return search.with_dependent_mut(|_, search| {
+                            conclude(self, tally, search, stateright_search::FINGERPRINT_BITS)
+                        });
+                    }
+                    Err(reason) => {
+                        let _ = watch(&Progress {
+                            handover: Some(reason),
+                            ..Progress::default()
+                        });
+                        reason
+                    }
+                }
+            }
+        };
+        // Any later pass would meet the same reason.
+        options.engine = Choice::Quorate(reason);
+        self.options.engine = options.engine;
+        self.own_search.insert(reason);
+        let (tally, mut search) = workers::run(self.model, options, workers, &mut watch)?;
+        conclude(self, tally, &mut search, table::BITS)
+    }
+
+    /// Visits every state level by level, whatever `options` says about subsumption.
+    fn breadth_first(
+        &mut self,
+        mut options: Options,
+        workers: &Workers,
+    ) -> Result<Outcome, SearchError> {
+        options.subsumption = Subsumption::Never;
+        let started = Instant::now();
+        let model = self.model;
+        let properties = model.properties();
+        self.explore(options, workers, |this, mut tally, search, bits| {
+            let mut lassos = vec![None; properties.len()];
+            for (at, property) in properties.iter().enumerate() {
+                let is_over = options.stop != Stop::Never && tally.violation(properties).is_some();
+                if property.kind == Kind::Eventually && tally.waiting == 0 && !is_over {
+                    this.own_search.insert(Reason::Eventually);
+                    lassos[at] = cycles::lasso(&mut Space::new(model), at);
+                    tally.decided[at] = lassos[at].as_ref().map(Vec::len);
+                }
+            }
+            let violation = tally.violation(properties);
+            let mut outcome = tally.outcome(properties, started.elapsed(), bits);
+            let Some((steps, at)) = violation.filter(|_| !options.without_trace) else {
+                return Ok(outcome);
+            };
+            let _ = announce(this.watch, &outcome, this.has_trace);
+            let path = match lassos.swap_remove(at) {
+                Some(lasso) => Some(lasso),
+                None => this.shortest_path(search, &outcome, at, steps)?,
+            };
+            if let Some(path) = path {
+                outcome.findings[at].steps = Some(path.len());
+                outcome.trace = Some(actions(model, &path));
+            }
+            Ok(outcome)
+        })
+    }
+
+    /// Finds a shortest path to the violation of the property with the index `property`, which
+    /// `search` has met at this `level`. If some trace is known already, `watch` may stop this
+    /// search for a better one, and the result is then `None`.
+    fn shortest_path(
+        &mut self,
+        search: &mut Search<'_>,
+        outcome: &Outcome,
+        property: usize,
+        level: usize,
+    ) -> Result<Option<Vec<usize>>, SearchError> {
+        self.own_search.insert(Reason::Counterexample);
+        let mut was_stopped = false;
+        let mut is_stopped = || {
+            was_stopped = self.has_trace && announce(self.watch, outcome, true).is_break();
+            was_stopped
+        };
+        // A fused step stands for several actions, so its level is not the length of the trace.
+        let length = search.space.takes_single_steps().then_some(level);
+        let path = search.trace(property, length, &mut is_stopped)?;
+        if path.is_none() && !was_stopped {
+            not_replayable(self.model);
+        }
+        Ok(path)
     }
 
     /// Adds a trace to the outcome of a search by subsumption that found a violation of the
@@ -161,6 +269,8 @@ impl Stages<'_, '_> {
     fn add_trace(&mut self, mut outcome: Outcome, property: usize) -> Result<Outcome, SearchError> {
         let model = self.model;
         let _ = announce(self.watch, &outcome, false);
+        self.own_search.insert(Reason::Counterexample);
+        self.options.engine = self.options.engine.after_violation();
         let mut search = Search::new(model, self.options, 1);
         let Some(path) = search.long_trace(property, self.watch)? else {
             if search.tally.is_halted {
@@ -193,11 +303,10 @@ impl Stages<'_, '_> {
 fn announce(watch: &mut Watch<'_>, outcome: &Outcome, has_trace: bool) -> ControlFlow<()> {
     watch(&Progress {
         unique: outcome.unique,
-        resumed: 0,
         depth: outcome.depth,
-        megabytes_elsewhere: None,
         elapsed: outcome.elapsed,
         violation: Some(Violation { has_trace }),
+        ..Progress::default()
     })
 }
 
@@ -230,54 +339,6 @@ pub(super) fn violated(outcome: &Outcome) -> Option<usize> {
     let mut findings = outcome.findings.iter();
     // A `sometimes` without an example is refuted too, but has no state to trace.
     findings.position(|finding| finding.property == property && finding.steps.is_some())
-}
-
-/// Visits every state level by level, whatever `options` says about subsumption. If the caller
-/// `has_trace` already, `watch` may also stop the search for a better one.
-fn breadth_first(
-    model: &DynModel,
-    mut options: Options,
-    workers: &Workers,
-    watch: &mut Watch<'_>,
-    has_trace: bool,
-) -> Result<Outcome, SearchError> {
-    options.subsumption = Subsumption::Never;
-    let started = Instant::now();
-    let properties = model.properties();
-    let (mut tally, mut search) = workers::run(model, options, workers, watch)?;
-    let mut lassos = vec![None; properties.len()];
-    for (at, property) in properties.iter().enumerate() {
-        let is_over = options.stop != Stop::Never && tally.violation(properties).is_some();
-        if property.kind == Kind::Eventually && tally.waiting == 0 && !is_over {
-            lassos[at] = cycles::lasso(&mut Space::new(model), at);
-            tally.decided[at] = lassos[at].as_ref().map(Vec::len);
-        }
-    }
-    let violation = tally
-        .violation(properties)
-        .filter(|_| !options.without_trace);
-    let mut outcome = tally.outcome(properties, started.elapsed(), search.bytes());
-    if let Some((steps, at)) = violation {
-        let _ = announce(watch, &outcome, has_trace);
-        let mut was_stopped = false;
-        let mut is_stopped = || {
-            was_stopped = has_trace && announce(watch, &outcome, true).is_break();
-            was_stopped
-        };
-        // A fused step stands for several actions, so its level is not the length of the trace.
-        let length = search.space.takes_single_steps().then_some(steps);
-        let path = match lassos.swap_remove(at) {
-            Some(lasso) => Some(lasso),
-            None => search.trace(at, length, &mut is_stopped)?,
-        };
-        if was_stopped {
-            return Ok(outcome);
-        }
-        let path = path.unwrap_or_else(|| not_replayable(model));
-        outcome.findings[at].steps = Some(path.len());
-        outcome.trace = Some(actions(model, &path));
-    }
-    Ok(outcome)
 }
 
 /// Converts a path of indices into actions. Each index selects among the actions that are enabled

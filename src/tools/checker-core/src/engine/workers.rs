@@ -1,4 +1,4 @@
-//! The search level by level, by one worker or by many, in one process or in several.
+//! quorate's own search: level by level, by one worker or by many, in one process or in several.
 //!
 //! Each worker is a thread with its own interned values and caches, and the workers of a process
 //! share the set of visited *keys* (state fingerprints). The worker that finds a state also expands
@@ -43,8 +43,8 @@ use std::time::{Duration, Instant};
 
 use serde::Serialize;
 
-use crate::engine::coverage;
-use crate::engine::outcome::{Options, Progress, Stop, Subsumed, Tally, Watch};
+use crate::engine::choice::{Choice, Reason};
+use crate::engine::outcome::{Options, Progress, Stop, Tally, Watch};
 use crate::engine::search::Search;
 use crate::engine::search::antichains::Antichains;
 use crate::engine::search::process_ownership::Shard;
@@ -79,8 +79,9 @@ const CHECKPOINT_PAUSE: Duration = Duration::from_secs(1);
 /// The workers of a search.
 #[derive(Clone, Debug, Default)]
 pub struct Workers {
-    /// Threads of this process; at least one is used. An [exact](Options::exact) search has only
-    /// one.
+    /// Threads of this process. With more than one, quorate's own search takes the place of
+    /// stateright's. 0 means one thread, or one for each core if the model is
+    /// [large](Reason::Large). An [exact](Options::exact) search has only one.
     pub threads: usize,
     /// The processes, if there are several.
     pub processes: Option<Processes>,
@@ -101,9 +102,27 @@ impl Workers {
         }
         Ok(if options.exact {
             1
+        } else if self.threads == 0 && options.engine == Choice::Quorate(Reason::Large) {
+            std::thread::available_parallelism().map_or(1, usize::from)
         } else {
             self.threads.max(1)
         })
+    }
+
+    /// The search that these workers and options call for.
+    pub(crate) fn choice_for(&self, options: Options) -> Choice {
+        let is_automatic = options.engine == Choice::Automatic;
+        let reasons = [
+            (self.processes.is_some(), Reason::Hosts),
+            (self.checkpoint.is_some(), Reason::Checkpoint),
+            (options.exact, Reason::Exact),
+            (options.memory.is_some(), Reason::Memory),
+            (self.threads > 1 && is_automatic, Reason::Threads),
+        ];
+        match (options.engine, reasons.iter().find(|(applies, _)| *applies)) {
+            (Choice::Automatic | Choice::Stateright, Some((_, reason))) => Choice::Quorate(*reason),
+            (choice, _) => choice,
+        }
     }
 }
 
@@ -360,7 +379,7 @@ impl Worker<'_, '_> {
                     depth: all.depth + 1,
                     megabytes_elsewhere: team.processes.as_ref().map(|_| status.megabytes),
                     elapsed: started.elapsed(),
-                    violation: None,
+                    ..Progress::default()
                 };
                 watch(&progress).is_break()
                     || options.states_max.is_some_and(|most| most <= unique)
@@ -568,30 +587,12 @@ impl Worker<'_, '_> {
 
     /// Joins the tallies of the workers of this process.
     fn gather_here(&mut self, is_full: bool) -> Result<Tally, SearchError> {
-        let mut own = self.search.tally.clone();
+        let mut own = if is_full {
+            self.search.full_tally()
+        } else {
+            self.search.tally.clone()
+        };
         own.sizes = own.sizes.max(self.search.space.sizes());
-        if is_full {
-            own.coverage = coverage::join(own.coverage, self.search.space.coverage());
-            own.influence.join(self.search.influence());
-            let always_met = self.search.always_met();
-            own.always_met = Some(own.always_met.unwrap_or(u64::MAX) & always_met);
-            own.unknown_receivers
-                .extend(&self.search.space.interner.unknown_receivers);
-            // Resuming a finished search restores its counts but loads no antichains. The empty
-            // antichains must not overwrite those counts.
-            if let Some(shared) = self
-                .team
-                .antichains
-                .as_ref()
-                .filter(|antichains| antichains.cores() > 0)
-            {
-                own.sizes.message_sets = shared.sets();
-                own.subsumed = Some(Subsumed {
-                    cores: shared.cores(),
-                    maximal: shared.maximal(),
-                });
-            }
-        }
         let mut all = Tally::new(own.decided.len());
         self.team.broadcast(self.me, &Message::Tally(own));
         for other in self.team.here() {

@@ -21,8 +21,9 @@
 //!
 //! Models are not built on stateright's `ActorModel`. That model has no partitions, no disks and no
 //! Byzantine actors, lets properties see the memory of a crashed actor, and hashes its timers in a
-//! way that makes distinct states collide. Instead, `quorate_checker::reference` wraps a
-//! [`DynModel`] as a `stateright::Model`, for stateright's checkers and its Explorer.
+//! way that makes distinct states collide. Instead, the [engine](crate::engine) gives stateright
+//! the compiled form of a [`DynModel`] to search, and [`plain_model`](crate::plain_model) wraps one
+//! for stateright's Explorer.
 
 use std::marker::PhantomData;
 use std::ops::Deref;

@@ -7,11 +7,13 @@
 use std::any::Any;
 use std::cell::{Cell, RefCell};
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
-use std::sync::{Mutex, Once, PoisonError};
+use std::sync::Once;
+
+use corosensei::stack::DefaultStack;
 
 use crate::error::CheckError;
 
-/// The stack size, 2 GiB, of a thread that runs handlers. Only the pages that are used take memory.
+/// The size, 2 GiB, of the stack on which handlers run. Only the pages that are used take memory.
 ///
 /// A stack overflow aborts the process, and safe Rust cannot catch it. With a stack this large, the
 /// [watchdog](crate::nodes::watchdog) sees an endless recursion long before the stack ends.
@@ -32,32 +34,42 @@ pub(crate) fn raise(error: CheckError) -> ! {
     resume_unwind(Box::new(error))
 }
 
-/// Runs `work` on a thread with a large stack.
+/// Runs `work` on a large stack.
 ///
 /// # Errors
 ///
 /// If `work` [raises](raise) an error or panics.
-pub fn guarded<T: Send>(work: impl FnOnce() -> T + Send) -> Result<T, CheckError> {
-    // The work must outlive a failed attempt to start the thread.
-    let work = Mutex::new(Some(work));
-    let run = || {
-        let work = work.lock().unwrap_or_else(PoisonError::into_inner).take();
-        catch(work.expect("the work runs once")).map_err(|payload| match payload.downcast() {
+pub fn guarded<T>(work: impl FnOnce() -> T) -> Result<T, CheckError> {
+    Guard::new().run(work)
+}
+
+/// The stack of [`guarded`], for a caller that guards many short calls.
+pub(crate) struct Guard {
+    /// `None` if the system has refused that much address space.
+    stack: Option<DefaultStack>,
+}
+
+impl Guard {
+    pub(crate) fn new() -> Self {
+        Self {
+            stack: DefaultStack::new(STACK_BYTES).ok(),
+        }
+    }
+
+    /// As [`guarded`].
+    pub(crate) fn run<T>(&mut self, work: impl FnOnce() -> T) -> Result<T, CheckError> {
+        let result = match &mut self.stack {
+            Some(stack) => corosensei::on_stack(stack, || catch(work)),
+            None => catch(work),
+        };
+        result.map_err(|payload| match payload.downcast() {
             Ok(error) => *error,
             Err(payload) => CheckError::Panicked {
                 location: LOCATION.take(),
                 message: panic_message(&*payload),
             },
         })
-    };
-    std::thread::scope(|scope| {
-        let builder = std::thread::Builder::new().stack_size(STACK_BYTES);
-        match builder.spawn_scoped(scope, run) {
-            Ok(thread) => thread.join().unwrap_or_else(|panic| resume_unwind(panic)),
-            // The system may refuse that much address space. Then run on the current thread.
-            Err(_) => run(),
-        }
-    })
+    }
 }
 
 /// A panic that [`quietly`] has caught. Its `Display` is the message alone.

@@ -1,14 +1,14 @@
 //! The brute-force oracle: a plain breadth-first search that counts the states of a small model
-//! without the engine's optimizations. Tests compare the counts of the engine, which is the
-//! optimized search, with these.
+//! by the plain definition of a step. Tests [`compare`] these counts with those of the compiled
+//! form, which all checks use.
 
 use std::collections::VecDeque;
 
 use foldhash::fast::FixedState;
 use hashbrown::HashSet;
 
-use crate::engine::Outcome;
 use crate::engine::symmetry_images::{Images, class, swaps};
+use crate::engine::{Choice, Options, Outcome, ignore_progress, search};
 use crate::models::DynModel;
 use crate::properties::property::Kind;
 use crate::states::action::Action;
@@ -30,14 +30,76 @@ pub struct Counts {
 }
 
 /// Explores a model breadth first, and counts its states. States are compared by full equality, and
-/// steps are not cached by their hashes, so a hash collision cannot affect the result. If the
-/// engine or stateright counts fewer states, that search has silently lost some.
+/// steps are not cached by their hashes, so a hash collision cannot affect the result. If another
+/// search counts fewer states, that search has silently lost some.
 pub fn count(model: impl Into<DynModel>) -> Counts {
-    let model = model.into().without_memo();
+    count_to_depth(&model.into().without_memo(), None)
+}
+
+/// The counts of the two definitions of a step, if they differ.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("the plain definition of a step gives {plain:?}, and the compiled form {compiled:?}")]
+pub struct Disagreement {
+    /// The counts of brute force.
+    pub plain: Counts,
+    /// The counts of stateright's search of the compiled form.
+    pub compiled: Counts,
+}
+
+/// Searches a model twice: by brute force with the plain definition of a step, and by stateright in
+/// the compiled form. Both must find the same numbers of states and transitions, and decide each
+/// property after the same number of steps. Returns true if the whole model was compared.
+///
+/// Of a model with more than `states_max` states, only the first levels are compared, up to a
+/// twentieth of that number. Steps are not fused, which the plain definition never does.
+///
+/// # Errors
+///
+/// If the counts differ.
+pub fn compare(model: DynModel, states_max: usize) -> Result<bool, Box<Disagreement>> {
+    let model = model.without_fusion();
+    let compiled = |states_max, depth_max| {
+        let options = Options {
+            engine: Choice::Stateright,
+            states_max,
+            depth_max,
+            without_trace: true,
+            blames_fair_suffixes: true,
+            ..Options::default()
+        };
+        search(&model, options, &mut ignore_progress)
+    };
+    let mut outcome = compiled(Some(states_max), None);
+    let mut depth_max = None;
+    if outcome.waiting > 0 {
+        depth_max = Some(
+            compiled(Some(states_max / 20), None)
+                .depth
+                .saturating_sub(1),
+        );
+        outcome = compiled(None, depth_max);
+    }
+    let plain = count_to_depth(&model, depth_max);
+    let mut compiled = Counts::from(&outcome);
+    // Brute force looks at single states, which cannot decide an `eventually` property.
+    for (at, property) in model.properties().iter().enumerate() {
+        if property.kind == Kind::Eventually {
+            compiled.decided[at] = plain.decided[at];
+        }
+    }
+    if plain == compiled {
+        Ok(depth_max.is_none())
+    } else {
+        Err(Box::new(Disagreement { plain, compiled }))
+    }
+}
+
+/// Counts the states that are at most `depth_max` steps away from the initial one.
+fn count_to_depth(model: &DynModel, depth_max: Option<usize>) -> Counts {
     let swaps = swaps(model.len(), &model.reductions.symmetric);
     let mut visited = Visited {
-        model: &model,
-        images: Images::all(&model, &swaps),
+        model,
+        images: Images::all(model, &swaps),
         seen: States::default(),
         counts: Counts {
             unique: 0,
@@ -49,7 +111,7 @@ pub fn count(model: impl Into<DynModel>) -> Counts {
     let mut steps = 0;
     let mut level = Vec::new();
     level.extend(visited.add(model.initial(), steps));
-    while !level.is_empty() {
+    while !level.is_empty() && depth_max != Some(steps) {
         steps += 1;
         let mut next_level = Vec::new();
         for last in level {

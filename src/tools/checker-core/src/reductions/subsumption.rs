@@ -20,6 +20,9 @@
 //! repeated answer, the search takes all of them at once and continues from the result alone, which
 //! subsumes the state.
 //!
+//! If stateright searches, the model does all this, and hands over only the states that remain. So
+//! that model is not a pure function: see `engine/stateright_search.rs`.
+//!
 //! # Why it is sound
 //!
 //! Let *t* subsume *s*, and let an action lead from *s* to *s'*. Then the same action leads from
@@ -66,7 +69,7 @@
 //!
 //! # Where it is not used
 //!
-//! The search engine cannot know whether any other condition that reads the messages is monotone.
+//! The engine cannot know whether any other condition that reads the messages is monotone.
 //! The engine notices when such a condition reads the messages, starts a search of every state
 //! instead, and names the [`Obstacle`]. That type lists the other cases, too. A `sometimes`
 //! property may read the messages as long as an example is found.

@@ -14,6 +14,7 @@ use std::collections::HashSet;
 
 use fastrand::Rng;
 
+use crate::engine::not_replayable;
 use crate::engine::properties::symmetry_audit;
 use crate::engine::symmetry_images::{Images, class, swaps};
 use crate::engine::{Options, WALK, ignore_progress, search};
@@ -177,6 +178,10 @@ impl DynModel {
     /// Renames the nodes in `path` so that it is a counterexample to the property named `property`.
     /// A fair suffix breaks ties by node id, so it may fail from only some states of an
     /// equivalence class. For a `sometimes` or `eventually` property, returns `path` unchanged.
+    ///
+    /// This replays the path by the plain definition of a step, and evaluates the property anew.
+    /// Call it within [`guarded`](crate::tooling::guarded), which returns an error if the property
+    /// then holds.
     pub fn violating_path(&self, property: &str, path: &[Action]) -> Vec<Action> {
         let mut properties = self.properties().iter();
         let refuted = properties.find(|candidate| {
@@ -201,6 +206,9 @@ impl DynModel {
                         .filter_map(|image| image_of_path(image, &path)),
                 );
             }
+        }
+        if refuted.is_some() {
+            not_replayable(self);
         }
         path.to_vec()
     }

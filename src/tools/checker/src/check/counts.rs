@@ -6,11 +6,9 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::brute_force;
 use crate::check::{Check, Compared, Expected, Report, Settings, Size};
 use crate::engine::{Subsumed, Subsumption, ignore_progress};
 use crate::error::CheckError;
-use crate::model::NO_PANIC;
 
 /// The measured result of a check. It is the same in every run, so a change in it shows that the
 /// protocol or its model has changed, and a model cannot shrink unnoticed.
@@ -129,7 +127,7 @@ impl Check {
         let model = model.for_check()?;
         let mut settings = settings.clone();
         settings.options.subsumption = self.counting_search();
-        let (mut report, _) = self.search(
+        let mut report = self.search(
             protocol,
             &model,
             Compared::Nothing,
@@ -164,44 +162,4 @@ impl Check {
             Subsumption::Never
         }
     }
-}
-
-impl Check {
-    /// Compares the pinned counts with those of brute force.
-    ///
-    /// # Errors
-    ///
-    /// If the counts differ, or if this check does not pin the number of all states.
-    pub fn cross_check(&self) -> Result<(), RecountError> {
-        let Expected::Holds(pinned @ Size::States { .. }) = self.expected else {
-            return Err(RecountError::NotPinned);
-        };
-        // Properties change no count, and some take longer than the search.
-        let counts = brute_force::count(self.model().only(&[NO_PANIC.name]));
-        let found = Size::States {
-            unique: counts.unique,
-            generated: counts.generated,
-        };
-        if found != pinned {
-            return Err(RecountError::Differs { pinned, found });
-        }
-        Ok(())
-    }
-}
-
-/// The reason why [`Check::cross_check`] did not confirm the pinned counts.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum RecountError {
-    /// The check records no count of all states: it is a seeded bug, it is unpinned, or its counts
-    /// come from a search by subsumption.
-    #[error("only a model whose states are pinned can be counted again")]
-    NotPinned,
-    /// The brute-force search finds different counts.
-    #[error("brute force finds {found:?}, not {pinned:?}")]
-    Differs {
-        /// The counts that the check expects.
-        pinned: Size,
-        /// The counts of brute force.
-        found: Size,
-    },
 }

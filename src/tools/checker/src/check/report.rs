@@ -8,7 +8,7 @@ use crate::Network;
 use crate::action::Action;
 use crate::check::Expected;
 use crate::check::random_runs::Runs;
-use crate::engine::{TransitionCount, Verdict};
+use crate::engine::{Reason, TransitionCount, Verdict};
 use crate::traces::counterexample::Counterexample;
 
 /// The result of one search, or of the random runs of one model.
@@ -23,6 +23,8 @@ pub struct Report {
     pub expected: Expected,
     /// The search that gave the verdict.
     pub engine: Engine,
+    /// The reasons for which quorate's own search was used, in place of stateright's or after it.
+    pub own_search: Vec<Reason>,
     /// The network, which decides what may happen to messages.
     pub network: Network,
     /// The capacity of a link, if the model declares one. On ordered links it counts messages. On a
@@ -40,8 +42,8 @@ pub struct Report {
     pub generated: usize,
     /// The reason why a model of over 100,000 states was not searched by subsumption.
     pub no_subsumption: Option<String>,
-    /// The number of levels of the breadth-first search. A search by subsumption gives its number
-    /// of rounds here, which is not the length of any path.
+    /// The number of levels of the breadth-first search. With subsumption, the number depends on
+    /// the order of the search.
     pub depth: usize,
     /// The number of transitions that lead outside the model's boundary, and were not followed.
     pub cut_off: usize,
@@ -138,9 +140,8 @@ impl Report {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, clap::ValueEnum, schemars::JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum Engine {
-    /// quorate's own search.
-    Quorate,
-    /// stateright's breadth-first search, without symmetry, fused steps and subsumption. quorate's
-    /// search runs too, and the two must agree.
+    /// stateright: breadth first, or depth first with subsumption.
     Stateright,
+    /// quorate's own search, or its random runs.
+    Quorate,
 }

@@ -9,10 +9,10 @@ use std::ops::ControlFlow;
 use quorate_checker_core::tooling::{DynModel, SAMPLES};
 
 use crate::check::random_runs::{Companion, is_safety};
-use crate::check::{Check, Compared, Expected, Report, SAMPLES_MIN, Size};
+use crate::check::{Check, Compared, Depth, Expected, Report, SAMPLES_MIN, Size};
 use crate::engine::{
-    Obstacle, Options, Outcome, Progress, SMALL, Stop, Subsumption, Verdict, Watch, Workers,
-    search_with,
+    Choice, Obstacle, Options, Outcome, Progress, Reason, SMALL, STATERIGHT_STATES_MAX, Stop,
+    Subsumption, Verdict, Watch, Workers, search_with,
 };
 use crate::error::{CheckError, Rule};
 
@@ -131,6 +131,7 @@ impl Check {
         // The first search has tested the rules. It may have found that symmetry cannot be used.
         let copy = copy.without_symmetry();
         let options = Options {
+            engine: settings.options.engine,
             stop: Stop::AtViolation,
             states_max: Some(SMALL),
             memory: settings.options.memory,
@@ -175,17 +176,16 @@ impl Check {
                 ..
             }) if self.expected == Expected::Unpinned => {
                 let model = self.model().without_symmetry().for_check()?;
-                let (mut report, _) =
-                    self.search(protocol, &model, Compared::All, settings, watch)?;
+                let mut report = self.search(protocol, &model, Compared::All, settings, watch)?;
                 let note = format!("`.symmetric(..)` is ignored. {}", rule.advice());
                 report.without_effect.push(note);
                 Ok(report)
             }
-            result => result.map(|(report, _)| report),
+            result => result,
         }
     }
 
-    /// Searches `model`, which is this check's validated model, possibly without some reductions.
+    /// Searches `model`, which is this check's validated model, possibly without its symmetry.
     /// The model must come from [`DynModel::for_check`].
     pub(super) fn search(
         &self,
@@ -194,7 +194,7 @@ impl Check {
         compared: Compared,
         settings: &Settings,
         watch: &mut Watch<'_>,
-    ) -> Result<(Report, Verdict), CheckError> {
+    ) -> Result<Report, CheckError> {
         let mut options = self.options(settings.options);
         match self.expected {
             Expected::Unpinned => {
@@ -216,7 +216,6 @@ impl Check {
             folder.push(format!("{protocol}.{}", model.name()).replace(['/', '\\'], "-"));
         }
         let outcome = search_with(model, options, &workers, watch)?;
-        let verdict = outcome.verdict.clone();
         let no_subsumption = no_subsumption(&outcome, settings.options.subsumption);
         // The settings may ask for another search than the one whose counts are pinned.
         let is_pinned_search = match self.expected {
@@ -244,7 +243,7 @@ impl Check {
         if options.exact {
             report.collision = 0.0;
         }
-        Ok((report, verdict))
+        Ok(report)
     }
 
     /// Adapts the options of a search to the expected result.
@@ -256,7 +255,14 @@ impl Check {
         } else {
             options.subsumption
         };
+        let is_large = self.depth == Depth::Deep
+            || matches!(self.expected, Expected::Holds(size) if size.states() > STATERIGHT_STATES_MAX);
+        let engine = match options.engine {
+            Choice::Automatic if is_large => Choice::Quorate(Reason::Large),
+            Choice::Automatic | Choice::Stateright | Choice::Quorate(_) => options.engine,
+        };
         Options {
+            engine,
             subsumption,
             stop: match self.expected {
                 Expected::Holds { .. } => Stop::AtUnexpectedViolation,

@@ -82,9 +82,7 @@ impl Check {
         protocol: &str,
         watch: &mut Watch<'_>,
     ) -> Result<Option<Violation>, CheckError> {
-        let mut settings = Settings::default();
-        settings.workers.threads = std::thread::available_parallelism().map_or(1, usize::from);
-        let report = self.run(protocol, &settings, watch)?;
+        let report = self.run(protocol, &Settings::default(), watch)?;
         let (Some(property), Some(text), Some(data)) =
             (report.refuted, report.trace, report.counterexample)
         else {

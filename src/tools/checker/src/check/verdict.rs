@@ -10,7 +10,7 @@ use crate::check::RUNS_MIN;
 use crate::check::vacuity::{never_happens, unreached};
 use crate::check::{Check, Compared, Engine, Expected, Report, Size};
 use crate::check::{audit, specification};
-use crate::engine::{Finding, Outcome, Verdict, Workers, collision};
+use crate::engine::{Finding, Outcome, Verdict, Workers};
 use crate::error::CheckError;
 use crate::model::NO_PANIC;
 use crate::property::Kind;
@@ -80,8 +80,7 @@ impl Check {
         let mut others: Vec<&Finding> = outcome.findings.iter().collect();
         others.retain(|finding| finding.kind != Kind::Sometimes && finding.steps.is_some());
         others.sort_by_key(|finding| (Some(finding.property) != refuted, finding.steps));
-        // Random runs count no states.
-        let is_complete = outcome.unique > 0 && outcome.waiting == 0 && outcome.cut_off == 0;
+        let is_complete = is_search(&outcome) && outcome.waiting == 0 && outcome.cut_off == 0;
         let trace =
             violation.map(|(property, path)| Trace::new(protocol, model, property, path, source));
         let (trace, counterexample) = trace.map(|trace| (trace.text, trace.data)).unzip();
@@ -107,7 +106,8 @@ impl Check {
             protocol: protocol.into(),
             model: model.name().into(),
             expected: self.expected,
-            engine: Engine::Quorate,
+            engine: engine_of(&outcome),
+            own_search: outcome.own_search.iter().copied().collect(),
             network: model.faults.network,
             link_capacity: model.faults.link_capacity,
             cores: outcome.subsumed.map(|subsumed| subsumed.cores),
@@ -118,7 +118,7 @@ impl Check {
             depth: outcome.depth,
             cut_off: outcome.cut_off,
             seconds: outcome.elapsed.as_secs_f64(),
-            collision: collision(outcome.unique, outcome.sizes.hashed()),
+            collision: outcome.collision,
             properties: model.properties().len(),
             is_built_in_only: !model.expects_violation && !model.has_own_property(),
             without_effect: self.without_effect(model, &outcome),
@@ -193,6 +193,20 @@ impl Check {
     }
 }
 
+/// False for the outcome of random runs, which count no states.
+fn is_search(outcome: &Outcome) -> bool {
+    outcome.unique + outcome.cut_off > 0
+}
+
+fn engine_of(outcome: &Outcome) -> Engine {
+    let mut reasons = outcome.own_search.iter();
+    if is_search(outcome) && !reasons.any(|reason| reason.replaces_stateright()) {
+        Engine::Stateright
+    } else {
+        Engine::Quorate
+    }
+}
+
 /// The kind of trace that a search has found.
 fn source_of(outcome: &Outcome) -> Source {
     if outcome.is_trace_shortest {
@@ -207,7 +221,11 @@ fn counterexample(model: &DynModel, outcome: &Outcome) -> Option<(&'static str, 
     let Verdict::Violation { property } = outcome.verdict else {
         return None;
     };
-    let path = model.violating_path(property, outcome.trace.as_ref()?);
+    let mut path = outcome.trace.clone()?;
+    // A random run has taken its steps by the plain definition already.
+    if is_search(outcome) {
+        path = model.violating_path(property, &path);
+    }
     if outcome.is_trace_shortest {
         Some((property, with_mistakes_early(model, path)))
     } else {

@@ -142,8 +142,9 @@ pub(super) struct CheckArguments {
     /// searches each model.
     #[arg(long)]
     pub(super) exact: bool,
-    /// The number of threads. Small models get a thread each, and a large model gets all threads
-    /// [default: one for each core]
+    /// The number of threads. stateright searches a model on each. A model that would leave threads
+    /// idle is shared among them, by quorate's own search [default: one for each core, and only
+    /// deep or very large models are shared]
     #[arg(long, value_parser = clap::value_parser!(u16).range(1..=1024))]
     pub(super) workers: Option<u16>,
     /// Save the progress in this folder. After Ctrl-C or a crash, the same command resumes from
@@ -162,16 +163,17 @@ pub(super) struct CheckArguments {
     /// verdict is then INCONCLUSIVE.
     #[arg(long)]
     pub(super) states: Option<usize>,
-    /// Megabytes of memory for states that wait to be expanded. Further states spill to files in
-    /// TMPDIR. Visited states stay in memory [default: 256]
+    /// Megabytes of memory for states that wait to be expanded, in quorate's own search. Further
+    /// states spill to files in TMPDIR. Visited states stay in memory [default: 256]
     #[arg(long)]
     pub(super) memory: Option<usize>,
-    /// The search engine.
-    #[arg(long, value_enum, default_value_t = Engine::Quorate)]
-    pub(super) engine: Engine,
+    /// Use this search for every model [default: stateright; but quorate's own for a model that is
+    /// deep or turns out to be very large, and with --checkpoint, --hosts, --exact or --memory]
+    #[arg(long, value_enum)]
+    pub(super) engine: Option<Engine>,
     /// Record the Git commit, date, counts and time of each successful search in this JSON file.
     /// Needs a Git checkout without uncommitted changes, apart from that file.
-    #[arg(long, value_name = "FILE", conflicts_with = "engine")]
+    #[arg(long, value_name = "FILE")]
     pub(super) record: Option<PathBuf>,
     /// Save each counterexample in this folder, as PROTOCOL/MODEL.txt [default:
     /// target/counterexamples]

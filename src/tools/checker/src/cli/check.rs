@@ -21,7 +21,7 @@ use crate::cli::printing::{no_verdict, print_wrapped};
 use crate::cli::results::{Method, Results};
 use crate::cli::saved_traces::save;
 use crate::cli::verdict::{Shown, Totals, is_bug};
-use crate::engine::{Options, Subsumption, Workers};
+use crate::engine::{Choice, Options, Reason, Subsumption, Workers};
 use crate::error::CheckError;
 use crate::presentation::export::json;
 use crate::presentation::record::Recorder;
@@ -30,9 +30,10 @@ pub(super) fn check(registry: &[Suite], arguments: &CheckArguments) -> Result<Ex
     let jobs = jobs(registry, arguments)?;
     let is_pinned = |(_, check): &&Job<'_>| matches!(check.expected, Expected::Holds { .. });
     let settings = settings(arguments, jobs.iter().filter(is_pinned).count())?;
+    let threads = threads(arguments);
     let record = arguments.record.as_deref();
     let recorder = record
-        .map(|file| Recorder::open(file, settings.workers.threads))
+        .map(|file| Recorder::open(file, threads))
         .transpose()?;
     // One of several processes must not end a search on its own, since the others would start the
     // next search without it. Ctrl-C simply kills the process, and the others then report the loss.
@@ -79,7 +80,7 @@ pub(super) fn check(registry: &[Suite], arguments: &CheckArguments) -> Result<Ex
     };
     let ran = jobs
         .chunk_by(|one, next| !is_shared(one) && !is_shared(next))
-        .try_for_each(|jobs| run_all(jobs, arguments.engine, &settings, &stopped, &mut take));
+        .try_for_each(|jobs| run_all(jobs, threads, &settings, &stopped, &mut take));
     // After an error or Ctrl-C, the rows so far still need their legend.
     if let Some(results) = tables.open {
         results.finish();
@@ -158,10 +159,41 @@ fn jobs<'a>(registry: &'a [Suite], arguments: &CheckArguments) -> Result<Vec<Job
     Ok(cheapest_first(protocols))
 }
 
+/// The number of threads of the whole command.
+fn threads(arguments: &CheckArguments) -> usize {
+    arguments.workers.map_or_else(
+        || std::thread::available_parallelism().map_or(1, usize::from),
+        usize::from,
+    )
+}
+
 fn settings(arguments: &CheckArguments, pinned_models: usize) -> Result<Settings, String> {
-    let mut settings = Settings {
+    let own_flags = [
+        ("--exact", arguments.exact),
+        ("--checkpoint", arguments.checkpoint.is_some()),
+        ("--hosts", arguments.hosts.is_some()),
+        ("--memory", arguments.memory.is_some()),
+    ];
+    let own_flag = own_flags.iter().find(|(_, is_given)| *is_given);
+    let engine = match (arguments.engine, own_flag) {
+        (Some(Engine::Stateright), Some((flag, _))) => {
+            return Err(format!(
+                "only quorate's own search has {flag}: leave out either that or --engine stateright"
+            ));
+        }
+        (Some(Engine::Stateright), None) => Choice::Stateright,
+        (Some(Engine::Quorate), _) => Choice::Quorate(Reason::Requested),
+        (None, _) => Choice::Automatic,
+    };
+    let may_share = match engine {
+        Choice::Automatic => arguments.workers.is_some() || own_flag.is_some(),
+        Choice::Stateright => false,
+        Choice::Quorate(_) => true,
+    };
+    Ok(Settings {
         keeps_going: arguments.keep_going,
         options: Options {
+            engine,
             subsumption: if arguments.no_subsumption {
                 Subsumption::Never
             } else {
@@ -175,27 +207,10 @@ fn settings(arguments: &CheckArguments, pinned_models: usize) -> Result<Settings
             ..Settings::one_of(pinned_models).options
         },
         workers: Workers {
-            threads: arguments.workers.map_or_else(
-                || std::thread::available_parallelism().map_or(1, usize::from),
-                usize::from,
-            ),
+            // With 0, a model gets one thread unless it is large.
+            threads: if may_share { threads(arguments) } else { 0 },
             checkpoint: arguments.checkpoint.clone(),
-            processes: None,
+            processes: processes(arguments.hosts.as_deref(), arguments.process)?,
         },
-    };
-    let options = &settings.options;
-    let is_ours_alone = options.exact
-        || settings.workers.checkpoint.is_some()
-        || arguments.hosts.is_some()
-        || options.states_max.is_some()
-        || options.memory.is_some();
-    if arguments.engine == Engine::Stateright && is_ours_alone {
-        return Err(
-            "stateright's engine takes none of --exact, --checkpoint, --hosts, --states and \
-             --memory"
-                .into(),
-        );
-    }
-    settings.workers.processes = processes(arguments.hosts.as_deref(), arguments.process)?;
-    Ok(settings)
+    })
 }

@@ -80,8 +80,16 @@ impl<'a> Display<'a> {
         }
     }
 
-    /// Says at once that a property is violated, since the search for a trace may take minutes.
+    /// Says at once that the search starts anew, or that a property is violated, since what follows
+    /// may take minutes.
     pub(super) fn announce(&mut self, progress: &Progress) {
+        if let Some(reason) = progress.handover {
+            let news = format!(
+                "{}: starting anew with quorate's own search, {reason}.",
+                self.model
+            );
+            self.bar.suspend(|| eprint!("{}", labelled(INDENT, &news)));
+        }
         let is_news = |found: &Violation| {
             self.announced
                 .is_none_or(|last| found.has_trace && !last.has_trace)

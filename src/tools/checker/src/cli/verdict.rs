@@ -1,12 +1,14 @@
 //! The words of `check` and `simulate` for one verdict, the paragraph of `--details`, and the
 //! totals. `results.rs` lays the verdicts out as tables.
 
+use std::collections::BTreeMap;
+
 use quorate_drawing::terminal::{INDENT, width};
 use quorate_drawing::text::wrap;
 
 use crate::check::{Check, Engine, Expected, FailingRun, Report};
 use crate::cli::printing::{print_wrapped, thousands};
-use crate::engine::Verdict;
+use crate::engine::{Reason, Verdict};
 use crate::traces::origin::{Source, command};
 
 pub(super) const VIOLATION: &str = "VIOLATION";
@@ -34,6 +36,8 @@ pub(super) struct Totals {
     /// The names of the checks whose result is not the expected one.
     pub(super) failed: Vec<String>,
     by_stateright: usize,
+    /// For each reason, the names of the checks that have used quorate's own search.
+    own_search: BTreeMap<Reason, Vec<String>>,
 }
 
 impl Totals {
@@ -44,10 +48,40 @@ impl Totals {
         }
         self.built_in_only += usize::from(report.is_built_in_only);
         self.by_stateright += usize::from(report.engine == Engine::Stateright);
+        for reason in &report.own_search {
+            let names = self.own_search.entry(*reason).or_default();
+            names.push(report.model.clone());
+        }
         if report.mismatch.is_some() {
             self.failed
                 .push(format!("{}/{}", report.protocol, report.model));
         }
+    }
+
+    /// Says which search has explored the models of `all` checks. Returns `None` if none has.
+    fn searches(&self, all: usize) -> Option<String> {
+        let mut sentences = Vec::new();
+        match self.by_stateright {
+            0 => {}
+            count if count == all => sentences.push("Searched by stateright.".to_owned()),
+            count => sentences.push(format!("Searched by stateright: {count} of {all}.")),
+        }
+        let uses: Vec<String> = self
+            .own_search
+            .iter()
+            .map(|(reason, names)| match names.len() {
+                count if count == all || *reason == Reason::Counterexample => reason.to_string(),
+                ..=3 => format!("{reason} ({})", names.join(", ")),
+                count => format!("{reason} ({count} checks)"),
+            })
+            .collect();
+        if !uses.is_empty() {
+            sentences.push(format!(
+                "quorate's own search was used {}.",
+                uses.join("; ")
+            ));
+        }
+        (!sentences.is_empty()).then(|| sentences.join(" "))
     }
 
     pub(super) fn print(&self, is_stopped: bool, has_details: bool) {
@@ -60,6 +94,9 @@ impl Totals {
             );
         }
         let all = self.models + self.bugs;
+        if let Some(searches) = self.searches(all) {
+            print_wrapped("", &searches);
+        }
         if !self.failed.is_empty() {
             let count = self.failed.len();
             let names = self.failed.join(", ");
@@ -85,14 +122,6 @@ impl Totals {
         }
         if self.bugs > 0 {
             println!("Seeded bugs: {}. Every one is caught.", self.bugs);
-        }
-        if self.by_stateright > 0 {
-            let agreement = format!(
-                "stateright searched {} of these {all}, and agrees with quorate's engine, which \
-                 alone checks `eventually`.",
-                self.by_stateright
-            );
-            print_wrapped("", &agreement);
         }
         if self.models > 0 && !has_details {
             print_wrapped(
@@ -218,8 +247,12 @@ fn print_details(report: &Report) {
     if report.runs.is_some() {
         return;
     }
+    let engine = match report.engine {
+        Engine::Stateright => "stateright",
+        Engine::Quorate => "quorate's own",
+    };
     let figures = format!(
-        "{} states, {} transitions, {} properties, {:.2} s",
+        "{engine}, {} states, {} transitions, {} properties, {:.2} s",
         thousands(report.unique),
         thousands(report.generated),
         report.properties,

@@ -34,9 +34,9 @@ use quorate_drawing::{html, text};
 use serde_json::{Value, json};
 use stateright::Model as _;
 
+use crate::plain_model::PlainModel;
 pub(crate) use crate::presentation::explorer::playground::Playground;
 pub(crate) use crate::presentation::explorer::session::Session;
-use crate::reference::Reference;
 use crate::traces::counterexample::effects;
 
 const STYLE: &str = include_str!("explorer/explorer.css");
@@ -73,7 +73,7 @@ impl Explorer {
         // stateright would report a liveness violation for a fair suffix that violates safety.
         let model = session.model.clone().without_safety_in_fair_suffixes();
         Builder::new().spawn(move || {
-            let model = Reference::new(model).with_step_text(effects);
+            let model = PlainModel::new(model).with_step_text(effects);
             model.checker().serve(backend);
         })?;
         for _ in 0..5_000 {
@@ -187,7 +187,7 @@ impl Explorer {
         answer
     }
 
-    /// Adds the violation that quorate's search has found to the discoveries of stateright's.
+    /// Adds the violation that the check has found to the discoveries of the Explorer's search.
     fn mark_violation(&self, properties: &mut Value) {
         let (Some(property), Value::Array(properties)) = (&self.session.violated, properties)
         else {

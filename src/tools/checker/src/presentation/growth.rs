@@ -254,8 +254,9 @@ mod tests {
     use super::growth;
     use crate::Network;
     use crate::action::Partition;
+    use crate::brute_force;
     use crate::calls::ModelOf;
-    use crate::check::{Check, Engine, Settings};
+    use crate::check::{Check, Settings};
     use crate::engine::ignore_progress;
     use crate::model::ClusterModel;
     use crate::prefix::{N0, N1};
@@ -340,13 +341,9 @@ mod tests {
         assert!(growth(&bounded).is_none());
         let check = Check::holds(move || bounded.clone());
         let settings = Settings::default();
-        let ours = check.run("echo", &settings, &mut ignore_progress).unwrap();
-        assert_eq!(ours.verdict, crate::engine::Verdict::Pass);
-        let theirs = check
-            .run_by_stateright("echo", &settings, &mut ignore_progress)
-            .unwrap();
-        assert_eq!(theirs.engine, Engine::Stateright);
-        assert_eq!(theirs.mismatch, ours.mismatch);
+        let report = check.run("echo", &settings, &mut ignore_progress).unwrap();
+        assert_eq!(report.verdict, crate::engine::Verdict::Pass);
+        assert_eq!(brute_force::compare(check.model(), usize::MAX), Ok(true));
     }
 
     state! {

@@ -4,25 +4,23 @@
 use std::marker::PhantomData;
 
 use quorate_checker::brute_force;
-use quorate_checker::engine::ignore_progress;
 use quorate_checker::prefix::N0;
 use quorate_checker::prelude::*;
-use quorate_checker::reference;
 use quorate_checker::tooling::DynModel;
 use quorate_checker::value::fingerprint;
 use quorate_machine::Value;
 
-/// Requires the same counts from brute force, which remembers no step, from stateright, which does,
-/// and from the engine.
+use crate::engines::check_and_compare;
+
+/// Requires the same counts from brute force, which remembers no step, from the plain definition
+/// with remembered steps, and from both searches.
 #[track_caller]
 fn count_states(model: impl Into<DynModel>) -> usize {
     let model: DynModel = model.into();
     let plain = brute_force::count(model.clone());
     let expected = (plain.unique, plain.generated);
-    let theirs = reference::search(model.clone(), 1, None, &mut ignore_progress);
-    assert_eq!((theirs.unique, theirs.generated), expected, "{model:?}");
-    let ours = model.report().unwrap();
-    assert_eq!((ours.unique, ours.generated), expected, "{model:?}");
+    let report = check_and_compare("test", model.clone()).unwrap();
+    assert_eq!((report.unique, report.generated), expected, "{model:?}");
     plain.unique
 }
 

@@ -13,6 +13,8 @@ use quorate_checker::scope::of_nodes;
 use quorate_checker::tooling::DynModel;
 use quorate_machine::protocol::{Answer, Numbered};
 
+use crate::engines::check_and_compare;
+
 state! {
     /// A register at n0. Other nodes forward their calls to it, and retry on a timer.
     #[derive(Copy)]
@@ -152,14 +154,8 @@ fn remote_read(register: Register) -> ModelOf<Register> {
         .linearizable(apply)
 }
 
-/// Checks a model with the engine, and with stateright, which runs the plain definitions.
 fn check(model: ModelOf<Register>) -> Report {
-    let check = Check::holds(move || model.clone());
-    let settings = Settings::default();
-    let ours = check.run("test", &settings, &mut ignore_progress).unwrap();
-    let theirs = check.run_by_stateright("test", &settings, &mut ignore_progress);
-    assert_eq!(theirs.unwrap().verdict, ours.verdict);
-    ours
+    check_and_compare("test", model).unwrap()
 }
 
 #[test]

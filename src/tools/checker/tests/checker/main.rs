@@ -4,6 +4,7 @@
 
 mod damaged_messages;
 mod empty_values;
+mod engines;
 mod false_verdicts;
 mod marked_steps;
 mod named_faults;

@@ -1,13 +1,15 @@
 //! Models of a `Protocol`: the default properties can fail, and mistakes are explained.
 
 use quorate_checker::calls::{RETURNS_ONCE, TOLERATES};
-use quorate_checker::check::{Counts, Engine, Report, Settings};
+use quorate_checker::check::{Counts, Report, Settings};
 use quorate_checker::engine::Verdict;
 use quorate_checker::engine::ignore_progress;
 use quorate_checker::model::DiskModel;
 use quorate_checker::prefix::crash;
 use quorate_checker::prelude::*;
 use quorate_checker::tooling::DynModel;
+
+use crate::engines::check_and_compare;
 
 state! {
     /// A node sends a request to n0 every 100 ms. n0 becomes ready 2 s after it starts.
@@ -97,18 +99,8 @@ fn model(echo: Echo) -> ModelOf<Echo> {
         .crashes(0..2, 1)
 }
 
-/// Checks a model. Where it holds or has a trace, the definition of fair suffixes must agree with
-/// the engine.
 fn check(model: impl Into<DynModel>) -> Result<Report, String> {
-    let model: DynModel = model.into();
-    let check = Check::holds(move || model.clone());
-    let report = check.run("echo", &Settings::default(), &mut ignore_progress)?;
-    if report.refuted.is_none() || report.trace.is_some() {
-        let theirs = check.run_by_stateright("echo", &Settings::default(), &mut ignore_progress)?;
-        assert_eq!(theirs.engine, Engine::Stateright);
-        assert_eq!(theirs.mismatch, report.mismatch);
-    }
-    Ok(report)
+    Ok(check_and_compare("echo", model)?)
 }
 
 #[test]
@@ -376,7 +368,7 @@ fn messages_without_a_name_are_one_kind_of_action() {
 }
 
 #[test]
-fn stateright_does_not_call_a_bounded_model_exhausted() {
+fn a_model_with_states_beyond_its_boundary_does_not_pass() {
     let bounded = model(Echo::CountsRetries).within("nobody has retried twice", |model| {
         model.running().all(|(_, node)| node.volatile.retries < 2)
     });

@@ -1,14 +1,15 @@
 //! Liveness while a partition lasts, and goals that must stay reached.
 
 use quorate_checker::calls::SERVES_WHILE_PARTITION;
-use quorate_checker::check::{Report, Settings};
-use quorate_checker::engine::ignore_progress;
+use quorate_checker::check::Report;
 use quorate_checker::prelude::*;
 use quorate_checker::state::NodeState;
 use quorate_checker::tooling::DynModel;
 use quorate_checker::variant::Mutation;
 use quorate_machine::Output;
 use quorate_machine::protocol::Numbered;
+
+use crate::engines::check_and_compare;
 
 const SECOND: Duration = Duration::from_secs(1);
 const RESTS: &str = "the epoch comes to rest";
@@ -100,14 +101,8 @@ fn partial() -> Vec<Partition> {
     Partition::partial(NodeSet::first(3))
 }
 
-/// Checks a model with the engine, and with the definition of fair suffixes under stateright.
 fn check(model: impl Into<DynModel>) -> Result<Report, String> {
-    let model: DynModel = model.into();
-    let check = Check::holds(move || model.clone());
-    let report = check.run("poll", &Settings::default(), &mut ignore_progress)?;
-    let theirs = check.run_by_stateright("poll", &Settings::default(), &mut ignore_progress)?;
-    assert_eq!(theirs.refuted, report.refuted);
-    Ok(report)
+    Ok(check_and_compare("poll", model)?)
 }
 
 #[test]

@@ -20,6 +20,8 @@ use quorate_machine::protocol::Member;
 use quorate_machine::{Durable, Input, Output};
 use serde::{Deserialize, Serialize};
 
+use crate::engines::own_search;
+
 fn run(check: &Check, threads: usize) -> Result<Report, CheckError> {
     let mut settings = Settings::default();
     settings.workers.threads = threads;
@@ -31,12 +33,13 @@ fn check_of(model: impl Into<DynModel>) -> Check {
     Check::holds(move || model.clone())
 }
 
-/// Asserts that a model has no verdict, with one worker or two and with either engine.
+/// Asserts that a model has no verdict, under stateright and under quorate's own search with one
+/// worker or two.
 #[track_caller]
 fn assert_breaks(model: impl Into<DynModel>, expected: Rule, phrases: &[&str]) {
     let check = check_of(model);
-    let by_stateright = check.run_by_stateright("test", &Settings::default(), &mut ignore_progress);
-    for result in [run(&check, 1), run(&check, 2), by_stateright] {
+    let own = check.run("test", &own_search(), &mut ignore_progress);
+    for result in [run(&check, 1), own, run(&check, 2)] {
         let error = result.map(|report| report.verdict).unwrap_err();
         let is_expected = matches!(error, CheckError::Broken { rule, .. } if rule == expected);
         assert!(is_expected, "{error}");

@@ -1,11 +1,11 @@
-//! The engine against the other searches, on random protocols with random faults.
+//! Both searches against brute force and other oracles, on random protocols with random faults.
 
 use fastrand::Rng;
 use quorate_checker::action::Action;
 use quorate_checker::brute_force::{self, Counts};
 use quorate_checker::check::Settings;
 use quorate_checker::engine::{
-    Options, Subsumption, Workers, ignore_progress, search, search_with,
+    Choice, Options, Reason, Subsumption, Workers, ignore_progress, search, search_with,
 };
 use quorate_checker::prelude::*;
 use quorate_checker::tooling::DynModel;
@@ -171,6 +171,8 @@ impl Case {
 
 const NETWORKS: [Network; 4] = [Network::Repeating, Network::AtMostOnce, RELIABLE, RESETTING];
 
+const OWN_SEARCH: Choice = Choice::Quorate(Reason::Requested);
+
 fn up_to(states_max: usize) -> Options {
     Options {
         states_max: Some(states_max),
@@ -233,13 +235,34 @@ fn varied_cases(
 #[track_caller]
 fn assert_equals_brute_force(case: &Case, model: ModelOf<Dice>) -> Counts {
     model.validate().unwrap();
+    let expected = brute_force::count(model.clone());
+    for engine in [Choice::Stateright, OWN_SEARCH] {
+        let options = Options {
+            engine,
+            blames_fair_suffixes: true,
+            ..Options::default()
+        };
+        let found = Counts::from(&search(&model, options, &mut ignore_progress));
+        assert_eq!(found, expected, "{engine:?}: {case:?}");
+    }
+    expected
+}
+
+/// Compares stateright's search by subsumption with the search of every state, and requires the
+/// same counts from quorate's own. Returns false if subsumption does not apply.
+#[track_caller]
+fn compare_subsumption(case: &Case, model: &DynModel) -> bool {
+    let counts = subsumption::compare(model, Subsumption::Always, 1).unwrap();
     let options = Options {
+        engine: OWN_SEARCH,
+        subsumption: Subsumption::Always,
+        without_trace: true,
         blames_fair_suffixes: true,
         ..Options::default()
     };
-    let found = Counts::from(&search(&model, options, &mut ignore_progress));
-    assert_eq!(found, brute_force::count(model), "{case:?}");
-    found
+    let own = search(model, options, &mut ignore_progress);
+    assert_eq!(own.subsumed, counts, "{case:?}");
+    counts.is_some()
 }
 
 #[test]
@@ -254,18 +277,18 @@ fn an_independent_model_has_as_many_states() {
 }
 
 #[test]
-fn brute_force_and_stateright_agree_with_the_engine() {
+fn both_searches_and_a_check_agree_with_brute_force() {
     for case in cases(&NETWORKS, 25, Case::with_safety) {
         let counts = assert_equals_brute_force(&case, case.with_safety());
         let check = Check::holds(move || case.with_client());
         let report = check
-            .run_by_stateright("dice", &Settings::default(), &mut ignore_progress)
+            .run("dice", &Settings::default(), &mut ignore_progress)
             .unwrap();
         assert_eq!(
             (report.unique, report.generated),
             (counts.unique, counts.generated)
         );
-        assert!(!report.mismatch.unwrap_or_default().contains("stateright"));
+        assert_eq!(brute_force::compare(check.model(), usize::MAX), Ok(true));
     }
 }
 
@@ -282,8 +305,8 @@ fn byzantine_nodes_and_assumptions_agree_with_brute_force() {
     };
     for case in cases(&NETWORKS[1..], 20, make) {
         assert_equals_brute_force(&case, make(&case));
-        let counts = subsumption::compare(&make(&case), Subsumption::Always, 1).unwrap();
-        assert_eq!(counts.is_some(), case.is_monotone(), "{case:?}");
+        let applies = compare_subsumption(&case, &make(&case));
+        assert_eq!(applies, case.is_monotone(), "{case:?}");
     }
 }
 
@@ -307,8 +330,8 @@ fn symmetry_passes_its_soundness_check() {
 fn subsumption_is_used_only_where_more_messages_allow_more() {
     for case in cases(&NETWORKS[1..], 30, Case::with_safety) {
         for model in [case.with_safety(), case.with_safety().symmetric(case.nodes)] {
-            let counts = subsumption::compare(&model, Subsumption::Always, 1).unwrap();
-            assert_eq!(counts.is_some(), case.is_monotone(), "{case:?}");
+            let applies = compare_subsumption(&case, &model);
+            assert_eq!(applies, case.is_monotone(), "{case:?}");
         }
     }
 }
@@ -388,8 +411,7 @@ fn several_workers_resume_from_a_checkpoint() {
 fn subsumption_and_fused_steps_keep_every_outcome() {
     let tosses = |case: &mut Case| case.dice.tosses = true;
     for case in varied_cases(&NETWORKS[..1], 20, Case::with_safety, tosses) {
-        let counts = subsumption::compare(&case.with_safety(), Subsumption::Always, 1).unwrap();
-        assert!(counts.is_some(), "{case:?}");
+        assert!(compare_subsumption(&case, &case.with_safety()), "{case:?}");
         fusion::check_soundness(|| case.with_client().fuse_invisible_steps()).unwrap();
     }
 }

@@ -165,16 +165,6 @@ impl Antichains {
         self.sets.count()
     }
 
-    /// The bytes of the slots and the sets.
-    pub(crate) fn bytes(&self) -> usize {
-        let slots = self
-            .stripes
-            .iter()
-            .map(|stripe| size_of_val(&*lock(stripe).slots));
-        let sets = self.sets.iter().map(|(_, set)| size_of_val(&**set));
-        slots.chain(sets).sum()
-    }
-
     /// Hands all content to `write`, in pieces. No worker may add a state meanwhile.
     pub(crate) fn save<E>(&self, mut write: impl FnMut(&Record) -> Result<(), E>) -> Result<(), E> {
         const PIECE: usize = 1 << 16;

@@ -102,12 +102,10 @@ impl Search<'_> {
         self.end_level_alone()?;
         while self.tally.decided[property].is_none() {
             let progress = Progress {
-                megabytes_elsewhere: None,
                 unique: self.tally.unique,
-                resumed: 0,
-                violation: None,
                 depth: self.tally.depth + 1,
                 elapsed: started.elapsed(),
+                ..Progress::default()
             };
             self.tally.is_halted = watch(&progress).is_break();
             if self.tally.is_halted || self.tally.waiting == 0 {

@@ -17,11 +17,6 @@ impl StateVectors {
         self.starts.len()
     }
 
-    /// Allocated bytes.
-    pub(crate) fn bytes(&self) -> usize {
-        self.numbers.capacity() * 4 + self.starts.capacity() * 24
-    }
-
     /// Removes all vectors, and keeps the allocation.
     pub(crate) fn clear(&mut self) {
         self.numbers.clear();

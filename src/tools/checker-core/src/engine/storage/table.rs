@@ -82,11 +82,6 @@ impl Table {
         self.lines.read().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Bytes of all slots.
-    pub(crate) fn bytes(&self) -> usize {
-        self.lines().bytes()
-    }
-
     /// The number of fingerprints.
     pub(crate) fn count(&self) -> usize {
         self.len.load(Relaxed)
@@ -271,6 +266,6 @@ mod tests {
                 .map(|thread| thread.join().expect("no thread panics"))
         });
         assert_eq!(added.iter().sum::<usize>(), keys.len());
-        assert!(table.bytes() < 14 * keys.len());
+        assert!(table.lines().bytes() < 14 * keys.len());
     }
 }

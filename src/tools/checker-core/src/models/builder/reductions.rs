@@ -61,8 +61,8 @@ impl<M: Machine, G: Ghost<M>> ClusterModel<M, G> {
     /// therefore refused: see [`ClusterModel::only_observed`].
     ///
     /// This reduction assumes that the network and the Byzantine nodes forget nothing;
-    /// [`crate::fusion::check_soundness`] checks it. stateright's checkers ignore the reduction,
-    /// and traces show every step.
+    /// [`crate::fusion::check_soundness`] checks it. The Explorer ignores the reduction, and traces
+    /// show every step.
     ///
     /// ```
     /// # use quorate_checker::prelude::*;
@@ -89,7 +89,7 @@ impl<M: Machine, G: Ghost<M>> ClusterModel<M, G> {
     /// nodes, the engine then visits one. Call this once for each set of interchangeable nodes.
     ///
     /// [`crate::symmetry::check_soundness`] checks that this reduction is sound, in every state of
-    /// the unreduced model. stateright's checkers ignore the reduction.
+    /// the unreduced model. The Explorer ignores the reduction.
     ///
     /// ```
     /// # use quorate_checker::prelude::*;

@@ -9,7 +9,7 @@ use indicatif::ProgressBar;
 use quorate_checker_core::tooling::{DynModel, guarded};
 use quorate_drawing::terminal::{INDENT, labelled};
 
-use crate::check::{Engine, Expected, Report, Settings};
+use crate::check::{Expected, Report, Settings};
 use crate::cli::check::order::Job;
 use crate::cli::interrupt::unless;
 use crate::cli::progress;
@@ -17,15 +17,16 @@ use crate::engine::Progress;
 use crate::error::CheckError;
 use crate::presentation::growth::growth;
 
-/// Runs checks in parallel, and passes their reports to `take` in the order of `jobs`.
+/// Runs checks in parallel on up to so many `threads`, and passes their reports to `take` in the
+/// order of `jobs`.
 pub(super) fn run_all(
     jobs: &[Job<'_>],
-    engine: Engine,
+    threads: usize,
     settings: &Settings,
     stopped: &AtomicBool,
     take: &mut dyn FnMut(Job<'_>, Result<Report, CheckError>) -> Result<(), String>,
 ) -> Result<(), String> {
-    let lanes = settings.workers.threads.min(jobs.len());
+    let lanes = threads.min(jobs.len());
     let mut settings = settings.clone();
     settings.workers.threads /= lanes;
     let started = AtomicUsize::new(0);
@@ -37,7 +38,7 @@ pub(super) fn run_all(
         let job = jobs.get(at).filter(|_| unless(stopped).is_continue())?;
         Some((
             at,
-            run_one(*job, engine, &settings, stopped, &bar, &|| {
+            run_one(*job, &settings, stopped, &bar, &|| {
                 taken.load(Ordering::Relaxed) == at
             }),
         ))
@@ -64,7 +65,6 @@ pub(super) fn run_all(
 
 fn run_one(
     (protocol, check): Job<'_>,
-    engine: Engine,
     settings: &Settings,
     stopped: &AtomicBool,
     bar: &ProgressBar,
@@ -93,10 +93,7 @@ fn run_one(
                 let _ = guarded(|| warn_of_growth(&check.model(), bar));
             }
         });
-        match engine {
-            Engine::Quorate => check.run(protocol.name, settings, &mut watch),
-            Engine::Stateright => check.run_by_stateright(protocol.name, settings, &mut watch),
-        }
+        check.run(protocol.name, settings, &mut watch)
     })
 }
 

@@ -1,7 +1,8 @@
 //! Refinement as a property of a model.
 
+use quorate_checker::brute_force;
 use quorate_checker::check::{Engine, Report, Sampling, Settings};
-use quorate_checker::engine::ignore_progress;
+use quorate_checker::engine::{Choice, Reason, ignore_progress};
 use quorate_checker::prelude::*;
 use quorate_checker::tooling::DynModel;
 use quorate_prover::{Specification, Verdict};
@@ -107,16 +108,19 @@ fn a_wrong_threshold_fails_by_the_axiom() {
 }
 
 #[test]
-fn stateright_and_the_simulation_give_the_same_verdicts() {
+fn both_searches_brute_force_and_the_simulation_give_the_same_verdicts() {
+    let mut own_search = Settings::default();
+    own_search.options.engine = Choice::Quorate(Reason::Requested);
     for election in BUGS.into_iter().chain([Election::Correct]) {
         let expected = (election != Election::Correct).then_some(REFINES.name);
         let check = holds(model(election));
-        let theirs = check
-            .run_by_stateright("election", &Settings::default(), &mut ignore_progress)
-            .unwrap();
+        let theirs = search(model(election));
         assert_eq!(theirs.engine, Engine::Stateright);
         assert_eq!(theirs.refuted, expected, "{election:?}");
-        assert_eq!(theirs.mismatch, search(model(election)).mismatch);
+        let own = check.run("election", &own_search, &mut ignore_progress);
+        assert_eq!(own.unwrap().mismatch, theirs.mismatch, "{election:?}");
+        let compared = brute_force::compare(check.model().for_check().unwrap(), usize::MAX);
+        assert_eq!(compared, Ok(true), "{election:?}");
 
         let sampled = check.simulate("election", &Sampling::of(0..200)).unwrap();
         assert_eq!(sampled.refuted, expected, "{election:?}");
