@@ -35,6 +35,7 @@
 //! Randomness reaches a machine only through [`Outbox::choose`]. The checker tries every outcome,
 //! while the adapter draws one from its [`Coins`].
 
+// Keeps I/O out of this crate. It still needs a target with `std`, because `im` does.
 #![no_std]
 
 extern crate alloc;

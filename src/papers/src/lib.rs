@@ -9,6 +9,7 @@
 //! A file here has no options and no extensions, but it is no sketch: it is checked like the full
 //! protocol, and it runs over UDP.
 
+// Keeps I/O out of this crate. It still needs a target with `std`, because `im` does.
 #![no_std]
 
 extern crate alloc;

@@ -15,8 +15,8 @@
 //! | logical clocks, Merkle trees and hash rings | [`values`] |
 //! | retries, batching and caching | [`clients::retries`], [`clients::batch`], [`clients::cache`], [`clients::backoff`] |
 //!
-//! The crate is `no_std`, so no protocol can use a clock, a socket, a thread, a file or a source of
-//! randomness.
+//! The crate has `#![no_std]`, so no protocol can use a clock, a socket, a thread, a file or a
+//! source of randomness. It still needs a target with `std`, because the collections of `im` do.
 //!
 //! # Terms used in these pages
 //!

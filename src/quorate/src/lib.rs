@@ -28,7 +28,6 @@
 //! | `proofs` | proofs of your specification, a search for their invariants, and the check that your code follows it |
 //! | `deploy` | a server for your protocol, and `simulator`, which tests whole servers |
 //! | `distributed-search` | a search of one model by several processes |
-#![cfg_attr(not(any(feature = "udp", feature = "checker")), no_std)]
 
 #[cfg(feature = "deploy")]
 mod fault_tests;
