@@ -129,8 +129,8 @@ ghost relation precedes(stamp, level, operation)  # the write had returned when 
 before begin_read { precedes(V, K, o) := acknowledged(V, K) }
 definition is_deleted(v: stamp) = exists T. v <= T & holds(T, nothing)
 #
-# If R + W > N, a read returns a version at least as new as each write that was acknowledged before
-# the read began. It finds no version only if a delete is at least as new as that write.
+# If R + W > N, a read returns a stamp at least as high as that of each write that was acknowledged
+# before the read began. It finds no version only if a delete has a stamp at least as high.
 safety [reads_are_fresh] precedes(V, K, O) & returned(O, L, U, X) & overlap(K, L)
     -> V <= U | U = 0 & is_deleted(V)
 # At any level, a read returns the value that was written with that stamp, and there is only one.

@@ -1,4 +1,4 @@
-# Exactly-once execution, for any number of callers, clients, requests, retries and crashes.
+# At-most-once execution, for any number of callers, clients, requests, retries and crashes.
 # Lee et al., "Implementing Linearizability at Large Scale and Low Latency" (RIFL), 2015, §3.
 #
 # A caller cannot tell a lost request from a lost answer, so it must send its request again. The

@@ -30,7 +30,7 @@ fact told(node, node, incarnation, status)    # the first member tells this to i
 
 init { emit began(N, 0) where true;  emit rumour(N, 0, alive) where true }
 
-# Old news never overrides newer news. States are ordered by incarnation, and then by status.
+# Between its crashes, a member never goes back to an older state: by incarnation, then by status.
 definition is_news(n, m: node, i: incarnation, s: status) =
     incarnation(n, m) < i | incarnation(n, m) = i & status(n, m) < s
 ghost relation believed(node, node, incarnation, status)   # since the first member's last crash

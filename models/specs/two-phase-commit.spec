@@ -29,7 +29,7 @@ fact no_record                            # the coordinator's "abort": it has no
 fact committed(node)                      # the participant has applied its writes
 fact aborted(node)                        # the participant has discarded its writes
 
-# The safety properties: all or nothing, a commit needs every yes, and the client is told the truth.
+# No node commits while another aborts, a commit needs every yes, and the client is told the truth.
 safety [agreement] !(committed(N) & aborted(M))
 safety [unanimity] (outcome_commit | committed(N)) & participant(P) -> voted_yes(P)
 safety [told_commit] outcome_commit -> !aborted(N) & !outcome_abort

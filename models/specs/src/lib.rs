@@ -21,7 +21,7 @@ macro_rules! embed {
     };
 }
 
-/// Batched appends, with the proof that each item is appended once and in order.
+/// Batched appends, with the proof that no item is appended twice, or out of its batcher's order.
 pub static BATCH: Specification = embed!("batch");
 
 /// Caches in front of a store, with the proof that no value is older than its reply says.
@@ -36,7 +36,7 @@ pub static DATABASE: Specification = embed!("database");
 /// Replicas that keep the entry with the larger timestamp.
 pub static EPIDEMICS: Specification = embed!("epidemics");
 
-/// Gossip about one key, with the proof that nothing which was overwritten returns.
+/// Gossip about one key, with the proof that no node takes back what it has seen overwritten.
 pub static GOSSIP: Specification = embed!("gossip");
 
 /// Clocks that are one ordered value, with the clock condition.
@@ -60,10 +60,12 @@ pub static PBFT: Specification = embed!("pbft");
 /// PBFT's reads without an order, and the proof that they are fresh.
 pub static PBFT_READS: Specification = embed!("pbft-reads");
 
-/// PBFT's replies to ordered requests, and the proof that they are results of the agreed order.
+/// PBFT's replies to ordered requests, and the proof that each is a result of the agreed order, or
+/// declines the request's id.
 pub static PBFT_REPLIES: Specification = embed!("pbft-replies");
 
-/// Reads and writes at consistency levels, with the proof that R + W > N makes a read fresh.
+/// Reads and writes at consistency levels, with the proof that R + W > N makes a read fresh by
+/// stamp.
 pub static QUORUMS: Specification = embed!("quorums");
 
 /// Raft with a fixed set of voters.
@@ -75,10 +77,10 @@ pub static RAFT_MEMBERS: Specification = embed!("raft-members");
 /// Raft with a fixed set of voters, and its reads by `ReadIndex`.
 pub static RAFT_READS: Specification = embed!("raft-reads");
 
-/// A register on quorums, with the proof that it is linearizable.
+/// A register on quorums, with the proof of conditions that imply linearizability.
 pub static QUORUM_REGISTER: Specification = embed!("quorum-register");
 
-/// A change of the ring, and the proof that it loses nothing.
+/// A change of the ring, and the proof that later quorums find no lower stamp.
 pub static RING_CHANGE: Specification = embed!("ring-change");
 
 /// Sessions, with the proof that they execute each request at most once.
@@ -90,7 +92,7 @@ pub static SPLIT_BRAIN: Specification = embed!("split-brain");
 /// Paxos for one key, under a leader.
 pub static STRONG_STORE: Specification = embed!("strong-store");
 
-/// The beliefs of SWIM's members, with the proof that old news never overrides newer news.
+/// The beliefs of SWIM's members, with the proof that none goes back between its crashes.
 pub static SWIM: Specification = embed!("swim");
 
 /// Two-phase commit.

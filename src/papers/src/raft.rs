@@ -23,7 +23,8 @@
 //! for servers, and the two RPCs. It is the middle one of three layers:
 //!
 //! 1. `models/specs/raft.spec` is the specification. It is proved, for any size,
-//!    that all servers apply the same log. Linearizability and liveness are only checked.
+//!    that no two servers apply different commands at one index. Linearizability and liveness are
+//!    only checked.
 //! 2. This file is the paper's algorithm, checked to refine that specification.
 //! 3. `src/protocols/src/consensus/raft.rs` is the full Raft, with every extension. It is checked
 //!    to refine the same specification.

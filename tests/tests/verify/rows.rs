@@ -147,13 +147,13 @@ pub(super) const ROWS: &[Row] = &[
         title: "A store that chooses consistency or availability; `matrix` tries every quorum size",
         protocol: "cap_store",
         proved: &[Theorem {
-            words: "the consistent mode is linearizable",
+            words: "the consistent mode meets conditions that imply linearizability",
             specification: "quorum-register",
             safety: LINEARIZABLE_REGISTER,
             properties: &["linearizable"],
         }],
         checked: Checked {
-            words: "the available mode always answers, and converges",
+            words: "the available mode answers at once, and converges",
             properties: &["answers locally", "all copies converge"],
         },
     },
@@ -161,13 +161,13 @@ pub(super) const ROWS: &[Row] = &[
         title: "Two-phase commit",
         protocol: "two_phase_commit",
         proved: &[Theorem {
-            words: "all nodes commit, or none does",
+            words: "no node commits while another aborts",
             specification: "two-phase-commit",
             safety: &["agreement"],
             properties: &["AC1 agreement"],
         }],
         checked: Checked {
-            words: "transactions finish",
+            words: "every participant decides, once all nodes are up",
             properties: &["transactions finish"],
         },
     },
@@ -175,13 +175,13 @@ pub(super) const ROWS: &[Row] = &[
         title: "Paxos Commit",
         protocol: "paxos_commit",
         proved: &[Theorem {
-            words: "all nodes commit, or none does",
+            words: "no node commits while another aborts",
             specification: "paxos-commit",
             safety: &["agreement"],
             properties: &["AC1 agreement"],
         }],
         checked: Checked {
-            words: "no single crash blocks it",
+            words: "every running participant decides, if a majority of the acceptors is up",
             properties: &["AC5 non-blocking"],
         },
     },
@@ -203,7 +203,7 @@ pub(super) const ROWS: &[Row] = &[
         title: "Basic gossip, as in Demers et al., 1987",
         protocol: "epidemics_paper",
         proved: &[Theorem {
-            words: "no node replaces a value by an older one",
+            words: "no node replaces a value by one with a lower timestamp",
             specification: "epidemics",
             safety: &["never_back"],
             properties: &["a replaced value never returns"],
@@ -217,8 +217,8 @@ pub(super) const ROWS: &[Row] = &[
         title: "Gossip for large clusters",
         protocol: "gossip",
         proved: &[Theorem {
-            words: "no deleted value comes back; with last-writer-wins, nodes that have the same \
-                    writes agree",
+            words: "a deleted value never returns to a node that has stored the delete; with \
+                    last-writer-wins, nodes that have the same writes agree",
             specification: "gossip",
             safety: &["no_resurrection", "same_writes_same_value"],
             properties: &["no resurrection", "same writes, same state"],
@@ -241,34 +241,40 @@ pub(super) const ROWS: &[Row] = &[
             Theorem {
                 words: "vector clocks also tell which events are unrelated",
                 specification: "vector-clock",
-                safety: &["only_causes_are_below"],
+                safety: &["only_causes_are_below", "no_cause_exceeds"],
                 properties: &["strong clock condition"],
             },
         ],
         checked: Checked {
-            words: "hybrid clocks (a counter plus wall-clock time) stay close to wall-clock time",
-            properties: &["bounded by the physical clocks", "within the drift"],
+            words: "no hybrid clock (a counter plus wall-clock time) is ahead of the fastest wall \
+                    clock",
+            properties: &["bounded by the physical clocks"],
         },
     },
     Row {
         title: "Causal consistency",
         protocol: "causal",
         proved: &[Theorem {
-            words: "no effect is seen before its cause",
+            words: "no node applies a write before its causes",
             specification: "causal",
-            safety: &["causal_delivery", "gets_are_delivered", "gets_are_fresh"],
+            safety: &["causal_delivery"],
             properties: &["causal delivery"],
         }],
         checked: Checked {
-            words: "clients read their writes, and updates arrive",
-            properties: &["read your writes", "everything is delivered everywhere"],
+            words: "a client that carries its token to another node still sees what it wrote or \
+                    read; writes reach all nodes",
+            properties: &[
+                "read your writes",
+                "monotonic reads",
+                "everything is delivered everywhere",
+            ],
         },
     },
     Row {
         title: "Paxos, as in the paper",
         protocol: "paxos_paper",
         proved: &[Theorem {
-            words: "only one value is chosen",
+            words: "at most one value is chosen",
             specification: "paxos",
             safety: &["only_one_value"],
             properties: &["only a single value is chosen"],
@@ -282,9 +288,9 @@ pub(super) const ROWS: &[Row] = &[
         title: "Raft, as in the paper",
         protocol: "raft_paper",
         proved: &[Theorem {
-            words: "all nodes apply the same log",
+            words: "no two nodes apply different commands at one log index",
             specification: "raft",
-            safety: &["state_machine_safety", "in_order"],
+            safety: &["state_machine_safety"],
             properties: &["State Machine Safety"],
         }],
         checked: Checked {
@@ -296,13 +302,14 @@ pub(super) const ROWS: &[Row] = &[
         title: "Raft, with all extensions",
         protocol: "raft",
         proved: &[Theorem {
-            words: "all nodes apply the same log, and no commit is lost, even as members change",
+            words: "no two nodes apply different commands at one log index, and later leaders have \
+                    every applied command, even as members change",
             specification: "raft-members",
-            safety: &["state_machine_safety", "in_order", "write_stays"],
+            safety: &["state_machine_safety", "write_stays"],
             properties: &["State Machine Safety", "committed entries survive"],
         }],
         checked: Checked {
-            words: "linearizable",
+            words: "linearizable (reads by lease need bounded clock drift)",
             properties: &["linearizable"],
         },
     },
@@ -310,9 +317,10 @@ pub(super) const ROWS: &[Row] = &[
         title: "Viewstamped Replication",
         protocol: "vsr",
         proved: &[Theorem {
-            words: "all nodes apply the same log, and no commit is lost",
+            words: "no two nodes apply different commands at one log index, and later leaders have \
+                    every committed command",
             specification: "vsr",
-            safety: &["agreement", "in_order", "commits_survive"],
+            safety: &["agreement", "commits_survive"],
             properties: &["committed operations survive"],
         }],
         checked: Checked {
@@ -324,13 +332,14 @@ pub(super) const ROWS: &[Row] = &[
         title: "PBFT, as in the paper",
         protocol: "pbft_paper",
         proved: &[Theorem {
-            words: "correct replicas agree, if fewer than a third lie",
+            words: "no two correct replicas execute different requests at one log index, if fewer \
+                    than a third lie",
             specification: "pbft",
             safety: &["agreement"],
             properties: &["Agreement"],
         }],
         checked: Checked {
-            words: "linearizable",
+            words: "linearizable, under the same condition",
             properties: &["linearizable"],
         },
     },
@@ -338,13 +347,14 @@ pub(super) const ROWS: &[Row] = &[
         title: "PBFT, with all extensions",
         protocol: "pbft",
         proved: &[Theorem {
-            words: "correct replicas agree, if fewer than a third lie",
+            words: "no two correct replicas execute different requests at one log index, if fewer \
+                    than a third lie",
             specification: "pbft",
             safety: &["agreement"],
             properties: &["Agreement"],
         }],
         checked: Checked {
-            words: "linearizable",
+            words: "linearizable, under the same condition",
             properties: &["linearizable"],
         },
     },
@@ -352,13 +362,13 @@ pub(super) const ROWS: &[Row] = &[
         title: "Quorum reads and writes",
         protocol: "quorum_register",
         proved: &[Theorem {
-            words: "linearizable",
+            words: "reads that write back meet conditions that imply linearizability",
             specification: "quorum-register",
             safety: LINEARIZABLE_REGISTER,
             properties: &["linearizable"],
         }],
         checked: Checked {
-            words: "requests are answered",
+            words: "requests are answered, if a quorum is up",
             properties: &["calls return"],
         },
     },
@@ -366,13 +376,14 @@ pub(super) const ROWS: &[Row] = &[
         title: "Merkle trees",
         protocol: "merkle",
         proved: &[Theorem {
-            words: "a client notices if a server rewrites its append-only log",
+            words: "a client accepts only extensions of the log that it has accepted, if hashes \
+                    never collide",
             specification: "merkle",
             safety: &["append_only"],
             properties: &["accepted heads are append-only"],
         }],
         checked: Checked {
-            words: "a server that shows different logs to two clients is caught",
+            words: "if two clients compare diverging logs, one stops trusting the server",
             properties: &["a fork is found"],
         },
     },
@@ -380,7 +391,7 @@ pub(super) const ROWS: &[Row] = &[
         title: "Repair by Merkle trees",
         protocol: "merkle_sync",
         proved: &[Theorem {
-            words: "no replica replaces a value by an older one",
+            words: "no replica replaces a value by one with a lower timestamp",
             specification: "epidemics",
             safety: &["never_back"],
             properties: &["no resurrection"],
@@ -395,7 +406,7 @@ pub(super) const ROWS: &[Row] = &[
         protocol: "failure_detector",
         proved: &[],
         checked: Checked {
-            words: "every crash is detected in time, if delays are bounded",
+            words: "a node that stays down is suspected in time, if delays are bounded",
             properties: &["strong completeness"],
         },
     },
@@ -403,13 +414,13 @@ pub(super) const ROWS: &[Row] = &[
         title: "SWIM membership",
         protocol: "swim",
         proved: &[Theorem {
-            words: "a member's old status never replaces a newer one",
+            words: "between its own crashes, no node replaces a member's status by an older one",
             specification: "swim",
             safety: &["never_back", "no_revival"],
             properties: &["no revival by a stale alive"],
         }],
         checked: Checked {
-            words: "crashes are detected, and all nodes agree on the members",
+            words: "all nodes come to hold a member dead if it stays down, and alive if it runs",
             properties: &["strong completeness", "views converge"],
         },
     },
@@ -432,13 +443,13 @@ pub(super) const ROWS: &[Row] = &[
         title: "Leases and fencing",
         protocol: "lease",
         proved: &[Theorem {
-            words: "one holder at a time, if clock drift is bounded",
+            words: "at most one holder at a time, if clock drift is bounded",
             specification: "lease",
             safety: &["one_holder"],
             properties: &["one holder at a time"],
         }],
         checked: Checked {
-            words: "an expired lease goes to another node",
+            words: "a node that alone asks for the lease gets it, even if its holder has crashed",
             properties: &["a lease passes on"],
         },
     },
@@ -447,8 +458,9 @@ pub(super) const ROWS: &[Row] = &[
         protocol: "singleton",
         proved: &[],
         checked: Checked {
-            words: "one writer for each fencing token, and the service fails over",
-            properties: &["one writer per epoch", "the service runs again"],
+            words: "one writer for each fencing token; the service fails over, once the failure \
+                    detectors are right",
+            properties: &["one writer per epoch", "a survivor takes over"],
         },
     },
     Row {
@@ -456,7 +468,8 @@ pub(super) const ROWS: &[Row] = &[
         protocol: "membership",
         proved: &[],
         checked: Checked {
-            words: "the same, whatever SWIM believes",
+            words: "one writer for each fencing token, whatever SWIM believes; the service runs \
+                    again after faults",
             properties: &["one writer per epoch", "the service runs again"],
         },
     },
@@ -465,14 +478,16 @@ pub(super) const ROWS: &[Row] = &[
         protocol: "database",
         proved: &[
             Theorem {
-                words: "while no node joins or leaves, quorum reads see all completed quorum \
-                        writes",
+                words: "while no node joins or leaves, a quorum read returns nothing older, by \
+                        timestamp, than a completed quorum write (but a slow clock can lose a \
+                        write)",
                 specification: "quorums",
                 safety: &["reads_are_fresh"],
-                properties: &["acknowledged writes are visible"],
+                properties: &["regular"],
             },
             Theorem {
-                words: "under the same condition, its optional Paxos mode loses no write",
+                words: "under the same condition, its optional Paxos mode loses no acknowledged \
+                        write",
                 specification: "database",
                 safety: &["one_chain", "applied_is_true", "answers_are_current"],
                 properties: &["a command takes effect at one moment"],
@@ -487,15 +502,16 @@ pub(super) const ROWS: &[Row] = &[
         title: "Nodes that join or leave that database",
         protocol: "rebalance",
         proved: &[Theorem {
-            words: "a read finds a timestamp at least as high as that of each earlier complete \
-                    write",
+            words: "in Paxos mode, a quorum after a change finds a ballot at least as high as any \
+                    that a quorum stored before it",
             specification: "ring-change",
             safety: &["nothing_is_lost"],
-            properties: &["regular"],
+            properties: &["linearizable"],
         }],
         checked: Checked {
-            words: "a change of the ring ends",
-            properties: &["a change ends"],
+            words: "quorum reads keep their guarantee, Paxos mode stays linearizable, and the \
+                    change ends",
+            properties: &["regular", "linearizable", "a change ends"],
         },
     },
     Row {
@@ -503,7 +519,7 @@ pub(super) const ROWS: &[Row] = &[
         protocol: "backoff",
         proved: &[],
         checked: Checked {
-            words: "every client is served",
+            words: "every client is served, if their random waits come to differ",
             properties: &["everyone is served"],
         },
     },
@@ -511,13 +527,13 @@ pub(super) const ROWS: &[Row] = &[
         title: "Retries and circuit breakers",
         protocol: "retries",
         proved: &[Theorem {
-            words: "no request is executed twice",
+            words: "no request is executed twice, if its retries keep its id",
             specification: "retries",
             safety: &["at_most_once"],
             properties: &["executed at most once"],
         }],
         checked: Checked {
-            words: "requests are answered",
+            words: "every request ends, if only by a timeout",
             properties: &["calls return"],
         },
     },
@@ -525,7 +541,7 @@ pub(super) const ROWS: &[Row] = &[
         title: "Batching",
         protocol: "batch",
         proved: &[Theorem {
-            words: "items are appended in order, and none twice",
+            words: "each sender's items are appended in the order of its requests, and none twice",
             specification: "batch",
             safety: &["in_order", "once"],
             properties: &["order is kept", "executed at most once"],
@@ -545,7 +561,7 @@ pub(super) const ROWS: &[Row] = &[
             properties: &["reported age is an upper bound"],
         }],
         checked: Checked {
-            words: "unused values are freed",
+            words: "cached values are freed once requests stop",
             properties: &["cached values are freed"],
         },
     },

@@ -1,6 +1,6 @@
 //! # A service and its callers
 //!
-//! Exactly-once execution at a server, and retries, a circuit breaker and a bulkhead at its
+//! At-most-once execution at a server, and retries, a circuit breaker and a bulkhead at its
 //! callers. Each part is a separate type that can be used alone; [`Service`] is the machine that
 //! composes them.
 //!

@@ -66,7 +66,8 @@
 //! This file has the coordinator and the participant, `acceptor.rs` has the acceptor, and
 //! `leader.rs` has the leader. There, [`Leading::promised`] chooses what to propose, and
 //! [`Leading::outcome`] decides. `src/book/proofs/paxos-commit.md` explains the specification,
-//! of which it is proved for any size that all commit or none does. Liveness is only checked.
+//! of which it is proved for any size that no participant commits while another aborts. That every
+//! participant decides is only checked.
 
 use core::ops::Range;
 use core::time::Duration;

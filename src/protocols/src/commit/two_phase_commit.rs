@@ -63,7 +63,8 @@
 //!
 //! A participant's votes, locks and values are in `branches.rs`, which Paxos Commit uses too.
 //! `src/book/proofs/two-phase-commit.md` explains the specification, of which it is proved for
-//! any size that all commit or none does. Locks and liveness are only checked.
+//! any size that no participant commits while another aborts. Locks are only checked, and so is
+//! that every participant decides.
 
 use alloc::string::String;
 use alloc::vec::Vec;

@@ -12,10 +12,10 @@
 //!   JACM 43(2), 1996: §3 completeness and accuracy, figure 10 the timeout that grows with each
 //!   mistake; Hayashibara, Défago, Yared, Katayama, *The φ Accrual Failure Detector*, SRDS 2004.
 //!   The tail of the normal distribution as in Akka's `PhiAccrualFailureDetector`.
-//! - **Guarantees.** Every node comes to suspect a crashed node permanently (strong completeness).
-//!   It suspects a live node only until the timeout has grown above the longest gap between that
-//!   node's heartbeats (eventual strong accuracy). Once faults end, all live nodes trust each
-//!   other.
+//! - **Guarantees.** A node that stays down comes to be suspected permanently by all others (strong
+//!   completeness). A live node is suspected only until the timeout has grown above the longest gap
+//!   between that node's heartbeats (eventual strong accuracy). Once faults end, all live nodes
+//!   trust each other.
 //! - **Assumes.** An unknown bound on the delay of messages, and no lost messages; without these
 //!   two assumptions, mistakes are still revoked, but their number is not bounded. Clocks that run
 //!   at the same rate. Nodes crash, restart in another incarnation, and are not Byzantine. A

@@ -16,9 +16,10 @@
 //!   Distributed Systems*, JACM 43(2), 1996: completeness. Suresh et al., *Stable and Consistent
 //!   Membership at Scale with Rapid*, ATC 2018, §4.1: each member monitors a few others, in an
 //!   overlay that is computed from the list of members.
-//! - **Guarantees.** Once faults end, every member believes that a crashed member is dead, and that
-//!   every running member is alive. [`Swim::detection_ms_max`] bounds the time to detect a crash.
-//!   Old news never overrides newer news, so a late message cannot revive a dead member.
+//! - **Guarantees.** Once faults end, every member believes that a member which stays down is dead,
+//!   and that every running member is alive. [`Swim::detection_ms_max`] bounds the time to detect a
+//!   crash. Between its own crashes, a member never lets old news override newer news, so a late
+//!   message cannot revive a member that it holds dead. A crash erases its view.
 //! - **Assumes.** Members are numbered from 0 to 999, and are not Byzantine. A disk keeps what it
 //!   acknowledged. Safety assumes nothing of the network or of time. Live members remain marked
 //!   alive only if answers arrive before the timers fire.

@@ -1,7 +1,7 @@
 //! # The causal store
 //!
-//! A fully replicated store, which every node reads and writes locally, and in which no effect is
-//! visible before its cause. A put creates an *update*. The node that made the update, its
+//! A fully replicated store, which every node reads and writes locally, and in which no node shows
+//! an effect before its cause. A put creates an *update*. The node that made the update, its
 //! *origin*, applies it at once, and broadcasts it with a vector clock that counts the updates that
 //! the origin had applied. A receiver *delivers* (applies) an update once it has delivered
 //! everything that the clock counts, and holds the update back until then. Concurrent updates may
@@ -16,9 +16,10 @@
 //!   2011 (causal+); Terry, Demers, Petersen, Spreitzer, Theimer, Welch, *Session Guarantees for
 //!   Weakly Consistent Replicated Data*, PDIS 1994; Bouajjani, Enea, Guerraoui, Hamza, *On
 //!   Verifying Causal Consistency*, POPL 2017.
-//! - **Guarantees.** No update is delivered twice, or before its causes. Nodes that have delivered
-//!   the same updates store the same values, and once faults end every update is delivered
-//!   everywhere. A client that carries its token gets the four session guarantees of Terry et al.
+//! - **Guarantees.** No node delivers an update twice, or before its causes. Nodes that have
+//!   delivered the same updates store the same values, and once faults end every update is
+//!   delivered everywhere. A client that carries its token gets the four session guarantees of
+//!   Terry et al.
 //! - **Assumes.** Disks keep what they acknowledged. Members crash and restart, and are not
 //!   Byzantine. Clients do not forge tokens. Nothing is assumed about the network or about time.
 //! - **Leaves out.** Changing the members: one unreachable member keeps every log from shrinking.

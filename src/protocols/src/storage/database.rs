@@ -22,10 +22,10 @@
 //!   Machines without Logs*, 2018, for agreement on one register by ballots alone; Kulkarni et al.,
 //!   *Logical Physical Clocks*, OPODIS 2014, for stamps; RIFL ([`crate::values::kv::Records`]) for
 //!   request ids.
-//! - **Guarantees.** If R + W > N, a read returns nothing older, by stamp, than any write that
-//!   returned before the read began. For strict quorums, that is proved of the specification
-//!   `models/specs/quorums.spec`. With agreement, every key is linearizable.
-//!   Deleted keys stay deleted, and replicas converge once faults end.
+//! - **Guarantees.** If quorums are strict and R + W > N, a read returns nothing older, by stamp,
+//!   than any write that returned before the read began. For fixed replicas, that is proved of the
+//!   specification `models/specs/quorums.spec`. With agreement, every key is linearizable.
+//!   Collecting a tombstone brings no old value back, and replicas converge once faults end.
 //! - **Assumes.** Nodes crash and restart, and their disks keep what they acknowledged. Nothing is
 //!   assumed about the network, the failure detector or clocks.
 //! - **Leaves out.** Ring changes, which [`crate::storage::rebalance`] adds; digest reads;

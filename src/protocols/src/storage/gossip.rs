@@ -17,9 +17,10 @@
 //!   deltas by origin and time; Golding, *Weak-Consistency Group Communication and Membership*,
 //!   1992, §5: summary vectors of times, and acknowledgement; Shapiro, Preguiça, Baquero, Zawirski,
 //!   *Conflict-free Replicated Data Types*, SSS 2011: strong eventual consistency.
-//! - **Guarantees.** Nodes that have received the same writes have the same state, and nothing that
-//!   was overwritten or deleted comes back. No client request waits. Once every node is up and
-//!   faults have ended, all nodes store the same values, and no tombstone is left.
+//! - **Guarantees.** Nodes that have received the same writes have the same state, and a node never
+//!   again holds a value that one of those writes overwrites or deletes. No client request waits.
+//!   Once every node is up and faults have ended, all nodes store the same values, and no tombstone
+//!   is left.
 //! - **Assumes.** The members are known, a [`Group`] of up to 1,000. They crash and restart, and
 //!   their disks keep what they acknowledged. Safety assumes nothing about the network or time.
 //! - **Leaves out.** Changing the members, and sessions: a client that moves between nodes may read

@@ -9,8 +9,9 @@
 //!   comparison, here with messages that carry all the data needed to answer them. The tree is a
 //!   prefix tree over hashed keys and so independent of history, like Merkle search trees (Auvolat
 //!   and Taïani, SRDS 2019).
-//! - **Guarantees.** No entry is ever replaced by an older one, so a deleted key does not return
-//!   unless it is written again. Once faults end, all replicas become equal.
+//! - **Guarantees.** No replica replaces an entry by one with a lower version, so a key that it
+//!   knows to be deleted does not return unless it is written again. Once faults end, all replicas
+//!   become equal.
 //! - **Assumes.** Disks keep what they acknowledged. The hash function is collision-resistant and
 //!   spreads keys evenly: more than [`BUCKET_MAX`] keys that hash to the same one of the 2^64
 //!   positions are not reconciled.

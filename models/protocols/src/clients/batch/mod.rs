@@ -226,7 +226,7 @@ fn buggy(bug: Bug, room: u32, scripts: Scripts) -> Model {
 pub fn protocol() -> Suite {
     Suite {
         name: "batch",
-        summary: "batching: each item is appended once, in order, and answered once",
+        summary: "batching: no item is appended twice, and each batcher's items keep their order",
         models: [models(), deployed::models()]
             .into_iter()
             .flatten()

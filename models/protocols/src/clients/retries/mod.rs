@@ -431,7 +431,7 @@ fn buggy(bug: Bug, setup: Setup, scripts: Scripts) -> Model {
 pub fn protocol() -> Suite {
     Suite {
         name: "retries",
-        summary: "exactly-once execution, and callers with retries, circuit breaker and bulkhead",
+        summary: "at-most-once execution, and callers with retries, circuit breaker and bulkhead",
         models: models(),
         bugs: [server_bugs(), caller_bugs(), weakened()]
             .into_iter()

@@ -101,7 +101,7 @@ pub fn protocol() -> Suite {
     ];
     Suite {
         name: "paxos_commit",
-        summary: "Paxos Commit: all or nothing, and no single crash blocks it",
+        summary: "Paxos Commit: nodes never disagree, and no single crash blocks them",
         models: [models(), permanent_partitions(), large_models()]
             .into_iter()
             .flatten()

@@ -413,7 +413,7 @@ fn crash_stop(name: &str) -> Model {
 pub fn protocol() -> Suite {
     Suite {
         name: "two_phase_commit",
-        summary: "two-phase commit: all or nothing, unless the coordinator stays down",
+        summary: "two-phase commit: nodes never disagree, but a dead coordinator blocks them",
         models: models(),
         bugs: [
             vote_bugs(),

@@ -327,7 +327,7 @@ fn permanent_partitions(name: &str, make: Make<'_, Lease>) -> Model {
 pub fn protocol() -> Suite {
     Suite {
         name: "lease",
-        summary: "leases and fencing: one holder while clocks are good, one writer always",
+        summary: "leases and fencing: one holder while clocks are good, always one per token",
         models: models(),
         bugs: [safety_bugs(), liveness_bugs(), weakened()]
             .into_iter()

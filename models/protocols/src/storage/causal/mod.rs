@@ -243,7 +243,7 @@ pub fn protocol() -> Suite {
     ];
     Suite {
         name: "causal",
-        summary: "the causal store: no effect is seen before its cause, and no node blocks another",
+        summary: "the causal store: no node applies a write before its causes, or blocks another",
         models: models.into_iter().flatten().collect(),
         bugs: bugs.into_iter().flatten().collect(),
         soundness_checks: soundness_checks(),

@@ -488,7 +488,7 @@ pub fn protocol() -> Suite {
     ];
     Suite {
         name: "rebalance",
-        summary: "ring changes: a node joins or leaves the database, and nothing is lost",
+        summary: "ring changes: a node joins or leaves the database, which keeps its guarantees",
         models: [
             models::models(),
             transactions::models(),
