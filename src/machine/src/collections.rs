@@ -53,7 +53,7 @@ mod erased;
 mod map;
 mod seq;
 #[cfg(test)]
-mod testing;
+pub(crate) mod testing;
 mod tree;
 
 pub use erased::Element;
@@ -296,6 +296,7 @@ mod tests {
     use alloc::string::{String, ToString};
     use alloc::vec::Vec;
     use core::cell::Cell;
+    use core::cmp::Ordering;
     use core::fmt::Debug;
     use core::ops::Range;
 
@@ -307,7 +308,8 @@ mod tests {
 
     use super::{Map, NodeSet, Seq};
     use crate::collections::testing::{
-        assert_bytes_as, assert_coherent, assert_json_as, cases, decode, fed,
+        Subject, Version, assert_bytes_as, assert_json_as, cases, compare_with_standard, decode,
+        fed,
     };
     use crate::{NodeId, Value};
 
@@ -520,66 +522,111 @@ mod tests {
     // NodeSet.
 
     /// Ids below 64, which a set can hold, and larger ones.
-    fn node() -> impl Strategy<Value = NodeId> {
-        let id =
-            prop_oneof![4 => 0_u64..64, 1 => 60_u64..70, 1 => any::<u64>(), 1 => Just(u64::MAX)];
-        id.prop_map(NodeId)
+    fn any_id() -> impl Strategy<Value = u64> {
+        prop_oneof![
+            2 => 0_u64..4,
+            2 => 0_u64..64,
+            2 => 62_u64..67,
+            1 => any::<u64>(),
+            1 => Just(u64::MAX),
+        ]
     }
 
     /// The nodes that a set can hold.
-    fn members(nodes: &[NodeId]) -> BTreeSet<NodeId> {
-        nodes.iter().copied().filter(|node| node.0 < 64).collect()
+    fn members(is_member: impl Fn(NodeId) -> bool) -> BTreeSet<NodeId> {
+        (0..64)
+            .map(NodeId)
+            .filter(|node| is_member(*node))
+            .collect()
     }
 
-    proptest! {
-        #![proptest_config(cases(1_000))]
+    #[derive(Clone, Debug)]
+    pub(crate) enum NodeSetOp {
+        Insert(NodeId),
+        Remove(NodeId),
+        Extend(Vec<NodeId>),
+        FromNode(NodeId),
+        FromRange(Range<u64>),
+    }
 
-        #[test]
-        fn a_node_set_is_a_set_of_ids_below_64(ops in vec((any::<bool>(), node()), 0..60)) {
-            let mut set = NodeSet::EMPTY;
-            let mut model = BTreeSet::new();
-            for (insert, node) in ops {
-                if insert {
-                    prop_assert_eq!(set.insert(node), node.0 < 64 && model.insert(node));
-                } else {
-                    prop_assert_eq!(set.remove(node), model.remove(&node));
+    impl Subject for NodeSet {
+        type Standard = BTreeSet<NodeId>;
+        type Op = NodeSetOp;
+
+        fn any_op(size: usize) -> BoxedStrategy<NodeSetOp> {
+            let node = || any_id().prop_map(NodeId);
+            prop_oneof![
+                4 => node().prop_map(NodeSetOp::Insert),
+                4 => node().prop_map(NodeSetOp::Remove),
+                2 => vec(node(), 0..size).prop_map(NodeSetOp::Extend),
+                1 => node().prop_map(NodeSetOp::FromNode),
+                1 => (any_id(), any_id()).prop_map(|(start, end)| NodeSetOp::FromRange(start..end)),
+            ]
+            .boxed()
+        }
+
+        fn fill(len: usize) -> Vec<NodeSetOp> {
+            vec![NodeSetOp::FromRange(0..len as u64)]
+        }
+
+        fn run(&mut self, standard: &mut BTreeSet<NodeId>, op: &NodeSetOp) -> usize {
+            match op {
+                NodeSetOp::Insert(node) => {
+                    assert_eq!(self.insert(*node), node.0 < 64 && standard.insert(*node));
                 }
-                prop_assert_eq!(set.contains(node), model.contains(&node));
-                prop_assert_eq!(set.len(), model.len());
-                prop_assert_eq!(set.iter().len(), model.len());
-                prop_assert_eq!(set.is_empty(), model.is_empty());
-                prop_assert!(set.into_iter().eq(model.iter().copied()));
+                NodeSetOp::Remove(node) => assert_eq!(self.remove(*node), standard.remove(node)),
+                NodeSetOp::Extend(nodes) => {
+                    self.extend(nodes.iter().copied());
+                    standard.extend(members(|member| nodes.contains(&member)));
+                }
+                NodeSetOp::FromNode(node) => {
+                    *self = Self::from(*node);
+                    *standard = members(|member| member == *node);
+                }
+                NodeSetOp::FromRange(ids) => {
+                    *self = Self::from(ids.clone());
+                    *standard = members(|member| ids.contains(&member.0));
+                }
             }
-            prop_assert_eq!(set, model.into_iter().collect());
+            1
         }
 
-        #[test]
-        fn node_sets_combine_as_btree_sets_do(
-            left in vec(node(), 0..40),
-            right in vec(node(), 0..40),
-        ) {
-            let set = |nodes: &[NodeId]| nodes.iter().copied().collect::<NodeSet>();
-            let ours = set(&left);
-            let theirs = set(&right);
-            let left = members(&left);
-            let right = members(&right);
-            prop_assert!(ours.iter().eq(left.iter().copied()));
-            prop_assert!(ours.union(theirs).iter().eq(left.union(&right).copied()));
-            prop_assert!(ours.intersection(theirs).iter().eq(left.intersection(&right).copied()));
-            prop_assert!(ours.difference(theirs).iter().eq(left.difference(&right).copied()));
-            prop_assert_eq!(ours.is_subset(theirs), left.is_subset(&right));
-            prop_assert!(ours.intersection(theirs).is_subset(theirs));
-            prop_assert_eq!(ours.is_disjoint(theirs), left.is_disjoint(&right));
-            prop_assert_eq!(ours == theirs, left == right);
-            let word = left.iter().fold(0, |word, node| word | 1_u64 << node.0);
+        fn assert_reads(&self, standard: &BTreeSet<NodeId>) {
+            assert_eq!(self.len(), standard.len());
+            assert_eq!(self.iter().len(), standard.len());
+            assert_eq!(self.is_empty(), standard.is_empty());
+            assert!(self.into_iter().eq(standard.iter().copied()));
+            for node in (0..70).map(NodeId) {
+                assert_eq!(self.contains(node), standard.contains(&node));
+            }
+            let word = standard.iter().map(|node| 1_u64 << node.0).sum::<u64>();
             // A word on the wire, and a list where people read it.
-            assert_bytes_as(&ours, &word);
-            assert_json_as(&ours, &left);
-            assert_coherent(&ours, &theirs);
-            let text: Vec<String> = left.iter().map(NodeId::to_string).collect();
-            let expected = format!("{{{0}}} {{{0}}}", text.join(", "));
-            prop_assert_eq!(format!("{ours:?} {ours}"), expected);
+            assert_bytes_as(self, &word);
+            assert_json_as(self, standard);
+            let names: Vec<String> = standard.iter().map(NodeId::to_string).collect();
+            let expected = format!("{{{0}}} {{{0}}}", names.join(", "));
+            assert_eq!(format!("{self:?} {self}"), expected);
         }
+
+        fn assert_pair(one: &Version<Self>, other: &Version<Self>) {
+            let (left, right) = (&one.standard, &other.standard);
+            let (one, other) = (one.ours, other.ours);
+            assert!(one.union(other).iter().eq(left | right));
+            assert!(one.intersection(other).iter().eq(left & right));
+            assert!(one.difference(other).iter().eq(left - right));
+            assert_eq!(one.is_subset(other), left.is_subset(right));
+            assert_eq!(one.is_disjoint(other), left.is_disjoint(right));
+        }
+
+        /// Sets are ordered as their masks are, so the greatest id counts most.
+        fn order(one: &BTreeSet<NodeId>, other: &BTreeSet<NodeId>) -> Ordering {
+            one.iter().rev().cmp(other.iter().rev())
+        }
+    }
+
+    #[test]
+    fn a_node_set_and_its_journal_agree_with_a_btree_set_of_ids_below_64() {
+        compare_with_standard::<NodeSet>(&[(0..6, 200), (60..68, 200)]);
     }
 
     #[test]

@@ -114,12 +114,13 @@ impl<'de, T: Deserialize<'de>> Deserialize<'de> for OldValue<T> {
 mod tests {
     use alloc::boxed::Box;
     use alloc::collections::BTreeMap;
+    use alloc::vec::Vec;
     use core::time::Duration;
 
-    use proptest::collection::vec;
+    use proptest::option;
     use proptest::prelude::*;
 
-    use crate::encoding::{decode, encode};
+    use crate::collections::testing::{Subject, compare_with_standard, replay};
     use crate::{Durable, Map, Seq, Value, state};
 
     type Table = Map<u32, Option<u8>>;
@@ -128,99 +129,165 @@ mod tests {
         #[derive(Default)]
         struct Disk {
             term: u8,
-            /// A macro cannot see through an alias.
-            #[serde(default, skip_serializing_if = "Map::is_empty")]
-            table: Table,
             inner: Inner,
-            plain: BTreeMap<u32, u8>,
+            role: Role,
+            plain: BTreeMap<u8, u8>,
             /// This type knows nothing of quorate.
             foreign: Duration,
             previous: Option<Box<Self>>,
+            /// A macro cannot see through an alias.
+            #[serde(default, skip_serializing_if = "Map::is_empty")]
+            table: Table,
         }
 
         #[derive(Default)]
         struct Inner { r#type: bool, log: Log }
 
         #[derive(Default)]
-        struct Log(Seq<u8>);
+        struct Log(Seq<u64>);
+
+        #[derive(Default)]
+        enum Role { #[default] Follower, Leader { pending: Seq<u64> } }
     }
 
-    /// Each edit gets a number from 0 to 255.
-    const EDITS: [fn(&mut Disk, u8); 14] = [
-        |disk, n| disk.term = n,
-        |disk, n| _ = disk.table.insert(n.into(), Some(disk.term)),
-        |disk, n| _ = disk.table.insert(n.into(), None),
-        |disk, n| _ = disk.table.remove(&n.into()),
-        |disk, n| disk.inner.log.0.push(n % 2),
-        |disk, _| _ = disk.inner.log.0.pop_front(),
-        |disk, _| _ = disk.inner.log.0.pop_back(),
-        |disk, _| disk.inner.r#type ^= true,
-        |disk, n| disk.foreign = Duration::from_secs(n.into()),
-        // These may change many elements at once.
-        |disk, n| _ = disk.plain.insert(n.into(), n),
-        |disk, n| disk.inner.log.0.truncate(n.into()),
-        |disk, n| disk.inner.log.0.retain(|entry| *entry == n % 2),
-        |disk, n| disk.table.retain(|key, _| key % 256 < n.into()),
-        |disk, n| {
-            disk.table
-                .extend((0..n).map(|key| (u32::from(key) * 7, None)));
-        },
+    state! {
+        #[derive(Default)]
+        struct StandardDisk {
+            term: u8,
+            inner: StandardInner,
+            role: StandardRole,
+            plain: BTreeMap<u8, u8>,
+            foreign: Duration,
+            previous: Option<Box<Self>>,
+            #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+            table: BTreeMap<u32, Option<u8>>,
+        }
+
+        /// The `repr` has this struct written whole, which `Inner` must be able to read.
+        #[derive(Default)]
+        #[repr(C)]
+        struct StandardInner { r#type: bool, log: Vec<u64> }
+
+        #[derive(Default)]
+        enum StandardRole { #[default] Follower, Leader { pending: Vec<u64> } }
+    }
+
+    #[derive(Clone, Debug)]
+    enum DiskOp {
+        Term(u8),
+        Type(bool),
+        Log(<Seq<u64> as Subject>::Op),
+        /// An operation on the sequence of a leader, or `None` to become a follower.
+        Role(Option<<Seq<u64> as Subject>::Op>),
+        Plain(u8),
+        Foreign(u64),
+        /// Keeps a copy of the state inside it, or drops that copy.
+        Previous(bool),
+        Table(<Table as Subject>::Op),
+    }
+
+    impl Subject for Disk {
+        type Standard = StandardDisk;
+        type Op = DiskOp;
+
+        fn any_op(size: usize) -> BoxedStrategy<DiskOp> {
+            prop_oneof![
+                1 => (0..3_u8).prop_map(DiskOp::Term),
+                1 => any::<bool>().prop_map(DiskOp::Type),
+                5 => Seq::any_op(size).prop_map(DiskOp::Log),
+                2 => option::weighted(0.8, Seq::any_op(size)).prop_map(DiskOp::Role),
+                1 => (0..3_u8).prop_map(DiskOp::Plain),
+                1 => (0..3_u64).prop_map(DiskOp::Foreign),
+                1 => any::<bool>().prop_map(DiskOp::Previous),
+                5 => Table::any_op(size).prop_map(DiskOp::Table),
+            ]
+            .boxed()
+        }
+
+        fn fill(len: usize) -> Vec<DiskOp> {
+            let log = Seq::fill(len).into_iter().map(DiskOp::Log);
+            let table = Table::fill(len).into_iter().map(DiskOp::Table);
+            log.chain(table).collect()
+        }
+
+        fn run(&mut self, standard: &mut StandardDisk, op: &DiskOp) -> usize {
+            match op {
+                DiskOp::Log(op) => return self.inner.log.0.run(&mut standard.inner.log, op),
+                DiskOp::Table(op) => return self.table.run(&mut standard.table, op),
+                DiskOp::Term(term) => (self.term, standard.term) = (*term, *term),
+                DiskOp::Type(flag) => (self.inner.r#type, standard.inner.r#type) = (*flag, *flag),
+                DiskOp::Role(None) => (self.role, standard.role) = Default::default(),
+                DiskOp::Role(Some(op)) => {
+                    if let (Role::Leader { pending }, StandardRole::Leader { pending: expected }) =
+                        (&mut self.role, &mut standard.role)
+                    {
+                        pending.run(expected, op);
+                    } else {
+                        let pending = self.inner.log.0.clone();
+                        self.role = Role::Leader { pending };
+                        let pending = standard.inner.log.clone();
+                        standard.role = StandardRole::Leader { pending };
+                    }
+                }
+                DiskOp::Plain(key) => {
+                    self.plain.insert(*key, self.term);
+                    standard.plain.insert(*key, standard.term);
+                }
+                DiskOp::Foreign(seconds) => {
+                    self.foreign = Duration::from_secs(*seconds);
+                    standard.foreign = Duration::from_secs(*seconds);
+                }
+                DiskOp::Previous(is_kept) => {
+                    self.previous = is_kept.then(|| Box::new(self.clone()));
+                    standard.previous = is_kept.then(|| Box::new(standard.clone()));
+                }
+            }
+            1
+        }
+    }
+
+    #[test]
+    fn a_derived_journal_restores_what_standard_collections_hold() {
+        compare_with_standard::<Disk>(&[(0..4, 150), (14..20, 100), (62..140, 20)]);
+    }
+
+    const SMALL_EDITS: [fn(&mut Disk); 9] = [
+        |disk| disk.term = 5,
+        |disk| _ = disk.table.insert(5, Some(0)),
+        |disk| _ = disk.table.insert(5, None),
+        |disk| _ = disk.table.remove(&5),
+        |disk| disk.inner.log.0.push(1),
+        |disk| _ = disk.inner.log.0.pop_front(),
+        |disk| _ = disk.inner.log.0.pop_back(),
+        |disk| disk.inner.r#type = true,
+        |disk| disk.foreign = Duration::from_secs(5),
     ];
-    const SMALL_EDIT_COUNT: usize = 9;
 
     fn filled(size: u32) -> Disk {
         let mut disk = Disk::default();
         for key in 0..size {
             disk.table.insert(key, Some(1));
-            disk.inner.log.0.push(u8::from(key % 3 == 0));
+            disk.inner.log.0.push(u64::from(key % 3 == 0));
         }
         disk
     }
 
     /// Requires that the stored changes turn `old` into `new`, and returns their length in bytes.
-    fn replay<D: Durable>(old: &D, new: &D) -> usize {
+    fn stored_len<D: Durable>(old: &D, new: &D) -> usize {
         let mut restored = old.clone();
-        let mut length = 0;
-        for change in new.changes_since(old) {
-            let bytes = encode(&change).unwrap();
-            length += bytes.len();
-            restored.apply(decode(&bytes).unwrap());
-        }
+        let records = replay(new, old, &mut restored);
         assert!(restored == *new);
-        length
-    }
-
-    proptest! {
-        #[test]
-        fn the_changes_restore_any_later_state(
-            size in prop_oneof![4 => 0..20_u32, 4 => 60..200_u32, 1 => 2_000..5_000_u32],
-            steps in vec(vec((0..EDITS.len(), any::<u8>()), 0..6), 1..8),
-        ) {
-            let first = filled(size);
-            let mut disk = first.clone();
-            for step in steps {
-                let before = disk.clone();
-                for (edit, number) in step {
-                    EDITS[edit](&mut disk, number);
-                }
-                replay(&before, &disk);
-            }
-            replay(&first, &disk);
-            replay(&Disk::default(), &disk);
-            // A decoded copy shares no memory with the original.
-            let copy: Disk = decode(&encode(&disk).unwrap()).unwrap();
-            prop_assert_eq!(replay(&copy, &disk), 0);
-        }
+        records.concat().len()
     }
 
     #[test]
     fn a_small_edit_writes_a_few_bytes_whatever_the_state_holds() {
         for size in [10, 1_000, 100_000] {
             let old = filled(size);
-            for (index, edit) in EDITS[..SMALL_EDIT_COUNT].iter().enumerate() {
+            for (index, edit) in SMALL_EDITS.iter().enumerate() {
                 let mut new = old.clone();
-                edit(&mut new, 5);
-                let length = replay(&old, &new);
+                edit(&mut new);
+                let length = stored_len(&old, &new);
                 assert!(
                     (1..50).contains(&length),
                     "edit {index} of {size}: {length} bytes"
@@ -262,7 +329,7 @@ mod tests {
             #[derive(Default)]
             struct Account { #[serde(with = "AsNumber")] balance: Cents }
         }
-        replay(&Account::default(), &Account { balance: Cents(3) });
+        stored_len(&Account::default(), &Account { balance: Cents(3) });
     }
 
     #[test]

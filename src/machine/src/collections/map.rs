@@ -600,217 +600,288 @@ impl<K: Element + Ord, V: Element> DoubleEndedIterator for MapIter<'_, K, V> {
 
 #[cfg(test)]
 mod tests {
-    use alloc::collections::{BTreeMap, VecDeque};
-    use alloc::string::String;
+    use alloc::collections::BTreeMap;
+    use alloc::string::{String, ToString};
     use alloc::vec::Vec;
     use core::ops::{Bound, RangeBounds};
 
     use proptest::collection::vec;
     use proptest::prelude::*;
 
-    use super::Map;
+    use super::{Entries, FEW, Map};
+    use crate::Durable;
     use crate::collections::testing::{
-        Move, assert_coherent, assert_encoded_as, cases, decode, fed, moves, versions,
+        Place, Subject, Version, assert_coherent, assert_encoded_as, assert_same_items, batch_len,
+        cases, compare_with_standard, decode,
     };
 
+    /// An `Option`, because a journal must not take the value `None` for a removal.
+    type Slot = Option<u8>;
+    type Standard = BTreeMap<u32, Slot>;
+
+    /// There are few values, so that one is often replaced by an equal one.
+    fn slot(number: u8) -> Slot {
+        (number % 3).checked_sub(1)
+    }
+
+    /// The key of the entry at `place`, or a neighbour of that key.
+    #[derive(Clone, Copy, Debug)]
+    pub(crate) struct Key {
+        place: Place,
+        offset: i32,
+    }
+
+    impl Key {
+        fn any() -> impl Strategy<Value = Self> {
+            let offset = prop_oneof![Just(0), -1..=1];
+            (Place::any(), offset).prop_map(|(place, offset)| Self { place, offset })
+        }
+
+        fn within(self, map: &Standard) -> u32 {
+            let key = match map.keys().nth(self.place.within(map.len())) {
+                Some(key) => *key,
+                None => map.keys().next_back().map_or(100, |last| last + 2),
+            };
+            key.saturating_add_signed(self.offset)
+        }
+    }
+
+    /// Entries whose keys are `stride` apart. With a stride of 0, one key repeats.
+    #[derive(Clone, Copy, Debug)]
+    pub(crate) struct Batch {
+        first: Key,
+        stride: u32,
+        len: usize,
+    }
+
+    impl Batch {
+        fn any(size: usize) -> impl Strategy<Value = Self> {
+            let parts = (Key::any(), 0..4_u32, batch_len(size));
+            parts.prop_map(|(first, stride, len)| Self { first, stride, len })
+        }
+
+        fn within(self, map: &Standard) -> impl Iterator<Item = (u32, Slot)> + Clone + use<> {
+            let first = self.first.within(map);
+            let keys = (0..).map(move |index| first + index * self.stride);
+            keys.zip((0..3).cycle().map(slot)).take(self.len)
+        }
+    }
+
     #[derive(Clone, Debug)]
-    enum MapOp {
-        Insert(u16, u8),
-        Remove(u16),
-        Update(u16, u8),
-        Enter(u16, u8),
-        Retain(u16),
-        Extend(Vec<(u16, u8)>),
-        MergeLeft(Vec<(u16, u8)>),
-        MergeWith(Vec<(u16, u8)>),
+    pub(crate) enum MapOp {
+        Insert(Key, Slot),
+        Remove(Key),
+        GetMut(Key, Slot),
+        EntryOrInsertWith(Key, Slot),
+        EntryOrDefault(Key, Slot),
+        RetainAllBut(Bounds, Option<Slot>),
+        Clear,
+        Extend(Batch),
+        MergeLeft(Batch),
+        MergeWith(Batch),
+        Range(Bounds, u8),
     }
 
-    /// Operations on maps of up to `keys` keys.
-    fn map_ops(keys: u16) -> impl Strategy<Value = Vec<Move<MapOp>>> {
-        let entries = || vec((0..keys, any::<u8>()), 0..=usize::from(keys / 2));
-        let entry = || (0..keys, any::<u8>());
-        let op = prop_oneof![
-            6 => entry().prop_map(|(key, value)| MapOp::Insert(key, value)),
-            6 => (0..keys).prop_map(MapOp::Remove),
-            2 => entry().prop_map(|(key, value)| MapOp::Update(key, value)),
-            2 => entry().prop_map(|(key, value)| MapOp::Enter(key, value)),
-            1 => (1_u16..9).prop_map(MapOp::Retain),
-            1 => entries().prop_map(MapOp::Extend),
-            1 => entries().prop_map(MapOp::MergeLeft),
-            1 => entries().prop_map(MapOp::MergeWith),
-        ];
-        moves(op)
+    type Bounds = [Bound<Key>; 2];
+
+    /// The end may be before the start.
+    fn any_bounds() -> impl Strategy<Value = Bounds> {
+        proptest::array::uniform2(prop_oneof![
+            2 => Key::any().prop_map(Bound::Included),
+            2 => Key::any().prop_map(Bound::Excluded),
+            1 => Just(Bound::Unbounded),
+        ])
     }
 
-    type Model = BTreeMap<u16, u8>;
+    fn range_within(bounds: Bounds, map: &Standard) -> (Bound<u32>, Bound<u32>) {
+        bounds.map(|bound| bound.map(|key| key.within(map))).into()
+    }
 
-    fn apply_to_map(op: &MapOp, map: &mut Map<u16, u8>, model: &mut Model) {
-        let collect = |entries: &[(u16, u8)]| -> (Map<u16, u8>, Model) {
-            (
-                entries.iter().copied().collect(),
-                entries.iter().copied().collect(),
-            )
-        };
-        match op {
-            MapOp::Insert(key, value) => {
-                assert_eq!(map.insert(*key, *value), model.insert(*key, *value));
-            }
-            MapOp::Remove(key) => assert_eq!(map.remove(key), model.remove(key)),
-            MapOp::Update(key, value) => {
-                assert_eq!(map.get_mut(key).copied(), model.get_mut(key).copied());
-                if let Some(slot) = map.get_mut(key) {
-                    *slot = *value;
+    /// Gives another result if the arguments are swapped, and sometimes one that neither has.
+    fn combine(ours: Slot, theirs: Slot) -> Slot {
+        slot(ours.map_or(0, |ours| ours + 1) + theirs.map_or(0, |theirs| 2 * theirs + 2))
+    }
+
+    impl Subject for Map<u32, Slot> {
+        type Standard = Standard;
+        type Op = MapOp;
+
+        fn any_op(size: usize) -> BoxedStrategy<MapOp> {
+            let value = || (0..3_u8).prop_map(slot);
+            let entry = || (Key::any(), value());
+            prop_oneof![
+                8 => entry().prop_map(|(key, value)| MapOp::Insert(key, value)),
+                12 => Key::any().prop_map(MapOp::Remove),
+                3 => entry().prop_map(|(key, value)| MapOp::GetMut(key, value)),
+                2 => entry().prop_map(|(key, value)| MapOp::EntryOrInsertWith(key, value)),
+                2 => entry().prop_map(|(key, value)| MapOp::EntryOrDefault(key, value)),
+                4 => (any_bounds(), proptest::option::of(value()))
+                    .prop_map(|(bounds, value)| MapOp::RetainAllBut(bounds, value)),
+                1 => Just(MapOp::Clear),
+                2 => Batch::any(size).prop_map(MapOp::Extend),
+                2 => Batch::any(size).prop_map(MapOp::MergeLeft),
+                2 => Batch::any(size).prop_map(MapOp::MergeWith),
+                8 => (any_bounds(), any::<u8>())
+                    .prop_map(|(bounds, turns)| MapOp::Range(bounds, turns)),
+            ]
+            .boxed()
+        }
+
+        fn fill(len: usize) -> Vec<MapOp> {
+            let place = Place::FromStart(0);
+            let first = Key { place, offset: 0 };
+            let stride = 3;
+            vec![MapOp::Extend(Batch { first, stride, len })]
+        }
+
+        fn run(&mut self, standard: &mut Standard, op: &MapOp) -> usize {
+            let old_len = standard.len();
+            match *op {
+                MapOp::Insert(key, value) => {
+                    let key = key.within(standard);
+                    assert_eq!(self.insert(key, value), standard.insert(key, value));
+                    1
                 }
-                if let Some(slot) = model.get_mut(key) {
-                    *slot = *value;
+                MapOp::Remove(key) => {
+                    let key = key.within(standard);
+                    assert_eq!(self.remove(&key), standard.remove(&key));
+                    1
+                }
+                MapOp::GetMut(key, value) => {
+                    let key = key.within(standard);
+                    let write = |slot| core::mem::replace(slot, value);
+                    let expected = standard.get_mut(&key).map(write);
+                    assert_eq!(self.get_mut(&key).map(write), expected);
+                    1
+                }
+                MapOp::EntryOrInsertWith(key, value) => {
+                    let key = key.within(standard);
+                    let is_absent = !standard.contains_key(&key);
+                    let ours = self.entry_or_insert_with(key, || {
+                        assert!(is_absent);
+                        value
+                    });
+                    assert_eq!(ours, standard.entry(key).or_insert(value));
+                    1
+                }
+                MapOp::EntryOrDefault(key, value) => {
+                    let key = key.within(standard);
+                    let write = |slot| core::mem::replace(slot, value);
+                    let expected = write(standard.entry(key).or_default());
+                    assert_eq!(write(self.entry_or_default(key)), expected);
+                    1
+                }
+                MapOp::RetainAllBut(bounds, spared) => {
+                    let range = range_within(bounds, standard);
+                    let keep = |key: u32, value| !range.contains(&key) || spared == Some(value);
+                    self.retain(|key, value| keep(*key, *value));
+                    standard.retain(|key, value| keep(*key, *value));
+                    old_len - standard.len()
+                }
+                MapOp::Clear => {
+                    self.clear();
+                    standard.clear();
+                    old_len
+                }
+                MapOp::Extend(batch) => {
+                    self.extend(batch.within(standard));
+                    standard.extend(batch.within(standard));
+                    batch.len
+                }
+                MapOp::MergeLeft(batch) => {
+                    self.merge_left(&batch.within(standard).collect());
+                    for (key, value) in batch.within(standard).collect::<Standard>() {
+                        standard.entry(key).or_insert(value);
+                    }
+                    batch.len
+                }
+                MapOp::MergeWith(batch) => {
+                    let other = batch.within(standard).collect();
+                    self.merge_with(&other, |ours, theirs| combine(*ours, *theirs));
+                    for (key, theirs) in batch.within(standard).collect::<Standard>() {
+                        let merge = |ours: &mut Slot| *ours = combine(*ours, theirs);
+                        standard.entry(key).and_modify(merge).or_insert(theirs);
+                    }
+                    batch.len
+                }
+                MapOp::Range(bounds, turns) => {
+                    let range = range_within(bounds, standard);
+                    let expected = standard.iter().filter(|(key, _)| range.contains(key));
+                    assert_same_items(self.range(range), expected, turns);
+                    0
                 }
             }
-            MapOp::Enter(key, value) => {
-                let ours = map.entry_or_insert_with(*key, || *value);
-                let theirs = model.entry(*key).or_insert_with(|| *value);
-                assert_eq!(ours, theirs);
-                *ours = ours.wrapping_add(1);
-                *theirs = theirs.wrapping_add(1);
-            }
-            MapOp::Retain(one_in) => {
-                map.retain(|key, value| (key + u16::from(*value)) % one_in != 0);
-                model.retain(|key, value| (*key + u16::from(*value)) % one_in != 0);
-            }
-            MapOp::Extend(entries) => {
-                map.extend(entries.iter().copied());
-                model.extend(entries.iter().copied());
-            }
-            MapOp::MergeLeft(entries) => {
-                let (theirs, others) = collect(entries);
-                map.merge_left(&theirs);
-                for (key, value) in others {
-                    model.entry(key).or_insert(value);
+        }
+
+        fn assert_reads(&self, standard: &Standard) {
+            assert_eq!(self.len(), standard.len());
+            assert_eq!(self.is_empty(), standard.is_empty());
+            assert_eq!(matches!(self.0, Entries::Few(_)), standard.len() <= FEW);
+            assert_eq!(self.first(), standard.first_key_value());
+            assert_eq!(self.last(), standard.last_key_value());
+            // A sample, since a lookup in a tree is slow.
+            let keys = standard.keys().step_by(1 + standard.len() / 32);
+            for key in keys.flat_map(|key| [*key, key + 1]).chain([0, u32::MAX]) {
+                assert_eq!(self.get(&key), standard.get(&key));
+                assert_eq!(self.contains_key(&key), standard.contains_key(&key));
+                for bound in [Bound::Included(key), Bound::Excluded(key)] {
+                    let (above, below) = ((bound, Bound::Unbounded), (Bound::Unbounded, bound));
+                    assert_eq!(self.range(above).next(), standard.range(above).next());
+                    assert_eq!(
+                        self.range(below).next_back(),
+                        standard.range(below).next_back()
+                    );
                 }
             }
-            MapOp::MergeWith(entries) => {
-                let (theirs, others) = collect(entries);
-                map.merge_with(&theirs, |ours, theirs| *ours.max(theirs));
-                for (key, value) in others {
-                    let slot = model.entry(key).or_insert(value);
-                    *slot = value.max(*slot);
-                }
+            assert_same_items(self.keys(), standard.keys(), u8::MAX);
+            assert_same_items(self.values(), standard.values(), 0b1);
+            assert_eq!(format!("{self:?}"), format!("{standard:?}"));
+            assert_encoded_as(self, standard);
+        }
+
+        fn assert_pair(new: &Version<Self>, old: &Version<Self>) {
+            let mut expected: BTreeMap<_, _> = old.standard.keys().map(|key| (key, None)).collect();
+            expected.extend(new.standard.iter().map(|(key, value)| (key, Some(value))));
+            expected.retain(|key, value| old.standard.get(key) != *value);
+            let expected = || expected.iter().map(|(key, value)| (*key, *value));
+
+            let mut differences: Vec<_> = new.ours.differences(&old.ours).collect();
+            differences.sort_unstable();
+            assert_eq!(differences, expected().collect::<Vec<_>>());
+            assert_eq!(new.ours.changes_since(&old.ours).len(), differences.len());
+            let changed = expected().filter_map(|(key, value)| Some((key, value?)));
+            assert!(new.ours.changed_since(&old.ours).eq(changed));
+            let removed = expected().filter_map(|(key, value)| value.is_none().then_some(key));
+            assert!(new.ours.removed_since(&old.ours).eq(removed));
+        }
+    }
+
+    /// A map becomes a tree after `FEW` entries. The tree gains a level after 64 entries, and
+    /// another at about 2,100.
+    #[test]
+    fn a_map_and_its_journal_agree_with_a_btree_map() {
+        compare_with_standard::<Map<u32, Slot>>(&[
+            (0..4, 150),
+            (FEW - 1..FEW + 4, 250),
+            (62..68, 40),
+            (100..300, 15),
+            (2_200..2_500, 3),
+        ]);
+    }
+
+    #[test]
+    fn a_key_is_found_by_its_borrowed_form() {
+        for len in [FEW, 100] {
+            let map: Map<String, usize> = (0..len).map(|key| (key.to_string(), key)).collect();
+            for key in 0..=len {
+                let expected = (key < len).then_some(&key);
+                assert_eq!(map.get(key.to_string().as_str()), expected);
             }
         }
-    }
-
-    fn assert_map_is(map: &Map<u16, u8>, model: &Model, keys: u16) {
-        assert_eq!(map.len(), model.len());
-        assert_eq!(map.is_empty(), model.is_empty());
-        assert!(map.iter().eq(model));
-        assert!(map.iter().rev().eq(model.iter().rev()));
-        assert!(map.keys().eq(model.keys()) && map.keys().rev().eq(model.keys().rev()));
-        assert!(map.values().eq(model.values()) && map.values().rev().eq(model.values().rev()));
-        assert_eq!(map.first(), model.first_key_value());
-        assert_eq!(map.last(), model.last_key_value());
-        for key in 0..=keys {
-            assert_eq!(map.get(&key), model.get(&key));
-            assert_eq!(map.contains_key(&key), model.contains_key(&key));
-        }
-        let mut ours = map.iter();
-        let mut theirs = model.iter();
-        while let Some(front) = ours.next() {
-            assert_eq!(
-                (Some(front), ours.next_back()),
-                (theirs.next(), theirs.next_back())
-            );
-        }
-        assert_eq!(format!("{map:?}"), format!("{model:?}"));
-        assert_encoded_as(map, model);
-        assert_independent_of_history(map, model, keys);
-    }
-
-    /// Builds the same content in other orders and with removals, and checks that there is no
-    /// difference.
-    fn assert_independent_of_history(map: &Map<u16, u8>, model: &Model, keys: u16) {
-        let entries = || model.iter().map(|(key, value)| (*key, *value));
-        let forwards: Map<u16, u8> = entries().collect();
-        let backwards: Map<u16, u8> = entries().rev().collect();
-        let mut detour: Map<u16, u8> = (0..keys + 20).map(|key| (key, 0)).collect();
-        detour.extend(entries());
-        for key in (0..keys + 20).filter(|key| !model.contains_key(key)) {
-            detour.remove(&key);
-        }
-        for other in [forwards, backwards, detour] {
-            assert_eq!(&other, map);
-            assert_coherent(&other, map);
-        }
-    }
-
-    /// Checks the entries that differ between two versions of a map.
-    fn assert_changes_are_those_of(newer: &(Map<u16, u8>, Model), older: &(Map<u16, u8>, Model)) {
-        let changed = newer
-            .1
-            .iter()
-            .filter(|(key, value)| older.1.get(key) != Some(value));
-        assert!(newer.0.changed_since(&older.0).eq(changed));
-        let removed = older.1.keys().filter(|key| !newer.1.contains_key(key));
-        assert!(newer.0.removed_since(&older.0).eq(removed));
-    }
-
-    fn run_map(moves: &[Move<MapOp>], keys: u16) {
-        let versions = versions(moves, apply_to_map);
-        for (map, model) in &versions {
-            assert_map_is(map, model, keys);
-        }
-        for pair in versions.windows(2) {
-            assert_eq!(pair[0].0.cmp(&pair[1].0), pair[0].1.cmp(&pair[1].1));
-            assert_coherent(&pair[0].0, &pair[1].0);
-            assert_changes_are_those_of(&pair[0], &pair[1]);
-            assert_changes_are_those_of(&pair[1], &pair[0]);
-        }
-    }
-
-    fn bound(keys: u16) -> impl Strategy<Value = Bound<u16>> {
-        prop_oneof![
-            (0..keys).prop_map(Bound::Included),
-            (0..keys).prop_map(Bound::Excluded),
-            Just(Bound::Unbounded),
-        ]
     }
 
     proptest! {
         #![proptest_config(cases(300))]
-
-        #[test]
-        fn a_map_is_a_btree_map_while_it_is_a_vector(ops in map_ops(12)) {
-            run_map(&ops, 12);
-        }
-
-        #[test]
-        fn a_map_is_a_btree_map_across_the_limit_of_its_vector(ops in map_ops(28)) {
-            run_map(&ops, 28);
-        }
-
-        #[test]
-        fn a_map_is_a_btree_map_about_the_size_of_a_node(ops in map_ops(140)) {
-            run_map(&ops, 140);
-        }
-
-        #[test]
-        fn a_range_yields_the_keys_within_its_bounds_from_both_ends(
-            (size, start, end) in prop_oneof![0_u16..40, 60_u16..400, 2_000_u16..9_000]
-                .prop_flat_map(|size| (Just(size), bound(2 * size + 2), bound(2 * size + 2))),
-            turns in vec(any::<bool>(), 1..9),
-        ) {
-            let map: Map<u16, ()> = (0..size).map(|key| (2 * key + 1, ())).collect();
-            let mut expected: VecDeque<u16> = map.keys().copied().collect();
-            expected.retain(|key| (start, end).contains(key));
-            let mut range = map.range((start, end)).map(|(key, ())| *key);
-            for turn in turns.iter().cycle() {
-                let next = if *turn { range.next() } else { range.next_back() };
-                let due = if *turn { expected.pop_front() } else { expected.pop_back() };
-                prop_assert_eq!(next, due);
-                if next.is_none() {
-                    break;
-                }
-            }
-            prop_assert_eq!((range.next(), range.next_back(), range.next()), (None, None, None));
-        }
 
         #[test]
         fn maps_that_differ_hash_prefix_free(
@@ -847,31 +918,6 @@ mod tests {
             let expected: BTreeMap<u8, u8> = entries.iter().copied().collect();
             let expected = (expected.len() == entries.len()).then(|| Map::from_iter(expected));
             prop_assert_eq!(serde_json::from_str::<Map<u8, u8>>(&text).ok(), expected);
-        }
-    }
-
-    proptest! {
-        #![proptest_config(cases(12))]
-
-        #[test]
-        fn a_map_is_a_btree_map_when_its_tree_has_several_levels(ops in map_ops(9_000)) {
-            run_map(&ops, 9_000);
-        }
-    }
-
-    #[test]
-    fn a_map_hashes_by_content_alone() {
-        let direct: Map<u64, u64> = (0..16).map(|key| (key, key)).collect();
-        let mut shrunk: Map<u64, u64> = (0..99).rev().map(|key| (key, key)).collect();
-        shrunk.retain(|key, _| *key < 16);
-        let mut hovering = direct.clone();
-        for _ in 0..3 {
-            hovering.insert(16, 0);
-            hovering.remove(&16);
-        }
-        for other in [shrunk, hovering] {
-            assert_eq!(fed(&other), fed(&direct));
-            assert_coherent(&other, &direct);
         }
     }
 

@@ -314,160 +314,160 @@ impl<T: Element> ExactSizeIterator for SeqIter<'_, T> {}
 
 #[cfg(test)]
 mod tests {
-    use alloc::string::ToString;
     use alloc::vec::Vec;
 
     use proptest::collection::vec;
     use proptest::prelude::*;
 
-    use super::Seq;
-    use crate::Value;
+    use super::{Seq, SeqChange};
+    use crate::Durable;
     use crate::collections::testing::{
-        Move, assert_coherent, assert_encoded_as, cases, moves, versions,
+        Place, Subject, Version, assert_coherent, assert_encoded_as, assert_same_items, batch_len,
+        cases, compare_with_standard,
     };
 
+    /// Values repeat often, because a sequence must tell an element from an equal one.
     #[derive(Clone, Debug)]
-    enum SeqOp {
-        Push(u16),
-        PopFront(usize),
-        PopBack(usize),
-        Truncate(usize),
-        Retain(u16),
-        Extend(Vec<u16>),
+    pub(crate) enum SeqOp {
+        Push(usize),
+        Extend { len: usize, period: usize },
+        PopFront(Place),
+        PopBack(Place),
+        Truncate(Place),
+        RetainAllBut { index: Place, period: usize },
+        ApplyPopFront(Place),
+        Suffix { from: Place, turns: u8 },
     }
 
-    /// Operations on sequences of up to about `size` elements.
-    fn seq_ops(size: usize) -> impl Strategy<Value = Vec<Move<SeqOp>>> {
-        let op = prop_oneof![
-            6 => any::<u16>().prop_map(SeqOp::Push),
-            2 => (0..=size / 4).prop_map(SeqOp::PopFront),
-            1 => (0..=size / 4).prop_map(SeqOp::PopBack),
-            1 => (0..=size).prop_map(SeqOp::Truncate),
-            1 => (1_u16..9).prop_map(SeqOp::Retain),
-            4 => vec(any::<u16>(), 0..=size).prop_map(SeqOp::Extend),
-        ];
-        moves(op)
-    }
-
-    /// Refuses every `count`-th element.
-    fn all_but_one_in<T>(count: u16) -> impl FnMut(&T) -> bool {
-        let mut index = 0;
+    /// Refuses the element at `index`, and every `period`-th one after it.
+    fn all_but(index: usize, period: usize) -> impl FnMut(&u64) -> bool {
+        let mut visited = 0;
         move |_| {
-            index = (index + 1) % count;
-            index != 0
+            visited += 1;
+            visited <= index || !(visited - index - 1).is_multiple_of(period)
         }
     }
 
-    fn apply_to_seq<T: Value>(
-        op: &SeqOp,
-        make: fn(u16) -> T,
-        seq: &mut Seq<T>,
-        model: &mut Vec<T>,
-    ) {
-        match op {
-            SeqOp::Push(value) => {
-                seq.push(make(*value));
-                model.push(make(*value));
-            }
-            SeqOp::PopFront(count) => {
-                for _ in 0..*count {
-                    let popped = (!model.is_empty()).then(|| model.remove(0));
-                    assert_eq!(seq.pop_front(), popped);
+    impl Subject for Seq<u64> {
+        type Standard = Vec<u64>;
+        type Op = SeqOp;
+
+        fn any_op(size: usize) -> BoxedStrategy<SeqOp> {
+            let period = || prop_oneof![1..4_usize, Just(usize::MAX)];
+            // Most removals leave most elements, so that a step can remove at both ends.
+            let count = || prop_oneof![(1..3_usize).prop_map(Place::FromStart), Place::any()];
+            prop_oneof![
+                3 => (0..3_usize).prop_map(SeqOp::Push),
+                4 => (batch_len(size), period())
+                    .prop_map(|(len, period)| SeqOp::Extend { len, period }),
+                3 => count().prop_map(SeqOp::PopFront),
+                2 => count().prop_map(SeqOp::PopBack),
+                2 => Place::any().prop_map(SeqOp::Truncate),
+                1 => (Place::any(), period())
+                    .prop_map(|(index, period)| SeqOp::RetainAllBut { index, period }),
+                1 => Place::any().prop_map(SeqOp::ApplyPopFront),
+                1 => (Place::any(), any::<u8>())
+                    .prop_map(|(from, turns)| SeqOp::Suffix { from, turns }),
+            ]
+            .boxed()
+        }
+
+        fn fill(len: usize) -> Vec<SeqOp> {
+            let period = usize::MAX;
+            vec![SeqOp::Extend { len, period }]
+        }
+
+        fn run(&mut self, standard: &mut Vec<u64>, op: &SeqOp) -> usize {
+            let old_len = standard.len();
+            match *op {
+                SeqOp::Push(value) => {
+                    self.push(value as u64);
+                    standard.push(value as u64);
+                }
+                SeqOp::Extend { len, period } => {
+                    let values = (0..len).map(|index| (index % period) as u64);
+                    self.extend(values.clone());
+                    standard.extend(values);
+                }
+                SeqOp::PopFront(count) => {
+                    let count = count.within(old_len).min(old_len + 1);
+                    let mut popped = standard.drain(..count.min(old_len));
+                    for _ in 0..count {
+                        assert_eq!(self.pop_front(), popped.next());
+                    }
+                }
+                SeqOp::PopBack(count) => {
+                    for _ in 0..count.within(old_len).min(old_len + 1) {
+                        assert_eq!(self.pop_back(), standard.pop());
+                    }
+                }
+                SeqOp::Truncate(len) => {
+                    self.truncate(len.within(old_len));
+                    standard.truncate(len.within(old_len));
+                }
+                SeqOp::RetainAllBut { index, period } => {
+                    self.retain(all_but(index.within(old_len), period));
+                    standard.retain(all_but(index.within(old_len), period));
+                    if standard.len() < old_len {
+                        return 1 + standard.len();
+                    }
+                }
+                // A damaged disk may supply any count.
+                SeqOp::ApplyPopFront(count) => {
+                    self.apply(SeqChange::PopFront(count.within(old_len)));
+                    standard.drain(..count.within(old_len).min(old_len));
+                }
+                SeqOp::Suffix { from, turns } => {
+                    let from = from.within(old_len);
+                    let suffix = standard.get(from..).unwrap_or_default();
+                    assert_eq!(self.suffix(from).len(), suffix.len());
+                    assert_same_items(self.suffix(from), suffix.iter(), turns);
+                    assert_same_items(self.iter(), standard.iter(), turns);
                 }
             }
-            SeqOp::PopBack(count) => {
-                for _ in 0..*count {
-                    assert_eq!(seq.pop_back(), model.pop());
-                }
+            // One change for each new element, or one for a removal of any number.
+            standard.len().checked_sub(old_len).unwrap_or(1)
+        }
+
+        fn assert_reads(&self, standard: &Vec<u64>) {
+            assert_eq!(self.len(), standard.len());
+            assert_eq!(self.is_empty(), standard.is_empty());
+            assert_eq!(self.first(), standard.first());
+            assert_eq!(self.last(), standard.last());
+            for index in (0..standard.len() + 2).chain([usize::MAX]) {
+                assert_eq!(self.get(index), standard.get(index));
             }
-            SeqOp::Truncate(len) => {
-                seq.truncate(*len);
-                model.truncate(*len);
-            }
-            SeqOp::Retain(one_in) => {
-                seq.retain(all_but_one_in(*one_in));
-                model.retain(all_but_one_in(*one_in));
-            }
-            SeqOp::Extend(values) => {
-                seq.extend(values.iter().map(|value| make(*value)));
-                model.extend(values.iter().map(|value| make(*value)));
-            }
+            assert_same_items(self.iter(), standard.iter(), u8::MAX);
+            let mut rest = self.iter();
+            assert_eq!(rest.len(), standard.len());
+            let _ = (rest.next(), rest.next_back());
+            assert_eq!(rest.len(), standard.len().saturating_sub(2));
+            assert_eq!(format!("{self:?}"), format!("{standard:?}"));
+            assert_encoded_as(self, standard);
+        }
+
+        fn assert_pair(one: &Version<Self>, other: &Version<Self>) {
+            let pairs = one.standard.iter().zip(&other.standard);
+            let shared = pairs.take_while(|(left, right)| left == right).count();
+            assert_eq!(one.ours.shared_prefix(&other.ours), shared);
+            assert_eq!(other.ours.shared_prefix(&one.ours), shared);
         }
     }
 
-    fn assert_seq_is<T: Value>(seq: &Seq<T>, model: &Vec<T>) {
-        assert_eq!(seq.len(), model.len());
-        assert_eq!(seq.iter().len(), model.len());
-        assert_eq!(seq.is_empty(), model.is_empty());
-        assert!(seq.iter().eq(model));
-        assert!(seq.iter().rev().eq(model.iter().rev()));
-        assert_eq!((seq.first(), seq.last()), (model.first(), model.last()));
-        for index in 0..model.len() + 2 {
-            assert_eq!(seq.get(index), model.get(index));
-        }
-        for from in [0, 1, 63, 64, 65, model.len() / 2, model.len(), usize::MAX] {
-            let suffix = model.get(from..).unwrap_or_default();
-            assert_eq!(seq.suffix(from).len(), suffix.len());
-            assert!(seq.suffix(from).eq(suffix));
-            assert!(seq.suffix(from).rev().eq(suffix.iter().rev()));
-        }
-        let mut ours = seq.iter();
-        let mut theirs = model.iter();
-        while let Some(front) = ours.next() {
-            assert_eq!(
-                (Some(front), ours.next_back()),
-                (theirs.next(), theirs.next_back())
-            );
-        }
-        assert_eq!(format!("{seq:?}"), format!("{model:?}"));
-        assert_encoded_as(seq, model);
-        let rebuilt: Seq<T> = model.iter().cloned().collect();
-        assert_eq!(&rebuilt, seq);
-        assert_coherent(&rebuilt, seq);
-    }
-
-    fn run_seq<T: Value>(moves: &[Move<SeqOp>], make: fn(u16) -> T) {
-        let versions = versions(moves, |op, seq, model| apply_to_seq(op, make, seq, model));
-        for (seq, model) in &versions {
-            assert_seq_is(seq, model);
-        }
-        for pair in versions.windows(2) {
-            assert_eq!(pair[0].0.cmp(&pair[1].0), pair[0].1.cmp(&pair[1].1));
-            assert_coherent(&pair[0].0, &pair[1].0);
-            let both = pair[0].1.iter().zip(&pair[1].1);
-            let shared = both.take_while(|(one, other)| one == other).count();
-            assert_eq!(pair[0].0.shared_prefix(&pair[1].0), shared);
-            assert_eq!(pair[1].0.shared_prefix(&pair[0].0), shared);
-        }
+    /// `im` keeps a few elements inline, and up to 64 in one chunk. A longer vector has two chunks
+    /// at each end and a tree between them, which gains a level at 64 chunks.
+    #[test]
+    fn a_seq_and_its_journal_agree_with_a_vec() {
+        compare_with_standard::<Seq<u64>>(&[
+            (0..8, 800),
+            (60..70, 150),
+            (120..330, 80),
+            (4_200..4_800, 6),
+        ]);
     }
 
     proptest! {
         #![proptest_config(cases(200))]
-
-        #[test]
-        fn a_seq_is_a_vec_of_small_elements(ops in seq_ops(20)) {
-            run_seq(&ops, u64::from);
-        }
-
-        #[test]
-        fn a_seq_is_a_vec_of_elements_on_the_heap(ops in seq_ops(20)) {
-            run_seq(&ops, |value| value.to_string());
-        }
-
-        #[test]
-        fn a_seq_is_a_vec_of_elements_too_large_to_be_inline(ops in seq_ops(20)) {
-            run_seq(&ops, |value| (value.to_string(), u64::from(value), value.to_string()));
-        }
-
-        #[test]
-        fn a_seq_is_a_vec_of_elements_of_wide_alignment(ops in seq_ops(20)) {
-            run_seq(&ops, u128::from);
-        }
-
-        #[test]
-        fn a_seq_is_a_vec_about_the_size_of_a_chunk(ops in seq_ops(140)) {
-            run_seq(&ops, |value| value);
-        }
 
         #[test]
         fn seqs_that_differ_hash_prefix_free(
@@ -479,15 +479,6 @@ mod tests {
             };
             prop_assert_eq!(nested(&left).cmp(&nested(&right)), left.cmp(&right));
             assert_coherent(&nested(&left), &nested(&right));
-        }
-    }
-
-    proptest! {
-        #![proptest_config(cases(12))]
-
-        #[test]
-        fn a_seq_is_a_vec_when_its_tree_has_several_levels(ops in seq_ops(9_000)) {
-            run_seq(&ops, u32::from);
         }
     }
 }
