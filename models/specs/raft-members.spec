@@ -126,7 +126,7 @@ action apply(n: node, i: index, u: term, x: command) {
 
 # Snapshots and restarts.
 action compact(n: node, i: index) {
-    require i <= commit(n)
+    require i <= done(n)
     log(n, K, T) := log(n, K, T) & i <= K
 }
 action install(n: node, i: index, u: term) {

@@ -109,7 +109,7 @@ action apply(n: node, i: index, u: term, x: command) {
     done(n) := i;  emit applied(i, x);  emit reached(i)
 }
 action compact(n: node, i: index) {
-    require i <= commit(n)
+    require i <= done(n)
     log(n, K, T) := log(n, K, T) & i <= K
 }
 action install(n: node, i: index, u: term) {
@@ -152,7 +152,7 @@ action resign(n: node) {
     round(n) := 0;  pending(n, R, K, I) := false
 }
 action forget(n: node, i: index, u: term) {
-    require !leader(n) & i <= commit(n) & log(n, i, u)
+    require !leader(n) & i <= done(n) & log(n, i, u)
     commit(n) := i;  done(n) := i
 }
 

@@ -108,8 +108,8 @@ action apply(n: node, i: index, u: term, x: command) {   # committed entries, in
 }
 
 # Snapshots (§7) and restarts.
-action compact(n: node, i: index) {       # only committed entries are dropped
-    require i <= commit(n)
+action compact(n: node, i: index) {       # only applied entries are dropped
+    require i <= done(n)
     log(n, K, T) := log(n, K, T) & i <= K
 }
 action install(n: node, i: index, u: term) {   # a snapshot replaces only a log that lacks its entry
@@ -129,9 +129,9 @@ action truncate(n: node, j, i: index, w, u: term) {   # drops a conflicting entr
     log(n, K, T) := log(n, K, T) & K < i
     last(n) := j;  last_term(n) := w
 }
-action rewind(n: node, i: index) {        # the commit index is on disk, but not the state machine
-    require i <= done(n)
-    done(n) := i
+action rewind(n: node, i: index, u: term) {   # the state machine restarts where the log goes on
+    require i <= done(n) & log(n, i, u)
+    done(n) := i                          # the commit index is on disk, and stays
 }
 
 # The ghosts record the past for the safety properties. No action depends on them.

@@ -282,6 +282,34 @@ fn a_state_of_an_impossible_shape_is_refused_by_an_invariant() {
     judge(json!({"log": {"remove": rows(0, 99)}})).is(PASS, &[]);
 }
 
+/// A node that has dropped an entry which its state machine lacks can never apply another.
+#[test]
+fn a_node_keeps_each_entry_that_it_has_yet_to_apply() {
+    let start = cluster(3);
+    let judge = |steps: &[Value]| conform(&["raft", "-"], text(&[&start, steps]));
+    let compact = |first| json!({"node": "b", "state": {"log": rows(first, 5)}});
+    let restart = |first, commit, done| {
+        let state = json!({"term": 1, "voted": "a", "log": rows(first, 5), "last": 5,
+                           "last_term": 1, "commit": commit, "done": done});
+        json!({"node": "b", "restart": true, "state": state})
+    };
+    let line = format!("VIOLATION: line {},", start.len() + 2);
+    for wrong in [
+        [compact(1), restart(1, 1, 0)],
+        [compact(3), restart(3, 3, 2)],
+        [restart(0, 3, 0), compact(1)],
+    ] {
+        judge(&wrong).is(VIOLATION, &[&line, "`done_is_kept`"]);
+    }
+    for right in [
+        [compact(1), restart(1, 1, 1)],
+        [compact(2), restart(2, 3, 2)],
+        [restart(0, 3, 1), compact(1)],
+    ] {
+        judge(&right).is(PASS, &[]);
+    }
+}
+
 #[test]
 fn the_runs_are_counted_by_their_causes() {
     let start = cluster(3);
