@@ -133,7 +133,7 @@ impl<'a> Prover<'a> {
             return report;
         }
         let alarms = vacuity.alarms();
-        let mut evidence = Evidence::seek(source, system, &alarms);
+        let mut evidence = Evidence::seek(source, system, &alarms, &vacuity.modes());
         report.runs = evidence.count();
         report.failures = evidence.failures();
         // If an action never happens, remarks would only list the consequences of that.
@@ -141,9 +141,15 @@ impl<'a> Prover<'a> {
             return report;
         }
         report.failures = runs::unguarded::failures(source, system, &alarms);
+        // The premise of a property that nothing can break often never holds, for the same reason.
+        if report.failures.is_empty() {
+            report.failures = evidence.failures_of_modes_and_premises();
+            if !report.failures.is_empty() {
+                return report;
+            }
+        }
         if let Some(needs) = &self.needs {
             evidence.seek_details();
-            report.runs = evidence.count();
             report.remarks = evidence.remarks();
             // A vacuous safety property needs nothing, and to list all that would bury the cause.
             if report.failures.is_empty() {
@@ -163,10 +169,10 @@ impl<'a> Prover<'a> {
 
     /// The runs which show that the specification does something.
     pub(crate) fn runs(mut self) -> Vec<Run> {
-        let alarms = Vacuity::new(&mut self).alarms();
-        let mut evidence = Evidence::seek(self.source, self.system, &alarms);
-        evidence.seek_details();
-        evidence.runs()
+        let mut vacuity = Vacuity::new(&mut self);
+        let alarms = vacuity.alarms();
+        let modes = vacuity.modes();
+        Evidence::seek(self.source, self.system, &alarms, &modes).runs()
     }
 
     /// The first obligation of one invariant that fails. All obligations are stated, since that

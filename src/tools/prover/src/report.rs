@@ -8,7 +8,8 @@ use crate::remarks::{self, Remark};
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Verdict {
     /// Every safety property holds in every reachable state, for sorts of any size that the axioms
-    /// allow. And runs show that each action happens, and that each property needs the guards.
+    /// allow. And runs show that each action happens in each of its modes, that the premise of each
+    /// property occurs, and that each property needs the guards.
     Proved,
     /// A run breaks a safety property.
     Violation,
@@ -18,7 +19,7 @@ pub enum Verdict {
     /// that is not reachable, so the specification may be safe all the same.
     NotProved,
     /// The properties hold, but perhaps only because the axioms allow too little, an action never
-    /// happens, or a property holds even without the guards.
+    /// happens in some mode, a premise never holds, or a property holds even without the guards.
     Vacuous,
     /// The prover found neither a proof nor a counterexample within its limits.
     GaveUp,

@@ -1,8 +1,9 @@
 //! Runs of a specification in small clusters. They tell what an induction cannot.
 //!
 //! - An induction also succeeds if nothing can ever happen. So a proof needs runs as *evidence*:
-//!   one that takes each action, and in `unguarded.rs` one that breaks each safety property once
-//!   the guards are gone. What else the runs never reach becomes a [`Remark`].
+//!   one that takes each action in each of the `modes.rs`, one that reaches each premise of a
+//!   safety property, and in `unguarded.rs` one that breaks each safety property once the guards
+//!   are gone. What else the runs never reach becomes a [`Remark`].
 //! - An induction fails in the same way for a wrong protocol and for a weak invariant. A run that
 //!   breaks a property or an invariant tells them apart.
 //!
@@ -22,6 +23,7 @@ pub(crate) mod axioms;
 pub(crate) mod circuit;
 pub(crate) mod goals;
 pub(crate) mod instance;
+pub(crate) mod modes;
 pub(crate) mod run_text;
 pub(crate) mod sat;
 pub(crate) mod search;
@@ -30,13 +32,14 @@ pub(crate) mod transitions;
 pub(crate) mod unguarded;
 pub(crate) mod written_runs;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
-use crate::logic::{Kind, Mention, System, WrittenRun};
+use crate::logic::{Formula, Kind, Mention, System, WrittenRun};
 use crate::remarks::{Quote, Remark};
 use crate::report::{Cause, Failure, Run};
 use crate::source::Source;
-use goals::{Alarm, Alternative, Goal};
+use goals::{Alarm, Alternative, Goal, Premise};
+use modes::Mode;
 use search::{GaveUp, Purpose, Search, Shape};
 
 const fn shape(nodes: usize, values: usize, numbers: usize, is_realistic: bool) -> Shape {
@@ -84,6 +87,10 @@ const FOR_WRITTEN_RUNS: [Shape; 4] = [
 
 /// The work in each instance for the goals that no verdict depends on: see [`Search::work_max`].
 const FURTHER_WORK: usize = 15_000_000;
+
+/// The last words of the advice on a run that was not found.
+const NAME_THE_STEPS: &str = "If the specification is right, the run is too deep or too large for \
+    a random search.\nName its steps in the proof: `run [NAME] ACTION, ACTION, ..`.";
 
 impl GaveUp {
     /// Names the limit, and says what to try.
@@ -164,7 +171,7 @@ pub(crate) fn refute(source: &Source, system: &System) -> Refutation {
     // often the first half of a broken safety property.
     search.add_goals(Goal::required(system, &[]));
     search.add_goals(broken_properties(system));
-    search.add_goals(Goal::premises(system, &[]));
+    search.add_goals(Goal::near_misses(system, &[]));
     let others = (0..system.invariants.len()).filter(|index| !system.invariants[*index].is_safety);
     search.add_goals(others.map(Goal::Broken));
     let is_unsafe =
@@ -234,13 +241,45 @@ fn unread_immutables(system: &System) -> Vec<Remark> {
         .collect()
 }
 
+/// Goals of which a run must reach one, or else the proof is vacuous.
+type Need = Vec<Goal>;
+
+/// A need for each action, for each action in each mode, for each premise, and for some premise in
+/// each mode. A premise may well be out of reach in one mode, as two versions of a key are if the
+/// last writer wins.
+fn needs(system: &System, alarms: &[Alarm], modes: &[Mode]) -> Vec<Need> {
+    let actions = Goal::required(system, alarms);
+    let mut needs: Vec<Need> = actions.iter().map(|goal| vec![goal.clone()]).collect();
+    for mode in modes {
+        let own = mode.own_actions(system, &actions).into_iter();
+        needs.extend(own.map(|goal| vec![goal.in_mode(&mode.condition)]));
+    }
+    let premises = Goal::premises(system, alarms);
+    let readings = premises.concat();
+    needs.extend(premises);
+    for mode in modes {
+        let own = mode.own_premises(system, &readings).into_iter();
+        needs.push(own.map(|goal| goal.in_mode(&mode.condition)).collect());
+    }
+    needs.retain(|need| !need.is_empty());
+    needs
+}
+
+/// The first goal of each need that no run has met.
+fn missing<'n>(needs: &'n [Need], search: &Search<'_>) -> Vec<&'n Goal> {
+    needs
+        .iter()
+        .filter(|need| !need.iter().any(|goal| search.has_reached(goal)))
+        .map(|need| &need[0])
+        .collect()
+}
+
 /// The runs which show that a proof is not vacuous.
 pub(crate) struct Evidence<'a> {
     source: &'a Source,
     system: &'a System,
     alarms: &'a [Alarm],
-    /// The goals without which the proof is vacuous.
-    needed: Vec<Goal>,
+    needs: Vec<Need>,
     /// The goals that are only remarked on if no run reaches them.
     wanted: Vec<Goal>,
     search: Search<'a>,
@@ -248,27 +287,29 @@ pub(crate) struct Evidence<'a> {
 
 impl<'a> Evidence<'a> {
     /// Seeks the runs that the verdict needs.
-    pub(crate) fn seek(source: &'a Source, system: &'a System, alarms: &'a [Alarm]) -> Self {
-        let needed = Goal::required(system, alarms);
+    pub(crate) fn seek(
+        source: &'a Source,
+        system: &'a System,
+        alarms: &'a [Alarm],
+        modes: &[Mode],
+    ) -> Self {
+        let needs = needs(system, alarms, modes);
         let is_complete = |search: &Search<'_>| {
             let mut written = system.runs.iter().zip(&search.possible_steps);
-            needed.iter().all(|goal| search.has_reached(goal))
+            missing(&needs, search).is_empty()
                 && written.all(|(run, possible)| run.steps.len() == *possible)
         };
         let mut search = Search::new(system, Purpose::Evidence);
-        search.add_goals(needed.iter().cloned());
+        search.add_goals(needs.concat());
         // The induction has succeeded, so a broken safety property here would show a bug of the
         // prover.
         search.add_goals(broken_properties(system));
         search.explore(&shapes(system, &FOR_EVIDENCE), &is_complete);
         if !is_complete(&search) {
-            // A second try follows each guard of the missing actions. That leads the runs towards
-            // them, and shows which guard is in the way.
-            for goal in &needed {
-                if let Some(action) = goal.action().filter(|_| !search.has_reached(goal)) {
-                    let counts = 1..=system.actions[action].guards.len();
-                    search.add_goals(counts.map(|count| Goal::Guards { action, count }));
-                }
+            // A second try follows each guard of the missing actions, and each claim of the missing
+            // premises. That leads the runs towards them, and shows which one is in the way.
+            for goal in missing(&needs, &search) {
+                search.add_goals(goal.stages(system));
             }
             search.explore(&shapes(system, &FOR_EVIDENCE), &is_complete);
         }
@@ -276,16 +317,16 @@ impl<'a> Evidence<'a> {
             source,
             system,
             alarms,
-            needed,
+            needs,
             wanted: Vec::new(),
             search,
         }
     }
 
-    /// Goes on for a while, to meet the premises of the safety properties and to use all parts of
+    /// Goes on for a while, to come near to breaking each safety property and to use all parts of
     /// the actions. What is still missing then becomes the [`Evidence::remarks`].
     pub(crate) fn seek_details(&mut self) {
-        self.wanted = Goal::premises(self.system, self.alarms);
+        self.wanted = Goal::near_misses(self.system, self.alarms);
         self.wanted.extend(Goal::details(self.system, self.alarms));
         self.wanted
             .extend(Goal::other_arguments(self.system, self.alarms));
@@ -302,18 +343,13 @@ impl<'a> Evidence<'a> {
         self.search.explore(&shapes, &has_all);
     }
 
-    /// The goals whose runs are shown: those of the actions, and the last premise of each safety
-    /// property that was reached. Of `A & B -> C`, the very last is `A & B`.
+    /// The goals whose runs are shown: one for each need that a run has met.
     fn shown(&self) -> Vec<Goal> {
-        let is_reached = |goal: &&Goal| self.search.has_reached(goal);
-        let mut premises = BTreeMap::new();
-        for goal in self.wanted.iter().filter(is_reached) {
-            if let Goal::Premise(premise) = goal {
-                premises.insert(premise.property, goal);
-            }
-        }
-        let actions = self.needed.iter().filter(is_reached);
-        actions.chain(premises.into_values()).cloned().collect()
+        self.needs
+            .iter()
+            .filter_map(|need| need.iter().find(|goal| self.search.has_reached(goal)))
+            .cloned()
+            .collect()
     }
 
     /// The number of the [`Evidence::runs`].
@@ -384,7 +420,7 @@ impl<'a> Evidence<'a> {
         remarks
     }
 
-    /// The premises that hold in no run.
+    /// The near misses that occur in no run.
     fn unmet_premises(&self) -> Vec<Remark> {
         let mut remarks = Vec::new();
         for goal in &self.wanted {
@@ -422,7 +458,7 @@ impl<'a> Evidence<'a> {
         remarks
     }
 
-    /// A failure for each run that is missing.
+    /// A failure for each action that no run takes, and for each written run that is impossible.
     pub(crate) fn failures(&mut self) -> Vec<Failure> {
         if let Some(limit @ (GaveUp::NoCluster | GaveUp::AllTooLarge)) = self.search.gave_up() {
             return vec![limit.failure(self.system, "whether anything can happen")];
@@ -431,15 +467,30 @@ impl<'a> Evidence<'a> {
         for (run, possible) in self.system.runs.iter().zip(&self.search.possible_steps) {
             failures.extend(self.impossible_step(run, *possible));
         }
-        let missing = self
-            .needed
-            .iter()
-            .filter(|goal| !self.search.has_reached(goal));
-        failures.extend(
-            missing
-                .filter_map(Goal::action)
-                .map(|action| self.missing_run(action)),
-        );
+        for goal in missing(&self.needs, &self.search) {
+            if let Goal::Action(action) | Goal::Guards { action, .. } = goal {
+                failures.push(self.missing_run(*action, None));
+            }
+        }
+        failures
+    }
+
+    /// A failure for each other run that is missing. These mean something only if there are no
+    /// [`Evidence::failures`].
+    pub(crate) fn failures_of_modes_and_premises(&self) -> Vec<Failure> {
+        let mut failures = Vec::new();
+        for goal in missing(&self.needs, &self.search) {
+            if let Goal::Premise(premise) = goal {
+                failures.push(self.missing_premise(premise));
+            } else if let Goal::InMode(mode, goal) = goal {
+                failures.push(match goal.action() {
+                    Some(action) => self.missing_run(action, Some(mode)),
+                    None => self.idle_mode(mode),
+                });
+            }
+        }
+        // Several parts of a property may lack their runs, but it fails only once.
+        failures.dedup_by(|later, first| later.headline() == first.headline());
         failures
     }
 
@@ -459,28 +510,68 @@ impl<'a> Evidence<'a> {
         Some(Failure::new(action, name, cause))
     }
 
-    fn missing_run(&self, action: usize) -> Failure {
+    fn missing_run(&self, action: usize, mode: Option<&Formula>) -> Failure {
         let name = &self.system.actions[action].name;
-        let headline = format!("no run was found that takes `{name}`");
-        let advice = format!(
-            "{}\nIf the specification is right, the run is too deep or too large for a random \
-             search.\nName its steps in the proof: `run [NAME] ACTION, ACTION, ..`.",
-            self.blocking_guard(action)
-        );
+        let mut headline = format!("no run was found that takes `{name}`");
+        let mut advice = self.blocking_guard(action, mode);
+        if let Some(mode) = mode {
+            headline += &format!(" in the mode `{}`", self.system.text(mode));
+            advice += &format!(
+                "\nIf `{name}` is not meant for this mode, say so: `require {}`.",
+                self.system.text(&mode.clone().opposite())
+            );
+        }
+        advice += &format!("\n{NAME_THE_STEPS}");
         let cause = not_found(self.system, self.search.gave_up(), headline, advice);
         Failure::new(name, "possible", cause)
     }
 
-    /// Words for the first guard of an action that no run has passed.
-    fn blocking_guard(&self, action: usize) -> String {
+    fn missing_premise(&self, premise: &Premise) -> Failure {
+        let property = &self.system.invariants[premise.property].formula;
+        let name = &property.name;
+        let stages = Goal::Premise(premise.clone()).stages(self.system);
+        let unreached = match stages.iter().find(|goal| !self.search.has_reached(goal)) {
+            Some(Goal::Premise(stage)) => stage,
+            Some(_) | None => premise,
+        };
+        let headline = format!("no run was found that reaches the premise of `{name}`");
+        let advice = format!(
+            "The premise of `{name}` ({}) needs this, which held in no run:\n    {}\n\
+             A property whose premise never holds says nothing. Correct the premise, or the \
+             actions\nthat should lead there. If it must never hold, make its negation the \
+             property.\n{NAME_THE_STEPS}",
+            self.source.place(property.span),
+            self.system.text(&unreached.formula)
+        );
+        let cause = not_found(self.system, self.search.gave_up(), headline, advice);
+        Failure::new("properties", name, cause)
+    }
+
+    fn idle_mode(&self, mode: &Formula) -> Failure {
+        let other = self.system.text(&mode.clone().opposite());
+        let mode = self.system.text(mode);
+        let headline = format!("no run was found that reaches any premise in the mode `{mode}`");
+        let advice = format!(
+            "No property says anything in the mode `{mode}`. Look for a guard that rules it out.\n\
+             If the properties are not meant for it, add `{other}` to their premises.\n\
+             {NAME_THE_STEPS}"
+        );
+        let cause = not_found(self.system, self.search.gave_up(), headline, advice);
+        Failure::new("properties", "possible", cause)
+    }
+
+    /// Words for the first guard of an action that no run has passed, in one mode or in any.
+    fn blocking_guard(&self, action: usize, mode: Option<&Formula>) -> String {
         let guards = &self.system.actions[action].guards;
-        let is_passed = |count: &usize| {
-            let count = *count;
-            self.search.has_reached(&Goal::Guards { action, count })
+        let is_passed = |&count: &usize| {
+            let goal = Goal::Guards { action, count };
+            let in_mode = mode.map(|mode| goal.in_mode(mode));
+            self.search.has_reached(&in_mode.unwrap_or(goal))
         };
         let passed = (1..=guards.len()).take_while(is_passed).count();
+        let run = mode.map_or("run", |_| "run of this mode");
         let Some(span) = guards.get(passed).map(|guard| guard.span) else {
-            return "In no run did the action do anything: each of its `if`s was false.".into();
+            return format!("In no {run} did the action do anything: each of its `if`s was false.");
         };
         let company = if passed > 0 {
             " together with those before it"
@@ -488,7 +579,7 @@ impl<'a> Evidence<'a> {
             ""
         };
         format!(
-            "In no run did this guard ({}) hold{company}:\n    {}\nAn action that never happens \
+            "In no {run} did this guard ({}) hold{company}:\n    {}\nAn action that never happens \
              keeps every property.",
             self.source.place(span),
             self.source.quote(span)

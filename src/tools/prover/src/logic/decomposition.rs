@@ -3,7 +3,7 @@
 //! Under a negation, `&` and `|` change places. So `A & B -> C`, `!A | !B | C` and `!(A & B & !C)`
 //! are all one *choice*, with the three sides `!A`, `!B` and `C`.
 
-use super::{Binder, Formula, Kind, System};
+use super::{Binder, Comparison, Formula, Kind, System};
 
 /// One side of a choice within a formula.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -34,6 +34,29 @@ impl Formula {
         let mut claims = Vec::new();
         self.add_claims(false, &mut claims);
         Self::And(claims)
+    }
+
+    /// The claims that all hold, for some values of their free variables, where the premises of
+    /// this implication do. `A -> (B -> C)` has the premises `A` and `B`, and `A -> false` has
+    /// none, since it only says `!A`.
+    fn premises(&self) -> Vec<Self> {
+        if let Self::Quantified(Binder::Forall, _, body) = self {
+            return body.premises();
+        }
+        let Self::Or(parts) = self else {
+            return Vec::new();
+        };
+        let [Self::Not(premise), conclusion] = parts.as_slice() else {
+            return Vec::new();
+        };
+        // `a < b | F` is stored as `b <= a -> F`, but nobody means it so.
+        let is_order = matches!(**premise, Self::Compare(Comparison::AtMost, ..));
+        let mut claims = Vec::new();
+        if !is_order && *conclusion != Self::FALSE {
+            premise.add_claims(true, &mut claims);
+            claims.extend(conclusion.premises());
+        }
+        claims
     }
 
     /// True if there are several ways for this formula to have some truth.
@@ -143,6 +166,26 @@ impl Formula {
 }
 
 impl System {
+    /// The premise of one of the [`Formula::demands`] of a property, in each of its readings. The
+    /// demand is vacuous if none of them ever holds.
+    ///
+    /// An implication has one reading. `!(A & B)` can be read as `A -> !B` or as `B -> !A`. And
+    /// `honest(N) -> !bad(N)` has none: its only claim about the state is the one that it forbids.
+    pub(crate) fn readings_of_premise(&self, demand: &Formula) -> Vec<Formula> {
+        let written = Formula::And(demand.premises());
+        if self.reads_state(&written) {
+            return vec![written];
+        }
+        let mut claims = Vec::new();
+        demand.add_claims(false, &mut claims);
+        (0..claims.len())
+            .rev()
+            .filter(|place| self.reads_state(&claims[*place]))
+            .map(|place| Formula::And([&claims[..place], &claims[place + 1..]].concat()))
+            .filter(|premise| self.reads_state(premise))
+            .collect()
+    }
+
     /// True if a formula reads something that can change.
     pub fn reads_state(&self, formula: &Formula) -> bool {
         let mut reads = false;

@@ -14,6 +14,7 @@ use crate::logic::{
 };
 use crate::report::{Cause, Failure};
 use crate::runs::goals::Alarm;
+use crate::runs::modes::Mode;
 
 /// A limit that the axioms set on the size of a sort is noticed if it is less than this.
 const MEMBERS_TRIED: usize = 7;
@@ -210,6 +211,10 @@ impl<'a, 'p> Vacuity<'a, 'p> {
             ),
         };
         Some(Failure::new(&action.name, "possible", cause))
+    }
+
+    pub(super) fn modes(&mut self) -> Vec<Mode> {
+        Mode::all(self.prover.system, |formula| self.is_impossible(formula))
     }
 
     /// The relations of which some safety property says that no row is ever true, however it says

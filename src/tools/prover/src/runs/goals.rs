@@ -26,11 +26,11 @@ pub(crate) enum Goal {
     OtherThan(Argument),
     /// The safety property or the other invariant with this index is false.
     Broken(usize),
+    /// Another goal is reached in the [mode](super::modes) that the formula selects.
+    InMode(Formula, Box<Goal>),
 }
 
-/// A condition under which a safety property is one side of a choice away from being broken.
-/// `A & B -> C` has three: `A & B`, `A & !C` and `B & !C`. If one never holds, that side could as
-/// well be false.
+/// A condition under which a safety property says something.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Premise {
     /// An index into [`System::invariants`].
@@ -38,6 +38,16 @@ pub(crate) struct Premise {
     /// The premise occurs if the formula holds for some values of these variables.
     pub variables: Vec<VariableId>,
     pub formula: Formula,
+}
+
+impl Premise {
+    pub(crate) fn new(property: usize, formula: Formula) -> Self {
+        Self {
+            property,
+            variables: formula.free_variables().into_iter().collect(),
+            formula,
+        }
+    }
 }
 
 /// One side of a choice in a guard, in an `if`, or in the value of an assignment or an `emit`.
@@ -113,29 +123,34 @@ impl Goal {
         goals
     }
 
-    /// The premises of all safety properties. The guards of an action that raises an alarm are a
-    /// part of the property, so all but any one of them are a premise too.
-    pub(crate) fn premises(system: &System, alarms: &[Alarm]) -> Vec<Self> {
-        let mut goals = Vec::new();
-        let invariants = system.invariants.iter().enumerate();
-        for (property, invariant) in invariants.filter(|(_, invariant)| invariant.is_safety) {
-            let mut demands = invariant.formula.body.demands();
-            for action in &system.actions {
-                if Alarm::raised_by(action, alarms).is_some_and(|alarm| alarm.property == property)
-                {
-                    let guards = action.guards.iter().map(|guard| guard.formula.clone());
-                    demands.extend(Formula::And(guards.collect()).negated().demands());
-                }
+    /// The premise of each part of each safety property, in all its readings. The proof is vacuous
+    /// unless a run reaches one reading of each.
+    pub(crate) fn premises(system: &System, alarms: &[Alarm]) -> Vec<Vec<Self>> {
+        let mut premises = Vec::new();
+        for (property, demand) in demands(system, alarms) {
+            let readings: Vec<Self> = system
+                .readings_of_premise(&demand)
+                .into_iter()
+                .map(|formula| Self::Premise(Premise::new(property, formula)))
+                .collect();
+            if !readings.is_empty() && !premises.contains(&readings) {
+                premises.push(readings);
             }
-            let sides = demands.iter().flat_map(Formula::sides);
+        }
+        premises
+    }
+
+    /// The conditions under which a safety property is one side of a choice away from being broken.
+    /// `A & B -> C` has three: `A & B`, `A & !C` and `B & !C`. If one never holds, that side could
+    /// as well be false.
+    pub(crate) fn near_misses(system: &System, alarms: &[Alarm]) -> Vec<Self> {
+        let mut goals = Vec::new();
+        for (property, demand) in demands(system, alarms) {
+            let sides = demand.sides().into_iter();
             for Side { rest, .. } in sides.filter(|side| side.formula != Formula::FALSE) {
                 let formula = rest.violation();
                 let is_event = system.reads_state(&formula);
-                let goal = Self::Premise(Premise {
-                    property,
-                    variables: formula.free_variables().into_iter().collect(),
-                    formula,
-                });
+                let goal = Self::Premise(Premise::new(property, formula));
                 if is_event && !goals.contains(&goal) {
                     goals.push(goal);
                 }
@@ -205,6 +220,40 @@ impl Goal {
         goals
     }
 
+    /// The same goal in the mode that a formula selects.
+    pub(crate) fn in_mode(&self, mode: &Formula) -> Self {
+        Self::InMode(mode.clone(), Box::new(self.clone()))
+    }
+
+    /// Easier goals on the way to this one: the first guard of its action or the first claim of its
+    /// premise, then the first two, and so on.
+    pub(crate) fn stages(&self, system: &System) -> Vec<Self> {
+        match self {
+            Self::InMode(mode, goal) => {
+                let stages = goal.stages(system).into_iter();
+                stages.map(|stage| stage.in_mode(mode)).collect()
+            }
+            Self::Premise(Premise {
+                property,
+                formula: Formula::And(claims),
+                ..
+            }) => (1..claims.len())
+                .map(|count| Formula::And(claims[..count].to_vec()))
+                .map(|formula| Self::Premise(Premise::new(*property, formula)))
+                .collect(),
+            Self::Action(_)
+            | Self::Guards { .. }
+            | Self::Premise(_)
+            | Self::Change { .. }
+            | Self::Alternative(_)
+            | Self::OtherThan(_)
+            | Self::Broken(_) => self.action().map_or_else(Vec::new, |action| {
+                let counts = 1..=system.actions[action].guards.len();
+                counts.map(|count| Self::Guards { action, count }).collect()
+            }),
+        }
+    }
+
     /// The index of the action that is possible where the goal is reached, at least in part.
     pub(crate) fn action(&self) -> Option<usize> {
         match self {
@@ -212,15 +261,18 @@ impl Goal {
             | Self::Guards { action, .. }
             | Self::Change { action, .. }
             | Self::Alternative(Alternative { action, .. }) => Some(*action),
+            Self::InMode(_, goal) => goal.action(),
             Self::Premise(_) | Self::OtherThan(_) | Self::Broken(_) => None,
         }
     }
 
-    /// True if a verdict may depend on the goal, so that an instance is of no use without it.
+    /// True if an instance is of no use without the goal. A verdict also depends on some premises,
+    /// but an instance that is too large for those is too large for the properties that follow.
     fn is_essential(&self, system: &System) -> bool {
         match self {
             Self::Action(_) | Self::Guards { .. } => true,
             Self::Broken(index) => system.invariants[*index].is_safety,
+            Self::InMode(_, goal) => goal.is_essential(system),
             Self::Premise(_) | Self::Change { .. } | Self::Alternative(_) | Self::OtherThan(_) => {
                 false
             }
@@ -282,8 +334,31 @@ impl Goal {
                 Ok(others.map(|(_, atom)| Bit::input(atom)).collect())
             }
             Self::Broken(index) => Ok(vec![!instance.holds(&system.invariants[*index].formula)?]),
+            Self::InMode(mode, goal) => {
+                let is_in_mode = instance.truth(mode)?;
+                let is_reached = goal.bit(instance, transitions)?;
+                Ok(vec![instance.circuit.and(is_in_mode, is_reached)])
+            }
         }
     }
+}
+
+/// The parts of all safety properties, each with the index of its property. The guards of an action
+/// that raises an alarm are a part of the property too.
+fn demands(system: &System, alarms: &[Alarm]) -> Vec<(usize, Formula)> {
+    let mut all = Vec::new();
+    let invariants = system.invariants.iter().enumerate();
+    for (property, invariant) in invariants.filter(|(_, invariant)| invariant.is_safety) {
+        let mut demands = invariant.formula.body.demands();
+        for action in &system.actions {
+            if Alarm::raised_by(action, alarms).is_some_and(|alarm| alarm.property == property) {
+                let guards = action.guards.iter().map(|guard| guard.formula.clone());
+                demands.extend(Formula::And(guards.collect()).negated().demands());
+            }
+        }
+        all.extend(demands.into_iter().map(|demand| (property, demand)));
+    }
+    all
 }
 
 /// A goal for each side in a formula of an action. The action reads the formula if the conditions

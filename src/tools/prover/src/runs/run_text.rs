@@ -21,6 +21,8 @@ pub(crate) fn tell(source: &Source, model: &mut Model<'_>, mut trace: Trace, goa
     let system = model.instance.system;
     let state = model.replay(&trace, &mut |_, _| {});
     let (about, ending) = match goal {
+        // The cluster shows the mode.
+        Goal::InMode(_, goal) => return tell(source, model, trace, goal),
         Goal::Action(action)
         | Goal::Guards { action, .. }
         | Goal::Change { action, .. }

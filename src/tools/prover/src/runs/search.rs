@@ -80,6 +80,7 @@ impl Purpose {
         match goal {
             Goal::Action(_) | Goal::Premise(_) => self == Self::Evidence,
             Goal::Broken(index) => self == Self::Refutation && system.invariants[*index].is_safety,
+            Goal::InMode(_, goal) => self.includes(system, goal),
             Goal::Guards { .. }
             | Goal::Change { .. }
             | Goal::Alternative(_)

@@ -3,6 +3,7 @@
 //! - `agreement.rs` compares the prover and its runs with brute force, on random specifications.
 //! - `language.rs` proves and refutes small texts with enumerations and with three quorums.
 //! - `error_messages.rs` shows that a wrong text is refused, with its line and a remedy.
+//! - `modes.rs` shows that each mode and each premise needs a run of its own.
 //! - `refinement.rs` has the tests of the check that a machine refines a specification.
 //! - `reports.rs` pins what a user reads. The command is tested in `inference/tests`.
 //! - `runs.rs` shows that a vacuous proof is refused, and that a failure says which kind it is.
@@ -17,6 +18,7 @@ mod error_messages;
 mod fixtures;
 mod generator;
 mod language;
+mod modes;
 mod mutants;
 #[cfg(feature = "refinement")]
 mod refinement;

@@ -216,25 +216,41 @@ fn a_property_must_speak_of_something_that_happens() {
 }
 
 #[test]
-fn a_premise_that_never_occurs_is_named() {
+fn a_premise_that_never_occurs_is_refused() {
     let proof = format!("{}invariant [late] vote(N, T, C) -> 0 < T", ELECTION.1);
     for (property, premise) in [
         ("vote(N, 0, C) -> N = C", "vote(N, 0, C)"),
+        ("leader(N, T) | vote(N, 0, C) -> 0 < T", "vote(N, 0, C)"),
         (
             "leader(N, T) -> (vote(M, 0, N) -> M = N)",
             "leader(N, T) & vote(M, 0, N)",
         ),
-        ("!(leader(N, T) & vote(M, 0, N))", "vote(M, 0, N)"),
-        ("leader(N, T) -> !vote(M, 0, N)", "vote(M, 0, N)"),
         (
-            "!leader(N, T) | !vote(M, 0, N) | M = N",
+            "leader(N, T) -> forall M. (vote(M, 0, N) -> M = N)",
             "leader(N, T) & vote(M, 0, N)",
         ),
-        ("leader(N, T) & vote(M, 0, N) -> false", "vote(M, 0, N)"),
         (
             "(leader(N, T) -> 0 < T) & forall M. vote(M, 0, M) -> M = N",
             "vote(M, 0, M)",
         ),
+        ("!(vote(N, 0, C) & vote(M, 0, N))", "vote(N, 0, C)"),
+    ] {
+        let text = format!("{}safety [extra] {property}", ELECTION.0);
+        let headline = "no run was found that reaches the premise of `extra`";
+        let words = is_vacuous(&text, &proof, headline);
+        assert!(words.contains(&format!("run:\n    {premise}\n")), "{words}");
+    }
+}
+
+/// Each of these can be read as an implication whose premise occurs.
+#[test]
+fn a_property_that_is_only_weaker_than_it_could_be_is_named() {
+    let proof = format!("{}invariant [late] vote(N, T, C) -> 0 < T", ELECTION.1);
+    for (property, premise) in [
+        ("!(leader(N, T) & vote(M, 0, N))", "vote(M, 0, N)"),
+        ("!(vote(M, 0, N) & leader(N, T))", "vote(M, 0, N)"),
+        ("leader(N, T) -> !vote(M, 0, N)", "vote(M, 0, N)"),
+        ("leader(N, T) & vote(M, 0, N) -> false", "vote(M, 0, N)"),
     ] {
         let text = format!("{}safety [extra] {property}", ELECTION.0);
         let report = prove(&text, &proof);

@@ -109,15 +109,18 @@ fn a_lock_that_no_statement_takes_is_refused_in_any_spelling() {
 }
 
 #[test]
-fn a_lock_that_only_a_dead_branch_takes_is_named_in_any_spelling() {
+fn a_lock_that_only_a_dead_branch_takes_is_refused_in_any_spelling() {
     let branches = "if t = 0 { pc(n) := inside } else { pc(n) := outside }";
     let text = edited(LOCK, "pc(n) := inside", branches);
     let proof = "invariant [late] !drawn(N, 0)  invariant [nobody] pc(N) != inside";
     for mutex in MUTEX {
-        let text = edited(&text, "MUTEX", mutex);
-        assert_named(&text, proof, "never true in the runs: `");
-        assert_named(&text, proof, "in the runs: `pc(n) := inside` (line 8)");
+        let report = prove(&edited(&text, "MUTEX", mutex), proof);
+        assert_eq!(report.verdict(), Verdict::Vacuous, "{report}");
+        let headline = "no run was found that reaches the premise of `mutex`";
+        assert_eq!(report.failures[0].headline(), headline);
     }
+    let text = edited(&text, "MUTEX", "pc(N) != inside");
+    assert_named(&text, proof, "in the runs: `pc(n) := inside` (line 8)");
 }
 
 #[test]
