@@ -1,8 +1,8 @@
-# Gossip with tombstones, for any number of nodes and writes: nothing that was overwritten or
-# deleted returns, although tombstones are freed, and the order in which writes arrive does not
-# decide which is the last. Demers et al., "Epidemic Algorithms for Replicated Database
-# Maintenance", 1987, with the acknowledgements of Golding, "Weak-Consistency Group Communication
-# and Membership", 1992.
+# Gossip with tombstones, for any number of nodes and writes: at a node that has stored a write,
+# nothing that it overwrote or deleted returns, although tombstones are freed. The order in which
+# writes arrive does not decide which is the last. Demers et al., "Epidemic Algorithms for
+# Replicated Database Maintenance", 1987, with the acknowledgements of Golding, "Weak-Consistency
+# Group Communication and Membership", 1992.
 #
 # An action is taken by one node, n, and touches only the local state of n. A fact stays true
 # forever, and any node may learn it at any time or never. So the network may lose, repeat and

@@ -45,7 +45,7 @@ init { log(N, 0, 0) := true;  emit reached(0) }
 safety [state_machine_safety] applied(I, X) & applied(I, Y) -> X = Y
 safety [in_order] applied(I, X) & 0 < J & J <= I -> was_applied(J)
 safety [once] !repeated(N, I)
-# A write is acknowledged only after it is applied. No leader from then on has another in its place.
+# No leader, from the term of the latest commit on, has another command in place of an applied one.
 safety [write_stays] applied(I, X) & top_term <= T & entry(T, I, U) -> holds(I, U, X)
 
 # Elections (§5.2, §5.4.1).
