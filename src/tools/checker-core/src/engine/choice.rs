@@ -4,9 +4,13 @@ use std::fmt;
 
 use serde::Serialize;
 
-/// The number of states after which stateright's search gives way to quorate's own. stateright
-/// keeps the whole path to each waiting state, so it may need two gigabytes by then.
+/// The number of states after which stateright's search gives way to quorate's own, which needs a
+/// third of the memory for each, and can use all cores.
 pub const STATERIGHT_STATES_MAX: usize = 5_000_000;
+
+/// The memory of the waiting states at which stateright's search gives way to quorate's own.
+/// stateright keeps the whole path to each, and cannot move them to a disk.
+pub(super) const STATERIGHT_WAITING_BYTES_MAX: usize = 2_000_000_000;
 
 /// The length of a path at which stateright's search gives way to quorate's own. stateright copies
 /// the path at each transition, so its cost grows with the square of that length. And if the model
@@ -52,7 +56,8 @@ pub enum Reason {
     Exact,
     /// Waiting states are to spill to disk beyond a given amount of memory.
     Memory,
-    /// The model is declared deep, or has more than five million states.
+    /// The model is declared deep, or has more than five million states, or the states that wait in
+    /// stateright's search take about 2 GB.
     Large,
     /// stateright has followed a path of more than a thousand steps.
     LongPaths,
@@ -80,7 +85,7 @@ impl fmt::Display for Reason {
             Self::Exact => "to compare whole states",
             Self::Memory => "to keep waiting states on disk",
             Self::Large => "for a model of this size",
-            Self::LongPaths => "for paths of over 1,000 steps, which slow stateright down",
+            Self::LongPaths => "because stateright is slow once it follows a path of 1,000 steps",
             Self::Eventually => "for `eventually`, where stateright misses cycles",
             Self::Counterexample => "to find a shortest counterexample",
         })

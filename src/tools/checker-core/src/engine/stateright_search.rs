@@ -17,11 +17,13 @@ use std::hash::{Hash, Hasher};
 use std::panic::resume_unwind;
 use std::sync::mpsc::{Receiver, Sender, channel};
 use std::sync::{Mutex, MutexGuard, OnceLock, PoisonError};
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use stateright::{Checker, HasDiscoveries, Model, Property};
 
-use crate::engine::choice::{Choice, Reason, STATERIGHT_DEPTH_MAX, STATERIGHT_STATES_MAX};
+use crate::engine::choice::{
+    Choice, Reason, STATERIGHT_DEPTH_MAX, STATERIGHT_STATES_MAX, STATERIGHT_WAITING_BYTES_MAX,
+};
 use crate::engine::outcome::{Options, Progress, Stop, Subsumption, Tally, Watch};
 use crate::engine::search::Search;
 use crate::engine::storage::ids_and_hashes::{Fingerprint, StateVector};
@@ -35,6 +37,13 @@ pub(super) const FINGERPRINT_BITS: i32 = 64;
 
 /// The most states between two reports of progress. Each greater depth is reported too.
 const STATES_PER_REPORT: usize = 1024;
+/// The longest time between two reports, so that a search of costly states can be stopped.
+const REPORT_PAUSE_MAX: Duration = Duration::from_millis(200);
+
+/// About the bytes of a waiting state, and those of each step of its path. stateright copies a path
+/// and then appends to it, which doubles its capacity.
+const WAITING_BYTES: usize = 400;
+const STEP_BYTES: usize = 2 * size_of::<usize>();
 
 /// A property that is true until the search is to end. stateright has no other way to be stopped
 /// from outside. And without an undecided property, it would not expand a state.
@@ -65,11 +74,11 @@ pub(super) fn run(
     let builder = CompiledModel::new(model, options, Some(Watcher { reports, answers }))
         .checker()
         .finish_when(HasDiscoveries::AnyOf([GOES_ON].into()));
-    let judge = move |progress: Progress, found: usize| {
+    let judge = move |Report { progress, visited }, found: usize| {
         let ending = if watch(&progress).is_break() {
             Some(Ending::Stopped)
         } else {
-            reason_to_give_way(options, found, progress.depth).map(Ending::Outgrown)
+            reason_to_give_way(options, found, visited, progress.depth).map(Ending::Outgrown)
         };
         let _ = answer.send(ending);
     };
@@ -86,11 +95,17 @@ pub(super) fn run(
 }
 
 /// The reason to leave a model to quorate's own search, once stateright has `found` so many states,
-/// and has reached this `depth`.
-fn reason_to_give_way(options: Options, found: usize, depth: usize) -> Option<Reason> {
+/// has `visited` so many, and has reached this `depth`.
+fn reason_to_give_way(
+    options: Options,
+    found: usize,
+    visited: usize,
+    depth: usize,
+) -> Option<Reason> {
+    let waiting_bytes = (found - visited).saturating_mul(WAITING_BYTES + depth * STEP_BYTES);
     if options.engine == Choice::Stateright {
         None
-    } else if found > STATERIGHT_STATES_MAX {
+    } else if found > STATERIGHT_STATES_MAX || waiting_bytes > STATERIGHT_WAITING_BYTES_MAX {
         Some(Reason::Large)
     } else {
         (depth > STATERIGHT_DEPTH_MAX).then_some(Reason::LongPaths)
@@ -108,8 +123,8 @@ struct Counts {
 /// search has ended. Then frees stateright's states.
 fn supervise(
     mut checker: impl Checker<CompiledModel>,
-    reported: Receiver<Progress>,
-    judge: impl FnMut(Progress, usize),
+    reported: Receiver<Report>,
+    judge: impl FnMut(Report, usize),
 ) -> (Driver, Counts) {
     let threads = checker.handles();
     let model = checker.model();
@@ -125,8 +140,8 @@ fn supervise(
         });
         // If `judge` panics, it must be dropped within this scope, which stops the search.
         let mut judge = judge;
-        for progress in reported {
-            judge(progress, checker.unique_state_count());
+        for report in reported {
+            judge(report, checker.unique_state_count());
         }
         waiter.join().unwrap_or_else(|panic| resume_unwind(panic))
     });
@@ -267,17 +282,23 @@ impl Model for CompiledModel {
     }
 }
 
+struct Report {
+    progress: Progress,
+    /// The number of states that stateright has taken from those that wait.
+    visited: usize,
+}
+
 /// The way to the calling thread, which has `watch`. The search waits for each answer, so that it
-/// stops at the same state on a slow machine as on a fast one.
+/// cannot run ahead of the work that `watch` does for each state.
 struct Watcher {
-    reports: Sender<Progress>,
+    reports: Sender<Report>,
     answers: Receiver<Option<Ending>>,
 }
 
 impl Watcher {
     /// Reports the progress, and returns the reason to end the search, if there is one.
-    fn ask(&self, progress: Progress) -> Option<Ending> {
-        let _ = self.reports.send(progress);
+    fn ask(&self, report: Report) -> Option<Ending> {
+        let _ = self.reports.send(report);
         self.answers.recv().unwrap_or(Some(Ending::Stopped))
     }
 }
@@ -303,6 +324,8 @@ struct Walk {
     options: Options,
     watcher: Option<Watcher>,
     started: Instant,
+    /// The time of the last report, since the start.
+    reported: Duration,
     visited: usize,
     expanded: usize,
     /// The greatest depth of a visited state.
@@ -320,6 +343,7 @@ impl Walk {
             options,
             watcher,
             started: Instant::now(),
+            reported: Duration::ZERO,
             visited: 0,
             expanded: 0,
             depth: 0,
@@ -366,7 +390,7 @@ impl Walk {
     }
 
     /// The reason not to visit a further state, which lies at this `depth`.
-    fn reason_to_end(&self, tally: &Tally, depth: usize) -> Option<Ending> {
+    fn reason_to_end(&mut self, tally: &Tally, depth: usize) -> Option<Ending> {
         // The initial state is always visited, as in quorate's own search.
         if self.visited == 0 {
             return None;
@@ -376,16 +400,23 @@ impl Walk {
         if is_deeper && self.is_last_level || self.options.states_max.is_some_and(is_full) {
             return Some(Ending::Stopped);
         }
-        let is_due = is_deeper || self.visited.is_multiple_of(STATES_PER_REPORT);
-        let ending = self.watcher.as_ref().filter(|_| is_due)?.ask(Progress {
-            unique: tally.unique,
-            depth: self.depth.max(depth),
-            elapsed: self.started.elapsed(),
-            ..Progress::default()
-        })?;
+        let elapsed = self.started.elapsed();
+        let is_due = is_deeper
+            || self.visited.is_multiple_of(STATES_PER_REPORT)
+            || self.reported + REPORT_PAUSE_MAX <= elapsed;
+        let watcher = self.watcher.as_ref().filter(|_| is_due)?;
+        let ending = watcher.ask(Report {
+            progress: Progress {
+                unique: tally.unique,
+                depth: self.depth.max(depth),
+                elapsed,
+                ..Progress::default()
+            },
+            visited: self.visited,
+        });
+        self.reported = self.started.elapsed();
         // The rest of the last level adds no states, so there is no reason to start anew.
-        let is_needless = self.is_last_level && matches!(ending, Ending::Outgrown(_));
-        (!is_needless).then_some(ending)
+        ending.filter(|ending| !(self.is_last_level && matches!(ending, Ending::Outgrown(_))))
     }
 
     /// Appends the successors of the state that was visited last.

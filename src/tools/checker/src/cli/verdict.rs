@@ -78,7 +78,7 @@ impl Totals {
         if !uses.is_empty() {
             sentences.push(format!(
                 "quorate's own search was used {}.",
-                uses.join("; ")
+                uses.join(", and ")
             ));
         }
         (!sentences.is_empty()).then(|| sentences.join(" "))
