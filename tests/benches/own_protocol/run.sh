@@ -3,12 +3,29 @@
 # crates. Prints the costs.
 #
 #   run.sh            builds and tests in a temporary folder
-#   run.sh --compare  also prints the costs of the same lock server with stateright alone
+#   run.sh --compare  also measures quorate's own search, subsumption, and the same lock server with
+#                     stateright alone, as a `Model` and as actors
 set -euo pipefail
 root=$(cd "$(dirname "$0")/../../.." && pwd)
-measure() { TIMEFORMAT="$(printf '%-44s' "$1") %2U s CPU"; shift; time "$@"; }
+measure() { TIMEFORMAT="$(printf '%-52s' "$1") %2U s CPU"; shift; time "$@"; }
 states() { "$@" | tr -d , | grep -oE '[0-9]+ states' | sed -n 1p; }
-check_lock() { ../target/debug/lock check --no-subsumption --details; }
+check_lock() { ../target/debug/lock check --details "$@"; }
+is_comparing() { [[ $mode == --compare ]]; }
+
+# Measures a search, and prints the number of its states, which it also leaves in `found`.
+search() {
+    found=$(measure "$1" states "${@:2}")
+    echo "    $found"
+}
+
+# Searches all states of our model, and leaves their number in `ours`. The argument is a label.
+search_lock() {
+    search "quorate: search by stateright, $1" check_lock --no-subsumption
+    ours=$found
+    is_comparing || return 0
+    search "quorate: own search, $1" check_lock --no-subsumption --engine quorate --workers 1
+    [[ $found == "$ours" ]]
+}
 
 unset CARGO_TARGET_DIR
 
@@ -31,10 +48,13 @@ build() {
     measure "quorate: first build" cargo build -q --bin lock
     sed -i.old 's/ms + 10/10 + ms/' src/bin/lock.rs
     measure "quorate: rebuild after a change" cargo build -q --bin lock
-    ours=$(measure "quorate: search, with fair suffixes" states check_lock)
+    search_lock "with liveness"
+    if is_comparing; then
+        search "quorate: search by stateright, with subsumption" check_lock
+    fi
     sed -i.old 's/model("lock", true)/&.except(RETURNS)/' src/bin/lock.rs
     cargo build -q --bin lock
-    measure "quorate: search, safety alone" states check_lock
+    search_lock "safety alone"
 
     # A type without its derives causes one error, which says what to do. To show that, `Message` is
     # moved out of `state!`.
@@ -67,22 +87,29 @@ compare() {
     cargo new -q "$folder/theirs"
     cd "$folder/theirs"
     cargo add -q stateright@=0.31.0
-    cp "$root/tests/benches/own_protocol/stateright_lock.rs" src/server/src/main.rs
-    measure "stateright: first build" cargo build -q --release
-    sed -i.old 's/2 \* client/client * 2/' src/server/src/main.rs
-    measure "stateright: rebuild after a change" cargo build -q --release
-    theirs=$(measure "stateright: search" states ../target/release/theirs)
-    echo "$ours here, $theirs there"
-    [[ $ours == "$theirs" ]]
+    cp "$root/tests/benches/own_protocol/stateright_lock.rs" src/main.rs
+    measure "stateright Model: first build" cargo build -q --release
+    sed -i.old 's/2 \* client/client * 2/' src/main.rs
+    measure "stateright Model: rebuild after a change" cargo build -q --release
+    search "stateright Model: search, safety alone" ../target/release/theirs
+    if [[ $found != "$ours" ]]; then
+        echo "the hand-written model has $found, but ours has $ours" >&2
+        exit 1
+    fi
+
+    cp "$root/tests/benches/own_protocol/stateright_actors.rs" src/main.rs
+    measure "stateright actors: rebuild after a change" cargo build -q --release
+    search "stateright actors: search, safety alone" ../target/release/theirs
 }
 
-case ${1-} in
+mode=${1-}
+case $mode in
 "" | --compare)
     folder=$(mktemp -d)
     trap 'rm -rf "$folder"' EXIT
     build
     run_tests
-    [[ -z ${1-} ]] || compare
+    if is_comparing; then compare; fi
     ;;
 *)
     echo "usage: run.sh [--compare]" >&2
