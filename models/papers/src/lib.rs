@@ -9,6 +9,7 @@ pub mod cap_store;
 pub mod counts;
 pub mod epidemics_paper;
 pub mod exercises;
+pub mod faults;
 pub mod matrix;
 pub mod paxos_paper;
 pub mod pbft_paper;

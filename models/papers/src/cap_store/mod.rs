@@ -25,6 +25,7 @@ use quorate_machine::{NodeId, NodeSet};
 use quorate_papers::cap_store::{Call, Cap, Level, Phase, Timer};
 
 use crate::bug_helpers::violates;
+use crate::faults::{crashed, sometimes_cut_off};
 pub use abstraction::SPECIFICATION;
 use availability::all_answer;
 use bugs::Bug;
@@ -159,10 +160,26 @@ fn cp_in_a_row() -> Store {
 }
 
 fn cp_crash_and_partition() -> Store {
-    consistent("cp-crash-and-partition", 3, &[&[put("A")], &[get()]])
+    let model = consistent("cp-crash-and-partition", 3, &[&[put("A")], &[get()]])
         .describe("consistent: three nodes, a crash and a partition; a put and a get")
         .crashes(0..3, 1)
         .partitions(Partition::all(3), 1)
+        .sometimes(
+            "a crash leaves a put unanswered, and a get sees it",
+            |model| {
+                // A client gives up its request if the node at which it waits crashes.
+                reads_unanswered_put(model.ghost)
+                    && model.clients[0].waiting.is_none()
+                    && crashed(model).any(|(node, disk)| disk.record(KEY).version() == (1, node))
+            },
+        );
+    let name = "a node is cut off, and the others serve a put and a get without it";
+    sometimes_cut_off(model, name, |model, cut_off| {
+        let mut disks = model.durable_states();
+        model.ghost.has_reply(1)
+            && model.ghost.has_reply(2)
+            && disks.all(|(node, disk)| disk.records.is_empty() == (node == cut_off))
+    })
 }
 
 fn cp_timeouts() -> Store {
@@ -222,15 +239,24 @@ fn available(name: &str, count: usize, clients: &[(NodeId, &[Call])]) -> Store {
     })
 }
 
+/// Requires that a node that is cut off and another node each have a write of their own.
+fn diverging(model: Store) -> Store {
+    let name = "both sides of a partition have accepted a write";
+    sometimes_cut_off(model, name, |model, cut_off| {
+        let writers: NodeSet = model
+            .durable_states()
+            .filter(|(node, disk)| disk.record(KEY).version() == (1, *node))
+            .map(|(node, _)| node)
+            .collect();
+        writers.contains(cut_off) && writers.len() > 1
+    })
+}
+
 fn ap() -> Store {
-    available("ap", 2, &[(N0, &[put("A")]), (N1, &[put("B")])])
+    let model = available("ap", 2, &[(N0, &[put("A")]), (N1, &[put("B")])])
         .describe("available: two nodes and a partition; each node gets a put")
-        .partitions(Partition::all(2), 1)
-        .sometimes("both sides of a partition have accepted a write", |model| {
-            let mut disks = model.durable_states();
-            model.adversary.partition.is_some()
-                && disks.all(|(node, disk)| disk.record(KEY).version() == (1, node))
-        })
+        .partitions(Partition::all(2), 1);
+    diverging(model)
 }
 
 fn ap_two_nodes() -> Store {
@@ -243,14 +269,22 @@ fn ap_two_nodes() -> Store {
 
 fn ap_crash_and_partition() -> Store {
     let second = [get(), put("B"), get()];
-    available(
+    let model = available(
         "ap-crash-and-partition",
         3,
         &[(N0, &[put("A")]), (N2, &second)],
     )
     .describe("available: three nodes, a crash and a partition; two clients put, and one gets")
     .crashes(0..3, 1)
-    .partitions(Partition::all(3), 1)
+    .partitions(Partition::all(3), 1);
+    let name = "a node crashes with the only copy of an acknowledged write";
+    diverging(model).sometimes(name, |model| {
+        // A write is acknowledged in the step that stores it.
+        crashed(model).any(|(_, disk)| !disk.records.is_empty())
+            && model
+                .running()
+                .all(|(_, node)| node.durable.records.is_empty())
+    })
 }
 
 fn ap_two_keys() -> Store {

@@ -14,6 +14,7 @@ use quorate_checker::property::Property;
 use quorate_machine::NodeId;
 use quorate_papers::epidemics::{Call, Epidemics, Timer};
 
+use crate::faults::sometimes_cut_off;
 pub use abstraction::SPECIFICATION;
 use abstraction::refinement;
 use bugs::Bug;
@@ -98,6 +99,13 @@ fn crash() -> Sites {
         .describe("two sites, one update, a crash and a partition")
         .crashes(0..2, 1)
         .partitions(Partition::all(2), 1)
+        // Without a crash, a site loses interest only once another site knows the rumor.
+        .sometimes(
+            "a crash ends a rumor that no other site has heard",
+            |model| {
+                model.running().count() == 2 && informed(model) == 1 && nobody_is_infective(model)
+            },
+        )
 }
 
 fn death_certificate() -> Sites {
@@ -145,11 +153,17 @@ fn three_sites() -> Sites {
 }
 
 fn partitions() -> Sites {
-    under_partitions(one_update("partitions", 3))
+    let model = under_partitions(one_update("partitions", 3))
         .describe(
             "three sites and one update, with a partition that heals and a partition that lasts",
         )
-        .partitions(Partition::all(3), 1)
+        .partitions(Partition::all(3), 1);
+    let name = "a site is cut off, and the rumor dies out among the others";
+    sometimes_cut_off(model, name, |model, cut_off| {
+        let mut databases = model.durable_states();
+        databases.all(|(site, database)| database.is_empty() == (site == cut_off))
+            && nobody_is_infective(model)
+    })
 }
 
 /// The models and seeded bugs of the epidemic algorithms.

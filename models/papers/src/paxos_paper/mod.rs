@@ -14,6 +14,7 @@ use quorate_checker::prelude::*;
 use quorate_checker::tooling::DynModel;
 use quorate_papers::paxos::{Call, Paxos, Phase, Timer, Value};
 
+use crate::faults::crashed;
 pub use abstraction::SPECIFICATION;
 use bugs::Bug;
 
@@ -105,6 +106,28 @@ impl Bounds {
     }
 }
 
+fn crash() -> ModelOf<Paxos> {
+    let model = CRASH
+        .model("crash")
+        .describe("3 processes, 2 values, 1 crash");
+    model.sometimes(
+        "a proposer crashes, and another gets its value chosen",
+        |state| {
+            crashed(state).any(|(id, acceptor)| {
+                let mut own = acceptor
+                    .accepted
+                    .iter()
+                    .filter(|proposal| proposal.number.proposer == id);
+                // Only a proposer learns a value.
+                own.any(|proposal| {
+                    let mut others = state.running();
+                    others.any(|(_, other)| other.volatile.phase == Phase::Learned(proposal.value))
+                })
+            })
+        },
+    )
+}
+
 /// A model in which a new client request must be served under each permanent partition that leaves
 /// some process connected to a majority.
 fn permanent_partitions() -> ModelOf<Paxos> {
@@ -155,7 +178,7 @@ fn models() -> Vec<Check> {
             },
         ),
         Check::holds(permanent_partitions),
-        subsumed("crash", "3 processes, 2 values, 1 crash", CRASH),
+        Check::holds_by_subsumption(crash),
         subsumed("retry", "3 processes, 2 values, 2 rounds", RETRY),
         subsumed("three-proposers", "3 processes, 3 values", THREE_PROPOSERS),
         subsumed(

@@ -21,6 +21,7 @@ mod abstraction;
 mod bounds;
 mod bugs;
 mod byzantine;
+mod fault_effects;
 mod properties;
 mod state_view;
 
@@ -28,6 +29,10 @@ pub use abstraction::SPECIFICATION;
 use bounds::{Bounds, Timeouts, Votes};
 use bugs::Bug;
 use byzantine::{messages, messages_of_reader, with_complete_certificates};
+use fault_effects::{
+    crashing_before_execution, following_a_byzantine_primary, lying_to_the_client,
+    using_a_byzantine_certificate,
+};
 use properties::AGREEMENT;
 use properties::{
     Model, answering, carrying_over, equivocating, filling_a_gap, replicas, serving, tolerating,
@@ -72,14 +77,16 @@ pub fn protocol() -> Suite {
 fn models() -> Vec<Check> {
     vec![
         Check::holds(early_votes),
-        Check::holds(crash),
-        Check::holds(byzantine_backup),
+        Check::holds(|| crashing_before_execution(crash())),
+        Check::holds(|| lying_to_the_client(byzantine_backup())),
         Check::holds(ordered_twice),
         Check::holds(example),
-        Check::holds(fused_first_primary).deep(),
-        Check::holds(forged_new_view),
-        Check::holds(|| second_primary(identity).crashes(2..4, 1)),
-        Check::holds(|| forged_certificates(identity).crashes(N1, 1)),
+        Check::holds(fused_two_views).deep(),
+        Check::holds(|| following_a_byzantine_primary(forged_new_view())),
+        Check::holds(|| following_a_byzantine_primary(second_primary(identity)).crashes(2..4, 1)),
+        Check::holds(|| {
+            using_a_byzantine_certificate(forged_certificates(identity)).crashes(N1, 1)
+        }),
         Check::holds(gap),
         Check::holds(older_certificate_first),
         Check::holds(older_certificate_last),
@@ -247,9 +254,9 @@ fn example() -> Model {
 
 /// A model with step fusion, a reduction that merges each invisible step into the visible step that
 /// it leads to. Only refinement is checked, and *Agreement* follows from the specification's proof.
-fn fused_first_primary() -> Model {
+fn fused_two_views() -> Model {
     let messages = claiming_nothing(rivals(TWO_VIEWS));
-    replicas("fused-byzantine-first-primary", TWO_VIEWS)
+    replicas("fused-two-views", TWO_VIEWS)
         .byzantine_from(N0, messages)
         .only_observed()
         .fuse_invisible_steps()

@@ -6,6 +6,7 @@
 
 mod abstraction;
 mod bugs;
+mod fault_effects;
 mod obsolete;
 pub mod properties;
 mod state_view;
@@ -20,6 +21,7 @@ use quorate_papers::raft::{Message, Raft, Term, Timer, Variables};
 
 pub use abstraction::SPECIFICATION;
 use bugs::Bug;
+use fault_effects::{replacing_a_crashed_leader, replacing_a_cut_off_leader, restarting_a_leader};
 use properties::{
     ELECTION_SAFETY, FIGURE_3, LEADER_COMPLETENESS, LOG_MATCHING, STATE_MACHINE_SAFETY, applied,
     leads,
@@ -291,7 +293,7 @@ fn models() -> Vec<Check> {
     let subsumed = |name, bounds: Bounds| Check::holds_by_subsumption(move || bounds.model(name));
     let partition = Bounds {
         partitions: 1,
-        ..WRITE_AND_READ
+        ..NEW_LEADER
     };
     let two_clients = Bounds {
         clients: &[&[Set('x', 1)], &[Get('x')]],
@@ -312,11 +314,15 @@ fn models() -> Vec<Check> {
     vec![
         holds("elections", ELECTIONS),
         holds("two-terms", TWO_TERMS),
-        holds("crash", CRASH),
-        holds("partition", partition),
+        Check::holds(|| restarting_a_leader(CRASH.model("crash"))),
+        Check::holds_by_subsumption(move || {
+            replacing_a_cut_off_leader(partition.model("partition"))
+        }),
         holds("two-clients", two_clients),
         holds("alone", alone),
-        subsumed("crash-and-new-leader", CRASH_AND_NEW_LEADER),
+        Check::holds_by_subsumption(|| {
+            replacing_a_crashed_leader(CRASH_AND_NEW_LEADER.model("crash-and-new-leader"))
+        }),
         subsumed("three-terms", three_terms),
         subsumed("four-servers", with_servers(4, TWO_TERMS)),
         subsumed("five-servers", with_servers(5, ONE_CALL_AND_CRASH)),

@@ -6,6 +6,7 @@
 
 mod abstraction;
 mod bugs;
+mod fault_effects;
 mod obsolete;
 mod properties;
 mod state_view;
@@ -21,6 +22,9 @@ use quorate_papers::strong_store::{Call, Message, Store, Term, Timer};
 use crate::bug_helpers::violates;
 pub use abstraction::SPECIFICATION;
 use bugs::Bug;
+use fault_effects::{
+    blocking_a_cut_off_leader, crashing_a_majority, replacing_a_crashed_leader, restarting_a_leader,
+};
 use properties::{ONE_LEADER, ONE_VALUE, SURVIVES};
 
 /// The key of all client requests, except in the model of two keys.
@@ -185,26 +189,29 @@ fn put_then_get() -> ModelOf<Store> {
 }
 
 fn crash() -> ModelOf<Store> {
-    ONE_TERM
+    let model = ONE_TERM
         .leaderless("crash", &[&[put("A"), put("B")]])
         .describe("three nodes, one term and a crash; a client puts twice")
-        .crashes(0..3, 1)
+        .crashes(0..3, 1);
+    restarting_a_leader(model)
 }
 
 fn crash_and_new_leader() -> ModelOf<Store> {
-    TWO_TERMS
+    let model = TWO_TERMS
         .leaderless("crash-and-new-leader", &[&[put("A")], &[get()]])
         .describe("three nodes, two terms and a crash; one client puts, another gets")
-        .crashes(0..3, 1)
+        .crashes(0..3, 1);
+    replacing_a_crashed_leader(model)
 }
 
 fn crash_and_partition() -> ModelOf<Store> {
-    TWO_TERMS
+    let model = TWO_TERMS
         .with_nodes(2)
         .leaderless("crash-and-partition", &[&[put("A"), get()]])
         .describe("two nodes, two terms, a crash and a partition; a put and then a get")
         .crashes(0..2, 1)
-        .partitions(Partition::all(2), 1)
+        .partitions(Partition::all(2), 1);
+    blocking_a_cut_off_leader(restarting_a_leader(model))
 }
 
 fn overlap() -> ModelOf<Store> {
@@ -298,7 +305,7 @@ fn lost_versions() -> ModelOf<Store> {
     )
     .never(kind!(fire Timer::Election))
     .sometimes(
-        "a lower version of a later term is committed",
+        "a version is lost to a lower one that a later term commits",
         properties::term_beats_version,
     )
 }
@@ -397,16 +404,18 @@ fn deep_models() -> [Check; 7] {
                 .describe("three nodes, three terms; two clients put")
         },
         || {
-            THREE_TERMS
+            let model = THREE_TERMS
                 .leaderless("three-terms-and-a-crash", &[&[put("A")], &[get()]])
                 .describe("three nodes, three terms and a crash; one client puts, another gets")
-                .crashes(0..3, 1)
+                .crashes(0..3, 1);
+            replacing_a_crashed_leader(model)
         },
         || {
-            TWO_TERMS
+            let model = TWO_TERMS
                 .leaderless("two-crashes", &[&[put("A")], &[get()]])
                 .describe("three nodes, two terms and two crashes; one client puts, another gets")
-                .crashes(0..3, 2)
+                .crashes(0..3, 2);
+            crashing_a_majority(model)
         },
         || {
             TWO_TERMS

@@ -82,6 +82,26 @@ impl History {
         })
     }
 
+    /// True if one view prepared the same batch at two sequence numbers.
+    pub(super) fn is_prepared_twice(&self) -> bool {
+        self.prepared.iter().any(|((view, sequence), digest)| {
+            let mut prepared = self.prepared.iter();
+            prepared
+                .any(|((same, later), other)| view == same && sequence < later && digest == other)
+        })
+    }
+
+    /// True if a batch was prepared in a view that satisfies the condition, and at the same
+    /// sequence number in one that does not.
+    pub(super) fn is_prepared_in_both(&self, condition: impl Fn(View) -> bool) -> bool {
+        self.prepared.iter().any(|((view, sequence), digest)| {
+            let mut prepared = self.prepared.iter();
+            prepared.any(|((other_view, same), other)| {
+                condition(*view) && !condition(*other_view) && sequence == same && digest == other
+            })
+        })
+    }
+
     fn note(
         &mut self,
         is_violated: bool,

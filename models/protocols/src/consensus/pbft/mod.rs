@@ -43,6 +43,7 @@ mod bugs;
 mod byzantine;
 mod clients;
 mod deployed;
+mod fault_effects;
 mod forgeries;
 mod history;
 mod obsolete;
@@ -60,6 +61,7 @@ use bounds::{Bounds, Scope};
 use bugs::Bug;
 use byzantine::Adversary;
 use clients::{Behaviour, clients, optimistic_reader};
+use fault_effects::leaving_a_replica_behind;
 use obsolete::Obsolete;
 use properties::{check, reduced, safety};
 pub use reads::READS;
@@ -165,6 +167,9 @@ const TIMER_FIRINGS_OF_TWO_VIEWS: u32 = 220;
 /// The replica that the client calls in a model with the deployed settings. This replica is the
 /// second primary, so that the other two backups remain interchangeable.
 const DEPLOYED_CONTACT: NodeId = NodeId(1);
+
+/// The replica that alone suspects the primary, in the model `isolated-replica`.
+const ISOLATED: NodeId = NodeId(3);
 
 type Replica = Pbft<Symbolic>;
 
@@ -558,8 +563,7 @@ fn safety_models() -> Vec<Check> {
         .holds(),
         Check::holds(move || {
             let isolations = NodeSet::first(4).iter().map(Partition::Isolate).collect();
-            reduced("partition", &four(0, 1))
-                .partitions(isolations, 1)
+            leaving_a_replica_behind(reduced("partition", &four(0, 1)).partitions(isolations, 1))
                 .describe("4 replicas, 1 view, 2 requests, Byzantine primary, 1 partition")
         }),
     ]
@@ -633,7 +637,16 @@ fn faulty_replica_models() -> Vec<Check> {
             let mut cluster = isolated();
             // The search ends before a checkpoint, but random calls would fill the window.
             cluster.watermarks.interval = 4;
-            let model = clients("isolated-replica", &cluster, &[&[Increment]]);
+            let name = "a replica leaves the view as if cut off, and the others serve without it";
+            let model =
+                clients("isolated-replica", &cluster, &[&[Increment]]).sometimes(name, |now| {
+                    let mut replicas = now.durable_states().take(4);
+                    nobody_waits(now.clients)
+                        && replicas.all(|(node, durable)| {
+                            (durable.view > View(0)) == (node == ISOLATED)
+                                && (durable.service.executed == Sequence(0)) == (node == ISOLATED)
+                        })
+                });
             model.random_calls(clients::any_call).describe(
                 "4 correct replicas, 1 request; one alone suspects the primary, as often as it \
                  will",
@@ -716,7 +729,7 @@ fn first_primary(behaviour: Behaviour) -> Cluster {
 /// Four correct replicas, the last of which may time out five times.
 fn isolated() -> Cluster {
     Cluster {
-        isolated: Some(NodeId(3)),
+        isolated: Some(ISOLATED),
         ..Cluster::new(Sizes::of(4), &[], 6)
     }
 }
@@ -738,7 +751,7 @@ fn large_models() -> Vec<Check> {
             .describe("4 replicas, 3 views, 2 requests, Byzantine third primary")
             .holds_fused()
             .deep(),
-        check("checkpoint-byzantine-backup", checkpoints(2))
+        check("checkpoint-correct-primaries", checkpoints(2))
             .describe("4 replicas, 2 views, 2 checkpoints, Byzantine backup")
             .holds_fused(),
         check("checkpoint-byzantine-first", checkpoints(0))

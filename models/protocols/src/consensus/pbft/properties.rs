@@ -5,13 +5,14 @@ use quorate_checker::check::Check;
 use quorate_checker::model::{ClusterModel, kind};
 use quorate_checker::property::Property;
 use quorate_checker::scope::{observed, of_nodes};
-use quorate_checker::state::{NodeState, Snapshot};
+use quorate_checker::state::NodeState;
 use quorate_checker::variant::Variant;
 use quorate_machine::NodeSet;
-use quorate_protocols::consensus::pbft::{Durable, Message, Sequence, Sizes, View, ViewStatus};
+use quorate_protocols::consensus::pbft::{Durable, Message, Sequence, Sizes, View};
 
 use super::abstraction::refinement_with_keys;
 use super::bounds::Scope;
+use super::fault_effects::with_effects_of_faults;
 use super::history::History;
 use super::state_view;
 use super::{
@@ -19,7 +20,7 @@ use super::{
     VALIDITY,
 };
 
-type Model = ClusterModel<Variant<Replica>, History>;
+pub(super) type Model = ClusterModel<Variant<Replica>, History>;
 type Nodes<'a> = [&'a NodeState<Variant<Replica>>];
 
 /// A model about safety, without reductions: it keeps every message, and uses no symmetry.
@@ -53,9 +54,7 @@ pub(super) fn safety(name: &str, cluster: &Cluster) -> Model {
             seen.ghost.has_executed()
         });
     let has_conflicts = 1 < cluster.requests.len();
-    if byzantine.contains(sizes.primary(View(0))) && has_conflicts {
-        model = model.sometimes("a primary equivocates", has_equivocation);
-    }
+    model = with_effects_of_faults(model, cluster);
     if 0 < last_view {
         model = model.sometimes(
             observed("a batch is prepared again in a later view"),
@@ -214,22 +213,5 @@ pub(super) fn is_supported(nodes: &Nodes<'_>, count: usize) -> bool {
         let reached =
             disks(nodes).filter(|other| stable.checkpoint.sequence <= other.service.executed);
         count <= reached.count()
-    })
-}
-
-/// True if two replicas accepted different pre-prepares for one sequence number of one view.
-fn has_equivocation(now: &Snapshot<'_, Variant<Replica>, History>) -> bool {
-    let active = || {
-        let disks = now.running().map(|(_, state)| &state.durable);
-        disks.filter(|durable| durable.status == ViewStatus::Active)
-    };
-    active().any(|one| {
-        active().any(|other| {
-            let differs = one.slots.iter().any(|(sequence, slot)| {
-                let there = other.slots.get(sequence);
-                there.is_some_and(|other| other.digest != slot.digest)
-            });
-            one.view == other.view && differs
-        })
     })
 }

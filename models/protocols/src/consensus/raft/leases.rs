@@ -27,6 +27,7 @@ use quorate_protocols::consensus::raft::{
 };
 
 use super::abstraction::{Voters, refinement};
+use super::fault_effects::restarting_under_a_lease;
 use super::properties::{ELECTION_SAFETY, LEASE_EXCLUSIVE, LINEARIZABLE, a_leader_committed};
 use super::state_view::of_timed_member;
 use super::{Cluster, Member, NO_OPS, Terms, calls, is_new_reply, recovering};
@@ -324,7 +325,7 @@ pub(super) fn models() -> Vec<Check> {
             )
         }),
         Check::holds_by_subsumption(|| {
-            leased("leases-crash", CRASH, &Variant::correct).describe(
+            restarting_under_a_lease(leased("leases-crash", CRASH, &Variant::correct)).describe(
                 "the same with one round; both followers campaign, and the one on which the lease \
                      rests crashes",
             )

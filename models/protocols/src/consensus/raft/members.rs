@@ -13,6 +13,7 @@ use quorate_protocols::consensus::raft::{
 };
 
 use super::bugs::change_progress;
+use super::fault_effects::restarting_after_a_change;
 use super::history::{ClientHistory, History, OPERATOR, call_id};
 use super::properties::{
     self, A_LEADER_COMMITS, LINEARIZABLE, SECOND_MAJORITY, SURVIVES, is_leader,
@@ -263,7 +264,7 @@ fn basic_changes() -> Vec<Check> {
             )
         }),
         Check::holds(|| {
-            correct("removed-and-restarted", SHRINKING, &[&SHRINK])
+            restarting_after_a_change(correct("removed-and-restarted", SHRINKING, &[&SHRINK]))
                 .describe(
                     "three members, one term, one crash; two are removed, one after the other",
                 )

@@ -30,6 +30,7 @@ pub mod abstraction;
 mod bugs;
 mod byzantine;
 pub mod deployed;
+mod fault_effects;
 mod healthy_leader;
 mod history;
 mod leases;
@@ -46,6 +47,10 @@ mod transfer;
 mod write_behind;
 
 use abstraction::{Voters, reads, refinement};
+use fault_effects::{
+    crashing_a_majority, reading_at_a_deposed_leader, replacing_a_crashed_leader,
+    replacing_a_cut_off_leader, restarting_a_leader,
+};
 use history::{ClientHistory, History, call_id};
 use properties::{A_LEADER_COMMITS, FAIR_RUNS, LINEARIZABLE};
 use script::Op::{Get, Increment, Put, Retry, ReuseRequestId, Since};
@@ -487,14 +492,14 @@ fn core_models() -> Vec<Check> {
                 crashes: 2,
                 ..THREE
             };
-            correct("two-crashes", cluster, &[&[Put("A"), Put("B")]])
+            crashing_a_majority(correct("two-crashes", cluster, &[&[Put("A"), Put("B")]]))
                 .describe("three members, two terms, two crashes of any; two commands")
         })
         .deep(),
         Check::holds(|| {
             let isolations = NodeSet::first(3).iter().map(Partition::Isolate).collect();
-            correct("partition", THREE, &[&[Put("A")]])
-                .partitions(isolations, 1)
+            let model = correct("partition", THREE, &[&[Put("A")]]).partitions(isolations, 1);
+            replacing_a_cut_off_leader(model)
                 .describe("three members, two terms; any one is cut off for a while; one command")
                 .except(OVERWRITTEN)
                 .except(INDIRECTLY)
@@ -504,7 +509,8 @@ fn core_models() -> Vec<Check> {
                 crashes: 1,
                 ..THREE
             };
-            correct("crash", cluster, &[&[Put("A")]])
+            let model = correct("crash", cluster, &[&[Put("A")]]);
+            replacing_a_crashed_leader(restarting_a_leader(model))
                 .describe("three members, two terms, one crash of any; one command")
                 .except(OVERWRITTEN)
                 .except(INDIRECTLY)
@@ -639,7 +645,7 @@ fn option_models() -> Vec<Check> {
         .for_playground(),
         Check::holds_by_subsumption(|| {
             let model = reading_twice("reads-at-a-deposed-leader", &Variant::correct);
-            drop_obsolete(model, READS)
+            drop_obsolete(reading_at_a_deposed_leader(model), READS)
                 .except(OVERWRITTEN)
                 .except(INDIRECTLY)
                 .describe(

@@ -127,6 +127,9 @@ impl Bounds {
                 model = model.never(kind!(deliver Message::Request, Request));
             }
         }
+        if self.crashes > 0 && self.prefix.is_empty() {
+            model = self.with_effects_of_crashes(model);
+        }
         let mut timers = format!("no replica times out in view {}", self.last_view);
         if !self.heartbeats {
             timers += ", and none sends heartbeats or resends a message";
@@ -162,6 +165,37 @@ impl Bounds {
                         .without_messages()
                 },
             )
+    }
+
+    /// Requires that the crashes have their typical effects.
+    fn with_effects_of_crashes(self, mut model: ModelOf<Vsr>) -> ModelOf<Vsr> {
+        let name = "every replica that crashes recovers, and executes an operation";
+        model = model.sometimes(name, move |model| {
+            let recovered = model.running().filter(|(_, state)| {
+                !state.volatile.is_recovering() && state.volatile.log.commit > 0
+            });
+            let restarts: u64 = recovered.map(|(_, state)| state.durable.boots - 1).sum();
+            restarts == u64::from(self.crashes)
+        });
+        if self.last_view > 0 && self.can_crash.contains(&0) {
+            let name = "the first primary crashes, and the next one executes an operation";
+            model = model.sometimes(of_nodes(name), |nodes| {
+                let next = nodes[1].up().map(|state| &state.volatile);
+                nodes[0].up().is_none()
+                    && next.is_some_and(|next| next.is_normal_in(1) && next.log.commit > 0)
+            });
+        }
+        if self
+            .clients
+            .iter()
+            .any(|(node, calls)| *node > 0 && *calls > 1)
+        {
+            model = model.sometimes("a client gets a reply after its restart", |model| {
+                let mut replicas = model.running();
+                replicas.any(|(_, state)| state.durable.boots > 1 && state.volatile.answered > 0)
+            });
+        }
+        model
     }
 
     /// The model with these bounds, and with the additional property [`SERVES`].

@@ -43,6 +43,8 @@ use crate::consensus::pbft::{
     EXECUTED, MEMORY, OUTLASTS, Replica, SERVES_DESPITE_PARTITION, SPARES_LINKS, TIMEOUTS_SHRINK,
 };
 
+mod fault_effects;
+
 use Fault::{Byzantine, Crash, Flood, Loss, PermanentPartition};
 use Feature::{Batches, Checkpoint, Ordering, Reads, Tokens, Transfer, ViewChange};
 
@@ -445,13 +447,14 @@ impl Row {
     fn name(&self) -> String {
         let features: Vec<&str> = self.features.iter().map(|feature| feature.name()).collect();
         let fault = match self.fault {
-            Byzantine(node) => format!("byzantine-{node}"),
-            Loss => "loss".to_owned(),
-            Flood => "flood".to_owned(),
-            Crash => "crash".to_owned(),
-            PermanentPartition(count) => format!("partitions-of-{count}"),
+            Byzantine(node) => format!("-byzantine-{node}"),
+            // Every model loses messages.
+            Loss => String::new(),
+            Flood => "-flood".to_owned(),
+            Crash => "-crash".to_owned(),
+            PermanentPartition(count) => format!("-partitions-of-{count}"),
         };
-        format!("deployed-{}-{}-{fault}", self.subject, features.join("-"))
+        format!("deployed-{}-{}{fault}", self.subject, features.join("-"))
     }
 
     fn summary(&self) -> String {
@@ -584,7 +587,7 @@ impl Row {
             }
             model = feature.witnessed(model, self.subject);
         }
-        model = with_deployed_safety(model, &replicas[0]);
+        model = with_deployed_safety(self.with_effects_of_fault(model), &replicas[0]);
         // A source may drop its state once it has been timed out.
         if self.is_patient() {
             model = model.always(of_nodes(OUTLASTS), sources_keep_their_states);

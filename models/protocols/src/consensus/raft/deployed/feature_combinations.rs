@@ -23,6 +23,7 @@ use quorate_protocols::consensus::raft::Timer::{Election, Heartbeat};
 use quorate_protocols::consensus::raft::server::{Call, Message, Timer};
 use quorate_protocols::consensus::raft::{Command, Index};
 
+use super::super::fault_effects::{replacing_a_crashed_leader, restarting_a_leader};
 use super::super::properties::{HasHistory, is_leader, running};
 use super::super::script::Op::{Get, Put};
 use super::super::script::Script;
@@ -287,7 +288,10 @@ impl Row {
             model = model.client_at(N0, [transfer(self.transferee().0)]);
         }
         if self.has(Crash) {
-            model = model.crashes(NodeSet::first(self.members), 1);
+            model = restarting_a_leader(model.crashes(NodeSet::first(self.members), 1));
+        }
+        if self.has(Crash) && self.candidates.len() > 1 {
+            model = replacing_a_crashed_leader(model);
         }
         if self.has(Crash)
             && self

@@ -33,7 +33,7 @@ const DURABLE: Property = Property {
 };
 
 const SECOND_LEADER: &str = "a forwarded call reaches the second leader";
-const LOST: &str = "a follower has an entry that its leader lost";
+const LOST: &str = "a follower has an entry that its leader lost in a crash";
 
 type Seen<'a> = Snapshot<'a, Member, ServerHistory>;
 

@@ -20,6 +20,7 @@ use quorate_protocols::consensus::raft::{
     Leadership, MemberChange, MemberChanges, Operation, Snapshots,
 };
 
+use super::super::fault_effects::removing_a_dead_voter;
 use super::super::leases::TICK_MS;
 use super::super::script::Op::{Get, Increment, Put, Retry, ReuseRequestId, Since};
 use super::super::script::Script;
@@ -491,7 +492,8 @@ pub(super) fn dead_voter(name: &str, make: Make<'_, Server>) -> Model {
              and to hand over to the dead one, and then removes the dead one",
         );
     let model = without(&[TransitionKind::CRASH, ELECTIONS, PRE_VOTES], model);
-    showing(with_dead_node(model, N2), &[Feature::Membership])
+    let model = removing_a_dead_voter(with_dead_node(model, N2));
+    showing(model, &[Feature::Membership])
 }
 
 /// A function that builds a model of the given name from the given machine.

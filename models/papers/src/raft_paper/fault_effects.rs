@@ -1,0 +1,48 @@
+//! The typical effects of faults, which the models that are named after a fault must reach.
+
+use quorate_checker::prelude::*;
+use quorate_papers::raft::Raft;
+
+use super::properties::{applied, leads};
+use crate::faults::{crashed, sometimes_cut_off};
+
+pub(super) fn restarting_a_leader(model: ModelOf<Raft>) -> ModelOf<Raft> {
+    model.sometimes("a leader restarts with its committed entry", |state| {
+        let servers = || state.running().map(|(_, server)| server);
+        let mut committed = servers().flat_map(applied);
+        // Only a crash ends a leadership within its term.
+        servers().count() == state.nodes().len()
+            && committed.any(|entry| {
+                servers().all(|server| {
+                    !leads(server)
+                        && server.durable.current_term == entry.term
+                        && server.durable.log.iter().any(|own| own == entry)
+                })
+            })
+    })
+}
+
+pub(super) fn replacing_a_crashed_leader(model: ModelOf<Raft>) -> ModelOf<Raft> {
+    let name = "a leader crashes with an entry that nobody else has, and another is elected";
+    model.sometimes(name, |state| {
+        let servers = || state.running().map(|(_, server)| server);
+        crashed(state).any(|(_, old)| {
+            !old.log.is_empty()
+                && servers().all(|server| server.durable.log.is_empty())
+                && servers().any(|new| leads(new) && new.durable.current_term > old.current_term)
+        })
+    })
+}
+
+pub(super) fn replacing_a_cut_off_leader(model: ModelOf<Raft>) -> ModelOf<Raft> {
+    let name = "a leader is cut off, and its successor commits an entry";
+    sometimes_cut_off(model, name, |state, cut_off| {
+        let leaders = || state.running().filter(|(_, server)| leads(server));
+        leaders().any(|(id, old)| {
+            id == cut_off
+                && leaders()
+                    .flat_map(|(_, new)| applied(new))
+                    .any(|entry| entry.term > old.durable.current_term)
+        })
+    })
+}
