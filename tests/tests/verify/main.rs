@@ -11,6 +11,7 @@
 //! - The plain and the compiled definition of a step must agree: see [`definitions`].
 //! - Each pair of features of full Raft must share a model: see [`deployed`].
 //! - A model must recover, also after one more failure, or the book must say why not.
+//! - A model that is named after a fault must reach its effect: see [`fault_names`].
 //! - Each specification must be proved, and models must refine it: see [`proofs`].
 //! - Each specification must be unsafe with its protocol's classic mistake: see [`mistakes`].
 //! - The tables of the documents must be those of the registry.
@@ -30,6 +31,7 @@ mod chapter;
 mod counts;
 mod definitions;
 mod deployed;
+mod fault_names;
 mod graft;
 mod headers;
 mod mistakes;
@@ -293,6 +295,11 @@ fn documents(registry: &Arc<Vec<Suite>>) -> Vec<Trial> {
     tests.push(trial(
         "documents::every model recovers, or says why not",
         move || every_model_recovers(&shared),
+    ));
+    let shared = Arc::clone(registry);
+    tests.push(trial(
+        "documents::every model that is named after a fault requires its effect",
+        move || fault_names::require_effects(&shared),
     ));
     let shared = Arc::clone(registry);
     tests.push(trial(
