@@ -14,6 +14,7 @@ pub mod model;
 pub(crate) mod playground_calls;
 pub mod prefix;
 pub(crate) mod random_calls;
+mod random_settings;
 pub mod state_view;
 pub(crate) mod step_cache;
 mod timed_members;

@@ -53,6 +53,8 @@ const INPUTS_PER_NODE_MAX: usize = 600;
 const FORGERIES_TRIED: usize = 30;
 /// In one run in this many, the Byzantine nodes run no machine.
 const RUNS_PER_LISTED_ATTACK: u64 = 5;
+/// In one run in this many, a model with random settings keeps the declared ones.
+const RUNS_PER_DECLARED: u64 = 4;
 /// A time that no run reaches.
 const HOUR: Duration = Duration::from_secs(3_600);
 
@@ -119,7 +121,10 @@ impl SimulationModel {
     /// The run of a seed, before its first step. In some runs the Byzantine nodes send only what
     /// the model lists for them, so that the others must get on without their help.
     fn begin(&self, seed: u64) -> Run {
-        let model = self.model_of(seed).clone();
+        let declared = self.model_of(seed);
+        let keeps_settings = fingerprint(&("declared", seed)).is_multiple_of(RUNS_PER_DECLARED);
+        let drawn = (!keeps_settings).then(|| declared.with_drawn_settings(seed));
+        let model = drawn.flatten().unwrap_or_else(|| declared.clone());
         let mut rng = Rng::of_run(fingerprint(&("attacker", seed)));
         if rng.one_in(RUNS_PER_LISTED_ATTACK) {
             Run::new(model)

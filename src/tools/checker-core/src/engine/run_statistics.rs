@@ -116,11 +116,24 @@ impl<'w> Sample<'w> {
     /// Takes the steps of a run again, to look at each of its states.
     fn replay(&mut self, run: &Run, is_inspected: bool) {
         let model = run.model();
+        // An inspector takes each step with the machines of its own model.
+        let mut own_inspector = (is_inspected
+            && self.inspector.is_some()
+            && !model.settings_changed_from(self.model).is_empty())
+        .then(|| Inspector::new(model, self.inspected_first.min(1)));
         let mut state = model.initial();
         self.test_goals(model, &state);
         for action in &run.path {
             if is_inspected {
-                self.inspect(model, &state, action);
+                self.inspected += 1;
+                let effect = match (&mut own_inspector, &mut self.inspector) {
+                    (Some(inspector), _) => inspect(inspector, model, &state, action),
+                    (None, Some(inspector)) => inspect(inspector, model, &state, action),
+                    (None, None) => None,
+                };
+                if let Some(effect) = effect {
+                    self.note_offers(model, &state, &effect);
+                }
             }
             state = model.apply(&state, action).unwrap_or(state);
             self.test_goals(model, &state);
@@ -139,21 +152,6 @@ impl<'w> Sample<'w> {
                 .filter(|property| property.name == *name);
             !goals.any(|goal| asks_for_something(model, state, goal))
         });
-    }
-
-    /// Tests the rules on one step.
-    fn inspect(&mut self, model: &DynModel, state: &ModelState, action: &Action) {
-        self.inspected += 1;
-        let Some(inspector) = &mut self.inspector else {
-            return;
-        };
-        inspector.inspect_ghost(&state.environment.ghost);
-        if let Some((id, input)) = model.input(state, action)
-            && let Some(node) = state.node(id)
-            && let Some(effect) = inspector.step(id, node, &input, action.outcomes())
-        {
-            self.note_offers(model, state, &effect);
-        }
     }
 
     /// Notes the kinds of the inputs that a step enables.
@@ -216,6 +214,18 @@ impl<'w> Sample<'w> {
             is_trace_shortest: false,
         }
     }
+}
+
+/// Tests the rules on one action. Returns its effect, if it is a step of a node.
+fn inspect(
+    inspector: &mut Inspector<'_>,
+    model: &DynModel,
+    state: &ModelState,
+    action: &Action,
+) -> Option<Effect> {
+    inspector.inspect_ghost(&state.environment.ghost);
+    let (id, input) = model.input(state, action)?;
+    inspector.step(id, state.node(id)?, &input, action.outcomes())
 }
 
 /// The kind of an action in the coverage. Which call a client makes depends on the state, so all

@@ -23,6 +23,7 @@ use crate::models::builder::refinement::Conformance;
 use crate::models::mode::Mode;
 use crate::models::prefix::DynStep;
 use crate::models::random_calls::RandomCalls;
+use crate::models::random_settings::RandomSettings;
 use crate::models::state_view::Draw;
 use crate::models::step_cache::Memo;
 use crate::nodes::node::{DynMachine, DynNode};
@@ -70,6 +71,8 @@ pub struct DynModel {
     pub(crate) machines: Vec<Arc<dyn DynMachine>>,
     /// Makes the machines of a larger cluster, if the model knows how to.
     pub(crate) resize: Option<Resize>,
+    /// The function of [`ClusterModel::random_settings`].
+    pub(super) random_settings: Option<RandomSettings>,
     /// The tests of the encoding that stores field names, if real nodes use that encoding.
     pub(crate) named_encoding: Option<NamedEncoding>,
     /// If the only node simulates a whole cluster, a model with a node for each of its members, in
@@ -241,6 +244,7 @@ impl DynModel {
             mode: Mode::Declared,
             machines,
             resize: None,
+            random_settings: None,
             named_encoding: None,
             members: None,
             is_timed: false,

@@ -472,6 +472,10 @@ pub(crate) trait DynMachine: Any + Send + Sync {
     fn as_any(&self) -> &dyn Any;
     /// The machine as `Debug` prints it.
     fn settings(&self) -> String;
+    /// `other`, with the same parts [switched off](crate::nodes::variant_switches) as this machine.
+    fn with_same_switches(&self, other: Arc<dyn DynMachine>) -> Arc<dyn DynMachine> {
+        other
+    }
     /// A node with an empty disk that has not booted.
     fn unbooted(&self) -> DynNode;
     /// A Byzantine node in place of this one.

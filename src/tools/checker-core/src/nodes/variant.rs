@@ -162,6 +162,10 @@ impl<M: Machine> Variant<M> {
         &self.correct
     }
 
+    pub(crate) fn machine_mut(&mut self) -> &mut M {
+        &mut self.correct
+    }
+
     /// The mutations in force, the outermost last. Within [`as_correct`], bugs are left out.
     fn active(&self) -> Vec<&dyn Mutation<M>> {
         let is_correct = CORRECT.get();

@@ -77,6 +77,10 @@ impl DynMachine for Without {
         self.machine.settings()
     }
 
+    fn with_same_switches(&self, other: Arc<dyn DynMachine>) -> Arc<dyn DynMachine> {
+        without(self.part, &self.machine.with_same_switches(other))
+    }
+
     fn unbooted(&self) -> DynNode {
         self.machine.unbooted()
     }

@@ -30,8 +30,8 @@ const ROUNDS_MAX: usize = 100;
 
 /// The end of the name of the copy whose calls have descending ids.
 const DESCENDING_IDS: &str = "+descending-ids";
-/// The end of the name of the simulation model that keeps its scripts, although it has random
-/// calls.
+/// Follows the size in the name of the simulation model that keeps its scripts, although it has
+/// random calls.
 const SCRIPTED: &str = "-scripted";
 
 /// The size of a simulation model. A field that is `None` gets its default from the model.
@@ -368,21 +368,29 @@ impl DynModel {
             return Ok(model.playground_with(Switches::named(name)));
         }
         let size = || {
-            let (size, calls) = name.rsplit_once('+')?.1.split_once("-rounds")?;
-            Some((Scaling::parse(size)?, calls))
+            let (size, end) = name.rsplit_once('+')?.1.split_once("-rounds")?;
+            Some((Scaling::parse(size)?, end))
         };
         match size() {
-            Some((size, SCRIPTED)) => self.simulation_model_with_scripts(size),
-            Some((size, calls)) => self
-                .simulation_model(size)?
-                .with_calls_named(calls)
-                .ok_or_else(|| {
+            Some((size, end)) => {
+                let (model, drawn) = match end.strip_prefix(SCRIPTED) {
+                    Some(drawn) => (self.simulation_model_with_scripts(size)?, drawn),
+                    None => (self.simulation_model(size)?, end),
+                };
+                let cannot_draw = |what: &str| {
                     CheckError::InvalidModel(format!(
-                        "{name} names calls that {} cannot draw: restore that name, or the model's \
-                     `.random_calls(..)`",
+                        "{name} names {what} that {} cannot draw: restore that name, or the \
+                         model's `.random_{what}(..)`",
                         self.name
                     ))
-                }),
+                };
+                let (model, calls) = model
+                    .with_settings_named(drawn)
+                    .ok_or_else(|| cannot_draw("settings"))?;
+                model
+                    .with_calls_named(calls)
+                    .ok_or_else(|| cannot_draw("calls"))
+            }
             None if name.ends_with(DESCENDING_IDS) => {
                 Ok(self.with_descending_ids().unwrap_or_else(|| self.clone()))
             }

@@ -91,16 +91,19 @@ impl DynModel {
 
     /// The settings in which some machine differs from that of the original, whose value is `old`.
     pub fn changed_settings(&self) -> Vec<Change> {
+        self.comparable_original()
+            .map(|original| self.settings_changed_from(original))
+            .unwrap_or_default()
+    }
+
+    /// The settings in which some machine differs from that of `other`, whose value is `old`.
+    pub(crate) fn settings_changed_from(&self, other: &Self) -> Vec<Change> {
         let print = |machine: &dyn DynMachine| Node {
             durable: Some(machine.settings()),
             ..Node::default()
         };
-        let originals = self.comparable_original().into_iter();
         let mut distinct = Vec::new();
-        for (original, own) in originals
-            .flat_map(|model| &model.machines)
-            .zip(&self.machines)
-        {
+        for (original, own) in other.machines.iter().zip(&self.machines) {
             for mut change in changes(&print(&**original), &print(&**own)) {
                 // The rest of the path only names the wrappers of the machine.
                 let mut dots = change.field.rmatch_indices('.').map(|(at, _)| at);

@@ -429,3 +429,59 @@ fn a_new_node_may_fail_if_each_old_one_may() {
     let report = simulate_at(&model, with_nodes(5), 100).unwrap();
     assert_eq!(report.refuted, Some(TOLERATES.name));
 }
+
+state! {
+    /// A counter that forgets everything when it exceeds its limit.
+    struct Limited { count_max: u64 }
+}
+
+impl Protocol for Limited {
+    type Call = ();
+    type Reply = u64;
+    type Message = ();
+    type Timer = ();
+    type Durable = u64;
+    type Volatile = ();
+
+    fn on_call(&self, node: &mut Node<Self>, id: CallId, (): ()) {
+        node.durable = node.durable % self.count_max + 1;
+        node.reply(id, node.durable);
+    }
+
+    fn on_message(&self, _: &mut Node<Self>, _: NodeId, (): ()) {}
+}
+
+#[test]
+fn drawn_settings_reach_a_limit_and_their_runs_replay() {
+    let scripted = ClusterModel::of("limited", 2, Limited { count_max: 1_000 })
+        .client_at(N0, [(), (), ()])
+        .linearizable(|count: &mut u64, ()| {
+            *count += 1;
+            *count
+        });
+    for declared in [scripted.clone(), scripted.random_calls(|_| ())] {
+        let report = simulate_at(&declared.clone().into(), with_nodes(3), 9).unwrap();
+        assert_eq!(report.mismatch, None);
+
+        let model: DynModel = declared
+            .random_settings(|rng, member| member.protocol.count_max = 1 + rng.below(2))
+            .into();
+        let check = Check::holds({
+            let model = model.clone();
+            move || model.clone()
+        });
+        let reports = (0..12).map(|seed| {
+            let sampling = Sampling {
+                size: with_nodes(3),
+                ..Sampling::of(seed..seed + 1)
+            };
+            check.simulate("test", &sampling).unwrap()
+        });
+        let (failed, passed): (Vec<_>, Vec<_>) = reports.partition(|report| report.trace.is_some());
+        assert!(!failed.is_empty() && !passed.is_empty());
+        for report in failed {
+            assert!(report.trace.as_ref().unwrap().contains("count_max ="));
+            assert_replays(&model, &report);
+        }
+    }
+}
