@@ -181,6 +181,15 @@ fn under_partitions(model: Model) -> Model {
     )
 }
 
+/// True if the server is down, and a client will repeat a request that the server has executed.
+fn has_crashed_before_answer(snapshot: &Snapshot<'_, Variant<Backoff>, History>) -> bool {
+    is_down(snapshot, SERVER)
+        && snapshot.running().any(|(client, state)| {
+            let call = state.volatile.call.as_ref();
+            call.is_some_and(|(call_id, _)| snapshot.ghost.done.contains(&(client, *call_id)))
+        })
+}
+
 fn buggy(bug: Bug, clients: usize) -> Model {
     model(&name_of(bug), clients, &with(bug))
 }
@@ -225,6 +234,10 @@ fn models() -> Vec<Check> {
             correct("crash", 2)
                 .describe("a server and two clients; one crash of any node")
                 .crashes(NodeSet::first(3), 1)
+                .sometimes(
+                    "the server crashes after it has executed a request whose client still waits",
+                    has_crashed_before_answer,
+                )
         }),
     ]
 }

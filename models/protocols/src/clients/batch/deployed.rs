@@ -8,6 +8,7 @@ use super::bugs::Bug;
 use super::history::Reached;
 use super::{
     Model, ONE, SERVER, Scripts, TIDY, TWO, any_call, buggy, is_obsolete, model_of, reaches,
+    with_crash_effects,
 };
 use crate::common::prelude::*;
 
@@ -88,7 +89,7 @@ fn crash() -> Model {
             model.running().any(|(_, node)| node.volatile.taken == 1)
         });
     reaches(
-        model,
+        with_crash_effects(model),
         "the server is called",
         Reached::Refused(Refusal::NoBatcher),
     )

@@ -192,6 +192,33 @@ fn reaches(model: Model, name: &'static str, what: Reached) -> Model {
     })
 }
 
+/// Requires the crashes against which the serial numbers and the incarnations guard.
+fn with_crash_effects(model: Model) -> Model {
+    model
+        .sometimes(
+            "the server crashes after it has appended an item that a batcher will send again",
+            |snapshot| {
+                crashed(snapshot).any(|(_, server)| {
+                    snapshot.running().any(|(id, batcher)| {
+                        server.batchers.get(&id).is_some_and(|known| {
+                            known.incarnation == batcher.durable.incarnation
+                                && batcher.volatile.first < known.next
+                        })
+                    })
+                })
+            },
+        )
+        .sometimes(
+            "the server takes a batch from a restarted batcher",
+            |snapshot| {
+                snapshot
+                    .durable_states()
+                    .flat_map(|(_, durable)| durable.batchers.values())
+                    .any(|known| known.incarnation > 1)
+            },
+        )
+}
+
 /// True if the message can no longer affect its receiver, because it belongs to a batch that was
 /// answered, or to an earlier incarnation of the batcher.
 fn is_obsolete(sent: &Envelope<'_, Message>, to: &NodeState<Variant<Batch>>) -> bool {
@@ -265,11 +292,12 @@ fn models() -> Vec<Check> {
                 .crashes(NodeSet::first(2), 1)
         }),
         Check::holds(|| {
-            correct("crash", 1, 1, TWO)
+            let model = correct("crash", 1, 1, TWO)
                 .describe(
                     "one batcher; the server has capacity for one item at a time; two crashes",
                 )
-                .crashes(NodeSet::first(2), 2)
+                .crashes(NodeSet::first(2), 2);
+            with_crash_effects(model)
         }),
     ]
 }

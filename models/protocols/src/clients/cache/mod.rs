@@ -232,6 +232,18 @@ fn no_hit_waits(model: &Snapshot<'_, Variant<Cache>, History>) -> bool {
     })
 }
 
+/// True if the store is down with a newer version than one that a cache holds.
+fn has_crashed_before_invalidation(snapshot: &Snapshot<'_, Variant<Cache>, History>) -> bool {
+    crashed(snapshot)
+        .filter_map(|(_, store)| store.values.get(KEY))
+        .any(|(stored, _)| {
+            snapshot
+                .running()
+                .filter_map(|(_, cache)| cache.volatile.entries.get(KEY))
+                .any(|entry| entry.version < *stored)
+        })
+}
+
 fn reaches(model: Model, name: &'static str, what: Reached) -> Model {
     model.sometimes(observed(name), move |seen| {
         seen.ghost.reached.contains(&what)
@@ -357,7 +369,11 @@ fn models() -> Vec<Check> {
         Check::holds(|| {
             let model = correct("crash", 1, PUT_AND_OLD)
                 .describe("one cache; one client puts, another accepts an older value; one crash")
-                .crashes(NodeSet::first(2), 1);
+                .crashes(NodeSet::first(2), 1)
+                .sometimes(
+                    "the store crashes before it has invalidated a stale value",
+                    has_crashed_before_invalidation,
+                );
             reaches(model, "a get falls back", Reached::FellBack)
         }),
         Check::holds(|| {

@@ -12,7 +12,8 @@ use quorate_protocols::commit::two_phase_commit::Call;
 
 use crate::commit::two_phase_commit::specification::{Stage, refines};
 use crate::commit::two_phase_commit::{
-    AC1, AC2, AC3, AC4, AC5, CALLS_RETURN, FINISHED, History, ONE_LOCK, ONE_ORDER, UNDER_PARTITIONS,
+    AC1, AC2, AC3, AC4, AC5, CALLS_RETURN, FINISHED, History, ONE_LOCK, ONE_ORDER,
+    UNDER_PARTITIONS, with_partition,
 };
 use crate::common::prelude::*;
 
@@ -30,7 +31,9 @@ use cluster::{
     ALL, Acceptors, Cluster, DUO, FIVE, FLEXIBLE, LONE, PAIR, QUARTET, THREE, TRIO, TWO_ACCEPTORS,
 };
 use obsolete::{obsolete_at_receiver, obsolete_at_sender};
-use properties::{VOTES_KEPT, is_alive, restarting, stopping, with_permanent_partitions};
+use properties::{
+    VOTES_KEPT, is_alive, restarting, stopping, with_crash_effects, with_permanent_partitions,
+};
 
 type Participant = Variant<PaxosCommit>;
 type Member = NodeState<Participant>;
@@ -115,27 +118,29 @@ pub fn protocol() -> Suite {
 fn models() -> Vec<Check> {
     vec![
         Check::holds_by_subsumption(|| {
-            correct("crash", PAIR.with_crashes(1), &[&[Transact("A")]]).describe(
+            let model = correct("crash", PAIR.with_crashes(1), &[&[Transact("A")]]).describe(
                 "two participants and a third node, all acceptors; one transaction, one crash",
-            )
+            );
+            with_crash_effects(model)
         }),
         Check::holds_by_subsumption(|| {
-            correct(
+            let model = correct(
                 "crash-and-partition",
                 PAIR.with_crashes(1),
                 &[&[Transact("A")]],
             )
-            .describe("the same, with one crash and one partition")
-            .partitions(Partition::all(3), 1)
+            .describe("the same, with one crash and one partition");
+            with_partition(with_crash_effects(model), |durable| &durable.branches)
         })
         .deep(),
         Check::holds_by_subsumption(|| {
-            correct(
+            let model = correct(
                 "two-rounds-crash",
                 PAIR.with_rounds(2).with_crashes(1),
                 &[&[Transact("A")]],
             )
-            .describe("the same with one crash and no partition, and ballots of two rounds")
+            .describe("the same with one crash and no partition, and ballots of two rounds");
+            with_crash_effects(model)
         })
         .deep(),
         Check::holds_by_subsumption(|| {

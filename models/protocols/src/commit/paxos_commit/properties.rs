@@ -11,7 +11,7 @@ use crate::commit::two_phase_commit::script::Op::Transact;
 use crate::commit::two_phase_commit::script::Script;
 use crate::commit::two_phase_commit::{
     AC3, AC5, CALLS_RETURN, CrashStop, FINISHED, History, NEVER_CRASHED, UNDER_PARTITIONS,
-    then_commits, with_properties,
+    then_commits, with_crashed_coordinator, with_properties,
 };
 use crate::common::prelude::*;
 
@@ -94,6 +94,24 @@ pub(super) fn with_permanent_partitions(model: Model) -> Model {
     )
 }
 
+/// Requires that the coordinator crashes at the worst time, and that another leader can commit in
+/// its place.
+pub(super) fn with_crash_effects(model: Model) -> Model {
+    with_crashed_coordinator(model, |durable| &durable.branches).sometimes(
+        "another leader proposes to commit the transaction of a crashed coordinator",
+        |snapshot| {
+            snapshot
+                .running()
+                .flat_map(|(_, state)| state.volatile.leading.iter())
+                .any(|(transaction, leading)| {
+                    is_down(snapshot, transaction.coordinator)
+                        && leading.ballot != Ballot::Zero
+                        && finds_all_prepared((leading.participants, &leading.phase))
+                })
+        },
+    )
+}
+
 /// A model in which nodes that crash never restart. The check of *transactions finish* would
 /// restart these nodes, so *AC5* (non-blocking) replaces it: the surviving nodes decide every
 /// transaction that has begun, as long as at most `tolerated` acceptors have crashed.
@@ -136,7 +154,7 @@ pub(super) fn stopping(
             crashed(snapshot) == tolerated
         })
         .sometimes(
-            "the coordinator is dead, and a participant in doubt",
+            "the coordinator has crashed permanently, and a participant is in doubt",
             move |snapshot| {
                 let mut coordinators = cluster.contacts().iter();
                 coordinators.all(|id| has_crashed(snapshot, id))

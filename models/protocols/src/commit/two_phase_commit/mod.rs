@@ -255,6 +255,43 @@ pub(crate) fn with_properties<M: Machine<Call = Call, Event = Event>>(
         })
 }
 
+/// Requires a crash of the coordinator at the worst time. `branches` finds a participant's
+/// transactions on its disk.
+pub(crate) fn with_crashed_coordinator<M: Machine<Call = Call, Event = Event>>(
+    model: ClusterModel<M, History>,
+    branches: fn(&M::Durable) -> &Branches,
+) -> ClusterModel<M, History> {
+    model.sometimes(
+        "the coordinator crashes while a participant is in doubt",
+        move |snapshot| {
+            snapshot
+                .running()
+                .flat_map(|(_, state)| branches(&state.durable).in_doubt())
+                .any(|transaction| is_down(snapshot, transaction.coordinator))
+        },
+    )
+}
+
+/// Adds one partition of any shape, and requires that it keeps the decision from a participant.
+/// `branches` finds a participant's transactions on its disk.
+pub(crate) fn with_partition<M: Machine<Call = Call, Event = Event>>(
+    model: ClusterModel<M, History>,
+    branches: fn(&M::Durable) -> &Branches,
+) -> ClusterModel<M, History> {
+    let partitions = Partition::all(model.len() as u64);
+    sometimes_partitioned(
+        model.partitions(partitions, 1),
+        "a participant in doubt is cut off from the coordinator",
+        move |snapshot, partition| {
+            snapshot.running().any(|(id, state)| {
+                branches(&state.durable)
+                    .in_doubt()
+                    .any(|transaction| partition.blocks(transaction.coordinator, id))
+            })
+        },
+    )
+}
+
 /// A model with all properties.
 /// `make` wraps each correct machine in a `Variant`, with or without a seeded bug.
 fn model(
@@ -383,6 +420,13 @@ fn correct(name: &str, cluster: Cluster, clients: &[Script], crashes: u32) -> Mo
         .never(kind!(fire Timer::Retry))
 }
 
+/// A correct model with one crash, which must be able to leave a participant in doubt.
+fn crashing(name: &str, cluster: Cluster, clients: &[Script]) -> Model {
+    with_crashed_coordinator(correct(name, cluster, clients, 1), |durable| {
+        &durable.branches
+    })
+}
+
 fn buggy(bug: Bug, cluster: Cluster, clients: &[Script], crashes: u32) -> Model {
     model(&name_of(bug), cluster, clients, crashes, &with(bug))
 }
@@ -438,25 +482,25 @@ fn models() -> Vec<Check> {
 fn single_transactions() -> Vec<Check> {
     vec![
         Check::holds(|| {
-            correct("crash", THREE, &[&[Transact("A")]], 1)
+            crashing("crash", THREE, &[&[Transact("A")]])
                 .describe("three participants and a coordinator; one transaction, one crash")
                 .eventually(TERMINATION, all_transactions_finished)
         }),
         // The search skips a state if another one differs only by having more messages in flight.
         Check::holds_by_subsumption(|| {
-            correct("crash-and-partition", THREE, &[&[Transact("A")]], 1)
-                .describe("the same, with one crash and one partition")
-                .partitions(Partition::all(4), 1)
+            let model = crashing("crash-and-partition", THREE, &[&[Transact("A")]])
+                .describe("the same, with one crash and one partition");
+            with_partition(model, |durable| &durable.branches)
         }),
         Check::holds(|| {
-            correct(
+            let model = correct(
                 "coordinator-takes-part",
                 THREE_PEERS,
                 &[&[Transact("A")]],
                 1,
             )
-            .describe("three participants, any of them the coordinator; one crash, one partition")
-            .partitions(Partition::all(3), 1)
+            .describe("three participants, any of them the coordinator; one crash, one partition");
+            with_partition(model, |durable| &durable.branches)
         }),
     ]
 }
@@ -464,20 +508,18 @@ fn single_transactions() -> Vec<Check> {
 fn conflicts_and_permanent_partitions() -> Vec<Check> {
     vec![
         Check::holds(|| {
-            correct(
+            crashing(
                 "two-transactions-crash",
                 TWO_PEERS,
                 &[&[Transact("A")], &[Transact("B")]],
-                1,
             )
             .describe("two participants, either the coordinator; two transactions; one crash")
         }),
         Check::holds_by_subsumption(|| {
-            correct(
+            crashing(
                 "two-of-three-crash",
                 THREE_PEERS,
                 &[&[Transact("A")], &[Transact("B")]],
-                1,
             )
             .describe("three participants, any the coordinator; two transactions; one crash")
         })

@@ -10,7 +10,7 @@
 use quorate_checker::clocks::{Count, Timed, TimedEvent, Timing};
 use quorate_checker::refinement::REFINES;
 use quorate_checker::state::Client;
-use quorate_protocols::membership::lease::{Call, Event, Lease, Timer};
+use quorate_protocols::membership::lease::{Call, Durable, Event, Lease, Timer};
 
 mod abstraction;
 mod bugs;
@@ -281,14 +281,56 @@ fn succession(name: &str, bounds: Bounds, make: Make<'_, Lease>) -> Model {
         .sometimes(
             "a holder has crashed, and its successor has not called",
             move |snapshot| {
-                let holder_is_down = snapshot.durable_states().any(|(_, durable)| {
-                    let grant = durable.authority.grant.as_ref();
-                    let holder = grant.and_then(|grant| snapshot.node(grant.to));
-                    holder.is_some_and(|holder| holder.up().is_none())
-                });
-                holder_is_down && snapshot.clients.get(successor) == Some(&Client::IDLE)
+                is_holder_down(snapshot, |durable| durable)
+                    && snapshot.clients.get(successor) == Some(&Client::IDLE)
             },
         )
+}
+
+/// True if the node to which the authority has granted the lease is down. `lease` finds the state
+/// of the lease protocol on a disk.
+fn is_holder_down<M: Machine, G: Ghost<M>>(
+    snapshot: &Snapshot<'_, M, G>,
+    lease: fn(&M::Durable) -> &Durable,
+) -> bool {
+    snapshot
+        .durable_states()
+        .filter_map(|(_, durable)| lease(durable).authority.grant.as_ref())
+        .any(|grant| is_down(snapshot, grant.to))
+}
+
+/// Requires a crash that leaves the lease with a node that cannot use it. `lease` finds the state
+/// of the lease protocol on a disk.
+fn with_crashed_holder<M: Machine, G: Ghost<M>>(
+    model: ClusterModel<M, G>,
+    lease: fn(&M::Durable) -> &Durable,
+) -> ClusterModel<M, G> {
+    model.sometimes(
+        "a node crashes while the lease is granted to it",
+        move |snapshot| is_holder_down(snapshot, lease),
+    )
+}
+
+/// Requires a crash in which the authority loses its count of a term. `lease` finds the state of
+/// the lease protocol on a disk.
+pub(crate) fn with_crashed_authority<M: Machine, G: Ghost<M>>(
+    model: ClusterModel<M, G>,
+    lease: fn(&M::Durable) -> &Durable,
+) -> ClusterModel<M, G> {
+    model.sometimes(
+        "the authority crashes while the lease is granted",
+        move |snapshot| {
+            crashed(snapshot).any(|(_, durable)| lease(durable).authority.grant.is_some())
+        },
+    )
+}
+
+/// Requires a crash of the holder, and one of the authority, each while the lease is granted.
+pub(crate) fn with_crash_effects<M: Machine, G: Ghost<M>>(
+    model: ClusterModel<M, G>,
+    lease: fn(&M::Durable) -> &Durable,
+) -> ClusterModel<M, G> {
+    with_crashed_authority(with_crashed_holder(model, lease), lease)
 }
 
 /// A model of one client, in which any partition may begin and last.
@@ -361,22 +403,24 @@ fn models() -> Vec<Check> {
                 .describe("two clients acquire and write, each at a node of its own")
         }),
         Check::holds_by_subsumption(|| {
-            correct("crash", WRITE_CRASH)
-                .describe("two clients acquire and write; one crash of any node")
+            let model = correct("crash", WRITE_CRASH)
+                .describe("two clients acquire and write; one crash of any node");
+            with_crash_effects(model, |durable| durable)
         }),
         Check::holds(|| {
             correct("renewal", bounds(&[&[Acquire, Renew], &[Acquire]], 1, 0))
                 .describe("one client acquires and renews, another acquires")
         }),
         Check::holds_by_subsumption(|| {
-            correct(
+            let model = correct(
                 "renewal-crash",
                 bounds(&[&[Acquire, Renew, Write], &[Acquire, Write]], 1, 1),
             )
             .describe(
                 "one client acquires, renews and writes, another acquires and writes; one crash of \
                  any node",
-            )
+            );
+            with_crash_effects(model, |durable| durable)
         })
         .deep(),
         Check::holds_by_subsumption(|| {
@@ -388,11 +432,12 @@ fn models() -> Vec<Check> {
         })
         .deep(),
         Check::holds_by_subsumption(|| {
-            correct(
+            let model = correct(
                 "two-crashes",
                 bounds(&[&[Acquire, Write], &[Acquire, Write]], 1, 2),
             )
-            .describe("two clients acquire and write; two crashes of any nodes")
+            .describe("two clients acquire and write; two crashes of any nodes");
+            with_crash_effects(model, |durable| durable)
         })
         .deep(),
         Check::holds_by_subsumption(|| {

@@ -15,6 +15,7 @@ use quorate_protocols::membership::{Call, Event, Membership, Message, Timer, lea
 use super::bugs::Bug;
 use super::{BELIEVED_DEAD, BOTH_RUN, Bounds, History, KEEP_LEASE, Model, RETRY, model};
 use crate::common::prelude::*;
+use crate::membership::lease::{with_crash_effects, with_crashed_authority};
 use crate::membership::singleton::{SERVES, linked_workers};
 
 const STABLE: Property = Property {
@@ -372,14 +373,16 @@ pub(super) fn models() -> Vec<Check> {
                 can_crash: NodeSet::first(4),
                 ..TWO
             };
-            healthy("deployed-crash", bounds, &Variant::correct)
+
+            let model = healthy("deployed-crash", bounds, &Variant::correct)
                 .client_at(NodeId(0), [write(0)])
                 .never(RETRY)
                 .never(KEEP_LEASE)
                 .describe(
                     "two workers with the deployed settings, and one crash of any node; a client \
                      writes; probes wait for the fair suffix",
-                )
+                );
+            with_crash_effects(model, |durable| &durable.lease)
         }),
         Check::holds(|| {
             takeover("deployed-takeover", THREE).describe(
@@ -392,9 +395,11 @@ pub(super) fn models() -> Vec<Check> {
                 can_crash: NodeSet::from(3..5),
                 ..THREE
             };
-            takeover("deployed-takeover-crash", bounds).describe(
+
+            let model = takeover("deployed-takeover-crash", bounds).describe(
                 "as deployed-takeover, with one crash of the authority or of the resource",
-            )
+            );
+            with_crashed_authority(model, |durable| &durable.lease)
         })
         .deep(),
     ]

@@ -25,6 +25,7 @@ use quorate_protocols::membership::swim::{self, Status, Swim};
 use quorate_protocols::membership::{Call, Event, Membership, Message, Timer};
 use quorate_protocols::values::group::Group;
 
+use crate::membership::lease::with_crash_effects;
 use crate::membership::singleton::{History as ServiceHistory, NEVER_FALL, ONE_WRITER, RUNS_AGAIN};
 
 mod bugs;
@@ -426,9 +427,11 @@ fn models() -> Vec<Check> {
                 can_crash,
                 ..PROBED
             };
-            writing("crash", bounds)
+
+            let model = writing("crash", bounds)
                 .never(KEEP_LEASE)
-                .describe("the same, and one crash of any node")
+                .describe("the same, and one crash of any node");
+            with_crash_effects(model, |durable| &durable.lease)
         })
         .deep(),
         Check::holds_by_subsumption(move || {
@@ -436,10 +439,12 @@ fn models() -> Vec<Check> {
                 can_crash,
                 ..WITHOUT_WRITES
             };
-            recovering("recovery-crash", bounds, &Variant::correct)
+
+            let model = recovering("recovery-crash", bounds, &Variant::correct)
                 .never(RETRY)
                 .never(KEEP_LEASE)
-                .describe("the same without writes; messages in flight may reach the fair suffix")
+                .describe("the same without writes; messages in flight may reach the fair suffix");
+            with_crash_effects(model, |durable| &durable.lease)
         }),
     ]
 }

@@ -25,6 +25,7 @@ use bugs::Bug;
 pub use history::History;
 
 use crate::common::prelude::*;
+use crate::membership::lease::with_crash_effects;
 pub(crate) use bugs::hold_without_lease;
 
 pub const ONE_WRITER: Property = Property {
@@ -334,10 +335,11 @@ fn models() -> Vec<Check> {
             )
         }),
         Check::holds(|| {
-            correct("crash", SPLIT_CRASH).describe(
+            let model = correct("crash", SPLIT_CRASH).describe(
                 "two nodes, each of which may learn that it is alone; two clients write, each at \
                  any of them; one crash of any node",
-            )
+            );
+            with_crash_effects(model, |durable| durable)
         }),
         Check::holds_by_subsumption(|| {
             healing("healing", &Variant::correct).never(RETRY).describe(

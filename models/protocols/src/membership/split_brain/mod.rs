@@ -303,6 +303,50 @@ fn correct(name: &str, bounds: Bounds) -> Model {
     model(name, bounds, &Variant::correct)
 }
 
+/// A correct model with one crash, which must be able to go unnoticed by the other members.
+fn with_crash(name: &str, bounds: Bounds) -> Model {
+    let bounds = bounds.crashing();
+    // A partition can take a view away too, so the crash must be the only fault so far.
+    let faults_left = (bounds.crashes_max - 1, bounds.partitions_max);
+    correct(name, bounds).sometimes(
+        "a member restarts without a view, while another still serves with a whole one",
+        move |snapshot| {
+            cluster(snapshot).is_some_and(|cluster| {
+                (cluster.crashes, cluster.partitions) == faults_left
+                    && has_unnoticed_restart(cluster)
+            })
+        },
+    )
+}
+
+fn has_unnoticed_restart(cluster: &Cluster) -> bool {
+    let has_just_booted = |(id, node): (NodeId, &TimedState)| {
+        node.durable.roster().up.contains(id)
+            && node.volatile.status == Status::Aside
+            && node.volatile.reports.is_empty()
+    };
+    (0..).map(NodeId).zip(&cluster.nodes).any(has_just_booted)
+        && cluster
+            .nodes
+            .iter()
+            .any(|node| node.volatile.status == Status::Whole)
+}
+
+/// True if the partition in force, which is one of `partitions`, cuts a link within a side that
+/// has taken over. The side must then stem from an earlier partition.
+fn splits_active_side(cluster: &Cluster, partitions: &[Partition]) -> bool {
+    let in_force = (0..)
+        .zip(partitions)
+        .find(|(index, _)| cluster.partition == Some(*index));
+    let Some((_, partition)) = in_force else {
+        return false;
+    };
+    (0..).map(NodeId).zip(&cluster.nodes).any(|(id, node)| {
+        matches!(node.volatile.status, Status::TookOver(side)
+            if side.iter().any(|other| !partition.connects(id, other)))
+    })
+}
+
 fn models() -> Vec<Check> {
     vec![
         Check::holds(|| {
@@ -312,7 +356,7 @@ fn models() -> Vec<Check> {
             )
         }),
         Check::holds(|| {
-            correct("two-crash", majority(2, 2).crashing()).describe(
+            with_crash("two-crash", majority(2, 2)).describe(
                 "two nodes, of which the lower one stays active; two partitions of any shape, \
                  and one crash",
             )
@@ -337,16 +381,26 @@ fn models() -> Vec<Check> {
         })
         .for_playground(),
         Check::holds(|| {
-            correct("three-crash", majority(3, 1).crashing()).describe(
+            with_crash("three-crash", majority(3, 1)).describe(
                 "three nodes, of which a majority stays active; one partition of any shape, \
                  and one crash",
             )
         })
         .deep(),
         Check::holds(|| {
-            correct("three-two-partitions", majority(3, 2)).describe(
-                "three nodes, of which a majority stays active; two partitions of any shape",
-            )
+            let bounds = majority(3, 2);
+            let partitions = bounds.partitions.clone();
+            correct("three-two-partitions", bounds)
+                .describe(
+                    "three nodes, of which a majority stays active; two partitions of any shape",
+                )
+                .sometimes(
+                    "a second partition splits the side that took over in the first",
+                    move |snapshot| {
+                        cluster(snapshot)
+                            .is_some_and(|cluster| splits_active_side(cluster, &partitions))
+                    },
+                )
         })
         .deep(),
         Check::holds(|| {
@@ -385,7 +439,7 @@ fn changing_models() -> Vec<Check> {
         })
         .deep(),
         Check::holds(|| {
-            correct("joins-crash", changing(Stage::Joining).crashing()).describe(
+            with_crash("joins-crash", changing(Stage::Joining)).describe(
                 "two members, and a third that joins; one partition of any shape, and one crash",
             )
         })

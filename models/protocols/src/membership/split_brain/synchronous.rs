@@ -88,9 +88,9 @@ pub(super) struct Cluster {
     /// The index of the partition that is in force.
     pub(super) partition: Option<u64>,
     /// The number of partitions that may still happen.
-    partitions: u32,
+    pub(super) partitions: u32,
     /// The number of crashes that may still happen.
-    crashes: u32,
+    pub(super) crashes: u32,
 }
 
 impl fmt::Debug for PartitionLinks {

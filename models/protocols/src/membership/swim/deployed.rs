@@ -15,7 +15,7 @@ use quorate_protocols::values::group::Group;
 use super::bugs::Bug;
 use super::properties::{
     BELIEVED_DEAD, FREED, IN_TIME, REFUTED, REVIVED, RIGHT, RUNS_AND_BELIEVED_DEAD,
-    detects_in_time, with_permanent_partitions,
+    detects_in_time, with_noticed_restart, with_permanent_partitions,
 };
 use super::{Model, ONE_PROBES, Setting, buggy, correct, model, with_calls};
 use crate::common::prelude::*;
@@ -128,10 +128,12 @@ pub(super) fn models() -> Vec<Check> {
                 can_crash: NodeId(1).into(),
                 ..THREE
             };
-            correct("deployed-crash", setting).describe(
+
+            let model = correct("deployed-crash", setting).describe(
                 "three members with nothing scaled down; the first probes once, and the second may \
                  crash and restart",
-            )
+            );
+            with_noticed_restart(model)
         }),
         Check::holds(|| {
             correct("deployed-two-helpers", FOUR)

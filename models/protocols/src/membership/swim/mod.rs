@@ -32,7 +32,8 @@ use history::History;
 use obsolete::drop_obsolete;
 use properties::{
     ANSWERS, ASKED, BELIEVED_DEAD, COMPLETENESS, CONVERGE, FRESH, INDEPENDENT, NO_REVIVAL, REFUTES,
-    RELAY, REVIVED, RUNS_AND_BELIEVED_DEAD, with_properties,
+    RELAY, REVIVED, RUNS_AND_BELIEVED_DEAD, has_relay_from_lost_run, with_false_death,
+    with_noticed_restart, with_properties,
 };
 
 type Member = Variant<Swim>;
@@ -309,9 +310,10 @@ fn models_of_three() -> Vec<Check> {
             correct("two-probes", setting).describe("three members, one of which probes twice")
         }),
         Check::holds(|| {
-            correct("partition", ONE_PROBES)
+            let model = correct("partition", ONE_PROBES)
                 .describe("three members, one of which probes once; any one partition")
-                .partitions(Partition::all(3), 1)
+                .partitions(Partition::all(3), 1);
+            with_false_death(model)
         }),
         Check::holds_by_subsumption(move || {
             let setting = Setting {
@@ -328,8 +330,10 @@ fn models_of_three() -> Vec<Check> {
                 can_crash: THREE.all(),
                 ..ONE_PROBES
             };
-            correct("crash", setting)
-                .describe("three members, one of which probes once; any one may crash and restart")
+
+            let model = correct("crash", setting)
+                .describe("three members, one of which probes once; any one may crash and restart");
+            with_noticed_restart(model)
         }),
         Check::holds_by_subsumption(move || {
             let setting = Setting {
@@ -337,10 +341,12 @@ fn models_of_three() -> Vec<Check> {
                 updates_max: 0,
                 ..TWO_PROBE
             };
-            with_two_symmetric(correct("restart", setting)).describe(
+
+            let model = with_two_symmetric(correct("restart", setting)).describe(
                 "three members without piggybacked updates, two of which probe once each; the \
                  third may crash and restart",
-            )
+            );
+            with_noticed_restart(model)
         }),
         Check::holds_by_subsumption(|| {
             let setting = Setting {
@@ -383,6 +389,10 @@ fn models_of_three() -> Vec<Check> {
         Check::holds(|| {
             lost_disk("lost-disk", &Variant::correct)
                 .describe("three members; one that needs a helper returns with an empty disk")
+                .sometimes(
+                    "a member that has lost its disk is behind a probe that a helper remembers",
+                    has_relay_from_lost_run,
+                )
         }),
     ]
 }
@@ -390,9 +400,10 @@ fn models_of_three() -> Vec<Check> {
 fn models_of_two() -> Vec<Check> {
     vec![
         Check::holds(|| {
-            correct("two-crash", TWO_CRASH)
+            let model = correct("two-crash", TWO_CRASH)
                 .describe("two members that probe once in each run; any one may crash and restart")
-                .symmetric(TWO.all())
+                .symmetric(TWO.all());
+            with_noticed_restart(model)
         }),
         Check::holds(|| {
             let setting = Setting {

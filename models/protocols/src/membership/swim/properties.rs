@@ -11,10 +11,11 @@ use quorate_checker::variant::Make;
 use quorate_machine::{NodeId, NodeSet};
 use quorate_protocols::membership::swim::{MemberStates, Status, Swim, Volatile};
 
-use super::bounds::{Crash, Suspicion, is_stopped};
+use super::bounds::{Crash, Suspicion, has_restarted, is_stopped};
 use super::history::History;
 pub(super) use super::history::{ANSWERS, ASKED, FRESH, INDEPENDENT, NO_REVIVAL, REFUTES};
 use super::{Member, Model, Setting};
+use crate::common::prelude::sometimes_partitioned;
 
 pub(super) const COMPLETENESS: Property = Property {
     name: "strong completeness",
@@ -176,6 +177,50 @@ pub(super) fn with_permanent_partitions(model: Model) -> Model {
             let suffix = suffix.without_history().without_messages();
             suffix.despite(1, all)
         })
+}
+
+/// Requires that the news of a restart reaches another member.
+pub(super) fn with_noticed_restart(model: Model) -> Model {
+    model.sometimes(
+        "a member learns the new incarnation of one that has restarted",
+        |snapshot| {
+            snapshot
+                .running()
+                .filter(|(_, member)| has_restarted(&member.volatile))
+                .any(|(id, member)| {
+                    let own = member.volatile.view.get(&id);
+                    snapshot
+                        .running()
+                        .any(|(other, peer)| other != id && peer.volatile.view.get(&id) == own)
+                })
+        },
+    )
+}
+
+/// Requires that the model's partition is mistaken for a crash.
+pub(super) fn with_false_death(model: Model) -> Model {
+    sometimes_partitioned(
+        model,
+        "a member believes one dead that a partition has cut off from it",
+        |snapshot, partition| {
+            snapshot.running().any(|(id, member)| {
+                member.volatile.view.iter().any(|(other, state)| {
+                    state.status == Status::Dead && !partition.connects(id, *other)
+                })
+            })
+        },
+    )
+}
+
+/// True if a helper remembers a probe with a higher number than its origin has reached. Only the
+/// loss of a disk makes the numbers go back.
+pub(super) fn has_relay_from_lost_run(snapshot: &Snapshot<'_, Member, History>) -> bool {
+    snapshot.running().any(|(id, origin)| {
+        snapshot
+            .running()
+            .filter_map(|(_, helper)| helper.volatile.relays.get(&id))
+            .any(|relay| origin.volatile.number < relay.number)
+    })
 }
 
 /// The goal of [`RIGHT`]: each connected member believes exactly the connected members alive.

@@ -9,7 +9,7 @@ use super::bugs::Bug;
 use super::obsolete::{obsolete_at_receiver, obsolete_at_sender};
 use super::properties::{
     everything_is_everywhere, under_partitions, with_broadcast_properties, with_conflicts,
-    with_premise, with_session_properties,
+    with_crashed_origin, with_premise, with_session_properties,
 };
 use super::script::Op::{Get, Put};
 use super::script::Script;
@@ -81,13 +81,14 @@ pub(super) fn models() -> Vec<Check> {
                 )
         }),
         Check::holds(|| {
-            with_premise(
+            let model = with_premise(
                 correct(3, &[&[Put("x", "A"), Put("y", "B")]]),
                 MONOTONIC_WRITES,
             )
             .named("deployed-crash")
             .describe("deployed settings: three nodes, one crash; a client puts twice")
-            .symmetric(NodeSet::first(3))
+            .symmetric(NodeSet::first(3));
+            with_crashed_origin(model)
         }),
         Check::holds(|| {
             let model = correct(2, &[&[Put("x", "A"), Get("x")], &[Put("x", "B")]]);

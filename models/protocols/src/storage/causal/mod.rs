@@ -33,8 +33,8 @@ use history::History;
 pub use member::Member;
 use obsolete::{obsolete_at_receiver, obsolete_at_sender};
 use properties::{
-    with_answers, with_broadcast_properties, with_conflicts, with_premise, with_series,
-    with_session_properties, with_survivors,
+    with_answers, with_broadcast_properties, with_conflicts, with_crashed_origin, with_premise,
+    with_series, with_session_properties, with_survivors,
 };
 
 use crate::common::prelude::*;
@@ -310,14 +310,15 @@ fn plain_broadcasts() -> Vec<Check> {
 fn broadcasts_with_faults_or_limits() -> Vec<Check> {
     vec![
         Check::holds(|| {
-            with_answers(correct(
+            let model = with_answers(correct(
                 "crash",
                 THREE,
                 &[&[Put("x", "A")], &[Put("y", "B")]],
             ))
             .describe("three nodes, one crash of any; two clients put")
             .crashes(THREE.all(), 1)
-            .symmetric(THREE.all())
+            .symmetric(THREE.all());
+            with_crashed_origin(model)
         }),
         Check::holds(|| {
             let cluster = Cluster { held_max: 1, ..TWO };

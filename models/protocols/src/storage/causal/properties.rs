@@ -160,6 +160,22 @@ pub(super) fn with_answers(model: Model) -> Model {
     )
 }
 
+/// Requires a crash after which only the disk of the crashed node can make an update known.
+pub(super) fn with_crashed_origin(model: Model) -> Model {
+    model.sometimes(
+        "a node crashes with an update that no other has delivered",
+        |snapshot| {
+            crashed(snapshot)
+                .flat_map(|(_, durable)| durable.log.keys())
+                .any(|dot| {
+                    snapshot
+                        .running()
+                        .all(|(_, state)| !state.durable.clock.covers(*dot))
+                })
+        },
+    )
+}
+
 /// Requires that the model reaches two concurrent updates of one key.
 pub(super) fn with_conflicts(model: Model) -> Model {
     model.sometimes(

@@ -38,8 +38,8 @@ pub(crate) use history::History;
 use obsolete::{obsolete_at_receiver, obsolete_at_sender};
 use properties::{
     CALLS_RETURN, MONOTONIC, NEWER_WINS, ONE_VERSION, PLACEMENT, REGULAR, RETURN_ON_FAIR_RUNS,
-    RETURN_ONCE, SERVED, SERVES_UNDER_PARTITIONS, VISIBLE, is_visible, only_replicas_have_it,
-    stamps_kept, stamps_sent,
+    RETURN_ONCE, SERVED, SERVES_UNDER_PARTITIONS, VISIBLE, has_crashed_holder, has_orphaned_write,
+    is_visible, only_replicas_have_it, stamps_kept, stamps_sent,
 };
 
 use crate::common::prelude::*;
@@ -544,6 +544,14 @@ fn models() -> Vec<Check> {
                 .describe("one client writes, another reads twice; any one node crashes")
                 .symmetric(QUORUM.replicas())
                 .crashes(QUORUM.nodes(), 1)
+                .sometimes(
+                    "a coordinator crashes with its write at one replica",
+                    has_orphaned_write,
+                )
+                .sometimes(
+                    "a crash leaves an acknowledged write at one replica",
+                    has_crashed_holder,
+                )
         }),
         Check::holds(|| {
             let levels = Cluster {

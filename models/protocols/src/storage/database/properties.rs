@@ -194,6 +194,39 @@ pub(super) fn have_newest(snapshot: &View<'_>, cluster: Cluster) -> bool {
     })
 }
 
+/// True if the coordinator of a write is down, and exactly one replica has the write.
+pub(super) fn has_orphaned_write(snapshot: &View<'_>) -> bool {
+    let stamps: Vec<Stamp> = snapshot
+        .durable_states()
+        .filter_map(|(_, durable)| durable.table.cell(KEY).stamp())
+        .collect();
+    matches!(stamps[..], [only] if is_down(snapshot, only.writer))
+}
+
+/// True if a replica is down with an acknowledged write that only one running replica has.
+pub(super) fn has_crashed_holder(snapshot: &View<'_>) -> bool {
+    let has_write = |durable: &Durable| durable.table.has_value(KEY);
+    let running_holders = snapshot
+        .running()
+        .filter(|(_, state)| has_write(&state.durable));
+    snapshot.ghost.acknowledged().is_some()
+        && crashed(snapshot).any(|(_, durable)| has_write(durable))
+        && running_holders.count() == 1
+}
+
+/// True if a running replica has accepted a proposal whose coordinator is down, and no replica has
+/// committed a value.
+pub(super) fn has_orphaned_proposal<G: Ghost<Variant<Database>>>(snapshot: &View<'_, G>) -> bool {
+    let is_orphaned = snapshot
+        .running()
+        .filter_map(|(_, state)| state.durable.promises.get(KEY)?.open_version())
+        .any(|version| is_down(snapshot, version.stamp.writer));
+    is_orphaned
+        && snapshot
+            .durable_states()
+            .all(|(_, durable)| !durable.table.has_value(KEY))
+}
+
 /// True if a batch is half written: node 0 has the key `x` or node 1 has the key `y`, but not both.
 pub(super) fn has_half_a_batch(snapshot: &View<'_>) -> bool {
     let has = |node, key| {

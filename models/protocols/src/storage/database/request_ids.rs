@@ -15,7 +15,7 @@ use quorate_protocols::values::kv::{self, Reply, RequestId};
 use super::obsolete::{obsolete_at_receiver, obsolete_at_sender};
 use super::properties::{
     CALLS_RETURN, GONE_STAYS, LINEARIZABLE, NEW, ONCE, ONE_MOMENT, RETURN_ON_FAIR_RUNS,
-    has_collected,
+    has_collected, has_orphaned_proposal,
 };
 use super::repair::COLLECTED;
 use super::transactions::{ONE_BALLOT, TWO_BALLOTS};
@@ -429,6 +429,10 @@ pub(super) fn models() -> Vec<Check> {
             sees_retry(correct("retry-crash", THREE, &[&[Increment, Retry]]))
                 .crashes(THREE.nodes(), 1)
                 .describe("a client increments and retries that; any one node crashes")
+                .sometimes(
+                    "a coordinator crashes with its proposal accepted, and not committed",
+                    has_orphaned_proposal,
+                )
         }),
         Check::holds_by_subsumption(|| {
             correct("retry-preempted", RETRYING, &[&[Increment], &[Increment]]).describe(

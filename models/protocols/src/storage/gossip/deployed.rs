@@ -293,12 +293,14 @@ pub(super) fn models() -> Vec<Check> {
                 scripts: &[&[Delete, Get], &[Put("B")]],
                 ..TWO
             };
-            late_exchanges(correct("deployed-crash", setup, 1))
+
+            let model = late_exchanges(correct("deployed-crash", setup, 1))
                 .except(COEXIST)
                 .describe(
                     "two members with the deployed settings, one crash; one deletes and gets while \
                      the other puts; exchanges wait for the fair suffix",
-                )
+                );
+            properties::with_crashed_origin(model)
         }),
         Check::holds_by_subsumption(|| {
             let setup = Setup {
@@ -350,13 +352,15 @@ pub(super) fn models() -> Vec<Check> {
                 scripts: &[&[Delete], &[Put("B")]],
                 ..TWO
             };
-            correct_polling("deployed-polls-crash", setup)
+
+            let model = correct_polling("deployed-polls-crash", setup)
                 .never(kind!(deliver Message::Digest, Digest))
                 .crashes(NodeSet::first(2), 1)
                 .describe(
                     "two members with the deployed settings, one crash; polls race with a delete \
                      and a put",
-                )
+                );
+            properties::with_crashed_origin(model)
         }),
         Check::holds_by_subsumption(|| {
             let setup = Setup {

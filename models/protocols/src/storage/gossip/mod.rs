@@ -40,7 +40,7 @@ use history::History;
 use obsolete::{obsolete_at_receiver, obsolete_at_sender};
 use properties::{
     AT_ONCE, BOUNDED_VIEWS, CLIENT_NOT_BACK, CONVERGENCE, EFFECTS_WIN, NO_RESURRECTION, NOT_BACK,
-    NOTHING_LOST, REPAIRS, SAME_STATE, repairs,
+    NOTHING_LOST, REPAIRS, SAME_STATE, repairs, with_crashed_origin, with_divergence,
 };
 use script::Op::{BlindPut, Delete, Get, Put, PutOwnKey};
 use script::{Op, Script};
@@ -320,10 +320,11 @@ pub fn protocol() -> Suite {
 fn models() -> Vec<Check> {
     vec![
         Check::holds(|| {
-            one_contact(correct(THREE, &[&[Put("A")]], 0))
+            let model = one_contact(correct(THREE, &[&[Put("A")]], 0))
                 .partitions(vec![Partition::Isolate(NodeId(0))], 1)
                 .named("three-partition")
-                .describe("three nodes that push, the first isolated once; a client puts there")
+                .describe("three nodes that push, the first isolated once; a client puts there");
+            with_divergence(model)
         }),
         Check::holds(|| {
             correct(TWO, &[&[Put("A")], &[Put("B")]], 0)
@@ -343,9 +344,10 @@ fn models() -> Vec<Check> {
         })
         .deep(),
         Check::holds_by_subsumption(|| {
-            correct(TWO, &[&[Put("A"), Delete, Get]], 1)
+            let model = correct(TWO, &[&[Put("A"), Delete, Get]], 1)
                 .named("crash")
-                .describe("two nodes that push, one crash; a client puts, deletes and gets")
+                .describe("two nodes that push, one crash; a client puts, deletes and gets");
+            with_crashed_origin(model)
         }),
         Check::holds_by_subsumption(|| {
             correct(PULL, &[&[Put("A"), Delete], &[Put("B")]], 0)
@@ -401,10 +403,11 @@ fn models() -> Vec<Check> {
             .describe("four nodes in a tree that repair one key at a time; two puts")
         }),
         Check::holds(|| {
-            late_exchanges(correct(TREE_AND_EXCHANGE, &[&[Put("A")]], 0))
+            let model = late_exchanges(correct(TREE_AND_EXCHANGE, &[&[Put("A")]], 0))
                 .partitions(Partition::all(4), 1)
                 .named("tree-partition")
-                .describe("four nodes in a tree, any one partition; a put at any node")
+                .describe("four nodes in a tree, any one partition; a put at any node");
+            with_divergence(model)
         }),
         Check::holds(|| {
             let setting = Setting {

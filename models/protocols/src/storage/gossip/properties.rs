@@ -18,7 +18,7 @@ pub(super) use super::history::{CLIENT_NOT_BACK, EFFECTS_WIN, NOT_BACK};
 use super::script::Op::{Delete, Get, Put, PutOwnKey};
 use super::script::Script;
 use super::{KEY, Model, ROUNDS, call};
-use crate::common::prelude::joined;
+use crate::common::prelude::{is_down, joined, sometimes_partitioned};
 
 pub(super) const SAME_STATE: Property = Property {
     name: "same writes, same state",
@@ -254,6 +254,40 @@ pub(super) fn under_partitions(
         .tolerates_partitions(FREED, freed_within, with_paths, is_clean, |suffix, _| {
             suffix.without_history()
         })
+}
+
+/// Requires a crash after which only the disk of the crashed node can make a write known.
+pub(super) fn with_crashed_origin(model: Model) -> Model {
+    model.sometimes(
+        "a node crashes with a write that no other has seen",
+        |state| {
+            state.ghost.writes.iter().any(|write| {
+                is_down(state, write.dot.node)
+                    && state
+                        .running()
+                        .all(|(_, node)| !node.durable.seen.covers(write.dot))
+            })
+        },
+    )
+}
+
+/// Requires that the model's partition keeps a write from a node.
+pub(super) fn with_divergence(model: Model) -> Model {
+    sometimes_partitioned(
+        model,
+        "a node is cut off from all nodes that have a value which it lacks",
+        |state, partition| {
+            let holders: NodeSet = state
+                .durable_states()
+                .filter(|(_, durable)| !values(durable).is_empty())
+                .map(|(id, _)| id)
+                .collect();
+            !holders.is_empty()
+                && state
+                    .running()
+                    .any(|(id, _)| holders.iter().all(|holder| partition.blocks(holder, id)))
+        },
+    )
 }
 
 fn all_disks(state: &State<'_>, is: impl Fn(&Durable) -> bool) -> bool {

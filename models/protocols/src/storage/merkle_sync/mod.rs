@@ -188,6 +188,46 @@ fn stored_entries_stay(snapshot: &Snapshot<'_, Replica, History>) -> bool {
     })
 }
 
+/// The typical effect of a crash, which each model that is named after one must reach.
+const UNSHARED_ENTRY: &str = "a replica crashes with an entry that no other replica has";
+
+fn has_unshared_entry(snapshot: &Snapshot<'_, Replica, History>) -> bool {
+    crashed(snapshot)
+        .flat_map(|(_, durable)| durable.entries.iter())
+        .any(|(key, entry)| {
+            snapshot
+                .running()
+                .all(|(_, state)| state.durable.entries.get(key) != Some(entry))
+        })
+}
+
+/// Adds one partition that cuts a link of the line, and requires that the link's ends diverge.
+fn with_partition(model: Model) -> Model {
+    let links = [(NodeId(0), NodeId(1)), (NodeId(1), NodeId(2))];
+    let mut partitions = Partition::all(3);
+    // The ends of the line exchange no messages, so a partition between them alone blocks none.
+    partitions.retain(|partition| {
+        links
+            .iter()
+            .any(|(one, next)| !partition.connects(*one, *next))
+    });
+    sometimes_partitioned(
+        model.partitions(partitions, 1),
+        "neighbours on both sides of a partition hold different values",
+        move |snapshot, partition| {
+            let value = |id| {
+                let durable = snapshot.node(id)?.durable()?;
+                durable.entries.get("a")?.value.as_ref()
+            };
+            links.iter().any(|&(one, next)| {
+                let values = value(one).zip(value(next));
+                !partition.connects(one, next)
+                    && values.is_some_and(|(ours, theirs)| ours != theirs)
+            })
+        },
+    )
+}
+
 fn correct(name: &str, line: Line, clients: &[Script]) -> Model {
     model(name, line, clients, &Variant::correct)
 }
@@ -276,6 +316,7 @@ fn models_of_two() -> Vec<Check> {
             correct("shapes-crash", TWO, &[&[Put("a", "x"), Put("b", "x")]])
                 .describe("two replicas, one crash of any; one client writes two keys")
                 .crashes(NodeSet::first(2), 1)
+                .sometimes(UNSHARED_ENTRY, has_unshared_entry)
         }),
     ]
 }
@@ -283,21 +324,21 @@ fn models_of_two() -> Vec<Check> {
 fn larger_models() -> Vec<Check> {
     vec![
         Check::holds_by_subsumption(|| {
-            correct(
+            let model = correct(
                 "three-partition",
                 THREE,
                 &[&[Put("a", "x")], &[Put("a", "y")]],
             )
             .describe(
-                "three replicas in a line, one partition of any shape; two clients write one \
-                     key",
-            )
-            .partitions(Partition::all(3), 1)
+                "three replicas in a line, one partition that cuts it; two clients write one key",
+            );
+            with_partition(model)
         }),
         Check::holds_by_subsumption(|| {
             correct("three-crash", THREE, &[&[Put("a", "x")], &[Put("a", "y")]])
                 .describe("three replicas in a line, one crash of any; two clients write one key")
                 .crashes(NodeSet::first(3), 1)
+                .sometimes(UNSHARED_ENTRY, has_unshared_entry)
         }),
         Check::holds_by_subsumption(|| {
             under_partitions("ring", &Variant::correct).describe(

@@ -5,7 +5,7 @@ use quorate_protocols::storage::quorum_register::{Call, Reads, Register, Timer};
 use super::obsolete::{obsolete_at_receiver, obsolete_at_sender};
 use super::script::Op::{Get, Put};
 use super::script::Script;
-use super::{Bug, Cluster, FAIR_RUNS, Model, model};
+use super::{Bug, Cluster, FAIR_RUNS, Model, UNFINISHED_PUT, has_unfinished_put, model};
 use crate::common::prelude::*;
 use crate::common::probes::{self, PROMPT};
 
@@ -107,6 +107,7 @@ pub(super) fn models() -> Vec<Check> {
                 )
                 .crashes(0..1, 1)
                 .never(kind!(fire Timer::Retry))
+                .sometimes(UNFINISHED_PUT, has_unfinished_put)
         }),
         Check::holds(|| {
             with_permanent_partitions(correct(3, &[&[Put("A")], &[Get]]))

@@ -271,6 +271,41 @@ fn correct(name: &str, cluster: Cluster, clients: &[Script]) -> Model {
     }
 }
 
+/// The typical effect of a crash, which each model that is named after one must reach.
+const UNFINISHED_PUT: &str = "a coordinator crashes before its put has reached another replica";
+
+fn has_unfinished_put(snapshot: &Snapshot<'_, Variant<Register>, History>) -> bool {
+    crashed(snapshot)
+        .flat_map(|(_, durable)| durable.versions.values())
+        .any(|version| holders(snapshot, version).len() == 1)
+}
+
+/// The replicas that have `version` on their disks.
+fn holders(snapshot: &Snapshot<'_, Variant<Register>, History>, version: &Version) -> NodeSet {
+    snapshot
+        .durable_states()
+        .filter(|(_, durable)| durable.versions.values().any(|stored| stored == version))
+        .map(|(id, _)| id)
+        .collect()
+}
+
+/// True if a call waits at a node that `partition` cuts off from a majority, and all other nodes
+/// have a version which that node lacks.
+fn waits_in_minority(
+    snapshot: &Snapshot<'_, Variant<Register>, History>,
+    partition: &Partition,
+) -> bool {
+    let majority = partition.with_majority(everyone(THREE));
+    let is_waiting = snapshot
+        .running()
+        .any(|(id, state)| !majority.contains(id) && !state.volatile.pending.is_empty());
+    is_waiting
+        && snapshot
+            .durable_states()
+            .flat_map(|(_, durable)| durable.versions.values())
+            .any(|version| holders(snapshot, version) == majority)
+}
+
 /// A model with a seeded bug. The model keeps every message, because the conditions for obsolete
 /// messages assume the correct machine.
 fn buggy(bug: Bug, cluster: Cluster, clients: &[Script]) -> Model {
@@ -323,13 +358,22 @@ fn models() -> Vec<Check> {
                 .describe("3 replicas, 2 crashes; one client puts, another gets")
                 // Any replica may crash and restart, at most twice in total.
                 .crashes(everyone(THREE), 2)
+                .sometimes(UNFINISHED_PUT, has_unfinished_put)
+                .sometimes("a call waits while a majority has crashed", |snapshot| {
+                    crashed(snapshot).count() == 2 && !nobody_waits(snapshot.clients)
+                })
         }),
         Check::holds(|| {
-            correct("partition", THREE, &[&[Put("A")], &[Get]])
+            let model = correct("partition", THREE, &[&[Put("A")], &[Get]])
                 .eventually(of_clients(FAIR_RUNS), nobody_waits)
                 .describe("3 replicas, 1 partition; one client puts, another gets")
                 // At most one partition, of any shape, which may heal.
-                .partitions(Partition::all(3), 1)
+                .partitions(Partition::all(3), 1);
+            sometimes_partitioned(
+                model,
+                "a call waits at a stale node that is cut off from the majority",
+                waits_in_minority,
+            )
         }),
         Check::holds(|| {
             correct(
@@ -391,6 +435,7 @@ fn models() -> Vec<Check> {
             correct("two-writers-crash", THREE, &[&[Put("A")], &[Put("B"), Get]])
                 .describe("3 replicas, 1 crash; two clients put, one of them gets")
                 .crashes(everyone(THREE), 1)
+                .sometimes(UNFINISHED_PUT, has_unfinished_put)
         }),
     ]
 }

@@ -241,6 +241,18 @@ fn race(name: &str, ballots: u64, crashes: u32, make: Make<'_, Rebalance>) -> Mo
     })
 }
 
+/// True if the spare has never started, and the log has chosen both its join and the abort.
+fn has_aborted_dead_join(snapshot: &super::State<'_, History>) -> bool {
+    let spare = snapshot.node(SPARE).and_then(NodeState::durable);
+    let is_chosen = |call_id| {
+        let answer = snapshot.ghost.answers.get(&call_id);
+        answer.is_some_and(|answer| answer.is_chosen)
+    };
+    spare.is_some_and(|durable| durable.database.incarnation == 0)
+        && is_chosen(FIRST_CHANGE)
+        && is_chosen(FIRST_CHANGE + 1)
+}
+
 fn dead_spare(name: &str, make: Make<'_, Rebalance>) -> Model<History> {
     let make = |machine: Rebalance| {
         if machine.database.me == SPARE {
@@ -282,12 +294,22 @@ pub(super) fn models() -> Vec<Check> {
             race("race-crash", 1, 1, &Variant::correct)
                 .never(kind!(fire Timer::Ballot))
                 .describe("the switch competes with an abort, in two ballots; an acceptor crashes")
+                .sometimes(
+                    "an acceptor crashes with a step that it has accepted",
+                    |snapshot| {
+                        crashed(snapshot).any(|(_, durable)| durable.vote.accepted.is_some())
+                    },
+                )
         }),
         Check::holds(|| {
             dead_spare("dead-spare", &Variant::correct)
                 .never(kind!(fire Timer::Ballot))
                 .describe(
                     "a node that never starts is added and removed; a client writes and reads",
+                )
+                .sometimes(
+                    "the join of the dead node is aborted",
+                    has_aborted_dead_join,
                 )
         }),
         Check::holds_by_subsumption(|| {

@@ -1,15 +1,15 @@
 //! Models of reads and writes during ring changes.
 
 use quorate_protocols::storage::database::{self, Level};
-use quorate_protocols::storage::rebalance::{Durable, Rebalance, Timer, WriteQuorum};
+use quorate_protocols::storage::rebalance::{Durable, Rebalance, Step, Timer, WriteQuorum};
 use quorate_protocols::values::clock::Vector;
 
 use super::bugs::{Ablation, Bug, Rule};
 use super::script::Op::{Read, Write};
 use super::script::Script;
 use super::{
-    CALLS_RETURN, CONVERGE, Change, ENDS, HINTED, IN_ORDER, MONOTONIC, Model, REGULAR, ROUNDS,
-    Scenario, State, changing, scenario, stages,
+    CALLS_RETURN, CONVERGE, Change, ENDS, FIRST, HINTED, IN_ORDER, MONOTONIC, Model, REGULAR,
+    ROUNDS, Scenario, State, changing, scenario, stage_on, stages,
 };
 use crate::common::prelude::*;
 use crate::storage::database::{History, KEY};
@@ -132,6 +132,31 @@ fn have_newest(snapshot: &State<'_, History>, scenario: Scenario) -> bool {
     })
 }
 
+/// The typical effect of a crash, which each model that is named after one must reach.
+const INTERRUPTED_JOIN: &str = "the joining node crashes with a key, before reads switch to it";
+
+fn has_interrupted_join(snapshot: &State<'_, History>, joiner: NodeId) -> bool {
+    crashed(snapshot).any(|(node, durable)| {
+        node == joiner
+            && stage_on(durable).step == Step::Announced
+            && durable.database.table.has_value(KEY)
+    })
+}
+
+/// True if a write is pending at a node that has learned a step, and has reached a replica that has
+/// learned none. Nodes ignore the messages of other stages, so the write began before that step.
+fn has_restarted_write(snapshot: &State<'_, History>) -> bool {
+    let is_pending_later = snapshot
+        .running()
+        .filter(|(_, state)| stage_on(&state.durable) > FIRST)
+        .flat_map(|(_, state)| state.volatile.database.pending.values())
+        .any(|pending| matches!(pending.task, database::Task::Write(_)));
+    is_pending_later
+        && snapshot
+            .durable_states()
+            .any(|(_, durable)| stage_on(durable) == FIRST && durable.database.table.has_value(KEY))
+}
+
 fn correct(name: &str, scenario: Scenario) -> Model<History> {
     let model = model(name, scenario, &Variant::correct);
     // The timer that delivers hints would only resend handed-over values that are already in the
@@ -181,6 +206,7 @@ pub(super) fn models() -> Vec<Check> {
                 .describe("a client writes and reads at one node, which restarts its operations")
                 // A write has returned before the read begins.
                 .except("a read finds a write that has not returned")
+                .sometimes("a step of the change restarts a write", has_restarted_write)
         }),
         Check::holds_by_subsumption(move || {
             let change = Change::JoinAndLeave;
@@ -189,13 +215,20 @@ pub(super) fn models() -> Vec<Check> {
         }),
         Check::holds_by_subsumption(|| {
             let join = scenario(Change::Join, WRITE_AND_READ).at(1);
-            correct("crash", join.with_crash(node(3))).describe(
-                "a node joins three, and crashes once; a client writes and reads at one node",
-            )
+            correct("crash", join.with_crash(node(3)))
+                .describe(
+                    "a node joins three, and crashes once; a client writes and reads at one node",
+                )
+                .sometimes(INTERRUPTED_JOIN, move |snapshot| {
+                    has_interrupted_join(snapshot, join.joiner())
+                })
         }),
         Check::holds_by_subsumption(move || {
             correct("any-crash", two.with_crash(NodeSet::first(3)))
                 .describe("a node joins two; any member crashes once; a client writes and reads")
+                .sometimes(INTERRUPTED_JOIN, move |snapshot| {
+                    has_interrupted_join(snapshot, two.joiner())
+                })
         }),
         Check::holds(|| {
             let hints = Scenario {

@@ -229,6 +229,17 @@ fn faulty_clock(name: &str, rules: HybridRules) -> Processes<HybridRules> {
         })
 }
 
+/// Adds two crashes of any nodes, and requires one after which the clock is needed again. Each node
+/// must have two events.
+fn with_crashes<R: Rules>(model: Processes<R>) -> Processes<R> {
+    let all = NodeSet::first(model.len());
+    model
+        .crashes(all, 2)
+        .sometimes("a node crashes between its two events", |snapshot| {
+            crashed(snapshot).any(|(_, durable)| durable.events == 1)
+        })
+}
+
 /// The model of the TLA+ specification of hybrid clocks.
 fn abstraction(name: &str, machine: Abstraction) -> ClusterModel<Abstraction, AreOrdered> {
     let Abstraction {
@@ -339,9 +350,8 @@ fn lamport_models() -> Vec<Check> {
         })
         .deep(),
         Check::holds(|| {
-            lamport("lamport-crash", bounds(3, 2, 0), LamportRules)
+            with_crashes(lamport("lamport-crash", bounds(3, 2, 0), LamportRules))
                 .describe("Lamport clocks: three nodes with two events each, two crashes of any")
-                .crashes(NodeSet::first(3), 2)
         }),
     ]
 }
@@ -359,9 +369,8 @@ fn vector_models() -> Vec<Check> {
         })
         .deep(),
         Check::holds(|| {
-            vector("vector-crash", bounds(3, 2, 0), VectorRules)
+            with_crashes(vector("vector-crash", bounds(3, 2, 0), VectorRules))
                 .describe("vector clocks: three nodes with two events each, two crashes of any")
-                .crashes(NodeSet::first(3), 2)
         }),
     ]
 }
@@ -380,9 +389,8 @@ fn hybrid_models() -> Vec<Check> {
         })
         .deep(),
         Check::holds(|| {
-            hybrid("hybrid-crash", bounds(2, 2, 2), ANY_DRIFT)
+            with_crashes(hybrid("hybrid-crash", bounds(2, 2, 2), ANY_DRIFT))
                 .describe("hybrid clocks: two nodes with two events each, two crashes of any")
-                .crashes(NodeSet::first(2), 2)
         }),
         Check::holds(|| {
             let bounds = Bounds {
@@ -446,6 +454,10 @@ fn siblings_models() -> Vec<Check> {
             replicas("siblings-crash", 2, 2, Dotted)
                 .describe("siblings: two replicas, two writes at each, one crash of any")
                 .crashes(NodeSet::first(2), 1)
+                .sometimes("a replica crashes while it holds siblings", |snapshot| {
+                    crashed(snapshot)
+                        .any(|(_, durable)| Dotted::values(&durable.versions).len() > 1)
+                })
         }),
     ]
 }

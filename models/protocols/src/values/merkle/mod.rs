@@ -213,6 +213,25 @@ fn has_hidden_fork(snapshot: &Snapshot<'_, Follower, Followed>) -> bool {
     })
 }
 
+/// True if a client is down, and only the head on its disk can reveal a fork to a running client.
+fn has_crashed_on_fork(snapshot: &Snapshot<'_, Follower, Followed>) -> bool {
+    crashed(snapshot).any(|(_, down)| {
+        snapshot.running().any(|(_, peer)| {
+            let (one, other) = (&down.head, &peer.durable.head);
+            peer.durable.trust == Trust::Trusted && !is_prefix(one, other) && !is_prefix(other, one)
+        })
+    })
+}
+
+/// True if the only peer of a client is Byzantine, and has shown it a head that is older than the
+/// client's own. The client accepts no new head until it has the proof.
+fn is_held_up_by_byzantine_peer(snapshot: &Snapshot<'_, Follower, Followed>) -> bool {
+    snapshot.nodes().any(|node| matches!(node, NodeState::Byzantine))
+        && snapshot.durable_states().any(|(_, durable)| {
+            matches!(&durable.trust, Trust::Unproven(theirs) if theirs.size < durable.head.size)
+        })
+}
+
 /// A model of a log that only appends, a correct client, and a Byzantine client that tries to make
 /// the correct one accuse the log.
 fn accused(name: &str, forged_max: usize) -> Followers {
@@ -354,10 +373,18 @@ fn models() -> Vec<Check> {
             honest("follow-crash", 2, &["a", "b", "c"], CORRECT)
                 .describe("a log that appends three entries, two clients, and two crashes of any")
                 .crashes(NodeSet::first(3), 2)
+                .sometimes("a client crashes while it waits for a proof", |snapshot| {
+                    crashed(snapshot)
+                        .any(|(_, durable)| matches!(durable.trust, Trust::Unproven(_)))
+                })
         }),
         Check::holds(|| {
             accused("byzantine-client", 0)
                 .describe("a log that appends three entries, a client, and a Byzantine client")
+                .sometimes(
+                    "a Byzantine client makes the other wait for the proof of an outdated head",
+                    is_held_up_by_byzantine_peer,
+                )
         }),
         Check::holds(|| {
             forking("fork", 2, 2, CORRECT)
@@ -377,6 +404,10 @@ fn models() -> Vec<Check> {
             forking("fork-crash", 2, 2, CORRECT)
                 .describe("a log that forks, two clients, and two crashes of any of them")
                 .crashes(1..3, 2)
+                .sometimes(
+                    "a client crashes with a head from another branch than its peer's",
+                    has_crashed_on_fork,
+                )
         }),
         Check::holds(|| {
             reading("read", &LETTERS, 3, Tree::Correct)
