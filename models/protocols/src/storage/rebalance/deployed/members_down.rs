@@ -136,7 +136,7 @@ pub(super) fn leave(name: &str, make: Make<'_, Rebalance>) -> Model {
 
 pub(super) fn models() -> Vec<Check> {
     vec![
-        Check::holds(|| join("deployed-down-join", &Variant::correct)),
-        Check::holds(|| leave("deployed-down-leave", &Variant::correct)),
+        Check::holds(|| join("deployed-join-needs-members", &Variant::correct)),
+        Check::holds(|| leave("deployed-leave-needs-members", &Variant::correct)),
     ]
 }
