@@ -14,6 +14,25 @@ pub fn crashed<'a, M: Machine, G: Ghost<M>>(
     })
 }
 
+/// True if `node` has crashed and has not restarted yet.
+pub fn is_down<M: Machine, G: Ghost<M>>(snapshot: &Snapshot<'_, M, G>, node: NodeId) -> bool {
+    crashed(snapshot).any(|(id, _)| id == node)
+}
+
+/// Adds the `sometimes` property `name`: `effect` is true in some state, for the partition that is
+/// in force there. The model must have its [partitions](ClusterModel::partitions) already.
+pub fn sometimes_partitioned<M: Machine, G: Ghost<M>>(
+    model: ClusterModel<M, G>,
+    name: &'static str,
+    effect: impl Fn(&Snapshot<'_, M, G>, &Partition) -> bool + Send + Sync + 'static,
+) -> ClusterModel<M, G> {
+    let partitions = model.faults.partitions.clone();
+    model.sometimes(name, move |snapshot| {
+        let in_force = snapshot.adversary.partition;
+        in_force.is_some_and(|index| effect(snapshot, &partitions[index]))
+    })
+}
+
 /// Requires a state in which a partition cuts one node off from all others, and `condition` is true
 /// of that node. The model must have its partitions already.
 pub fn sometimes_cut_off<M: Machine, G: Ghost<M>>(
@@ -22,16 +41,13 @@ pub fn sometimes_cut_off<M: Machine, G: Ghost<M>>(
     condition: fn(&Snapshot<'_, M, G>, NodeId) -> bool,
 ) -> ClusterModel<M, G> {
     let all = NodeSet::first(model.len());
-    let cut_off = |partition: &Partition| -> NodeSet {
+    sometimes_partitioned(model, name, move |state, partition| {
         let is_alone = |node: &NodeId| {
             let mut others = all.iter().filter(|other| other != node);
             others.all(|other| partition.blocks(*node, other) && partition.blocks(other, *node))
         };
-        all.iter().filter(is_alone).collect()
-    };
-    let cut_off_by: Vec<NodeSet> = model.faults.partitions.iter().map(cut_off).collect();
-    model.sometimes(name, move |state| {
-        let partition = state.adversary.partition;
-        partition.is_some_and(|place| cut_off_by[place].iter().any(|node| condition(state, node)))
+        all.iter()
+            .filter(is_alone)
+            .any(|node| condition(state, node))
     })
 }

@@ -14,6 +14,9 @@ pub use quorate_checker::scope::{observed, of_clients, of_nodes};
 pub use quorate_checker::state::{Envelope, NodeState, Snapshot, nobody_waits};
 pub use quorate_checker::variant::{Make, Mutation, Variant};
 pub use quorate_machine::{CallId, Input, Machine, Map, NodeId, NodeSet, Outbox, Output, State};
+pub use quorate_papers_models::faults::{
+    crashed, is_down, sometimes_cut_off, sometimes_partitioned,
+};
 pub use serde::{Deserialize, Serialize};
 
 /// Returns a [`Make`] (a function that wraps each machine of a model) that seeds `bug` into every
@@ -37,35 +40,6 @@ pub fn connected_to(server: NodeId, nodes: NodeSet, partition: &Partition) -> No
 pub fn joined(partition: &Partition, all: NodeSet) -> NodeSet {
     let has_link = |node: &NodeId| !connected_to(*node, all, partition).is_empty();
     all.iter().filter(has_link).collect()
-}
-
-/// The nodes that have crashed and have not restarted yet, with their disks.
-pub fn crashed<'a, M: Machine, G: Ghost<M>>(
-    snapshot: &Snapshot<'a, M, G>,
-) -> impl Iterator<Item = (NodeId, &'a M::Durable)> + use<'a, M, G> {
-    let nodes = (0..).map(NodeId).zip(snapshot.nodes());
-    nodes
-        .filter(|(_, node)| node.up().is_none())
-        .filter_map(|(id, node)| Some((id, node.durable()?)))
-}
-
-/// True if `node` has crashed and has not restarted yet.
-pub fn is_down<M: Machine, G: Ghost<M>>(snapshot: &Snapshot<'_, M, G>, node: NodeId) -> bool {
-    crashed(snapshot).any(|(id, _)| id == node)
-}
-
-/// Adds the `sometimes` property `name`: `effect` is true in some state, for the partition that is
-/// in force there. The model must have its [partitions](ClusterModel::partitions) already.
-pub fn sometimes_partitioned<M: Machine, G: Ghost<M>>(
-    model: ClusterModel<M, G>,
-    name: &'static str,
-    effect: impl Fn(&Snapshot<'_, M, G>, &Partition) -> bool + Send + Sync + 'static,
-) -> ClusterModel<M, G> {
-    let partitions = model.faults.partitions.clone();
-    model.sometimes(name, move |snapshot| {
-        let in_force = snapshot.adversary.partition;
-        in_force.is_some_and(|index| effect(snapshot, &partitions[index]))
-    })
 }
 
 /// Converts a seeded bug's name to kebab case, such as `NoRetry` to `no-retry`. This is the name of
