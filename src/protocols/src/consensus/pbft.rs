@@ -143,15 +143,15 @@ pub use keys::{Digest, Keys, Kind, Proof, Signature, Signed, Statement};
 pub use service::{Service, client};
 pub use settings::{
     BATCH_BYTES_MAX, BATCH_REQUESTS_MAX, FLIGHT_BYTES_MAX, OPERATION_BYTES_MAX, PAGE_BYTES_MAX,
-    PENDING_MAX, Pbft, Reads, SHORT_BYTES_MAX, Sizes, TRANSFER_BYTES, TimeoutReset, Timeouts,
-    WAITING_MAX, Watermarks, WhenIdle,
+    PENDING_MAX, Pbft, ROUNDS_MAX, Reads, SHORT_BYTES_MAX, Sizes, TRANSFER_BYTES, TimeoutReset,
+    Timeouts, WAITING_MAX, WANTED_MAX, Watermarks, WhenIdle,
 };
 pub use statements::{
     Answer, Assignment, Batch, Certificate, Checkpoint, Client, Commit, Entry, FAN_OUT, Message,
     NewView, Node, Part, Path, PrePrepare, Prepare, Reading, Request, Root, Sequence, Stable, View,
     ViewChange, ViewStatus,
 };
-pub use transfer::{Loan, ROUNDS_MAX, Source};
+pub use transfer::{Loan, Source};
 pub use tree::StateTree;
 pub use volatile::{Volatile, Votes, Waiting};
 

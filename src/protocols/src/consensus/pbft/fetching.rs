@@ -18,10 +18,6 @@ use super::statements::{Entry, Message, Node, Part, Path, Root, Stable};
 use super::tree::{Key, StateTree, Subtree};
 use quorate_machine::Map;
 
-/// The maximum number of nodes that one request names. With the default settings, this many
-/// pages fill a message, and this many paths fit a datagram however deep they are.
-pub(super) const WANTED_MAX: usize = 400;
-
 /// A state that is received node by node.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Fetching {
@@ -57,15 +53,15 @@ impl Fetching {
     }
 
     /// The nodes to ask for next.
-    pub(super) fn wanted(&self) -> impl Iterator<Item = &Path> {
-        self.missing.keys().take(WANTED_MAX)
+    pub(super) fn wanted(&self, wanted_max: usize) -> impl Iterator<Item = &Path> {
+        self.missing.keys().take(wanted_max)
     }
 
-    pub(super) fn request(&self) -> Message {
+    pub(super) fn request(&self, wanted_max: usize) -> Message {
         Message::Fetch {
             checkpoint: self.stable.checkpoint,
             base: self.base.as_ref().map(StateTree::checkpoint),
-            wanted: self.wanted().cloned().collect(),
+            wanted: self.wanted(wanted_max).cloned().collect(),
         }
     }
 

@@ -58,6 +58,14 @@ pub struct Pbft<K> {
     /// A transfer takes a round trip for each message. So raise the value for distant replicas, if
     /// the transport carries long messages.
     pub transfer_bytes: usize,
+    /// The maximum number of nodes of the tree that one request of a state transfer names. It must
+    /// not be 0. Replicas refuse longer requests, so the value must be the same at all replicas.
+    /// With a small value, answers are not full, and a transfer takes more round trips.
+    pub wanted_max: usize,
+    /// The maximum number of rounds in which one replica sends states to this one, before another
+    /// replica gets its turn. It must not be 0. A large value lets a slow Byzantine sender delay
+    /// this replica. A small one replaces a correct sender before its rounds have become short.
+    pub rounds_max: u32,
     /// The maximum number of client requests in progress at this node. Further requests are refused
     /// with [`Refusal::Busy`](super::Refusal::Busy).
     pub waiting_max: usize,
@@ -89,6 +97,8 @@ impl<K> Pbft<K> {
             batch_bytes_max: BATCH_BYTES_MAX,
             page_bytes_max: PAGE_BYTES_MAX,
             transfer_bytes: TRANSFER_BYTES,
+            wanted_max: WANTED_MAX,
+            rounds_max: ROUNDS_MAX,
             waiting_max: WAITING_MAX,
             pending_max: PENDING_MAX,
         }
@@ -213,6 +223,12 @@ pub const PAGE_BYTES_MAX: usize = 2 << 10;
 /// small nodes 1.8 times as long as they count, and a message also has a root and a last node of
 /// up to 4.4 kB each. All that fits [`MESSAGE_BYTES_MAX`](super::MESSAGE_BYTES_MAX).
 pub const TRANSFER_BYTES: usize = 28 << 10;
+/// The [`Pbft::wanted_max`] of a deployment. This many pages fill a message, and this many paths
+/// fit a datagram however deep they are.
+pub const WANTED_MAX: usize = 400;
+/// The [`Pbft::rounds_max`] of a deployment. If the link is twice as fast as the writes, the last
+/// round is 30,000 times shorter than the first.
+pub const ROUNDS_MAX: u32 = 16;
 /// The [`Pbft::short_bytes_max`] of a deployment: about one datagram.
 pub const SHORT_BYTES_MAX: usize = 1024;
 

@@ -25,25 +25,21 @@
 //! **A Byzantine receiver** makes a source keep at most two states, whatever it asks for.
 //!
 //! **A Byzantine source** cannot send a false node, because each is verified on arrival. It can be
-//! slow, so its *turn*, the time for which it is the source, is limited. After [`ROUNDS_MAX`]
-//! rounds, or two timeouts without an answer, the replica with the next id may take over, and one
-//! more replica may after each further timeout. No other replica can interrupt a turn. So each
-//! correct replica that has a state to offer gets its turn.
+//! slow, so its *turn*, the time for which it is the source, is limited. After
+//! [`Pbft::rounds_max`] rounds, or two timeouts without an answer, the replica with the next id may
+//! take over, and one more replica may after each further timeout. No other replica can interrupt a
+//! turn. So each correct replica that has a state to offer gets its turn.
 
 use alloc::vec::Vec;
 
 use serde::{Deserialize, Serialize};
 
-use super::fetching::{Fetching, WANTED_MAX};
+use super::fetching::Fetching;
 use super::keys::{Keys, Signed};
 use super::statements::{Checkpoint, Message, Node, Part, Path, Root, Sequence, Stable};
 use super::tree::StateTree;
 use super::{Event, Pbft};
 use quorate_machine::{NodeId, NodeSet, Outbox, State};
-
-/// The maximum number of rounds in the turn of one source. If the link is twice as fast as the
-/// writes, the last round is 30,000 times shorter than the first.
-pub const ROUNDS_MAX: u32 = 16;
 
 /// The replica whose turn it is to send states to this one.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
@@ -153,7 +149,7 @@ impl<K: Keys> Pbft<K> {
         // An answer must be complete or full. Otherwise a Byzantine source could keep its turn for
         // days, by sending one small node just before each timeout.
         let is_complete = before
-            .wanted()
+            .wanted(self.wanted_max)
             .all(|path| !fetching.missing.contains_key(path));
         if is_complete || bytes >= self.transfer_bytes {
             self.continue_round(state, Some(source), fetching, out);
@@ -174,11 +170,13 @@ impl<K: Keys> Pbft<K> {
             return None;
         }
         match &state.volatile.source {
-            Some(source) if source.node == from && source.rounds < ROUNDS_MAX => Some(Source {
-                rounds: source.rounds + 1,
-                delivered: None,
-                ..source.clone()
-            }),
+            Some(source) if source.node == from && source.rounds < self.rounds_max => {
+                Some(Source {
+                    rounds: source.rounds + 1,
+                    delivered: None,
+                    ..source.clone()
+                })
+            }
             Some(_) | None => self.successor(state, from),
         }
     }
@@ -251,7 +249,7 @@ impl<K: Keys> Pbft<K> {
         source.silence += 1;
         let is_timeout = source.silence.is_multiple_of(self.patience(state, &source));
         if is_timeout && state.volatile.fetching.is_none() {
-            Self::request_round(&source, out);
+            self.request_round(&source, out);
         }
         state.volatile.source = Some(source);
     }
@@ -263,14 +261,14 @@ impl<K: Keys> Pbft<K> {
         {
             let declined = self.declined(state).difference(source.node.into());
             let asked = self.others().filter(|node| !declined.contains(*node));
-            out.broadcast(asked, &fetching.request());
+            out.broadcast(asked, &fetching.request(self.wanted_max));
         }
     }
 
     /// Asks for the next round, unless the source has had all its rounds.
-    fn request_round(source: &Source, out: &mut Outbox<Self>) {
+    fn request_round(&self, source: &Source, out: &mut Outbox<Self>) {
         if let Some(checkpoint) = source.delivered
-            && source.rounds < ROUNDS_MAX
+            && source.rounds < self.rounds_max
         {
             let request = Message::Fetch {
                 checkpoint,
@@ -295,7 +293,7 @@ impl<K: Keys> Pbft<K> {
         if let Some(source) = &mut source {
             source.silence = 0;
             if !fetching.missing.is_empty() {
-                out.send(source.node, fetching.request());
+                out.send(source.node, fetching.request(self.wanted_max));
                 state.volatile.fetching = Some(fetching);
                 state.volatile.source = Some(source.clone());
                 return;
@@ -325,7 +323,7 @@ impl<K: Keys> Pbft<K> {
         }
         if let Some(source) = &mut source {
             source.delivered = Some(checkpoint);
-            Self::request_round(source, out);
+            self.request_round(source, out);
         }
         state.volatile.failed_views = 0;
         state.volatile.drop_done_requests(&service);
@@ -433,7 +431,7 @@ impl<K: Keys> Pbft<K> {
         // Overlapping subtrees would make this replica build the same nodes many times.
         let are_disjoint =
             wanted.is_sorted_by(|path, next| path < next && !next.0.starts_with(&path.0));
-        if !self.is_peer(from) || wanted.len() > WANTED_MAX || !are_disjoint {
+        if !self.is_peer(from) || wanted.len() > self.wanted_max || !are_disjoint {
             return;
         }
         let lent = state.volatile.loans.get(&from);
