@@ -38,7 +38,7 @@ const SIZES: &str = "batch_entries_max batch_bytes_max messages_max entries kept
                      neighbours_max helpers updates_max update_pings suspicion_periods \
                      max fan_bits bucket_max delivered_max handover_keys_max chunk_keys_max \
                      collected_keys_max missed_polls_max flight_bytes_max short_bytes_max \
-                     lifetime_ticks kept_ticks resend_long_ms transfer_bytes \
+                     lifetime_ticks kept_ticks resend_long_ms transfer_bytes wanted_max rounds_max \
                      items_max bytes_max item_bytes_max room queue_max page_items_max";
 
 /// The lines of a machine's `Debug` text, without its nodes and the numbers of its sizes.
@@ -123,7 +123,7 @@ fn deployed() -> Vec<(&'static str, String)> {
         Rebalance::in_racks(me, members.difference(spares), spares, 3, vec![members]).unwrap()
     };
     let spare = NodeSet::from(NodeId(4));
-    // A status message in every idle period multiplies the states, so only one model has it.
+    // A status message in every idle period multiplies the states, so only a few models have it.
     let silent_pbft = Pbft {
         when_idle: WhenIdle::Silent,
         ..Pbft::deployed(me, members, NoKeys)

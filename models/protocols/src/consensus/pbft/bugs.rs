@@ -13,9 +13,9 @@ use std::mem;
 use quorate_checker::variant::Mutation;
 use quorate_machine::{Input, Machine as _, Map, NodeId, Outbox, Output, State, handle};
 use quorate_protocols::consensus::pbft::{
-    Assignment, Certificate, Durable, Keys as _, Message, NewView, Pbft, Prepare, Sequence,
-    Signature, Signed, Stage, TimeoutReset, Timer, View, ViewChange, ViewStatus, Volatile,
-    Watermarks, client,
+    Assignment, Certificate, Durable, Keys as _, Message, NewView, Node, Part, Pbft, Prepare,
+    Sequence, Signature, Signed, Stage, TimeoutReset, Timer, View, ViewChange, ViewStatus,
+    Volatile, Watermarks, client,
 };
 use quorate_protocols::values::kv::{Records, Reply};
 
@@ -90,6 +90,10 @@ pub(super) enum Bug {
     /// A replica drops a state that it is sending once a later checkpoint is stable, so the
     /// transfer begins again.
     TransferRestarts,
+    /// A fetched page is not compared with the digest that its parent lists.
+    PagesUnchecked,
+    /// Each answer of the source of a state restarts its timeout, even one that brings no node.
+    AnyAnswerCounts,
     /// A replica stores the requests of any number of clients.
     RequestsUnlimited,
     /// A request whose id claims a future sequence number is not marked as done after its
@@ -394,6 +398,24 @@ impl Bug {
                 stable.checkpoint.digest = correct.keys.digest(root);
                 stable.proof = enough();
             }
+            (Self::PagesUnchecked, Message::Parts { parts, .. }) => {
+                let mut trusting = state.clone();
+                expect_pages(correct, &mut trusting.volatile, parts);
+                let prepared = trusting.volatile.fetching.clone();
+                correct.on_message(&mut trusting, from, message, out);
+                // An answer that is refused for another reason must leave no trace.
+                if trusting.volatile.fetching != prepared {
+                    *state = trusting;
+                }
+                return None;
+            }
+            (Self::AnyAnswerCounts, Message::Parts { .. }) => {
+                if let Some(source) = &mut state.volatile.source
+                    && source.node == from
+                {
+                    source.silence = 0;
+                }
+            }
             (Self::CertificatesUnchecked, Message::ViewChange(change)) => {
                 validate(&mut change.value);
             }
@@ -444,6 +466,19 @@ fn has_open_slot(durable: &Durable) -> bool {
         .slots
         .values()
         .any(|slot| slot.stage != Stage::Committed)
+}
+
+/// Makes a replica expect these pages, at the places where it misses a node.
+fn expect_pages(correct: &Replica, volatile: &mut Volatile, parts: &[Part]) {
+    for part in parts {
+        if let Some(fetching) = &mut volatile.fetching
+            && let Some(expected) = fetching.missing.get_mut(&part.path)
+            && matches!(part.node, Node::Page(_))
+            && part.kept == 0
+        {
+            *expected = correct.keys.digest(&part.node);
+        }
+    }
 }
 
 /// Rewrites a vote so that it has the digest of the accepted pre-prepare.

@@ -12,6 +12,7 @@
 //! - [`feature_combinations`] generates most of the models from a table of features and faults.
 //! - [`requests`] has a client that chooses every field of its requests.
 //! - [`idle_cluster`] has a replica that lags in a cluster without clients.
+//! - [`state_transfer`] has a replica that fetches a deep tree, and a source that lies.
 //! - [`properties`] and [`partitions`] have the properties.
 //!
 //! The models with these settings that begin with empty disks are built by [`super::clients`].
@@ -35,6 +36,7 @@ mod partitions;
 mod prefix;
 mod properties;
 mod requests;
+mod state_transfer;
 
 pub(super) use feature_combinations::has_every_pair;
 
@@ -130,6 +132,7 @@ pub(super) fn models() -> Vec<Check> {
     let mut models = feature_combinations::models();
     models.extend(requests::models());
     models.push(idle_cluster::check());
+    models.extend(state_transfer::models());
     models
 }
 
@@ -137,5 +140,6 @@ pub(super) fn bugs() -> Vec<Check> {
     let mut bugs = feature_combinations::bugs();
     bugs.extend(requests::bugs());
     bugs.push(idle_cluster::bug());
+    bugs.extend(state_transfer::bugs());
     bugs
 }

@@ -18,9 +18,10 @@ use quorate_checker::state::Envelope;
 use quorate_checker::variant::Variant;
 use quorate_machine::{Map, NodeId};
 use quorate_protocols::consensus::pbft::{
-    Answer, Assignment, Batch, Certificate, Checkpoint, Commit, Digest, Entry, Keys as _, Message,
-    NewView, Node, OPERATION_BYTES_MAX, Operation, Part, PrePrepare, Prepare, Proof, Reading,
-    Reply, Request, RequestId, Sequence, Signed, Stable, StateTree, Statement, View, ViewChange,
+    Answer, Assignment, Batch, Certificate, Checkpoint, Commit, Digest, Entry, Fetching, Keys as _,
+    Message, NewView, Node, OPERATION_BYTES_MAX, Operation, Part, Path, PrePrepare, Prepare, Proof,
+    Reading, Reply, Request, RequestId, Root, Sequence, Signed, Stable, StateTree, Statement, View,
+    ViewChange,
 };
 
 use super::Replica;
@@ -469,15 +470,19 @@ pub(super) fn about_checkpoint(
     votes.map(Message::Checkpoint).into()
 }
 
-/// The true root of each of these states, which begins a transfer that never continues, and invalid
-/// roots and parts of the last state.
-pub(super) fn about_states(replica: &Replica, states: &[(Stable, StateTree)]) -> Vec<Message> {
-    let offer = |stable, root| Message::State {
+/// The message that begins a transfer, without any node below the root.
+pub(super) fn offer(stable: Stable, root: Root) -> Message {
+    Message::State {
         stable,
         root,
         base: None,
         parts: Vec::new(),
-    };
+    }
+}
+
+/// The true root of each of these states, which begins a transfer that never continues, and invalid
+/// roots and parts of the last state.
+pub(super) fn about_states(replica: &Replica, states: &[(Stable, StateTree)]) -> Vec<Message> {
     let mut messages: Vec<Message> = states
         .iter()
         .map(|(stable, tree)| offer(stable.clone(), tree.root()))
@@ -524,4 +529,100 @@ pub(super) fn about_states(replica: &Replica, states: &[(Stable, StateTree)]) ->
         parts,
     });
     messages
+}
+
+/// A false page that fills a message on its own.
+fn full_page(replica: &Replica, path: Path) -> Part {
+    let entry = Entry::Value("x".into(), "w".repeat(replica.transfer_bytes));
+    Part {
+        path,
+        node: Node::Page(vec![entry]),
+        kept: 0,
+    }
+}
+
+/// The parts of a tree down to `depth` levels below its root.
+fn upper_parts(tree: &StateTree, depth: usize) -> Vec<Part> {
+    let parts = tree.parts(None);
+    parts.filter(|part| part.path.0.len() <= depth).collect()
+}
+
+/// True offers and answers, with which the sender leads the transfer of any of these states to any
+/// level of its tree, and abandons it there.
+pub(super) fn unfinished_transfers(states: &[(Stable, StateTree)]) -> Vec<Message> {
+    let mut messages = Vec::new();
+    for (stable, tree) in states {
+        messages.push(offer(stable.clone(), tree.root()));
+        messages.extend([1, 2].map(|depth| Message::Parts {
+            checkpoint: stable.checkpoint,
+            parts: upper_parts(tree, depth),
+        }));
+    }
+    messages
+}
+
+/// Forgeries of `replica` about the trees of the last two of these states.
+///
+/// The false answers are full and leave nodes missing, so a receiver that took one would have to
+/// store it.
+pub(super) fn about_trees(replica: &Replica, states: &[(Stable, StateTree)]) -> Vec<Message> {
+    let [.., (_, earlier), (stable, last)] = states else {
+        panic!("the prefix has fewer than two checkpoints");
+    };
+    let mut messages = Vec::new();
+    for (tree, other) in [(earlier, last), (last, earlier)] {
+        let checkpoint = tree.checkpoint();
+        let parts: Vec<Part> = tree.parts(None).collect();
+        let before_first_level = |part| [vec![part], upper_parts(tree, 1)].concat();
+        let mut answers = vec![other.parts(None).collect()];
+        for (part, next) in parts.iter().zip(parts.iter().cycle().skip(1)) {
+            answers.push(vec![full_page(replica, part.path.clone())]);
+            let misplaced = altered(part, |part| part.node = next.node.clone());
+            answers.push(before_first_level(misplaced));
+            if let Node::Digests(digests) = part.node {
+                let false_children = digests.map(|digest| digest.and(Some(UNKNOWN)));
+                let parent = altered(part, |part| part.node = Node::Digests(false_children));
+                answers.push(before_first_level(parent));
+            }
+        }
+        let answer = |parts| Message::Parts { checkpoint, parts };
+        messages.extend(answers.into_iter().map(answer));
+    }
+
+    // A second round that claims to keep too much or too little of the state before it.
+    let changes: Vec<Part> = last.parts(Some(earlier)).collect();
+    for index in 0..changes.len() {
+        let mut parts = changes[..=index].to_vec();
+        parts[index].kept = if parts[index].kept == 0 { u64::MAX } else { 0 };
+        messages.push(Message::State {
+            stable: stable.clone(),
+            root: last.root(),
+            base: Some(earlier.checkpoint()),
+            parts,
+        });
+    }
+
+    // A root that no quorum has signed, with the true proof and with one of the sender alone.
+    let root = altered(&last.root(), |root| root.node = earlier.root().node);
+    let checkpoint = altered(&stable.checkpoint, |checkpoint| {
+        checkpoint.digest = Symbolic::Checked.digest(&root);
+    });
+    let proof = proof(&checkpoint, &[replica.me.0; 3]);
+    messages.push(offer(stable.clone(), root.clone()));
+    messages.push(offer(Stable { checkpoint, proof }, root));
+    messages
+}
+
+/// Messages that look like the progress of a transfer, but bring no node: the same offer again, an
+/// empty answer, and full answers with a page that was not asked for, or with a false one.
+pub(super) fn stalling(replica: &Replica, fetching: &Fetching) -> Vec<Message> {
+    let checkpoint = fetching.stable.checkpoint;
+    let answer = |parts| Message::Parts { checkpoint, parts };
+    let wanted = fetching.missing.keys().take(1).cloned();
+    vec![
+        offer(fetching.stable.clone(), fetching.root.clone()),
+        answer(Vec::new()),
+        answer(vec![full_page(replica, Path::default())]),
+        answer(wanted.map(|path| full_page(replica, path)).collect()),
+    ]
 }

@@ -124,6 +124,25 @@ pub const OUTLASTS: Property = Property {
     meaning: "A correct replica that stays up can finish sending any state that it has begun to \
         send.",
 };
+pub const CERTIFIED: Property = Property {
+    name: "only certified states are stored",
+    meaning: "A replica installs exactly the state that a quorum has signed, and keeps no false \
+        part of it meanwhile.",
+};
+pub const FETCHES_DIFFERENCES: Property = Property {
+    name: "only differences are fetched",
+    meaning: "A replica asks for no part of a state that its own latest checkpoint has too.",
+};
+pub const TRANSFER_ENDS: Property = Property {
+    name: "a transfer ends despite a liar",
+    meaning: "Once messages arrive, a replica gets the latest stable state, even if a Byzantine \
+        replica goes on stalling.",
+};
+pub const KEEPS_TURN: Property = Property {
+    name: "a correct source is not interrupted",
+    meaning: "While a correct replica answers before its second timeout, each answer advances the \
+        transfer, and no other message sets it back.",
+};
 pub const MEMORY: Property = Property {
     name: "memory is bounded",
     meaning: "A replica stores no more requests, batches, votes and states than its settings \

@@ -1,7 +1,8 @@
 //! A model in which a replica has missed everything, and no client makes a further request.
 //!
-//! Of the models with the deployed settings, only this one has [`WhenIdle::SendsStatus`]. In the
-//! others, that timer would hide a failure of the faster retransmission.
+//! Of the models with the deployed settings, only this one and those of [`super::state_transfer`]
+//! have [`WhenIdle::SendsStatus`]. In the others, that timer would hide a failure of the faster
+//! retransmission.
 
 use std::time::Duration;
 
