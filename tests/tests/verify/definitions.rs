@@ -12,11 +12,8 @@ use quorate_checker::brute_force;
 use quorate_checker::check::{Check, Depth, Expected, Size, Suite};
 use quorate_checker::tooling::guarded;
 
-use super::long_if;
 use super::progress::trial;
-
-/// The ending of the names of these tests.
-pub(super) const PLAIN: &str = " plain and compiled";
+use super::{PLAIN, long_if};
 
 /// A plain `cargo test` compares the models that have at most so many states.
 const SMALLEST_STATES_MAX: usize = 2_000;

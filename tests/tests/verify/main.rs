@@ -176,6 +176,9 @@ fn compare(path: &Path, expected: &str) -> Result<(), Failed> {
 /// this ending, `.ci/run` leaves these searches to its stage `seeded-bugs`.
 const SEARCHED_AGAIN: &str = " searched again";
 
+/// The ending of the names of the tests in [`definitions`].
+const PLAIN: &str = " plain and compiled";
+
 /// The tests of one protocol. `searched` has the checks that a plain `cargo test` searches.
 fn tests_of(registry: &Arc<Vec<Suite>>, at: usize, searched: &BTreeSet<String>) -> Vec<Trial> {
     let protocol = &registry[at];

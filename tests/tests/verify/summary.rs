@@ -10,8 +10,7 @@ use quorate_checker::refinement::REFINES;
 use quorate_checker::tooling::thousands;
 use quorate_models::specifications;
 
-use super::definitions::PLAIN;
-use super::{MATRIX, SEARCHED_AGAIN};
+use super::{MATRIX, PLAIN, SEARCHED_AGAIN};
 
 /// Summarises a run. `passed` has the names of its tests, and `left_out` those of the tests that it
 /// has left to `cargo test -- --ignored`.

@@ -25,8 +25,6 @@ mod steps;
 
 mod runs;
 
-mod stateright_properties;
-
 pub mod engine;
 
 mod oracles;

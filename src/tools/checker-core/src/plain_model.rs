@@ -9,9 +9,9 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use stateright::{Model, Property};
 
 use crate::action::Action;
+use crate::properties::for_stateright::{self, Decides};
 use crate::property::Kind;
 use crate::state::ModelState;
-use crate::stateright_properties::{self, Decides};
 use crate::tooling::{DynModel, sentence_in};
 
 /// A [`DynModel`] as a stateright [`Model`]. Symmetry and the fusion of steps are ignored: each
@@ -87,7 +87,7 @@ impl Model for PlainModel {
     }
 
     fn properties(&self) -> Vec<Property<Self>> {
-        stateright_properties::convert(self.model.properties())
+        for_stateright::convert(self.model.properties())
     }
 
     fn within_boundary(&self, state: &ModelState) -> bool {

@@ -4,6 +4,7 @@
 
 pub mod causality;
 pub mod explanation;
+pub(crate) mod for_stateright;
 pub mod property;
 pub mod refinement;
 pub mod scope;

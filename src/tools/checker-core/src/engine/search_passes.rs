@@ -161,12 +161,12 @@ impl Stages<'_, '_> {
 
     /// Explores the model once. `conclude` gets the tally, the search with the steps that it has
     /// computed, and the number of bits by which it has told states apart.
-    fn explore(
+    fn explore<T>(
         &mut self,
         mut options: Options,
         workers: &Workers,
-        conclude: impl FnOnce(&mut Self, Tally, &mut Search<'_>, i32) -> Result<Outcome, SearchError>,
-    ) -> Result<Outcome, SearchError> {
+        conclude: impl FnOnce(&mut Self, Tally, &mut Search<'_>, i32) -> Result<T, SearchError>,
+    ) -> Result<T, SearchError> {
         let mut watch = |progress: &Progress| {
             let flow = (self.watch)(progress);
             self.was_stopped |= flow.is_break();

@@ -30,7 +30,7 @@ use crate::engine::storage::ids_and_hashes::{Fingerprint, StateVector};
 use crate::error::CheckError;
 use crate::models::DynModel;
 use crate::nodes::panics::{Guard, raise};
-use crate::stateright_properties::{self, Decides};
+use crate::properties::for_stateright::{self, Decides};
 
 /// The number of bits by which stateright tells states apart.
 pub(super) const FINGERPRINT_BITS: i32 = 64;
@@ -203,7 +203,7 @@ struct Driver {
 
 impl CompiledModel {
     fn new(model: &DynModel, options: Options, watcher: Option<Watcher>) -> Self {
-        let mut properties = stateright_properties::convert(model.properties());
+        let mut properties = for_stateright::convert(model.properties());
         properties.push(Property::always(GOES_ON, |model: &Self, state| {
             model.visit(state).is_some()
         }));

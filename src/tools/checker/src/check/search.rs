@@ -255,8 +255,9 @@ impl Check {
         } else {
             options.subsumption
         };
-        let is_large = self.depth == Depth::Deep
-            || matches!(self.expected, Expected::Holds(size) if size.states() > STATERIGHT_STATES_MAX);
+        let has_many_states =
+            matches!(self.expected, Expected::Holds(size) if size.states() > STATERIGHT_STATES_MAX);
+        let is_large = self.depth == Depth::Deep || has_many_states;
         let engine = match options.engine {
             Choice::Automatic if is_large => Choice::Quorate(Reason::Large),
             Choice::Automatic | Choice::Stateright | Choice::Quorate(_) => options.engine,
