@@ -8,29 +8,18 @@
 //! once without. The figures are CPU seconds, summed over the models of a protocol. The benchmark
 //! fails if the two searches count different states.
 
-use std::time::{Duration, Instant};
+mod timing;
 
 use quorate_checker::check::{Check, Depth, Expected, Size};
 use quorate_checker::engine::{Options, Subsumption, Verdict, ignore_progress, search};
 use quorate_checker::property::Kind;
 use quorate_checker::refinement::REFINES;
 
+use timing::{arguments, cpu_seconds};
+
 /// The allocator of `cargo model`.
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
-
-/// The CPU time of this process, where the system tells it in hundredths of a second.
-fn cpu_time() -> Option<Duration> {
-    let status = std::fs::read_to_string("/proc/self/stat").ok()?;
-    let (_, fields) = status.rsplit_once(')')?;
-    let ticks: Option<u64> = fields
-        .split_whitespace()
-        .skip(11)
-        .take(2)
-        .map(|field| field.parse::<u64>().ok())
-        .sum();
-    Some(Duration::from_millis(10 * ticks?))
-}
 
 /// Searches a model for violations of safety. Returns the number of states, and the seconds.
 fn measure(check: &Check, refines: bool) -> (usize, f64) {
@@ -53,23 +42,17 @@ fn measure(check: &Check, refines: bool) -> (usize, f64) {
         },
         ..Options::default()
     };
-    let (began, cpu_before) = (Instant::now(), cpu_time());
-    let outcome = search(&model.only(&names), options, &mut ignore_progress);
+    let (outcome, seconds) =
+        cpu_seconds(|| search(&model.only(&names), options, &mut ignore_progress));
     assert_eq!(outcome.verdict, Verdict::Pass, "{}", check.name());
-    let cpu = cpu_time()
-        .zip(cpu_before)
-        .map(|(after, before)| after.saturating_sub(before));
     let states = outcome
         .subsumed
         .map_or(outcome.unique, |subsumed| subsumed.maximal);
-    (states, cpu.unwrap_or(began.elapsed()).as_secs_f64())
+    (states, seconds)
 }
 
 fn main() {
-    let chosen: Vec<String> = std::env::args()
-        .skip(1)
-        .filter(|argument| argument != "--bench")
-        .collect();
+    let chosen = arguments();
     let mut total = [0.0; 2];
     for protocol in quorate_models::registry() {
         if !chosen.is_empty() && !chosen.iter().any(|name| name == protocol.name) {
