@@ -17,7 +17,7 @@ mod limit;
 
 use quorate_checker::action::Action;
 use quorate_checker::check::Suite;
-use quorate_checker::tooling::{Run, Scaling};
+use quorate_checker::tooling::Run;
 use quorate_checker::trace::replay;
 use quorate_machine::protocol::Numbered;
 use quorate_models as models;
@@ -38,7 +38,7 @@ use quorate_protocols::storage::rebalance::Rebalance;
 use quorate_protocols::values::kv;
 use quorate_simulation::{SimulationModel, SystemUnderTest};
 
-use crate::simulated_models::{SEEDS, protocols_without_system};
+use crate::simulated_models::{first_runs, protocols_without_system};
 use coverage::Watch;
 use kinds::Kinds;
 use limit::{Limit, limits};
@@ -259,18 +259,18 @@ fn the_runs_of_each_system_make_every_kind_of_call_and_reach_every_limit() {
 
 /// Repeats the first runs of a protocol's models, until `met` has found all `missing` kinds.
 fn assert_models_meet(protocol: &Suite, mut missing: Kinds, met: fn(&Run) -> Vec<Kinds>) {
-    let models = protocol.models_to_simulate(Scaling::default());
-    for (check, seed) in models
-        .iter()
-        .flat_map(|check| SEEDS.map(move |seed| (check, seed)))
-    {
+    for (check, sampling) in first_runs(protocol) {
         if missing.is_empty() {
             break;
         }
         // A liveness check takes long, and has no influence on the run.
-        let plan = SimulationModel::new(&check.model().without_liveness(), Scaling::default());
-        for kind in plan.unwrap().with_run(seed, met).iter().flatten() {
-            missing.remove(kind);
+        let plan = SimulationModel::new(&check.model().without_liveness(), sampling.size).unwrap();
+        for kind in sampling
+            .seeds
+            .flat_map(|seed| plan.with_run(seed, met))
+            .flatten()
+        {
+            missing.remove(&kind);
         }
     }
     assert_met(protocol.name, &missing);

@@ -1,7 +1,7 @@
 //! Every protocol without a simulation of its own satisfies its properties in random runs of its
-//! simulation models. `cargo model simulate PROTOCOL` runs further seeds in the same models.
+//! simulation models. `cargo model simulate PROTOCOL` runs further seeds.
 
-use std::ops::Range;
+use std::collections::BTreeSet;
 
 use quorate::state_machine;
 use quorate_checker::action::Action;
@@ -15,10 +15,10 @@ use quorate_papers::pbft::Message;
 use quorate_protocols::consensus::raft::StateMachine;
 use quorate_simulation::{Plan, SimulationModel};
 
-/// The seeds of each model. So few runs cannot fail for what has never happened in them, which is
-/// why other tests require that they catch seeded bugs and meet Byzantine nodes.
-pub(crate) const SEEDS: Range<u64> = 0..10;
-const SEEDS_WITH_ANOTHER_NODE: Range<u64> = 0..4;
+/// The numbers of nodes that are added to each model. Most models have three nodes, or four if one
+/// is Byzantine. At those sizes a wrong formula for a quorum is most often right, and a vote that
+/// counts twice does no harm.
+const ADDED_NODES: [usize; 3] = [0, 1, 2];
 
 state! {
     /// A user's state. `Clear` is a seeded bug: it writes, and yet is answered as a read.
@@ -85,46 +85,97 @@ fn mistake(protocol: &Suite, check: &Check, sampling: Sampling) -> Option<String
         Ok(report) => format!("{}\n{}", report.mismatch?, report.trace.unwrap_or_default()),
         Err(error) => error.to_string(),
     };
-    let mut command = format!("cargo model simulate {} {}", protocol.name, check.name());
+    let name = check.name();
+    let first = sampling.seeds.start;
+    let mut command = format!(
+        "cargo model simulate {} {name} --from {first}",
+        protocol.name
+    );
     if let Some(nodes) = sampling.size.nodes {
         command += &format!(" --nodes {nodes}");
     }
     Some(format!("{command}: {mistake}"))
 }
 
-#[test]
-fn every_protocol_satisfies_its_properties_in_random_runs() {
-    let mut mistakes = Vec::new();
-    for protocol in protocols_without_system() {
-        for check in protocol.models_to_simulate(Scaling::default()) {
-            mistakes.extend(mistake(&protocol, check, Sampling::of(SEEDS)));
+/// Declares a test for each protocol, which takes so many runs of each model at each size. So few
+/// runs cannot fail for what has never happened in them, which is why other tests require that they
+/// catch seeded bugs, meet Byzantine nodes and make every kind of request.
+macro_rules! first_seeds {
+    ($($name:ident: $count:literal,)+) => {
+        $(
+            #[test]
+            fn $name() {
+                assert_first_runs_pass(stringify!($name));
+            }
+        )+
+
+        fn seeds_per_model(protocol: &Suite) -> u64 {
+            match protocol.name {
+                $(stringify!($name) => $count,)+
+                new => panic!("list {new} in {}", file!()),
+            }
+        }
+    };
+}
+
+first_seeds! {
+    paxos_paper: 8,
+    raft_paper: 8,
+    pbft_paper: 4,
+    cap_store: 8,
+    strong_store: 8,
+    epidemics_paper: 4,
+    vsr: 4,
+    two_phase_commit: 4,
+    paxos_commit: 4,
+    merkle: 4,
+    merkle_sync: 4,
+    clock: 4,
+    failure_detector: 8,
+    split_brain: 8,
+    singleton: 8,
+    backoff: 8,
+    retries: 8,
+    replicated: 8,
+}
+
+/// The runs of `cargo test`: each model at each size that it can have. No two take the same seeds,
+/// since many models are alike once their bounds are lifted.
+pub(crate) fn first_runs(protocol: &Suite) -> Vec<(&Check, Sampling)> {
+    let count = seeds_per_model(protocol);
+    let mut runs = Vec::new();
+    for added in ADDED_NODES {
+        for check in &protocol.models {
+            let model = check.model();
+            let first = count * runs.len() as u64;
+            let mut sampling = Sampling::of(first..first + count);
+            sampling.size.nodes = Some(model.len() + added);
+            if added == 0 || model.simulation_model(sampling.size).is_ok() {
+                runs.push((check, sampling));
+            }
         }
     }
+    runs
+}
+
+fn assert_first_runs_pass(name: &str) {
+    let mut protocols = protocols_without_system().into_iter();
+    let protocol = protocols.find(|protocol| protocol.name == name).unwrap();
+    let mistakes: Vec<String> = first_runs(&protocol)
+        .into_iter()
+        .filter_map(|(check, sampling)| mistake(&protocol, check, sampling))
+        .collect();
     assert!(mistakes.is_empty(), "{}", mistakes.join("\n\n"));
 }
 
-/// Most models have three nodes, or four if one is Byzantine. Those are the sizes at which a wrong
-/// formula for a quorum is most often right, so each protocol also runs with one node more.
 #[test]
-fn every_protocol_that_can_grow_satisfies_its_properties_with_another_node() {
+fn every_protocol_has_runs_and_those_with_quorums_also_with_more_nodes() {
     let mut grown = Vec::new();
-    let mut mistakes = Vec::new();
     for protocol in protocols_without_system() {
-        let first_that_grows = protocol.models.iter().find_map(|check| {
-            let mut sampling = Sampling::of(SEEDS_WITH_ANOTHER_NODE);
-            let model = check.model();
-            sampling.size.nodes = Some(model.len() + 1);
-            model
-                .simulation_model(sampling.size)
-                .is_ok()
-                .then_some((check, sampling))
-        });
-        if let Some((check, sampling)) = first_that_grows {
+        if first_runs(&protocol).len() > protocol.models.len() {
             grown.push(protocol.name);
-            mistakes.extend(mistake(&protocol, check, sampling));
         }
     }
-    assert!(mistakes.is_empty(), "{}", mistakes.join("\n\n"));
     for name in [
         "paxos_paper",
         "raft_paper",
@@ -137,8 +188,7 @@ fn every_protocol_that_can_grow_satisfies_its_properties_with_another_node() {
     }
 }
 
-/// A simulation can be asked for any model, also for one of a system under test, or one that the
-/// rule for a whole protocol leaves out.
+/// A simulation can be asked for any model, also for one of a system under test.
 #[test]
 #[ignore = "slow"]
 fn every_model_satisfies_its_properties_in_a_random_run() {
@@ -158,11 +208,11 @@ fn simulation_model(check: &Check) -> SimulationModel {
 
 #[test]
 #[ignore = "slow"]
-fn as_many_runs_catch_a_seeded_bug_of_every_protocol() {
+fn ten_runs_catch_a_seeded_bug_of_every_protocol() {
     for protocol in protocols_without_system() {
         let is_caught = |bug: &Check| {
             let plan = simulation_model(bug);
-            SEEDS.into_iter().any(|seed| plan.run(seed).is_err())
+            (0..10).any(|seed| plan.run(seed).is_err())
         };
         assert!(protocol.bugs.iter().any(is_caught), "{}", protocol.name);
     }
@@ -197,12 +247,20 @@ fn each_byzantine_node_of_pbft_acts_in_a_run_that_reaches_a_third_view() {
     let has_both =
         |run: &Run| run.path.iter().any(is_forgery) && run.path.iter().any(begins_third_view);
     let protocol = quorate_papers_models::pbft_paper::protocol();
-    let mut models = protocol.models_to_simulate(Scaling::default());
-    models.retain(|check| has_byzantine_sender(&check.model()));
-    assert!(!models.is_empty());
-    for check in models {
-        let plan = simulation_model(check);
-        let is_met = SEEDS.into_iter().any(|seed| plan.with_run(seed, has_both));
-        assert!(is_met, "{}", check.name());
+    let mut unmet = BTreeSet::new();
+    let mut met = BTreeSet::new();
+    for (check, mut sampling) in first_runs(&protocol) {
+        let model = check.model();
+        let byzantine = model.faults.byzantine;
+        if !has_byzantine_sender(&model) || met.contains(&byzantine) {
+            continue;
+        }
+        let plan = SimulationModel::new(&model, sampling.size).unwrap();
+        if sampling.seeds.any(|seed| plan.with_run(seed, has_both)) {
+            met.insert(byzantine);
+        } else {
+            unmet.insert(byzantine);
+        }
     }
+    assert!(!met.is_empty() && unmet.is_subset(&met), "{unmet:?}");
 }

@@ -15,7 +15,6 @@ mod random_runs;
 mod reduction_savings;
 mod report;
 mod search;
-mod simulated_models;
 mod soundness;
 mod specification;
 mod suite;

@@ -27,8 +27,8 @@ pub(super) struct Simulate {
     /// The name of a protocol. A program with one protocol needs none [default: the protocols that
     /// have a simulation of their own, or else all]
     protocol: Option<String>,
-    /// A model to scale up, or a seeded bug [default: the protocol's own simulation, or else a few
-    /// models with different properties and faults]
+    /// A model to scale up, or a seeded bug [default: the protocol's own simulation, or else all
+    /// its models]
     model: Option<String>,
     /// The number of members, at most 63; PBFT gets at least four [default: that of the model, or
     /// one that each seed draws]
@@ -99,7 +99,7 @@ enum Chosen<'a> {
     SystemUnderTest(&'a dyn Simulated),
     /// The model or the seeded bug that the user has named is scaled up.
     Named(&'a Suite, &'a Check),
-    /// Some of the protocol's models are scaled up.
+    /// All of the protocol's models are scaled up.
     Protocol(&'a Suite),
 }
 
@@ -294,15 +294,20 @@ impl Simulate {
         self.from..self.from.saturating_add(self.seeds.unwrap_or(u64::MAX))
     }
 
-    /// Simulates the models that [stand for a protocol](Suite::models_to_simulate), and names the
+    /// Simulates the models of a protocol that can have the size that is asked for, and names the
     /// others. Returns true if each verdict is the expected one.
     fn run_protocol(&self, registry: &[Suite], protocol: &Suite) -> Result<bool, String> {
-        let checks = protocol.models_to_simulate(self.size());
+        let models = protocol.models.iter();
+        let (checks, others): (Vec<_>, Vec<_>) =
+            models.partition(|check| check.model().simulation_model(self.size()).is_ok());
+        if checks.is_empty() {
+            // The simulation of the first model says what is wrong.
+            return self.run_models(registry, protocol, &others);
+        }
         let is_all_well = self.run_models(registry, protocol, &checks)?;
-        let mut others: Vec<String> = protocol.models.iter().map(Check::name).collect();
-        others.retain(|name| checks.iter().all(|check| check.name() != *name));
         if is_all_well && !others.is_empty() {
-            print_wrapped("not simulated, unless named: ", &others.join(", "));
+            let names: Vec<String> = others.into_iter().map(Check::name).collect();
+            print_wrapped("not simulated (name one to see why): ", &names.join(", "));
         }
         Ok(is_all_well)
     }
