@@ -58,6 +58,8 @@ pub(super) enum Bug {
     /// A replica starts the timer of a view change at once, without waiting for a quorum to join
     /// the view change.
     TimesOutAlone,
+    /// A replica joins a view change that only f others ask for.
+    JoinsTooFew,
     /// A restart forgets the replica's own votes for checkpoints.
     CheckpointVoteForgotten,
     /// A primary forms a batch that it was missing at an earlier sequence number, but does not then
@@ -174,6 +176,12 @@ impl Mutation<Replica> for Bug {
                     unlimited.short_bytes_max = usize::MAX;
                 }
                 handle(&unlimited, state, input, out);
+                None
+            }
+            (Self::JoinsTooFew, input) if correct.sizes.replicas.contains(correct.me) => {
+                let mut credulous = correct.clone();
+                credulous.sizes.honest -= 1;
+                handle(&credulous, state, input, out);
                 None
             }
             (Self::IdleTimeoutStays, input) => {

@@ -17,7 +17,8 @@ use super::script::Op::{Get, Increment, Put};
 use super::script::{Op, Script};
 use super::state_view;
 use super::{
-    Cluster, DEPLOYED_CONTACT, EXECUTED, LINEARIZABLE, Replica, RequestIds, Symbolic, refinement,
+    Cluster, DEPLOYED_CONTACT, EXECUTED, LINEARIZABLE, OUTVOTED, Replica, RequestIds, Symbolic,
+    refinement,
 };
 use crate::common::kv::{RETRY, any_operation, drawn_id};
 
@@ -168,6 +169,18 @@ pub(super) fn optimistic_reader(name: &str, cluster: &Cluster, script: Script) -
         .sometimes(observed("a read returns that was not ordered"), |seen| {
             seen.ghost.0.has_read()
         })
+}
+
+/// A model with one request, in which only the cluster's isolated replica times out. The others
+/// cannot tell that replica from a Byzantine one that demands one view change after another.
+pub(super) fn outvoting(name: &str, cluster: &Cluster) -> Model {
+    let isolated = cluster.isolated;
+    clients(name, cluster, &[&[Increment]])
+        .always(OUTVOTED, move |now| {
+            now.durable_states()
+                .all(|(node, durable)| durable.view == View(0) || Some(node) == isolated)
+        })
+        .only_within_bounds(OUTVOTED)
 }
 
 /// Translates a script into the calls of a client, and tells the `adversary` of its requests.

@@ -3,6 +3,7 @@
 //! A model with fused steps keeps only the properties of the history, so the effects that the
 //! history shows are stated in its terms.
 
+use quorate_checker::model::ClusterModel;
 use quorate_checker::scope::observed;
 use quorate_checker::state::Snapshot;
 use quorate_checker::variant::Variant;
@@ -10,8 +11,9 @@ use quorate_papers_models::faults::{crashed, sometimes_cut_off};
 use quorate_protocols::consensus::pbft::{Durable, Sequence, View, ViewStatus};
 
 use super::history::History;
-use super::properties::Model;
 use super::{Cluster, Replica};
+
+type Model = ClusterModel<Variant<Replica>, History>;
 
 fn has_executed(durable: &Durable) -> bool {
     durable.service.executed > Sequence(0)

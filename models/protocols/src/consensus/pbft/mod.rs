@@ -60,7 +60,7 @@ pub use abstraction::{PbftAbstraction, SPECIFICATION, refinement};
 use bounds::{Bounds, Scope};
 use bugs::Bug;
 use byzantine::Adversary;
-use clients::{Behaviour, clients, optimistic_reader};
+use clients::{Behaviour, clients, optimistic_reader, outvoting};
 use fault_effects::leaving_a_replica_behind;
 use obsolete::Obsolete;
 use properties::{check, reduced, safety};
@@ -134,7 +134,7 @@ pub const FETCHES_DIFFERENCES: Property = Property {
     meaning: "A replica asks for no part of a state that its own latest checkpoint has too.",
 };
 pub const TRANSFER_ENDS: Property = Property {
-    name: "a transfer ends despite a liar",
+    name: "a stalled transfer ends",
     meaning: "Once messages arrive, a replica gets the latest stable state, even if a Byzantine \
         replica goes on stalling.",
 };
@@ -175,6 +175,10 @@ pub const CATCHES_UP: Property = Property {
     name: "a replica catches up in an idle cluster",
     meaning: "Once faults end, a replica that has missed batches or views gets them, even if no \
         client calls.",
+};
+pub const OUTVOTED: Property = Property {
+    name: "f replicas cannot depose a correct primary",
+    meaning: "While only f replicas ask for later views, all others stay in their view.",
 };
 
 const REPLACED: &str = "another batch is prepared in a later view";
@@ -657,15 +661,14 @@ fn faulty_replica_models() -> Vec<Check> {
             // The search ends before a checkpoint, but random calls would fill the window.
             cluster.watermarks.interval = 4;
             let name = "a replica leaves the view as if cut off, and the others serve without it";
-            let model =
-                clients("isolated-replica", &cluster, &[&[Increment]]).sometimes(name, |now| {
-                    let mut replicas = now.durable_states().take(4);
-                    nobody_waits(now.clients)
-                        && replicas.all(|(node, durable)| {
-                            (durable.view > View(0)) == (node == ISOLATED)
-                                && (durable.service.executed == Sequence(0)) == (node == ISOLATED)
-                        })
-                });
+            let model = outvoting("isolated-replica", &cluster).sometimes(name, |now| {
+                let mut replicas = now.durable_states().take(4);
+                nobody_waits(now.clients)
+                    && replicas.all(|(node, durable)| {
+                        (durable.view > View(0)) == (node == ISOLATED)
+                            && (durable.service.executed == Sequence(0)) == (node == ISOLATED)
+                    })
+            });
             model.random_calls(clients::any_call).describe(
                 "4 correct replicas, 1 request; one alone suspects the primary, as often as it \
                  will",

@@ -9,12 +9,12 @@ use quorate_checker::tooling::DynModel;
 use quorate_protocols::consensus::pbft::Sizes;
 
 use super::bugs::Bug;
-use super::clients::{Behaviour, clients, optimistic_reader};
+use super::clients::{Behaviour, clients, optimistic_reader, outvoting};
 use super::properties::{check, unreduced};
 use super::script::Op::{Get, Increment, Put};
 use super::symbolic::{Symbolic, forged};
 use super::{
-    AGREEMENT, BOUNDED, Cluster, EXECUTED, FAIR_RUNS, IN_ORDER, LINEARIZABLE, ONE_STATE,
+    AGREEMENT, BOUNDED, Cluster, EXECUTED, FAIR_RUNS, IN_ORDER, LINEARIZABLE, ONE_STATE, OUTVOTED,
     RequestIds, SERVES, STABLE, UNIQUE, VALIDITY, first_primary, isolated, last_backup, put,
     replying, sum, three,
 };
@@ -333,6 +333,10 @@ fn liveness() -> Vec<Check> {
             let cluster = first_primary(Behaviour::Silent).with(Bug::NoViewChange);
             clients("no-view-change", &cluster, &[&[Increment]])
                 .describe("nobody suspects the primary")
+        }),
+        Check::violates(OUTVOTED, || {
+            outvoting("joins-too-few", &isolated().with(Bug::JoinsTooFew))
+                .describe("a replica joins a view change that only f others ask for")
         }),
         Check::violates(SERVES, || {
             clients(

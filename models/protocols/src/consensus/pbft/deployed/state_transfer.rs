@@ -17,9 +17,9 @@
 //! So pages stay, change, vanish, split and join, a long page moves down and up, and sessions
 //! expire.
 //!
-//! The *liar* is n0, and the correct source is n1. The checker silences Byzantine nodes in a fair
+//! n0 is Byzantine, and n1 is the correct source. The checker silences Byzantine nodes in a fair
 //! suffix, but a transfer must end even if its source never stops stalling. So [`Stalled`] goes on
-//! in the liar's name.
+//! in the name of n0.
 
 use std::collections::BTreeMap;
 use std::mem;
@@ -47,7 +47,7 @@ use crate::consensus::pbft::{
     state_view,
 };
 
-const LIAR: NodeId = N0;
+const BYZANTINE: NodeId = N0;
 const SOURCE: NodeId = N1;
 const LAGGARD: NodeId = N3;
 
@@ -197,8 +197,8 @@ impl Mutation<Replica> for Interruption {
     }
 }
 
-/// Before each input of a replica that fetches a state, hands it the liar's
-/// [useless answers](forgeries::stalling). The field is that replica, with its seeded bug.
+/// Before each input of a replica that fetches a state, hands it the
+/// [useless answers](forgeries::stalling) of n0. The field is that replica, with its seeded bug.
 #[derive(Debug)]
 struct Stalled(Variant<Replica>);
 
@@ -220,7 +220,8 @@ impl Mutation<Replica> for Stalled {
         };
         let mut outbox = out.nested();
         for answer in answers {
-            self.0.on_message(&mut inner, LIAR, answer, &mut outbox);
+            self.0
+                .on_message(&mut inner, BYZANTINE, answer, &mut outbox);
         }
         state.durable = inner.durable;
         state.volatile = inner.volatile;
@@ -387,8 +388,8 @@ fn with_properties(model: Model, past: &Past) -> Model {
             in_some_round(reuses_sibling),
         )
         .sometimes(
-            of_nodes("n3 waits for the liar to send a node of the second level"),
-            in_some_round(|round| round.source == Some(LIAR) && round.misses_node_at(2)),
+            of_nodes("n3 waits for n0 to send a node of the second level"),
+            in_some_round(|round| round.source == Some(BYZANTINE) && round.misses_node_at(2)),
         )
 }
 
@@ -447,7 +448,7 @@ fn finishes_round(machines: &[Variant<Replica>], nodes: &Nodes<'_>) -> bool {
             }
         });
         answers.retain(|answer| Interruption::takes(LAGGARD, answer));
-        deliver(&mut laggard, LIAR, &answers);
+        deliver(&mut laggard, BYZANTINE, &answers);
         deliver(&mut laggard, N2, &answers);
         let first_offer = forgeries::offer(before.stable.clone(), before.root.clone());
         deliver(&mut laggard, SOURCE, &[first_offer]);
@@ -494,13 +495,19 @@ fn model(name: &str, interruption: Interruption, bug: Option<Bug>) -> Model {
          after faults end",
         lies.len()
     );
-    let mut messages = past.delayed_from(LIAR);
+    let mut messages = past.delayed_from(BYZANTINE);
     messages.extend(lies.into_iter().map(|lie| (LAGGARD, lie)));
     let model = ClusterModel::new(name, bounded.collect(), past.history.clone())
         .state_view(state_view::draw)
         .fair_suffix_machines(stalled.collect())
         .refines(past.oracle())
-        .byzantine(LIAR.into(), Forgeries { by: LIAR, messages })
+        .byzantine(
+            BYZANTINE.into(),
+            Forgeries {
+                by: BYZANTINE,
+                messages,
+            },
+        )
         .bounded_by(&words)
         .drop_obsolete(
             |_, _| true,
@@ -509,10 +516,10 @@ fn model(name: &str, interruption: Interruption, bug: Option<Bug>) -> Model {
     let model = with_properties(with_deployed_safety(model, &replicas[0]), &past);
     let machines: Vec<_> = whole().collect();
     match interruption {
-        // Only the liar has the second checkpoint here.
+        // Only n0 has the second checkpoint here.
         Timeouts => model
             .never(kind!(deliver Message::Checkpoint))
-            .sometimes(of_nodes("n1 takes over from the liar"), |nodes| {
+            .sometimes(of_nodes("n1 takes over from n0"), |nodes| {
                 is_in_second_round(nodes, 1)
             }),
         CheckpointAndCrash => model
@@ -528,6 +535,10 @@ fn model(name: &str, interruption: Interruption, bug: Option<Bug>) -> Model {
             .always(of_nodes(OUTLASTS), sources_keep_their_states)
             .sometimes(of_nodes("n1 begins a second round"), |nodes| {
                 is_in_second_round(nodes, 2)
+            })
+            .sometimes(of_nodes("n3 crashes between its two transfers"), |nodes| {
+                matches!(nodes.last(), Some(NodeState::Down { durable, .. })
+                    if durable.service.executed == SECOND)
             }),
     }
 }
