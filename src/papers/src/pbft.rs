@@ -25,13 +25,14 @@
 //! retransmission and restarts. The rules that this file adds or changes say "Not in the paper".
 //!
 //! **Guarantees.** *Agreement*: no two correct replicas execute different requests at one sequence
-//! number. Client requests are *linearizable*, and each takes effect at most once. Under the
-//! assumptions for liveness, *every call returns*.
+//! number. Client requests are *linearizable*, and each takes effect at most once. The
+//! faulty replicas alone cannot depose a correct primary: some correct replica must time out first.
+//! Under the assumptions for liveness, *every call returns*.
 //!
 //! **Assumes.** At most *f* replicas are faulty, and they cannot forge signatures. A replica that
 //! restarts with its disk is not faulty. Liveness also needs a view with a correct primary in which
-//! messages arrive in time, and none overtakes the new-view message. No timeout grows beyond about
-//! a minute.
+//! messages arrive in time, and none overtakes the new-view message. By default, no timeout grows
+//! beyond about a minute.
 //!
 //! **Leaves out.** Checkpoints (§4.3) and the optimisations (§5). Without checkpoints the log grows
 //! forever, the primary searches it, and a view change repeats all of it. So this file suits only
@@ -75,18 +76,13 @@ pub type Sequence = u64;
 /// The number of a request among those of its client. Timestamps count from 1.
 pub type Timestamp = u64;
 
-/// The paper's *k*: the distance to the high water mark *H*. Not in the paper: it is measured from
-/// the last executed request, since there are no checkpoints.
-const WINDOW: Sequence = 200;
 /// The paper's *T*: the time for which a replica waits before it suspects the primary.
 const TIMEOUT: Duration = Duration::from_secs(1);
-/// The most times that [`TIMEOUT`] is doubled. Not in the paper, which doubles it without limit.
-const DOUBLINGS_MAX: u8 = 6;
 /// The time after which a request or a view-change message is sent again.
 const RETRANSMISSION: Duration = Duration::from_millis(300);
 
 state! {
-    /// The protocol. There are no settings: *f* follows from the number of members.
+    /// The protocol, with its limits. *f* follows from the number of members.
     ///
     /// It has no checkpoints, so it suits only a few hundred client requests. For more, use
     /// `protocols::consensus::pbft`.
@@ -96,7 +92,7 @@ state! {
     /// use quorate::simulation::{Answer, NodeId, Simulation};
     ///
     /// // Four replicas keep a counter, and tolerate one faulty replica. n0 is the first primary.
-    /// let mut cluster = Simulation::of_protocol(4, Pbft);
+    /// let mut cluster = Simulation::of_protocol(4, Pbft::default());
     /// assert_eq!(cluster.call(NodeId(1), Operation::Add(5)), Answer::Reply(5));
     ///
     /// // The primary falls silent, so the others change the view.
@@ -105,7 +101,15 @@ state! {
     /// ```
     #[doc(alias = "PBFTNode")]
     #[derive(Copy)]
-    pub struct Pbft;
+    pub struct Pbft {
+        /// The paper's *k*, the distance to the high water mark *H*: at least 1, and by default
+        /// 200. Not in the paper: it is measured from the last executed request, since there are
+        /// no checkpoints. A backup that lags further behind must wait for a view change.
+        pub window: Sequence,
+        /// The most times that the timeout of a view, one second, is doubled: by default 6. Not in
+        /// the paper, which doubles it without limit.
+        pub doublings_max: u8,
+    }
 
     /// An operation on the counter. Its result is the value of the counter afterwards.
     #[derive(Copy)]
@@ -282,6 +286,15 @@ state! {
     }
 }
 
+impl Default for Pbft {
+    fn default() -> Self {
+        Self {
+            window: 200,
+            doublings_max: 6,
+        }
+    }
+}
+
 impl Operation {
     /// Executes the operation, and returns its result.
     pub fn execute(self, counter: &mut u64) -> u64 {
@@ -322,8 +335,8 @@ impl Durable {
     /// True if the assignment is of this view, and between the water marks. The high water mark
     /// keeps a faulty primary from exhausting the sequence numbers. A new view may have put higher
     /// numbers into the log of a replica that lags behind.
-    fn admits(&self, assignment: &Assignment) -> bool {
-        let water_marks = 1..=self.last_executed() + WINDOW;
+    fn admits(&self, assignment: &Assignment, window: Sequence) -> bool {
+        let water_marks = 1..=self.last_executed().saturating_add(window);
         let sequence = &assignment.sequence;
         assignment.view == self.view
             && (water_marks.contains(sequence) || self.log.contains_key(sequence))
@@ -358,25 +371,25 @@ impl Protocol for Pbft {
     /// Not in the paper: a replica that restarts during a view change takes it up again.
     fn on_start(&self, node: &mut Node<Self>) {
         if !node.durable.is_active() {
-            send_view_change(node);
+            self.send_view_change(node);
         }
     }
 
     fn on_call(&self, node: &mut Node<Self>, id: CallId, operation: Operation) {
-        invoke(node, id, operation);
+        self.invoke(node, id, operation);
         update_timer(node);
     }
 
     fn on_message(&self, node: &mut Node<Self>, from: NodeId, message: Message) {
-        receive(node, from, message);
+        self.receive(node, from, message);
         update_timer(node);
     }
 
     fn on_timer(&self, node: &mut Node<Self>, timer: Timer) {
         match timer {
-            Timer::Retransmit => retransmit(node),
-            Timer::Suspect(_) => start_view_change(node, node.durable.view.saturating_add(1)),
-            Timer::RepeatViewChange => send_view_change(node),
+            Timer::Retransmit => self.retransmit(node),
+            Timer::Suspect(_) => self.start_view_change(node, node.durable.view.saturating_add(1)),
+            Timer::RepeatViewChange => self.send_view_change(node),
         }
         update_timer(node);
     }
@@ -386,69 +399,109 @@ impl Protocol for Pbft {
             Timer::Retransmit | Timer::RepeatViewChange => RETRANSMISSION,
             // The first view change gets the time T, the second 2T, and so on.
             Timer::Suspect(failed_views) => {
-                TIMEOUT * (1 << failed_views.saturating_sub(1).min(DOUBLINGS_MAX))
+                let doublings = failed_views.saturating_sub(1).min(self.doublings_max);
+                TIMEOUT * 2_u32.saturating_pow(doublings.into())
             }
         };
         delay..delay + delay / 10
     }
 }
 
-fn receive(node: &mut Node<Pbft>, from: NodeId, message: Message) {
-    match message {
-        Message::Request(request) => on_request(node, from, request),
-        Message::PrePrepare(pre_prepare) => on_pre_prepare(node, pre_prepare),
-        Message::Prepare(prepare) => on_prepare(node, prepare),
-        Message::Commit(commit) => on_commit(node, commit),
-        Message::Reply(reply) => on_reply(node, &reply),
-        Message::ViewChange(view_change) => on_view_change(node, view_change),
-        Message::NewView(new_view) => on_new_view(node, new_view),
+impl Pbft {
+    fn receive(self, node: &mut Node<Self>, from: NodeId, message: Message) {
+        match message {
+            Message::Request(request) => self.on_request(node, from, request),
+            Message::PrePrepare(pre_prepare) => self.on_pre_prepare(node, pre_prepare),
+            Message::Prepare(prepare) => self.on_prepare(node, prepare),
+            Message::Commit(commit) => self.on_commit(node, commit),
+            Message::Reply(reply) => on_reply(node, &reply),
+            Message::ViewChange(view_change) => self.on_view_change(node, view_change),
+            Message::NewView(new_view) => self.on_new_view(node, new_view),
+        }
     }
-}
 
-/// Sends a message to one node. A message to the node itself is handled at once.
-fn send(node: &mut Node<Pbft>, to: NodeId, message: Message) {
-    if to == node.id {
-        receive(node, to, message);
-    } else {
-        node.send(to, message);
+    /// Sends a message to one node. A message to the node itself is handled at once.
+    fn send(self, node: &mut Node<Self>, to: NodeId, message: Message) {
+        if to == node.id {
+            self.receive(node, to, message);
+        } else {
+            node.send(to, message);
+        }
     }
-}
 
-/// Sends a message to all replicas, including this one.
-fn multicast(node: &mut Node<Pbft>, message: Message) {
-    node.broadcast(message.clone());
-    receive(node, node.id, message);
+    /// Sends a message to all replicas, including this one.
+    fn multicast(self, node: &mut Node<Self>, message: Message) {
+        node.broadcast(message.clone());
+        self.receive(node, node.id, message);
+    }
 }
 
 // §4.1 The client
 
-/// Sends a request to the primary. A client has one request at a time, so it refuses other
-/// requests.
-fn invoke(node: &mut Node<Pbft>, id: CallId, operation: Operation) {
-    if node.volatile.call.is_some() {
-        return node.refuse(id);
-    }
-    node.durable.timestamp += 1;
-    let request = node.sign(Request {
-        operation,
-        timestamp: node.durable.timestamp,
-    });
-    node.volatile.call = Some(OpenCall {
-        id,
-        request: request.clone(),
-        results: BTreeMap::new(),
-    });
-    node.set_timer(Timer::Retransmit);
-    let primary = primary(node.members, node.durable.view);
-    send(node, primary, Message::Request(request));
-}
-
-/// If the client does not receive replies soon enough, it sends the request to all replicas.
-fn retransmit(node: &mut Node<Pbft>) {
-    if let Some(call) = &node.volatile.call {
-        let request = call.request.clone();
+impl Pbft {
+    /// Sends a request to the primary. A client has one request at a time, so it refuses other
+    /// requests.
+    fn invoke(self, node: &mut Node<Self>, id: CallId, operation: Operation) {
+        if node.volatile.call.is_some() {
+            return node.refuse(id);
+        }
+        node.durable.timestamp += 1;
+        let request = node.sign(Request {
+            operation,
+            timestamp: node.durable.timestamp,
+        });
+        node.volatile.call = Some(OpenCall {
+            id,
+            request: request.clone(),
+            results: BTreeMap::new(),
+        });
         node.set_timer(Timer::Retransmit);
-        multicast(node, Message::Request(request));
+        let primary = primary(node.members, node.durable.view);
+        self.send(node, primary, Message::Request(request));
+    }
+
+    /// If the client does not receive replies soon enough, it sends the request to all replicas.
+    fn retransmit(self, node: &mut Node<Self>) {
+        if let Some(call) = &node.volatile.call {
+            let request = call.request.clone();
+            node.set_timer(Timer::Retransmit);
+            self.multicast(node, Message::Request(request));
+        }
+    }
+
+    /// A replica sends its reply again if it has executed the request. Otherwise it waits for the
+    /// request, which starts its timer, and sees to it that the primary has the request.
+    fn on_request(self, node: &mut Node<Self>, from: NodeId, request: Signed<Request>) {
+        let client = request.by;
+        if node.durable.has_executed(&request) {
+            return self.send_last_reply(node, client);
+        }
+        // A backup ignores a relayed request. If it relayed the request again, replicas in
+        // different views could do so forever. If it only waited, it would suspect a primary that
+        // was never told.
+        if from != client && node.id != primary(node.members, node.durable.view) {
+            return;
+        }
+        if node.volatile.waiting.iter().all(|other| other.by != client) {
+            node.volatile.waiting.push(request.clone());
+        }
+        self.assign_or_relay(node, request);
+    }
+
+    fn assign_or_relay(self, node: &mut Node<Self>, request: Signed<Request>) {
+        let primary = primary(node.members, node.durable.view);
+        if node.id == primary {
+            self.assign(node, request);
+        } else {
+            node.send(primary, Message::Request(request));
+        }
+    }
+
+    fn send_last_reply(self, node: &mut Node<Self>, client: NodeId) {
+        if let Some(reply) = node.durable.last_replies.get(&client) {
+            let reply = node.sign(*reply);
+            self.send(node, client, Message::Reply(reply));
+        }
     }
 }
 
@@ -471,198 +524,249 @@ fn on_reply(node: &mut Node<Pbft>, reply: &Signed<Reply>) {
     }
 }
 
-/// A replica sends its reply again if it has executed the request. Otherwise it waits for the
-/// request, which starts its timer, and sees to it that the primary has the request.
-fn on_request(node: &mut Node<Pbft>, from: NodeId, request: Signed<Request>) {
-    let client = request.by;
-    if node.durable.has_executed(&request) {
-        return send_last_reply(node, client);
-    }
-    // A backup ignores a relayed request. If it relayed the request again, replicas in different
-    // views could do so forever. If it only waited, it would suspect a primary that was never told.
-    if from != client && node.id != primary(node.members, node.durable.view) {
-        return;
-    }
-    if node.volatile.waiting.iter().all(|other| other.by != client) {
-        node.volatile.waiting.push(request.clone());
-    }
-    assign_or_relay(node, request);
-}
-
-fn assign_or_relay(node: &mut Node<Pbft>, request: Signed<Request>) {
-    let primary = primary(node.members, node.durable.view);
-    if node.id == primary {
-        assign(node, request);
-    } else {
-        node.send(primary, Message::Request(request));
-    }
-}
-
-fn send_last_reply(node: &mut Node<Pbft>, client: NodeId) {
-    if let Some(reply) = node.durable.last_replies.get(&client) {
-        let reply = node.sign(*reply);
-        send(node, client, Message::Reply(reply));
-    }
-}
-
 // §4.2 Normal-case operation
 
-/// The primary assigns the next sequence number to a request, unless the request has one.
-fn assign(node: &mut Node<Pbft>, request: Signed<Request>) {
-    let digest = Digest::Of(request);
-    let mut sequence = 1;
-    while let Some(earlier) = node.durable.accepted(sequence) {
-        if earlier.digest == digest {
+impl Pbft {
+    /// The primary assigns the next sequence number to a request, unless the request has one.
+    fn assign(self, node: &mut Node<Self>, request: Signed<Request>) {
+        let digest = Digest::Of(request);
+        let mut sequence = 1;
+        while let Some(earlier) = node.durable.accepted(sequence) {
+            if earlier.digest == digest {
+                return;
+            }
+            sequence += 1;
+        }
+        let assignment = Assignment {
+            view: node.durable.view,
+            sequence,
+            digest,
+        };
+        // Not in the paper: a request beyond the high water mark needs its client to send it again.
+        if node.durable.is_active() && node.durable.admits(&assignment, self.window) {
+            let pre_prepare = node.sign(PrePrepare(assignment));
+            self.multicast(node, Message::PrePrepare(pre_prepare));
+        }
+    }
+
+    /// A replica accepts a pre-prepare of the primary if it is in that view, the sequence number is
+    /// between the water marks, and it has accepted no other for that view and number. Only a
+    /// new-view message may propose the null request.
+    ///
+    /// Not in the paper: nobody repeats a pre-prepare that is dropped because it has overtaken its
+    /// new-view message. The same holds for a vote in a view to which the replica has not yet
+    /// moved. The replica then executes nothing further until the next view change.
+    fn on_pre_prepare(self, node: &mut Node<Self>, pre_prepare: Signed<PrePrepare>) {
+        let PrePrepare(assignment) = &pre_prepare.value;
+        if pre_prepare.by == primary(node.members, assignment.view)
+            && assignment.digest != Digest::Null
+            && node.durable.is_active()
+            && node.durable.admits(assignment, self.window)
+            && node.durable.accepted(assignment.sequence).is_none()
+        {
+            self.accept(node, pre_prepare);
+        }
+    }
+
+    /// Adds a pre-prepare to the log. A backup enters the prepare phase by multicasting a prepare.
+    fn accept(self, node: &mut Node<Self>, pre_prepare: Signed<PrePrepare>) {
+        let assignment = pre_prepare.value.0.clone();
+        let sequence = assignment.sequence;
+        let is_backup = node.id != pre_prepare.by;
+        node.durable.log.entry_or_default(sequence).pre_prepare = Some(pre_prepare);
+        if is_backup {
+            let prepare = node.sign(Prepare(assignment));
+            self.multicast(node, Message::Prepare(prepare));
+        } else {
+            self.check_prepared(node, sequence);
+        }
+    }
+
+    fn on_prepare(self, node: &mut Node<Self>, prepare: Signed<Prepare>) {
+        let Prepare(assignment) = &prepare.value;
+        // The pre-prepare is the vote of the primary, which must not count twice.
+        if prepare.by == primary(node.members, assignment.view)
+            || !node.durable.admits(assignment, self.window)
+        {
             return;
         }
-        sequence += 1;
-    }
-    let assignment = Assignment {
-        view: node.durable.view,
-        sequence,
-        digest,
-    };
-    // Not in the paper: a request beyond the high water mark needs its client to send it again.
-    if node.durable.is_active() && node.durable.admits(&assignment) {
-        let pre_prepare = node.sign(PrePrepare(assignment));
-        multicast(node, Message::PrePrepare(pre_prepare));
-    }
-}
-
-/// A replica accepts a pre-prepare of the primary if it is in that view, the sequence number is
-/// between the water marks, and it has accepted no other for that view and number. Only a new-view
-/// message may propose the null request.
-///
-/// Not in the paper: nobody repeats a pre-prepare that is dropped because it has overtaken its
-/// new-view message. The same holds for a vote in a view to which the replica has not yet moved.
-/// The replica then executes nothing further until the next view change.
-fn on_pre_prepare(node: &mut Node<Pbft>, pre_prepare: Signed<PrePrepare>) {
-    let PrePrepare(assignment) = &pre_prepare.value;
-    if pre_prepare.by == primary(node.members, assignment.view)
-        && assignment.digest != Digest::Null
-        && node.durable.is_active()
-        && node.durable.admits(assignment)
-        && node.durable.accepted(assignment.sequence).is_none()
-    {
-        accept(node, pre_prepare);
-    }
-}
-
-/// Adds a pre-prepare to the log. A backup enters the prepare phase by multicasting a prepare.
-fn accept(node: &mut Node<Pbft>, pre_prepare: Signed<PrePrepare>) {
-    let assignment = pre_prepare.value.0.clone();
-    let sequence = assignment.sequence;
-    let is_backup = node.id != pre_prepare.by;
-    node.durable.log.entry_or_default(sequence).pre_prepare = Some(pre_prepare);
-    if is_backup {
-        let prepare = node.sign(Prepare(assignment));
-        multicast(node, Message::Prepare(prepare));
-    } else {
-        check_prepared(node, sequence);
-    }
-}
-
-fn on_prepare(node: &mut Node<Pbft>, prepare: Signed<Prepare>) {
-    let Prepare(assignment) = &prepare.value;
-    // The pre-prepare is the vote of the primary, which must not count twice.
-    if prepare.by == primary(node.members, assignment.view) || !node.durable.admits(assignment) {
-        return;
-    }
-    let sequence = assignment.sequence;
-    let entry = node.durable.log.entry_or_default(sequence);
-    if entry.phase == Phase::Preparing {
-        entry.prepares.entry(prepare.by).or_insert(prepare);
-        check_prepared(node, sequence);
-    }
-}
-
-/// *prepared* becomes true when the log has a pre-prepare and 2*f* prepares from different backups
-/// that match it. The replica then multicasts a commit.
-fn check_prepared(node: &mut Node<Pbft>, sequence: Sequence) {
-    let entry = node.durable.log.entry_or_default(sequence);
-    let Some(pre_prepare) = entry.pre_prepare.clone() else {
-        return;
-    };
-    let assignment = pre_prepare.value.0.clone();
-    let matching = entry
-        .prepares
-        .values()
-        .filter(|prepare| prepare.value.0 == assignment);
-    let prepares: BTreeSet<_> = matching.cloned().collect();
-    if prepares.len() + 1 < quorum(node.members) {
-        return;
-    }
-    entry.phase = Phase::Prepared;
-    entry.prepares.clear();
-    let certificate = Certificate {
-        pre_prepare,
-        prepares,
-    };
-    node.durable.prepared.insert(sequence, certificate);
-    let commit = node.sign(Commit(assignment));
-    multicast(node, Message::Commit(commit));
-}
-
-/// *committed-local* becomes true when *prepared* is true, and the log has 2*f* + 1 commits from
-/// different replicas that match the pre-prepare. The replica's own commit is one of them.
-fn on_commit(node: &mut Node<Pbft>, commit: Signed<Commit>) {
-    let Commit(assignment) = &commit.value;
-    if !node.durable.admits(assignment) {
-        return;
-    }
-    let entry = node.durable.log.entry_or_default(assignment.sequence);
-    if entry.phase != Phase::CommittedLocal {
-        entry.commits.entry(commit.by).or_insert(commit);
-    }
-    if entry.phase == Phase::Prepared
-        && let Some(pre_prepare) = &entry.pre_prepare
-    {
-        let matches = |commit: &&Signed<Commit>| commit.value.0 == pre_prepare.value.0;
-        if entry.commits.values().filter(matches).count() >= quorum(node.members) {
-            entry.phase = Phase::CommittedLocal;
-            entry.commits.clear();
-            execute_committed(node);
+        let sequence = assignment.sequence;
+        let entry = node.durable.log.entry_or_default(sequence);
+        if entry.phase == Phase::Preparing {
+            entry.prepares.entry(prepare.by).or_insert(prepare);
+            self.check_prepared(node, sequence);
         }
     }
-}
 
-/// A replica executes a request once it is committed locally, and all lower numbers are executed.
-fn execute_committed(node: &mut Node<Pbft>) {
-    while let Some(entry) = node.durable.log.get(&(node.durable.last_executed() + 1))
-        && entry.phase == Phase::CommittedLocal
-        && let Some(pre_prepare) = &entry.pre_prepare
-    {
-        let digest = pre_prepare.value.0.digest.clone();
-        node.durable.executed.push(digest.clone());
-        // A faulty primary may give one request two sequence numbers. The second is a no-op.
-        if let Digest::Of(request) = digest
-            && !node.durable.has_executed(&request)
+    /// *prepared* becomes true when the log has a pre-prepare and 2*f* prepares from different
+    /// backups that match it. The replica then multicasts a commit.
+    fn check_prepared(self, node: &mut Node<Self>, sequence: Sequence) {
+        let entry = node.durable.log.entry_or_default(sequence);
+        let Some(pre_prepare) = entry.pre_prepare.clone() else {
+            return;
+        };
+        let assignment = pre_prepare.value.0.clone();
+        let matching = entry
+            .prepares
+            .values()
+            .filter(|prepare| prepare.value.0 == assignment);
+        let prepares: BTreeSet<_> = matching.cloned().collect();
+        if prepares.len() + 1 < quorum(node.members) {
+            return;
+        }
+        entry.phase = Phase::Prepared;
+        entry.prepares.clear();
+        let certificate = Certificate {
+            pre_prepare,
+            prepares,
+        };
+        node.durable.prepared.insert(sequence, certificate);
+        let commit = node.sign(Commit(assignment));
+        self.multicast(node, Message::Commit(commit));
+    }
+
+    /// *committed-local* becomes true when *prepared* is true, and the log has 2*f* + 1 commits
+    /// from different replicas that match the pre-prepare. The replica's own commit is one of them.
+    fn on_commit(self, node: &mut Node<Self>, commit: Signed<Commit>) {
+        let Commit(assignment) = &commit.value;
+        if !node.durable.admits(assignment, self.window) {
+            return;
+        }
+        let entry = node.durable.log.entry_or_default(assignment.sequence);
+        if entry.phase != Phase::CommittedLocal {
+            entry.commits.entry(commit.by).or_insert(commit);
+        }
+        if entry.phase == Phase::Prepared
+            && let Some(pre_prepare) = &entry.pre_prepare
         {
-            execute(node, &request);
+            let matches = |commit: &&Signed<Commit>| commit.value.0 == pre_prepare.value.0;
+            if entry.commits.values().filter(matches).count() >= quorum(node.members) {
+                entry.phase = Phase::CommittedLocal;
+                entry.commits.clear();
+                self.execute_committed(node);
+            }
         }
     }
-}
 
-fn execute(node: &mut Node<Pbft>, request: &Signed<Request>) {
-    let client = request.by;
-    let reply = Reply {
-        timestamp: request.value.timestamp,
-        client,
-        result: request.value.operation.execute(&mut node.durable.counter),
-    };
-    node.durable.last_replies.insert(client, reply);
-    send_last_reply(node, client);
-    stop_waiting(node);
+    /// A replica executes a request once it is committed locally, and all lower numbers are
+    /// executed.
+    fn execute_committed(self, node: &mut Node<Self>) {
+        while let Some(entry) = node.durable.log.get(&(node.durable.last_executed() + 1))
+            && entry.phase == Phase::CommittedLocal
+            && let Some(pre_prepare) = &entry.pre_prepare
+        {
+            let digest = pre_prepare.value.0.digest.clone();
+            node.durable.executed.push(digest.clone());
+            // A faulty primary may give one request two sequence numbers. The second is a no-op.
+            if let Digest::Of(request) = digest
+                && !node.durable.has_executed(&request)
+            {
+                self.execute(node, &request);
+            }
+        }
+    }
+
+    fn execute(self, node: &mut Node<Self>, request: &Signed<Request>) {
+        let client = request.by;
+        let reply = Reply {
+            timestamp: request.value.timestamp,
+            client,
+            result: request.value.operation.execute(&mut node.durable.counter),
+        };
+        node.durable.last_replies.insert(client, reply);
+        self.send_last_reply(node, client);
+        stop_waiting(node);
+    }
 }
 
 // §4.4 View changes
 
-/// The replica stops accepting the messages of its view, and asks all replicas to move to `view`.
-fn start_view_change(node: &mut Node<Pbft>, view: View) {
-    stop_timer(node);
-    node.volatile.failed_views = node.volatile.failed_views.saturating_add(1);
-    move_to(node, view);
-    send_view_change(node);
+impl Pbft {
+    /// The replica stops accepting the messages of its view, and asks all replicas to move to
+    /// `view`.
+    fn start_view_change(self, node: &mut Node<Self>, view: View) {
+        stop_timer(node);
+        node.volatile.failed_views = node.volatile.failed_views.saturating_add(1);
+        move_to(node, view);
+        self.send_view_change(node);
+    }
+
+    fn send_view_change(self, node: &mut Node<Self>) {
+        let view_change = node.sign(ViewChange {
+            view: node.durable.view,
+            prepared: node.durable.prepared.values().cloned().collect(),
+        });
+        // Not in the paper: the message is repeated until the view begins.
+        node.set_timer(Timer::RepeatViewChange);
+        self.multicast(node, Message::ViewChange(view_change));
+    }
+
+    fn on_view_change(self, node: &mut Node<Self>, view_change: Signed<ViewChange>) {
+        let sender = view_change.by;
+        let view = view_change.value.view;
+        if node.durable.has_begun(view) {
+            // Not in the paper: the sender has missed the new-view message, and gets a copy.
+            if let Some(new_view) = node.durable.new_view.as_deref().cloned() {
+                node.send(sender, Message::NewView(new_view));
+            }
+            return;
+        }
+        let known = node.volatile.view_changes.get(&sender);
+        let is_news = known.is_none_or(|known| known.value.view < view);
+        if is_news && is_valid_view_change(node.members, &view_change.value) {
+            node.volatile.view_changes.insert(sender, view_change);
+            self.join_view_change(node);
+            self.send_new_view(node);
+        }
+    }
+
+    /// The new primary multicasts a new-view message once it has its own view-change message, and
+    /// those of 2*f* other replicas.
+    fn send_new_view(self, node: &mut Node<Self>) {
+        let view = node.durable.view;
+        let known = node.volatile.view_changes.values();
+        let view_changes: BTreeSet<_> = known
+            .filter(|change| change.value.view == view)
+            .cloned()
+            .collect();
+        if node.id != primary(node.members, view) || view_changes.len() < quorum(node.members) {
+            return;
+        }
+        let assignments = carried_over(view, &view_changes).into_iter();
+        let new_view = node.sign(NewView {
+            view,
+            view_changes,
+            pre_prepares: assignments
+                .map(|assignment| node.sign(PrePrepare(assignment)))
+                .collect(),
+        });
+        self.multicast(node, Message::NewView(new_view));
+    }
+
+    /// A replica that accepts a new-view message enters the view, and runs the three phases again
+    /// for each pre-prepare in 𝒪. A request that it has executed before is not executed again.
+    fn on_new_view(self, node: &mut Node<Self>, new_view: Signed<NewView>) {
+        let view = new_view.value.view;
+        if node.durable.has_begun(view) || !is_valid_new_view(node.members, &new_view) {
+            return;
+        }
+        if view > node.durable.view {
+            stop_timer(node);
+            move_to(node, view);
+        }
+        let pre_prepares = new_view.value.pre_prepares.clone();
+        node.durable.new_view = Some(Arc::new(new_view));
+        node.cancel_timer(Timer::RepeatViewChange);
+        let view_changes = &mut node.volatile.view_changes;
+        view_changes.retain(|_, view_change| view_change.value.view > view);
+        for pre_prepare in pre_prepares {
+            self.accept(node, pre_prepare);
+        }
+        // Not in the paper: a client that has crashed does not send its request to the new primary.
+        for request in node.volatile.waiting.clone() {
+            self.assign_or_relay(node, request);
+        }
+    }
 }
 
 fn move_to(node: &mut Node<Pbft>, view: View) {
@@ -671,35 +775,6 @@ fn move_to(node: &mut Node<Pbft>, view: View) {
     node.durable.log.clear();
     let view_changes = &mut node.volatile.view_changes;
     view_changes.retain(|_, view_change| view_change.value.view >= view);
-}
-
-fn send_view_change(node: &mut Node<Pbft>) {
-    let view_change = node.sign(ViewChange {
-        view: node.durable.view,
-        prepared: node.durable.prepared.values().cloned().collect(),
-    });
-    // Not in the paper: the message is repeated until the view begins.
-    node.set_timer(Timer::RepeatViewChange);
-    multicast(node, Message::ViewChange(view_change));
-}
-
-fn on_view_change(node: &mut Node<Pbft>, view_change: Signed<ViewChange>) {
-    let sender = view_change.by;
-    let view = view_change.value.view;
-    if node.durable.has_begun(view) {
-        // Not in the paper: the sender has missed the new-view message, and gets a copy.
-        if let Some(new_view) = node.durable.new_view.as_deref().cloned() {
-            node.send(sender, Message::NewView(new_view));
-        }
-        return;
-    }
-    let known = node.volatile.view_changes.get(&sender);
-    let is_news = known.is_none_or(|known| known.value.view < view);
-    if is_news && is_valid_view_change(node.members, &view_change.value) {
-        node.volatile.view_changes.insert(sender, view_change);
-        join_view_change(node);
-        send_new_view(node);
-    }
 }
 
 /// True if the message has only valid certificates of earlier views, and at most one for each
@@ -727,29 +802,6 @@ fn is_valid_certificate(members: NodeSet, certificate: &Certificate) -> bool {
         && prepares.iter().all(matches)
         && backups.len() == prepares.len()
         && backups.len() + 1 >= quorum(members)
-}
-
-/// The new primary multicasts a new-view message once it has its own view-change message, and
-/// those of 2*f* other replicas.
-fn send_new_view(node: &mut Node<Pbft>) {
-    let view = node.durable.view;
-    let known = node.volatile.view_changes.values();
-    let view_changes: BTreeSet<_> = known
-        .filter(|change| change.value.view == view)
-        .cloned()
-        .collect();
-    if node.id != primary(node.members, view) || view_changes.len() < quorum(node.members) {
-        return;
-    }
-    let assignments = carried_over(view, &view_changes).into_iter();
-    let new_view = node.sign(NewView {
-        view,
-        view_changes,
-        pre_prepares: assignments
-            .map(|assignment| node.sign(PrePrepare(assignment)))
-            .collect(),
-    });
-    multicast(node, Message::NewView(new_view));
 }
 
 /// Computes the assignments of 𝒪 from 𝒱. Each sequence number up to the highest prepared one,
@@ -780,31 +832,6 @@ fn carried_over(view: View, view_changes: &BTreeSet<Signed<ViewChange>>) -> Vec<
     assignments.collect()
 }
 
-/// A replica that accepts a new-view message enters the view, and runs the three phases again for
-/// each pre-prepare in 𝒪. A request that it has executed before is not executed again.
-fn on_new_view(node: &mut Node<Pbft>, new_view: Signed<NewView>) {
-    let view = new_view.value.view;
-    if node.durable.has_begun(view) || !is_valid_new_view(node.members, &new_view) {
-        return;
-    }
-    if view > node.durable.view {
-        stop_timer(node);
-        move_to(node, view);
-    }
-    let pre_prepares = new_view.value.pre_prepares.clone();
-    node.durable.new_view = Some(Arc::new(new_view));
-    node.cancel_timer(Timer::RepeatViewChange);
-    let view_changes = &mut node.volatile.view_changes;
-    view_changes.retain(|_, view_change| view_change.value.view > view);
-    for pre_prepare in pre_prepares {
-        accept(node, pre_prepare);
-    }
-    // Not in the paper: a client that has crashed does not send its request to the new primary.
-    for request in node.volatile.waiting.clone() {
-        assign_or_relay(node, request);
-    }
-}
-
 /// True if the primary of the view has signed the message, 𝒱 is valid for the view, and 𝒪 is
 /// correct. A backup verifies 𝒪 by the computation that the primary used to create it.
 fn is_valid_new_view(members: NodeSet, new_view: &Signed<NewView>) -> bool {
@@ -829,19 +856,21 @@ fn is_valid_new_view(members: NodeSet, new_view: &Signed<NewView>) -> bool {
 
 // §4.5.2 Liveness
 
-/// If *f* + 1 replicas ask for later views, one of them is correct. The replica then joins the
-/// smallest of those views, even if its own timer has not expired.
-fn join_view_change(node: &mut Node<Pbft>) {
-    let views = node
-        .volatile
-        .view_changes
-        .values()
-        .map(|change| change.value.view);
-    let later: Vec<View> = views.filter(|view| *view > node.durable.view).collect();
-    if later.len() > faults(node.members)
-        && let Some(smallest) = later.into_iter().min()
-    {
-        start_view_change(node, smallest);
+impl Pbft {
+    /// If *f* + 1 replicas ask for later views, one of them is correct. The replica then joins the
+    /// smallest of those views, even if its own timer has not expired.
+    fn join_view_change(self, node: &mut Node<Self>) {
+        let views = node
+            .volatile
+            .view_changes
+            .values()
+            .map(|change| change.value.view);
+        let later: Vec<View> = views.filter(|view| *view > node.durable.view).collect();
+        if later.len() > faults(node.members)
+            && let Some(smallest) = later.into_iter().min()
+        {
+            self.start_view_change(node, smallest);
+        }
     }
 }
 

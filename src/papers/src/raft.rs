@@ -60,17 +60,18 @@ pub type Index = usize;
 /// The replicated state machine: variables with one-letter names, as in Figure 1.
 pub type Variables = BTreeMap<char, u64>;
 
-/// The most entries in one request. Without a limit, a follower that lags would get ever longer
-/// requests, one for each client request, and so fall further behind.
-pub const ENTRIES_MAX: usize = 128;
-
 type Server = Node<Raft>;
 
 // ---- State ----
 
 state! {
-    /// The protocol. It has no settings.
-    pub struct Raft;
+    /// The protocol, with its one setting.
+    #[derive(Copy)]
+    pub struct Raft {
+        /// The most entries in one request: at least 1, and by default 128. Without a limit, a
+        /// follower that lags would get ever longer requests, and so fall further behind.
+        pub entries_max: usize,
+    }
 
     /// Persistent state on all servers. A change is on disk before the step's messages leave.
     #[derive(Default)]
@@ -172,6 +173,12 @@ state! {
     }
 }
 
+impl Default for Raft {
+    fn default() -> Self {
+        Self { entries_max: 128 }
+    }
+}
+
 impl Command {
     /// Executes the command, and returns its reply.
     pub fn apply(self, variables: &mut Variables) -> Option<u64> {
@@ -232,7 +239,7 @@ impl Protocol for Raft {
         let term = server.durable.current_term;
         server.durable.log.push(Entry { term, command });
         leader.waiting.insert(server.durable.log.len(), id);
-        replicate(server);
+        self.replicate(server);
         advance_commit_index(server); // The only server of a cluster is a majority.
     }
 
@@ -260,7 +267,7 @@ impl Protocol for Raft {
             } => on_request_vote(server, from, (last_log_term, last_log_index)),
             Message::RequestVoteResult { vote_granted, .. } => {
                 if vote_granted {
-                    count_vote(server, from);
+                    self.count_vote(server, from);
                 }
             }
             Message::AppendEntries {
@@ -274,15 +281,15 @@ impl Protocol for Raft {
                 on_append_entries(server, from, previous, entries, leader_commit);
             }
             Message::AppendEntriesResult { success, index, .. } => {
-                update_progress(server, from, success, index);
+                self.update_progress(server, from, success, index);
             }
         }
     }
 
     fn on_timer(&self, server: &mut Server, timer: Timer) {
         match timer {
-            Timer::Election => start_election(server),
-            Timer::Heartbeat => replicate(server),
+            Timer::Election => self.start_election(server),
+            Timer::Heartbeat => self.replicate(server),
         }
     }
 
@@ -321,95 +328,98 @@ fn become_follower(server: &mut Server) {
     }
 }
 
-/// Followers and candidates: when the election timeout elapses, start an election (§5.2).
-fn start_election(server: &mut Server) {
-    // Only a forged message can bring the terms to their end. To reuse a term would be unsafe.
-    let Some(term) = server.durable.current_term.checked_add(1) else {
-        return;
-    };
-    server.durable.current_term = term;
-    server.durable.voted_for = Some(server.id);
-    server.volatile.role = Role::Candidate(NodeSet::EMPTY);
-    server.set_timer(Timer::Election);
-    let (last_log_term, last_log_index) = server.durable.last();
-    server.broadcast(Message::RequestVote {
-        term,
-        last_log_index,
-        last_log_term,
-    });
-    count_vote(server, server.id);
-}
-
-/// Candidates: with the votes of a majority, become the leader (§5.2).
-fn count_vote(server: &mut Server, voter: NodeId) {
-    let Role::Candidate(votes) = &mut server.volatile.role else {
-        return;
-    };
-    votes.insert(voter);
-    if votes.len() >= server.members.majority() {
-        become_leader(server);
+impl Raft {
+    /// Followers and candidates: when the election timeout elapses, start an election (§5.2).
+    fn start_election(self, server: &mut Server) {
+        // Only a forged message can bring the terms to their end. To reuse a term would be unsafe.
+        let Some(term) = server.durable.current_term.checked_add(1) else {
+            return;
+        };
+        server.durable.current_term = term;
+        server.durable.voted_for = Some(server.id);
+        server.volatile.role = Role::Candidate(NodeSet::EMPTY);
+        server.set_timer(Timer::Election);
+        let (last_log_term, last_log_index) = server.durable.last();
+        server.broadcast(Message::RequestVote {
+            term,
+            last_log_index,
+            last_log_term,
+        });
+        self.count_vote(server, server.id);
     }
-}
 
-/// Leaders: upon election, send a heartbeat to each server (§5.2).
-fn become_leader(server: &mut Server) {
-    let progress = Progress {
-        next_index: server.durable.log.len() + 1,
-        match_index: 0,
-    };
-    let others = server.members.difference(server.id.into());
-    server.volatile.role = Role::Leader(Leader {
-        followers: others.iter().map(|other| (other, progress)).collect(),
-        waiting: BTreeMap::new(),
-    });
-    server.cancel_timer(Timer::Election);
-    replicate(server);
-}
-
-/// Leaders: send each follower what it lacks, and repeat that while idle (§5.2, §5.3).
-fn replicate(server: &mut Server) {
-    if let Role::Leader(leader) = &server.volatile.role {
-        for (follower, progress) in leader.followers.clone() {
-            send_entries(server, follower, progress.next_index);
+    /// Candidates: with the votes of a majority, become the leader (§5.2).
+    fn count_vote(self, server: &mut Server, voter: NodeId) {
+        let Role::Candidate(votes) = &mut server.volatile.role else {
+            return;
+        };
+        votes.insert(voter);
+        if votes.len() >= server.members.majority() {
+            self.become_leader(server);
         }
-        server.set_timer(Timer::Heartbeat);
     }
-}
 
-/// Leaders: send the entries from nextIndex on. That index is at most one past the end of the log.
-fn send_entries(server: &mut Server, follower: NodeId, next_index: Index) {
-    let prev_log_index = next_index - 1;
-    let unacknowledged = server.durable.log.suffix(prev_log_index);
-    let request = Message::AppendEntries {
-        term: server.durable.current_term,
-        prev_log_index,
-        prev_log_term: server.durable.term_at(prev_log_index).unwrap_or(0),
-        entries: unacknowledged.take(ENTRIES_MAX).cloned().collect(),
-        leader_commit: server.volatile.commit_index,
-    };
-    server.send(follower, request);
-}
-
-/// Leaders: after a success, update nextIndex and matchIndex. After a failure, decrement nextIndex
-/// and retry (§5.3).
-fn update_progress(server: &mut Server, follower: NodeId, success: bool, index: Index) {
-    let Role::Leader(leader) = &mut server.volatile.role else {
-        return;
-    };
-    let Some(progress) = leader.followers.get_mut(&follower) else {
-        return;
-    };
-    // A late or repeated result tells nothing new, and one beyond the log answers no request.
-    if index <= progress.match_index || index > server.durable.log.len() {
-        return;
+    /// Leaders: upon election, send a heartbeat to each server (§5.2).
+    fn become_leader(self, server: &mut Server) {
+        let progress = Progress {
+            next_index: server.durable.log.len() + 1,
+            match_index: 0,
+        };
+        let others = server.members.difference(server.id.into());
+        server.volatile.role = Role::Leader(Leader {
+            followers: others.iter().map(|other| (other, progress)).collect(),
+            waiting: BTreeMap::new(),
+        });
+        server.cancel_timer(Timer::Election);
+        self.replicate(server);
     }
-    if success {
-        progress.match_index = index;
-        progress.next_index = index + 1;
-        advance_commit_index(server);
-    } else if index == progress.next_index - 1 {
-        progress.next_index = index;
-        send_entries(server, follower, index);
+
+    /// Leaders: send each follower what it lacks, and repeat that while idle (§5.2, §5.3).
+    fn replicate(self, server: &mut Server) {
+        if let Role::Leader(leader) = &server.volatile.role {
+            for (follower, progress) in leader.followers.clone() {
+                self.send_entries(server, follower, progress.next_index);
+            }
+            server.set_timer(Timer::Heartbeat);
+        }
+    }
+
+    /// Leaders: send the entries from nextIndex on. That index is at most one past the end of the
+    /// log.
+    fn send_entries(self, server: &mut Server, follower: NodeId, next_index: Index) {
+        let prev_log_index = next_index - 1;
+        let unacknowledged = server.durable.log.suffix(prev_log_index);
+        let request = Message::AppendEntries {
+            term: server.durable.current_term,
+            prev_log_index,
+            prev_log_term: server.durable.term_at(prev_log_index).unwrap_or(0),
+            entries: unacknowledged.take(self.entries_max).cloned().collect(),
+            leader_commit: server.volatile.commit_index,
+        };
+        server.send(follower, request);
+    }
+
+    /// Leaders: after a success, update nextIndex and matchIndex. After a failure, decrement
+    /// nextIndex and retry (§5.3).
+    fn update_progress(self, server: &mut Server, follower: NodeId, success: bool, index: Index) {
+        let Role::Leader(leader) = &mut server.volatile.role else {
+            return;
+        };
+        let Some(progress) = leader.followers.get_mut(&follower) else {
+            return;
+        };
+        // A late or repeated result tells nothing new, and one beyond the log answers no request.
+        if index <= progress.match_index || index > server.durable.log.len() {
+            return;
+        }
+        if success {
+            progress.match_index = index;
+            progress.next_index = index + 1;
+            advance_commit_index(server);
+        } else if index == progress.next_index - 1 {
+            progress.next_index = index;
+            self.send_entries(server, follower, index);
+        }
     }
 }
 

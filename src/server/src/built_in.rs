@@ -109,8 +109,8 @@ fn papers() -> Vec<Service> {
                 |paxos::Call::Propose(value), chosen| chosen != value,
             )
         }),
-        Service::protocol("raft_paper", 1..=64, raft::Raft),
-        Service::protocol("pbft_paper", 4..=64, pbft_paper::Pbft),
+        Service::protocol("raft_paper", 1..=64, raft::Raft::default()),
+        Service::protocol("pbft_paper", 4..=64, pbft_paper::Pbft::default()),
         Service::protocol("cap_store", 1..=64, Cap::CONSISTENT),
         Service::protocol("cap_available", 1..=64, Cap::AVAILABLE),
         Service::protocol("epidemics_paper", 2..=64, Epidemics),

@@ -28,7 +28,7 @@ impl Signer for Trusting {
 
 /// Gives a message to a new n1, which is one of four replicas and a backup in view 0.
 fn receive(from: u64, message: Message) -> (State<Replica>, Vec<Output<Replica>>) {
-    let replica = Member::new(Pbft, NodeId(1), NodeSet::first(4)).with_signer(Trusting);
+    let replica = Member::new(Pbft::default(), NodeId(1), NodeSet::first(4)).with_signer(Trusting);
     let mut state = State {
         durable: Durable::default(),
         volatile: Volatile::default(),

@@ -6,7 +6,7 @@ use proptest::prelude::*;
 use quorate_checker::contract;
 use quorate_machine::protocol::{Member, Numbered};
 use quorate_machine::{Input, NodeId, NodeSet, Output, boot, step};
-use quorate_papers::raft::{Command, ENTRIES_MAX, Entry, Index, Message, Raft, Term, Timer};
+use quorate_papers::raft::{Command, Entry, Index, Message, Raft, Term, Timer};
 
 use crate::harness::{any_move, any_of, call_id, node};
 
@@ -53,6 +53,7 @@ proptest! {
     fn the_raft_of_the_paper_obeys_the_laws(
         id in 0..3_u64,
         count in 1..6_usize,
+        entries_max in 1..4_usize,
         moves in vec(
             any_move(
                 [8, 40, 4],
@@ -64,13 +65,15 @@ proptest! {
             0..80,
         ),
     ) {
-        contract::check(&Member::new(Raft, NodeId(id), NodeSet::first(count)), moves);
+        let server = Member::new(Raft { entries_max }, NodeId(id), NodeSet::first(count));
+        contract::check(&server, moves);
     }
 }
 
 #[test]
 fn a_long_log_travels_in_bounded_requests_and_an_old_one_lowers_no_commit_index() {
-    let [leader, follower] = [0, 1].map(|id| Member::new(Raft, NodeId(id), NodeSet::first(2)));
+    let raft = Raft::default();
+    let [leader, follower] = [0, 1].map(|id| Member::new(raft, NodeId(id), NodeSet::first(2)));
     let mut states = [&leader, &follower].map(|machine| boot(machine, <_>::default()).state);
     // Takes a step of one server, and returns the message that it sends to the other.
     let mut run = |at: usize, input| {
@@ -90,7 +93,7 @@ fn a_long_log_travels_in_bounded_requests_and_an_old_one_lowers_no_commit_index(
     let (request_vote, _) = run(0, Input::Timer(Timer::Election));
     let (vote, _) = run(1, from(0, request_vote));
     run(0, from(1, vote));
-    let length = 3 * ENTRIES_MAX;
+    let length = 3 * raft.entries_max;
     for id in 0..length as u64 {
         run(0, Input::Call(Numbered(id, Command::Set('x', id))));
     }
@@ -113,7 +116,7 @@ fn a_long_log_travels_in_bounded_requests_and_an_old_one_lowers_no_commit_index(
         ..
     } = &mut first
     {
-        assert_eq!(entries.len(), ENTRIES_MAX);
+        assert_eq!(entries.len(), raft.entries_max);
         *leader_commit = length + 1;
     }
     assert_eq!(run(1, from(0, Some(first))).1, length);

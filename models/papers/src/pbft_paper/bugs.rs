@@ -38,6 +38,8 @@ pub(super) enum Bug {
     OneReplySuffices,
     /// A replica does not join f + 1 others that ask for a later view.
     NeverJoins,
+    /// A replica joins a view change that only f others ask for.
+    JoinsTooFew,
 }
 
 /// The voters whose votes are made up, to lower a threshold. They are not members.
@@ -111,6 +113,12 @@ impl Mutation<Replica> for Bug {
             (Self::NeverJoins, Message::ViewChange(signed)) if signed.value.view > durable.view => {
                 return None;
             }
+            (Self::JoinsTooFew, Message::ViewChange(signed))
+                if signed.value.view > durable.view =>
+            {
+                let copy = unsigned(PHANTOMS[0], signed.value.clone());
+                state.volatile.view_changes.insert(PHANTOMS[0], copy);
+            }
             _ => {}
         }
         Some(input)
@@ -129,6 +137,7 @@ impl Mutation<Replica> for Bug {
             state.durable.log.clear();
             outputs.retain(|output| !is_prepare(output));
         }
+        state.volatile.view_changes.remove(&PHANTOMS[0]);
         for output in &mut outputs {
             if let Output::Send { message, .. } = output
                 && let Message::NewView(new_view) = message

@@ -16,6 +16,11 @@ use super::bounds::{Bounds, members};
 /// with one timestamp. Its certificates may be incomplete or mixed, and its new views may lack
 /// view-change messages or have any pre-prepares.
 pub(super) fn messages(me: NodeId, bounds: Bounds, operations: &[Operation]) -> Domains<Message> {
+    with_repeated_signers(me, bounds, operations).one_per_signer::<BTreeSet<Signed<ViewChange>>>()
+}
+
+/// As [`messages`], but a new view may have several view-change messages of one replica.
+fn with_repeated_signers(me: NodeId, bounds: Bounds, operations: &[Operation]) -> Domains<Message> {
     let requests = operations.iter().map(|&operation| Request {
         operation,
         timestamp: 1,
@@ -40,7 +45,6 @@ pub(super) fn messages(me: NodeId, bounds: Bounds, operations: &[Operation]) -> 
         .lengths::<BTreeSet<Signed<Prepare>>>(1..=2)
         .lengths::<BTreeSet<Certificate>>(0..=usize::from(changes_views))
         .lengths::<BTreeSet<Signed<ViewChange>>>(if leads_later { 2..=3 } else { 0..=0 })
-        .one_per_signer::<BTreeSet<Signed<ViewChange>>>()
         .lengths::<Vec<Signed<PrePrepare>>>(0..=usize::from(leads_later))
         .only("no digest is null", |digest: &Digest| {
             *digest != Digest::Null
@@ -65,10 +69,39 @@ pub(super) fn messages(me: NodeId, bounds: Bounds, operations: &[Operation]) -> 
 /// As [`messages`], in a model with correct clients. As a client, `me` would be entitled to write,
 /// but no history would record it, and so the replies of the others would seem wrong.
 pub(super) fn messages_of_reader(me: NodeId, bounds: Bounds) -> Domains<Message> {
-    messages(me, bounds, &[Operation::Read]).never_signs(
+    only_reading(me, messages(me, bounds, &[Operation::Read]))
+}
+
+fn only_reading(me: NodeId, messages: Domains<Message>) -> Domains<Message> {
+    messages.never_signs(
         &format!("as a client, {me} only reads"),
         |request: &Request| request.operation != Operation::Read,
     )
+}
+
+/// The messages by which `me`, the primary of a later view, tries to begin that view alone: its
+/// demands for view changes, and new views that rest on up to three different ones of those.
+pub(super) fn usurping(me: NodeId, bounds: Bounds) -> Domains<Message> {
+    let messages = only_reading(me, with_repeated_signers(me, bounds, &[Operation::Read]));
+    let is_sent = |_, message: &Message| match message {
+        Message::ViewChange(signed) => signed.value.prepared.is_empty(),
+        Message::NewView(_) => true,
+        Message::Request(_)
+        | Message::PrePrepare(_)
+        | Message::Prepare(_)
+        | Message::Commit(_)
+        | Message::Reply(_) => false,
+    };
+    with_complete_certificates(messages)
+        .lengths::<BTreeSet<Signed<ViewChange>>>(1..=3)
+        .only(
+            &format!("no certificate has a pre-prepare of {me}"),
+            move |certificate: &Certificate| certificate.pre_prepare.by != me,
+        )
+        .sends_if(
+            &format!("{me} sends only new views, and view changes without certificates"),
+            is_sent,
+        )
 }
 
 /// Leaves out the certificates that are incomplete or mixed, which multiply the new views.

@@ -28,14 +28,15 @@ mod state_view;
 pub use abstraction::SPECIFICATION;
 use bounds::{Bounds, Timeouts, Votes};
 use bugs::Bug;
-use byzantine::{messages, messages_of_reader, with_complete_certificates};
+use byzantine::{messages, messages_of_reader, usurping, with_complete_certificates};
 use fault_effects::{
     crashing_before_execution, following_a_byzantine_primary, lying_to_the_client,
     using_a_byzantine_certificate,
 };
-use properties::AGREEMENT;
+use properties::{AGREEMENT, NOT_DEPOSED};
 use properties::{
-    Model, answering, carrying_over, equivocating, filling_a_gap, replicas, serving, tolerating,
+    Model, answering, carrying_over, equivocating, filling_a_gap, keeping_the_primary, replicas,
+    serving, tolerating,
 };
 
 type Step = PrefixStep<Message, Timer>;
@@ -91,6 +92,7 @@ fn models() -> Vec<Check> {
         Check::holds(older_certificate_first),
         Check::holds(older_certificate_last),
         Check::holds(silent_primary),
+        Check::holds(usurper),
         Check::holds(permanent_faults),
     ]
 }
@@ -153,6 +155,12 @@ fn bugs() -> Vec<Check> {
                 .named("never-joins")
                 .with_bug(Bug::NeverJoins)
                 .describe("A replica does not join f + 1 others that ask for a later view")
+        }),
+        Check::violates(NOT_DEPOSED, || {
+            usurper()
+                .named("joins-too-few")
+                .with_bug(Bug::JoinsTooFew)
+                .describe("A replica joins a view change that only f others ask for")
         }),
     ]
 }
@@ -481,6 +489,23 @@ fn silent_primary() -> Model {
     silent(answering(replicas("silent-primary", bounds)), N0)
         .client_at(N2, [Add(1)])
         .describe("2 views, 1 call, the protocol's own timers; the first primary is silent")
+}
+
+fn usurper() -> Model {
+    let patient = Bounds {
+        timeouts: Timeouts::OfProtocol,
+        ..ONE_VIEW
+    };
+    keeping_the_primary(answering(replicas("byzantine-usurper", patient)))
+        .byzantine_from(N1, usurping(N1, TWO_VIEWS))
+        .client_at(N0, [Add(1)])
+        .begins_after(
+            "n0 alone executes a call that prepares at n0, n2 and n3",
+            &executed_at_n0(N2, N3),
+        )
+        .never(CALLS)
+        .never(kind!(fire Timer::Suspect))
+        .describe("1 call, no timeout; a Byzantine backup demands and announces the next view")
 }
 
 fn permanent_faults() -> Model {

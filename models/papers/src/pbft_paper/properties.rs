@@ -20,6 +20,11 @@ pub(super) const SERVES: Property = Property {
     meaning: "Once faults end, a new call gets a reply, although the Byzantine replica stays \
         silent.",
 };
+pub(super) const NOT_DEPOSED: Property = Property {
+    name: "f replicas cannot depose a correct primary",
+    meaning: "As long as no correct replica times out, all of them stay in the view of a correct \
+        primary, whatever the Byzantine replica sends.",
+};
 
 pub(super) type Model = ModelOf<Pbft>;
 type Nodes<'a> = [&'a NodeState<MachineOf<Pbft>>];
@@ -30,7 +35,7 @@ pub(super) fn replicas(name: &str, bounds: Bounds) -> Model {
         Timeouts::AtWill => "all retransmissions",
         Timeouts::OfProtocol => "retransmissions of view changes",
     };
-    ClusterModel::of(name, 4, Pbft)
+    ClusterModel::of(name, 4, Pbft::default())
         // In some models the only client is Byzantine. The others get these from `answering`.
         .except(RETURNS)
         .except(RETURNS_ONCE)
@@ -38,6 +43,10 @@ pub(super) fn replicas(name: &str, bounds: Bounds) -> Model {
         .restricted_by(&bounds.describe(), bounds)
         .simulated_from_boot()
         .random_calls(|draw| draw.rng.any_of(&[Operation::Add(draw.id), Operation::Read]))
+        .random_settings(|rng, member| {
+            member.protocol.window = 1 + rng.below(4);
+            member.protocol.doublings_max = rng.any_of(&[0, 1, 2]);
+        })
         .fires_only_in_fair_suffix(late, move |timer| match timer {
             Timer::Retransmit => bounds.timeouts == Timeouts::AtWill,
             Timer::RepeatViewChange => true,
@@ -69,6 +78,21 @@ pub(super) fn serving(model: Model) -> Model {
             suffix.then_serves(NodeId(2).into(), call, is_reply)
         },
     )
+}
+
+/// Adds [`NOT_DEPOSED`] to a model in which n0 is correct, and no correct replica times out.
+pub(super) fn keeping_the_primary(model: Model) -> Model {
+    let name = "a replica has executed a request, and holds a Byzantine view-change message";
+    model
+        .always(of_nodes(NOT_DEPOSED), |nodes| {
+            disks(nodes).all(|durable| durable.view == 0)
+        })
+        .only_within_bounds(NOT_DEPOSED)
+        .sometimes(name, |state| {
+            state.running().any(|(_, node)| {
+                !node.volatile.view_changes.is_empty() && !node.durable.executed.is_empty()
+            })
+        })
 }
 
 fn disks<'a>(nodes: &'a Nodes<'_>) -> impl Iterator<Item = &'a Durable> {

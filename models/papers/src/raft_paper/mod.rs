@@ -151,7 +151,7 @@ impl Bounds {
         if !self.heartbeats {
             timers += "; no heartbeats";
         }
-        let mut model = ClusterModel::of(name, self.servers, Raft)
+        let mut model = ClusterModel::of(name, self.servers, Raft::default())
             .state_view(state_view::draw)
             .describe(&self.summary())
             .begins_after(
@@ -165,6 +165,7 @@ impl Bounds {
                 let name = draw.rng.any_of(names);
                 draw.rng.any_of(&[Set(name, draw.id), Get(name)])
             })
+            .random_settings(|rng, member| member.protocol.entries_max = 1 + rng.any_index(3))
             .timers_fire_if(&timers, move |state, timer| match timer {
                 Timer::Election => state.durable.current_term < self.terms,
                 Timer::Heartbeat => self.heartbeats,

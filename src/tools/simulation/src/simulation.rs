@@ -102,7 +102,7 @@ pub struct Rules<M: Machine> {
 /// use quorate::papers::raft::{Command, Raft};
 /// use quorate::simulation::{Answer, NodeId, Simulation, ms};
 ///
-/// let mut cluster = Simulation::of_protocol(3, Raft);
+/// let mut cluster = Simulation::of_protocol(3, Raft::default());
 /// cluster.faults.lost_percent = 10;
 /// cluster.crash(NodeId(2));
 /// cluster.run_for(ms(2_000));

@@ -29,7 +29,7 @@ fn the_raft_of_the_paper_survives_faults() {
     let workload = Workload::default()
         .clients(3, NodeSet::first(3), command)
         .linearizable(|_| (), |variables, command| command.apply(variables));
-    let deployment = Deployment::protocol("raft", &raft::Raft);
+    let deployment = Deployment::protocol("raft", &raft::Raft::default());
     assert_passes(&Simulation::new(deployment, 3, workload), 10);
 }
 
@@ -58,7 +58,7 @@ fn the_pbft_of_the_paper_survives_faults() {
     let workload = Workload::default()
         .clients(1, NodeSet::first(4), operation)
         .linearizable(|_| (), |counter, operation| operation.execute(counter));
-    let deployment = Deployment::protocol("pbft", &pbft::Pbft);
+    let deployment = Deployment::protocol("pbft", &pbft::Pbft::default());
     assert_passes(&Simulation::new(deployment, 4, workload), 3);
 }
 
