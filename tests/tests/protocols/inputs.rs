@@ -328,8 +328,6 @@ fn the_runs_of_each_other_protocol_make_every_kind_of_call() {
 #[test]
 fn the_runs_of_the_service_reach_every_limit() {
     let exceptions = &[
-        // The limit is the constant `RECORDS_MAX`.
-        "Returned outcome Full",
         // No client calls the server itself.
         "Refused refusal NoCaller",
     ];

@@ -49,6 +49,7 @@ fn machine(me: u64) -> Service {
             cool_ms: 500,
         },
         share: 2,
+        records_max: 2,
         timeouts: Timeouts::DEFAULT,
     }
 }

@@ -122,6 +122,10 @@ pub struct Service<W = Counting> {
     /// The bulkhead's limit: the maximum number of calls that one tenant may have in progress at
     /// one caller. Further calls are refused at once.
     pub share: u32,
+    /// The maximum number of results that the server keeps for one client. It must not be 0.
+    /// Further requests get [`Outcome::Full`]. A request's acknowledgement makes room only for the
+    /// requests after it, so the value should exceed the number that a client has in progress.
+    pub records_max: usize,
     /// The delay of the timer of the retry budget.
     pub timeouts: Timeouts,
 }
@@ -249,8 +253,8 @@ pub enum Outcome<R = i64> {
     Collected,
     /// Not executed, now or later: the operation is not possible.
     Declined,
-    /// The request was not executed, because the server already keeps [`RECORDS_MAX`] results for
-    /// this client. A later copy of the request may still be executed.
+    /// The request was not executed, because the server already keeps [`Service::records_max`]
+    /// results for this client. A later copy of the request may still be executed.
     Full,
 }
 
@@ -599,7 +603,9 @@ impl<W: Work> Service<W> {
             acknowledged,
             operation,
         } = request;
-        let seen = durable.sessions.look(request_id, &operation);
+        let seen = durable
+            .sessions
+            .look(request_id, &operation, self.records_max);
         let outcome = match seen {
             Seen::Done(Some(result)) => Outcome::Done(result),
             Seen::Done(None) => Outcome::Declined,
@@ -747,6 +753,7 @@ impl Service {
                 cool_ms: 1_000,
             },
             share: 64,
+            records_max: RECORDS_MAX,
             timeouts: Timeouts::DEFAULT,
         }
     }

@@ -8,8 +8,8 @@
 use quorate_checker::model::Draw;
 use quorate_checker::refinement::REFINES;
 use quorate_protocols::clients::retries::{
-    Add, BreakerLimits, Call, Counting, Event, Message, Outcome, Request, RequestId, RetryLimits,
-    Service, Stage, Tenant, Timeouts,
+    Add, BreakerLimits, Call, Counting, Event, Message, Outcome, RECORDS_MAX, Request, RequestId,
+    RetryLimits, Service, Stage, Tenant, Timeouts,
 };
 
 mod abstraction;
@@ -169,6 +169,7 @@ impl Setup {
                 cool_ms: 500,
             },
             share: self.share,
+            records_max: RECORDS_MAX,
             timeouts: Timeouts::DEFAULT,
         }
     }
@@ -270,6 +271,8 @@ fn model(name: &str, setup: Setup, scripts: Scripts, make: Make<'_, Service>) ->
         .state_view(state_view::draw)
         .contacts(callers)
         .random_calls(any_call)
+        // The other limits are tiny already, and the history variable relies on their values.
+        .random_settings(|rng, service| service.records_max = rng.any_of(&[1, 2, 3]))
         .refines(refinement());
     let mut call_ids = 0..;
     for script in scripts {

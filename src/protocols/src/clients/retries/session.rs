@@ -6,8 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use quorate_machine::{Durable, Element, Map};
 
-/// The maximum number of results that are kept for one client. Further requests are refused and not
-/// executed.
+/// The default for [`Service::records_max`](super::Service::records_max).
 pub const RECORDS_MAX: usize = 1024;
 
 /// Identifies a client's request. Every copy has the same id, through whichever caller it is sent.
@@ -70,8 +69,9 @@ impl<O: Element + Ord, R: Element + Ord> Default for Sessions<O, R> {
 
 impl<O: Element + Ord, R: Element + Ord> Sessions<O, R> {
     /// Returns what is known about a request. The operation is compared with the recorded one, to
-    /// detect an id that is reused for a different request.
-    pub fn look(&self, request_id: RequestId, operation: &O) -> Seen<R> {
+    /// detect an id that is reused for a different request. A client with `records_max` results,
+    /// which must not be 0, has no room for a new request.
+    pub fn look(&self, request_id: RequestId, operation: &O, records_max: usize) -> Seen<R> {
         let Some(records) = self.clients.get(&request_id.client) else {
             return Seen::Fresh;
         };
@@ -79,7 +79,7 @@ impl<O: Element + Ord, R: Element + Ord> Sessions<O, R> {
             Some((done, result)) if done == operation => Seen::Done(result.clone()),
             Some(_) => Seen::Conflict,
             None if request_id.serial < records.collected => Seen::Collected,
-            None if records.done.len() >= RECORDS_MAX => Seen::Full,
+            None if records.done.len() >= records_max => Seen::Full,
             None => Seen::Fresh,
         }
     }
@@ -147,6 +147,8 @@ impl<O: Element + Ord, R: Element + Ord> Sessions<O, R> {
 mod tests {
     use super::*;
 
+    const ROOM: usize = 3;
+
     fn request_id(client: u64, serial: u64) -> RequestId {
         RequestId { client, serial }
     }
@@ -154,15 +156,21 @@ mod tests {
     #[test]
     fn a_record_answers_for_its_own_request_alone() {
         let mut sessions: Sessions<&str, u32> = Sessions::default();
-        assert_eq!(sessions.look(request_id(1, 1), &"add"), Seen::Fresh);
+        assert_eq!(sessions.look(request_id(1, 1), &"add", ROOM), Seen::Fresh);
         sessions.record(request_id(1, 1), "add", 7);
-        assert_eq!(sessions.look(request_id(1, 1), &"add"), Seen::Done(7));
-        assert_eq!(sessions.look(request_id(1, 1), &"take"), Seen::Conflict);
-        assert_eq!(sessions.look(request_id(1, 2), &"add"), Seen::Fresh);
-        assert_eq!(sessions.look(request_id(2, 1), &"add"), Seen::Fresh);
+        assert_eq!(sessions.look(request_id(1, 1), &"add", ROOM), Seen::Done(7));
+        assert_eq!(
+            sessions.look(request_id(1, 1), &"take", ROOM),
+            Seen::Conflict
+        );
+        assert_eq!(sessions.look(request_id(1, 2), &"add", ROOM), Seen::Fresh);
+        assert_eq!(sessions.look(request_id(2, 1), &"add", ROOM), Seen::Fresh);
         assert!(sessions.collect(1, 2));
         assert!(!sessions.collect(1, 1), "it never goes back");
-        assert_eq!(sessions.look(request_id(1, 1), &"add"), Seen::Collected);
+        assert_eq!(
+            sessions.look(request_id(1, 1), &"add", ROOM),
+            Seen::Collected
+        );
         assert_eq!(sessions.recorded(request_id(1, 1)), None);
         assert!(sessions.knows(request_id(1, 1)) && !sessions.knows(request_id(1, 2)));
     }
@@ -170,15 +178,15 @@ mod tests {
     #[test]
     fn one_client_does_not_fill_the_disk() {
         let mut sessions: Sessions<(), u64> = Sessions::default();
-        for serial in (0..).take(RECORDS_MAX) {
-            assert_eq!(sessions.look(request_id(1, serial), &()), Seen::Fresh);
+        for serial in (0..).take(ROOM) {
+            assert_eq!(sessions.look(request_id(1, serial), &(), ROOM), Seen::Fresh);
             sessions.record(request_id(1, serial), (), serial);
         }
-        let next = u64::try_from(RECORDS_MAX).unwrap();
-        assert_eq!(sessions.look(request_id(1, next), &()), Seen::Full);
-        assert_eq!(sessions.look(request_id(2, next), &()), Seen::Fresh);
-        assert_eq!(sessions.look(request_id(1, 0), &()), Seen::Done(0));
+        let next = u64::try_from(ROOM).unwrap();
+        assert_eq!(sessions.look(request_id(1, next), &(), ROOM), Seen::Full);
+        assert_eq!(sessions.look(request_id(2, next), &(), ROOM), Seen::Fresh);
+        assert_eq!(sessions.look(request_id(1, 0), &(), ROOM), Seen::Done(0));
         assert!(sessions.collect(1, 1));
-        assert_eq!(sessions.look(request_id(1, next), &()), Seen::Fresh);
+        assert_eq!(sessions.look(request_id(1, next), &(), ROOM), Seen::Fresh);
     }
 }
