@@ -14,7 +14,7 @@ use quorate_papers::{
 use quorate_protocols::clients::retries::{self, Add, Tenant};
 use quorate_protocols::clients::{backoff::Backoff, batch::Batch, cache::Cache};
 use quorate_protocols::commit::paxos_commit::{self, PaxosCommit};
-use quorate_protocols::commit::two_phase_commit::Commit;
+use quorate_protocols::commit::two_phase_commit::{self, Commit};
 use quorate_protocols::consensus::vsr::Vsr;
 use quorate_protocols::membership::lease::{self, Lease};
 use quorate_protocols::membership::{Membership, failure_detector::Detector};
@@ -194,6 +194,7 @@ fn paxos_commit(me: NodeId, members: NodeSet) -> PaxosCommit {
         me,
         members,
         acceptors: Quorums::majority(members).expect("a cluster has a member"),
+        voting_max: two_phase_commit::VOTING_MAX,
         timeouts: paxos_commit::Timeouts::DEFAULT,
     }
 }

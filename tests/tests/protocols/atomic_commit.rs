@@ -4,7 +4,7 @@
 use quorate_machine::{CallId, Input, Map, NodeId, NodeSet, Quorums};
 use quorate_protocols::commit::paxos_commit::{self, PaxosCommit};
 use quorate_protocols::commit::two_phase_commit::{
-    self, BRANCH_BYTES_MAX, BRANCH_KEYS_MAX, Call, Commit, Event, Outcome, Refusal, Transaction,
+    BRANCH_BYTES_MAX, BRANCH_KEYS_MAX, Call, Commit, Event, Outcome, Refusal, Transaction,
     VOTING_MAX, Writes,
 };
 
@@ -28,15 +28,12 @@ fn for_both(test: impl Fn(&dyn Fn(Vec<Call>) -> Vec<Event>)) {
     let me = NodeId(0);
     let members = NodeSet::first(3);
     let acceptors = Quorums::majority(NodeSet::first(1)).expect("there is an acceptor");
-    let two_phase = Commit {
-        me,
-        members,
-        timeouts: two_phase_commit::Timeouts::DEFAULT,
-    };
+    let two_phase = Commit::new(me, members);
     let paxos = PaxosCommit {
         me,
         members,
         acceptors,
+        voting_max: VOTING_MAX,
         timeouts: paxos_commit::Timeouts::DEFAULT,
     };
     test(&|calls| events_in(outputs_of(&two_phase, calls.into_iter().map(Input::Call))));

@@ -206,6 +206,7 @@ fn counts_of_boots_saturate() {
         me,
         members,
         acceptors: Quorums::majority(members).unwrap(),
+        voting_max: 1,
         timeouts: paxos_commit::Timeouts::DEFAULT,
     };
     boots(&acceptor, |durable| &mut durable.incarnation);

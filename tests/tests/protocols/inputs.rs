@@ -323,8 +323,17 @@ fn the_runs_of_each_other_protocol_make_every_kind_of_call() {
     }
 }
 
-/// Of the protocols without a simulation of their own, only the service has limits in its settings.
-/// Each of them has an event of its own.
+/// The kinds of each event of a run, whose events have the type `E`.
+fn events<E: quorate_machine::Value>(run: &Run) -> Vec<Kinds> {
+    let steps = replay(run.model(), &run.path).into_iter();
+    steps
+        .filter_map(|(state, action)| Some(run.model().events(&state, &action?)))
+        .flatten()
+        .map(|(_, event)| kinds::of_value(event.typed::<E>()))
+        .collect()
+}
+
+/// Each limit of the service has an event of its own.
 #[test]
 fn the_runs_of_the_service_reach_every_limit() {
     let exceptions = &[
@@ -332,12 +341,17 @@ fn the_runs_of_the_service_reach_every_limit() {
         "Refused refusal NoCaller",
     ];
     let wanted = without(kinds::of_type::<retries::Event>(), exceptions);
-    assert_models_meet(&models::clients::retries::protocol(), wanted, |run| {
-        let steps = replay(run.model(), &run.path).into_iter();
-        steps
-            .filter_map(|(state, action)| Some(run.model().events(&state, &action?)))
-            .flatten()
-            .map(|(_, event)| kinds::of_value(event.typed::<retries::Event>()))
-            .collect()
-    });
+    let protocol = models::clients::retries::protocol();
+    assert_models_meet(&protocol, wanted, events::<retries::Event>);
+}
+
+#[test]
+fn the_runs_of_atomic_commit_reach_the_limit_of_a_coordinator() {
+    for protocol in [
+        models::commit::two_phase_commit::protocol(),
+        models::commit::paxos_commit::protocol(),
+    ] {
+        let wanted = Kinds::from(["Refused refusal Busy".to_owned()]);
+        assert_models_meet(&protocol, wanted, events::<two_phase_commit::Event>);
+    }
 }

@@ -57,6 +57,7 @@ proptest! {
             me: NodeId(me),
             members: NodeSet::first(members),
             acceptors: Quorums::majority(acceptors).expect("there are acceptors"),
+            voting_max: 4,
             timeouts: Timeouts::DEFAULT,
         };
         contract::check(&machine, moves);

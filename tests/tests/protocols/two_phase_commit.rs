@@ -2,9 +2,7 @@
 
 use quorate_machine::{NodeId, NodeSet};
 use quorate_models::commit::two_phase_commit::specification::TransactionCommit;
-use quorate_protocols::commit::two_phase_commit::{
-    Commit, Message, Outcome, Timeouts, Timer, Vote,
-};
+use quorate_protocols::commit::two_phase_commit::{Commit, Message, Outcome, Timer, Vote};
 use stateright::{Checker as _, Model as _};
 
 use crate::atomic_commit::{call, some_writes, transaction};
@@ -58,7 +56,7 @@ proptest! {
         moves in vec(one_move(), 0..80),
     ) {
         let members = NodeSet::first(members);
-        let machine = Commit { me: NodeId(me), members, timeouts: Timeouts::DEFAULT };
+        let machine = Commit { voting_max: 4, ..Commit::new(NodeId(me), members) };
         contract::check(&machine, moves);
     }
 }

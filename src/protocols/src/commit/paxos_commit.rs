@@ -75,7 +75,7 @@ use core::time::Duration;
 use serde::{Deserialize, Serialize};
 
 use crate::commit::two_phase_commit::{
-    Branches, Call, Event, Outcome, Transaction, VOTING_MAX, Vote, Writes, fits, refusal,
+    Branches, Call, Event, Outcome, Transaction, Vote, Writes, fits, refusal,
 };
 use crate::values::timeouts::spread;
 use quorate_machine::protocol::Answer;
@@ -99,6 +99,10 @@ pub struct PaxosCommit {
     /// The acceptors and their quorum sizes. Phase 1 needs promises from a read quorum, and a value
     /// is chosen once a write quorum has accepted it. Participants may be acceptors too.
     pub acceptors: Quorums,
+    /// The maximum number of undecided transactions that this node coordinates at once, such as
+    /// [`VOTING_MAX`](crate::commit::two_phase_commit::VOTING_MAX). It must not be 0. Further
+    /// requests are refused as [busy](crate::commit::two_phase_commit::Refusal::Busy).
+    pub voting_max: usize,
     /// Delays of the timers.
     pub timeouts: Timeouts,
 }
@@ -370,7 +374,7 @@ impl Machine for PaxosCommit {
                 ..
             } => leader == self.me && own == *incarnation,
         };
-        pending.len() <= VOTING_MAX
+        pending.len() <= self.voting_max
             && branches.is_sound()
             && acceptances
                 .values()
@@ -410,7 +414,8 @@ impl PaxosCommit {
         branches: Map<NodeId, Writes>,
         out: &mut Outbox<Self>,
     ) {
-        if let Some(refusal) = refusal(self.members, state.volatile.pending.len(), &branches) {
+        let is_busy = state.volatile.pending.len() >= self.voting_max;
+        if let Some(refusal) = refusal(self.members, is_busy, &branches) {
             out.emit(Event::Refused { call_id, refusal });
             return;
         }
@@ -611,6 +616,7 @@ mod tests {
             me,
             members,
             acceptors,
+            voting_max: 1,
             timeouts: Timeouts::DEFAULT,
         };
         let transaction = Transaction {

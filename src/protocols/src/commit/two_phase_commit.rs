@@ -85,8 +85,7 @@ pub use branches::{
     BRANCH_BYTES_MAX, BRANCH_KEYS_MAX, Branch, Branches, Outcome, Transaction, Vote, Writes,
 };
 
-/// The maximum number of undecided transactions that one node coordinates at once. Further requests
-/// are refused with [`Refusal::Busy`].
+/// The default for [`Commit::voting_max`], and for the same setting of Paxos Commit.
 pub const VOTING_MAX: usize = 1024;
 
 /// One node of two-phase commit. The node coordinates the transactions that are begun at it, and
@@ -116,6 +115,9 @@ pub struct Commit {
     pub me: NodeId,
     /// All nodes.
     pub members: NodeSet,
+    /// The maximum number of undecided transactions that this node coordinates at once. It must not
+    /// be 0. Further requests are refused with [`Refusal::Busy`].
+    pub voting_max: usize,
     /// Delays of the timers.
     pub timeouts: Timeouts,
 }
@@ -242,7 +244,7 @@ pub enum Event {
 /// The reason why a client request was refused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum Refusal {
-    /// [`VOTING_MAX`] transactions are under way at this node.
+    /// [`Commit::voting_max`] transactions are under way at this node.
     Busy,
     /// The client request has no branches.
     Empty,
@@ -418,7 +420,7 @@ impl Machine for Commit {
             voting,
             unacknowledged,
         } = &state.volatile;
-        voting.len() <= VOTING_MAX
+        voting.len() <= self.voting_max
             && branches.is_sound()
             && voting.iter().all(|(name, voting)| {
                 name.coordinator == self.me
@@ -465,6 +467,7 @@ impl Commit {
         Self {
             me,
             members,
+            voting_max: VOTING_MAX,
             timeouts: Timeouts::DEFAULT,
         }
     }
@@ -477,7 +480,8 @@ impl Commit {
         branches: Map<NodeId, Writes>,
         out: &mut Outbox<Self>,
     ) {
-        if let Some(refusal) = refusal(self.members, state.volatile.voting.len(), &branches) {
+        let is_busy = state.volatile.voting.len() >= self.voting_max;
+        if let Some(refusal) = refusal(self.members, is_busy, &branches) {
             out.emit(Event::Refused { call_id, refusal });
             return;
         }
@@ -752,10 +756,10 @@ fn send_decision(
 }
 
 /// Returns the reason to refuse a transaction with these `branches`, or `None` if it may begin.
-/// `under_way` is the number of undecided transactions that this node already coordinates.
+/// `is_busy` is true if this node already coordinates as many transactions as it may.
 pub(crate) fn refusal(
     members: NodeSet,
-    under_way: usize,
+    is_busy: bool,
     branches: &Map<NodeId, Writes>,
 ) -> Option<Refusal> {
     if branches.is_empty() {
@@ -767,7 +771,7 @@ pub(crate) fn refusal(
     if !branches.values().all(fits) {
         return Some(Refusal::TooLong);
     }
-    (under_way >= VOTING_MAX).then_some(Refusal::Busy)
+    is_busy.then_some(Refusal::Busy)
 }
 
 #[cfg(test)]

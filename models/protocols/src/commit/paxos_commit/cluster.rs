@@ -3,11 +3,12 @@
 use quorate_checker::bounds::Bound;
 use quorate_machine::Quorums;
 use quorate_protocols::commit::paxos_commit::{PaxosCommit, Phase, Timeouts, Timer};
+use quorate_protocols::commit::two_phase_commit::VOTING_MAX;
 
 use super::Model;
 use super::abstraction::refinement;
 use crate::commit::two_phase_commit::script::Script;
-use crate::commit::two_phase_commit::{History, with_clients};
+use crate::commit::two_phase_commit::{History, TINY_VOTING_MAX, with_clients};
 use crate::common::prelude::*;
 
 /// The roles of the nodes, and the bounds of a model. The participants are the first nodes. They
@@ -178,6 +179,7 @@ impl Cluster {
             members: self.all(),
             // Unchecked, because some models have quorums that are too small.
             acceptors: Quorums::unchecked(acceptors, promise, choose),
+            voting_max: VOTING_MAX,
             timeouts: Timeouts::DEFAULT,
         }
     }
@@ -197,6 +199,7 @@ impl Cluster {
             .state_view(crate::commit::state_view::of_paxos_commit)
             .contacts(self.contacts())
             .crashes(self.all(), self.crashes)
+            .random_settings(|rng, node| node.voting_max = rng.any_of(TINY_VOTING_MAX))
             .refines(refinement());
         with_clients(model, self.participants, clients)
     }

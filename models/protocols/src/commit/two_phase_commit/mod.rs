@@ -8,7 +8,7 @@
 use quorate_checker::model::Draw;
 use quorate_checker::property::FairSuffix;
 use quorate_protocols::commit::two_phase_commit::{
-    Branches, Call, Commit, Event, Outcome, Timeouts, Timer, Writes,
+    Branches, Call, Commit, Event, Outcome, Timer, Writes,
 };
 
 mod abstraction;
@@ -90,6 +90,10 @@ pub(crate) const UNDER_PARTITIONS: Property = Property {
 /// property. It covers the inquiries of each node in doubt, the retries of each decision, and the
 /// timeout of a vote, during which retries continue.
 const TIMER_FIRINGS_MAX: u32 = 24;
+
+/// The values of `voting_max` that a random run draws from. No model has more than two clients,
+/// and each waits for its answer, so only 1 makes a coordinator refuse.
+pub(crate) const TINY_VOTING_MAX: &[usize] = &[1, 1, 2];
 
 type Model = ClusterModel<Variant<Commit>, History>;
 type Member = NodeState<Variant<Commit>>;
@@ -302,17 +306,12 @@ fn model(
     make: Make<'_, Commit>,
 ) -> Model {
     let members = cluster.all();
-    let machines = members.iter().map(|me| {
-        make(Commit {
-            me,
-            members,
-            timeouts: Timeouts::DEFAULT,
-        })
-    });
+    let machines = members.iter().map(|me| make(Commit::new(me, members)));
     let members_only = ClusterModel::new(name, machines.collect(), History::default())
         .state_view(crate::commit::state_view::of_two_phase_commit)
         .contacts(cluster.contacts())
         .crashes(members, crashes)
+        .random_settings(|rng, node| node.voting_max = rng.any_of(TINY_VOTING_MAX))
         .refines(refinement());
     let model = with_clients(members_only, cluster.participants, clients);
     with_properties(model, clients, |durable| &durable.branches)
