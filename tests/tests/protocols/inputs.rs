@@ -34,6 +34,7 @@ use quorate_protocols::storage::causal::Causal;
 use quorate_protocols::storage::database::Hints;
 use quorate_protocols::storage::gossip::Gossip;
 use quorate_protocols::storage::merkle_sync;
+use quorate_protocols::storage::quorum_register::Register;
 use quorate_protocols::storage::rebalance::Rebalance;
 use quorate_protocols::values::kv;
 use quorate_simulation::{SimulationModel, SystemUnderTest};
@@ -225,7 +226,7 @@ fn the_runs_of_each_system_make_every_kind_of_call_and_reach_every_limit() {
         match system.name() {
             "quorum_register" => assert_system(
                 models::storage::quorum_register::SimulatedRegister,
-                vec![],
+                limits![Register: pending_max],
                 &[],
             ),
             "raft" => raft(),

@@ -45,6 +45,7 @@ fn machine(me: u64) -> Register {
         me: NodeId(me),
         quorums: Quorums::majority(NodeSet::first(3)).expect("there are members"),
         reads: Reads::Atomic,
+        pending_max: PENDING_MAX,
         timeouts: Timeouts::DEFAULT,
     }
 }
@@ -194,7 +195,7 @@ proptest! {
         moves in vec(one_move(), 0..60),
     ) {
         let quorums = Quorums::majority(NodeSet::first(members)).expect("there are members");
-        let machine = Register { me: NodeId(me), quorums, reads, timeouts: Timeouts::DEFAULT };
+        let machine = Register { reads, ..Register::new(NodeId(me), quorums) };
         contract::check(&machine, moves);
     }
 }

@@ -73,8 +73,7 @@ pub mod client;
 pub const KEY_BYTES_MAX: usize = 128;
 /// The maximum length of a value, in bytes.
 pub const VALUE_BYTES_MAX: usize = 768;
-/// The maximum number of operations that one node coordinates at once. Further requests are refused
-/// with [`Refusal::Busy`].
+/// The default for [`Register::pending_max`].
 pub const PENDING_MAX: usize = 1024;
 
 /// One node of the register. The nodes listed in `quorums` are the replicas. Any node can
@@ -106,6 +105,9 @@ pub struct Register {
     pub quorums: Quorums,
     /// Whether gets are atomic (linearizable) or only regular, which never needs a second phase.
     pub reads: Reads,
+    /// The maximum number of operations that this node coordinates at once. It must not be 0.
+    /// Further requests are refused with [`Refusal::Busy`].
+    pub pending_max: usize,
     /// Delays of the timers.
     pub timeouts: Timeouts,
 }
@@ -281,7 +283,7 @@ impl IntoReply for Event {
 /// Reason to refuse a client request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum Refusal {
-    /// [`PENDING_MAX`] operations are pending at this node.
+    /// [`Register::pending_max`] operations are pending at this node.
     Busy,
     /// The key or the value is too long for a datagram.
     TooLong,
@@ -387,7 +389,7 @@ impl Machine for Register {
             } => (call_id, key, Goal::Put(value)),
             Call::Get { call_id, key } => (call_id, key, Goal::Get),
         };
-        if let Some(refusal) = refusal(&state.volatile, &key, &goal) {
+        if let Some(refusal) = self.refusal(&state.volatile, &key, &goal) {
             out.emit(Event::Refused { call_id, refusal });
             return;
         }
@@ -461,7 +463,7 @@ impl Machine for Register {
 
     fn holds(&self, state: &State<Self>) -> bool {
         let Volatile { next, pending } = &state.volatile;
-        pending.len() <= PENDING_MAX
+        pending.len() <= self.pending_max
             && pending.iter().all(|(number, pending)| {
                 number < next
                     && match pending.phase {
@@ -500,6 +502,7 @@ impl Register {
             me,
             quorums,
             reads: Reads::Atomic,
+            pending_max: PENDING_MAX,
             timeouts: Timeouts::DEFAULT,
         }
     }
@@ -702,17 +705,17 @@ impl Register {
         let others = self.quorums.members().difference(done);
         out.broadcast(others.iter().filter(|node| *node != self.me), &request);
     }
-}
 
-fn refusal(volatile: &Volatile, key: &str, goal: &Goal) -> Option<Refusal> {
-    let value = match goal {
-        Goal::Put(value) => value,
-        Goal::Get => "",
-    };
-    if too_long(key, value) {
-        return Some(Refusal::TooLong);
+    fn refusal(&self, volatile: &Volatile, key: &str, goal: &Goal) -> Option<Refusal> {
+        let value = match goal {
+            Goal::Put(value) => value,
+            Goal::Get => "",
+        };
+        if too_long(key, value) {
+            return Some(Refusal::TooLong);
+        }
+        (volatile.pending.len() >= self.pending_max).then_some(Refusal::Busy)
     }
-    (volatile.pending.len() >= PENDING_MAX).then_some(Refusal::Busy)
 }
 
 pub(super) fn too_long(key: &str, value: &str) -> bool {

@@ -13,7 +13,7 @@ use quorate_checker::refinement::REFINES;
 use quorate_checker::{obsolete_messages as reduction, symmetry};
 use quorate_machine::Quorums;
 use quorate_protocols::storage::quorum_register::{
-    Call, Event, Message, Reads, Register, Tag, Timeouts, Timer, Version,
+    Call, Event, Message, Reads, Register, Tag, Timer, Version,
 };
 
 pub(crate) mod abstraction;
@@ -112,10 +112,8 @@ impl Cluster {
             .iter()
             .map(|me| {
                 make(Register {
-                    me,
-                    quorums,
                     reads,
-                    timeouts: Timeouts::DEFAULT,
+                    ..Register::new(me, quorums)
                 })
             })
             .collect()

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use quorate_checker::refinement::Oracle;
 use quorate_machine::Quorums;
-use quorate_protocols::storage::quorum_register::{Call, Event, Reads, Register, Timeouts};
+use quorate_protocols::storage::quorum_register::{Call, Event, PENDING_MAX, Register};
 use quorate_protocols::values::kv::Reply;
 use quorate_simulation::{
     Attempt, Collection, Guarantees, Rng, Simulation, SystemUnderTest, Tolerance, ms,
@@ -31,11 +31,11 @@ impl SystemUnderTest for SimulatedRegister {
 
     fn machines(&self, rng: &mut Rng, members: Option<usize>) -> Vec<Register> {
         let members = NodeSet::first(members.unwrap_or_else(|| rng.any_of(&[1, 2, 3, 3, 4, 5])));
+        let quorums = Quorums::majority(members).expect("there are members");
+        let pending_max = rng.any_of(&[2, PENDING_MAX]);
         let member = |me| Register {
-            me,
-            quorums: Quorums::majority(members).expect("there are members"),
-            reads: Reads::Atomic,
-            timeouts: Timeouts::DEFAULT,
+            pending_max,
+            ..Register::new(me, quorums)
         };
         members.iter().map(member).collect()
     }
