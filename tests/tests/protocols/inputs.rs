@@ -238,7 +238,7 @@ fn the_runs_of_each_system_make_every_kind_of_call_and_reach_every_limit() {
                 assert_system(models::storage::gossip::SimulatedGossip, limits, &[]);
             }
             "causal" => {
-                let limits = limits![Causal: held_max, pushed_max, catch_up_max];
+                let limits = limits![Causal: held_max, pushed_max, catch_up_max, waiting_max];
                 assert_system(models::storage::causal::SimulatedCausal, limits, &[]);
             }
             "swim" => swim(),

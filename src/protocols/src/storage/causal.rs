@@ -92,8 +92,7 @@ pub use durable::Durable;
 pub use resending::Backlog;
 pub use update::{COUNT_MAX, KEY_BYTES_MAX, Update, VALUE_BYTES_MAX, Version};
 
-/// The maximum number of client requests that wait at one node. While that many wait, further
-/// requests are refused with [`Refusal::Busy`].
+/// The default for [`Causal::waiting_max`].
 pub const WAITING_MAX: usize = 1024;
 /// The default for [`Causal::pushed_max`].
 pub const PUSHED_MAX: usize = 32;
@@ -141,6 +140,9 @@ pub struct Causal {
     /// That member catches up only if clients write fewer updates in one round trip. A larger value
     /// sends longer bursts.
     pub catch_up_max: usize,
+    /// The maximum number of client requests that wait at this node. It must not be zero. While
+    /// that many wait, all further requests are refused with [`Refusal::Busy`].
+    pub waiting_max: usize,
     /// True if a node asks other members for acknowledgements when its log stops shrinking. Without
     /// such inquiries, the logs at both ends of a broken link grow until the link heals.
     pub has_inquiries: bool,
@@ -281,7 +283,7 @@ pub enum Refusal {
     TooLong,
     /// The token counts updates of a node that is not a member.
     UnknownMember,
-    /// [`WAITING_MAX`] client requests wait at this node.
+    /// [`Causal::waiting_max`] client requests wait at this node.
     Busy,
     /// The node did not catch up in time with the updates that the client has seen. Another node
     /// may be able to serve the client request.
@@ -505,6 +507,7 @@ impl Causal {
             held_max: HELD_MAX,
             pushed_max: PUSHED_MAX,
             catch_up_max: CATCH_UP_MAX,
+            waiting_max: WAITING_MAX,
             has_inquiries: true,
             timeouts: Timeouts::DEFAULT,
         }
@@ -525,7 +528,7 @@ impl Causal {
         } = &state.durable;
         let Volatile { held, waiting, .. } = &state.volatile;
         held.len() <= self.held_max
-            && waiting.len() <= WAITING_MAX
+            && waiting.len() <= self.waiting_max
             // Nothing waits that could be delivered or answered.
             && held.iter().all(|(rank, update)| {
                 let version = &update.version;
@@ -698,6 +701,6 @@ impl Causal {
         if call.token().get(self.me) > state.durable.clock.get(self.me) {
             return Some(Refusal::Behind); // The disk has lost an update that the client has seen.
         }
-        (state.volatile.waiting.len() >= WAITING_MAX).then_some(Refusal::Busy)
+        (state.volatile.waiting.len() >= self.waiting_max).then_some(Refusal::Busy)
     }
 }

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use quorate_checker::refinement::Oracle;
-use quorate_protocols::storage::causal::{Call, Causal, Event, Timeouts};
+use quorate_protocols::storage::causal::{Call, Causal, Event, Timeouts, WAITING_MAX};
 use quorate_protocols::values::clock::Vector;
 use quorate_simulation::{
     Attempt, Bug, Collection, Guarantees, Observer, Rng, Simulation, SystemUnderTest, Tolerance, ms,
@@ -35,10 +35,12 @@ impl SystemUnderTest for SimulatedCausal {
         let members = NodeSet::first(members.unwrap_or_else(|| rng.any_of(&[1, 2, 3, 3, 4, 4])));
         let held_max = rng.any_of(&[0, 2, 1_024]);
         let pushed_max = rng.any_of(&[1, 2, 32]);
+        let waiting_max = rng.any_of(&[1, 2, WAITING_MAX]);
         let member = |me| Causal {
             held_max,
             pushed_max,
             catch_up_max: 4 * pushed_max,
+            waiting_max,
             timeouts: Timeouts {
                 push_ms: 40,
                 inquire_ms: 200,
