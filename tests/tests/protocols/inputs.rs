@@ -234,7 +234,7 @@ fn the_runs_of_each_system_make_every_kind_of_call_and_reach_every_limit() {
             "database" => database(),
             "last-write-wins" => {}
             "gossip" => {
-                let limits = limits![Gossip: batch_max, retries_max, bypassed_max];
+                let limits = limits![Gossip: batch_max, retries_max, bypassed_max, siblings_max];
                 assert_system(models::storage::gossip::SimulatedGossip, limits, &[]);
             }
             "causal" => {

@@ -139,6 +139,10 @@ pub struct Gossip {
     pub members: Group,
     /// Resolution of conflicting writes of a key.
     pub conflicts: Conflicts,
+    /// The limit on siblings: a write is refused if it would leave this many or more versions of
+    /// its key that it does not overwrite. It must not be 0. Concurrent writes at other nodes may
+    /// still add more, and all siblings of a key must fit one message.
+    pub siblings_max: usize,
     /// The direction of anti-entropy, or `None` to disable it. Without anti-entropy, a node that
     /// misses an origin's last write may never get it.
     pub exchange: Option<Exchange>,
@@ -382,7 +386,7 @@ impl Gossip {
                 .versions()
                 .iter()
                 .filter(|version| !context.covers(version.dot));
-            if self.conflicts == Conflicts::Siblings && unread.count() >= SIBLINGS_MAX {
+            if self.conflicts == Conflicts::Siblings && unread.count() >= self.siblings_max {
                 return Err(Refusal::TooManySiblings);
             }
         }

@@ -10,7 +10,7 @@
 
 use quorate_machine::{CallId, NodeId, NodeSet, State};
 use quorate_protocols::storage::gossip::{
-    Call, Conflicts, Exchange, Gossip, Message, Overwrites, Timeouts, Timer,
+    Call, Conflicts, Exchange, Gossip, Message, Overwrites, SIBLINGS_MAX, Timeouts, Timer,
 };
 use quorate_protocols::values::clock::Vector;
 
@@ -80,6 +80,7 @@ impl Setting {
             me,
             members: NodeSet::first(self.nodes).into(),
             conflicts: self.conflicts,
+            siblings_max: SIBLINGS_MAX,
             exchange: self.exchange,
             batch_max: self.batch_max,
             block_size: self.block_size,

@@ -4,7 +4,8 @@ use std::sync::Arc;
 
 use quorate_checker::refinement::Oracle;
 use quorate_protocols::storage::gossip::{
-    Call, Cell, Conflicts, Durable, Event, Exchange, Gossip, Message, Overwrites, Timeouts, Value,
+    Call, Cell, Conflicts, Durable, Event, Exchange, Gossip, Message, Overwrites, SIBLINGS_MAX,
+    Timeouts, Value,
 };
 use quorate_protocols::values::clock::Version;
 use quorate_protocols::values::group::Group;
@@ -59,6 +60,7 @@ impl SystemUnderTest for SimulatedGossip {
             // Tombstones are removed by sweeps along a tree, with polls as a fallback. The polls
             // would hide bugs in the sweeps.
             has_polls: !rng.one_in(3),
+            siblings_max: rng.any_of(&[1, 2, SIBLINGS_MAX]),
             timeouts: Timeouts {
                 bypass_ms: 50,
                 repair_ms: 50,

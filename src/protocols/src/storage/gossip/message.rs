@@ -200,7 +200,8 @@ pub enum Refusal {
     TooLong,
     /// The context names a node that is not a member.
     UnknownMember,
-    /// The key has [`SIBLINGS_MAX`](super::SIBLINGS_MAX) values that the client has not read.
+    /// The key has [`siblings_max`](super::Gossip::siblings_max) values that the client has not
+    /// read.
     /// Read them and write again.
     TooManySiblings,
     /// The node's logical clock would overflow.

@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::{Exchange, Gossip, Value, stamp};
+use super::{Exchange, Gossip, SIBLINGS_MAX, Value, stamp};
 use crate::values::clock::Version;
 use crate::values::group::Group;
 use quorate_machine::NodeId;
@@ -31,6 +31,7 @@ impl Gossip {
             me,
             members,
             conflicts: Conflicts::Siblings,
+            siblings_max: SIBLINGS_MAX,
             exchange: Some(Exchange::PushPull),
             batch_max: 1_024,
             block_size: 32,

@@ -15,8 +15,7 @@ use quorate_machine::{Map, NodeId};
 pub const KEY_BYTES_MAX: usize = 64;
 /// The maximum length of a value, in bytes.
 pub const VALUE_BYTES_MAX: usize = 384;
-/// The limit on siblings: a write is refused if it would leave this many or more versions of its
-/// key that it does not overwrite.
+/// The default for [`Gossip::siblings_max`](super::Gossip::siblings_max).
 pub const SIBLINGS_MAX: usize = 16;
 
 /// The versions of one key. With [`Conflicts::LastWriterWins`] there is only one version, whose
