@@ -182,7 +182,7 @@ fn database() {
 }
 
 fn swim() {
-    let mut limits = limits![Swim: updates_max, health_max, confirmations_max];
+    let mut limits = limits![Swim: updates_max, health_max, confirmations_max, relays_max];
     limits.push(Limit {
         name: "neighbours_max",
         raise: |settings| settings.neighbours_max = None,
@@ -197,6 +197,7 @@ fn membership() {
         "limit updates_max",
         "limit health_max",
         "limit confirmations_max",
+        "limit relays_max",
         // Only models set this bound, to keep their search finite.
         "limit requests_max",
     ];

@@ -9,7 +9,9 @@ use quorate_machine::{Input, Machine, NodeId, NodeSet, Output, State, Step, boot
 use quorate_protocols::membership::lease::{self, Epoch, Lease, Outcome, RequestId};
 use quorate_protocols::membership::singleton::{self, Role, Singleton};
 use quorate_protocols::membership::split_brain::Strategy as Rules;
-use quorate_protocols::membership::swim::{self, MemberState, MemberStates, Status, Swim};
+use quorate_protocols::membership::swim::{
+    self, MemberState, MemberStates, RELAYS_MAX, Status, Swim,
+};
 use quorate_protocols::membership::{Call, Durable, Event, Membership, Message, Timer};
 
 const AUTHORITY: NodeId = NodeId(3);
@@ -25,6 +27,7 @@ fn machine(me: u64) -> Membership {
             seeds: NodeSet::EMPTY,
             neighbours_max: None,
             helpers: 1,
+            relays_max: RELAYS_MAX,
             updates_max: 4,
             update_pings: 2,
             health_max: 1,

@@ -25,6 +25,7 @@ fn machine(me: u64, members: usize) -> Swim {
         seeds: NodeSet::EMPTY,
         neighbours_max: None,
         helpers: 2,
+        relays_max: RELAYS_MAX,
         updates_max: 4,
         update_pings: 3,
         health_max: 2,

@@ -135,6 +135,10 @@ pub struct Swim {
     /// The number of members that are asked to ping a target indirectly (k in the paper). More
     /// helpers make false suspicions rarer, and cost more messages for each unanswered ping.
     pub helpers: u32,
+    /// The maximum number of members whose last ping request a helper remembers, at least 1. The
+    /// request of a further member makes the helper forget them all. With too small a value, it
+    /// drops answers that it should forward, and live members are suspected.
+    pub relays_max: usize,
     /// The maximum number of updates piggybacked on a ping or an answer, not counting the states of
     /// the sender and the receiver.
     pub updates_max: u32,
@@ -412,7 +416,7 @@ pub struct Volatile {
     pub number: u64,
     /// Lifeguard's local health score, from 0 (healthy) to [`Swim::health_max`].
     pub health: u8,
-    /// The last ping request from each other member, for at most [`RELAYS_MAX`] members.
+    /// The last ping request from each other member, for at most [`Swim::relays_max`] members.
     pub relays: BTreeMap<NodeId, Relay>,
 }
 
@@ -662,6 +666,7 @@ impl Swim {
             members,
             seeds: NodeSet::EMPTY,
             helpers,
+            relays_max: RELAYS_MAX,
             updates_max: 6 * log,
             update_pings: 2 * log,
             // Poor health slows probes, but not suspicions. In a small group, too few messages

@@ -21,7 +21,7 @@ use quorate_machine::{NodeId, NodeSet, State};
 use quorate_protocols::membership::lease::{self, Lease, Outcome};
 use quorate_protocols::membership::singleton::{self, Role, Singleton};
 use quorate_protocols::membership::split_brain::Strategy;
-use quorate_protocols::membership::swim::{self, Status, Swim};
+use quorate_protocols::membership::swim::{self, RELAYS_MAX, Status, Swim};
 use quorate_protocols::membership::{Call, Event, Membership, Message, Timer};
 use quorate_protocols::values::group::Group;
 
@@ -223,6 +223,7 @@ fn machine(me: NodeId) -> Membership {
             seeds: NodeSet::EMPTY,
             neighbours_max: None,
             helpers: 1,
+            relays_max: RELAYS_MAX,
             updates_max: 2,
             update_pings: 1,
             health_max: 0,

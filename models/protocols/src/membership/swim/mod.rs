@@ -11,7 +11,7 @@ use quorate_checker::refinement::REFINES;
 use quorate_checker::scope::observed;
 use quorate_checker::variant::{Make, Variant};
 use quorate_machine::{NodeId, NodeSet};
-use quorate_protocols::membership::swim::{Call, Message, Swim, Timer};
+use quorate_protocols::membership::swim::{Call, Message, RELAYS_MAX, Swim, Timer};
 
 mod abstraction;
 mod bounds;
@@ -142,6 +142,7 @@ impl Setting {
                 seeds,
                 neighbours_max: self.neighbours_max,
                 helpers: 1,
+                relays_max: RELAYS_MAX,
                 updates_max: self.updates_max,
                 update_pings: 1,
                 health_max: 0,

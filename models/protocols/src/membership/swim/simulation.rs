@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use quorate_checker::refinement::Oracle;
-use quorate_protocols::membership::swim::{Call, Event, Status, Swim};
+use quorate_protocols::membership::swim::{Call, Event, RELAYS_MAX, Status, Swim};
 use quorate_protocols::values::group::Group;
 use quorate_simulation::{
     Attempt, Bug, Guarantees, Member, Requests, Rng, Simulation, SystemUnderTest, Tolerance, ms,
@@ -59,6 +59,7 @@ impl SystemUnderTest for SimulatedSwim {
             period_ms: rng.any_of(&[20, 60]),
             suspicion_periods: rng.any_of(&[1, 3]),
             confirmations_max: rng.any_of(&[0, 2]),
+            relays_max: rng.any_of(&[1, 2, RELAYS_MAX]),
             ..Swim::new(NodeId(0), members.clone())
         };
         let member = |me: &NodeId| Swim {

@@ -11,7 +11,7 @@ use super::{MemberStates, Message, Swim, Timer, Volatile};
 use crate::values::group::hash;
 use quorate_machine::{NodeId, Outbox, State};
 
-/// The maximum number of entries in [`Volatile::relays`].
+/// The default for [`Swim::relays_max`].
 pub const RELAYS_MAX: usize = 64;
 
 /// The probe in progress. A member has at most one.
@@ -285,7 +285,7 @@ impl Swim {
             }
             return; // A duplicate, or a request for a probe that has already ended.
         }
-        if relays.len() >= RELAYS_MAX && !relays.contains_key(&from) {
+        if relays.len() >= self.relays_max && !relays.contains_key(&from) {
             relays.clear(); // This is as safe as a restart, and most entries are stale by now.
         }
         relays.insert(from, Relay::open(number, target));
