@@ -144,6 +144,7 @@ fn database() {
         database.limits.handover_keys_max,
         database.limits.chunk_keys_max,
         database.limits.collected_keys_max,
+        database.limits.expired_min,
     ];
     limits.push(Limit {
         name: "hints",

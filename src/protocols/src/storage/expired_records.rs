@@ -36,8 +36,7 @@ use serde::{Deserialize, Serialize};
 use crate::values::kv::{self, Operation, Record, Records, RequestId, Seen};
 use quorate_machine::Map;
 
-/// The number of expired records that a node keeps at least, for all keys together. It
-/// keeps at most a few more than twice as many.
+/// The default for [`Limits::expired_min`](crate::storage::database::Limits::expired_min).
 pub const EXPIRED_MIN: usize = kv::CLIENTS_MAX as usize;
 
 /// The most recently expired completion records, by key.
@@ -157,7 +156,7 @@ impl Expired {
     /// Keeps the records that `key` has expired between two of its versions, which have the records
     /// `before` and `after`. No command that was executed between these versions may have expired
     /// in `after`. A generation is full at `generation_max` records, which is [`EXPIRED_MIN`] in
-    /// the database.
+    /// a deployed database.
     pub fn note(
         &mut self,
         key: &str,

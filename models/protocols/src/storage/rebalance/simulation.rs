@@ -276,13 +276,14 @@ fn any_machines(
     let factor = u32::try_from(factor).expect("a small factor");
     let members = NodeSet::first(size);
     let all = NodeSet::first(size + rng.any_of(&[0, 0, 0, 0, 0, 0, 1, 2]));
-    let limits = Limits {
+    let mut limits = Limits {
         pending_max: rng.any_of(&[4, 8, 8]),
         commands_max: rng.any_of(&[1, 2, 8]),
         delivered_max: rng.any_of(&[1, 8]),
         handover_keys_max: rng.any_of(&[1, 2, 8]),
         chunk_keys_max: rng.any_of(&[2, 8]),
         collected_keys_max: rng.any_of(&[1, 2, 8]),
+        ..Limits::default()
     };
     let hints_max = rng.any_of(&[0, 2, 100]);
     let clients_max = rng.any_of(&[1, 2, 16]);
@@ -295,6 +296,7 @@ fn any_machines(
     let turns = rng.any_of(&[Turns::Taken, Turns::Off]);
     let do_hints_expire = rng.one_in(2);
     let missed_polls_max = rng.any_of(&[1, 4]);
+    limits.expired_min = rng.any_of(&[1, 3, limits.expired_min]);
     let member = |me| {
         let deployed = Rebalance::in_racks(me, members, all.difference(members), factor, vec![all]);
         let mut machine = choose_writes(deployed.expect("there are enough members"));

@@ -151,7 +151,7 @@ impl Database {
         let cell = Cell::Last(version);
         let answer = match self.may_store(state, key, &cell, Some(ballot)) {
             Ok(()) => {
-                Self::store(state, key, &cell);
+                self.store(state, key, &cell);
                 Message::Committed { operation, ballot }
             }
             Err(fence) => Message::TooOld { operation, fence },

@@ -159,7 +159,7 @@ impl Database {
             let is_shared = self.is_valid_key(key) && group.contains(from);
             // The next comparison asks again for a cell that is refused.
             if is_shared && self.may_store(state, key, cell, as_of).is_ok() {
-                Self::store(state, key, cell);
+                self.store(state, key, cell);
             }
         }
         match reply {

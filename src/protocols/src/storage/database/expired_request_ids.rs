@@ -21,21 +21,27 @@
 use super::commands::Next;
 use super::transaction::find_ballot;
 use super::{Bid, Cell, Database, Message, OperationId, Phase, Stamp, Task, Transaction, Version};
-use crate::storage::expired_records::{EXPIRED_MIN, Excerpt, Expired};
+use crate::storage::expired_records::{Excerpt, Expired};
 use crate::values::kv::Reply;
 use quorate_machine::{NodeId, Outbox, State};
 
 impl Database {
     /// Keeps the completion records that this replica's version of a key has, and that the `chosen`
     /// version has expired.
-    pub(super) fn keep_expired(state: &mut State<Self>, key: &str, chosen: Option<&Version>) {
+    pub(super) fn keep_expired(
+        &self,
+        state: &mut State<Self>,
+        key: &str,
+        chosen: Option<&Version>,
+    ) {
         if let Some(after) = chosen.and_then(Version::completions)
             && let Some(own) = state.durable.table.cells.get(key).and_then(Cell::version)
             && let Some(before) = own.completions()
             // Otherwise a command that this replica has missed may be among the expired ones.
             && after.forgotten() <= own.stamp.moment()
         {
-            state.volatile.expired.note(key, before, after, EXPIRED_MIN);
+            let expired = &mut state.volatile.expired;
+            expired.note(key, before, after, self.limits.expired_min);
         }
     }
 

@@ -71,7 +71,7 @@ impl Database {
             if self.may_store(state, key, cell, repair.as_of).is_err() {
                 return self.read_again(state, operation, key, out);
             }
-            Self::store(state, key, cell);
+            self.store(state, key, cell);
         }
         if self.is_repaired(operation.level, &repair) {
             return Self::return_read(state, operation, &repair, out);

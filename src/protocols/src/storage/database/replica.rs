@@ -37,7 +37,7 @@ impl Database {
             }
         }
         for (key, cell) in mine {
-            Self::store(state, key, cell);
+            self.store(state, key, cell);
         }
         // The acknowledgement leaves only after the disk has the write, like every output of a
         // step.
@@ -70,13 +70,13 @@ impl Database {
     /// collects no tombstones.
     pub(super) fn store_own(&self, state: &mut State<Self>, writes: &[(Key, Cell)]) {
         for (key, cell) in writes.iter().filter(|(key, _)| self.is_replica(key)) {
-            Self::store(state, key, cell);
+            self.store(state, key, cell);
         }
     }
 
     /// Merges a cell and advances the clock.
-    pub(super) fn store(state: &mut State<Self>, key: &str, cell: &Cell) {
-        Self::keep_expired(state, key, cell.version());
+    pub(super) fn store(&self, state: &mut State<Self>, key: &str, cell: &Cell) {
+        self.keep_expired(state, key, cell.version());
         state.durable.table.merge(key, cell);
         if let Some(stamp) = cell.stamp() {
             state.durable.time = state.durable.time.max(stamp.time);

@@ -69,12 +69,13 @@ impl Database {
     /// Merges an old replica's value and acceptor state for a key into this node, which is gaining
     /// the key.
     pub(crate) fn merge_streamed(
+        &self,
         state: &mut State<Self>,
         key: &str,
         cell: &Cell,
         promise: Option<&Promise>,
     ) {
-        Self::store(state, key, cell);
+        self.store(state, key, cell);
         if let Some(promise) = promise {
             Self::merge_promise(state, key, promise);
         }

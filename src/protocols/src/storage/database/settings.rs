@@ -3,6 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 use super::{Database, Placement};
+use crate::storage::expired_records::EXPIRED_MIN;
 use crate::values::merkle::keyed::Shape;
 use quorate_machine::NodeId;
 
@@ -107,6 +108,10 @@ pub struct Limits {
     /// The maximum number of keys in one collection of tombstones, at least 1. A replica set
     /// collects at most this many keys in one round trip to its slowest replica.
     pub collected_keys_max: usize,
+    /// The number of [expired completion records](crate::storage::expired_records) that the node
+    /// keeps at least, for all keys together. It keeps at most a few more than twice as many. With
+    /// a small value, more commands on busy keys are refused as forgotten.
+    pub expired_min: usize,
 }
 
 /// The limits of a deployment. In a message, a key takes up to about 200 bytes besides its data, so
@@ -120,6 +125,7 @@ impl Default for Limits {
             handover_keys_max: 256,
             chunk_keys_max: 256,
             collected_keys_max: 128,
+            expired_min: EXPIRED_MIN,
         }
     }
 }

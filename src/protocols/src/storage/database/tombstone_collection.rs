@@ -259,7 +259,7 @@ impl Database {
             // The next stamps of this node are later than its fence.
             state.durable.time = state.durable.time.max(upto.time);
             for (key, cell) in cells {
-                Self::store(state, key, cell);
+                self.store(state, key, cell);
                 let promise = state.durable.promises.get(key);
                 if state.durable.table.cell(key) != *cell
                     || promise.is_some_and(|promise| {

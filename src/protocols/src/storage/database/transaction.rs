@@ -240,7 +240,7 @@ impl Database {
         }
         let current = found.version.as_ref();
         // The other replicas may have a version that has not reached this one yet.
-        Self::keep_expired(state, &transaction.key, current);
+        self.keep_expired(state, &transaction.key, current);
         let expired = &state.volatile.expired;
         let next = transaction.next(self.clients_max, expired, current, found.swept);
         if transaction.needs_recall(current, &next) {

@@ -6,8 +6,8 @@ use alloc::collections::BTreeSet;
 use core::ops::Bound;
 
 use super::{
-    CHUNK_BYTES_MAX, Cell, Database, Deserialize, Event, Item, Key, Map, Message, Move, NodeId,
-    NodeSet, Outbox, Promise, Rebalance, Serialize, State, Token, Vec, View,
+    CHUNK_BYTES_MAX, Cell, Deserialize, Event, Item, Key, Map, Message, Move, NodeId, NodeSet,
+    Outbox, Promise, Rebalance, Serialize, State, Token, Vec, View,
 };
 
 /// Progress of the stream to a pending replica.
@@ -224,7 +224,7 @@ impl Rebalance {
         self.with_database(state, out, |database, state, out| {
             database.step(state, out, |state, _| {
                 for Item { key, cell, promise } in items {
-                    Database::merge_streamed(state, key, cell, promise.as_ref());
+                    database.merge_streamed(state, key, cell, promise.as_ref());
                 }
             });
         });
