@@ -126,6 +126,8 @@ fn pbft() {
         short_bytes_max,
         page_bytes_max,
         transfer_bytes,
+        wanted_max,
+        rounds_max,
         clients_max,
         waiting_max,
         pending_max,

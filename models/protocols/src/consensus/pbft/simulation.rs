@@ -79,6 +79,8 @@ impl SystemUnderTest for SimulatedPbft {
         };
         // A page has room for one, two or about five entries.
         replica.page_bytes_max = replica.transfer_bytes * 2 / 5;
+        replica.wanted_max = rng.any_of(&[2, replica.wanted_max]);
+        replica.rounds_max = rng.any_of(&[1, 2, replica.rounds_max]);
         let node = |me| Pbft {
             me,
             keys: Symbolic::Of(me),
