@@ -128,6 +128,8 @@ fn pbft() {
         transfer_bytes,
         wanted_max,
         rounds_max,
+        resent_slots_max,
+        forwarded_max,
         clients_max,
         waiting_max,
         pending_max,

@@ -81,6 +81,11 @@ impl SystemUnderTest for SimulatedPbft {
         replica.page_bytes_max = replica.transfer_bytes * 2 / 5;
         replica.wanted_max = rng.any_of(&[2, replica.wanted_max]);
         replica.rounds_max = rng.any_of(&[1, 2, replica.rounds_max]);
+        replica.forwarded_max = rng.any_of(&[1, 2, replica.forwarded_max]);
+        // A silent replica may never learn of the batches that an answer has left out.
+        if replica.when_idle == WhenIdle::SendsStatus {
+            replica.resent_slots_max = rng.any_of(&[1, 2, replica.resent_slots_max]);
+        }
         let node = |me| Pbft {
             me,
             keys: Symbolic::Of(me),

@@ -22,11 +22,6 @@ use super::statements::{Batch, Commit, Message, Prepare, Sequence, View, ViewSta
 use super::{Pbft, Timer};
 use quorate_machine::{NodeId, NodeSet, Outbox, State};
 
-/// The maximum number of sequence numbers whose messages are retransmitted at a time.
-const SLOTS_MAX: usize = 8;
-/// The maximum number of pending requests that a backup forwards to the primary at a time.
-const REQUESTS_MAX: usize = 32;
-
 /// The fields of a [`Message::Status`] that another replica has sent.
 pub(super) struct Report {
     pub(super) view: View,
@@ -114,7 +109,7 @@ impl<K: Keys> Pbft<K> {
         let primary = self.sizes.primary(state.durable.view);
         let mut has_long = false;
         let mut spent = 0;
-        for request in state.volatile.queue().take(REQUESTS_MAX) {
+        for request in state.volatile.queue().take(self.forwarded_max) {
             let bytes = request.value.operation.bytes();
             let is_long = bytes > self.short_bytes_max;
             has_long |= is_long;
@@ -245,12 +240,13 @@ impl<K: Keys> Pbft<K> {
 
 /// The helpers of both sides.
 impl<K: Keys> Pbft<K> {
-    /// Returns the pre-prepares, and this replica's prepares and commits, for up to `SLOTS_MAX`
-    /// sequence numbers after `executed` in the current view. Sequence numbers whose batch this
-    /// replica lacks are skipped, because it has not voted for them.
+    /// Returns the pre-prepares, and this replica's prepares and commits, for up to
+    /// [`Pbft::resent_slots_max`] sequence numbers after `executed` in the current view. Sequence
+    /// numbers whose batch this replica lacks are skipped, because it has not voted for them.
     fn sent_since(&self, durable: &Durable, executed: Sequence) -> Vec<Message> {
         let mut messages = Vec::new();
-        for (sequence, slot) in durable.slots.range(executed.next()..).take(SLOTS_MAX) {
+        let later = durable.slots.range(executed.next()..);
+        for (sequence, slot) in later.take(self.resent_slots_max) {
             let Some((order, batch)) = self.order_at(durable, *sequence) else {
                 continue;
             };

@@ -30,6 +30,13 @@ pub struct Pbft<K> {
     /// The maximum size of a batch, a request or a page that counts as short, in bytes. Long
     /// messages are retransmitted sparingly, because on a slow link they may still be in flight.
     pub short_bytes_max: usize,
+    /// The maximum number of sequence numbers whose messages are retransmitted at a time. It must
+    /// not be 0. A large value loads a network that is already losing messages. With a small one, a
+    /// replica that is behind must ask more often.
+    pub resent_slots_max: usize,
+    /// The maximum number of pending requests that a backup forwards to the primary at a time,
+    /// oldest first. It must not be 0. A small value delays the requests that the primary lacks.
+    pub forwarded_max: usize,
     /// The delays of the timers.
     pub timeouts: Timeouts,
     /// Whether the reads of this node's clients are ordered like writes, or first tried
@@ -89,6 +96,8 @@ impl<K> Pbft<K> {
             orders_max: 2,
             flight_bytes_max: FLIGHT_BYTES_MAX,
             short_bytes_max: SHORT_BYTES_MAX,
+            resent_slots_max: 8,
+            forwarded_max: 32,
             timeouts: Timeouts::DEFAULT,
             reads: Reads::Optimistic,
             timeout_reset: TimeoutReset::AfterExecutionOrWhenIdle,
