@@ -8,8 +8,8 @@
 //!   gone otherwise with a higher one: a request would not have been refused, or a record not
 //!   evicted.
 //!
-//! A limit that is a constant, such as the length of a key, cannot be made tiny. The protocol's own
-//! file tests it at its boundary.
+//! A limit that is a constant, such as the length of a key, cannot be made tiny. The book's page
+//! `internals/simulation.md` lists those.
 
 mod coverage;
 mod kinds;
