@@ -492,18 +492,21 @@ fn silent_primary() -> Model {
 }
 
 fn usurper() -> Model {
-    let patient = Bounds {
+    let bounds = Bounds {
         timeouts: Timeouts::OfProtocol,
-        ..ONE_VIEW
+        ..TWO_VIEWS
     };
-    keeping_the_primary(answering(replicas("byzantine-usurper", patient)))
-        .byzantine_from(N1, usurping(N1, TWO_VIEWS))
+    keeping_the_primary(answering(replicas("byzantine-usurper", bounds)))
+        .byzantine_from(N1, usurping(N1, bounds))
         .client_at(N0, [Add(1)])
         .begins_after(
             "n0 alone executes a call that prepares at n0, n2 and n3",
             &executed_at_n0(N2, N3),
         )
         .never(CALLS)
+        .timers_fire_if("no correct replica times out", |_, timer| {
+            !matches!(timer, Timer::Suspect(_))
+        })
         .never(kind!(fire Timer::Suspect))
         .describe("1 call, no timeout; a Byzantine backup demands and announces the next view")
 }

@@ -453,14 +453,16 @@ impl Protocol for Limited {
 
 #[test]
 fn drawn_settings_reach_a_limit_and_their_runs_replay() {
-    let scripted = ClusterModel::of("limited", 2, Limited { count_max: 1_000 })
-        .client_at(N0, [(), (), ()])
-        .linearizable(|count: &mut u64, ()| {
-            *count += 1;
-            *count
-        });
-    for declared in [scripted.clone(), scripted.random_calls(|_| ())] {
-        let report = simulate_at(&declared.clone().into(), with_nodes(3), 9).unwrap();
+    let scripted = || {
+        ClusterModel::of("limited", 2, Limited { count_max: 1_000 })
+            .client_at(N0, [(), (), ()])
+            .linearizable(|count: &mut u64, ()| {
+                *count += 1;
+                *count
+            })
+    };
+    for declared in [scripted(), scripted().random_calls(|_| ())] {
+        let report = simulate_at(&DynModel::clone(&declared), with_nodes(3), 9).unwrap();
         assert_eq!(report.mismatch, None);
 
         let model: DynModel = declared
