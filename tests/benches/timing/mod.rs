@@ -1,4 +1,4 @@
-//! What the benchmarks of searches share.
+//! The arguments and the clock of the benchmarks of searches.
 
 use std::time::{Duration, Instant};
 

@@ -234,7 +234,8 @@ fn run(protocol: &Suite, place: usize) -> Result<(), Failed> {
     if let Some(mismatch) = report.mismatch {
         return Err(format!("{mismatch}\n{trace}").into());
     }
-    if report.engine != Engine::Stateright && check.depth == Depth::Default {
+    let is_model = place < protocol.models.len();
+    if is_model && report.engine != Engine::Stateright && check.depth == Depth::Default {
         let reasons = report.own_search;
         return Err(format!("stateright has given up ({reasons:?}): mark it `.deep()`").into());
     }

@@ -10,7 +10,7 @@ use std::sync::Arc;
 
 use libtest_mimic::{Failed, Trial};
 use quorate_checker::check::{Check, Depth, Expected, Suite};
-use quorate_checker::engine::{Options, ignore_progress, search};
+use quorate_checker::engine::{Choice, Options, Reason, ignore_progress, search};
 use quorate_checker::property::Kind;
 use quorate_checker::refinement::REFINES;
 use quorate_checker::state::FailureKind;
@@ -145,6 +145,8 @@ fn each_action_is_taken(registry: &[Suite], built_in: BuiltIn) -> Result<(), Fai
             continue;
         };
         let options = Options {
+            // This search gives no verdict, and ours is the faster one.
+            engine: Choice::Quorate(Reason::Requested),
             states_max: Some(STATES_MAX),
             samples: 0,
             ..Options::default()

@@ -8,6 +8,10 @@ use serde::Serialize;
 /// third of the memory for each, and can use all cores.
 pub const STATERIGHT_STATES_MAX: usize = 5_000_000;
 
+/// That number for a model that is expected to violate a property. quorate's own search must visit
+/// the same states again for a shortest counterexample, and is several times faster on so many.
+pub(super) const STATERIGHT_BUG_STATES_MAX: usize = 200_000;
+
 /// The memory of the waiting states at which stateright's search gives way to quorate's own.
 /// stateright keeps the whole path to each, and cannot move them to a disk.
 pub(super) const STATERIGHT_WAITING_BYTES_MAX: usize = 2_000_000_000;
@@ -56,8 +60,8 @@ pub enum Reason {
     Exact,
     /// Waiting states are to spill to disk beyond a given amount of memory.
     Memory,
-    /// The model is declared deep, or has more than five million states, or the states that wait in
-    /// stateright's search take about 2 GB.
+    /// The model is declared deep, or has more than five million states (200,000 with a seeded
+    /// bug), or the states that wait in stateright's search take about 2 GB.
     Large,
     /// stateright has followed a path of more than a thousand steps.
     LongPaths,

@@ -22,7 +22,8 @@ use std::time::{Duration, Instant};
 use stateright::{Checker, HasDiscoveries, Model, Property};
 
 use crate::engine::choice::{
-    Choice, Reason, STATERIGHT_DEPTH_MAX, STATERIGHT_STATES_MAX, STATERIGHT_WAITING_BYTES_MAX,
+    Choice, Reason, STATERIGHT_BUG_STATES_MAX, STATERIGHT_DEPTH_MAX, STATERIGHT_STATES_MAX,
+    STATERIGHT_WAITING_BYTES_MAX,
 };
 use crate::engine::outcome::{Options, Progress, Stop, Subsumption, Tally, Watch};
 use crate::engine::search::Search;
@@ -78,7 +79,7 @@ pub(super) fn run(
         let ending = if watch(&progress).is_break() {
             Some(Ending::Stopped)
         } else {
-            reason_to_give_way(options, found, visited, progress.depth).map(Ending::Outgrown)
+            reason_to_give_way(model, options, found, visited, progress.depth).map(Ending::Outgrown)
         };
         let _ = answer.send(ending);
     };
@@ -97,15 +98,21 @@ pub(super) fn run(
 /// The reason to leave a model to quorate's own search, once stateright has `found` so many states,
 /// has `visited` so many, and has reached this `depth`.
 fn reason_to_give_way(
+    model: &DynModel,
     options: Options,
     found: usize,
     visited: usize,
     depth: usize,
 ) -> Option<Reason> {
     let waiting_bytes = (found - visited).saturating_mul(WAITING_BYTES + depth * STEP_BYTES);
+    let states_max = if model.expects_violation {
+        STATERIGHT_BUG_STATES_MAX
+    } else {
+        STATERIGHT_STATES_MAX
+    };
     if options.engine == Choice::Stateright {
         None
-    } else if found > STATERIGHT_STATES_MAX || waiting_bytes > STATERIGHT_WAITING_BYTES_MAX {
+    } else if found > states_max || waiting_bytes > STATERIGHT_WAITING_BYTES_MAX {
         Some(Reason::Large)
     } else {
         (depth > STATERIGHT_DEPTH_MAX).then_some(Reason::LongPaths)
