@@ -123,8 +123,8 @@ pub struct Service<W = Counting> {
     /// one caller. Further calls are refused at once.
     pub share: u32,
     /// The maximum number of results that the server keeps for one client. It must not be 0.
-    /// Further requests get [`Outcome::Full`]. A request's acknowledgement makes room only for the
-    /// requests after it, so the value should exceed the number that a client has in progress.
+    /// Further requests get [`Outcome::Full`]. So the value should be at least the number of
+    /// requests that a client has in progress.
     pub records_max: usize,
     /// The delay of the timer of the retry budget.
     pub timeouts: Timeouts,
@@ -603,10 +603,14 @@ impl<W: Work> Service<W> {
             acknowledged,
             operation,
         } = request;
+        // RIFL §3.3: discard acknowledged results, but never this request's own result, which the
+        // client does not have yet. This comes first, so that it makes room for this request.
+        let before = acknowledged.min(request_id.serial);
+        durable.sessions.collect(request_id.client, before);
         let seen = durable
             .sessions
             .look(request_id, &operation, self.records_max);
-        let outcome = match seen {
+        match seen {
             Seen::Done(Some(result)) => Outcome::Done(result),
             Seen::Done(None) => Outcome::Declined,
             Seen::Conflict => Outcome::Conflict,
@@ -628,12 +632,7 @@ impl<W: Work> Service<W> {
                     }
                 }
             }
-        };
-        // RIFL §3.3: discard acknowledged results, but never this request's own result, which the
-        // client does not have yet.
-        let before = acknowledged.min(request_id.serial);
-        durable.sessions.collect(request_id.client, before);
-        outcome
+        }
     }
 
     /// Pays for a retry if the budget allows, and returns whether it did. Also starts the timer of

@@ -204,6 +204,13 @@ const AGAIN: Call = Call {
     ..call(1, 1, 1)
 };
 
+/// The call that must be served once faults end. The server may have no room left for its client,
+/// but the call acknowledges all earlier requests.
+const NEW_CALL: Call = Call {
+    call_id: 99,
+    ..acknowledging(call(1, 99, 0), 99)
+};
+
 const TWO: Scripts = &[&[call(1, 1, 1)], &[call(2, 1, 1)]];
 const THREE: Scripts = &[&[call(1, 1, 1)], &[call(2, 1, 1)], &[call(3, 1, 1)]];
 const TWO_EACH: Scripts = &[
@@ -301,14 +308,10 @@ fn model(name: &str, setup: Setup, scripts: Scripts, make: Make<'_, Service>) ->
         // `of_clients`: the property reads only the clients.
         .recovers(of_clients(CALLS_RETURN), ROUNDS, nobody_waits)
         .recovers_with(NOTHING_LEFT, ROUNDS, nothing_is_left, |suffix| {
-            let new = Call {
-                call_id: 99,
-                ..call(9, 1, 0)
-            };
             suffix
                 .without_history()
                 .despite_if_any(setup.callers - 1, callers)
-                .then_serves(callers, new, |event| {
+                .then_serves(callers, NEW_CALL, |event| {
                     matches!(
                         event,
                         Event::Returned {
@@ -351,13 +354,9 @@ fn under_partitions(model: Model) -> Model {
             if connected.is_empty() {
                 return suffix.without_history();
             }
-            let new = Call {
-                call_id: 99,
-                ..call(9, 1, 0)
-            };
             suffix
                 .without_history()
-                .then_serves(connected, new, |event| {
+                .then_serves(connected, NEW_CALL, |event| {
                     matches!(
                         event,
                         Event::Returned {
