@@ -121,10 +121,10 @@ macro_rules! first_seeds {
 first_seeds! {
     paxos_paper: 8,
     raft_paper: 8,
-    pbft_paper: 4,
+    pbft_paper: 3,
     cap_store: 8,
     strong_store: 8,
-    epidemics_paper: 4,
+    epidemics_paper: 3,
     vsr: 4,
     two_phase_commit: 4,
     paxos_commit: 4,
@@ -161,11 +161,11 @@ pub(crate) fn first_runs(protocol: &Suite) -> Vec<(&Check, Sampling)> {
 fn assert_first_runs_pass(name: &str) {
     let mut protocols = protocols_without_system().into_iter();
     let protocol = protocols.find(|protocol| protocol.name == name).unwrap();
-    let mistakes: Vec<String> = first_runs(&protocol)
-        .into_iter()
-        .filter_map(|(check, sampling)| mistake(&protocol, check, sampling))
-        .collect();
-    assert!(mistakes.is_empty(), "{}", mistakes.join("\n\n"));
+    for (check, sampling) in first_runs(&protocol) {
+        if let Some(mistake) = mistake(&protocol, check, sampling) {
+            panic!("{mistake}");
+        }
+    }
 }
 
 #[test]

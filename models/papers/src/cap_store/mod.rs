@@ -2,6 +2,7 @@
 //!
 //! The models whose names begin with `cp` run the consistent mode, and their clients call any node.
 //! Those with `ap` run the available mode, and each of their clients stays at one node.
+//! `write-all` has different levels for gets and for writes.
 
 mod abstraction;
 pub(crate) mod availability;
@@ -299,6 +300,24 @@ fn ap_permanent_partitions() -> Store {
         .describe("available: three nodes; a put and a delete; then any partition lasts")
 }
 
+// ---- Other levels ----
+
+/// A get may be local if every write reaches all nodes, even for a client that moves.
+fn write_all() -> Store {
+    let mode = Cap {
+        reads: Level::Local,
+        writes: Level::All,
+    };
+    without_timeouts(model("write-all", 3, mode, &[&[put("A"), delete(), get()]]))
+        .describe("local gets, and writes to all three nodes; a put, a delete and a get")
+        .always(observed(READ_YOUR_WRITES), |seen| {
+            properties::clients_read_their_writes(seen.ghost)
+        })
+        .outside_specification("a local get does not write its record back")
+        .never(kind!(fire Timer::Retry))
+        .never(kind!(fire Timer::GiveUp))
+}
+
 /// The models and seeded bugs of the CAP store.
 pub fn protocol() -> Suite {
     let bugs = [
@@ -329,6 +348,7 @@ pub fn protocol() -> Suite {
             Check::holds(ap_crash_and_partition),
             Check::holds(ap_two_keys),
             Check::holds(ap_permanent_partitions),
+            Check::holds(write_all),
         ],
         bugs: bugs.into_iter().flatten().collect(),
         // These check that the reductions of the search are sound.

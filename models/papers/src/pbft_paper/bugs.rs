@@ -5,8 +5,8 @@ use quorate_checker::variant::Mutation;
 use quorate_machine::protocol::Member;
 use quorate_machine::{Input, NodeId, Outbox, Output, Signature, Signed, State};
 use quorate_papers::pbft::{
-    Assignment, Commit, Durable, Message, NewView, Pbft, PrePrepare, Prepare, Timer, Volatile,
-    primary,
+    Assignment, Commit, Digest, Durable, Message, NewView, Pbft, PrePrepare, Prepare, Sequence,
+    Timer, Volatile, primary,
 };
 
 type Replica = Member<Pbft>;
@@ -34,6 +34,8 @@ pub(super) enum Bug {
     LogForgotten,
     /// A replica does not compare the timestamp of a request with that of its last reply.
     TimestampsIgnored,
+    /// Only a request with the very timestamp of the last reply counts as executed.
+    OnlyLastRequestRemembered,
     /// A client takes the first reply.
     OneReplySuffices,
     /// A replica does not join f + 1 others that ask for a later view.
@@ -105,6 +107,9 @@ impl Mutation<Replica> for Bug {
                 out.cancel_timer(Timer::RepeatViewChange);
             }
             (Self::TimestampsIgnored, Message::Commit(_)) => durable.last_replies.clear(),
+            (Self::OnlyLastRequestRemembered, Message::Commit(commit)) => {
+                forget_later_reply(durable, &commit.value.0);
+            }
             (Self::OneReplySuffices, Message::Reply(reply)) => {
                 if let Some(call) = &mut state.volatile.call {
                     call.results.insert(PHANTOMS[0], reply.value.result);
@@ -171,6 +176,18 @@ impl Bug {
                 assignment.digest = chosen.digest.clone();
             }
         }
+    }
+}
+
+/// Before a replica executes an old request again, makes it forget the reply to a later one.
+fn forget_later_reply(durable: &mut Durable, assignment: &Assignment) {
+    let is_next = assignment.sequence == durable.executed.len() as Sequence + 1;
+    if let Digest::Of(request) = &assignment.digest
+        && is_next
+    {
+        durable.last_replies.retain(|client, reply| {
+            *client != request.by || reply.timestamp <= request.value.timestamp
+        });
     }
 }
 

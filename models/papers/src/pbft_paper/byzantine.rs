@@ -57,7 +57,7 @@ fn with_repeated_signers(me: NodeId, bounds: Bounds, operations: &[Operation]) -
             new_view.view > 0
         })
         .learns_if(
-            "only the first request of a client, and these views and numbers, are of use",
+            "only messages within these views and numbers are of use",
             move |message| is_within(bounds, message),
         )
         .sends_if(
@@ -95,8 +95,15 @@ pub(super) fn usurping(me: NodeId, bounds: Bounds) -> Domains<Message> {
     with_complete_certificates(messages)
         .lengths::<BTreeSet<Signed<ViewChange>>>(1..=3)
         .only(
-            &format!("no certificate has a pre-prepare of {me}"),
-            move |certificate: &Certificate| certificate.pre_prepare.by != me,
+            &format!("no certificate has a pre-prepare of {me}, or a prepare of an added replica"),
+            move |certificate: &Certificate| {
+                let mut signers = certificate.prepares.iter().map(|prepare| prepare.by);
+                certificate.pre_prepare.by != me && signers.all(|by| members().contains(by))
+            },
+        )
+        .only(
+            &format!("{me} shows only its own view-change messages"),
+            move |view_change: &Signed<ViewChange>| view_change.by == me,
         )
         .sends_if(
             &format!("{me} sends only new views, and view changes without certificates"),
@@ -127,7 +134,7 @@ fn is_within(bounds: Bounds, message: &Message) -> bool {
             && certificates.all(|certificate| is_early(&certificate.pre_prepare.value.0))
     };
     match message {
-        Message::Request(signed) => signed.value.timestamp == 1,
+        Message::Request(signed) => signed.value.timestamp <= bounds.last_sequence,
         Message::Reply(signed) => signed.value.timestamp == 1,
         Message::PrePrepare(signed) => is_early(&signed.value.0),
         Message::Prepare(signed) => is_early(&signed.value.0),

@@ -6,15 +6,16 @@
 //! sequence numbers and schedules. Most models with a view change begin after a prefix of scripted
 //! steps, which sets up a state in which the view change matters.
 
+use std::cmp::Ordering;
 use std::convert::identity;
 
 use quorate_checker::check::Suite;
 use quorate_checker::prefix::{N0, N1, N2, N3, PrefixStep, client_calls, deliver, fire, pattern};
 use quorate_checker::prelude::*;
-use quorate_papers::pbft::Operation::Add;
+use quorate_papers::pbft::Operation::{Add, Read};
 use quorate_papers::pbft::{
-    Assignment, Certificate, Digest, Message, PrePrepare, Prepare, Reply, Request, Timer,
-    ViewChange,
+    Assignment, Certificate, Digest, Message, NewView, PrePrepare, Prepare, Reply, Request,
+    Sequence, Timer, ViewChange,
 };
 
 mod abstraction;
@@ -81,6 +82,7 @@ fn models() -> Vec<Check> {
         Check::holds(|| crashing_before_execution(crash())),
         Check::holds(|| lying_to_the_client(byzantine_backup())),
         Check::holds(ordered_twice),
+        Check::holds(ordered_again),
         Check::holds(example),
         Check::holds(fused_two_views).deep(),
         Check::holds(|| following_a_byzantine_primary(forged_new_view())),
@@ -143,6 +145,12 @@ fn bugs() -> Vec<Check> {
                 .named("timestamps-ignored")
                 .with_bug(Bug::TimestampsIgnored)
                 .describe("A request with two sequence numbers is executed twice")
+        }),
+        Check::violates(LINEARIZABLE, || {
+            ordered_again()
+                .named("only-last-request-remembered")
+                .with_bug(Bug::OnlyLastRequestRemembered)
+                .describe("Only the last request of a client counts as executed")
         }),
         Check::violates(LINEARIZABLE, || {
             byzantine_backup()
@@ -235,6 +243,35 @@ fn ordered_twice() -> Model {
         .client_at(N1, [Add(1)])
         .never(REQUESTS)
         .describe("1 view, 1 call; a Byzantine primary may give it 2 sequence numbers")
+}
+
+/// The client's third request reads the counter, and so shows whether the replay had an effect.
+fn ordered_again() -> Model {
+    const REPLAY: Sequence = 3;
+    let bounds = Bounds {
+        last_sequence: 4,
+        ..ONE_VIEW
+    };
+    let is_in_order = |assignment: &Assignment| match &assignment.digest {
+        Digest::Of(request) if request.by == N1 => {
+            let timestamp = request.value.timestamp;
+            match assignment.sequence.cmp(&REPLAY) {
+                Ordering::Less => timestamp == assignment.sequence,
+                Ordering::Equal => timestamp < REPLAY,
+                Ordering::Greater => timestamp == REPLAY,
+            }
+        }
+        Digest::Of(_) | Digest::Null => false,
+    };
+    let messages = messages_of_reader(N0, bounds).only(
+        "n0 orders two requests of n1, then either of them again, and then the third",
+        is_in_order,
+    );
+    answering(replicas("ordered-again", bounds))
+        .byzantine_from(N0, sparing_n3(messages))
+        .client_at(N1, [Add(1), Add(2), Read])
+        .never(REQUESTS)
+        .describe("1 view, 3 calls; a Byzantine primary orders an old one again after a newer one")
 }
 
 /// The example in the protocol's documentation, in every order of its steps.
@@ -507,6 +544,9 @@ fn usurper() -> Model {
         .timers_fire_if("no correct replica times out", |_, timer| {
             !matches!(timer, Timer::Suspect(_))
         })
+        .never(PRE_PREPARES)
+        .never(kind!(deliver Message::Prepare, Prepare, Assignment))
+        .never(kind!(deliver Message::NewView, NewView))
         .never(kind!(fire Timer::Suspect))
         .describe("1 call, no timeout; a Byzantine backup demands and announces the next view")
 }
