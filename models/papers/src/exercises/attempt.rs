@@ -142,7 +142,7 @@ impl Attempt {
              #[path = {model}] mod model;\n\
              #[path = {state_view}] mod state_view;\n\
              #[path = {bug_helpers}] mod bug_helpers;\n\
-             use quorate_papers_models::exercises::examiner;\n\
+             use quorate_papers_models::{{exercises::examiner, faults}};\n\
              fn main() -> std::process::ExitCode {{\n\
              examiner::main(&model::protocol(), &{models:?}, {keeps_obsolete}, {property:?})\n\
              }}\n",

@@ -543,16 +543,24 @@ fn model(name: &str, interruption: Interruption, bug: Option<Bug>) -> Model {
     }
 }
 
+fn with_timeouts(name: &str, bug: Option<Bug>) -> Model {
+    model(name, Timeouts, bug)
+}
+
+fn with_crash(name: &str, bug: Option<Bug>) -> Model {
+    model(name, CheckpointAndCrash, bug)
+}
+
 pub(super) fn models() -> Vec<Check> {
     vec![
         Check::holds_by_subsumption(|| {
-            model("deployed-tree-timeouts", Timeouts, None).describe(
+            with_timeouts("deployed-tree-timeouts", None).describe(
                 "deployed settings; n3 fetches a tree of three levels; n0 lies and stalls; sources \
                  time out",
             )
         }),
         Check::holds_by_subsumption(|| {
-            model("deployed-tree-checkpoint-crash", CheckpointAndCrash, None).describe(
+            with_crash("deployed-tree-checkpoint-crash", None).describe(
                 "deployed settings; n3 fetches a tree of three levels, and may crash; n0 lies and \
                  stalls; a later checkpoint becomes stable",
             )
@@ -563,15 +571,11 @@ pub(super) fn models() -> Vec<Check> {
 pub(super) fn bugs() -> Vec<Check> {
     vec![
         Check::violates(CERTIFIED, || {
-            model(
-                "pages-unchecked",
-                CheckpointAndCrash,
-                Some(Bug::PagesUnchecked),
-            )
-            .describe("a fetched page is not compared with the digest in its parent")
+            with_crash("pages-unchecked", Some(Bug::PagesUnchecked))
+                .describe("a fetched page is not compared with the digest in its parent")
         }),
         Check::violates(TRANSFER_ENDS, || {
-            model("any-answer-counts", Timeouts, Some(Bug::AnyAnswerCounts))
+            with_timeouts("any-answer-counts", Some(Bug::AnyAnswerCounts))
                 .describe("the source of a state keeps its turn with answers that bring nothing")
         }),
     ]
