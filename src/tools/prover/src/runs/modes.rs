@@ -69,12 +69,20 @@ fn cases(system: &System) -> Vec<(SymbolId, usize, Formula)> {
             cases.insert((*setting, 0), part.clone().negated());
             cases.insert((*setting, 1), part.clone());
         }
-        Formula::Compare(_, constant @ Term::Apply(setting, arguments), Term::Value(sort, _))
-        | Formula::Compare(_, Term::Value(sort, _), constant @ Term::Apply(setting, arguments))
-            if arguments.is_empty() && is_fixed(setting) =>
-        {
-            for value in 0..vocabulary.sorts[*sort].values.len() {
-                let member = Term::Value(*sort, value);
+        Formula::Compare(
+            _,
+            constant @ Term::Apply(setting, arguments),
+            Term::Value(..) | Term::Zero,
+        )
+        | Formula::Compare(
+            _,
+            Term::Value(..) | Term::Zero,
+            constant @ Term::Apply(setting, arguments),
+        ) if arguments.is_empty() && is_fixed(setting) => {
+            // `0` is also the first member of an enumeration. Any other sort has no `values`.
+            let sort = vocabulary.symbols[*setting].columns[0].sort;
+            for value in 0..vocabulary.sorts[sort].values.len() {
+                let member = Term::Value(sort, value);
                 let condition = Formula::Compare(Comparison::Equal, constant.clone(), member);
                 cases.insert((*setting, value), condition);
             }

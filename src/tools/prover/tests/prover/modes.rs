@@ -84,6 +84,16 @@ fn an_action_must_happen_in_each_of_its_modes() {
 }
 
 #[test]
+fn zero_names_a_mode_as_the_first_member_of_its_enumeration_does() {
+    let text = edited(VOTING, "SETTING", SETTINGS[1].0).replace("FAST", "speed != 0");
+    assert_eq!(failures(&text, VOTING_PROOF), [""; 0]);
+    let guard = "require vote(m, c) & (speed != 0 -> !voted(n) & m = n)";
+    let text = edited(&text, "require vote(m, c)", guard);
+    let headline = "no run was found that takes `count` in the mode `speed = quick`";
+    assert_eq!(failures(&text, VOTING_PROOF), [headline]);
+}
+
+#[test]
 fn some_premise_must_occur_in_each_mode_unless_all_name_another() {
     let (old, new) = ("require vote(m, c)", "require FAST & vote(m, c)");
     assert_failures(old, new, &["reaches any premise in the mode `SLOW`"]);
