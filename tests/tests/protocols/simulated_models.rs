@@ -202,6 +202,18 @@ fn every_model_satisfies_its_properties_in_a_random_run() {
     assert!(mistakes.is_empty(), "{}", mistakes.join("\n\n"));
 }
 
+/// With seven replicas, two are Byzantine, and they can build far more certificates than one.
+#[test]
+#[ignore = "slow"]
+fn every_model_of_pbft_paper_runs_with_seven_replicas() {
+    let protocol = quorate_papers_models::pbft_paper::protocol();
+    for check in &protocol.models {
+        let mut sampling = Sampling::of(0..2);
+        sampling.size.nodes = Some(7);
+        assert_eq!(mistake(&protocol, check, sampling), None);
+    }
+}
+
 fn simulation_model(check: &Check) -> SimulationModel {
     SimulationModel::new(&check.model(), Scaling::default()).unwrap()
 }

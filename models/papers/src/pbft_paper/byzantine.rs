@@ -111,6 +111,24 @@ pub(super) fn usurping(me: NodeId, bounds: Bounds) -> Domains<Message> {
         )
 }
 
+/// Builds certificates and new views only from the messages of the first four replicas. This
+/// changes no search. With the replicas that a simulation adds, there would be too many to list.
+pub(super) fn without_added_replicas(messages: Domains<Message>) -> Domains<Message> {
+    messages
+        .only(
+            "no certificate has a message of an added replica",
+            |certificate: &Certificate| {
+                let mut signers = certificate.prepares.iter().map(|prepare| prepare.by);
+                members().contains(certificate.pre_prepare.by)
+                    && signers.all(|by| members().contains(by))
+            },
+        )
+        .only(
+            "no view-change message of an added replica is shown",
+            |view_change: &Signed<ViewChange>| members().contains(view_change.by),
+        )
+}
+
 /// Leaves out the certificates that are incomplete or mixed, which multiply the new views.
 pub(super) fn with_complete_certificates(messages: Domains<Message>) -> Domains<Message> {
     messages.lengths::<BTreeSet<Signed<Prepare>>>(2..=2).only(

@@ -29,7 +29,9 @@ mod state_view;
 pub use abstraction::SPECIFICATION;
 use bounds::{Bounds, Timeouts, Votes};
 use bugs::Bug;
-use byzantine::{messages, messages_of_reader, usurping, with_complete_certificates};
+use byzantine::{
+    messages, messages_of_reader, usurping, with_complete_certificates, without_added_replicas,
+};
 use fault_effects::{
     crashing_before_execution, following_a_byzantine_primary, lying_to_the_client,
     using_a_byzantine_certificate,
@@ -86,7 +88,9 @@ fn models() -> Vec<Check> {
         Check::holds(example),
         Check::holds(fused_two_views).deep(),
         Check::holds(|| following_a_byzantine_primary(forged_new_view())),
-        Check::holds(|| following_a_byzantine_primary(second_primary(identity)).crashes(2..4, 1)),
+        Check::holds(|| {
+            following_a_byzantine_primary(second_primary(without_added_replicas)).crashes(2..4, 1)
+        }),
         Check::holds(|| {
             using_a_byzantine_certificate(forged_certificates(identity)).crashes(N1, 1)
         }),
