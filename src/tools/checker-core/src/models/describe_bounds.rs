@@ -132,6 +132,9 @@ impl DynModel {
         } else if self.is_simulation() && !self.scripts.is_empty() {
             bounds.push("a run seldom makes more than fifty requests".to_owned());
         }
+        if self.draws_settings() {
+            bounds.push("most seeds draw the settings of the machines".to_owned());
+        }
         bounds.extend(self.describe_contacts());
         bounds.extend(self.restrictions_in(form));
         if !self.liveness.reruns.is_empty() {

@@ -73,6 +73,8 @@ pub struct DynModel {
     pub(crate) resize: Option<Resize>,
     /// The function of [`ClusterModel::random_settings`].
     pub(super) random_settings: Option<RandomSettings>,
+    /// See [`DynModel::drawn_settings`].
+    pub(super) drawn_settings: Option<String>,
     /// The tests of the encoding that stores field names, if real nodes use that encoding.
     pub(crate) named_encoding: Option<NamedEncoding>,
     /// If the only node simulates a whole cluster, a model with a node for each of its members, in
@@ -245,6 +247,7 @@ impl DynModel {
             machines,
             resize: None,
             random_settings: None,
+            drawn_settings: None,
             named_encoding: None,
             members: None,
             is_timed: false,

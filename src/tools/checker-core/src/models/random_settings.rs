@@ -2,7 +2,8 @@
 //! [simulation model](crate::runs::scaling).
 //!
 //! The seed is noted in the name of the model, as in `log+3-nodes-8-rounds-settings-7`, so that a
-//! saved run can be replayed.
+//! saved run can be replayed. The values are noted in its summary, so that a replay can tell if the
+//! seed still draws them.
 
 use std::sync::Arc;
 
@@ -88,12 +89,28 @@ impl DynModel {
         if let Some(calls) = model.mode.drawn_mut() {
             calls.name.clone_from(&model.name);
         }
+        let mut values = Vec::new();
         for change in model.settings_changed_from(self) {
             if let Edit::Replaced { new, .. } = change.edit {
-                model.summary = format!("{}; {} = {new}", model.summary, change.field);
+                values.push(format!("{} = {new}", change.field));
             }
         }
+        // The brackets keep one list from being the beginning of another.
+        let clause = format!("drawn settings [{}]", values.join(", "));
+        model.summary = format!("{}; {clause}", model.summary);
+        model.drawn_settings = Some(clause);
         Some(model)
+    }
+
+    /// The clause of the summary that lists the drawn settings that differ from the declared ones,
+    /// such as `drawn settings [limit = 1]`. Returns `None` if no settings were drawn.
+    pub fn drawn_settings(&self) -> Option<&str> {
+        self.drawn_settings.as_deref()
+    }
+
+    /// True if the random runs of this simulation model may draw its settings.
+    pub(super) fn draws_settings(&self) -> bool {
+        self.is_simulation() && self.random_settings.is_some() && !self.has_prefix()
     }
 
     /// Draws the settings that the end of a name begins with, as `-settings-7-seed-7-calls-19`

@@ -82,6 +82,16 @@ pub enum ReplayError {
         /// The names of the model's properties.
         known: Vec<&'static str>,
     },
+    /// The seed of the run's settings no longer draws the values that the header lists.
+    #[error(
+        "the run was saved with other settings than its seed draws now: restore the model's \
+         `.random_settings(..)`, or, to replay it with the new values, write `{drawn}` into the \
+         head of the file"
+    )]
+    OtherSettings {
+        /// The clause that lists the present values.
+        drawn: String,
+    },
     /// The model is not valid, or one of its properties panics.
     #[error(transparent)]
     ClusterModel(#[from] CheckError),
@@ -119,7 +129,8 @@ impl fmt::Display for Replayed {
 ///
 /// # Errors
 ///
-/// If the text is no trace, its property does not exist, or the model is not valid.
+/// If the text is no trace, its property does not exist, its settings are no longer drawn, or the
+/// model is not valid.
 pub fn replay(protocol: &str, model: &DynModel, saved: &str) -> Result<Replayed, ReplayError> {
     let head = text::head(saved);
     let (name, _) = head.split_once(':').ok_or(ReplayError::NoTrace)?;
@@ -130,6 +141,13 @@ pub fn replay(protocol: &str, model: &DynModel, saved: &str) -> Result<Replayed,
     }
     model.validate()?;
     let copy = guarded(|| model.copy_named(name))??;
+    // Under other settings, the run could pass although its bug is still there.
+    if let Some(drawn) = copy.drawn_settings()
+        && !head.contains(&with_single_spaces(drawn))
+    {
+        let drawn = drawn.to_owned();
+        return Err(ReplayError::OtherSettings { drawn });
+    }
     let model = &copy.with_encoded_forgeries(&text::forgeries(saved));
     // In the Explorer, the run of a seeded bug can also violate a property that was set aside.
     let is_named = |property: &&DynProperty| {

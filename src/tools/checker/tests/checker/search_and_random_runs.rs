@@ -461,13 +461,25 @@ fn drawn_settings_reach_a_limit_and_their_runs_replay() {
                 *count
             })
     };
-    for declared in [scripted(), scripted().random_calls(|_| ())] {
-        let report = simulate_at(&DynModel::clone(&declared), with_nodes(3), 9).unwrap();
+    for draws_calls in [false, true] {
+        let declared = || {
+            if draws_calls {
+                scripted().random_calls(|_| ())
+            } else {
+                scripted()
+            }
+        };
+        let report = simulate_at(&declared().into(), with_nodes(3), 9).unwrap();
         assert_eq!(report.mismatch, None);
 
-        let model: DynModel = declared
-            .random_settings(|rng, member| member.protocol.count_max = 1 + rng.below(2))
-            .into();
+        let drawing_from = |least: u64| -> DynModel {
+            declared()
+                .random_settings(move |rng, member| {
+                    member.protocol.count_max = least + rng.below(2)
+                })
+                .into()
+        };
+        let model = drawing_from(1);
         let check = Check::holds({
             let model = model.clone();
             move || model.clone()
@@ -482,8 +494,12 @@ fn drawn_settings_reach_a_limit_and_their_runs_replay() {
         let (failed, passed): (Vec<_>, Vec<_>) = reports.partition(|report| report.trace.is_some());
         assert!(!failed.is_empty() && !passed.is_empty());
         for report in failed {
-            assert!(report.trace.as_ref().unwrap().contains("count_max ="));
+            let trace = report.trace.as_ref().unwrap();
+            assert!(trace.contains("[count_max"));
+            assert!(report.bounds.join("; ").contains("draw the settings"));
             assert_replays(&model, &report);
+            let error = saved_trace::replay("test", &drawing_from(10), trace).unwrap_err();
+            assert!(error.to_string().contains("other settings"), "{error}");
         }
     }
 }
