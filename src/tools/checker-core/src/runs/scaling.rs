@@ -250,8 +250,15 @@ impl DynModel {
         } else if (least..=most).contains(&byzantine) {
             Ok(added.iter().skip(most - byzantine).collect())
         } else {
+            let mut advice = format!("choose {least}");
+            if most > least {
+                advice = format!("{advice} to {most}");
+            }
+            if byzantine > most && self.can_grow() {
+                advice += ", or add nodes with `--nodes`";
+            }
             Err(format!(
-                "cannot have {byzantine} Byzantine nodes at this size: choose {least} to {most}"
+                "cannot have {byzantine} Byzantine nodes at this size: {advice}"
             ))
         }
     }

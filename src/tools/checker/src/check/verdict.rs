@@ -53,10 +53,9 @@ impl Check {
         // Such runs can fail only for what has not happened, and that may yet come.
         let is_short = matches!(verdict, Verdict::PassRandomRuns { runs } if runs < RUNS_MIN);
         if may_hold && is_short && report.generated > 0 {
-            let excused = report
-                .mismatch
-                .take()
-                .map(|mismatch| format!("in so few runs, {mismatch}"));
+            let excused = report.mismatch.take().map(|mismatch| {
+                format!("try more `--seconds` or `--seeds` first. In so few runs, {mismatch}")
+            });
             report.without_effect.extend(excused);
         }
         Ok(report)

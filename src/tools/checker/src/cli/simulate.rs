@@ -297,17 +297,31 @@ impl Simulate {
     /// Simulates the models of a protocol that can have the size that is asked for, and names the
     /// others. Returns true if each verdict is the expected one.
     fn run_protocol(&self, registry: &[Suite], protocol: &Suite) -> Result<bool, String> {
-        let models = protocol.models.iter();
-        let (checks, others): (Vec<_>, Vec<_>) =
-            models.partition(|check| check.model().simulation_model(self.size()).is_ok());
-        if checks.is_empty() {
-            // The simulation of the first model says what is wrong.
-            return self.run_models(registry, protocol, &others);
+        let mut checks = Vec::new();
+        let mut skipped = Vec::new();
+        let mut first_refusal = None;
+        for check in &protocol.models {
+            match check.model().simulation_model(self.size()) {
+                Ok(_) => checks.push(check),
+                Err(error) if protocol.models.len() == 1 => {
+                    return Err(no_verdict(protocol, check, &error));
+                }
+                Err(error) => {
+                    skipped.push(check.name());
+                    first_refusal.get_or_insert(error);
+                }
+            }
+        }
+        if let Some(error) = first_refusal.as_ref().filter(|_| checks.is_empty()) {
+            return Err(format!(
+                "no model of {} can be simulated with these options. For example, {error}",
+                protocol.name
+            ));
         }
         let is_all_well = self.run_models(registry, protocol, &checks)?;
-        if is_all_well && !others.is_empty() {
-            let names: Vec<String> = others.into_iter().map(Check::name).collect();
-            print_wrapped("not simulated (name one to see why): ", &names.join(", "));
+        if let Some(error) = first_refusal.filter(|_| is_all_well) {
+            print_wrapped("not simulated: ", &skipped.join(", "));
+            print_wrapped("first reason: ", &error.to_string());
         }
         Ok(is_all_well)
     }
