@@ -112,14 +112,17 @@ pub(super) fn restarting_under_a_lease<M: HasRaft, G: HasHistory<M>>(
     let name = "a follower restarts during a lease, and still refuses to vote";
     model.sometimes(name, |state| {
         let mut holders = running(state).filter(|node| {
-            matches!(&node.volatile.role, Role::Leader(leader) if leader.lease.held.is_some())
+            let role = &node.volatile.role;
+            matches!(role, Role::Leader(leader) if leader.lease.held.is_some())
         });
         // A voter promises in answer to its leader, and knows that leader until it crashes.
         holders.any(|holder| {
             running(state).any(|voter| {
-                (voter.durable.term, voter.durable.vote) == (holder.durable.term, Some(holder.id))
+                let is_leaderless = matches!(voter.volatile.role, Role::Follower { leader: None });
+                voter.durable.term == holder.durable.term
+                    && voter.durable.vote == Some(holder.id)
                     && voter.volatile.promised
-                    && matches!(voter.volatile.role, Role::Follower { leader: None })
+                    && is_leaderless
             })
         })
     })

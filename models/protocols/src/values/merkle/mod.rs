@@ -226,9 +226,12 @@ fn has_crashed_on_fork(snapshot: &Snapshot<'_, Follower, Followed>) -> bool {
 /// True if the only peer of a client is Byzantine, and has shown it a head that is older than the
 /// client's own. The client accepts no new head until it has the proof.
 fn is_held_up_by_byzantine_peer(snapshot: &Snapshot<'_, Follower, Followed>) -> bool {
-    snapshot.nodes().any(|node| matches!(node, NodeState::Byzantine))
+    snapshot
+        .nodes()
+        .any(|node| matches!(node, NodeState::Byzantine))
         && snapshot.durable_states().any(|(_, durable)| {
-            matches!(&durable.trust, Trust::Unproven(theirs) if theirs.size < durable.head.size)
+            let own_size = durable.head.size;
+            matches!(&durable.trust, Trust::Unproven(theirs) if theirs.size < own_size)
         })
 }
 

@@ -126,10 +126,12 @@ impl<'w> Sample<'w> {
         for action in &run.path {
             if is_inspected {
                 self.inspected += 1;
-                let effect = match (&mut own_inspector, &mut self.inspector) {
-                    (Some(inspector), _) => inspect(inspector, model, &state, action),
-                    (None, Some(inspector)) => inspect(inspector, model, &state, action),
-                    (None, None) => None,
+                let effect = match &mut own_inspector {
+                    Some(own) => inspect(own, model, &state, action),
+                    None => self
+                        .inspector
+                        .as_mut()
+                        .and_then(|shared| inspect(shared, model, &state, action)),
                 };
                 if let Some(effect) = effect {
                     self.note_offers(model, &state, &effect);
