@@ -8,7 +8,7 @@ use serde::Serialize;
 /// third of the memory for each, and can use all cores.
 pub const STATERIGHT_STATES_MAX: usize = 5_000_000;
 
-/// That number for a model that is expected to violate a property. quorate's own search must visit
+/// The same limit for a model that should violate a property. quorate's own search must visit
 /// the same states again for a shortest counterexample, and is several times faster on so many.
 pub(super) const STATERIGHT_BUG_STATES_MAX: usize = 200_000;
 
