@@ -4,6 +4,7 @@
     pip install pysyncobj==0.3.17
     python3 syncobj.py --runs 100 | conform raft -
     python3 syncobj.py --runs 100 --bytes 40000 | conform raft -
+    python3 syncobj.py --runs 100 --messages | conform raft -
 
 The second log is refused. With large commands, the leader splits its entries into batches, and a
 follower drops the entries behind each batch, even those that it has acknowledged.
@@ -82,6 +83,39 @@ def state(store, old_log):
     return values, [["holds", *row, zlib.crc32(commands[row])] for row in added]
 
 
+# ---- The mapping for --messages, with the same indexes and checksums. ----
+
+
+def message_fields(message):
+    """Gives a message the names of the Raft paper. A forwarded command has none."""
+    kind = message["type"]
+    if kind == "request_vote":
+        return {
+            "type": "RequestVote",
+            "lastLogIndex": message["last_log_index"] - 1,
+            "lastLogTerm": message["last_log_term"],
+        }
+    if kind == "response_vote":
+        return {"type": "RequestVoteResult", "voteGranted": True}
+    if kind == "next_node_idx" and message["success"]:
+        match_index = message["next_node_idx"] - 2
+        return {"type": "AppendEntriesResult", "success": True, "matchIndex": match_index}
+    if kind == "next_node_idx":
+        return {"type": "AppendEntriesResult", "success": False}
+    if kind == "append_entries" and message["prevLogIdx"] is not None:
+        return {
+            "type": "AppendEntries",
+            "prevLogIndex": message["prevLogIdx"] - 1,
+            "prevLogTerm": message["prevLogTerm"],
+            "entries": [
+                {"term": term, "command": zlib.crc32(command)}
+                for command, _, term in message["entries"]
+            ],
+            "leaderCommit": message["commit_index"] - 1,
+        }
+    return None
+
+
 # ---- The driver. ----
 
 # The library sends a command of 64 KiB or more in pieces, which the mapping does not cover.
@@ -144,7 +178,10 @@ class Cluster:
         self.stores = {name: Store(name, self.names, self.endpoints[name]) for name in self.names}
         for name, other in self.queues:
             self.endpoints[name]._onNodeConnected(Node(other))
-        print(json.dumps({"nodes": self.names, "note": f"seed {seed}"}))
+        self.log_start()
+
+    def log_start(self):
+        print(json.dumps({"nodes": self.names, "note": f"seed {self.seed}"}))
 
     def take_random_step(self, event_id, padding):
         name, other = random.sample(self.names, 2)
@@ -200,12 +237,50 @@ class Cluster:
         )
 
 
+class MessageCluster(Cluster):
+    """The same run, which logs each message and each applied entry, and no state."""
+
+    def log_start(self):
+        print(json.dumps({"type": "NewRun", "note": f"seed {self.seed}"}))
+        for name, store in self.stores.items():
+            self.write(name, {"type": "Start"})
+            self.tap_state_machine(name, store)
+
+    def tap_state_machine(self, name, store):
+        apply = store.private("doApplyCommand")
+
+        def log_and_apply(command):
+            # The library counts the entry afterwards, and its indexes are greater by one.
+            index = store.raftLastApplied
+            self.write(name, {"type": "Apply", "index": index, "command": zlib.crc32(command)})
+            return apply(command)
+
+        store._SyncObj__doApplyCommand = log_and_apply
+
+    def send(self, sender, receiver, message):
+        fields = message_fields(message)
+        if fields:
+            # An acknowledgement carries no term, so both ends log the sender's.
+            fields |= {"from": sender, "to": receiver, "term": self.stores[sender].raftCurrentTerm}
+            self.write(sender, fields)
+        self.queues[sender, receiver].append((message, fields))
+
+    def step(self, name, note, received, handle_input):
+        if received:
+            self.write(name, received)
+        handle_input()
+
+    def write(self, name, fields):
+        print(json.dumps({"node": name, **fields}))
+
+
 def main():
     parser = argparse.ArgumentParser(description=__doc__.splitlines()[0])
     parser.add_argument("--nodes", type=int, default=3, help="the number of nodes")
     parser.add_argument("--runs", type=int, default=1, help="the number of runs, from seed 1 on")
     parser.add_argument("--steps", type=int, default=3000, help="the random events in each run")
     parser.add_argument("--bytes", type=int, default=10, help="the size of a command")
+    parser.add_argument("--messages", action="store_true", help="log messages, and no state")
     options = parser.parse_args()
     if options.nodes < 2 or options.bytes > COMMAND_BYTES_MAX:
         parser.error(f"--nodes must be at least 2, and --bytes at most {COMMAND_BYTES_MAX}")
@@ -215,7 +290,7 @@ def main():
     harmed_seeds = []
     longest_log = 0
     for seed in range(1, options.runs + 1):
-        cluster = Cluster(seed, options.nodes)
+        cluster = (MessageCluster if options.messages else Cluster)(seed, options.nodes)
         for event_id in range(options.steps):
             cluster.take_random_step(event_id, padding)
         if cluster.is_harmed():

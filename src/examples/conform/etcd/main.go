@@ -1,10 +1,11 @@
-// This program drives etcd's unmodified raft library through random runs, and writes each step as
-// a line for `conform`. It plays the network, the disks, the clocks and the clients. What the steps
-// mean to the specification is in mapping.go.
+// This program drives etcd's unmodified raft library through random runs, and logs them for
+// `conform`. It plays the network, the disks, the clocks and the clients. With -messages it logs
+// each message, as messages.go says. Otherwise it logs each step with the node's state, as
+// mapping.go says.
 //
 // With Debian's packages golang-go and golang-etcd-server-dev, run this in the program's folder:
 //
-//	GO111MODULE=off GOPATH=/usr/share/gocode go run . -runs 100 | conform raft -
+//	GO111MODULE=off GOPATH=/usr/share/gocode go run . -messages -runs 100 | conform raft -
 //
 // Standard error counts the runs with visible harm: two nodes have applied different entries at
 // one index, or the library has panicked. A test of outcomes would notice only these runs.
@@ -31,6 +32,8 @@ var (
 	stepCount     = flag.Int("steps", 1000, "the number of random events in each run")
 	firstSeed     = flag.Int("seed", 1, "the seed of the first run; each further run adds 1")
 	withSnapshots = flag.Bool("snapshots", false, "compact the Raft logs, and send snapshots")
+	withMembers   = flag.Bool("members", false, "turn voters into learners, and back")
+	logsMessages  = flag.Bool("messages", false, "log messages, and not steps with their state")
 	mistake       = flag.String("mistake", "", "a bug of the application: vote-not-stored")
 
 	// Each crash logs a whole Raft log. So for a long Raft log, raise this weight and not only the
@@ -56,13 +59,21 @@ const (
 // A disk holds what survives a crash.
 type disk struct {
 	*raft.MemoryStorage
-	members pb.ConfState
+	firstMembers pb.ConfState
 }
 
-// InitialState gives the library a fixed set of voters, so that the Raft log can begin empty.
+// InitialState gives the library the first voters, so that the Raft log can begin empty. Later
+// changes are in the snapshot, or in entries that the node applies again.
 func (d *disk) InitialState() (pb.HardState, pb.ConfState, error) {
 	hardState, _, err := d.MemoryStorage.InitialState()
-	return hardState, d.members, err
+	return hardState, d.members(), err
+}
+
+func (d *disk) members() pb.ConfState {
+	if snapshot := must(d.Snapshot()); !raft.IsEmptySnap(snapshot) {
+		return snapshot.Metadata.ConfState
+	}
+	return d.firstMembers
 }
 
 // first returns the lowest index whose term is known: 0, or that of the latest compaction.
@@ -74,8 +85,9 @@ func (d *disk) term(index uint64) uint64 { return must(d.Term(index)) }
 
 type node struct {
 	*raft.RawNode
-	id   uint64
-	disk *disk
+	id      uint64
+	disk    *disk
+	members pb.ConfState // As of the last entry that the node has applied.
 }
 
 // A cluster is the state of one run.
@@ -99,6 +111,9 @@ func main() {
 	}
 	if *nodeCount < 1 || *proposalWeight < 0 {
 		log.Fatal("-nodes must be positive, and -proposals must not be negative")
+	}
+	if *withMembers && (!*logsMessages || *nodeCount < 2) {
+		log.Fatal("-members needs -messages, and at least 2 nodes")
 	}
 	stdout := bufio.NewWriter(os.Stdout)
 	harmedCount, longestLog := 0, uint64(0)
@@ -134,7 +149,11 @@ func (c *cluster) run() {
 	for id := 1; id <= *nodeCount; id++ {
 		ids = append(ids, uint64(id))
 	}
-	check(c.out.Encode(map[string]any{"nodes": ids, "note": fmt.Sprint("seed ", c.seed)}))
+	if note := fmt.Sprint("seed ", c.seed); *logsMessages {
+		check(c.out.Encode(line{"type": "NewRun", "note": note}))
+	} else {
+		check(c.out.Encode(line{"nodes": ids, "note": note}))
+	}
 	for _, id := range ids {
 		n := &node{id: id, disk: &disk{raft.NewMemoryStorage(), pb.ConfState{Voters: ids}}}
 		c.nodes = append(c.nodes, n)
@@ -169,6 +188,8 @@ func (c *cluster) takeRandomStep(command string) {
 		c.finish(n, step{Note: "election timeout"})
 	case draw < crashesEnd:
 		c.crash(n)
+	case draw < proposalsEnd && *withMembers && c.rng.Intn(5) == 0:
+		c.proposeChange(n)
 	case draw < proposalsEnd:
 		// A node that knows no leader drops the proposal, and the client does not try again.
 		_ = n.Propose([]byte(command))
@@ -180,6 +201,29 @@ func (c *cluster) takeRandomStep(command string) {
 		c.finish(n, step{Note: "tick"})
 	default:
 		c.deliver()
+	}
+}
+
+// proposeChange asks to make a node a voter or a learner. Node 1 always votes, at times alone.
+func (c *cluster) proposeChange(n *node) {
+	kinds := []pb.ConfChangeType{pb.ConfChangeAddNode, pb.ConfChangeAddLearnerNode}
+	id := uint64(2 + c.rng.Intn(len(c.nodes)-1))
+	_ = n.ProposeConfChange(pb.ConfChange{Type: kinds[c.rng.Intn(2)], NodeID: id})
+	c.finish(n, step{Note: "proposal to change the members"})
+}
+
+func (c *cluster) setMembers(n *node, members pb.ConfState) {
+	n.members = members
+	if *withMembers {
+		c.write(n, votersLine(members))
+	}
+}
+
+// write logs a line of messages.go, if -messages is set and there is a line.
+func (c *cluster) write(n *node, l line) {
+	if *logsMessages && l != nil {
+		l["node"] = n.id
+		check(c.out.Encode(l))
 	}
 }
 
@@ -202,6 +246,8 @@ func (c *cluster) isOverloaded() bool {
 // start creates the library's node from what is on its disk. The state machine begins at the
 // latest snapshot, and applies the committed entries after it again.
 func (c *cluster) start(n *node, s step) {
+	c.write(n, startLine(n.disk))
+	c.setMembers(n, n.disk.members())
 	n.RawNode = must(raft.NewRawNode(&raft.Config{
 		ID:      n.id,
 		Storage: n.disk,
@@ -235,7 +281,7 @@ func (c *cluster) crash(n *node) {
 func (c *cluster) compact(n *node) {
 	s := step{Note: "compaction"}
 	if done := n.BasicStatus().Applied; done > must(n.disk.Snapshot()).Metadata.Index {
-		must(n.disk.CreateSnapshot(done, &n.disk.members, nil))
+		must(n.disk.CreateSnapshot(done, &n.members, nil))
 		index := done
 		if keptCount := uint64(c.rng.Intn(3)); n.disk.first()+keptCount < done {
 			index -= keptCount
@@ -259,6 +305,7 @@ func (c *cluster) deliver() {
 		outcome = raft.SnapshotFinish
 		receiver := c.nodes[message.To-1]
 		s := step{Note: fmt.Sprint(message.Type, " from ", message.From), Hears: facts(message)}
+		c.write(receiver, messageLine(message))
 		// The only error here is that a forwarded proposal is dropped.
 		_ = receiver.Step(message)
 		c.finish(receiver, s)
@@ -278,6 +325,7 @@ func (c *cluster) finish(n *node, s step) {
 		if !raft.IsEmptySnap(ready.Snapshot) {
 			s.recordInstall(n.disk, ready.Snapshot.Metadata)
 			check(n.disk.ApplySnapshot(ready.Snapshot))
+			c.setMembers(n, ready.Snapshot.Metadata.ConfState)
 		}
 		if len(ready.Entries) > 0 {
 			s.recordAppend(n.disk, ready.Entries)
@@ -288,17 +336,26 @@ func (c *cluster) finish(n *node, s step) {
 		}
 		for _, message := range ready.Messages {
 			s.Says = append(s.Says, facts(message)...)
+			c.write(n, messageLine(message))
 			c.inFlight = append(c.inFlight, copyOf(message))
 		}
 		for _, entry := range ready.CommittedEntries {
 			s.Says = append(s.Says, applied(entry))
+			c.write(n, applyLine(entry))
 			c.watchForHarm(entry)
+			if entry.Type == pb.EntryConfChange {
+				var change pb.ConfChange
+				check(change.Unmarshal(entry.Data))
+				c.setMembers(n, *n.ApplyConfChange(change))
+			}
 		}
 		n.Advance(ready)
 	}
-	s.Node = n.id
-	s.recordState(n.BasicStatus(), n.disk)
-	check(c.out.Encode(s))
+	if !*logsMessages {
+		s.Node = n.id
+		s.recordState(n.BasicStatus(), n.disk)
+		check(c.out.Encode(s))
+	}
 	if n.disk.last() > c.longestLog {
 		c.longestLog = n.disk.last()
 	}
