@@ -134,10 +134,17 @@ class Store(SyncObj):
         others = [Node(other) for other in names if other != name]
         super().__init__(Node(name), others, settings, nodeClass=Node, transport=transport)
         self.values = []
+        self.applied = []  # The facts about the entries that the current step has applied so far.
 
     @replicated
     def add(self, value, padding):
         self.values.append(value)
+
+    def _SyncObj__doApplyCommand(self, command):
+        """Wraps the private method through which each entry goes, also an empty one."""
+        # The library counts the entry afterwards, so this is its index in the specification.
+        self.applied.append(["applied", self.raftLastApplied, zlib.crc32(command)])
+        return super()._SyncObj__doApplyCommand(command)
 
     def private(self, name):
         """Reads a field for which the library has no accessor."""
@@ -223,9 +230,10 @@ class Cluster:
         store = self.stores[name]
         old_log = store.log()
         self.says = []
+        store.applied.clear()
         handle_input()
         values, holds = state(store, old_log)
-        says = self.says + holds
+        says = self.says + holds + store.applied
         line = {"node": name, "note": note, "hears": hears, "state": values, "says": says}
         print(json.dumps(line))
 

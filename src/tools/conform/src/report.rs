@@ -22,6 +22,9 @@ pub(crate) struct Tally {
     pub(crate) runs: usize,
     /// The steps that were accepted.
     pub(crate) steps: usize,
+    /// The accepted runs that test a property. A pass counts only these, and their steps.
+    pub(crate) testing_runs: usize,
+    pub(crate) testing_steps: usize,
     /// The runs that have ended with a step that violates the specification.
     pub(crate) refused: usize,
     /// The runs that have ended because the search gave up.
@@ -132,6 +135,13 @@ impl Finding<'_> {
         } = self;
         let similar = explanation.similar_fact.as_ref();
         let mut advice = Vec::from_iter(similar.map(|fact| format!("The node knows {fact}.")));
+        advice.extend(explanation.unsaid_output.iter().map(|fact| {
+            format!(
+                "Either the program has skipped this, or the log leaves it out. A property speaks \
+                 of `{fact}`, and the state does not show it. So put each such fact into `says`, \
+                 in the step that makes it true, even if no message carries it."
+            )
+        }));
         let mut add = |applies: bool, words: &str| advice.extend(applies.then(|| words.to_owned()));
         add(
             explanation.needs_unheard_facts,
@@ -150,6 +160,24 @@ impl Finding<'_> {
         );
         advice
     }
+}
+
+/// The sentences for a log in which all steps are accepted, and some run tests a property.
+fn pass(name: &str, tally: &Tally) -> Vec<String> {
+    let runs = counted(tally.testing_runs, "run");
+    let steps = counted(tally.testing_steps, "step");
+    let mut sentences = vec![format!(
+        "PASS: {name}.spec allows the {steps} of {runs}. Other runs may still break it."
+    )];
+    if tally.testing_runs < tally.runs {
+        sentences.push(format!(
+            "Runs that test a property: {} of {}. Not counted, although no step is wrong: {}.",
+            tally.testing_runs,
+            tally.runs,
+            counted(tally.runs - tally.testing_runs, "run")
+        ));
+    }
+    sentences
 }
 
 /// The verdict on a whole log, and its exit status.
@@ -172,17 +200,14 @@ pub(crate) fn summary(name: &str, tally: &Tally, judge: &Judge<'_>) -> (String, 
             paragraph("INCONCLUSIVE: the log has no steps."),
             INCONCLUSIVE,
         );
-    } else if !judge.has_decided() {
+    } else if tally.testing_runs == 0 {
         let words = format!(
-            "INCONCLUSIVE: {name}.spec allows the {steps} of {runs}, but nothing is decided \
-             in them. Let the runs go on for longer, and let the nodes say what they decide."
+            "INCONCLUSIVE: {name}.spec allows the {steps} of {runs}, but no run tests a property. \
+             Let the runs go on for longer, and let the nodes say what they decide."
         );
         (vec![words], INCONCLUSIVE)
     } else {
-        let words = format!(
-            "PASS: {name}.spec allows the {steps} of {runs}. Other runs may still break it."
-        );
-        (vec![words], PASS)
+        (pass(name, tally), PASS)
     };
     for cause in &tally.causes {
         let (runs, line) = (counted(cause.runs, "run"), cause.first_line);

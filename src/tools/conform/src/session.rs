@@ -30,6 +30,8 @@ struct Run<'a> {
     note: Option<String>,
     /// The last steps, if they may have to be drawn.
     window: Option<Window>,
+    /// The steps that were accepted.
+    steps: usize,
     /// True once a step was not accepted. The later ones would be judged from a wrong state.
     is_over: bool,
 }
@@ -84,6 +86,7 @@ impl<'a> Session<'a> {
             reader,
             note: line.note,
             window: steps.map(|count| Window::new(node_count, count.into())),
+            steps: 0,
             is_over: false,
         });
         Ok(())
@@ -93,6 +96,10 @@ impl<'a> Session<'a> {
         let Some(run) = self.run.take().filter(|run| !run.is_over) else {
             return Ok(());
         };
+        if self.judge.run_tests_a_property() {
+            self.tally.testing_runs += 1;
+            self.tally.testing_steps += run.steps;
+        }
         let verdict = self.judge.end(&|sort, value| run.reader.name(sort, value));
         verdict.map_err(|mistake| format!("in the run that ends here, {mistake}"))
     }
@@ -117,6 +124,7 @@ impl<'a> Session<'a> {
         }
         match verdict {
             Ok(_) => {
+                run.steps += 1;
                 self.tally.steps += 1;
                 Ok(())
             }

@@ -20,6 +20,7 @@ pub mod conformance;
 mod cross_step_checks;
 mod diagnosis;
 mod evaluation;
+mod outputs;
 pub(crate) mod program;
 mod query;
 mod relaxation;

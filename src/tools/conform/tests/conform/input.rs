@@ -9,7 +9,7 @@ use crate::{ERROR, INCONCLUSIVE, Outcome, PASS, VIOLATION, conform};
 const RUN: &str = r#"{"nodes": ["a", "b", 7]}"#;
 
 /// Judges a log by a specification that is given as a file.
-fn own(specification: &str, log: &str) -> Outcome {
+pub(crate) fn own(specification: &str, log: &str) -> Outcome {
     let folder = tempfile::tempdir().unwrap();
     let path = folder.path().join("own.spec");
     std::fs::write(&path, specification).unwrap();

@@ -2,10 +2,12 @@
 //!
 //! - `raft.rs` has wrong steps of Raft with their correct twins, after short and long logs.
 //! - `recorded.rs` judges logs of real programs. `.ci/run foreign-logs` makes many more.
+//! - `empty_passes.rs` has logs that leave out what a property speaks of.
 //! - `input.rs` has the format, the mistakes in it, and specifications of a user's own.
 //!
 //! The prover's suite `refinement` compares the judge with brute force.
 
+mod empty_passes;
 mod input;
 mod raft;
 mod recorded;

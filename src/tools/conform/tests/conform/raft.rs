@@ -6,7 +6,7 @@ use crate::{INCONCLUSIVE, PASS, VIOLATION, conform};
 
 /// A log in which `a` leads term 1. `a` and `b` have committed and applied the entries up to
 /// `committed`, and both have two more. `c` has voted for `a`, and has no entries.
-fn cluster(committed: u64) -> Vec<Value> {
+pub(crate) fn cluster(committed: u64) -> Vec<Value> {
     let (asks, vote) = (json!(["asks", "a", 1, 0, 0]), json!(["vote", "b", 1, "a"]));
     let mut log = vec![
         json!({"nodes": ["a", "b", "c"]}),
@@ -39,8 +39,16 @@ fn command(index: u64) -> String {
     format!("set x {index}")
 }
 
+/// The facts of a node that applies some entries.
+pub(crate) fn applied(indices: impl IntoIterator<Item = u64>) -> Vec<Value> {
+    indices
+        .into_iter()
+        .map(|index| json!(["applied", index, command(index)]))
+        .collect()
+}
+
 /// The facts of a message with some entries of term 1.
-fn append(first: u64, last: u64) -> Vec<Value> {
+pub(crate) fn append(first: u64, last: u64) -> Vec<Value> {
     let entries = (first..=last).flat_map(|index| {
         [
             json!(["entry", 1, index, 1]),
@@ -51,13 +59,13 @@ fn append(first: u64, last: u64) -> Vec<Value> {
     [previous].into_iter().chain(entries).collect()
 }
 
-fn rows(first: u64, last: u64) -> Vec<Value> {
+pub(crate) fn rows(first: u64, last: u64) -> Vec<Value> {
     (first..=last)
         .map(|index| json!([index, u64::from(index > 0)]))
         .collect()
 }
 
-fn text(lines: &[&[Value]]) -> String {
+pub(crate) fn text(lines: &[&[Value]]) -> String {
     lines
         .iter()
         .copied()
@@ -348,7 +356,8 @@ fn a_log_of_5000_entries_is_judged() {
     let start = cluster(5000);
     let restart = json!({"node": "b", "restart": true, "state": {
         "term": 1, "voted": "a", "log": rows(0, 5002), "last": 5002, "last_term": 1}});
-    let replay = json!({"node": "b", "state": {"commit": 5000, "done": 5000}});
+    let replay = json!({"node": "b", "state": {"commit": 5000, "done": 5000},
+                        "says": applied(1..=5000)});
     let outcome = conform(&["raft", "-"], text(&[&start, &[restart, replay]]));
     outcome.is(PASS, &["20010 steps of 1 run"]);
 }
@@ -363,20 +372,7 @@ fn a_first_state_is_not_trusted() {
 #[test]
 fn a_log_in_which_nothing_is_applied_is_inconclusive() {
     let outcome = conform(&["raft", "-"], text(&[&cluster(0)]));
-    outcome.is(INCONCLUSIVE, &["nothing is decided", "applied"]);
-}
-
-#[test]
-fn a_pass_says_that_unsaid_commands_are_not_tested() {
-    let mut log = cluster(3);
-    for says in log
-        .iter_mut()
-        .filter_map(|line| line.get_mut("says")?.as_array_mut())
-    {
-        says.retain(|fact| fact[0] != "applied");
-    }
-    let phrase = "the log does not test: state_machine_safety";
-    conform(&["raft", "-"], text(&[&log])).is(PASS, &[phrase]);
+    outcome.is(INCONCLUSIVE, &["no run tests a property", "applied"]);
 }
 
 #[test]

@@ -4,14 +4,16 @@
 //! A [`Judge`] keeps each node's local state and the facts that the node knows. A *fact* is
 //! something that a message says, such as a vote: a node *says* facts by sending, and *hears* them
 //! by receiving. The judge asks the same search as a [`Refinement`](crate::Refinement) whether
-//! actions explain a step. Two things differ:
+//! actions explain a step. Three things differ:
 //!
 //! - A program's log may have thousands of entries. So the search first tries only the values that
 //!   the step itself mentions, and its cost depends on what the step changes.
 //! - A search that fails does not yet show a violation. The step is *refused*, that is, reported as
 //!   a violation, only if its new state breaks a proved invariant (`invariants.rs`), if
 //!   `relaxation.rs` proves that no actions explain it, or if the search has tried all states.
+//! - A step is also refused if it leaves out a fact that only the log can tell (`outputs.rs`).
 
+mod coverage;
 mod explanation;
 mod immutables;
 mod invariants;
@@ -21,7 +23,6 @@ use std::rc::Rc;
 
 use quorate_machine::{NodeId, NodeSet};
 
-use super::cross_step_checks::{forced_truth, is_never_set};
 use super::diagnosis;
 use super::evaluation::{Evaluator, FEW_ROWS, Immutables};
 use super::program::Program;
@@ -32,6 +33,7 @@ use super::values::{Quorum, Value};
 use crate::logic::{Invariant, Kind, SortId, SymbolId, System};
 use crate::source::SpecificationError;
 use crate::specification::Specification;
+use coverage::Coverage;
 pub use explanation::{Comments, Explanation, Rule, comments};
 use immutables::{Given, Named};
 
@@ -109,10 +111,10 @@ pub struct Judge<'a> {
     nodes: BTreeMap<NodeId, Vec<Table>>,
     /// The facts that any node has said in this run.
     said: Vec<Table>,
-    /// For each action, true if some step of the log has taken it.
-    is_taken: Vec<bool>,
-    /// For each symbol, true if it is a fact that some step of the log has said.
-    is_said: Vec<bool>,
+    /// What the steps of this run have done.
+    run: Coverage<'a>,
+    /// What the steps of all runs have done.
+    log: Coverage<'a>,
 }
 
 /// One step, as the tables between which the search must find a way.
@@ -155,8 +157,8 @@ impl<'a> Judge<'a> {
             given: Given::new(system, NodeSet::EMPTY),
             nodes: BTreeMap::new(),
             said: blank(system),
-            is_taken: vec![false; system.actions.len()],
-            is_said: vec![false; system.vocabulary.symbols.len()],
+            run: Coverage::new(system, program),
+            log: Coverage::new(system, program),
         })
     }
 
@@ -170,6 +172,7 @@ impl<'a> Judge<'a> {
         self.given = Given::new(self.system, NodeSet::first(node_count));
         self.nodes.clear();
         self.said = blank(self.system);
+        self.run = Coverage::new(self.system, self.program);
     }
 
     /// Makes a row of an immutable relation true, or gives an immutable function a result.
@@ -212,7 +215,8 @@ impl<'a> Judge<'a> {
                 updates.any(|update| step.says.iter().any(|fact| fact.symbol == update.symbol))
             };
             for action in &end.emitters {
-                self.is_taken[*action] = true;
+                self.run.is_taken[*action] = true;
+                self.log.is_taken[*action] = true;
             }
             let calls = end.calls.iter().map(|call| call.action);
             calls
@@ -230,7 +234,8 @@ impl<'a> Judge<'a> {
         }
         self.nodes.insert(step.node, before);
         for action in actions.iter().flatten() {
-            self.is_taken[*action] = true;
+            self.run.is_taken[*action] = true;
+            self.log.is_taken[*action] = true;
         }
         self.publish(&step.says);
         actions
@@ -239,7 +244,8 @@ impl<'a> Judge<'a> {
     /// Makes some facts available to be heard.
     fn publish(&mut self, facts: &[Atom]) {
         for fact in facts {
-            self.is_said[fact.symbol] = true;
+            self.run.is_said[fact.symbol] = true;
+            self.log.is_said[fact.symbol] = true;
             if learn(self.system, &mut self.said, fact) && self.hears_everything {
                 for tables in self.nodes.values_mut() {
                     learn(self.system, tables, fact);
@@ -371,7 +377,7 @@ impl<'a> Judge<'a> {
         self.check_axioms(&mut narrow)?;
         let mut search = Search::new(self.program, &mut narrow, *node, goal);
         let dead_end = match search.explain(before, &[]) {
-            Ok(end) => return self.accept(problem, &search, end),
+            Ok(end) => return self.accept(problem, &mut search, end),
             Err(dead_end) => dead_end,
         };
         let completeness = self.given.check_complete(search.evaluator);
@@ -381,7 +387,7 @@ impl<'a> Judge<'a> {
         let mut wide = self.wide(problem, &samples);
         let mut wide_search = Search::new(self.program, &mut wide, *node, goal);
         if let Ok(end) = wide_search.explain_directly(before, &[]) {
-            return self.accept(problem, &wide_search, end);
+            return self.accept(problem, &mut wide_search, end);
         }
         let invariant = invariants::broken(self.specification, &mut wide_search);
         let prospect = match invariant {
@@ -405,7 +411,7 @@ impl<'a> Judge<'a> {
                 // The log gives nothing for the values between those that it mentions, so the
                 // search may have missed an explanation.
                 _ if last_search.evaluator.finish().is_err() => {}
-                Ok(end) => return self.accept(problem, &last_search, end),
+                Ok(end) => return self.accept(problem, &mut last_search, end),
                 Err(dead_end) => {
                     is_refused = dead_end.is_exhausted && prospect == Prospect::WithoutGaps;
                 }
@@ -427,10 +433,11 @@ impl<'a> Judge<'a> {
     fn accept(
         &self,
         problem: &Problem<'_>,
-        search: &Search<'_, '_>,
+        search: &mut Search<'_, '_>,
         end: Point,
     ) -> Result<Point, Objection> {
         self.given.check_complete(search.evaluator)?;
+        let end = self.with_outputs_said(problem, search, end)?;
         for (index, action) in self.program.actions.iter().enumerate() {
             let mut calls = end.calls.iter().filter(|call| call.action == index);
             if let Some((parameter, fact)) = action.free_choice
@@ -445,6 +452,44 @@ impl<'a> Judge<'a> {
             }
         }
         Ok(end)
+    }
+
+    /// Returns `end` if the step says all outputs of its calls. Otherwise searches for other calls:
+    /// a node may have installed a snapshot, although it could have applied the same entries.
+    fn with_outputs_said(
+        &self,
+        problem: &Problem<'_>,
+        search: &mut Search<'_, '_>,
+        end: Point,
+    ) -> Result<Point, Objection> {
+        let actions = &self.program.actions;
+        if end
+            .calls
+            .iter()
+            .all(|call| actions[call.action].outputs.is_empty())
+        {
+            return Ok(end);
+        }
+        let mut said = blank(self.system);
+        for fact in problem.says {
+            learn(self.system, &mut said, fact);
+        }
+        let said: Vec<Rc<Table>> = said.into_iter().map(Rc::new).collect();
+        let Problem {
+            node, before, goal, ..
+        } = problem;
+        let Some((call, fact, row)) = search.first_unsaid_output(before, &end, &said) else {
+            return Ok(end);
+        };
+        let mut strict = Search::new(self.program, search.evaluator, *node, goal);
+        strict.said = Some(said);
+        if let Ok(other) = strict.explain(before, &[]) {
+            self.given.check_complete(strict.evaluator)?;
+            return Ok(other);
+        }
+        let source = &self.specification.source;
+        let explanation = explanation::of_unsaid_output(source, &strict, before, call, fact, &row);
+        Err(Objection::Refused(explanation.into()))
     }
 
     fn needs_unheard_facts(&self, problem: &Problem<'_>) -> bool {
@@ -481,7 +526,7 @@ impl<'a> Judge<'a> {
 
     /// The names of the facts that no step has said.
     pub fn unsaid_facts(&self) -> Vec<&'a str> {
-        let symbols = self.system.vocabulary.symbols.iter().zip(&self.is_said);
+        let symbols = self.system.vocabulary.symbols.iter().zip(&self.log.is_said);
         let unsaid = symbols.filter(|(symbol, is_said)| symbol.kind == Kind::Fact && !**is_said);
         unsaid.map(|(symbol, _)| symbol.name.as_str()).collect()
     }
@@ -490,57 +535,35 @@ impl<'a> Judge<'a> {
     /// taken once it was possible, and some step has said such a fact.
     pub fn untaken_actions(&self) -> Vec<&'a str> {
         let actions = self.system.actions.iter().enumerate();
-        let untaken = actions.filter(|(index, _)| !self.has_taken(*index));
+        let untaken = actions.filter(|(index, _)| !self.log.has_taken(*index));
         untaken.map(|(_, action)| action.name.as_str()).collect()
     }
 
-    fn has_taken(&self, index: usize) -> bool {
-        let action = &self.program.actions[index];
-        let is_claimed = action
-            .updates
-            .iter()
-            .any(|update| self.is_said[update.symbol]);
-        self.is_taken[index] && (is_claimed || !action.only_emits)
+    fn properties(&self) -> impl Iterator<Item = &'a Invariant> + use<'a> {
+        let invariants = &self.system.invariants;
+        invariants.iter().filter(|invariant| invariant.is_safety)
     }
 
     /// The names of the `safety` lines that no step so far could have broken. A property about
     /// applied commands says nothing of a log in which no node says `applied`.
     pub fn untested_properties(&self) -> Vec<&'a str> {
-        let symbols = &self.system.vocabulary.symbols;
-        let is_empty = |relation: SymbolId| match symbols[relation].kind {
-            Kind::Fact => !self.is_said[relation],
-            Kind::Local | Kind::Ghost | Kind::Immutable => {
-                is_never_set(self.system, relation, |action| self.has_taken(action))
-            }
-        };
-        self.system
-            .invariants
-            .iter()
-            .filter(|invariant| {
-                invariant.is_safety
-                    && forced_truth(&invariant.formula.body, &is_empty) == Some(true)
-            })
-            .map(|invariant| invariant.formula.name.as_str())
+        self.properties()
+            .filter(|property| !self.log.tests(property))
+            .map(|property| property.formula.name.as_str())
             .collect()
     }
 
-    /// True if the actions so far have made some safety property more than trivially true, whether
-    /// or not the log has said their facts. If there are properties about facts, only those count.
-    pub fn has_decided(&self) -> bool {
+    /// True if the steps of the current run could have broken some safety property. If there are
+    /// properties about facts, only those count.
+    pub fn run_tests_a_property(&self) -> bool {
         let safety_facts = &self.program.safety_facts;
-        let is_empty =
-            |relation| is_never_set(self.system, relation, |action| self.has_taken(action));
-        let mut properties = self
-            .system
-            .invariants
-            .iter()
-            .filter(|invariant| invariant.is_safety);
-        properties.any(|Invariant { formula, .. }| {
+        self.properties().any(|property| {
             let mut counts = safety_facts.is_empty();
-            formula
+            property
+                .formula
                 .body
                 .mentions(&mut |mention| counts |= safety_facts.contains(&mention.symbol));
-            counts && forced_truth(&formula.body, &is_empty) != Some(true)
+            counts && self.run.tests(property)
         })
     }
 }

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use super::outputs;
 use super::query::{Accuracy, Cell, Limits, Literal, Operation, Planner, Query, Test, Unbounded};
 use crate::logic::{
     Action, Assigned, Formula, Kind, Mention, NODE, NamedFormula, SortId, SymbolId, System, Term,
@@ -57,6 +58,8 @@ pub(super) struct PlannedAction {
     /// A parameter that may have any value, which only one fact then tells, and that fact. An
     /// example is the command of a proposal.
     pub(super) free_choice: Option<(VariableId, SymbolId)>,
+    /// The facts that a logged step must say if it takes this action: see `outputs.rs`.
+    pub(super) outputs: BTreeSet<SymbolId>,
 }
 
 #[derive(Debug)]
@@ -119,11 +122,6 @@ impl Marks {
 impl Program {
     /// Fails if a guard or an update speaks of infinitely many values.
     pub(crate) fn new(system: &System) -> Result<Self, Mistake> {
-        let actions: Vec<PlannedAction> = system
-            .actions
-            .iter()
-            .map(|action| plan_action(system, action))
-            .collect::<Result<_, _>>()?;
         let mut safety_facts = BTreeSet::new();
         for safety in system
             .invariants
@@ -135,6 +133,11 @@ impl Program {
             });
         }
         safety_facts.retain(|symbol| system.vocabulary.symbols[*symbol].kind == Kind::Fact);
+        let actions: Vec<PlannedAction> = system
+            .actions
+            .iter()
+            .map(|action| plan_action(system, action, &safety_facts))
+            .collect::<Result<_, _>>()?;
         let axioms = system.axioms.iter().map(|axiom| plan_axiom(system, axiom));
         Ok(Self {
             axioms: axioms.collect(),
@@ -182,7 +185,11 @@ fn plan_axiom(system: &System, axiom: &NamedFormula) -> PlannedAxiom {
     }
 }
 
-fn plan_action(system: &System, action: &Action) -> Result<PlannedAction, Mistake> {
+fn plan_action(
+    system: &System,
+    action: &Action,
+    safety_facts: &BTreeSet<SymbolId>,
+) -> Result<PlannedAction, Mistake> {
     let planner = Planner::new(&system.vocabulary, &action.parameters);
     let guards = action
         .guards
@@ -215,12 +222,13 @@ fn plan_action(system: &System, action: &Action) -> Result<PlannedAction, Mistak
         witnesses: plan_parameters(system, action, &[], &effective),
         effects: plan_effects(system, action, &effective),
         free_choice: free_choice(system, action),
+        outputs: outputs::of(system, action, safety_facts),
         effective,
         updates,
     })
 }
 
-fn variables_of(update: &Update) -> BTreeSet<VariableId> {
+pub(super) fn variables_of(update: &Update) -> BTreeSet<VariableId> {
     let mut read = match &update.value {
         Assigned::Term(term) => term.variables(),
         Assigned::Formula(formula) => formula.free_variables(),

@@ -17,6 +17,7 @@ use foldhash::quality::FixedState;
 use quorate_machine::NodeId;
 
 use super::evaluation::{Change, Evaluator, FEW_ROWS, Tables};
+use super::outputs;
 use super::program::{PlannedUpdate, Program};
 use super::query::Operation;
 use super::table::{Table, columns, covers_row, exact_count};
@@ -84,6 +85,8 @@ pub(super) struct Search<'s, 'a> {
     pub(super) evaluator: &'s mut Evaluator<'a>,
     pub(super) node: NodeId,
     pub(super) goal: &'s [Table],
+    /// If set, no call is chosen that has an [output](outputs) beyond these facts.
+    pub(super) said: Option<Vec<Rc<Table>>>,
     /// An action that is not to be taken.
     banned: Option<usize>,
     /// True if the search has left out some calls for lack of time.
@@ -109,6 +112,7 @@ impl<'s, 'a> Search<'s, 'a> {
             evaluator,
             node,
             goal,
+            said: None,
             banned: None,
             has_skipped: false,
         }
@@ -382,8 +386,15 @@ impl<'s, 'a> Search<'s, 'a> {
     ) {
         let goal = self.goal;
         let node = self.node;
-        let updates = &self.program.actions[action].updates;
+        let planned = &self.program.actions[action];
+        let updates = &planned.updates;
+        let said = self.said.clone();
         self.each_call(action, query, &point.tables, &mut |evaluator| {
+            if let Some(said) = &said
+                && outputs::unsaid(evaluator, node, planned, &point.tables, said).is_some()
+            {
+                return;
+            }
             let system = evaluator.system;
             let mut scoring = Scoring {
                 point,
@@ -585,6 +596,35 @@ impl<'s, 'a> Search<'s, 'a> {
         }
         self.banned = None;
         needed
+    }
+
+    /// The first call on the way from `before` to `end` that has an [output](outputs) beyond the
+    /// `said` facts, and that output.
+    pub(super) fn first_unsaid_output<'p>(
+        &mut self,
+        before: &[Table],
+        end: &'p Point,
+        said: &[Rc<Table>],
+    ) -> Option<(&'p Call, SymbolId, Vec<Value>)> {
+        let actions = &self.program.actions;
+        let last = end
+            .calls
+            .iter()
+            .rposition(|call| !actions[call.action].outputs.is_empty())?;
+        let mut tables: Vec<Rc<Table>> = before.iter().cloned().map(Rc::new).collect();
+        for call in &end.calls[..=last] {
+            let action = &actions[call.action];
+            self.bind(call);
+            let unsaid = outputs::unsaid(self.evaluator, self.node, action, &tables, said);
+            if let Some((fact, row)) = unsaid {
+                return Some((call, fact, row));
+            }
+            let old = tables.clone();
+            for update in action.updates.iter().filter(|update| !update.is_emit()) {
+                self.update(update, &old, &mut tables);
+            }
+        }
+        None
     }
 
     /// The differences between a state and the goal, as clauses such as "set commit(n0) = 2".

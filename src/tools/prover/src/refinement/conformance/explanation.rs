@@ -11,7 +11,7 @@ use crate::refinement::evaluation::Tables;
 use crate::refinement::query::Test;
 use crate::refinement::search::{Point, Search};
 use crate::refinement::table::{Table, columns};
-use crate::refinement::values::Argument;
+use crate::refinement::values::{Argument, Value};
 use crate::refinement::view::Call;
 use crate::source::{Source, Span, SpecificationError};
 use crate::specification::Specification;
@@ -34,6 +34,8 @@ pub struct Explanation {
     pub similar_fact: Option<String>,
     /// True if the step would be accepted, had the node heard all that the others have said.
     pub needs_unheard_facts: bool,
+    /// The name of a fact, if actions do explain the step, but the step must then say that fact.
+    pub unsaid_output: Option<String>,
 }
 
 /// A part of a specification that a step breaks.
@@ -102,6 +104,45 @@ pub(super) fn of(
         invariant: None,
         similar_fact: search.most_similar_fact(nearest),
         needs_unheard_facts: false,
+        unsaid_output: None,
+    }
+}
+
+/// Explains a step that takes a call, but does not say a `row` of one of its outputs.
+pub(super) fn of_unsaid_output(
+    source: &Source,
+    search: &Search<'_, '_>,
+    before: &[Table],
+    call: &Call,
+    fact: SymbolId,
+    row: &[Value],
+) -> Explanation {
+    let system = search.evaluator.system;
+    let action = &system.actions[call.action];
+    let name = &system.vocabulary.symbols[fact].name;
+    let labels: Vec<_> = action
+        .updates
+        .iter()
+        .filter(|update| update.symbol == fact)
+        .map(|update| (update.span, "the step does not say this".to_owned()))
+        .collect();
+    let rule = Rule {
+        cause: format!("a step that takes `{}` must say `{name}`", action.name),
+        text: format!(
+            "The step is like {}:\n{}\n",
+            call_text(search, call),
+            source.excerpt(system.places.actions[call.action], &labels)
+        ),
+    };
+    let output = search.show(fact, row);
+    Explanation {
+        changes: changes(search, before),
+        unexplained: vec![format!("change its state without saying {output}")],
+        rule,
+        invariant: None,
+        similar_fact: None,
+        needs_unheard_facts: false,
+        unsaid_output: Some(name.clone()),
     }
 }
 

@@ -360,6 +360,10 @@ fn compare_verdicts(generate: fn(u64) -> Tree) {
             }
             let (is_accepted, count) = match run.judge(specification, [&before, &after]) {
                 Ok(()) => (true, &mut tally.confirmed),
+                // Actions explain such a step. It only fails to say one of their facts.
+                Err(Objection::Refused(explanation)) if explanation.unsaid_output.is_some() => {
+                    (true, &mut tally.confirmed)
+                }
                 Err(Objection::Refused(_)) => (false, &mut tally.refused),
                 Err(Objection::GaveUp(_) | Objection::Mistake(_)) => {
                     tally.open += 1;
