@@ -133,6 +133,17 @@ action rewind(n: node, i: index, u: term) {   # the state machine restarts where
     require i <= done(n) & log(n, i, u)
     done(n) := i                          # the commit index is on disk, and stays
 }
+# In raft-rs, a request for votes and its rejection name the sender's last committed entry.
+fact committed(term, index, term)         # a message of this term names a committed entry
+action announce(n: node, t, u: term, i: index) {   # any node may tell what it has committed
+    require log(n, i, u) & i <= commit(n)
+    require term(n) <= t                  # a pre-vote carries a term that has not begun
+    emit committed(t, i, u)
+}
+action overhear(n: node, t, u: term, i: index) {   # only if its own log has that very entry
+    require committed(t, i, u) & log(n, i, u) & commit(n) < i
+    commit(n) := i
+}
 
 # The ghosts record the past for the safety properties. No action depends on them.
 before decide { if top < i { top := i;  top_term := u } }

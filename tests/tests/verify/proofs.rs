@@ -31,7 +31,12 @@ const STATES_MAX: usize = 100_000;
 const SEEDS_MAX: u64 = 100;
 /// The actions that a specification has only for other people's implementations. The suite
 /// `conform` has a log that takes them.
-const FOREIGN_ACTIONS: [(&str, &str); 2] = [("raft", "truncate"), ("raft", "rewind")];
+const FOREIGN_ACTIONS: [(&str, &str); 4] = [
+    ("raft", "truncate"),
+    ("raft", "rewind"),
+    ("raft", "announce"),
+    ("raft", "overhear"),
+];
 
 pub(super) fn tests(registry: &Arc<Vec<Suite>>) -> Vec<Trial> {
     let mut tests = Vec::new();

@@ -242,6 +242,42 @@ fn commitment(committed: u64) -> Vec<Case> {
     ]
 }
 
+/// As in raft-rs, a request for votes names the candidate's last committed entry.
+fn commitment_by_votes(committed: u64) -> Vec<Case> {
+    let (next, last) = (committed + 1, committed + 2);
+    let commit =
+        json!({"node": "a", "hears": [["stored", "b", 1, next]], "state": {"commit": next}});
+    let names = |index| json!([["committed", 2, index, 1]]);
+    let announce = |index| json!({"node": "a", "says": names(index)});
+    let overhear =
+        |node, index| json!({"node": node, "hears": names(next), "state": {"commit": index}});
+    let mut catch_up = overhear("c", next);
+    catch_up["hears"] = [append(1, next), vec![names(next)[0].clone()]]
+        .concat()
+        .into();
+    catch_up["state"] = json!({"log": rows(0, next), "last": next, "last_term": 1, "commit": next});
+    vec![
+        Case {
+            before: vec![commit.clone()],
+            wrong: announce(last),
+            right: announce(next),
+            phrase: "any node may tell what it has committed",
+        },
+        Case {
+            before: vec![commit.clone(), announce(next)],
+            wrong: overhear("b", last),
+            right: overhear("b", next),
+            phrase: "set commit(b)",
+        },
+        Case {
+            before: vec![commit, announce(next)],
+            wrong: overhear("c", next),
+            right: catch_up,
+            phrase: "commit(N) <= last(N)",
+        },
+    ]
+}
+
 fn judge(cases: fn(u64) -> Vec<Case>) {
     for committed in [3, 300] {
         let start = cluster(committed);
@@ -267,6 +303,11 @@ fn wrong_replication_is_refused_and_its_twins_pass() {
 #[test]
 fn wrong_commitment_is_refused_and_its_twins_pass() {
     judge(commitment);
+}
+
+#[test]
+fn wrong_commitment_by_votes_is_refused_and_its_twins_pass() {
+    judge(commitment_by_votes);
 }
 
 #[test]
@@ -335,9 +376,10 @@ fn the_runs_are_counted_by_their_causes() {
     .is(VIOLATION, &phrases);
 }
 
-/// `cargo test` excuses our own Rafts from these two actions.
+/// `cargo test` excuses our own Rafts from `truncate`, `rewind`, `announce` and `overhear`.
 #[test]
-fn some_log_takes_truncate_and_rewind() {
+fn some_log_takes_the_actions_of_other_implementations() {
+    let by_vote = commitment_by_votes(3).swap_remove(1);
     let [truncation, restart] = [replication(3).pop(), commitment(3).pop()].map(Option::unwrap);
     let start = cluster(3);
     let log = text(&[
@@ -346,6 +388,9 @@ fn some_log_takes_truncate_and_rewind() {
         &[truncation.right],
         &start,
         &[restart.right],
+        &start,
+        &by_vote.before,
+        &[by_vote.right],
     ]);
     let outcome = conform(&["raft", "-"], log);
     outcome.is(PASS, &["no step has taken: compact, install and forget."]);
