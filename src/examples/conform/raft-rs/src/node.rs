@@ -74,7 +74,9 @@ impl Node {
         let raft = &self.raw.raft;
         // A campaign reads the entries after `applied`, which an unfinished snapshot has dropped.
         let is_installing = raft.raft_log.applied < self.raw.store().snapshot.index;
-        if raft.promotable() && !is_installing {
+        // A sole voter wins at once, and the library expects a new leader's log to be on disk.
+        let would_win_early = self.unfinished_write.is_some() && raft.prs().is_singleton();
+        if raft.promotable() && !is_installing && !would_win_early {
             self.raw.campaign().expect("a voter may campaign");
         }
     }
