@@ -148,6 +148,8 @@ pub fn specifications() -> Vec<BuiltIn> {
         of(&specs::RAFT, &["raft_paper", "raft"]),
         of(&specs::RAFT_MEMBERS, &["raft"]),
         of(&specs::RAFT_READS, &["raft"]),
+        // `conform` judges the logs of other programs by it.
+        of(&specs::RAFT_MESSAGES, &[]),
         of(&specs::VSR, &["vsr"]),
         of(&specs::STRONG_STORE, &["strong_store"]),
         of(&specs::LAMPORT, &["clock"]),

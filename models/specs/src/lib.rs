@@ -74,6 +74,9 @@ pub static RAFT: Specification = embed!("raft");
 /// Raft with changes of the members.
 pub static RAFT_MEMBERS: Specification = embed!("raft-members");
 
+/// Raft as its messages show it, by which `conform` judges a running cluster.
+pub static RAFT_MESSAGES: Specification = embed!("raft-messages");
+
 /// Raft with a fixed set of voters, and its reads by `ReadIndex`.
 pub static RAFT_READS: Specification = embed!("raft-reads");
 

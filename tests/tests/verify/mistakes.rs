@@ -92,6 +92,14 @@ const MISTAKES: &[Mistake] = &[
         wrong: "",
         run: "",
     },
+    // A leader may lack a committed entry.
+    Mistake {
+        specification: "raft-messages",
+        right: " & entry(t, top(n), top_term(n))",
+        wrong: "",
+        run: "open, open, presume_votes, crown, new_entry, presume_results, decide, \
+              presume_votes, crown, new_entry",
+    },
     // A new primary ranks logs by their length alone.
     Mistake {
         specification: "vsr",

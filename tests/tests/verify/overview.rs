@@ -14,9 +14,10 @@ use super::root;
 use super::rows::{ROWS, Row};
 
 /// The specifications that the book shows on the page of another.
-const SHARED_PAGES: [(&str, &str); 5] = [
+const SHARED_PAGES: [(&str, &str); 6] = [
     ("raft-members", "raft.md"),
     ("raft-reads", "raft.md#reads"),
+    ("raft-messages", "raft.md#raft-by-its-messages"),
     ("pbft-reads", "pbft.md#reads"),
     ("pbft-replies", "pbft.md#replies"),
     ("ring-change", "database.md#a-change-of-the-ring"),
@@ -153,13 +154,18 @@ pub(super) fn proved() -> Result<String, String> {
                 Some(part) => format!("`{name}` {part}"),
                 None => format!("`{name}`"),
             });
+        let mut code: Vec<String> = protocols.collect();
+        if code.is_empty() {
+            code.push("any Raft, by `conform`".to_owned());
+        }
+        let first = built_in.protocols.first().copied().unwrap_or_default();
         let _ = writeln!(
             text,
             "| [`{}`]({}) | {} | {} |",
             built_in.specification.name(),
-            address(built_in.specification, built_in.protocols[0], &FROM_PROOFS),
+            address(built_in.specification, first, &FROM_PROOFS),
             properties(built_in.specification)?,
-            protocols.collect::<Vec<_>>().join(", ")
+            code.join(", ")
         );
     }
     Ok(text)

@@ -50,6 +50,9 @@ pub(super) fn tests(registry: &Arc<Vec<Suite>>) -> Vec<Trial> {
                 Err(report.to_string().into())
             }
         }));
+        if built_in.protocols.is_empty() {
+            continue;
+        }
         let shared = Arc::clone(registry);
         tests.push(trial(
             format!("proofs::each action of {name} is taken"),

@@ -121,7 +121,7 @@ fn lines(registry: &[Suite], tests: &BTreeSet<String>) -> String {
             tally.compared_models,
             "models compared with the plain definition of a step",
         ),
-        (tally.found_bugs, "seeded bugs found by stateright"),
+        (tally.found_bugs, "seeded bugs found by a search"),
         (
             tally.replayed_bugs,
             "more seeded bugs shown by their stored traces",
