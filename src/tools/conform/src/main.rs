@@ -1,27 +1,16 @@
-//! `conform`: tells at which line the log of a program first breaks a rule of a specification.
-//!
-//! This program only reads and prints. `log_line.rs` has the format of a line, and `reader.rs`
-//! turns it into a step for the prover's [`Judge`]. `session.rs` follows the runs of a log,
-//! `report.rs` writes the verdicts, and `diagram.rs` draws the steps before a violation.
+//! `conform`: tells at which line the log of a program first breaks a rule of a specification. The
+//! doc comments of the arguments are the text of `--help`.
 
-mod diagram;
-mod formatting;
-mod log_line;
-mod reader;
-mod report;
-mod session;
-mod symbol_list;
-
+use std::error::Error;
 use std::fs::File;
-use std::io::{self, BufRead, BufReader, Write};
+use std::io::{self, BufReader, Write};
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
-use clap::Parser;
+use clap::{Parser, ValueEnum};
+use quorate_conform::{Log, Verdict, messages, steps};
+use quorate_drawing::text::enumeration;
 use quorate_prover::Specification;
-use quorate_prover::conformance::Judge;
-
-use crate::session::Session;
 
 /// The exit status for a mistake in the arguments, the log or the specification.
 const ERROR: u8 = 2;
@@ -33,7 +22,12 @@ static BUILT_IN: [&Specification; 3] = [
     &quorate_specs::TWO_PHASE_COMMIT,
 ];
 
-/// Tells whether a specification allows each step in the log of a program.
+const RAFT_FORMATS: &str = "\
+A running cluster needs to log only its messages: see `conform --schema messages`, and the book's
+page \"Logging Raft's messages\". The rest is about the stricter log of steps.\n\n";
+
+/// Tells whether the logs of a program follow a specification. For Raft, each node may log just its
+/// messages: conform raft n1.log n2.log n3.log
 #[derive(Parser)]
 #[command(name = "conform", version, arg_required_else_help = true)]
 #[command(
@@ -44,28 +38,46 @@ struct Arguments {
     /// raft, paxos, two-phase-commit, or the path of a .spec file
     #[arg(required_unless_present = "schema")]
     specification: Option<String>,
-    /// A file of JSON lines, or - for standard input. Without it, lists what a log must give
-    log: Option<PathBuf>,
-    /// Draws so many steps, up to the first one that is not accepted
-    #[arg(long, value_name = "COUNT", requires = "log")]
+    /// Files of JSON lines, or - for standard input: Raft's messages, or one log of steps. Without
+    /// any, lists what a log of steps must give
+    logs: Vec<PathBuf>,
+    /// In a log of steps, draws so many, up to the first one that is not accepted
+    #[arg(long, value_name = "COUNT", requires = "logs")]
     steps: Option<u16>,
     /// Writes that diagram to a file as a web page, unless all steps are accepted
-    #[arg(long, value_name = "FILE", requires = "log")]
+    #[arg(long, value_name = "FILE", requires = "logs")]
     html: Option<PathBuf>,
-    /// Lets each node know all that any node has said, for a log without `hears`. This finds fewer
-    /// bugs
-    #[arg(long, requires = "log")]
+    /// Lets each node know all that any node has said, for a log of steps without `hears`. This
+    /// finds fewer bugs
+    #[arg(long, requires = "logs")]
     hear_everything: bool,
     /// Prints the JSON Schema of a line
-    #[arg(long, exclusive = true)]
-    schema: bool,
+    #[arg(long, value_name = "FORMAT", exclusive = true)]
+    #[arg(num_args = 0..=1, default_missing_value = "steps")]
+    schema: Option<Format>,
+}
+
+#[derive(Clone, Copy, ValueEnum)]
+enum Format {
+    /// The messages of a Raft cluster
+    Messages,
+    /// Whole steps with a node's state, for any specification
+    Steps,
 }
 
 fn main() -> ExitCode {
-    ExitCode::from(run(&Arguments::parse()).unwrap_or_else(|mistake| {
-        eprintln!("error: {}", mistake.trim_start_matches("error: "));
-        ERROR
-    }))
+    ExitCode::from(match run(Arguments::parse()) {
+        Ok(None | Some(Verdict::Pass)) => 0,
+        Ok(Some(Verdict::Violation)) => 1,
+        Ok(Some(Verdict::Inconclusive)) => 3,
+        Err(mistake) => {
+            eprintln!(
+                "error: {}",
+                mistake.to_string().trim_start_matches("error: ")
+            );
+            ERROR
+        }
+    })
 }
 
 /// Writes to standard output. If its reader has gone, the exit status still tells the verdict.
@@ -73,10 +85,14 @@ fn print(text: &str) {
     _ = io::stdout().write_all(text.as_bytes());
 }
 
-fn run(arguments: &Arguments) -> Result<u8, String> {
+/// Runs the command, and returns the verdict if it has judged a log.
+fn run(arguments: Arguments) -> Result<Option<Verdict>, Box<dyn Error>> {
     let Some(name) = &arguments.specification else {
-        print(&log_line::schema());
-        return Ok(0);
+        print(&match arguments.schema {
+            Some(Format::Messages) => messages::schema(),
+            Some(Format::Steps) | None => steps::schema(),
+        });
+        return Ok(None);
     };
     let built_in = BUILT_IN
         .into_iter()
@@ -85,32 +101,58 @@ fn run(arguments: &Arguments) -> Result<u8, String> {
         Some(specification) => specification,
         None => &read(name)?,
     };
-    let mut judge = Judge::new(specification).map_err(|error| error.to_string())?;
-    let Some(path) = &arguments.log else {
-        print(&symbol_list::list(specification, judge.system())?);
-        return Ok(0);
+    let is_raft = name == quorate_specs::RAFT.name();
+    let mut logs = open(&arguments.logs)?;
+    let options = steps::Options {
+        steps: arguments.steps,
+        html: arguments.html,
+        hears_everything: arguments.hear_everything,
     };
-    judge.hears_everything = arguments.hear_everything;
-    let unreadable = |error: io::Error| format!("cannot read {}: {error}", path.display());
-    let mut log: Box<dyn BufRead> = if path == Path::new("-") {
-        Box::new(io::stdin().lock())
-    } else {
-        Box::new(BufReader::new(File::open(path).map_err(unreadable)?))
+    let Some((first, others)) = logs.split_first_mut() else {
+        print(if is_raft { RAFT_FORMATS } else { "" });
+        print(&steps::expected_symbols(specification)?);
+        return Ok(None);
     };
-    let mut session = Session::new(specification.name(), judge, arguments);
-    let mut line = Vec::new();
-    while log.read_until(b'\n', &mut line).map_err(unreadable)? > 0 {
-        session.read(&line)?;
-        line.clear();
+    if is_raft && !steps::is_log_of_steps(first)? {
+        if options.steps.is_some() || options.html.is_some() || options.hears_everything {
+            return Err(
+                "a log of messages takes no options. A log of steps begins with a line \
+                        such as {\"nodes\": [\"a\", \"b\", \"c\"]}."
+                    .into(),
+            );
+        }
+        let summary = messages::judge(logs)?;
+        print(&summary.to_string());
+        return Ok(Some(summary.verdict()));
     }
-    let status = session.finish()?;
-    if built_in.is_none() && status == report::PASS {
+    if !others.is_empty() {
+        return Err("a log of steps has all nodes in one file, so give only one.".into());
+    }
+    let verdict = steps::judge(specification, first, &options, print)?;
+    if built_in.is_none() && verdict == Verdict::Pass {
         let name = specification.name();
         print(&format!(
             "Only the prover tells whether {name}.spec keeps its properties.\n"
         ));
     }
-    Ok(status)
+    Ok(Some(verdict))
+}
+
+fn open(paths: &[PathBuf]) -> Result<Vec<Log<'static>>, String> {
+    let mut logs = Vec::new();
+    for (at, path) in paths.iter().enumerate() {
+        let name = path.display().to_string();
+        if paths[..at].contains(path) {
+            return Err(format!("{name} is named twice."));
+        }
+        logs.push(if path == Path::new("-") {
+            Log::new("stdin", io::stdin().lock())
+        } else {
+            let file = File::open(path).map_err(|error| format!("cannot read {name}: {error}"))?;
+            Log::new(name, BufReader::new(file))
+        });
+    }
+    Ok(logs)
 }
 
 fn read(name: &str) -> Result<Specification, String> {
@@ -122,7 +164,7 @@ fn read(name: &str) -> Result<Specification, String> {
             "`{name}` cannot judge a log: it is neither a file, nor one of {}.\nquorate's other \
              specifications, such as raft-members and pbft, have been tried only on its own code. \
              To try one anyway, give the path of its .spec file.",
-            formatting::enumeration(&BUILT_IN.map(Specification::name))
+            enumeration(&BUILT_IN.map(Specification::name))
         )
     })
 }

@@ -20,7 +20,7 @@ pub(crate) fn own(specification: &str, log: &str) -> Outcome {
 fn each_mistake_names_its_line() {
     let cases = [
         ("starting up", "must be a JSON object"),
-        (r#"{"node": "a", "state": {"term": 1"#, "flush it"),
+        ("{\"node\": \"a\", \"state\": {\n", "on one line"),
         ("{}", "either `nodes`"),
         (r#"{"node": "a", "sayz": []}"#, "unknown field `sayz`"),
         (r#"{"node": "7"}"#, r#"which are "a", "b" and 7"#),
@@ -82,9 +82,9 @@ fn each_mistake_names_its_line() {
         let outcome = conform(&["raft", "-"], format!("{RUN}\n\n{line}\n"));
         outcome.is(ERROR, &["error: line 3: ", phrase]);
     }
-    conform(&["raft", "-"], r#"{"node": "a"}"#).is(ERROR, &["line 1: begin each run"]);
-    conform(&["raft", "-"], b"{\"note\": \"\xff\"}").is(ERROR, &["line 1: "]);
-    conform(&["raft", "-"], "").is(INCONCLUSIVE, &["no steps"]);
+    conform(&["raft", "-"], r#"{"node": "a", "state": {}}"#).is(ERROR, &["line 1: begin each run"]);
+    conform(&["paxos", "-"], b"{\"note\": \"\xff\"}").is(ERROR, &["line 1: "]);
+    conform(&["paxos", "-"], "").is(INCONCLUSIVE, &["no steps"]);
     conform(&["raft", "absent.jsonl"], "").is(ERROR, &["cannot read absent.jsonl"]);
 }
 

@@ -1,6 +1,7 @@
 //! Runs the program `conform`, as its users do.
 //!
 //! - `raft.rs` has wrong steps of Raft with their correct twins, after short and long logs.
+//! - `messages.rs` has the same for logs of messages, and damaged logs.
 //! - `recorded.rs` judges logs of real programs. `.ci/run foreign-logs` makes many more.
 //! - `empty_passes.rs` has logs that leave out what a property speaks of.
 //! - `input.rs` has the format, the mistakes in it, and specifications of a user's own.
@@ -9,6 +10,7 @@
 
 mod empty_passes;
 mod input;
+mod messages;
 mod raft;
 mod recorded;
 

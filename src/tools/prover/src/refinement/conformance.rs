@@ -16,6 +16,7 @@
 mod coverage;
 mod explanation;
 mod immutables;
+mod interpreter;
 mod invariants;
 
 use std::collections::BTreeMap;
@@ -36,6 +37,7 @@ use crate::specification::Specification;
 use coverage::Coverage;
 pub use explanation::{Comments, Explanation, Rule, comments};
 use immutables::{Given, Named};
+pub use interpreter::{FalseGuard, Interpreter};
 
 /// A row of a relation or a fact, or the arguments and the result of a function. The row of a local
 /// symbol leaves out the node.

@@ -6,13 +6,13 @@ use quorate_prover::Specification;
 use quorate_prover::conformance::comments;
 use quorate_prover::toolkit::{Kind, NODE, SortId, Symbol, System};
 
+use super::reader::sorts_of;
 use crate::formatting::{enumeration, paragraph};
-use crate::reader::sorts_of;
 
 /// The column at which the comments begin.
 const COMMENT_COLUMN: usize = 42;
 
-pub(crate) fn list(specification: &Specification, system: &System) -> Result<String, String> {
+pub(super) fn list(specification: &Specification, system: &System) -> Result<String, String> {
     let comments = comments(specification).map_err(|error| error.to_string())?;
     let symbols = |kind: Kind| {
         let all = system.vocabulary.symbols.iter().zip(&comments.symbols);

@@ -10,14 +10,14 @@ use quorate_prover::Value;
 use quorate_prover::conformance::{Judge, State, Step};
 use quorate_prover::toolkit::{Kind, SymbolId, System};
 
+use super::reader::Reader;
+use super::report::Finding;
 use crate::formatting::at_most;
-use crate::reader::Reader;
-use crate::report::Finding;
 
 /// The most facts of a message that are drawn.
 const FACTS_MAX: usize = 6;
 
-pub(crate) struct Window {
+pub(super) struct Window {
     capacity: usize,
     /// The state of each node before the first of the steps, unless it had taken none by then.
     first_states: BTreeMap<NodeId, Option<State>>,
@@ -33,7 +33,7 @@ struct Logged {
 }
 
 impl Window {
-    pub(crate) fn new(node_count: usize, capacity: usize) -> Self {
+    pub(super) fn new(node_count: usize, capacity: usize) -> Self {
         Self {
             capacity,
             first_states: NodeSet::first(node_count)
@@ -45,7 +45,7 @@ impl Window {
     }
 
     /// Adds a step that the judge has just seen.
-    pub(crate) fn push(
+    pub(super) fn push(
         &mut self,
         line: usize,
         note: Option<String>,
@@ -68,7 +68,7 @@ impl Window {
     }
 
     /// The steps, of which the last is that of the `finding`. Their ids are their lines.
-    pub(crate) fn draw(&self, finding: &Finding<'_>, system: &System) -> Counterexample {
+    pub(super) fn draw(&self, finding: &Finding<'_>, system: &System) -> Counterexample {
         let reader = finding.reader;
         let mut steps: Vec<drawing::Step> = Vec::new();
         for (place, logged) in self.steps.iter().enumerate() {
@@ -196,7 +196,7 @@ fn field(id: SymbolId, rows: &[&[Value]], reader: &Reader<'_>, system: &System) 
 }
 
 /// A web page that needs no other file, with the reason for the `finding` beside the steps.
-pub(crate) fn document(mut run: Counterexample, finding: &Finding<'_>) -> String {
+pub(super) fn document(mut run: Counterexample, finding: &Finding<'_>) -> String {
     run.narration = Some(Narration {
         title: format!("A log against {}.spec", finding.specification),
         why: format!("{} **The rule:** {}.", finding.reason(), finding.cause()),

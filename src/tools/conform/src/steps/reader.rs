@@ -8,15 +8,15 @@ use quorate_prover::toolkit::{Kind, NODE, SortId, Symbol, SymbolId, System};
 use quorate_prover::{Quorum, Value, pair};
 use serde_json::Value as Json;
 
+use super::log_line::{Line, Row};
 use crate::formatting::enumeration;
-use crate::log_line::{Line, Row};
 
 /// The most nodes of a run: those that fit into a [`NodeSet`].
 const NODES_MAX: usize = 64;
 /// The most characters of a value that a message quotes.
 const QUOTED_MAX: usize = 60;
 
-pub(crate) struct Reader<'a> {
+pub(super) struct Reader<'a> {
     system: &'a System,
     nodes: Vec<Json>,
     /// The value for the text of each member of a sort without an order. They count from 0.
@@ -70,7 +70,7 @@ fn is_rounded(json: &Json) -> bool {
 }
 
 /// The sorts of the values in a row of a log, which leaves out the node of a local symbol.
-pub(crate) fn sorts_of(symbol: &Symbol) -> Vec<SortId> {
+pub(super) fn sorts_of(symbol: &Symbol) -> Vec<SortId> {
     let columns = symbol
         .columns
         .iter()
@@ -79,7 +79,7 @@ pub(crate) fn sorts_of(symbol: &Symbol) -> Vec<SortId> {
 }
 
 impl<'a> Reader<'a> {
-    pub(crate) fn new(system: &'a System, nodes: Vec<Json>) -> Result<Self, String> {
+    pub(super) fn new(system: &'a System, nodes: Vec<Json>) -> Result<Self, String> {
         if nodes.is_empty() || nodes.len() > NODES_MAX {
             return Err(format!("`nodes` must have from 1 to {NODES_MAX} names"));
         }
@@ -102,16 +102,16 @@ impl<'a> Reader<'a> {
         })
     }
 
-    pub(crate) fn node_names(&self) -> Vec<String> {
+    pub(super) fn node_names(&self) -> Vec<String> {
         self.nodes.iter().map(node_name).collect()
     }
 
-    pub(crate) fn node_name(&self, node: NodeId) -> String {
+    pub(super) fn node_name(&self, node: NodeId) -> String {
         self.name(NODE, node.0.into()).unwrap_or_default()
     }
 
     /// The log's own name for a value, unless that is a plain number.
-    pub(crate) fn name(&self, sort: SortId, value: Value) -> Option<String> {
+    pub(super) fn name(&self, sort: SortId, value: Value) -> Option<String> {
         let place = usize::try_from(value).ok();
         let values = &self.system.vocabulary.sorts[sort].values;
         match sort {
@@ -122,7 +122,7 @@ impl<'a> Reader<'a> {
     }
 
     /// The values of a row, in words.
-    pub(crate) fn cells(&self, symbol: SymbolId, values: &[Value]) -> Vec<String> {
+    pub(super) fn cells(&self, symbol: SymbolId, values: &[Value]) -> Vec<String> {
         let sorts = sorts_of(&self.system.vocabulary.symbols[symbol]);
         let word = |(sort, value): (SortId, &Value)| {
             self.name(sort, *value).unwrap_or_else(|| value.to_string())
@@ -131,7 +131,7 @@ impl<'a> Reader<'a> {
     }
 
     /// Each fact as in `vote(b, 1, a)`.
-    pub(crate) fn facts(&self, facts: &[Atom]) -> Vec<String> {
+    pub(super) fn facts(&self, facts: &[Atom]) -> Vec<String> {
         // A broadcast says the same to each receiver.
         let mut seen = HashSet::new();
         let facts = facts
@@ -350,7 +350,7 @@ impl<'a> Reader<'a> {
         })
     }
 
-    pub(crate) fn step(&mut self, node: &Json, line: &Line) -> Result<Step, String> {
+    pub(super) fn step(&mut self, node: &Json, line: &Line) -> Result<Step, String> {
         let mut edits = Vec::new();
         for (name, json) in line.state.iter().flatten() {
             edits.append(&mut self.edits(name, json)?);
@@ -365,7 +365,7 @@ impl<'a> Reader<'a> {
     }
 
     /// Hands the immutable symbols and the quorums of a line to the judge.
-    pub(crate) fn give(&mut self, line: &Line, judge: &mut Judge<'_>) -> Result<(), String> {
+    pub(super) fn give(&mut self, line: &Line, judge: &mut Judge<'_>) -> Result<(), String> {
         for row in line.given.iter().flatten() {
             let (name, cells) = split(row, "given")?;
             let given = match self

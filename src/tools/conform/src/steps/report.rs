@@ -4,60 +4,57 @@ use quorate_drawing::terminal::WIDTH_MAX;
 use quorate_drawing::text::wrap;
 use quorate_prover::conformance::{Explanation, Judge, Step};
 
+use super::reader::Reader;
+use crate::Verdict;
 use crate::formatting::{at_most, counted, enumeration, paragraph};
-use crate::reader::Reader;
 
 /// The most facts or changes that a report lists in one place.
 const ITEMS_MAX: usize = 12;
 /// The most effects that a sentence names.
 const EFFECTS_MAX: usize = 4;
 
-pub(crate) const PASS: u8 = 0;
-const VIOLATION: u8 = 1;
-const INCONCLUSIVE: u8 = 3;
-
 /// The counts for a whole log.
 #[derive(Default)]
-pub(crate) struct Tally {
-    pub(crate) runs: usize,
+pub(super) struct Tally {
+    pub(super) runs: usize,
     /// The steps that were accepted.
-    pub(crate) steps: usize,
+    pub(super) steps: usize,
     /// The accepted runs that test a property. A pass counts only these, and their steps.
-    pub(crate) testing_runs: usize,
-    pub(crate) testing_steps: usize,
+    pub(super) testing_runs: usize,
+    pub(super) testing_steps: usize,
     /// The runs that have ended with a step that violates the specification.
-    pub(crate) refused: usize,
+    pub(super) refused: usize,
     /// The runs that have ended because the search gave up.
-    pub(crate) given_up: usize,
+    pub(super) given_up: usize,
     /// The causes for which runs have ended, in the order of their first runs.
-    pub(crate) causes: Vec<Cause>,
+    pub(super) causes: Vec<Cause>,
 }
 
 /// The runs that have ended for the same reason.
-pub(crate) struct Cause {
-    pub(crate) words: String,
-    pub(crate) runs: usize,
-    pub(crate) first_line: usize,
+pub(super) struct Cause {
+    pub(super) words: String,
+    pub(super) runs: usize,
+    pub(super) first_line: usize,
 }
 
 /// A step that is not accepted.
-pub(crate) struct Finding<'a> {
-    pub(crate) specification: &'a str,
+pub(super) struct Finding<'a> {
+    pub(super) specification: &'a str,
     /// True if the step is proved wrong. Otherwise the search gave up, and the step may be right.
-    pub(crate) is_refused: bool,
+    pub(super) is_refused: bool,
     /// The numbers of the line and of the run, counted from 1.
-    pub(crate) line: usize,
-    pub(crate) run: usize,
+    pub(super) line: usize,
+    pub(super) run: usize,
     /// The `note` in the run's first line, and that in the step's line.
-    pub(crate) run_note: Option<&'a str>,
-    pub(crate) step_note: Option<&'a str>,
-    pub(crate) reader: &'a Reader<'a>,
-    pub(crate) step: &'a Step,
-    pub(crate) explanation: &'a Explanation,
+    pub(super) run_note: Option<&'a str>,
+    pub(super) step_note: Option<&'a str>,
+    pub(super) reader: &'a Reader<'a>,
+    pub(super) step: &'a Step,
+    pub(super) explanation: &'a Explanation,
 }
 
 impl Finding<'_> {
-    pub(crate) fn headline(&self) -> String {
+    pub(super) fn headline(&self) -> String {
         let verdict = if self.is_refused {
             "VIOLATION"
         } else {
@@ -74,7 +71,7 @@ impl Finding<'_> {
         )
     }
 
-    pub(crate) fn reason(&self) -> String {
+    pub(super) fn reason(&self) -> String {
         let effects = enumeration(&at_most(EFFECTS_MAX, &self.explanation.unexplained));
         let name = self.specification;
         let opening = if self.is_refused {
@@ -86,7 +83,7 @@ impl Finding<'_> {
     }
 
     /// A clause that is the same for all steps with the same fault.
-    pub(crate) fn cause(&self) -> String {
+    pub(super) fn cause(&self) -> String {
         let Explanation {
             rule, invariant, ..
         } = self.explanation;
@@ -98,7 +95,7 @@ impl Finding<'_> {
         }
     }
 
-    pub(crate) fn full(&self) -> String {
+    pub(super) fn full(&self) -> String {
         let Self {
             step, explanation, ..
         } = self;
@@ -180,34 +177,34 @@ fn pass(name: &str, tally: &Tally) -> Vec<String> {
     sentences
 }
 
-/// The verdict on a whole log, and its exit status.
-pub(crate) fn summary(name: &str, tally: &Tally, judge: &Judge<'_>) -> (String, u8) {
+/// The verdict on a whole log, in words and as a value.
+pub(super) fn summary(name: &str, tally: &Tally, judge: &Judge<'_>) -> (String, Verdict) {
     let Tally {
         refused, given_up, ..
     } = *tally;
     let (runs, steps) = (counted(tally.runs, "run"), counted(tally.steps, "step"));
-    let (mut sentences, status) = if refused > 0 {
+    let (mut sentences, verdict) = if refused > 0 {
         let words =
             format!("VIOLATION: {refused} of {runs}. {name}.spec allows the {steps} before.");
-        (vec![words], VIOLATION)
+        (vec![words], Verdict::Violation)
     } else if given_up > 0 {
         (
             vec![format!("INCONCLUSIVE: {name}.spec allows {steps}.")],
-            INCONCLUSIVE,
+            Verdict::Inconclusive,
         )
     } else if tally.steps == 0 {
         return (
             paragraph("INCONCLUSIVE: the log has no steps."),
-            INCONCLUSIVE,
+            Verdict::Inconclusive,
         );
     } else if tally.testing_runs == 0 {
         let words = format!(
             "INCONCLUSIVE: {name}.spec allows the {steps} of {runs}, but no run tests a property. \
              Let the runs go on for longer, and let the nodes say what they decide."
         );
-        (vec![words], INCONCLUSIVE)
+        (vec![words], Verdict::Inconclusive)
     } else {
-        (pass(name, tally), PASS)
+        (pass(name, tally), Verdict::Pass)
     };
     for cause in &tally.causes {
         let (runs, line) = (counted(cause.runs, "run"), cause.first_line);
@@ -217,7 +214,7 @@ pub(crate) fn summary(name: &str, tally: &Tally, judge: &Judge<'_>) -> (String, 
         sentences.push(format!("The search gave up in {given_up} of {runs}."));
     }
     let listed = |words: &str, names: &[&str]| {
-        let is_shown = status != VIOLATION && !names.is_empty();
+        let is_shown = verdict != Verdict::Violation && !names.is_empty();
         is_shown.then(|| format!("{words}: {}.", enumeration(names)))
     };
     sentences.extend(listed(
@@ -234,6 +231,6 @@ pub(crate) fn summary(name: &str, tally: &Tally, judge: &Judge<'_>) -> (String, 
             .iter()
             .map(|sentence| paragraph(sentence))
             .collect(),
-        status,
+        verdict,
     )
 }

@@ -4,6 +4,8 @@ use schemars::JsonSchema;
 use serde::Deserialize;
 use serde_json::{Map, Value as Json};
 
+use crate::lines::without_position;
+
 /// A line with `nodes` begins a run. A line with `node` is one step of one node: all that it does
 /// with one input.
 #[derive(Deserialize, JsonSchema)]
@@ -12,36 +14,36 @@ use serde_json::{Map, Value as Json};
     expecting = "an object, such as {\"nodes\": [\"a\", \"b\", \"c\"]}"
 )]
 #[schemars(extend("oneOf" = [{"required": ["nodes"]}, {"required": ["node"]}]))]
-pub(crate) struct Line {
+pub(super) struct Line {
     /// The names of all nodes of the run.
     #[schemars(with = "Option<Vec<Name>>", length(min = 1, max = 64))]
-    pub(crate) nodes: Option<Vec<Json>>,
+    pub(super) nodes: Option<Vec<Json>>,
     /// The node that takes the step.
     #[schemars(with = "Option<Name>")]
-    pub(crate) node: Option<Json>,
+    pub(super) node: Option<Json>,
     /// The facts in the message that the node receives. An earlier step must have said each.
-    pub(crate) hears: Option<Vec<Row>>,
+    pub(super) hears: Option<Vec<Row>>,
     /// The node's state after the step, by symbol. A symbol that is left out has not changed.
     #[schemars(with = "Option<std::collections::BTreeMap<String, StateOfSymbol>>")]
-    pub(crate) state: Option<Map<String, Json>>,
+    pub(super) state: Option<Map<String, Json>>,
     /// The facts in the messages that the node sends, and in what it tells its clients.
-    pub(crate) says: Option<Vec<Row>>,
+    pub(super) says: Option<Vec<Row>>,
     /// True if the node has crashed and started again. `state` is then its whole state.
     #[serde(default)]
-    pub(crate) restart: bool,
+    pub(super) restart: bool,
     /// Rows of immutable symbols and of quorums. That of a function ends with its result.
-    pub(crate) given: Option<Vec<Row>>,
+    pub(super) given: Option<Vec<Row>>,
     /// A text for people, such as the seed or the real message.
-    pub(crate) note: Option<String>,
+    pub(super) note: Option<String>,
 }
 
 /// The name of a symbol, and then its arguments.
 #[derive(Deserialize, JsonSchema)]
 #[serde(transparent)]
-pub(crate) struct Row(
+pub(super) struct Row(
     // serde's own error would not say what a row looks like.
     #[schemars(with = "Vec<Json>", extend("minItems" = 1, "prefixItems" = [{"type": "string"}]))]
-    pub(crate) Json,
+    pub(super) Json,
 );
 
 /// The program's own name for a node.
@@ -75,17 +77,16 @@ enum StateOfSymbol {
 }
 
 impl Line {
-    pub(crate) fn parse(bytes: &[u8]) -> Result<Self, String> {
+    pub(super) fn parse(bytes: &[u8]) -> Result<Self, String> {
         // serde would read a list as the fields in their order.
-        if !bytes.trim_ascii_start().starts_with(b"{") {
+        if !bytes.starts_with(b"{") {
             let advice = "Send the program's other output to standard error";
             return Err(format!("each line must be a JSON object. {advice}"));
         }
-        serde_json::from_slice(bytes.trim_ascii_end()).map_err(|error| {
-            let words = error.to_string();
-            let (words, _) = words.rsplit_once(" at line ").unwrap_or((&words, ""));
+        serde_json::from_slice(bytes).map_err(|error| {
+            let words = without_position(&error);
             let advice = if error.is_eof() {
-                ". Write each object on one line, and flush it before the program ends"
+                ". Write each object on one line"
             } else {
                 ""
             };
@@ -94,6 +95,7 @@ impl Line {
     }
 }
 
-pub(crate) fn schema() -> String {
+/// The JSON Schema of a line.
+pub fn schema() -> String {
     format!("{:#}\n", schemars::schema_for!(Line).as_value())
 }

@@ -3,21 +3,23 @@
 use quorate_drawing::text;
 use quorate_prover::conformance::{Judge, Objection, Step};
 
-use crate::diagram::{self, Window};
-use crate::log_line::Line;
-use crate::reader::Reader;
-use crate::report::{self, Cause, Finding, Tally};
-use crate::{Arguments, print};
+use super::Options;
+use super::diagram::{self, Window};
+use super::log_line::Line;
+use super::reader::Reader;
+use super::report::{self, Cause, Finding, Tally};
+use crate::Verdict;
 
 /// The first steps of so many causes are reported in full. Further ones are only counted.
 const REPORTS_MAX: usize = 5;
 /// The number of steps on a web page, unless `--steps` says otherwise.
 const STEPS_ON_PAGE: u16 = 30;
 
-pub(crate) struct Session<'a> {
+pub(super) struct Session<'a> {
     /// The name of the specification.
     name: &'a str,
-    arguments: &'a Arguments,
+    options: &'a Options,
+    print: fn(&str),
     judge: Judge<'a>,
     /// The number of the current line, counted from 1.
     line: usize,
@@ -37,10 +39,16 @@ struct Run<'a> {
 }
 
 impl<'a> Session<'a> {
-    pub(crate) fn new(name: &'a str, judge: Judge<'a>, arguments: &'a Arguments) -> Self {
+    pub(super) fn new(
+        name: &'a str,
+        judge: Judge<'a>,
+        options: &'a Options,
+        print: fn(&str),
+    ) -> Self {
         Self {
             name,
-            arguments,
+            options,
+            print,
             judge,
             line: 0,
             run: None,
@@ -48,13 +56,9 @@ impl<'a> Session<'a> {
         }
     }
 
-    /// Judges the next line. Fails if it has a mistake.
-    pub(crate) fn read(&mut self, bytes: &[u8]) -> Result<(), String> {
-        self.line += 1;
-        let bytes = bytes.strip_prefix("\u{feff}".as_bytes()).unwrap_or(bytes);
-        if bytes.trim_ascii().is_empty() {
-            return Ok(());
-        }
+    /// Judges the line with this number. Fails if it has a mistake.
+    pub(super) fn read(&mut self, number: u64, bytes: &[u8]) -> Result<(), String> {
+        self.line = usize::try_from(number).unwrap_or(usize::MAX);
         let result = Line::parse(bytes).and_then(|line| match (&line.nodes, &line.node) {
             (Some(_), None) => self.begin(line),
             (None, Some(_)) => self.step(&line),
@@ -77,7 +81,7 @@ impl<'a> Session<'a> {
         let mut reader = Reader::new(self.judge.system(), nodes)?;
         self.judge.begin(node_count);
         reader.give(&line, &mut self.judge)?;
-        let Arguments { steps, html, .. } = self.arguments;
+        let Options { steps, html, .. } = self.options;
         let steps = steps
             .or(html.as_ref().map(|_| STEPS_ON_PAGE))
             .filter(|count| *count > 0 && self.tally.causes.is_empty());
@@ -172,23 +176,23 @@ impl<'a> Session<'a> {
             .window
             .as_ref()
             .map(|window| window.draw(&finding, self.judge.system()));
-        if let Some(drawn) = drawn.as_ref().filter(|_| self.arguments.steps.is_some()) {
-            print(&(text::counterexample(drawn) + "\n"));
+        if let Some(drawn) = drawn.as_ref().filter(|_| self.options.steps.is_some()) {
+            (self.print)(&(text::counterexample(drawn) + "\n"));
         }
-        print(&finding.full());
-        if let Some((drawn, path)) = drawn.zip(self.arguments.html.as_ref()) {
+        (self.print)(&finding.full());
+        if let Some((drawn, path)) = drawn.zip(self.options.html.as_ref()) {
             std::fs::write(path, diagram::document(drawn, &finding))
                 .map_err(|error| format!("cannot write {}: {error}", path.display()))?;
         }
         Ok(())
     }
 
-    /// Prints the verdict on the whole log, and returns the exit status.
-    pub(crate) fn finish(mut self) -> Result<u8, String> {
+    /// Prints the verdict on the whole log, and returns it.
+    pub(super) fn finish(mut self) -> Result<Verdict, String> {
         self.end_run()
             .map_err(|mistake| format!("line {}: {mistake}.", self.line))?;
-        let (summary, status) = report::summary(self.name, &self.tally, &self.judge);
-        print(&summary);
-        Ok(status)
+        let (summary, verdict) = report::summary(self.name, &self.tally, &self.judge);
+        (self.print)(&summary);
+        Ok(verdict)
     }
 }

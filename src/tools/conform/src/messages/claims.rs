@@ -1,0 +1,611 @@
+//! Reads the lines of one node in their order, and notes what each claims, together with what the
+//! node had received by then. This is the only use of the order of lines.
+//!
+//! The claims are sorted by term, because threads and asynchronous disks let a node send a message
+//! of an old term long after it has entered a new one.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use quorate_machine::{NodeId, NodeSet};
+
+use super::leaders::Leaders;
+use super::run::{Body, Command, Disk, Event, Message, Place, Run, Source, Term, Voters, slot};
+use super::traffic::{Excuse, Traffic};
+
+/// An index, and the line from which a node has it. Index 0 has no line.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Mark {
+    pub(super) index: u64,
+    pub(super) place: Option<Place>,
+}
+
+impl Mark {
+    fn raise(&mut self, index: u64, place: Place) {
+        if self.index < index {
+            self.index = index;
+            self.place = Some(place);
+        }
+    }
+}
+
+/// A claim of a voter or a follower. `heard` is the latest term from whose leader the node may have
+/// received something, and so have dropped entries.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Claim {
+    Vote {
+        candidate: NodeId,
+        heard: Term,
+    },
+    Acknowledgement {
+        index: u64,
+        /// The highest index that the leader had sent to it, or that it knew to be committed.
+        offered: Mark,
+        excuse: Option<Excuse>,
+    },
+    /// `spoken` is the first line in which the node has relied on being in the claim's term.
+    Start {
+        disk: Disk,
+        heard: Term,
+        spoken: Place,
+    },
+}
+
+/// The votes that a node had received when it first acted as the leader.
+#[derive(Clone, Debug)]
+pub(super) struct Election {
+    pub(super) votes: BTreeMap<NodeId, Place>,
+    pub(super) voters: Voters,
+    pub(super) excuse: Option<Excuse>,
+}
+
+/// The results with which a leader has committed an index, or with which it has not.
+#[derive(Clone, Debug)]
+pub(super) struct Count {
+    pub(super) term: Term,
+    pub(super) index: u64,
+    pub(super) results: BTreeMap<NodeId, Mark>,
+    pub(super) voters: Voters,
+}
+
+/// A line that takes an index to be committed.
+#[derive(Clone, Debug)]
+pub(super) struct Commit {
+    pub(super) source: Source,
+    pub(super) index: u64,
+    /// The highest index that the node had heard or counted to be committed.
+    pub(super) known: Mark,
+    /// If the node is a leader whose results do not reach the index, those results.
+    pub(super) shortfall: Option<Box<Count>>,
+    pub(super) excuse: Option<Excuse>,
+}
+
+#[derive(Clone, Debug)]
+pub(super) struct Apply {
+    pub(super) commit: Commit,
+    pub(super) command: Command,
+    /// The entry that the state machine has applied before.
+    pub(super) previous: Mark,
+    /// The highest index below this one at which the state machine may stand, given its snapshots
+    /// and restarts. `None` if it is already past this one.
+    pub(super) resumed: Option<u64>,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct TermClaims {
+    /// In the order of each node's lines.
+    pub(super) of_nodes: Vec<(Source, Claim)>,
+    pub(super) election: Option<Election>,
+    pub(super) counts: Vec<(Source, Count)>,
+    /// The commit indexes of the term's messages.
+    pub(super) commits: Vec<Commit>,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct Claims {
+    pub(super) by_term: BTreeMap<Term, TermClaims>,
+    /// In the order of each node's lines.
+    pub(super) applies: Vec<Apply>,
+}
+
+impl Claims {
+    pub(super) fn of(run: &Run, traffic: &Traffic, leaders: &Leaders) -> Self {
+        let mut claims = Self::default();
+        for node in run.all() {
+            Observer::new(run, traffic, leaders, node, &mut claims).read_all();
+        }
+        claims
+    }
+}
+
+/// What a node has sent and received in one term.
+#[derive(Default)]
+struct InTerm {
+    /// As a follower.
+    offered: Mark,
+    acknowledged: u64,
+    voted_for: NodeSet,
+    /// The highest commit index that it has sent.
+    told: u64,
+    /// As a candidate and a leader: its configurations, the latest last.
+    voters: Vec<Voters>,
+    votes: BTreeMap<NodeId, Place>,
+    results: BTreeMap<NodeId, Mark>,
+    sent: u64,
+    counted: u64,
+    has_led: bool,
+}
+
+/// Whether a node may have committed entries as the only voter, which no message shows.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Solitude {
+    Alone,
+    /// It has other voters now, but may not have told yet how far it had committed.
+    Joined,
+    /// It has sent them entries beyond its commit index. Once one answers, it has had time to tell.
+    Announced,
+    Over,
+}
+
+struct Observer<'a> {
+    traffic: &'a Traffic,
+    leaders: &'a Leaders,
+    claims: &'a mut Claims,
+    node: NodeId,
+    events: &'a [(Place, Event)],
+    terms: BTreeMap<Term, InTerm>,
+    /// The terms that it has led so far.
+    reigns: BTreeSet<Term>,
+    /// The term in which it is a candidate or the leader.
+    active: Option<Term>,
+    /// The latest term that must be on its disk, and the first line that shows so.
+    spoken: Option<(Term, Place)>,
+    /// The latest term from whose leader it has received something.
+    heard: Term,
+    voters: Voters,
+    solitude: Solitude,
+    known: Mark,
+    /// The highest index that it has taken to be committed without evidence, and its excuse.
+    presumed: (u64, Excuse),
+    /// Each commit index that it receives in the whole run.
+    received_commits: BTreeSet<u64>,
+    state_machine: StateMachine,
+}
+
+impl<'a> Observer<'a> {
+    fn new(
+        run: &'a Run,
+        traffic: &'a Traffic,
+        leaders: &'a Leaders,
+        node: NodeId,
+        claims: &'a mut Claims,
+    ) -> Self {
+        let events = &run.node(node).events;
+        let mut received_commits = BTreeSet::new();
+        let mut logs_starts = false;
+        for (_, event) in events {
+            if let Event::Received(message) = event {
+                received_commits.insert(message.commit);
+            }
+            logs_starts |= matches!(event, Event::Start(_));
+        }
+        let mut observer = Self {
+            traffic,
+            leaders,
+            claims,
+            node,
+            events,
+            terms: BTreeMap::new(),
+            reigns: BTreeSet::new(),
+            active: None,
+            spoken: None,
+            heard: Term::NONE,
+            voters: Voters {
+                new: run.all(),
+                old: NodeSet::EMPTY,
+            },
+            solitude: Solitude::Over,
+            known: Mark::default(),
+            presumed: (leaders.bootstrap_end, Excuse::Unseen),
+            received_commits,
+            state_machine: StateMachine {
+                reached: leaders.bootstrap_end,
+                logs_starts,
+                ..StateMachine::default()
+            },
+        };
+        observer.on_voters(observer.voters);
+        observer
+    }
+
+    fn read_all(mut self) {
+        for &(place, event) in self.events {
+            match event {
+                Event::Sent(message) => self.on_sent(&message, place),
+                Event::Received(message) => self.on_received(&message, place),
+                Event::Apply { index, command } => self.on_apply(index, command, place),
+                Event::Start(disk) => self.on_start(disk, place),
+                Event::Voters(voters) => self.on_voters(voters),
+            }
+        }
+        for (message, place) in &self.traffic.unlogged[slot(self.node)] {
+            self.on_sent(message, *place);
+        }
+        for term in self.leaders.by_term.keys() {
+            self.lead(*term, self.leaders.unseen(*term));
+        }
+    }
+
+    fn in_term(&mut self, term: Term) -> &mut InTerm {
+        self.terms.entry(term).or_insert_with(|| InTerm {
+            voters: vec![self.voters],
+            ..InTerm::default()
+        })
+    }
+
+    fn of_term(&mut self, term: Term) -> &mut TermClaims {
+        self.claims.by_term.entry(term).or_default()
+    }
+
+    fn source(&self, place: Place) -> Source {
+        let node = self.node;
+        Source { node, place }
+    }
+
+    fn claim(&mut self, term: Term, place: Place, claim: Claim) {
+        let source = self.source(place);
+        self.of_term(term).of_nodes.push((source, claim));
+    }
+
+    fn gap(&self) -> Option<Excuse> {
+        self.traffic.gap(self.node)
+    }
+
+    fn on_voters(&mut self, voters: Voters) {
+        self.voters = voters;
+        if voters.has_majority(self.node.into()) {
+            self.solitude = Solitude::Alone;
+        } else if self.solitude == Solitude::Alone {
+            self.solitude = Solitude::Joined;
+        }
+        if let Some(term) = self.active {
+            self.activate(term);
+        }
+    }
+
+    /// Notes that the node is a candidate or the leader in `term`, with its present voters.
+    fn activate(&mut self, term: Term) {
+        if self.spoken.is_some_and(|(spoken, _)| term < spoken) {
+            return;
+        }
+        self.active = Some(term);
+        let voters = self.voters;
+        let known = &mut self.in_term(term).voters;
+        known.extend((known.last() != Some(&voters)).then_some(voters));
+    }
+
+    fn speak(&mut self, term: Term, place: Place) {
+        if self.spoken.is_none_or(|(spoken, _)| spoken < term) {
+            self.spoken = Some((term, place));
+        }
+    }
+
+    fn on_start(&mut self, disk: Disk, place: Place) {
+        self.active = None;
+        self.state_machine.has_restarted = true;
+        if let Some((term, spoken)) = self.spoken {
+            let heard = self.gap().map_or(self.heard, |_| Term::MAX);
+            self.claim(
+                term,
+                place,
+                Claim::Start {
+                    disk,
+                    heard,
+                    spoken,
+                },
+            );
+        }
+    }
+
+    fn on_received(&mut self, message: &Message, place: Place) {
+        let Message { term, from, .. } = *message;
+        self.known.raise(message.commit, place);
+        self.active = self.active.filter(|active| term <= *active);
+        if let Some(index) = message.leader_index() {
+            self.heard = self.heard.max(term);
+            self.in_term(term).offered.raise(index, place);
+            // A later leader's own entries follow all that this node may have committed alone.
+            let is_latest = self.terms.keys().next_back() == Some(&term);
+            let is_beyond = self.leaders.by_term[&term].base.index < message.commit;
+            if self.solitude != Solitude::Alone && is_latest && is_beyond {
+                self.solitude = Solitude::Over;
+            }
+        }
+        match message.body {
+            Body::Vote => _ = self.in_term(term).votes.entry(from).or_insert(place),
+            Body::Acknowledgement(index) => {
+                let results = &mut self.in_term(term).results;
+                results.entry(from).or_default().raise(index, place);
+                if self.solitude == Solitude::Announced && index > 0 {
+                    self.solitude = Solitude::Over;
+                }
+            }
+            Body::Snapshot(index) => self.state_machine.receive_snapshot(index),
+            Body::Request(_) | Body::Entries(_) | Body::Other => {}
+        }
+    }
+
+    fn on_sent(&mut self, message: &Message, place: Place) {
+        let Message { term, to, .. } = *message;
+        match message.body {
+            Body::Request(_) => {
+                self.speak(term, place);
+                self.activate(term);
+            }
+            Body::Vote => {
+                self.speak(term, place);
+                if self.in_term(term).voted_for.insert(to) {
+                    let heard = self.gap().map_or(self.heard, |_| self.heard.max(term));
+                    let candidate = to;
+                    self.claim(term, place, Claim::Vote { candidate, heard });
+                }
+            }
+            Body::Entries(index) | Body::Snapshot(index) => {
+                self.activate(term);
+                let was_alone = self.solitude != Solitude::Over;
+                self.lead(term, was_alone.then_some(Excuse::Unseen));
+                let in_term = self.in_term(term);
+                in_term.sent = in_term.sent.max(index);
+                // A heartbeat or a snapshot may name less than is committed.
+                if self.solitude == Solitude::Joined && message.commit < index {
+                    self.solitude = Solitude::Announced;
+                }
+            }
+            Body::Acknowledgement(index) if self.in_term(term).acknowledged < index => {
+                self.speak(term, place);
+                self.acknowledge(term, index, place);
+            }
+            Body::Acknowledgement(_) | Body::Other => {}
+        }
+        if self.in_term(term).told < message.commit {
+            self.in_term(term).told = message.commit;
+            let commit = self.commit(message.commit, Some(term), place);
+            self.of_term(term).commits.push(commit);
+        }
+    }
+
+    fn acknowledge(&mut self, term: Term, index: u64, place: Place) {
+        self.in_term(term).acknowledged = index;
+        // Some libraries answer a request that lags with their commit index.
+        let offered = self.in_term(term).offered;
+        let offered = std::cmp::max_by_key(self.known, offered, |mark| mark.index);
+        let excuse = (offered.index < index).then(|| {
+            let unreceived = |body| self.traffic.unreceived(self.node, term, body..=body).next();
+            let request = unreceived(Body::Entries(index)).or(unreceived(Body::Snapshot(index)));
+            let commit = self.traffic.unreceived_commit(self.node, index..=index);
+            let lost = request.map(|request| request.place).or(commit);
+            let presumed = self.presumption(index);
+            presumed.or(self.gap()).or(lost.map(Excuse::Unreceived))
+        });
+        let claim = Claim::Acknowledgement {
+            index,
+            offered,
+            excuse: excuse.flatten(),
+        };
+        self.claim(term, place, claim);
+    }
+
+    /// Notes the election of `term`, if the node is its leader and has not acted as such before.
+    /// `unseen` is its excuse if it has asked for no votes.
+    fn lead(&mut self, term: Term, unseen: Option<Excuse>) {
+        if !self.leaders.is_led_by(term, self.node) || self.in_term(term).has_led {
+            return;
+        }
+        self.in_term(term).has_led = true;
+        self.reigns.insert(term);
+        let in_term = &self.terms[&term];
+        let mut supporters: NodeSet = in_term.votes.keys().copied().collect();
+        supporters.insert(self.node);
+        let won_among = |supporters| {
+            let mut voters = in_term.voters.iter().copied();
+            voters.rfind(|voters| voters.has_majority(supporters))
+        };
+        let voters = won_among(supporters).or(in_term.voters.last().copied());
+        let mut unreceived = self
+            .traffic
+            .unreceived(self.node, term, Body::Vote..=Body::Vote);
+        let lost = unreceived.find(|vote| {
+            supporters.insert(vote.node);
+            won_among(supporters).is_some()
+        });
+        let has_asked = self.leaders.by_term[&term].has_asked;
+        let excuse = unseen.filter(|_| !has_asked).or(self.gap());
+        let election = Election {
+            votes: in_term.votes.clone(),
+            voters: voters.unwrap_or(self.voters),
+            excuse: excuse.or(lost.map(|vote| Excuse::Unreceived(vote.place))),
+        };
+        self.of_term(term).election = Some(election);
+    }
+
+    fn on_apply(&mut self, index: u64, command: Command, place: Place) {
+        let apply = Apply {
+            commit: self.commit(index, None, place),
+            command,
+            previous: self.state_machine.done,
+            resumed: self.state_machine.apply(index, place),
+        };
+        self.claims.applies.push(apply);
+    }
+
+    fn presumption(&self, index: u64) -> Option<Excuse> {
+        (index <= self.presumed.0).then_some(self.presumed.1)
+    }
+
+    /// Finds out how the node knows that `index` is committed. `term` is that of the message which
+    /// says so, or `None` if the node applies the entry.
+    fn commit(&mut self, index: u64, term: Option<Term>, place: Place) -> Commit {
+        // Within its term, only the leader can commit an entry of that term.
+        let is_own = term.is_some_and(|term| {
+            self.reigns.contains(&term) && self.leaders.by_term[&term].base.index < index
+        });
+        let mut shortfall = None;
+        let mut excuse = None;
+        if self.known.index < index || is_own {
+            excuse = self.presumption(index);
+            if excuse.is_none() {
+                shortfall = self.count(index, term, place).err();
+            }
+        }
+        if let Some(shortfall) = &shortfall {
+            let was_alone = self.solitude != Solitude::Over;
+            excuse = was_alone.then_some(Excuse::Unseen).or(self.gap());
+            excuse = excuse.or_else(|| self.unreceived(index, shortfall.as_deref(), is_own));
+            self.presumed = excuse.map_or(self.presumed, |excuse| (index, excuse));
+        }
+        Commit {
+            source: self.source(place),
+            index,
+            known: self.known,
+            shortfall: shortfall.flatten(),
+            excuse: excuse.or(self.gap()),
+        }
+    }
+
+    /// Commits `index` by the results of a term up to `latest` that the node has led. Fails with
+    /// the results of the last such term, if it has led one.
+    fn count(
+        &mut self,
+        index: u64,
+        latest: Option<Term>,
+        place: Place,
+    ) -> Result<(), Option<Box<Count>>> {
+        // A sole voter may lead a later term than any line shows, with other entries.
+        if self.solitude == Solitude::Alone {
+            return Err(None);
+        }
+        let mut shortfall = None;
+        for &term in self.reigns.range(..=latest.unwrap_or(Term::MAX)).rev() {
+            let in_term = &self.terms[&term];
+            // An older entry is committed by committing one of the leader's own (§5.4.2).
+            let inherited = self.leaders.by_term[&term].base.index;
+            let own = index.max(inherited + 1);
+            if own <= in_term.counted {
+                return Ok(());
+            }
+            let results = in_term.results.iter().filter(|(_, mark)| own <= mark.index);
+            let others: NodeSet = results.map(|(node, _)| *node).collect();
+            let count = |voters| Count {
+                term,
+                index: own,
+                results: in_term.results.clone(),
+                voters,
+            };
+            // The leader counts itself only if it must, since its own write may still be under way.
+            for holders in [others, others.union(self.node.into())] {
+                if let Some(voters) = self.committed_among(in_term, holders) {
+                    let count = count(voters);
+                    self.record(count, holders.contains(self.node), place);
+                    return Ok(());
+                }
+            }
+            if shortfall.is_none() && self.heard <= term.max(latest.unwrap_or(Term::NONE)) {
+                shortfall = in_term.voters.last().copied().map(count).map(Box::new);
+            }
+            // Earlier terms had another entry at this index, or none.
+            if inherited < index {
+                break;
+            }
+        }
+        Err(shortfall)
+    }
+
+    /// The configuration of which these nodes are a majority. A line that names new voters may come
+    /// between a commit and the message that tells of it, so the configuration before counts too.
+    fn committed_among(&self, in_term: &InTerm, holders: NodeSet) -> Option<Voters> {
+        let mut recent = in_term.voters.iter().rev().take(2).copied();
+        recent.find(|voters| voters.has_majority(holders) && !voters.has_majority(self.node.into()))
+    }
+
+    fn record(&mut self, mut count: Count, counts_itself: bool, place: Place) {
+        let Count { term, index, .. } = count;
+        self.in_term(term).counted = index;
+        self.known.raise(index, place);
+        if counts_itself {
+            let own = Mark {
+                index,
+                place: Some(place),
+            };
+            count.results.insert(self.node, own);
+            let claim = Claim::Acknowledgement {
+                index,
+                offered: own,
+                excuse: None,
+            };
+            self.claim(term, place, claim);
+        }
+        let source = self.source(place);
+        self.of_term(term).counts.push((source, count));
+    }
+
+    /// A message that another node has sent, and that would have let this one commit `index`.
+    fn unreceived(&self, index: u64, shortfall: Option<&Count>, is_own: bool) -> Option<Excuse> {
+        let result = shortfall.and_then(|count| {
+            let in_term = &self.terms[&count.term];
+            let results = count.results.iter();
+            let results = results.filter(|(_, mark)| count.index <= mark.index);
+            let mut holders: NodeSet = results.map(|(node, _)| *node).collect();
+            holders.insert(self.node);
+            // No follower can have acknowledged more than the leader had sent.
+            let bodies = Body::Acknowledgement(count.index)..=Body::Acknowledgement(in_term.sent);
+            let mut results = self.traffic.unreceived(self.node, count.term, bodies);
+            results.find(|result| {
+                holders.insert(result.node);
+                self.committed_among(in_term, holders).is_some()
+            })
+        });
+        // A message without a line would have come before the next one that tells of the commit.
+        let next = self.received_commits.range(index..).next();
+        let indexes = index..=next.copied().unwrap_or(u64::MAX);
+        let commit = self.traffic.unreceived_commit(self.node, indexes);
+        let place = result.map(|result| result.place);
+        place.or(commit.filter(|_| !is_own)).map(Excuse::Unreceived)
+    }
+}
+
+/// The positions at which a node's state machine may stand.
+#[derive(Default)]
+struct StateMachine {
+    done: Mark,
+    /// The last indexes of the snapshots that it has received.
+    snapshots: BTreeSet<u64>,
+    /// The highest index that it has ever applied or received in a snapshot.
+    reached: u64,
+    /// True if it has applied nothing since its last start.
+    has_restarted: bool,
+    /// False if the log has no `Start` line, so that the node may have restarted at any time.
+    logs_starts: bool,
+}
+
+impl StateMachine {
+    fn receive_snapshot(&mut self, index: u64) {
+        self.snapshots.insert(index);
+        self.reached = self.reached.max(index);
+    }
+
+    /// Returns [`Apply::resumed`].
+    fn apply(&mut self, index: u64, place: Place) -> Option<u64> {
+        let may_have_restarted = std::mem::take(&mut self.has_restarted) || !self.logs_starts;
+        let positions = [
+            Some(self.done.index).filter(|done| *done < index),
+            self.snapshots.range(..index).next_back().copied(),
+            // It may have a snapshot of its own from any index that it has reached.
+            may_have_restarted.then_some(self.reached.min(index - 1)),
+        ];
+        self.done = Mark {
+            index,
+            place: Some(place),
+        };
+        self.reached = self.reached.max(index);
+        positions.into_iter().flatten().max()
+    }
+}

@@ -1,0 +1,262 @@
+//! The verdict on all runs of some logs.
+
+use std::fmt;
+
+use quorate_drawing::terminal::WIDTH_MAX;
+use quorate_drawing::text::wrap;
+
+use super::breach::Rule;
+use super::replay::{Findings, Objection};
+use super::run::{Event, slot};
+use super::traffic::Traffic;
+use super::wording::Wording;
+use crate::Verdict;
+use crate::formatting::{at_most, counted, enumeration, paragraph};
+
+/// The most damaged lines, gaps or lines without a verdict that are named.
+const NOTES_MAX: usize = 3;
+
+/// The runs that break one rule.
+#[derive(Debug)]
+struct Refusals {
+    rule: Rule,
+    runs: usize,
+    /// The file and line of the first refusal, and its report.
+    place: String,
+    report: String,
+}
+
+/// Some sentences of one kind, of which only the first are kept.
+#[derive(Debug, Default)]
+struct Notes {
+    first: Vec<String>,
+    count: usize,
+}
+
+impl Notes {
+    fn add(&mut self, sentence: impl FnOnce() -> String) {
+        self.count += 1;
+        if self.first.len() < NOTES_MAX {
+            self.first.push(sentence());
+        }
+    }
+
+    fn write(&self, f: &mut fmt::Formatter<'_>, heading: &str) -> fmt::Result {
+        if self.count > 0 {
+            f.write_str(&paragraph(heading))?;
+        }
+        for sentence in &self.first {
+            f.write_str(&wrap("- ", "  ", sentence, WIDTH_MAX))?;
+        }
+        match self.count - self.first.len() {
+            0 => Ok(()),
+            more => writeln!(f, "- and {more} more."),
+        }
+    }
+}
+
+/// The result of [`judge`](super::judge). It prints as the report of the command `conform`.
+#[derive(Debug, Default)]
+pub struct Summary {
+    runs: usize,
+    lines: usize,
+    refusals: Vec<Refusals>,
+    /// The runs that break no rule, but have lines that could not be judged, and those lines.
+    doubtful_runs: usize,
+    doubts: Notes,
+    /// The passing runs in which an applied command was compared, and the number of comparisons.
+    tested_runs: usize,
+    compared: u64,
+    gaps: Notes,
+    damaged: Vec<String>,
+    names_voters: bool,
+    /// True if some node that applies commands logs no start, and if some start tells of a disk.
+    lacks_starts: bool,
+    has_disks: bool,
+}
+
+impl Summary {
+    /// PASS needs a run in which applied commands could be compared, and no line without a verdict.
+    pub fn verdict(&self) -> Verdict {
+        if !self.refusals.is_empty() {
+            Verdict::Violation
+        } else if self.doubtful_runs > 0 || self.tested_runs == 0 {
+            Verdict::Inconclusive
+        } else {
+            Verdict::Pass
+        }
+    }
+
+    /// The rules that some run breaks. A run ends at the first.
+    pub fn broken_rules(&self) -> impl Iterator<Item = Rule> {
+        self.refusals.iter().map(|refusals| refusals.rule)
+    }
+
+    /// The number of lines that break a rule, unless lines are missing from the logs.
+    pub fn doubtful_lines(&self) -> usize {
+        self.doubts.count
+    }
+
+    pub(super) fn add(&mut self, wording: Wording<'_>, traffic: &Traffic, findings: &Findings) {
+        let run = wording.run;
+        self.runs += 1;
+        for (id, node) in run.all().iter().zip(&run.nodes) {
+            let has = |is: fn(&Event) -> bool| node.events.iter().any(|(_, event)| is(event));
+            self.lines += node.events.len();
+            self.names_voters |= has(|event| matches!(event, Event::Voters(_)));
+            self.has_disks |= has(
+                |event| matches!(event, Event::Start(disk) if disk.term.is_some() || disk.last.is_some()),
+            );
+            self.lacks_starts |= has(|event| matches!(event, Event::Apply { .. }))
+                && !has(|event| matches!(event, Event::Start(_)));
+            if let Some(gap) = traffic.gaps[slot(id)] {
+                self.gaps.add(|| format!("{}.", wording.gap(id, gap)));
+            }
+        }
+        if let Some(objection) = &findings.objection {
+            self.refuse(wording, objection);
+        } else if !findings.doubts.is_empty() {
+            self.doubtful_runs += 1;
+            for doubt in &findings.doubts {
+                self.doubts.add(|| {
+                    format!(
+                        "{} is not judged by the rule that {}, because {}.",
+                        wording.place(doubt.source.place),
+                        doubt.rule,
+                        wording.excuse(doubt.excuse)
+                    )
+                });
+            }
+        } else if findings.compared > 0 {
+            self.tested_runs += 1;
+            self.compared += findings.compared;
+        }
+    }
+
+    pub(super) fn note_damaged(&mut self, places: impl Iterator<Item = String>) {
+        self.damaged.extend(places);
+    }
+
+    fn refuse(&mut self, wording: Wording<'_>, objection: &Objection) {
+        let rule = objection.breach.rule();
+        if let Some(known) = self.refusals.iter_mut().find(|known| known.rule == rule) {
+            known.runs += 1;
+            return;
+        }
+        self.refusals.push(Refusals {
+            rule,
+            runs: 1,
+            place: wording.place(objection.source.place),
+            report: report(wording, objection),
+        });
+    }
+
+    fn headline(&self) -> String {
+        let runs = counted(self.runs, "run");
+        let lines = counted(self.lines, "line");
+        let refused: usize = self.refusals.iter().map(|refusals| refusals.runs).sum();
+        match self.verdict() {
+            Verdict::Violation => format!("VIOLATION: {refused} of {runs}, with {lines}."),
+            Verdict::Inconclusive if self.runs == 0 => {
+                "INCONCLUSIVE: the logs have no lines.".to_owned()
+            }
+            Verdict::Inconclusive if self.doubtful_runs > 0 => format!(
+                "INCONCLUSIVE: no rule is known to be broken in {runs} with {lines}, but {} cannot \
+                 be judged.",
+                counted(self.doubts.count, "line")
+            ),
+            Verdict::Inconclusive => format!(
+                "INCONCLUSIVE: no rule is broken in {runs} with {lines}, but no applied command \
+                 could be compared with a message, or with another node's. Let the cluster commit \
+                 some commands, and log an `Apply` line for each."
+            ),
+            Verdict::Pass => format!(
+                "PASS: raft-messages.spec allows {}, with {}. Other runs may still break it.",
+                counted(self.tested_runs, "run"),
+                counted(
+                    usize::try_from(self.compared).unwrap_or(usize::MAX),
+                    "applied command"
+                )
+            ),
+        }
+    }
+
+    /// The sentences that limit a pass.
+    fn limits(&self) -> Vec<String> {
+        let untested = self.runs - self.tested_runs;
+        let mut unjudged = vec!["reads", "the contents of snapshots"];
+        unjudged.extend(self.names_voters.then_some("the choice of voters"));
+        unjudged.extend((!self.has_disks).then_some("what a restart finds on disk"));
+        let repeated = "whether a node without `Start` lines applies a command twice";
+        unjudged.extend(self.lacks_starts.then_some(repeated));
+        let empty = (untested > 0).then(|| {
+            let runs = counted(untested, "further run");
+            format!("Not counted: {runs} without an applied command to compare.")
+        });
+        let unjudged = format!("Not judged: {}.", enumeration(&unjudged));
+        empty.into_iter().chain([unjudged]).collect()
+    }
+}
+
+fn report(wording: Wording<'_>, objection: &Objection) -> String {
+    let Objection {
+        source,
+        breach,
+        guard,
+    } = objection;
+    let account = wording.breach(breach);
+    let in_run = wording.run.note.as_ref().map(|note| format!(" ({note})"));
+    let mut text = paragraph(&format!(
+        "VIOLATION at {}{}: {} {}.",
+        wording.place(source.place),
+        in_run.unwrap_or_default(),
+        wording.node(source.node),
+        account.clause
+    ));
+    let mut item = |label: &str, words: &str| {
+        text += &wrap(&format!("  {label}: "), "      ", words, WIDTH_MAX);
+    };
+    for (place, clause) in &account.evidence {
+        let is_later = place.file == source.place.file && source.place.line < place.line;
+        let later = if is_later { " (a later line)" } else { "" };
+        item(&(wording.place(*place) + later), &format!("{clause}."));
+    }
+    item("The rule", &format!("{}.", breach.rule()));
+    item(
+        "In the specification",
+        &format!("`{}`, at {}.", guard.text, guard.place),
+    );
+    if let Some(advice) = account.advice {
+        item("If the node is right", advice);
+    }
+    text + "\n"
+}
+
+impl fmt::Display for Summary {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        for refusals in &self.refusals {
+            f.write_str(&refusals.report)?;
+        }
+        f.write_str(&paragraph(&self.headline()))?;
+        for refusals in self.refusals.iter().filter(|_| self.runs > 1) {
+            let Refusals { rule, place, .. } = refusals;
+            let runs = counted(refusals.runs, "run");
+            let sentence = format!("{runs}, first at {place}: {rule}.");
+            f.write_str(&wrap("- ", "  ", &sentence, WIDTH_MAX))?;
+        }
+        if self.verdict() == Verdict::Pass {
+            for limit in self.limits() {
+                f.write_str(&paragraph(&limit))?;
+            }
+        }
+        self.doubts.write(f, "Lines without a verdict:")?;
+        self.gaps.write(f, "The logs have gaps:")?;
+        if !self.damaged.is_empty() {
+            let places = enumeration(&at_most(NOTES_MAX, &self.damaged));
+            f.write_str(&paragraph(&format!(
+                "Skipped as torn or damaged: {places}."
+            )))?;
+        }
+        Ok(())
+    }
+}
