@@ -27,7 +27,7 @@ local function commit(node): index        # the last entry that it knows to be c
 local function done(node): index          # the last entry that its state machine has applied
 
 local function opened(node): term         # referee: the latest term that has a log
-local function reign(node): term          # referee: the latest term that has a leader
+local function led(node): term            # referee: the latest term that has a leader
 local function top(node): index           # referee: the highest committed entry
 local function top_term(node): term       # referee: the term of that entry
 local relation named(node, index, term, command)   # referee: the command of each entry
@@ -146,10 +146,10 @@ action name(n: node, i: index, u: term, x: command) {   # an entry has one comma
 
 # The referee: a term has one leader, and that has every committed entry.
 action crown(n, c: node, t: term) {
-    require n = referee & wins(c, t) & reign(n) < t & entry(t, top(n), top_term(n))
-    reign(n) := t;  emit leads(c, t);  emit chosen(t, top(n))
+    require n = referee & wins(c, t) & led(n) < t & entry(t, top(n), top_term(n))
+    led(n) := t;  emit leads(c, t);  emit chosen(t, top(n))
 }
 action decide(n: node, i: index, u: term) {
-    require n = referee & counted(reign(n), i) & entry(reign(n), i, u) & top(n) < i
-    top(n) := i;  top_term(n) := u;  emit chosen(reign(n), i)
+    require n = referee & counted(led(n), i) & entry(led(n), i, u) & top(n) < i
+    top(n) := i;  top_term(n) := u;  emit chosen(led(n), i)
 }

@@ -72,10 +72,13 @@ impl<'a> Recorder<'a> {
     /// Lets each leader send two heartbeats, and delivers all messages that these cause.
     pub(crate) fn send_heartbeats(&mut self) {
         self.model = self.model.for_fair_suffixes();
-        let mut heartbeats = self.model.actions(&self.state);
-        heartbeats.retain(|action| {
-            matches!(action, Action::Fire { timer, .. } if self.mapping.is_heartbeat(timer))
-        });
+        let actions = self.model.actions(&self.state);
+        let is_heartbeat = |timer| self.mapping.is_heartbeat(timer);
+        let heartbeats: Vec<Action> = actions
+            .iter()
+            .filter(|action| matches!(action, Action::Fire { timer, .. } if is_heartbeat(timer)))
+            .cloned()
+            .collect();
         for heartbeat in heartbeats.iter().chain(&heartbeats) {
             let mut waiting = VecDeque::from([heartbeat.clone()]);
             for _ in 0..STEPS_PER_HEARTBEAT_MAX {

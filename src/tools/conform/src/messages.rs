@@ -16,7 +16,6 @@
 //! use quorate_conform::{Log, Verdict, messages};
 //!
 //! let lines = r#"
-//! {"node": 2, "type": "RequestVote", "from": 1, "to": 2, "term": 1, "lastLogIndex": 0, "lastLogTerm": 0}
 //! {"node": 2, "type": "RequestVoteResult", "from": 2, "to": 1, "term": 1, "voteGranted": true}
 //! {"node": 2, "type": "Start", "currentTerm": 1, "votedFor": null}
 //! "#;

@@ -117,7 +117,7 @@ impl Claims {
     }
 }
 
-/// What a node has sent and received in one term.
+/// The messages that a node has sent and received in one term.
 #[derive(Default)]
 struct InTerm {
     /// As a follower.
@@ -139,9 +139,9 @@ struct InTerm {
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Solitude {
     Alone,
-    /// It has other voters now, but may not have told yet how far it had committed.
+    /// The node has other voters now, but may not have told yet how far it had committed.
     Joined,
-    /// It has sent them entries beyond its commit index. Once one answers, it has had time to tell.
+    /// The node has sent them entries beyond its commit index. By the first answer, it has told.
     Announced,
     Over,
 }
@@ -154,7 +154,7 @@ struct Observer<'a> {
     events: &'a [(Place, Event)],
     terms: BTreeMap<Term, InTerm>,
     /// The terms that it has led so far.
-    reigns: BTreeSet<Term>,
+    led_terms: BTreeSet<Term>,
     /// The term in which it is a candidate or the leader.
     active: Option<Term>,
     /// The latest term that must be on its disk, and the first line that shows so.
@@ -195,7 +195,7 @@ impl<'a> Observer<'a> {
             node,
             events,
             terms: BTreeMap::new(),
-            reigns: BTreeSet::new(),
+            led_terms: BTreeSet::new(),
             active: None,
             spoken: None,
             heard: Term::NONE,
@@ -401,7 +401,7 @@ impl<'a> Observer<'a> {
             return;
         }
         self.in_term(term).has_led = true;
-        self.reigns.insert(term);
+        self.led_terms.insert(term);
         let in_term = &self.terms[&term];
         let mut supporters: NodeSet = in_term.votes.keys().copied().collect();
         supporters.insert(self.node);
@@ -446,7 +446,7 @@ impl<'a> Observer<'a> {
     fn commit(&mut self, index: u64, term: Option<Term>, place: Place) -> Commit {
         // Within its term, only the leader can commit an entry of that term.
         let is_own = term.is_some_and(|term| {
-            self.reigns.contains(&term) && self.leaders.by_term[&term].base.index < index
+            self.led_terms.contains(&term) && self.leaders.by_term[&term].base.index < index
         });
         let mut shortfall = None;
         let mut excuse = None;
@@ -484,7 +484,7 @@ impl<'a> Observer<'a> {
             return Err(None);
         }
         let mut shortfall = None;
-        for &term in self.reigns.range(..=latest.unwrap_or(Term::MAX)).rev() {
+        for &term in self.led_terms.range(..=latest.unwrap_or(Term::MAX)).rev() {
             let in_term = &self.terms[&term];
             // An older entry is committed by committing one of the leader's own (§5.4.2).
             let inherited = self.leaders.by_term[&term].base.index;

@@ -112,7 +112,10 @@ pub(super) struct Leaders {
 impl Leaders {
     /// Also notes a gap for each node, if the logs begin while a leader is already in office.
     pub(super) fn of(run: &Run, traffic: &mut Traffic, beginning: Place) -> Self {
-        let is_sole = |(source, event): (Source, &Event)| matches!(event, Event::Voters(voters) if voters.has_majority(source.node.into()));
+        let is_sole = |(source, event): (Source, &Event)| {
+            let alone = source.node.into();
+            matches!(event, Event::Voters(voters) if voters.has_majority(alone))
+        };
         let mut leaders = Self {
             by_term: BTreeMap::new(),
             requests: BTreeMap::new(),

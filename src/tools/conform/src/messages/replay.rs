@@ -81,7 +81,7 @@ struct Replay<'a> {
     voters: Vec<Voter>,
     /// The term that is being replayed, and the latest one that has a leader.
     term: Term,
-    reign: Term,
+    led_term: Term,
     /// The highest committed entry, and the line that has committed it.
     top: Option<(Position, Source)>,
     /// The first command of each entry, and the line that names it.
@@ -98,7 +98,7 @@ pub(super) fn replay(run: &Run, traffic: &Traffic, leaders: &Leaders, claims: Cl
         logs: Logs::default(),
         voters: vec![Voter::default(); run.nodes.len()],
         term: Term::NONE,
-        reign: Term::NONE,
+        led_term: Term::NONE,
         top: None,
         commands: HashMap::new(),
         findings: Findings::default(),
@@ -393,7 +393,7 @@ impl Replay<'_> {
             };
             return Err(self.refuse_entry(committed.0.index, leader, breach, guard));
         }
-        self.reign = term;
+        self.led_term = term;
         Ok(())
     }
 
@@ -564,7 +564,7 @@ impl Replay<'_> {
     /// Commits the latest leader's log up to an index that it has counted.
     fn decide(&mut self, source: Source, index: u64) {
         if self.top_index() < index {
-            let entry = self.logs.shown_entry(&mut self.steps, self.reign, index);
+            let entry = self.logs.shown_entry(&mut self.steps, self.led_term, index);
             certain(step!(self.steps, REFEREE.decide(index, entry.term)));
             self.top = Some((entry, source));
         }
@@ -577,7 +577,7 @@ impl Replay<'_> {
         let node = source.node;
         self.enter(node);
         let known = commit.known.index.min(index);
-        let learned = step!(self.steps, node.learn(self.reign, known));
+        let learned = step!(self.steps, node.learn(self.led_term, known));
         let Err(guard) = learned.and_then(|()| step!(self.steps, node.tell(index))) else {
             return Ok(());
         };
@@ -595,10 +595,10 @@ impl Replay<'_> {
         self.excuse(commit.excuse, source, breach, guard)?;
         certain(step!(
             self.steps,
-            REFEREE.presume_results(self.reign, index)
+            REFEREE.presume_results(self.led_term, index)
         ));
         self.decide(source, index);
-        certain(step!(self.steps, node.learn(self.reign, index)));
+        certain(step!(self.steps, node.learn(self.led_term, index)));
         Ok(())
     }
 
@@ -614,7 +614,7 @@ impl Replay<'_> {
         } = *apply;
         let node = source.node;
         self.commit(&apply.commit, None)?;
-        let entry = self.logs.shown_entry(&mut self.steps, self.reign, index);
+        let entry = self.logs.shown_entry(&mut self.steps, self.led_term, index);
         let first = self.commands.get(&entry);
         let is_compared = first.is_some_and(|(_, by)| by.node != node || self.is_sent(entry));
         self.findings.compared += u64::from(is_compared && command != Command::NULL);
@@ -635,7 +635,7 @@ impl Replay<'_> {
         certain(step!(self.steps, node.resume(done)));
         let Err(guard) = step!(
             self.steps,
-            node.apply(self.reign, entry.term, index, command)
+            node.apply(self.led_term, entry.term, index, command)
         ) else {
             return Ok(());
         };
@@ -678,7 +678,7 @@ impl Replay<'_> {
         let end = applied.map_or(before, |(index, _)| *index + 1);
         let sent: Vec<_> = self.sent_commands(after + 1, end).collect();
         let mut committed = sent.into_iter().filter(|(entry, _)| {
-            self.logs.entry(&mut self.steps, self.reign, entry.index) == *entry
+            self.logs.entry(&mut self.steps, self.led_term, entry.index) == *entry
         });
         let sent = committed.next().map(|(entry, by)| (entry.index, by));
         sent.or(applied.map(|(index, source)| (*index, *source)))

@@ -140,7 +140,7 @@ impl Message {
     }
 }
 
-/// What a node has found on its disk, as far as it tells.
+/// The state that a node has found on its disk, as far as it tells.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Disk {
     pub(super) term: Option<Term>,
@@ -150,6 +150,13 @@ pub(super) struct Disk {
     )]
     pub(super) vote: Option<Option<NodeId>>,
     pub(super) last: Option<Position>,
+}
+
+impl Disk {
+    /// False if the `Start` line says nothing of the disk.
+    pub(super) fn is_told(&self) -> bool {
+        self.term.is_some() || self.last.is_some()
+    }
 }
 
 #[derive(Clone, Copy, Debug)]

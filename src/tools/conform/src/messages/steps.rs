@@ -88,7 +88,8 @@ impl Steps {
                 let index = self.configurations.len();
                 self.configurations.push(voters);
                 // `majority` is the only kind of quorum.
-                let given = (self.interpreter).give_quorum(0, &[index as Value], voters.quorum());
+                let values = [index as Value];
+                let given = self.interpreter.give_quorum(0, &values, voters.quorum());
                 given.expect("the value is new");
                 index
             });

@@ -104,9 +104,7 @@ impl Summary {
             let has = |is: fn(&Event) -> bool| node.events.iter().any(|(_, event)| is(event));
             self.lines += node.events.len();
             self.names_voters |= has(|event| matches!(event, Event::Voters(_)));
-            self.has_disks |= has(
-                |event| matches!(event, Event::Start(disk) if disk.term.is_some() || disk.last.is_some()),
-            );
+            self.has_disks |= has(|event| matches!(event, Event::Start(disk) if disk.is_told()));
             self.lacks_starts |= has(|event| matches!(event, Event::Apply { .. }))
                 && !has(|event| matches!(event, Event::Start(_)));
             if let Some(gap) = traffic.gaps[slot(id)] {

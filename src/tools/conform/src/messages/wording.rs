@@ -207,7 +207,8 @@ impl Wording<'_> {
             } => {
                 let index = entry.index;
                 Account::of(format!(
-                    "names {entry} as the leader of term {term}, but its log has term {actual} there"
+                    "names {entry} as the leader of term {term}, but its log has term {actual} \
+                     there"
                 ))
                 .inheriting(base)
                 .citing(

@@ -68,7 +68,10 @@ impl Cluster {
         entries: &[(u64, &str)],
         commit: u64,
     ) -> &mut Self {
-        let entry = |&(term, command): &(u64, &str)| json!({"term": term, "command": Some(command).filter(|text| !text.is_empty())});
+        let entry = |&(term, command): &(u64, &str)| {
+            let command = Some(command).filter(|text| !text.is_empty());
+            json!({"term": term, "command": command})
+        };
         let request = json!({
             "type": "AppendEntries",
             "prevLogIndex": previous.0,
@@ -119,7 +122,9 @@ impl Cluster {
 
     /// Judges the files in both orders, which must not matter.
     fn judge(&self) -> Summary {
-        let texts: Vec<(String, String)> = (self.0.iter())
+        let texts: Vec<(String, String)> = self
+            .0
+            .iter()
             .map(|(node, lines)| (format!("n{node}.log"), lines.join("\n")))
             .collect();
         let logs = || {
@@ -156,6 +161,10 @@ fn twins(rule: Rule, phrases: &[&str], events: impl Fn(&mut Cluster, bool)) {
     right.is(Verdict::Pass, &[]);
     let summary = wrong.is(Verdict::Violation, phrases);
     assert!(summary.broken_rules().eq([rule]), "{summary}");
+}
+
+fn snapshot((index, term): Position) -> Json {
+    json!({"type": "InstallSnapshot", "lastIncludedIndex": index, "lastIncludedTerm": term})
 }
 
 fn pick<T>(is_wrong: bool, wrong: T, right: T) -> T {
@@ -363,7 +372,7 @@ fn wrong_applies_are_refused() {
         |cluster, is_wrong| {
             commit_more(cluster, "b");
             let index = pick(is_wrong, 1, 2);
-            let snapshot = json!({"type": "InstallSnapshot", "lastIncludedIndex": index, "lastIncludedTerm": 1});
+            let snapshot = snapshot((index, 1));
             cluster
                 .send(1, 2, 1, snapshot)
                 .write(2, json!({"type": "Start"}));
@@ -429,8 +438,7 @@ fn a_sole_voter_needs_no_messages_until_others_join() {
 
 #[test]
 fn a_sole_voter_may_tell_late_how_far_it_has_committed() {
-    let snapshot =
-        json!({"type": "InstallSnapshot", "lastIncludedIndex": 2, "lastIncludedTerm": 2});
+    let snapshot = snapshot((2, 2));
     let interludes: [&dyn Fn(&mut Cluster); 2] = [
         &|cluster| _ = cluster.append((1, 2, 1), (1, 1), &[], 1),
         &|cluster| {

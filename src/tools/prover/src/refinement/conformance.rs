@@ -113,9 +113,9 @@ pub struct Judge<'a> {
     nodes: BTreeMap<NodeId, Vec<Table>>,
     /// The facts that any node has said in this run.
     said: Vec<Table>,
-    /// What the steps of this run have done.
+    /// The actions and the facts of this run.
     run: Coverage<'a>,
-    /// What the steps of all runs have done.
+    /// Those of all runs.
     log: Coverage<'a>,
 }
 

@@ -6,15 +6,8 @@
 //! safety property has in a premise, and that the new state does not show.
 
 use std::collections::BTreeSet;
-use std::rc::Rc;
 
-use quorate_machine::NodeId;
-
-use super::evaluation::{Change, Evaluator, Tables};
-use super::program::{PlannedAction, variables_of};
-use super::table::Table;
-use super::values::Value;
-use crate::logic::{Action, Assigned, Kind, SymbolId, System, Update, VariableId};
+use crate::logic::{Action, Assigned, Kind, SymbolId, System, Term, Update, VariableId};
 
 /// The outputs of an action, among the facts that safety properties have in their premises.
 pub(super) fn of(
@@ -90,31 +83,12 @@ fn may_be_equal(first: &Assigned, second: &Assigned) -> bool {
     }
 }
 
-/// An output that an action emits in the state `tables`, and that is not among the `said` facts.
-/// The evaluator has the values of the action's parameters.
-pub(super) fn unsaid(
-    evaluator: &mut Evaluator<'_>,
-    node: NodeId,
-    action: &PlannedAction,
-    tables: &Tables,
-    said: &[Rc<Table>],
-) -> Option<(SymbolId, Vec<Value>)> {
-    action
-        .updates
-        .iter()
-        .filter(|update| action.outputs.contains(&update.symbol))
-        .find_map(|update| {
-            // It does not matter what the node has heard or said before: each node that applies
-            // an entry must say so, each time.
-            let mut tables = tables.to_vec();
-            tables[update.symbol] = Rc::clone(&said[update.symbol]);
-            let mut unsaid = None;
-            evaluator.changes(update, node, &tables, &mut |change| {
-                if let Change::Add(row) = change {
-                    unsaid = Some((update.symbol, row.to_vec()));
-                }
-                unsaid.is_some()
-            });
-            unsaid
-        })
+pub(super) fn variables_of(update: &Update) -> BTreeSet<VariableId> {
+    let mut read = match &update.value {
+        Assigned::Term(term) => term.variables(),
+        Assigned::Formula(formula) => formula.free_variables(),
+    };
+    read.extend(update.arguments.iter().flat_map(Term::variables));
+    read.extend(update.condition.free_variables());
+    read
 }

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use super::outputs;
+use super::outputs::{self, variables_of};
 use super::query::{Accuracy, Cell, Limits, Literal, Operation, Planner, Query, Test, Unbounded};
 use crate::logic::{
     Action, Assigned, Formula, Kind, Mention, NODE, NamedFormula, SortId, SymbolId, System, Term,
@@ -226,16 +226,6 @@ fn plan_action(
         effective,
         updates,
     })
-}
-
-pub(super) fn variables_of(update: &Update) -> BTreeSet<VariableId> {
-    let mut read = match &update.value {
-        Assigned::Term(term) => term.variables(),
-        Assigned::Formula(formula) => formula.free_variables(),
-    };
-    read.extend(update.arguments.iter().flat_map(Term::variables));
-    read.extend(update.condition.free_variables());
-    read
 }
 
 fn effective_parameters(system: &System, action: &Action) -> Vec<VariableId> {

@@ -17,8 +17,7 @@ use foldhash::quality::FixedState;
 use quorate_machine::NodeId;
 
 use super::evaluation::{Change, Evaluator, FEW_ROWS, Tables};
-use super::outputs;
-use super::program::{PlannedUpdate, Program};
+use super::program::{PlannedAction, PlannedUpdate, Program};
 use super::query::Operation;
 use super::table::{Table, columns, covers_row, exact_count};
 use super::values::{Argument, Value};
@@ -85,7 +84,7 @@ pub(super) struct Search<'s, 'a> {
     pub(super) evaluator: &'s mut Evaluator<'a>,
     pub(super) node: NodeId,
     pub(super) goal: &'s [Table],
-    /// If set, no call is chosen that has an [output](outputs) beyond these facts.
+    /// If set, no call is chosen that has an [output](super::outputs) beyond these facts.
     pub(super) said: Option<Vec<Rc<Table>>>,
     /// An action that is not to be taken.
     banned: Option<usize>,
@@ -391,7 +390,7 @@ impl<'s, 'a> Search<'s, 'a> {
         let said = self.said.clone();
         self.each_call(action, query, &point.tables, &mut |evaluator| {
             if let Some(said) = &said
-                && outputs::unsaid(evaluator, node, planned, &point.tables, said).is_some()
+                && unsaid_output(evaluator, node, planned, &point.tables, said).is_some()
             {
                 return;
             }
@@ -598,7 +597,7 @@ impl<'s, 'a> Search<'s, 'a> {
         needed
     }
 
-    /// The first call on the way from `before` to `end` that has an [output](outputs) beyond the
+    /// The first call on the way from `before` to `end` that has an [output](super::outputs) beyond the
     /// `said` facts, and that output.
     pub(super) fn first_unsaid_output<'p>(
         &mut self,
@@ -615,7 +614,7 @@ impl<'s, 'a> Search<'s, 'a> {
         for call in &end.calls[..=last] {
             let action = &actions[call.action];
             self.bind(call);
-            let unsaid = outputs::unsaid(self.evaluator, self.node, action, &tables, said);
+            let unsaid = unsaid_output(self.evaluator, self.node, action, &tables, said);
             if let Some((fact, row)) = unsaid {
                 return Some((call, fact, row));
             }
@@ -753,4 +752,33 @@ impl Scoring<'_> {
         self.score.gain += gain;
         self.losses += i64::from(gain < 0);
     }
+}
+
+/// An output that an action emits in the state `tables`, and that is not among the `said` facts.
+/// The evaluator has the values of the action's parameters.
+fn unsaid_output(
+    evaluator: &mut Evaluator<'_>,
+    node: NodeId,
+    action: &PlannedAction,
+    tables: &Tables,
+    said: &[Rc<Table>],
+) -> Option<(SymbolId, Vec<Value>)> {
+    action
+        .updates
+        .iter()
+        .filter(|update| action.outputs.contains(&update.symbol))
+        .find_map(|update| {
+            // It does not matter what the node has heard or said before: each node that applies
+            // an entry must say so, each time.
+            let mut tables = tables.to_vec();
+            tables[update.symbol] = Rc::clone(&said[update.symbol]);
+            let mut unsaid = None;
+            evaluator.changes(update, node, &tables, &mut |change| {
+                if let Change::Add(row) = change {
+                    unsaid = Some((update.symbol, row.to_vec()));
+                }
+                unsaid.is_some()
+            });
+            unsaid
+        })
 }

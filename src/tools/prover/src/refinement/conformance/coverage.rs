@@ -4,7 +4,7 @@ use crate::logic::{Invariant, Kind, SymbolId, System};
 use crate::refinement::cross_step_checks::{forced_truth, is_never_set};
 use crate::refinement::program::Program;
 
-/// What the steps of one run, or of a whole log, have done.
+/// The actions and the facts that one run, or a whole log, has exercised.
 pub(super) struct Coverage<'a> {
     system: &'a System,
     program: &'a Program,
