@@ -41,6 +41,8 @@ pub(super) enum Claim {
         /// The highest index that the leader had sent to it, or that it knew to be committed.
         offered: Mark,
         excuse: Option<Excuse>,
+        /// False if a leader counts itself only for lack of a result whose line may be missing.
+        is_binding: bool,
     },
     /// `spoken` is the first line in which the node has relied on being in the claim's term.
     Start {
@@ -88,6 +90,8 @@ pub(super) struct Apply {
     /// The highest index below this one at which the state machine may stand, given its snapshots
     /// and restarts. `None` if it is already past this one.
     pub(super) resumed: Option<u64>,
+    /// The reason why it may stand further on than that.
+    pub(super) excuse: Option<Excuse>,
 }
 
 #[derive(Debug, Default)]
@@ -200,7 +204,7 @@ impl<'a> Observer<'a> {
             spoken: None,
             heard: Term::NONE,
             voters: Voters {
-                new: run.all(),
+                new: run.members,
                 old: NodeSet::EMPTY,
             },
             solitude: Solitude::Over,
@@ -379,8 +383,11 @@ impl<'a> Observer<'a> {
         let offered = self.in_term(term).offered;
         let offered = std::cmp::max_by_key(self.known, offered, |mark| mark.index);
         let excuse = (offered.index < index).then(|| {
-            let unreceived = |body| self.traffic.unreceived(self.node, term, body..=body).next();
-            let request = unreceived(Body::Entries(index)).or(unreceived(Body::Snapshot(index)));
+            let unreceived = |body: fn(u64) -> Body| {
+                let bodies = body(index)..=body(u64::MAX);
+                self.traffic.unreceived(self.node, term, bodies).next()
+            };
+            let request = unreceived(Body::Entries).or(unreceived(Body::Snapshot));
             let commit = self.traffic.unreceived_commit(self.node, index..=index);
             let lost = request.map(|request| request.place).or(commit);
             let presumed = self.presumption(index);
@@ -390,6 +397,7 @@ impl<'a> Observer<'a> {
             index,
             offered,
             excuse: excuse.flatten(),
+            is_binding: true,
         };
         self.claim(term, place, claim);
     }
@@ -428,11 +436,16 @@ impl<'a> Observer<'a> {
     }
 
     fn on_apply(&mut self, index: u64, command: Command, place: Place) {
+        let previous = self.state_machine.done;
+        let resumed = self.state_machine.apply(index, place);
+        let skipped = resumed.map(|resumed| resumed + 1..=index - 1);
+        let lost = skipped.and_then(|ends| self.traffic.unreceived_snapshot(self.node, ends));
         let apply = Apply {
             commit: self.commit(index, None, place),
             command,
-            previous: self.state_machine.done,
-            resumed: self.state_machine.apply(index, place),
+            previous,
+            resumed,
+            excuse: self.gap().or(lost.map(Excuse::Unreceived)),
         };
         self.claims.applies.push(apply);
     }
@@ -540,6 +553,7 @@ impl<'a> Observer<'a> {
                 index,
                 offered: own,
                 excuse: None,
+                is_binding: self.gap().is_none(),
             };
             self.claim(term, place, claim);
         }

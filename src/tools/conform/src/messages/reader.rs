@@ -107,6 +107,12 @@ impl Reader {
         }
     }
 
+    fn member(&mut self, name: Name) -> Result<NodeId, String> {
+        let id = self.id(name)?;
+        self.run.members.insert(id);
+        Ok(id)
+    }
+
     fn id(&mut self, Name(name): Name) -> Result<NodeId, String> {
         let nodes = &mut self.run.nodes;
         let known = nodes.iter().position(|node| node.name == name);
@@ -126,12 +132,12 @@ impl Reader {
     }
 
     fn ids(&mut self, names: Vec<Name>) -> Result<NodeSet, String> {
-        names.into_iter().map(|name| self.id(name)).collect()
+        names.into_iter().map(|name| self.member(name)).collect()
     }
 
     fn add(&mut self, line: Line, place: Place) -> Result<(), String> {
         let name = line.node.ok_or("missing field `node`, the line's writer")?;
-        let node = self.id(name)?;
+        let node = self.member(name)?;
         self.writers.insert(node);
         let is_start = matches!(line.content, Content::Start { .. });
         // A line is written before its action. So one that a crash has torn hides nothing.
@@ -236,8 +242,8 @@ impl Reader {
     fn message(&mut self, header: Header, commit: u64, body: Body) -> Result<Message, String> {
         Ok(Message {
             term: Term::new(header.term.0),
-            from: self.id(header.from)?,
-            to: self.id(header.to)?,
+            from: self.member(header.from)?,
+            to: self.member(header.to)?,
             commit: commit.max(header.commit_index.map_or(0, |index| index.0)),
             body,
         })

@@ -294,6 +294,10 @@ impl Replay<'_> {
         let request = requests.max_by_key(|request| request.last);
         let voter = self.voters[slot(node)];
         let own = voter.kept.map(|kept| kept.entry).unwrap_or_default();
+        // If only its receiver has logged a vote, it may precede all acknowledgements of its term.
+        if own.term == term && voter.vote.is_none() && self.traffic.gap(node).is_some() {
+            return Ok(());
+        }
         let last = request.map_or(own, |request| request.last);
         let kept = self.release(node, last, heard.max(term.previous()))?;
         let grant = |steps: &mut Steps| step!(steps, node.grant(candidate, last.index, last.term));
@@ -459,7 +463,14 @@ impl Replay<'_> {
                 index,
                 offered,
                 excuse,
-            } => self.acknowledge(source, index, offered, excuse),
+                is_binding,
+            } => {
+                self.acknowledge(source, index, offered, excuse)?;
+                if is_binding {
+                    self.keep(source, index);
+                }
+                Ok(())
+            }
             Claim::Start {
                 disk,
                 heard,
@@ -488,6 +499,13 @@ impl Replay<'_> {
             certain(step!(self.steps, node.receive_entries(index)));
             certain(step!(self.steps, node.acknowledge(index)));
         }
+        Ok(())
+    }
+
+    /// Binds a node to an entry that it has acknowledged, if that is of the leader's own term.
+    fn keep(&mut self, source: Source, index: u64) {
+        let node = source.node;
+        let term = self.term;
         let entry = Position { term, index };
         let is_own = self.logs.leaders.get(&term).is_some_and(|leader| {
             leader.base.index < index && index <= leader.end && !leader.is_guessed(index)
@@ -499,7 +517,6 @@ impl Replay<'_> {
             certain(self.logs.show(&mut self.steps, term, entry));
             certain(step!(self.steps, node.keep(index)));
         }
-        Ok(())
     }
 
     fn start(&mut self, source: Source, disk: Disk, heard: Term, spoken: Place) -> Outcome {
@@ -647,7 +664,7 @@ impl Replay<'_> {
             },
             None => Breach::RepeatedApply { index, previous },
         };
-        self.excuse(self.traffic.gap(node), source, breach, guard)
+        self.excuse(apply.excuse, source, breach, guard)
     }
 
     /// The commands that messages give to the entries from `first` on, before the index `end`.

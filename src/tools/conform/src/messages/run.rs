@@ -207,6 +207,8 @@ pub(super) struct Run {
     pub(super) note: Option<String>,
     /// All nodes that a line names. The index is the node's id.
     pub(super) nodes: Vec<Node>,
+    /// Those that not only `votedFor` names. Some libraries write 0 or -1 there for no vote.
+    pub(super) members: NodeSet,
     /// For each term, the entries that its leader has named, by their index and their term.
     pub(super) entries: BTreeMap<Term, BTreeMap<(u64, Term), Source>>,
     /// Each command that a message gives to an index and a term, with the earliest term of such a

@@ -70,6 +70,8 @@ pub struct Summary {
     gaps: Notes,
     damaged: Vec<String>,
     names_voters: bool,
+    /// The nodes of the last run.
+    members: Vec<String>,
     /// True if some node that applies commands logs no start, and if some start tells of a disk.
     lacks_starts: bool,
     has_disks: bool,
@@ -100,6 +102,9 @@ impl Summary {
     pub(super) fn add(&mut self, wording: Wording<'_>, traffic: &Traffic, findings: &Findings) {
         let run = wording.run;
         self.runs += 1;
+        let members = run.members.iter().map(|id| run.node(id).name.clone());
+        self.members = members.collect();
+        self.members.sort_unstable();
         for (id, node) in run.all().iter().zip(&run.nodes) {
             let has = |is: fn(&Event) -> bool| node.events.iter().any(|(_, event)| is(event));
             self.lines += node.events.len();
@@ -107,7 +112,7 @@ impl Summary {
             self.has_disks |= has(|event| matches!(event, Event::Start(disk) if disk.is_told()));
             self.lacks_starts |= has(|event| matches!(event, Event::Apply { .. }))
                 && !has(|event| matches!(event, Event::Start(_)));
-            if let Some(gap) = traffic.gaps[slot(id)] {
+            if let Some(gap) = traffic.gaps[slot(id)].filter(|_| run.members.contains(id)) {
                 self.gaps.add(|| format!("{}.", wording.gap(id, gap)));
             }
         }
@@ -166,7 +171,7 @@ impl Summary {
             Verdict::Inconclusive => format!(
                 "INCONCLUSIVE: no rule is broken in {runs} with {lines}, but no applied command \
                  could be compared with a message, or with another node's. Let the cluster commit \
-                 some commands, and log an `Apply` line for each."
+                 some commands, and log an `Apply` line for each, and its `command` in `entries`."
             ),
             Verdict::Pass => format!(
                 "PASS: raft-messages.spec allows {}, with {}. Other runs may still break it.",
@@ -191,8 +196,10 @@ impl Summary {
             let runs = counted(untested, "further run");
             format!("Not counted: {runs} without an applied command to compare.")
         });
+        let voters = (!self.names_voters && self.runs == 1)
+            .then(|| format!("The voters are taken to be {}.", enumeration(&self.members)));
         let unjudged = format!("Not judged: {}.", enumeration(&unjudged));
-        empty.into_iter().chain([unjudged]).collect()
+        empty.into_iter().chain(voters).chain([unjudged]).collect()
     }
 }
 
@@ -226,6 +233,11 @@ fn report(wording: Wording<'_>, objection: &Objection) -> String {
     );
     if let Some(advice) = account.advice {
         item("If the node is right", advice);
+    }
+    let mut lines = wording.run.node(source.node).events.iter();
+    if lines.any(|(place, _)| place.file != source.place.file) {
+        let advice = "The node has lines in several files. Give each once, from the oldest on.";
+        item("If the files overlap", advice);
     }
     text + "\n"
 }

@@ -43,7 +43,16 @@ pub(super) struct Traffic {
     /// sender. Those to a node that numbers its lines are left out, since they were really lost.
     unreceived: BTreeMap<(NodeId, Term, Body, NodeId), Place>,
     /// The same messages, by their receiver and commit index.
-    unreceived_commits: BTreeMap<(NodeId, u64), Place>,
+    unreceived_commits: ByIndex,
+    /// The snapshots among them, by their receiver and last index.
+    unreceived_snapshots: ByIndex,
+}
+
+type ByIndex = BTreeMap<(NodeId, u64), Place>;
+
+fn first_within(messages: &ByIndex, to: NodeId, indexes: RangeInclusive<u64>) -> Option<Place> {
+    let (key, place) = messages.range((to, *indexes.start())..).next()?;
+    (*key <= (to, *indexes.end())).then_some(*place)
 }
 
 impl Traffic {
@@ -54,6 +63,7 @@ impl Traffic {
             gaps: run.nodes.iter().map(|node| node.gap).collect(),
             unreceived: BTreeMap::new(),
             unreceived_commits: BTreeMap::new(),
+            unreceived_snapshots: BTreeMap::new(),
         };
         for (node, gap) in run.nodes.iter().zip(&mut traffic.gaps) {
             let is_start = |(_, event): &(Place, Event)| matches!(event, Event::Start(_));
@@ -82,6 +92,9 @@ impl Traffic {
                 traffic.unreceived.insert(key, place);
                 let key = (to, message.commit);
                 traffic.unreceived_commits.insert(key, place);
+                if let Body::Snapshot(index) = message.body {
+                    traffic.unreceived_snapshots.insert((to, index), place);
+                }
             }
         }
         traffic
@@ -114,9 +127,16 @@ impl Traffic {
         to: NodeId,
         indexes: RangeInclusive<u64>,
     ) -> Option<Place> {
-        let mut messages = self.unreceived_commits.range((to, *indexes.start())..);
-        let (key, place) = messages.next()?;
-        (*key <= (to, *indexes.end())).then_some(*place)
+        first_within(&self.unreceived_commits, to, indexes)
+    }
+
+    /// A snapshot with one of these last indexes that `to` may have received without a line.
+    pub(super) fn unreceived_snapshot(
+        &self,
+        to: NodeId,
+        indexes: RangeInclusive<u64>,
+    ) -> Option<Place> {
+        first_within(&self.unreceived_snapshots, to, indexes)
     }
 }
 

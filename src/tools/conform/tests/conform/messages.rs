@@ -553,6 +553,54 @@ fn a_missing_file_does_not_hide_a_contradiction() {
 }
 
 #[test]
+fn a_late_vote_of_a_missing_node_is_not_taken_to_follow_its_acknowledgement() {
+    let mut cluster = Cluster::of(3);
+    cluster.elect(1, 1, (0, 0), &[2]);
+    cluster.replicate(1, 3, 1, (0, 0), &[(1, "a")], 0);
+    cluster.elect(1, 1, (0, 0), &[3]).apply(1, 1, "a");
+    cluster.0.remove(&3);
+    cluster.is(Verdict::Inconclusive, &["no file has a line of node 3"]);
+}
+
+#[test]
+fn a_name_for_no_vote_is_no_voter() {
+    let mut cluster = Cluster::of(3);
+    cluster.write(
+        3,
+        json!({"type": "Start", "currentTerm": 0, "votedFor": -1}),
+    );
+    cluster.elect(1, 1, (0, 0), &[2]);
+    cluster.replicate(1, 2, 1, (0, 0), &[(1, "a")], 0);
+    cluster.apply(1, 1, "a");
+    cluster.is(Verdict::Pass, &["voters are taken to be 1, 2 and 3"]);
+}
+
+#[test]
+fn the_lost_line_of_a_received_snapshot_is_no_skipped_command() {
+    let mut cluster = Cluster::with_one_commit();
+    cluster.replicate(1, 2, 1, (1, 1), &[(1, "b")], 1);
+    cluster.send(1, 3, 1, snapshot((1, 1)));
+    cluster.replicate(1, 3, 1, (1, 1), &[(1, "b")], 2);
+    cluster.apply(3, 2, "b");
+    cluster.is(Verdict::Pass, &[]);
+    let lines = cluster.0.get_mut(&3).unwrap();
+    lines.retain(|line| !line.contains("InstallSnapshot"));
+    cluster.is(Verdict::Inconclusive, &["had received the message"]);
+}
+
+#[test]
+fn a_leader_whose_log_has_a_gap_need_not_have_counted_itself() {
+    let mut cluster = Cluster::with_one_commit();
+    let empty = json!({"type": "Start", "lastLogIndex": 0, "lastLogTerm": 0});
+    cluster.replicate(1, 3, 1, (0, 0), &[(1, "a")], 0);
+    cluster.write(1, empty);
+    cluster.is(Verdict::Violation, &["starts with a log"]);
+    let lines = cluster.0.get_mut(&1).unwrap();
+    lines.retain(|line| !line.contains("\"to\":3"));
+    cluster.is(Verdict::Pass, &[]);
+}
+
+#[test]
 fn seq_tells_a_lost_line_from_a_lost_message() {
     let number = |cluster: &mut Cluster| {
         for lines in cluster.0.values_mut() {
