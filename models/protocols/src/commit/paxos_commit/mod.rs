@@ -31,9 +31,7 @@ use cluster::{
     ALL, Acceptors, Cluster, DUO, FIVE, FLEXIBLE, LONE, PAIR, QUARTET, THREE, TRIO, TWO_ACCEPTORS,
 };
 use obsolete::{obsolete_at_receiver, obsolete_at_sender};
-use properties::{
-    VOTES_KEPT, is_alive, restarting, stopping, with_crash_effects, with_permanent_partitions,
-};
+use properties::{VOTES_KEPT, restarting, stopping, with_crash_effects, with_permanent_partitions};
 
 type Participant = Variant<PaxosCommit>;
 type Member = NodeState<Participant>;
@@ -74,7 +72,7 @@ fn stopped(name: &str, cluster: Cluster, tolerated: usize) -> Model {
     reduced(model, cluster)
         .never(RETRY)
         .drop_obsolete(obsolete_at_sender, |sent, to| {
-            !is_alive(to) || obsolete_at_receiver(sent, to)
+            to.up().is_none() || obsolete_at_receiver(sent, to)
         })
 }
 

@@ -1,17 +1,14 @@
 //! The properties of Paxos Commit: those of two-phase commit, and *AC5* (non-blocking).
 
-use quorate_checker::refinement::Step;
 use quorate_protocols::commit::paxos_commit::{Ballot, PaxosCommit, Phase};
-use quorate_prover::Refinement;
 
-use super::abstraction::{SPECIFICATION, instances};
 use super::cluster::Cluster;
 use super::{Member, Model, Participant};
 use crate::commit::two_phase_commit::script::Op::Transact;
 use crate::commit::two_phase_commit::script::Script;
 use crate::commit::two_phase_commit::{
-    AC3, AC5, CALLS_RETURN, CrashStop, FINISHED, History, NEVER_CRASHED, UNDER_PARTITIONS,
-    then_commits, with_crashed_coordinator, with_properties,
+    AC3, AC5, CALLS_RETURN, FINISHED, History, UNDER_PARTITIONS, then_commits,
+    with_crashed_coordinator, with_properties,
 };
 use crate::common::prelude::*;
 
@@ -112,38 +109,21 @@ pub(super) fn with_crash_effects(model: Model) -> Model {
     )
 }
 
-/// A model in which nodes that crash never restart. The check of *transactions finish* would
-/// restart these nodes, so *AC5* (non-blocking) replaces it: the surviving nodes decide every
-/// transaction that has begun, as long as at most `tolerated` acceptors have crashed.
+/// A model in which nodes that crash never restart. It checks *AC5* (non-blocking): the surviving
+/// nodes decide every transaction that has begun, as long as at most `tolerated` acceptors have
+/// crashed.
 pub(super) fn stopping(
     name: &str,
     cluster: Cluster,
     tolerated: usize,
     make: Make<'_, PaxosCommit>,
 ) -> Model {
-    let make: Make<'_, PaxosCommit> = &|correct| {
-        make(correct).bounded(
-            "a crash is permanent",
-            CrashStop::<PaxosCommit>(|durable| &mut durable.incarnation),
-        )
-    };
-    let has_crashed =
-        |snapshot: &Snapshot<'_, _, _>, id: NodeId| !snapshot.node(id).is_some_and(is_alive);
     let crashed = move |snapshot: &Snapshot<'_, _, _>| {
         let acceptors = cluster.acceptors().iter();
-        acceptors.filter(|id| has_crashed(snapshot, *id)).count()
+        acceptors.filter(|id| is_down(snapshot, *id)).count()
     };
-    // The checker boots a stopped node, but such a boot stands for no step of the real machine.
-    let until_stopped = Refinement::new(&SPECIFICATION, |step: &Step<'_, PaxosCommit>| {
-        if step.after.durable.incarnation == NEVER_CRASHED {
-            instances(step)
-        } else {
-            Vec::new()
-        }
-    })
-    .allow_untaken_actions();
     model(name, cluster, &[&[Transact("A")]], make)
-        .refines(until_stopped)
+        .crash_stop()
         .recovers_with(AC5, TIMER_FIRINGS_MAX, survivors_have_decided, |suffix| {
             suffix
                 .without_history()
@@ -157,11 +137,10 @@ pub(super) fn stopping(
             "the coordinator has crashed permanently, and a participant is in doubt",
             move |snapshot| {
                 let mut coordinators = cluster.contacts().iter();
-                coordinators.all(|id| has_crashed(snapshot, id))
-                    && snapshot.running().any(|(_, state)| {
-                        state.durable.incarnation == NEVER_CRASHED
-                            && state.durable.branches.in_doubt().next().is_some()
-                    })
+                coordinators.all(|id| is_down(snapshot, id))
+                    && snapshot
+                        .running()
+                        .any(|(_, state)| state.durable.branches.in_doubt().next().is_some())
             },
         )
 }
@@ -191,12 +170,6 @@ fn every_vote_is_kept(snapshot: &Snapshot<'_, Participant, History>) -> bool {
     })
 }
 
-/// True if the node runs and has never crashed.
-pub(super) fn is_alive(node: &Member) -> bool {
-    node.up()
-        .is_some_and(|state| state.durable.incarnation == NEVER_CRASHED)
-}
-
 /// True if the node runs, is not in doubt, and waits for no outcome.
 fn has_decided_all(node: &Member) -> bool {
     node.up().is_some_and(|state| {
@@ -215,9 +188,9 @@ fn all_transactions_finished(snapshot: &Snapshot<'_, Participant, History>) -> b
             .all(|node| node.up().is_none() || has_decided_all(node))
 }
 
-/// Goal of *AC5*: no node that has never crashed is in doubt or waits for an outcome.
+/// Goal of *AC5*: no running node is in doubt or waits for an outcome.
 fn survivors_have_decided(snapshot: &Snapshot<'_, Participant, History>) -> bool {
     snapshot
         .nodes()
-        .all(|node| !is_alive(node) || has_decided_all(node))
+        .all(|node| node.up().is_none() || has_decided_all(node))
 }

@@ -13,7 +13,6 @@ use quorate_protocols::commit::two_phase_commit::{
 
 mod abstraction;
 mod bugs;
-mod crash_stop;
 mod history;
 mod obsolete;
 pub(crate) mod script;
@@ -22,7 +21,6 @@ pub(crate) mod transactions;
 
 pub use abstraction::{OneTransaction, SPECIFICATION, refinement};
 use bugs::Bug;
-pub(crate) use crash_stop::{CrashStop, NEVER_CRASHED};
 pub use history::History;
 use obsolete::{obsolete_at_receiver, obsolete_at_sender};
 use specification::{Stage, refines};
@@ -337,15 +335,11 @@ fn all_transactions_finished(snapshot: &Snapshot<'_, Variant<Commit>, History>) 
     })
 }
 
-/// Goal of *AC5*: no node that has never crashed counts votes or is in doubt.
+/// Goal of *AC5*: no running node counts votes or is in doubt.
 fn survivors_have_decided(snapshot: &Snapshot<'_, Variant<Commit>, History>) -> bool {
-    let mut nodes = snapshot.nodes();
-    nodes.all(|node| {
-        let is_survivor = node
-            .up()
-            .is_some_and(|state| state.durable.incarnation == NEVER_CRASHED);
-        !is_survivor || has_decided_all(node)
-    })
+    snapshot
+        .nodes()
+        .all(|node| node.up().is_none() || has_decided_all(node))
 }
 
 fn has_decided_all(node: &Member) -> bool {
@@ -434,22 +428,16 @@ fn buggy(bug: Bug, cluster: Cluster, clients: &[Script], crashes: u32) -> Model 
 /// its weakest form, so that a violation is as convincing as possible: all faults end, the messages
 /// in flight are lost, and a participant that has not voted is free to abort.
 fn crash_stop(name: &str) -> Model {
-    model(name, THREE, &[&[Transact("A")]], 1, &|correct| {
-        Variant::correct(correct).bounded(
-            "a crash is permanent",
-            CrashStop::<Commit>(|durable| &mut durable.incarnation),
+    model(name, THREE, &[&[Transact("A")]], 1, &Variant::correct)
+        .crash_stop()
+        .except(FINISHED)
+        .never(kind!(fire Timer::Retry))
+        .recovers_with(
+            AC5,
+            TIMER_FIRINGS_MAX,
+            survivors_have_decided,
+            FairSuffix::without_messages,
         )
-    })
-    .except(FINISHED)
-    // A client may call a node that has stopped, so this property is removed too.
-    .except(CALLS_RETURN)
-    .never(kind!(fire Timer::Retry))
-    .recovers_with(
-        AC5,
-        TIMER_FIRINGS_MAX,
-        survivors_have_decided,
-        FairSuffix::without_messages,
-    )
 }
 
 /// Two-phase commit, its models and its seeded bugs.

@@ -33,8 +33,7 @@ impl Bounds {
             words += ", and no message arrives";
         }
         words += match self.crash {
-            Crash::Restart => "",
-            Crash::Stop => ", and a crash is permanent",
+            Crash::Restart | Crash::Stop => "",
             Crash::EmptyDisk => ", and a crash empties the disk, and no message of n1 arrives",
         };
         words
@@ -55,17 +54,12 @@ pub(super) enum Suspicion {
 pub(super) enum Crash {
     /// Restarts from its disk.
     Restart,
-    /// Stops permanently: it boots as a member that does nothing, with an empty view.
+    /// Never restarts.
     Stop,
     /// Restarts with an empty disk. The member first starts in incarnation 2, as if it had booted
     /// twice before, so that losing the disk sets its incarnation back. It receives nothing from
     /// member 1.
     EmptyDisk,
-}
-
-/// True for a member that crashed permanently.
-pub(super) fn is_stopped(volatile: &Volatile) -> bool {
-    volatile.view.is_empty()
 }
 
 /// The size of the range of probe numbers that each incarnation uses. So a probe number modulo this
@@ -84,9 +78,6 @@ impl Mutation<Swim> for Bounds {
         durable: &mut Durable,
         out: &mut Outbox<Swim>,
     ) -> Volatile {
-        if self.crash == Crash::Stop && *durable != Durable::default() {
-            return Volatile::default();
-        }
         if self.crash == Crash::EmptyDisk {
             durable.next = if durable.next == 0 { 2 } else { 0 };
         }
@@ -116,13 +107,7 @@ impl Mutation<Swim> for Bounds {
                 out.set_timer(timer);
                 None
             }
-            input @ (Input::Call(_) | Input::Message { .. } | Input::Timer(_)) => {
-                (!is_stopped(&state.volatile)).then_some(input)
-            }
+            input @ (Input::Call(_) | Input::Message { .. } | Input::Timer(_)) => Some(input),
         }
-    }
-
-    fn holds(&self, _: &Swim, state: &State<Swim>) -> Option<bool> {
-        is_stopped(&state.volatile).then_some(true)
     }
 }

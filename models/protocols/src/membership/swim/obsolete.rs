@@ -5,7 +5,7 @@ use quorate_checker::state::{Envelope, NodeState};
 use quorate_machine::NodeId;
 use quorate_protocols::membership::swim::{MemberState, MemberStates, Message, Relay, Volatile};
 
-use super::bounds::{Crash, has_restarted, is_stopped};
+use super::bounds::{Crash, has_restarted};
 use super::{Member, Model, Setting};
 
 /// Drops obsolete messages.
@@ -78,8 +78,7 @@ impl Setting {
 }
 
 fn is_stopped_permanently(node: &NodeState<Member>, setting: Setting) -> bool {
-    let is_stopped = node.up().is_none_or(|state| is_stopped(&state.volatile));
-    setting.crash == Crash::Stop && is_stopped
+    setting.crash == Crash::Stop && node.up().is_none()
 }
 
 /// True if none of these states is new to the node, now and as long as it runs.
@@ -106,7 +105,7 @@ fn is_over(node: &NodeState<Member>, number: u64) -> bool {
             ..
         } = &state.volatile;
         let in_progress = probe.as_ref().is_some_and(|probe| probe.number == number);
-        is_stopped(&state.volatile) || (!in_progress && number <= *last)
+        !in_progress && number <= *last
     })
 }
 

@@ -11,7 +11,7 @@ use quorate_checker::variant::Make;
 use quorate_machine::{NodeId, NodeSet};
 use quorate_protocols::membership::swim::{MemberStates, Status, Swim, Volatile};
 
-use super::bounds::{Crash, Suspicion, has_restarted, is_stopped};
+use super::bounds::{Crash, Suspicion, has_restarted};
 use super::history::History;
 pub(super) use super::history::{ANSWERS, ASKED, FRESH, INDEPENDENT, NO_REVIVAL, REFUTES};
 use super::{Member, Model, Setting};
@@ -73,14 +73,19 @@ pub(super) fn with_properties(mut model: Model, setting: Setting, make: Make<'_,
         .sometimes(observed(REVIVED), |seen| seen.ghost.revived);
     match setting.crash {
         Crash::EmptyDisk => recovers(model, RELAY, setting, make, is_relayed),
-        Crash::Stop => recovers(model, COMPLETENESS, setting, make, all_know_the_stopped)
-            .sometimes(
-                "a crashed member is believed dead by all others",
-                |snapshot| {
-                    snapshot.nodes().any(|node| node.up().is_none())
-                        && all_know_the_stopped(snapshot)
-                },
-            ),
+        Crash::Stop => recovers(
+            model.crash_stop(),
+            COMPLETENESS,
+            setting,
+            make,
+            all_know_the_stopped,
+        )
+        .sometimes(
+            "a crashed member is believed dead by all others",
+            |snapshot| {
+                snapshot.nodes().any(|node| node.up().is_none()) && all_know_the_stopped(snapshot)
+            },
+        ),
         Crash::Restart => recovers(model, CONVERGE, setting, make, all_views_agree).sometimes(
             RUNS_AND_BELIEVED_DEAD,
             move |snapshot| {
@@ -117,7 +122,12 @@ fn recovers(
     let may_fail = setting
         .all()
         .difference(NodeSet::first(usize::from(setting.joins)));
-    let failures = usize::from(setting.crash != Crash::EmptyDisk);
+    let failures = match setting.crash {
+        Crash::EmptyDisk => 0,
+        Crash::Restart => 1,
+        // The member that has stopped is one of them, and some member must be left.
+        Crash::Stop => (setting.all().len() - 1).min(2),
+    };
     model
         .fair_suffix_machines(unbounded.machines(make))
         .recovers_with(name, setting.timers_max, goal, |suffix| {
@@ -249,11 +259,9 @@ fn all_know_the_stopped(snapshot: &Snapshot<'_, Member, History>) -> bool {
     let running: Vec<&Volatile> = snapshot
         .running()
         .map(|(_, state)| &state.volatile)
-        .filter(|volatile| !is_stopped(volatile))
         .collect();
     let nodes = (0..).map(NodeId).zip(snapshot.nodes());
-    let mut stopped =
-        nodes.filter(|(_, node)| node.up().is_none_or(|state| is_stopped(&state.volatile)));
+    let mut stopped = nodes.filter(|(_, node)| node.up().is_none());
     stopped.all(|(id, _)| {
         let mut states = running.iter().map(|volatile| volatile.view.get(&id));
         states.all(|state| state.is_some_and(|state| state.status == Status::Dead))

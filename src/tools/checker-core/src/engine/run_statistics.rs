@@ -65,7 +65,8 @@ impl<'w> Sample<'w> {
         let thorough = inspected.div_ceil(INSPECTED_PER_THOROUGH);
         let mut faults = Vec::new();
         if model.faults.crashes > 0 {
-            faults.extend([TransitionKind::CRASH, TransitionKind::RESTART]);
+            faults.push(TransitionKind::CRASH);
+            faults.extend(model.allows_restarts().then_some(TransitionKind::RESTART));
         }
         if !model.faults.byzantine.is_empty() {
             faults.push(TransitionKind::FORGE);

@@ -23,6 +23,8 @@ pub struct Faults {
     pub(crate) can_crash: NodeSet,
     /// The number of crashes in a run, over all nodes.
     pub crashes: u32,
+    /// True if a node that crashes never restarts: see [`ClusterModel::crash_stop`].
+    pub is_crash_stop: bool,
     /// The behaviour of a disk at a restart.
     pub disk: DiskModel,
     /// The partitions that may happen.
@@ -49,6 +51,7 @@ impl Faults {
         notice: None,
         can_crash: NodeSet::EMPTY,
         crashes: 0,
+        is_crash_stop: false,
         disk: DiskModel::Honest,
         partitions: Vec::new(),
         partition_budget: 0,

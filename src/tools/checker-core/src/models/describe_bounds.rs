@@ -316,12 +316,20 @@ impl DynModel {
         format!("{nodes}, and {clients} with {requests}")
     }
 
+    fn counted_crashes(&self) -> String {
+        let count = self.faults.crashes as usize;
+        if self.faults.is_crash_stop {
+            counted(count, "permanent crash", "permanent crashes")
+        } else {
+            counted(count, "crash", "crashes")
+        }
+    }
+
     fn describe_faults(&self) -> String {
         let faults = &self.faults;
         let mut parts = Vec::new();
         if faults.crashes > 0 {
-            let crashes = counted(faults.crashes as usize, "crash", "crashes");
-            let mut part = format!("at most {crashes}");
+            let mut part = format!("at most {}", self.counted_crashes());
             if faults.can_crash != NodeSet::first(self.len()) {
                 part += &format!(" of {}", faults.can_crash);
             }
@@ -353,7 +361,7 @@ impl DynModel {
         let mut kinds = Vec::new();
         let mut qualifications = Vec::new();
         if faults.crashes > 0 {
-            kinds.push(counted(faults.crashes as usize, "crash", "crashes"));
+            kinds.push(self.counted_crashes());
             if faults.can_crash != NodeSet::first(self.len()) {
                 qualifications.push(format!("only {} may crash", faults.can_crash));
             }

@@ -5,7 +5,7 @@
 //! |---|---|
 //! | interleaving | delay messages; fire any timer at any time; choose the node of every call |
 //! | network | lose, repeat and reorder messages, unless the model has a more reliable [`Network`](crate::Network) |
-//! | crash | stop nodes and restart them from their disks; a budget over all nodes and time |
+//! | crash | stop nodes, for good or until they restart from their disks; one budget for all |
 //! | amnesia | lose any number of the last acknowledged writes at a restart |
 //! | partition | cut links and heal them: [`Partition`](crate::action::Partition) |
 //! | Byzantine | control some nodes, which send whatever their [`Byzantine`] can forge, to whomever |

@@ -108,6 +108,15 @@ impl DynModel {
             faults.disk == DiskModel::Honest || faults.crashes > 0,
             || "disks lose writes, but only in a crash: add `.crashes(..)`".into(),
         )?;
+        if faults.is_crash_stop {
+            require(faults.crashes > 0, || {
+                "crashes are permanent, but no node may crash: add `.crashes(..)`".into()
+            })?;
+            require(faults.disk == DiskModel::Honest, || {
+                "disks lose writes, but no node restarts: remove `.disk(..)` or `.crash_stop()`"
+                    .into()
+            })?;
+        }
         if faults.forge.is_some() {
             require(!faults.byzantine.is_empty(), || {
                 "the set of Byzantine nodes is empty: name at least one, or remove the adversary"
@@ -168,6 +177,18 @@ impl DynModel {
             require(self.len() == 1 || !plan.failures.contains(&all), || {
                 format!("{name:?} lets all nodes stay down: leave one for the clients")
             })?;
+            if self.faults.is_crash_stop {
+                require(!plan.restarts, || {
+                    format!("{name:?} restarts all nodes: check it without `.crash_stop()`")
+                })?;
+                // The nodes that must serve are chosen by the partition alone.
+                require(plan.partition.is_none(), || {
+                    format!(
+                        "{name:?} adds a permanent partition to permanent crashes: check it \
+                         without `.crash_stop()`"
+                    )
+                })?;
+            }
             if let Some(mistake) = plan.mistake {
                 return Err(format!("{name:?} {mistake}"));
             }

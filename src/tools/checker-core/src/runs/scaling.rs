@@ -153,6 +153,10 @@ impl DynModel {
     /// The budget of crashes for so many rounds. Those of the prefix count once: they may stage a
     /// fault that the protocol survives only at that moment, such as the loss of a disk.
     fn crashes_in(&self, rounds: usize) -> u32 {
+        if self.faults.is_crash_stop {
+            // Permanent crashes add up, and more of them may be more than the protocol tolerates.
+            return self.faults.crashes;
+        }
         let (_, prefix) = self.begin();
         let staged = prefix
             .iter()

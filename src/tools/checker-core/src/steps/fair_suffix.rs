@@ -6,7 +6,8 @@
 //!
 //! 1. The partition heals, and every node that is down restarts from its disk. Byzantine nodes fall
 //!    silent. [Bounds](crate::bounds) are lifted (switched off), so that a bound such as a highest
-//!    term cannot prevent progress.
+//!    term cannot prevent progress. In a [crash-stop](crate::model::ClusterModel::crash_stop)
+//!    model, no node restarts.
 //! 2. The messages in flight are either all lost or all delivered once more. Both cases are tried,
 //!    and both must reach the goal. From then on every message arrives once, in the order of
 //!    sending, before any timer fires.
@@ -86,7 +87,7 @@ pub(crate) struct Start<'a> {
     pub(crate) case: &'a DynProperty,
     /// True if the messages in flight are delivered, false if they are lost.
     pub(crate) delivers: bool,
-    /// The nodes that are permanently down.
+    /// The nodes that the fair suffix takes down permanently.
     pub(crate) failed: NodeSet,
 }
 
@@ -133,6 +134,7 @@ fn starts<'a>(
     property: &'a DynProperty,
 ) -> impl Iterator<Item = Start<'a>> {
     let is_reliable = model.faults.network.is_ordered();
+    let stopped = model.stopped(state);
     let is_asked = |case: &&DynProperty| {
         let when = case.plan.when.as_ref();
         when.is_none_or(|when| when.holds(&state.parts()))
@@ -145,7 +147,9 @@ fn starts<'a>(
             failed,
         };
         let arriving = (case.plan.delivers && !is_reliable).then(|| start(true, NodeSet::EMPTY));
+        // The nodes that have stopped count among the failures that the protocol tolerates.
         let failures = case.plan.failures.iter();
+        let failures = failures.filter(move |failed| stopped.is_subset(**failed));
         [start(is_reliable, NodeSet::EMPTY)]
             .into_iter()
             .chain(arriving)
@@ -398,10 +402,11 @@ impl<'a> Schedule<'a> {
             }
         }
         schedule.test_assumption();
+        let stay_down = start.failed.union(model.stopped(state));
         for (id, node) in (0..).map(NodeId).zip(schedule.state.nodes.clone()) {
             match node.status() {
                 Status::Up => schedule.set(id, &node.timers()),
-                Status::Down { .. } if !start.failed.contains(id) => {
+                Status::Down { .. } if !stay_down.contains(id) => {
                     schedule.act(&Action::Restart { node: id, lost: 0 });
                 }
                 Status::Down { .. } | Status::Byzantine => {}

@@ -178,6 +178,12 @@ impl DynModel {
             }
             Action::Fire { node, timer } => happen(*node, NodeInput::Timer(timer)),
             Action::Crash(node) => self.crash(last, *node),
+            // A first boot is a `Restart` too.
+            Action::Restart { .. }
+                if !self.allows_restarts() && last.environment.adversary.unstarted == 0 =>
+            {
+                None
+            }
             Action::Restart { node, lost } => {
                 let mut next = happen(*node, NodeInput::Boot { lost: *lost })?;
                 let unstarted = &mut next.environment.adversary.unstarted;
@@ -652,6 +658,20 @@ impl DynModel {
         }
     }
 
+    /// False if no action restarts a node that has crashed.
+    pub fn allows_restarts(&self) -> bool {
+        !self.faults.is_crash_stop || self.is_playground()
+    }
+
+    /// The nodes that have crashed permanently. A fair suffix does not restart them.
+    pub(crate) fn stopped(&self, state: &ModelState) -> NodeSet {
+        if self.faults.is_crash_stop {
+            self.correct_nodes().difference(state.running().collect())
+        } else {
+            NodeSet::EMPTY
+        }
+    }
+
     fn offer_faults(&self, last: &ModelState, visit: &mut dyn FnMut(Action)) {
         let adversary = last.environment.adversary;
         for (node, content) in (0..).map(NodeId).zip(&last.nodes) {
@@ -661,12 +681,12 @@ impl DynModel {
                         visit(Action::Crash(node));
                     }
                 }
-                Status::Down { unflushed } => {
+                Status::Down { unflushed } if self.allows_restarts() => {
                     for lost in 0..=unflushed {
                         visit(Action::Restart { node, lost });
                     }
                 }
-                Status::Byzantine => {}
+                Status::Down { .. } | Status::Byzantine => {}
             }
         }
         match adversary.partition {

@@ -230,10 +230,10 @@ fn headline(
 }
 
 fn describe_fair_suffix(describer: &mut Describer<'_>, log: &Log) -> FairSuffix {
-    let running = if log.down.is_empty() {
-        "Every node runs".to_owned()
-    } else {
-        format!("{} stays down, and the other nodes run", log.down)
+    let running = match log.down.len() {
+        0 => "Every node runs".to_owned(),
+        1 => format!("{} stays down, and the other nodes run", log.down),
+        _ => format!("{} stay down, and the other nodes run", log.down),
     };
     let faults = match &log.partition {
         Some(partition) => {

@@ -2,6 +2,7 @@
 //! models. Those that do are in `models/protocols/tests/searches`, at the top of the repository.
 #![allow(missing_docs, reason = "the names say it; this crate is not published")]
 
+mod crash_stop;
 mod damaged_messages;
 mod empty_values;
 mod engines;

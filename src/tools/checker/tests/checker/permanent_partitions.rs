@@ -17,10 +17,10 @@ const RESTS: &str = "the epoch comes to rest";
 state! {
     /// A node answers a call once `quorum` nodes have echoed it. Every 100 ms each node sends a
     /// heartbeat, and if `is_restless`, it counts an epoch unless it has heard from all others.
-    struct Poll { quorum: usize, is_restless: bool }
-    enum Message { Ask(CallId), Echo(CallId), Heartbeat }
+    pub(crate) struct Poll { quorum: usize, is_restless: bool }
+    pub(crate) enum Message { Ask(CallId), Echo(CallId), Heartbeat }
     #[derive(Default)]
-    struct Volatile {
+    pub(crate) struct Volatile {
         call: Option<CallId>,
         echoes: NodeSet,
         heard: NodeSet,
@@ -87,7 +87,7 @@ impl Protocol for Poll {
 }
 
 /// Timers fire only in fair suffixes, which keeps the model tiny.
-fn model(quorum: usize, is_restless: bool) -> ModelOf<Poll> {
+pub(crate) fn model(quorum: usize, is_restless: bool) -> ModelOf<Poll> {
     let poll = Poll {
         quorum,
         is_restless,

@@ -104,7 +104,9 @@ impl Walk {
             self.side = nodes.iter().filter(|_| self.rng.one_in(2)).collect();
         }
         let correct = nodes.len() - self.run.model().fault_budget().byzantine;
-        let action = if self.run.state().running().count() < correct {
+        let is_any_down = self.run.state().running().count() < correct;
+        let is_starting = self.run.state().environment.adversary.unstarted > 0;
+        let action = if is_starting || is_any_down && self.run.model().allows_restarts() {
             self.any(|action| matches!(action, Action::Restart { .. }))
         } else if self.happens(self.chances.call) && self.call() {
             return;

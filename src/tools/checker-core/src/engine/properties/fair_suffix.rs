@@ -446,7 +446,10 @@ impl<'w> FairSuffixes<'w> {
             .map(|(id, _)| id)
             .collect();
         self.path.clear();
-        [NodeSet::EMPTY].iter().chain(&plan.failures).all(|failed| {
+        let stopped = stopped(space, &image[..count]);
+        let failures = plan.failures.iter();
+        let failures = failures.filter(|failed| stopped.is_subset(**failed));
+        [NodeSet::EMPTY].iter().chain(failures).all(|failed| {
             self.schedule.reset(space, &image);
             self.schedule.crash(space, *failed);
             self.schedule.begin(space, *failed);
@@ -552,6 +555,7 @@ impl<'w> FairSuffixes<'w> {
         let SuffixSpace { space, start, .. } = suffix_space;
         let failures = self.failures;
         self.schedule.reset(space, start);
+        let stopped = stopped(space, &self.schedule.nodes);
         // Most fair suffixes with failed nodes are already cached. Prefetching their entries now
         // overlaps the cache misses.
         let hashes = failures
@@ -567,12 +571,13 @@ impl<'w> FairSuffixes<'w> {
         self.path.clear();
         self.follow(space)
             && failures.iter().zip(hashes).all(|(failed, hash)| {
-                self.remembering(hash, |this| {
-                    this.schedule.reset(space, start);
-                    this.schedule.crash(space, *failed);
-                    this.schedule.begin(space, *failed);
-                    this.follow(space)
-                })
+                !stopped.is_subset(*failed)
+                    || self.remembering(hash, |this| {
+                        this.schedule.reset(space, start);
+                        this.schedule.crash(space, *failed);
+                        this.schedule.begin(space, *failed);
+                        this.follow(space)
+                    })
             })
     }
 
@@ -753,12 +758,26 @@ impl<'w> FairSuffixes<'w> {
     }
 }
 
-/// The step in which a node restarts, if it is down.
+/// The step in which a node restarts, if it is down and its crash is not permanent.
 fn restart(space: &mut Space<'_>, node: u32) -> Option<u32> {
     match space.nodes.get(node).status {
-        NodeStatus::Down(_) => space.step(node, Input::Boot(0)),
-        NodeStatus::Up(_) | NodeStatus::Byzantine => None,
+        NodeStatus::Down(_) if !space.rules.is_crash_stop => space.step(node, Input::Boot(0)),
+        NodeStatus::Down(_) | NodeStatus::Up(_) | NodeStatus::Byzantine => None,
     }
+}
+
+/// Those of `nodes` that have crashed permanently. They count among the failures that the protocol
+/// tolerates, so a set of failures is tried only if it includes them.
+fn stopped(space: &Space<'_>, nodes: &[u32]) -> NodeSet {
+    if !space.rules.is_crash_stop {
+        return NodeSet::EMPTY;
+    }
+    (0..)
+        .map(NodeId)
+        .zip(nodes)
+        .filter(|(_, node)| matches!(space.nodes.get(**node).status, NodeStatus::Down(_)))
+        .map(|(id, _)| id)
+        .collect()
 }
 
 impl Schedule<'_> {

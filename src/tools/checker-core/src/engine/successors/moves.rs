@@ -419,8 +419,10 @@ impl Space<'_> {
                 let firing = (0..).zip(timers).filter(|(_, timer)| timer.may_fire);
                 firing.map(|(at, _)| Input::Timer(at)).collect()
             }
-            NodeStatus::Down(unflushed) => (0..=*unflushed).map(Input::Boot).collect(),
-            NodeStatus::Byzantine => Vec::new(),
+            NodeStatus::Down(unflushed) if self.interner.model.allows_restarts() => {
+                (0..=*unflushed).map(Input::Boot).collect()
+            }
+            NodeStatus::Down(_) | NodeStatus::Byzantine => Vec::new(),
         };
         self.nodes.get_mut(node).own_steps = self.list_steps(node, inputs);
     }

@@ -92,6 +92,26 @@ impl<M: Machine, G: Ghost<M>> ClusterModel<M, G> {
         })
     }
 
+    /// Makes every crash of [`ClusterModel::crashes`] permanent: a node that crashes never
+    /// restarts. This is the *crash-stop* fault model. Only in a playground can you restart a node.
+    ///
+    /// The node also stays down while liveness is checked, so a goal should ask nothing of it. Its
+    /// clients give up their calls, and continue at their other contacts. It counts as one of the
+    /// failures that [`ClusterModel::tolerates`] allows, and not as a further one. A simulation has
+    /// no more crashes than the model, however many rounds it runs.
+    ///
+    /// ```
+    /// # use quorate_checker::prelude::*;
+    /// # fn example<P: Protocol>(model: ModelOf<P>) -> ModelOf<P> {
+    /// // Any one of three nodes may crash at any moment, and the other two must carry on.
+    /// model.crashes(0..3, 1).crash_stop()
+    /// # }
+    /// ```
+    #[must_use]
+    pub fn crash_stop(self) -> Self {
+        self.with(|model| model.faults.is_crash_stop = true)
+    }
+
     /// Removes the budget of crashes, so that [`ClusterModel::crashes`] can set a smaller budget.
     #[must_use]
     pub fn without_crashes(self) -> Self {

@@ -82,7 +82,7 @@ impl DynModel {
         Some(Log {
             delivers: start.delivers,
             loses_some: self.faults.network.is_ordered() && state.network.iter().any(is_lost),
-            down: start.failed,
+            down: start.failed.union(self.stopped(state)),
             partition: start.case.plan.partition.clone(),
             has_history: schedule.has_history,
             has_new_client: schedule.new_call.is_some() || schedule.rerun.is_some(),
