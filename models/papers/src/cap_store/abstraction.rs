@@ -9,7 +9,9 @@ use quorate_checker::refinement::{StateRef, Step};
 use quorate_machine::protocol::{Answer, Member, Numbered};
 use quorate_machine::{CallId, NodeId, NodeSet};
 use quorate_papers::cap_store::{Call, Cap, Key, Message, Operation, Phase, Record};
-use quorate_prover::{Abstraction, Quorum, Refinement, Trusted, Value, View, hashed, pair};
+use quorate_prover::{
+    Abstraction, Quorum, Refinement, Trusted, Value, View, encoded, hashed, pair,
+};
 pub use quorate_specs::QUORUM_REGISTER as SPECIFICATION;
 
 type Replica = Member<Cap>;
@@ -200,7 +202,9 @@ fn add_record(record: &Record, holders: NodeSet, view: &mut View<'_>) {
 }
 
 fn tag_of(record: &Record) -> Value {
-    pair(record.time, record.writer.0)
+    let Record { time, writer, .. } = record;
+    let tag = format_args!("(time={time}, writer={writer})");
+    encoded("tag", pair(*time, writer.0), &tag)
 }
 
 fn value_of(value: Option<&str>) -> Value {
@@ -220,7 +224,7 @@ fn written(call: &Call) -> Option<Value> {
 fn id_of(coordinator: NodeId, number: u64) -> Value {
     match number {
         0 => 0,
-        _ => pair(coordinator.0, number),
+        _ => encoded("operation", pair(coordinator.0, number), &number),
     }
 }
 

@@ -4,7 +4,7 @@ use quorate_checker::refinement::{StateRef, Step};
 use quorate_machine::NodeId;
 use quorate_machine::protocol::{Answer, Member, Numbered};
 use quorate_papers::epidemics::{Call, Entry, Epidemics, Key, Message, Timestamp};
-use quorate_prover::{Abstraction, Refinement, Trusted, Value, View, hashed, pair};
+use quorate_prover::{Abstraction, Refinement, Trusted, Value, View, encoded, hashed, pair};
 pub use quorate_specs::EPIDEMICS as SPECIFICATION;
 
 type Site = Member<Epidemics>;
@@ -88,7 +88,11 @@ impl Abstraction for Database {
 }
 
 fn rank(timestamp: Timestamp) -> Value {
-    pair(timestamp.count, timestamp.site.0)
+    encoded(
+        "timestamp",
+        pair(timestamp.count, timestamp.site.0),
+        &timestamp,
+    )
 }
 
 fn add_entry(key: &Key, entry: &Entry, view: &mut View<'_>) {

@@ -4,7 +4,7 @@ use quorate_checker::refinement::{StateRef, Step};
 use quorate_machine::protocol::{Answer, Member, Numbered};
 use quorate_machine::{NodeId, NodeSet};
 use quorate_papers::paxos::{Message, Number, Paxos, Phase, Proposal};
-use quorate_prover::{Abstraction, Quorum, Refinement, Value, View, pair};
+use quorate_prover::{Abstraction, Quorum, Refinement, Value, View, encoded, pair};
 pub use quorate_specs::PAXOS as SPECIFICATION;
 
 /// Returns the check that each step of a process refines the specification.
@@ -28,14 +28,18 @@ fn rank(number: Number) -> Value {
     if number.round == 0 {
         0
     } else {
-        pair(number.round, number.proposer.0)
+        encoded("number", pair(number.round, number.proposer.0), &number)
     }
+}
+
+fn value_of(value: char) -> Value {
+    encoded("value", value.into(), &value)
 }
 
 /// Adds that a proposal was made, if there is one. Returns its number, or 0.
 fn add_proposal(proposal: Option<Proposal>, view: &mut View<'_>) -> Value {
     proposal.map_or(0, |Proposal { number, value }| {
-        view.fact("proposal", (rank(number), u64::from(value)));
+        view.fact("proposal", (rank(number), value_of(value)));
         rank(number)
     })
 }
@@ -52,7 +56,7 @@ impl Abstraction for Roles {
             return;
         };
         for wish in proposer.waiting.values() {
-            view.fact("wanted", u64::from(*wish));
+            view.fact("wanted", value_of(*wish));
         }
         match proposer.phase {
             Phase::Idle => {}
@@ -76,7 +80,7 @@ impl Abstraction for Roles {
                     view.fact("vote", (acceptor, number));
                 }
             }
-            Phase::Learned(value) => view.fact("chosen", u64::from(value)),
+            Phase::Learned(value) => view.fact("chosen", value_of(value)),
         }
     }
 
@@ -100,7 +104,7 @@ impl Abstraction for Roles {
         view: &mut View<'_>,
     ) {
         if let Answer::Reply(value) = event.1 {
-            view.fact("chosen", u64::from(value));
+            view.fact("chosen", value_of(value));
         }
     }
 

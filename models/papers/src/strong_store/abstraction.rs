@@ -13,7 +13,8 @@ use quorate_papers::strong_store::{
     self, Call, Key, Message, Operation, Phase, Record, Role, Round, Store, Term,
 };
 use quorate_prover::{
-    Abstraction, Quorum, Refinement, Suggestions, Trusted, Value, View, hashed, pair,
+    Abstraction, Quorum, Refinement, Suggestions, Trusted, Value, View, auxiliary, encoded, hashed,
+    pair,
 };
 pub use quorate_specs::STRONG_STORE as SPECIFICATION;
 
@@ -273,12 +274,23 @@ fn add_record(record: &Record, view: &mut View<'_>) {
 }
 
 fn stamp_of(record: &Record) -> Value {
-    pair(record.term, record.version)
+    let Record { term, version, .. } = record;
+    let stamp = format_args!("(term={term}, version={version})");
+    encoded("stamp", pair(*term, *version), &stamp)
 }
 
 /// Orders the rounds of all terms. Round 0 of term 1 is 0, with which the specification begins.
 fn round_id(term: Term, round: Round) -> Value {
-    pair(term.saturating_sub(1), round)
+    let value = pair(term.saturating_sub(1), round);
+    match round {
+        // Round 0 is no request, and only precedes those of its term.
+        0 => auxiliary("round", value),
+        _ => encoded(
+            "round",
+            value,
+            &format_args!("(term={term}, round={round})"),
+        ),
+    }
 }
 
 fn pending<'a>(

@@ -1,5 +1,7 @@
 //! The diagram with which the page of each counterexample opens.
 
+use std::collections::BTreeSet;
+
 use quorate_checker::drawing::diagram::{Cell, Diagram, Line, Piece};
 use quorate_checker::drawing::{BrokenRule, Counterexample, Node, Status, Step};
 use quorate_models::ROOT;
@@ -44,11 +46,9 @@ fn every_trace_has_state_views_and_says_what_its_property_means() {
 }
 
 /// The long runs in which the code is right, and does not guarantee the property in that model.
-const WITHOUT_A_BUG: [&str; 8] = [
+const WITHOUT_A_BUG: [&str; 6] = [
     "backoff/fair-but-not-random",
     "database/last-writer-wins",
-    "paxos_commit/majority-stays-down",
-    "paxos_commit/only-acceptor-stays-down",
     "pbft/retry-signed-by-another",
     "pbft/three-need-three",
     "two_phase_commit/coordinator-stays-down",
@@ -100,6 +100,59 @@ fn no_guard_is_quoted_of_an_action_that_would_help_only_by_a_side_effect() {
         };
         assert_eq!(quoted, meant, "{protocol}/{bug}");
     }
+}
+
+/// The numbers in a text, such as `3` and `10.0`, and its hashes, such as `#1f12`. The numbers in an
+/// abbreviated digest are left out.
+fn numbers(text: &str) -> impl Iterator<Item = &str> {
+    let hashes = text
+        .split(|letter: char| !letter.is_alphanumeric() && letter != '#')
+        .filter(|word| word.starts_with('#'));
+    text.split([' ', ','])
+        .filter(|word| !word.contains('…'))
+        .flat_map(|word| word.split(|letter: char| !letter.is_ascii_digit() && letter != '.'))
+        .map(|number| number.trim_matches('.'))
+        .filter(|number| !number.is_empty())
+        .chain(hashes)
+}
+
+/// Adds the numbers in the texts of a run, apart from those of its refinement violations.
+fn add_numbers<'a>(part: &'a Value, known: &mut BTreeSet<&'a str>) {
+    match part {
+        Value::String(text) => known.extend(numbers(text)),
+        Value::Array(parts) => parts.iter().for_each(|part| add_numbers(part, known)),
+        Value::Object(fields) => fields
+            .iter()
+            .filter(|(name, _)| !["refusal", "failure"].contains(&name.as_str()))
+            .for_each(|(_, part)| add_numbers(part, known)),
+        Value::Null | Value::Bool(_) | Value::Number(_) => {}
+    }
+}
+
+/// A small number may occur in the run by chance, so this finds only pairs, hashes and large codes.
+#[test]
+fn no_broken_rule_shows_a_number_or_a_hash_that_its_run_lacks() {
+    let mut codes = Vec::new();
+    for run in runs() {
+        let whole = json!(run);
+        // The specifications write 0 for the least value of a sort.
+        let mut known = BTreeSet::from(["0"]);
+        add_numbers(&whole, &mut known);
+        let rules = run
+            .all_steps()
+            .filter_map(|step| step.refusal.as_ref()?.rule.as_ref());
+        for rule in rules {
+            let (BrokenRule::Guard { values, .. }
+            | BrokenRule::Axiom { values, .. }
+            | BrokenRule::Forgotten { facts: values, .. }) = rule;
+            for value in values {
+                if numbers(value).any(|number| !known.contains(number)) {
+                    codes.push(format!("{}/{}: {value}", run.protocol, run.model));
+                }
+            }
+        }
+    }
+    assert!(codes.is_empty(), "{codes:#?}");
 }
 
 /// The facts of a node's state view, and its tiles with the labels of their rows.

@@ -127,6 +127,11 @@ pub fn name(text: &str) -> String {
     }
 }
 
+/// A value as a diagram shows it. `text` is the value as `Debug` prints it.
+pub fn compact(text: &str) -> String {
+    plain(text, KEY_VALUE_MAX)
+}
+
 /// A value in at most `limit` characters. The innermost parts are left out first.
 fn plain(text: &str, limit: usize) -> String {
     let text = without_digests(text);

@@ -22,7 +22,7 @@ pub mod text;
 mod value;
 
 pub use bug_effects::without_the_bug;
-pub use compact_debug::name;
+pub use compact_debug::{compact, name};
 pub use counterexample::{
     BrokenRule, Counterexample, FairSuffix, Fold, Narration, Node, Outcome, Property, PropertyKind,
     Refusal, Remark, Sent, Status, Step, StepKind, Updated, Witness, WitnessKind,

@@ -77,7 +77,7 @@ pub use prover::Effort;
 #[cfg(feature = "refinement")]
 pub use refinement::{
     Abstraction, Argument, Arguments, AxiomError, Quorum, Refinement, Suggestions, Trusted, Value,
-    View, conformance, hashed, pair,
+    View, auxiliary, conformance, encoded, hashed, pair,
 };
 pub use remarks::{Assumption, Quote, Remark};
 pub use report::{Cause, Counterexample, Failure, GuardReport, Report, Run, Verdict};

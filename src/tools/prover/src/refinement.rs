@@ -20,6 +20,7 @@ pub mod conformance;
 mod cross_step_checks;
 mod diagnosis;
 mod evaluation;
+mod legend;
 mod outputs;
 pub(crate) mod program;
 mod query;
@@ -45,6 +46,7 @@ use crate::specification::Specification;
 pub use cross_step_checks::Trusted;
 use cross_step_checks::{End, Ledger, Recorder, is_trusted, lock};
 use evaluation::{Evaluator, Immutables};
+pub use legend::{auxiliary, encoded};
 use program::Program;
 use search::{Point, Search};
 pub use values::{Argument, Arguments, Quorum, Value, hashed, pair};
@@ -329,13 +331,16 @@ impl<A: Abstraction> Oracle<A::Machine> for Refinement<A> {
     }
 
     fn check(&self, step: &Step<'_, A::Machine>) -> Result<(), String> {
-        self.check_step(step, None)
-            .map_err(|failure| failure.diagnosis)
+        self.check_step(step, None).map_err(|failure| {
+            // Only a step that has failed is worth a legend, for which it is checked again.
+            let worded = legend::recording(|| self.check_step(step, None));
+            worded.err().unwrap_or(failure).diagnosis
+        })
     }
 
     fn explain(&self, step: &Step<'_, A::Machine>) -> Result<Vec<String>, Refusal> {
         let mut names = Vec::new();
-        self.check_step(step, Some(&mut names))?;
+        legend::recording(|| self.check_step(step, Some(&mut names)))?;
         names.dedup();
         Ok(names)
     }

@@ -6,7 +6,9 @@ use quorate_machine::{CallId, NodeId};
 use quorate_protocols::clients::cache::{
     Age, Cache, Call, Durable, Event, Fallback, Message, Need, Reach, RequestId, Volatile, Waiting,
 };
-use quorate_prover::{Abstraction, Refinement, Suggestions, Trusted, Value, View, hashed, pair};
+use quorate_prover::{
+    Abstraction, Refinement, Suggestions, Trusted, Value, View, auxiliary, encoded, hashed, pair,
+};
 pub use quorate_specs::CACHE as SPECIFICATION;
 
 /// Checks that [`Cache`] refines [`SPECIFICATION`], for any caches, keys and limits.
@@ -45,9 +47,13 @@ impl Abstraction for OneStep {
         let Some(volatile) = state.volatile else {
             // A crash uses up all ids of its incarnation.
             let has_crashed = incarnation > 0;
-            return view.local("latest", pair(incarnation + u64::from(has_crashed), 0));
+            let used = pair(incarnation + u64::from(has_crashed), 0);
+            return view.local("latest", auxiliary("request", used));
         };
-        view.local("latest", pair(incarnation, volatile.requests));
+        view.local(
+            "latest",
+            auxiliary("request", pair(incarnation, volatile.requests)),
+        );
         add_values(incarnation, volatile, view);
         self.add_calls(incarnation, volatile, view);
         for ((key, version), put) in &volatile.invalidations {
@@ -226,7 +232,7 @@ impl OneStep {
         for (call_id, waiting) in &volatile.waiting {
             match waiting {
                 Waiting::Put { number } => {
-                    view.local("putting", (*call_id, pair(incarnation, *number)));
+                    view.local("putting", (*call_id, own_id(incarnation, *number)));
                 }
                 Waiting::Get {
                     key,
@@ -268,7 +274,7 @@ fn add_values(incarnation: u64, volatile: &Volatile, view: &mut View<'_>) {
     }
     for (key, fetch) in &volatile.fetches {
         let key = hashed(key);
-        view.local("fetching", (key, pair(incarnation, fetch.number)));
+        view.local("fetching", (key, own_id(incarnation, fetch.number)));
         view.local("waited", (key, u64::from(fetch.ticks)));
         view.local("floor", (key, fetch.floor.0));
         if fetch.floor.0 > 0 {
@@ -278,7 +284,18 @@ fn add_values(incarnation: u64, volatile: &Volatile, view: &mut View<'_>) {
 }
 
 fn id(request: RequestId) -> Value {
-    pair(request.incarnation, request.number)
+    encoded(
+        "request",
+        pair(request.incarnation, request.number),
+        &request,
+    )
+}
+
+fn own_id(incarnation: u64, number: u64) -> Value {
+    id(RequestId {
+        incarnation,
+        number,
+    })
 }
 
 /// A value that was put, as a get would return it.
@@ -305,7 +322,7 @@ fn id_of_put(call_id: CallId, step: &Step<'_, Cache>) -> Value {
         .volatile
         .and_then(|volatile| volatile.waiting.get(&call_id))
     {
-        Some(Waiting::Put { number }) => pair(step.before.durable.incarnation, *number),
+        Some(Waiting::Put { number }) => own_id(step.before.durable.incarnation, *number),
         Some(Waiting::Get { .. }) | None => 0,
     }
 }

@@ -10,7 +10,7 @@ use quorate_machine::{CallId, NodeId};
 use quorate_protocols::clients::retries::{
     Add, Call, Counting, Event, Message, Outcome, Request, RequestId, Service, Work,
 };
-use quorate_prover::{Abstraction, Refinement, Trusted, Value, View, hashed, pair};
+use quorate_prover::{Abstraction, Refinement, Trusted, Value, View, encoded, hashed, pair};
 pub use quorate_specs::RETRIES as SPECIFICATION;
 
 /// Checks that [`Service`] refines [`SPECIFICATION`], for any callers and limits.
@@ -46,7 +46,7 @@ impl OneStep {
         let own = self
             .call
             .filter(|own| call_of(self.me, own.call_id) == call);
-        own.map_or(hashed("unknown"), |own| part(own.request))
+        own.map_or(pair(u64::MAX, 0), |own| part(own.request))
     }
 }
 
@@ -180,16 +180,25 @@ fn add_outcome(facts: &Outcomes, call: Value, outcome: Outcome, view: &mut View<
 }
 
 fn call_of(caller: NodeId, call_id: CallId) -> Value {
-    pair(caller.0, call_id)
+    encoded(
+        "call",
+        pair(caller.0, call_id),
+        &format_args!("call {call_id} of {caller}"),
+    )
 }
 
 fn id(request_id: RequestId) -> Value {
-    pair(request_id.client, request_id.serial)
+    encoded(
+        "id",
+        pair(request_id.client, request_id.serial),
+        &request_id,
+    )
 }
 
 /// A sum, or the amount of an operation.
 fn number(number: i64) -> Value {
-    number.cast_unsigned().into()
+    let value = number.cast_unsigned().into();
+    encoded("state", encoded("operation", value, &number), &number)
 }
 
 /// Undoes [`number`].

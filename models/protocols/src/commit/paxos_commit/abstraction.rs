@@ -10,7 +10,9 @@ use quorate_protocols::commit::paxos_commit::{
 use quorate_protocols::commit::two_phase_commit::{
     Branch, Call, Event, Outcome, Transaction, Vote,
 };
-use quorate_prover::{Abstraction, Argument, Quorum, Refinement, Value, View, hashed, pair};
+use quorate_prover::{
+    Abstraction, Argument, Quorum, Refinement, Value, View, auxiliary, encoded, hashed, pair,
+};
 pub use quorate_specs::PAXOS_COMMIT as SPECIFICATION;
 
 use crate::commit::two_phase_commit::transactions::{Ids, changed, mentioned, subject};
@@ -19,8 +21,7 @@ use crate::common::prelude::*;
 const YES: Value = 1;
 const NO: Value = 0;
 
-/// The number of incarnations that the value of a ballot has room for. With a power of ten,
-/// messages stay readable: round 3 of n2 in its first incarnation prints as `3.2000001`.
+/// The number of incarnations that the value of a ballot has room for.
 const INCARNATIONS: Value = 1_000_000;
 
 /// Returns the refinement check, which tests each step of [`PaxosCommit`] against
@@ -39,7 +40,7 @@ pub struct OneTransaction {
 }
 
 /// One instance for each transaction that the step mentions, or whose state it changes.
-pub(super) fn instances(step: &Step<'_, PaxosCommit>) -> Vec<OneTransaction> {
+fn instances(step: &Step<'_, PaxosCommit>) -> Vec<OneTransaction> {
     let (node, before, after) = (step.node, &step.before, &step.after);
     let mut all = mentioned(step, named, [ids(node, before), ids(node, after)]);
     all.extend(changed(
@@ -95,7 +96,10 @@ fn rank(ballot: Ballot) -> Value {
             round,
             leader,
             incarnation,
-        } => pair(round, owner(leader.value(), incarnation.into())),
+        } => {
+            let value = pair(round, owner(leader.value(), incarnation.into()));
+            encoded("ballot", value, &ballot)
+        }
     }
 }
 
@@ -107,13 +111,16 @@ fn owner(leader: Value, incarnation: Value) -> u64 {
 
 /// The value of a set of nodes, with one bit for each node.
 fn group(nodes: NodeSet) -> Value {
-    nodes.iter().map(|node| 1_u128 << node.0).sum()
+    let bits = nodes.iter().map(|node| 1_u128 << node.0).sum();
+    encoded("group", bits, &nodes)
 }
 
 /// Each Paxos instance (there is one per participant) that has a value, with that value.
 fn votes(values: Values) -> impl Iterator<Item = (NodeId, Value)> {
-    let prepared = values.prepared.iter().map(|instance| (instance, YES));
-    prepared.chain(values.aborted.iter().map(|instance| (instance, NO)))
+    let yes = encoded("vote", YES, &Vote::Yes);
+    let no = encoded("vote", NO, &Vote::No);
+    let prepared = values.prepared.iter().map(move |instance| (instance, yes));
+    prepared.chain(values.aborted.iter().map(move |instance| (instance, no)))
 }
 
 fn proposed(view: &mut View<'_>, ballot: Ballot, values: Values) {
@@ -238,7 +245,8 @@ impl Abstraction for OneTransaction {
         let id = &self.transaction;
         // Each incarnation has ended in a crash, except the one that runs.
         let running = u64::from(state.volatile.is_some());
-        view.local("crashes", state.durable.incarnation - running);
+        let crashes = state.durable.incarnation - running;
+        view.local("crashes", auxiliary("count", crashes.into()));
         let is_used = ids(self.node, state).is_used(*id);
         if is_used {
             view.local("id_used", ());

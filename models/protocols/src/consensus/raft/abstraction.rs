@@ -17,7 +17,9 @@ use quorate_protocols::consensus::raft::{
     Command, CurrentMembership, Durable, Entry, Event, Index, Leader, Log, Membership, Message,
     Position, Raft, Role, Term, Volatile,
 };
-use quorate_prover::{Abstraction, Quorum, Refinement, Suggestions, Value, View, hashed, pair};
+use quorate_prover::{
+    Abstraction, Quorum, Refinement, Suggestions, Value, View, encoded, hashed, pair,
+};
 pub use quorate_specs::RAFT as FIXED_VOTERS;
 pub use quorate_specs::RAFT_MEMBERS as CHANGING_VOTERS;
 pub use quorate_specs::RAFT_READS as READ_INDEX;
@@ -101,7 +103,8 @@ struct Governing {
 /// The value of the sort `members`: one bit for each voter. Learners do not count in any quorum.
 fn members_value(membership: Membership) -> Value {
     let bits = |nodes: NodeSet| nodes.iter().map(|node| 1 << node.0).sum();
-    pair(bits(membership.outgoing), bits(membership.voters))
+    let value = pair(bits(membership.outgoing), bits(membership.voters));
+    encoded("members", value, &membership)
 }
 
 fn membership_of(value: Value) -> Membership {

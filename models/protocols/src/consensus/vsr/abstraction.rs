@@ -15,7 +15,7 @@ use quorate_protocols::consensus::vsr::{
     CrashVector, Durable, Log, Message, Request, RequestNumber, Status, Volatile, Vsr,
 };
 use quorate_protocols::values::kv::Reply;
-use quorate_prover::{Abstraction, Quorum, Refinement, Value, View, hashed};
+use quorate_prover::{Abstraction, Quorum, Refinement, Value, View, encoded, hashed};
 pub use quorate_specs::VSR as SPECIFICATION;
 
 /// The bits of a request's value that stand for its operation. The other bits are its *ticket*, the
@@ -41,8 +41,8 @@ pub(super) struct VsrAbstraction {
     vectors: BTreeMap<Value, CrashVector>,
 }
 
-fn boot_value(boots: u64) -> u64 {
-    boots.saturating_sub(1)
+fn boot_value(boots: u64) -> Value {
+    encoded("boot", boots.saturating_sub(1).into(), &boots.max(1))
 }
 
 /// The specification begins with the vector 0, which knows of no restart.
@@ -61,11 +61,14 @@ fn next_vector(node: NodeId, durable: &Durable) -> CrashVector {
 }
 
 fn ticket_value(client: NodeId, number: RequestNumber) -> Value {
-    hashed(&(client, number)) & !OPERATION_BITS
+    let ticket = (client, number);
+    encoded("ticket", hashed(&ticket) & !OPERATION_BITS, &ticket)
 }
 
 fn request_value(request: &Request) -> Value {
-    ticket_value(request.client, request.number) | (hashed(&request.operation) & OPERATION_BITS)
+    let operation = hashed(&request.operation) & OPERATION_BITS;
+    let value = ticket_value(request.client, request.number) | operation;
+    encoded("request", value, request)
 }
 
 /// Adds that the log of `view` has these requests after its first `after` entries. Returns the
@@ -293,7 +296,7 @@ impl Abstraction for VsrAbstraction {
             ("boot_in", &[vector, node]) => {
                 let node = NodeId(node.try_into().ok()?);
                 let boots = self.vectors.get(&vector)?.get(&node);
-                Some(boots.map_or(0, |boots| boot_value(*boots)).into())
+                Some(boots.map_or(0, |boots| boot_value(*boots)))
             }
             _ => None,
         }

@@ -15,7 +15,7 @@ use quorate_checker::refinement::{Contains, StateRef, Step};
 use quorate_protocols::membership::lease::{
     Event, Holder, Lease, Message, Outcome, RequestId, Timer,
 };
-use quorate_prover::{Abstraction, Refinement, Trusted, Value, View, pair};
+use quorate_prover::{Abstraction, Refinement, Trusted, Value, View, auxiliary, encoded, pair};
 pub use quorate_specs::LEASE as SPECIFICATION;
 
 use super::{TERM, TimedLease};
@@ -125,11 +125,14 @@ impl<M: Clocked> Abstraction for Node<M> {
         let Some(holder) = volatile else {
             // A crash uses up all ids of its incarnation.
             if incarnation > 0 {
-                view.local("used", pair(incarnation + 1, 0));
+                view.local("used", auxiliary("request", pair(incarnation + 1, 0)));
             }
             return;
         };
-        view.local("used", pair(incarnation, holder.requests));
+        view.local(
+            "used",
+            auxiliary("request", pair(incarnation, holder.requests)),
+        );
         // A term without a timer would never end.
         let time_of = |number| {
             let most = time_left(Timer::Stop(number)).and_then(|left| left.most);
@@ -153,9 +156,9 @@ impl<M: Clocked> Abstraction for Node<M> {
             }
         }
         if let Some(number) = awaited {
-            view.local("awaited", pair(incarnation, number));
+            view.local("awaited", own_id(incarnation, number));
             view.local("awaited_for", time_of(number));
-            view.fact("asks", (self.me, pair(incarnation, number), token));
+            view.fact("asks", (self.me, own_id(incarnation, number), token));
         }
     }
 
@@ -229,7 +232,7 @@ impl<M> Node<M> {
             Outcome::Renewed => {
                 let renewing = holding.and_then(|holding| holding.renewing.as_ref());
                 let request = renewing.map_or(0, |renewal| {
-                    pair(before.durable.incarnation, renewal.number)
+                    own_id(before.durable.incarnation, renewal.number)
                 });
                 view.fact("renewed", (self.me, request, token));
             }
@@ -251,5 +254,16 @@ fn lease_state<'a, M: Clocked>(state: &StateRef<'a, M>) -> StateRef<'a, Lease> {
 }
 
 fn id_of(request: RequestId) -> Value {
-    pair(request.incarnation, request.number)
+    encoded(
+        "request",
+        pair(request.incarnation, request.number),
+        &request,
+    )
+}
+
+fn own_id(incarnation: u64, number: u64) -> Value {
+    id_of(RequestId {
+        incarnation,
+        number,
+    })
 }

@@ -20,7 +20,7 @@ use quorate_checker::refinement::{Conclusion, Oracle, Refusal, StateRef, Step};
 use quorate_protocols::membership::split_brain::{
     self, Roster, SplitBrain, Status, Timer, Verdict, resolve,
 };
-use quorate_prover::{Abstraction, Quorum, Refinement, Suggestions, Value, View};
+use quorate_prover::{Abstraction, Quorum, Refinement, Suggestions, Value, View, encoded};
 pub use quorate_specs::SPLIT_BRAIN as SPECIFICATION;
 
 use super::synchronous::{Cluster, NodeEvent, Synchronous, TimedState, replay_tick};
@@ -179,8 +179,9 @@ impl Settings {
     fn side(&self, me: NodeId, member: &Member) -> Value {
         let reports = member.holds.iter().map(|(other, held)| (*other, held.copy));
         let view = self.view(me, reports.chain([(me, member.hears)]));
-        let nodes = view.side().unwrap_or(NodeSet::EMPTY).iter();
-        nodes.fold(0, |bits, node| bits | 1 << node.0)
+        let side = view.side().unwrap_or(NodeSet::EMPTY);
+        let bits = side.iter().fold(0, |bits, node| bits | 1 << node.0);
+        encoded("side", bits, &side)
     }
 
     /// Suggests the actions between two states, where each member has handled at most one input.

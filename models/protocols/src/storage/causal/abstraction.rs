@@ -6,7 +6,9 @@ use std::marker::PhantomData;
 use quorate_checker::refinement::{Contains, StateRef, Step};
 use quorate_protocols::storage::causal::{Call, Causal, Durable, Event, Message, Update, Version};
 use quorate_protocols::values::clock::Dot;
-use quorate_prover::{Abstraction, Refinement, Suggestions, Trusted, Value, View, hashed, pair};
+use quorate_prover::{
+    Abstraction, Refinement, Suggestions, Trusted, Value, View, encoded, hashed, pair,
+};
 pub use quorate_specs::CAUSAL as SPECIFICATION;
 
 use super::member::Member;
@@ -168,7 +170,7 @@ impl<M: Called> Replica<M> {
 
 fn rank(version: &Version) -> Value {
     let rank = version.rank();
-    pair(rank.time, rank.node.0)
+    encoded("rank", pair(rank.time, rank.node.0), version)
 }
 
 /// The number of updates that a node has delivered.

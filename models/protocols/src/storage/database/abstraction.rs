@@ -25,7 +25,8 @@ use quorate_protocols::storage::database::{
 use quorate_protocols::values::clock::HybridTime;
 use quorate_protocols::values::kv::{Digest, Reply};
 use quorate_prover::{
-    Abstraction, Quorum, Refinement, Suggestions, Trusted, Value, View, hashed, pair,
+    Abstraction, Quorum, Refinement, Suggestions, Trusted, Value, View, auxiliary, encoded, hashed,
+    pair,
 };
 pub use quorate_specs::DATABASE as SPECIFICATION;
 
@@ -107,7 +108,7 @@ impl<M> Hash for KeyAbstraction<M> {
 
 /// The value of a stamp, or 0 for none.
 pub(crate) fn stamp(stamp: impl Into<Option<Stamp>>) -> Value {
-    let value = |stamp: Stamp| pair(stamp.moment(), stamp.writer.0 + 1);
+    let value = |stamp: Stamp| encoded("stamp", pair(stamp.moment(), stamp.writer.0 + 1), &stamp);
     stamp.into().map_or(0, value)
 }
 
@@ -117,7 +118,8 @@ fn name_of(version: Option<&Version>) -> Value {
 
 /// The value of a transaction, which the specification knows as a `call`.
 fn call(operation: OperationId) -> Value {
-    pair(operation.incarnation - 1, operation.number + 1)
+    let value = pair(operation.incarnation - 1, operation.number + 1);
+    encoded("call", value, &operation)
 }
 
 /// The node that has issued a stamp.
@@ -134,10 +136,11 @@ fn named_in(lineage: &Lineage) -> impl Iterator<Item = Value> {
 /// A value that no earlier client request of the node exceeds, and that every later request does.
 fn latest_call(state: &StateRef<'_, Database>) -> Value {
     let incarnation = state.durable.incarnation;
-    match state.volatile {
+    let value = match state.volatile {
         Some(volatile) => pair(incarnation - 1, volatile.next),
         None => pair(incarnation, 0),
-    }
+    };
+    auxiliary("call", value)
 }
 
 fn value_answer(value: Option<&String>) -> Value {

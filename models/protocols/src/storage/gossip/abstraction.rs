@@ -17,7 +17,7 @@ use quorate_protocols::storage::gossip::{
 };
 use quorate_protocols::values::clock::{Dot, Vector, Version};
 use quorate_protocols::values::group::Group;
-use quorate_prover::{Abstraction, Refinement, Trusted, Value, View, hashed};
+use quorate_prover::{Abstraction, Refinement, Trusted, Value, View, encoded, hashed};
 pub use quorate_specs::GOSSIP as SPECIFICATION;
 
 use crate::common::prelude::*;
@@ -205,7 +205,7 @@ impl OneKey {
     /// node's own note of the losers, and no part of the write.
     fn name(&self, write: &Write) -> Value {
         let past = (self.conflicts == Conflicts::Siblings).then_some(&write.past);
-        hashed(&(write.dot, past, &write.value))
+        encoded("write", hashed(&(write.dot, past, &write.value)), write)
     }
 
     /// The time up to which `write` overwrites the writes of `node`.

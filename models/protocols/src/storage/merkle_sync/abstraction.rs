@@ -6,7 +6,7 @@
 use quorate_checker::refinement::{StateRef, Step};
 use quorate_protocols::storage::merkle_sync::{Call, Entry, Event, Message, Sync};
 use quorate_protocols::values::clock::Stamp;
-use quorate_prover::{Abstraction, Refinement, Trusted, Value, View, hashed, pair};
+use quorate_prover::{Abstraction, Refinement, Trusted, Value, View, encoded, hashed, pair};
 use quorate_specs::EPIDEMICS as SPECIFICATION;
 
 use super::symbolic_hash::SymbolicHash;
@@ -85,7 +85,7 @@ impl Abstraction for Entries {
 }
 
 fn rank(version: Stamp) -> Value {
-    pair(version.time, version.node.0)
+    encoded("timestamp", pair(version.time, version.node.0), &version)
 }
 
 fn add_entry(key: &str, entry: &Entry, view: &mut View<'_>) {

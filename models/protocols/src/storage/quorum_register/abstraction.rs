@@ -11,11 +11,12 @@ use quorate_machine::{CallId, NodeId, NodeSet, Quorums};
 use quorate_protocols::storage::quorum_register::{
     Call, Event, Goal, Message, Operation, Pending, Phase, Register, Tag, Version, Volatile,
 };
-use quorate_prover::{Abstraction, Quorum, Refinement, Trusted, Value, View, hashed, pair};
+use quorate_prover::{
+    Abstraction, Quorum, Refinement, Trusted, Value, View, auxiliary, encoded, hashed, pair,
+};
 pub use quorate_specs::QUORUM_REGISTER as SPECIFICATION;
 
-/// The ids of operations that each incarnation of a node may use. It is a power of ten so that a
-/// report is easy to read: `2.1000000000003` is the third operation of n2 after its first boot.
+/// The number of ids of operations that each incarnation of a node may use.
 const IDS_PER_BOOT: u64 = 1_000_000_000_000;
 
 /// Checks that [`Register`] refines [`SPECIFICATION`], for any members, quorum sizes and keys. A
@@ -227,7 +228,8 @@ fn add_version(version: &Version, holders: NodeSet, view: &mut View<'_>) {
 }
 
 fn tag_of(tag: Tag) -> Value {
-    pair(tag.number, tag.writer.map_or(0, |writer| writer.0 + 1))
+    let writer = tag.writer.map_or(0, |writer| writer.0 + 1);
+    encoded("tag", pair(tag.number, writer), &tag)
 }
 
 fn value_of(value: Option<&str>) -> Value {
@@ -237,7 +239,8 @@ fn value_of(value: Option<&str>) -> Value {
 /// The value of an operation. Those of one coordinator grow in the order in which they begin.
 pub(crate) fn id_of(coordinator: NodeId, operation: Operation) -> Value {
     let first = operation.incarnation * IDS_PER_BOOT + 1;
-    pair(coordinator.0, first + operation.number)
+    let value = pair(coordinator.0, first + operation.number);
+    encoded("operation", value, &operation)
 }
 
 fn id_of_own(me: NodeId, state: &StateRef<'_, Register>, number: u64) -> Value {
@@ -254,14 +257,8 @@ pub(crate) fn last_used_id(me: NodeId, incarnation: u64, next: Option<u64>) -> V
     if incarnation == 0 && next.is_none() {
         return 0;
     }
-    let number = next.unwrap_or(IDS_PER_BOOT);
-    id_of(
-        me,
-        Operation {
-            incarnation,
-            number,
-        },
-    ) - 1
+    let used = incarnation * IDS_PER_BOOT + next.unwrap_or(IDS_PER_BOOT);
+    auxiliary("operation", pair(me.0, used))
 }
 
 fn latest(me: NodeId, state: &StateRef<'_, Register>) -> Value {

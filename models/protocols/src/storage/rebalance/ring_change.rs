@@ -14,7 +14,8 @@ use quorate_protocols::storage::rebalance::{
     self, Log, Message, Proposal, Rebalance, Round, Stage, Stream,
 };
 use quorate_prover::{
-    Abstraction, Argument as _, Quorum, Refinement, Suggestions, Trusted, Value, View, hashed,
+    Abstraction, Argument as _, Quorum, Refinement, Suggestions, Trusted, Value, View, encoded,
+    hashed,
 };
 pub use quorate_specs::RING_CHANGE;
 
@@ -127,7 +128,9 @@ impl Rings {
 
 /// The value of a stage, where the `first` epoch begins with 0.
 fn number(stage: Stage, first: u64) -> u64 {
-    3 * stage.epoch.0.saturating_sub(first) + stage.step as u64
+    let number = 3 * stage.epoch.0.saturating_sub(first) + stage.step as u64;
+    encoded("stage", number.into(), &stage);
+    number
 }
 
 /// The views that a node has in a step, each with the number of its stage. An abort passes through

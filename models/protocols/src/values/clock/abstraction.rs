@@ -5,7 +5,7 @@ use std::marker::PhantomData;
 
 use quorate_checker::refinement::{StateRef, Step};
 use quorate_protocols::values::clock::{Hybrid, HybridTime, Lamport, Relation, Stamp, Vector};
-use quorate_prover::{Abstraction, Refinement, Value, View, hashed, pair};
+use quorate_prover::{Abstraction, Refinement, Value, View, encoded, hashed, pair};
 pub use quorate_specs::LAMPORT;
 pub use quorate_specs::VECTOR_CLOCK;
 
@@ -45,7 +45,11 @@ impl Scalar<Stamp> for Lamport {
 impl Scalar<HybridTime> for Hybrid {
     fn shown(&self) -> Value {
         let latest = self.latest();
-        pair(latest.physical, latest.counter.into())
+        encoded(
+            "time",
+            pair(latest.physical, latest.counter.into()),
+            &latest,
+        )
     }
 
     /// A hybrid time names no node, so whoever needs a total order adds that of the event.

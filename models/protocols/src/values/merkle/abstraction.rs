@@ -7,8 +7,9 @@
 //! A *head* is the size and the root hash of a list of entries, signed by the log.
 
 use quorate_checker::refinement::{StateRef, Step};
+use quorate_checker::value::fingerprint;
 use quorate_protocols::values::merkle::Head;
-use quorate_prover::{Abstraction, Refinement, Suggestions, Value, View, hashed, pair};
+use quorate_prover::{Abstraction, Refinement, Suggestions, Value, View, encoded, hashed, pair};
 pub use quorate_specs::MERKLE as SPECIFICATION;
 
 use super::follower::{self, Follower, LOG, Trust};
@@ -139,7 +140,7 @@ impl Abstraction for Reading {
     fn event(&self, event: &reader::Event, _: &Step<'_, Reader>, view: &mut View<'_>) {
         let head = head_of(&head_in(event));
         let mut add = |index: u64, entry: &str| {
-            view.fact("included", (head, index, hashed(entry.as_bytes())));
+            view.fact("included", (head, index, entry_of(entry.as_bytes())));
         };
         match event {
             reader::Event::Entry(index, proven) => add(*index, &proven.entry),
@@ -205,15 +206,15 @@ impl Trees {
             ("log", []) => LOG.0.into(),
             ("history", []) => 0,
             ("leaf", &[entry]) => leaf(entry),
-            ("entry", &[_, index]) => hashed(self.entry(index.try_into().ok()?).as_bytes()),
+            ("entry", &[_, index]) => entry_of(self.entry(index.try_into().ok()?).as_bytes()),
             ("digest", &[_, range]) => {
                 let (start, end) = unpair(range);
                 let entries: Vec<&str> = (start..end).map(|index| self.entry(index)).collect();
                 digest_of(&root(&SymbolicHash, &entries))
             }
-            ("single", &[index]) => pair(index.try_into().ok()?, (index + 1).try_into().ok()?),
+            ("single", &[index]) => range_of(index.try_into().ok()?, (index + 1).try_into().ok()?),
             // These two undo `head_of`.
-            ("all", &[head]) => pair(0, unpair(head).0),
+            ("all", &[head]) => range_of(0, unpair(head).0),
             ("root", &[head]) => pair(u64::MAX, unpair(head).1),
             _ => return None,
         })
@@ -236,9 +237,9 @@ struct Split {
 impl Split {
     fn suggest(&self, action: &str, head: Value, suggestions: &mut Suggestions<'_>) {
         let Range { start, end } = self.range;
-        let first = pair(start, self.middle);
-        let second = pair(self.middle, end);
-        let whole = pair(start, end);
+        let first = range_of(start, self.middle);
+        let second = range_of(self.middle, end);
+        let whole = range_of(start, end);
         let both = joined(self.left, self.right);
         let arguments = (head, first, second, whole, self.left, self.right, both);
         suggestions.action(action, arguments);
@@ -273,23 +274,34 @@ fn head_of(head: &Head<Term>) -> Value {
     if head.size == 0 {
         return 0;
     }
-    pair(head.size, unpair(digest_of(&head.root)).1)
+    let value = pair(head.size, unpair(digest_of(&head.root)).1);
+    encoded("head", value, head)
+}
+
+fn range_of(start: u64, end: u64) -> Value {
+    encoded("range", pair(start, end), &(start..end))
 }
 
 fn digest_of(term: &Term) -> Value {
-    match term {
+    let digest = match term {
         Term::Empty => hashed("empty"),
-        Term::Leaf(bytes) => leaf(hashed(&**bytes)),
+        Term::Leaf(bytes) => leaf(entry_of(bytes)),
         Term::Node(children) => joined(digest_of(&children.0), digest_of(&children.1)),
-    }
+    };
+    encoded("digest", digest, term)
 }
 
+fn entry_of(bytes: &[u8]) -> Value {
+    encoded("entry", hashed(bytes), &String::from_utf8_lossy(bytes))
+}
+
+/// The digest of a leaf. It is not [`hashed`], which would print the hash of the entry.
 fn leaf(entry: Value) -> Value {
-    hashed(&("leaf", entry))
+    pair(u64::MAX, fingerprint(&("leaf", entry)))
 }
 
 fn joined(left: Value, right: Value) -> Value {
-    hashed(&("node", left, right))
+    pair(u64::MAX, fingerprint(&("node", left, right)))
 }
 
 /// Undoes [`pair`].

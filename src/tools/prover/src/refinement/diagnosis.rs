@@ -9,7 +9,7 @@ use quorate_checker_core::refinement::{BrokenRule, Refusal};
 use super::evaluation::Evaluator;
 use super::program::{Program, plan_calls};
 use super::search::{DeadEnd, Point, STATES_MAX, Score, Search};
-use super::values::{Value, is_hash};
+use super::values::Value;
 use super::view::Call;
 use crate::logic::{Action, Formula, Kind, SymbolId, System, VariableId};
 use crate::source::Source;
@@ -40,13 +40,11 @@ pub(super) fn check_axiom(
         return Ok(());
     }
     let axiom = &evaluator.system.axioms[index];
-    let values: Vec<Value> = axiom
+    let values = axiom
         .variables
         .iter()
-        .map(|variable| evaluator.values[*variable])
-        .collect();
-    let phrases = phrases(evaluator, &axiom.variables, &values);
-    let values = bindings(evaluator, &axiom.variables, values.into_iter());
+        .map(|variable| evaluator.values[*variable]);
+    let values = bindings(evaluator, &axiom.variables, values);
     let joint = if values.is_empty() { "" } else { " for " };
     let formula = source.quote(axiom.span);
     Err(Refusal {
@@ -56,10 +54,7 @@ pub(super) fn check_axiom(
             source.place(axiom.span),
             values.join(", ")
         ),
-        rule: Some(BrokenRule::Axiom {
-            formula,
-            values: phrases,
-        }),
+        rule: Some(BrokenRule::Axiom { formula, values }),
     })
 }
 
@@ -87,35 +82,21 @@ pub(super) fn check_testable(
     Ok(())
 }
 
+/// The values of some variables, such as `t = 2`, without those that the run does not show.
 pub(super) fn bindings(
     evaluator: &Evaluator<'_>,
     variables: &[VariableId],
     values: impl Iterator<Item = Value>,
 ) -> Vec<String> {
-    let bindings = variables.iter().zip(values).map(|(variable, value)| {
-        let variable = &evaluator.system.vocabulary.variables[*variable];
-        format!(
-            "{} = {}",
-            variable.name,
-            evaluator.show(variable.sort, value)
-        )
-    });
+    let bindings = variables
+        .iter()
+        .zip(values)
+        .filter_map(|(variable, value)| {
+            let variable = &evaluator.system.vocabulary.variables[*variable];
+            let text = evaluator.try_show(variable.sort, value)?;
+            Some(format!("{} = {text}", variable.name))
+        });
     bindings.collect()
-}
-
-/// The values of some variables, as the diagram of a run names them: `t = 2`, as in [`bindings`].
-///
-/// A value that the abstraction has hashed is called "this step's v" instead. The diagram shows
-/// that hash in no state or message, and a reader would mistake it for a digest of the protocol.
-fn phrases(evaluator: &Evaluator<'_>, variables: &[VariableId], values: &[Value]) -> Vec<String> {
-    let mut phrases = bindings(evaluator, variables, values.iter().copied());
-    for ((phrase, variable), value) in phrases.iter_mut().zip(variables).zip(values) {
-        if is_hash(*value) {
-            let name = &evaluator.system.vocabulary.variables[*variable].name;
-            *phrase = format!("this step's {name}");
-        }
-    }
-    phrases
 }
 
 fn list(clauses: &[String]) -> String {
@@ -262,7 +243,7 @@ fn broken_guard(
     Some(BrokenRule::Guard {
         action: action.name.clone(),
         guard: source.quote(guard.span),
-        values: phrases(search.evaluator, &parameters, &values),
+        values: bindings(search.evaluator, &parameters, values.into_iter()),
     })
 }
 

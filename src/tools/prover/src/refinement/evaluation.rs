@@ -6,6 +6,7 @@ use std::rc::Rc;
 
 use quorate_machine::{NodeId, NodeSet};
 
+use super::legend::{self, Entry};
 use super::program::{Effect, PlannedUpdate};
 use super::query::{Cell, Limits, Operation, Test};
 use super::table::{Table, columns, covers};
@@ -17,6 +18,9 @@ pub(super) type Tables = [Rc<Table>];
 
 /// Even with `is_narrow`, a scan of at most this many rows visits them all.
 pub(super) const FEW_ROWS: usize = 8;
+
+/// Stands in a row for a value that the run does not show.
+const LEFT_OUT: &str = "_";
 
 /// The meaning of the immutable symbols: the part of an abstraction that knows no machine.
 pub(super) trait Immutables {
@@ -119,10 +123,24 @@ impl<'a> Evaluator<'a> {
         self.unknown.get().cloned().map_or(Ok(()), Err)
     }
 
-    /// Prints a value, by the program's own name if it has one.
+    /// Prints a value as the run or the program's log shows it. Returns `None` for an encoding of
+    /// nothing that the run shows.
+    pub(super) fn try_show(&self, sort: SortId, value: Value) -> Option<String> {
+        let vocabulary = &self.system.vocabulary;
+        match legend::look_up(&vocabulary.sorts[sort].name, value) {
+            Entry::Original(text) => Some(text),
+            Entry::Auxiliary => None,
+            Entry::Literal => {
+                let name = self.immutables.name(sort, value);
+                Some(name.unwrap_or_else(|| show(vocabulary, sort, value)))
+            }
+        }
+    }
+
+    /// As [`Self::try_show`], with `_` for a value that is left out.
     pub(super) fn show(&self, sort: SortId, value: Value) -> String {
-        let name = self.immutables.name(sort, value);
-        name.unwrap_or_else(|| show(&self.system.vocabulary, sort, value))
+        self.try_show(sort, value)
+            .unwrap_or_else(|| LEFT_OUT.to_owned())
     }
 
     /// Prints a row of a table of `node`, as in `vote(n1, 2, n0)` or `term(n1) = 2`.
@@ -135,6 +153,7 @@ impl<'a> Evaluator<'a> {
             .collect();
         let result = cells
             .pop_if(|_| symbol.is_function)
+            .filter(|result| result != LEFT_OUT)
             .map(|result| format!(" = {result}"))
             .unwrap_or_default();
         format!("{}({}){result}", symbol.name, cells.join(", "))

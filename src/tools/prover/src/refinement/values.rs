@@ -1,11 +1,13 @@
 //! The values by which an abstraction (a refinement mapping) represents the members of sorts, which
 //! are the types of a specification.
 
+use std::fmt::Debug;
 use std::hash::Hash;
 
 use quorate_checker_core::value::fingerprint;
 use quorate_machine::{NodeId, NodeSet};
 
+use super::legend;
 use crate::logic::{NODE, Sort, SortId, Vocabulary};
 
 /// A member of any sort. A node is its id. In an ordered sort, values compare as numbers, and
@@ -18,7 +20,8 @@ pub type Value = u128;
 /// Stands for a value of a sort without an order that nothing has mentioned yet.
 pub(super) const UNMENTIONED: Value = Value::MAX;
 
-/// The value of a pair, such as a round and a node. Pairs compare by `high` first.
+/// The value of a pair, such as a round and a node. Pairs compare by `high` first. A
+/// counterexample prints it as `high.low`, unless [`encoded`](super::encoded) names its original.
 ///
 /// ```
 /// use quorate_prover::pair;
@@ -31,9 +34,12 @@ pub const fn pair(high: u64, low: u64) -> Value {
 }
 
 /// A value for anything that can be hashed, such as a command, in a sort without an order. Two
-/// different things get the same value with a probability of about 2^-64.
-pub fn hashed(content: &(impl Hash + ?Sized)) -> Value {
-    pair(u64::MAX, fingerprint(content))
+/// different things get the same value with a probability of about 2^-64. A counterexample prints the
+/// content, and not its hash.
+pub fn hashed(content: &(impl Hash + Debug + ?Sized)) -> Value {
+    let hash = pair(u64::MAX, fingerprint(content));
+    legend::note_hash(hash, &content);
+    hash
 }
 
 /// The member of a sort that an abstraction means by a value, which it gives to the symbol or the

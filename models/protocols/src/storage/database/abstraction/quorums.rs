@@ -13,7 +13,7 @@ use quorate_machine::{CallId, NodeId};
 use quorate_protocols::storage::database::{
     Call, Cell, Database, Event, Key, Level, Message, OperationId, Pending, Task,
 };
-use quorate_prover::{Abstraction, Quorum, Refinement, Trusted, Value, View, hashed};
+use quorate_prover::{Abstraction, Quorum, Refinement, Trusted, Value, View, encoded, hashed};
 pub use quorate_specs::QUORUMS;
 
 use super::instances::{concerned, differences, of_database, operation_id};
@@ -82,7 +82,8 @@ struct Access<'a> {
 
 fn value_of(level: Level) -> Value {
     let position = LEVELS.iter().position(|other| *other == level);
-    position.expect("all levels are listed") as Value
+    let position = position.expect("all levels are listed");
+    encoded("level", position as Value, &level)
 }
 
 fn level_of(value: Value) -> Option<Level> {
