@@ -60,14 +60,14 @@ def problems(page):
         target = target_of(page, link)
         if not target.exists():
             yield f"{link['path']} does not exist"
-        elif target.suffix in (".rs", ".py"):
+        elif target.suffix in (".rs", ".go", ".py"):
             sources += [without_spaces(read(target)), without_spaces(header_as_shown(target))]
         elif target.suffix == ".md" and link["anchor"] and link["anchor"] not in anchors(target):
             yield f"{target.name} has no heading {link['anchor']}"
     for language, code in CODE_BLOCK.findall(text):
         # The reference has Python for clients too, which no file of ours contains.
-        is_quoted_python = language == "python" and page.parent.name == "tutorial"
-        if (language.startswith("rust") or is_quoted_python) and "{{#include" not in code:
+        is_quoted = language in ("go", "python") and page.parent.name == "tutorial"
+        if (language.startswith("rust") or is_quoted) and "{{#include" not in code:
             is_excerpt = any(without_spaces(code) in source for source in sources)
             if not is_excerpt and not is_doctested(page):
                 yield f"no source file that this page links to contains this code:\n{code}"

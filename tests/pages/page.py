@@ -4,7 +4,7 @@ import re
 from dataclasses import dataclass
 
 SHELLS = {"sh", "bash", "console"}
-OTHER_LANGUAGES = {"json", "python", "rust", "text", "toml"}
+OTHER_LANGUAGES = {"go", "json", "python", "rust", "text", "toml"}
 
 # A block of code, with the HTML comment that may stand before it. Or else a span of code, with the
 # HTML comment that may follow it.

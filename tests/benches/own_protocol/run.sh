@@ -3,8 +3,8 @@
 # crates. Prints the costs.
 #
 #   run.sh            builds and tests in a temporary folder
-#   run.sh --compare  also measures quorate's own search, subsumption, and the same lock server with
-#                     stateright alone, as a `Model` and as actors
+#   run.sh --compare  also measures quorate's own search, and the same lock server with stateright
+#                     alone, as a `Model` and as actors
 set -euo pipefail
 root=$(cd "$(dirname "$0")/../../.." && pwd)
 measure() { TIMEFORMAT="$(printf '%-52s' "$1") %2U s CPU"; shift; time "$@"; }
@@ -49,9 +49,6 @@ build() {
     sed -i.old 's/ms + 10/10 + ms/' src/bin/lock.rs
     measure "quorate: rebuild after a change" cargo build -q --bin lock
     search_lock "with liveness"
-    if is_comparing; then
-        search "quorate: search by stateright, with subsumption" check_lock
-    fi
     sed -i.old 's/model("lock", true)/&.except(RETURNS)/' src/bin/lock.rs
     cargo build -q --bin lock
     search_lock "safety alone"
