@@ -394,7 +394,7 @@ fn second_primary(narrow: fn(Domains<Message>) -> Domains<Message>) -> Model {
 fn forged_new_view() -> Model {
     let narrow = |messages: Domains<Message>| {
         let is_of_others = |view_change: &Signed<ViewChange>| view_change.by != N1;
-        messages.only("n1 signs no view-change message", is_of_others)
+        without_added_replicas(messages).only("n1 signs no view-change message", is_of_others)
     };
     second_primary(narrow)
         .named("forged-new-view")
