@@ -102,8 +102,8 @@ fn no_guard_is_quoted_of_an_action_that_would_help_only_by_a_side_effect() {
     }
 }
 
-/// The numbers in a text, such as `3` and `10.0`, and its hashes, such as `#1f12`. The numbers in an
-/// abbreviated digest are left out.
+/// The numbers in a text, such as `3` and `10.0`, and its hashes, such as `#1f12`. The numbers in
+/// an abbreviated digest are left out.
 fn numbers(text: &str) -> impl Iterator<Item = &str> {
     let hashes = text
         .split(|letter: char| !letter.is_alphanumeric() && letter != '#')

@@ -110,8 +110,8 @@ const UNJUDGED: &[&str] = &[
 const ONLY_IN_STATE: &str = "stale-acknowledgement";
 
 /// The first rule that a trace breaks, by itself or with a few more steps, and the report.
-fn refusal(trace: &Recorder<'_>) -> Option<(Expected, String)> {
-    let judge_after = |sequel: fn(&mut Recorder<'_>), expected: fn(Rule) -> Expected| {
+fn refusal<'a>(trace: &Recorder<'a>) -> Option<(Expected, String)> {
+    let judge_after = |sequel: fn(&mut Recorder<'a>), expected: fn(Rule) -> Expected| {
         let mut run = trace.clone();
         sequel(&mut run);
         let summary = judge_numbered(&run.logs);
@@ -119,8 +119,8 @@ fn refusal(trace: &Recorder<'_>) -> Option<(Expected, String)> {
         Some((expected(rule), summary.to_string()))
     };
     judge_after(|_| {}, Refused)
-        .or_else(|| judge_after(|run| run.send_heartbeats(), RefusedAfterHeartbeats))
-        .or_else(|| judge_after(|run| run.restart_all(), RefusedAfterRestart))
+        .or_else(|| judge_after(Recorder::send_heartbeats, RefusedAfterHeartbeats))
+        .or_else(|| judge_after(Recorder::restart_all, RefusedAfterRestart))
 }
 
 fn assert_table(protocol: &Suite, mapping: &dyn Mapping, table: &[(&str, Expected)]) {

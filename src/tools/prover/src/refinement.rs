@@ -46,10 +46,9 @@ use crate::specification::Specification;
 pub use cross_step_checks::Trusted;
 use cross_step_checks::{End, Ledger, Recorder, is_trusted, lock};
 use evaluation::{Evaluator, Immutables};
-pub use legend::{auxiliary, encoded};
 use program::Program;
 use search::{Point, Search};
-pub use values::{Argument, Arguments, Quorum, Value, hashed, pair};
+pub use values::{Argument, Arguments, Quorum, Value, auxiliary, encoded, hashed, pair};
 pub use view::{Suggestions, View};
 
 /// The most abstract steps that are remembered as explained. Each takes about 16 bytes.

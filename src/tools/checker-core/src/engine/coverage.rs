@@ -152,7 +152,7 @@ impl Space<'_> {
         let rules = &self.rules;
         if rules.crashes > 0 && !rules.can_crash.is_empty() {
             times.insert(TransitionKind::CRASH.name().to_owned(), 0);
-            if !rules.is_crash_stop {
+            if self.interner.model.allows_restarts() {
                 times.insert(TransitionKind::RESTART.name().to_owned(), 0);
             }
             if rules.lying_disk {

@@ -475,7 +475,7 @@ fn drawn_settings_reach_a_limit_and_their_runs_replay() {
         let drawing_from = |least: u64| -> DynModel {
             declared()
                 .random_settings(move |rng, member| {
-                    member.protocol.count_max = least + rng.below(2)
+                    member.protocol.count_max = least + rng.below(2);
                 })
                 .into()
         };

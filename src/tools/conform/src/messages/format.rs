@@ -8,7 +8,7 @@ use serde_json::Value as Json;
 /// is sent, and before it is handled. Other fields are ignored.
 #[derive(Deserialize, JsonSchema)]
 pub(super) struct Line {
-    /// The node that writes the line. Only NewRun has none.
+    /// The node that writes the line. Only `NewRun` has none.
     pub(super) node: Option<Name>,
     /// The number of the line among those of its node. It grows by 1, and begins anew at a Start.
     pub(super) seq: Option<Number>,
@@ -26,7 +26,7 @@ pub(super) enum Content {
         last_log_index: Number,
         last_log_term: Number,
     },
-    /// The answer to RequestVote.
+    /// The answer to `RequestVote`.
     RequestVoteResult {
         #[serde(flatten)]
         header: Header,
@@ -41,7 +41,7 @@ pub(super) enum Content {
         entries: Option<Vec<Entry>>,
         leader_commit: Number,
     },
-    /// The answer to AppendEntries.
+    /// The answer to `AppendEntries`.
     AppendEntriesResult {
         #[serde(flatten)]
         header: Header,
@@ -56,7 +56,7 @@ pub(super) enum Content {
         last_included_index: Number,
         last_included_term: Number,
     },
-    /// The answer to InstallSnapshot.
+    /// The answer to `InstallSnapshot`.
     InstallSnapshotResult {
         #[serde(flatten)]
         header: Header,
@@ -71,7 +71,7 @@ pub(super) enum Content {
     /// The node's state machine is about to apply an entry.
     Apply {
         index: Number,
-        /// The entry's command, as in AppendEntries.
+        /// The entry's command, as in `AppendEntries`.
         command: Json,
     },
     /// The node's process starts. The fields tell what it has found on its disk.

@@ -1,7 +1,7 @@
 //! Works out who has led each term, and with which log.
 //!
 //! A leader's log is that of an earlier leader up to some entry, its *base*, and then has only
-//! entries of its own term. So the bases describe all logs. A RequestVote usually names the base.
+//! entries of its own term. So the bases describe all logs. A `RequestVote` usually names one.
 //! But a sole voter sends none, the logs may begin after the election, and some libraries name only
 //! what they have flushed. So the base is the last older entry that any message shows.
 //!

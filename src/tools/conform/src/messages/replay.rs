@@ -152,7 +152,7 @@ impl Replay<'_> {
             self.claim(source, claim)?;
         }
         for (source, count) in &claims.counts {
-            self.count(*source, count)?;
+            self.count(*source, count);
         }
         // The others may only repeat what the leader has told them.
         let is_leader = |node| self.leaders.is_led_by(self.term, node);
@@ -215,16 +215,13 @@ impl Replay<'_> {
         let kept = self.release(node, last, term.previous())?;
         let shown = self.logs.show(&mut self.steps, last.term, last);
         let asked = shown.and_then(|()| step!(self.steps, node.campaign(last.index, last.term)));
-        asked.map_err(|guard| match kept {
-            Some(kept) => refuse(
-                source,
-                Breach::RequestWithOlderLog { term, last, kept },
-                guard,
-            ),
-            None => {
-                let breach = Breach::UnknownEntry { term, entry: last };
-                self.refuse_entry(last.index, source, breach, guard)
+        asked.map_err(|guard| {
+            if let Some(kept) = kept {
+                let breach = Breach::RequestWithOlderLog { term, last, kept };
+                return refuse(source, breach, guard);
             }
+            let breach = Breach::UnknownEntry { term, entry: last };
+            self.refuse_entry(last.index, source, breach, guard)
         })
     }
 
@@ -406,7 +403,7 @@ impl Replay<'_> {
     /// Tests the entries that this term's leader has named.
     fn leaders_entries(&mut self) -> Outcome {
         let log = self.term;
-        let mut entries = Vec::from_iter(self.run.entries.get(&log).into_iter().flatten());
+        let mut entries: Vec<_> = self.run.entries.get(&log).into_iter().flatten().collect();
         entries.sort_by_key(|(_, source)| source.place);
         for (&(index, term), &source) in entries {
             let entry = Position { term, index };
@@ -556,7 +553,7 @@ impl Replay<'_> {
         self.top.map_or(0, |(top, _)| top.index)
     }
 
-    fn count(&mut self, source: Source, count: &Count) -> Outcome {
+    fn count(&mut self, source: Source, count: &Count) {
         let node = source.node;
         for (&follower, result) in &count.results {
             if count.index <= result.index {
@@ -575,7 +572,6 @@ impl Replay<'_> {
             certain(step!(self.steps, node.count(count.index, voters)));
             self.decide(source, count.index);
         }
-        Ok(())
     }
 
     /// Commits the latest leader's log up to an index that it has counted.

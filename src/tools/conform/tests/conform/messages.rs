@@ -76,7 +76,7 @@ impl Cluster {
             "type": "AppendEntries",
             "prevLogIndex": previous.0,
             "prevLogTerm": previous.1,
-            "entries": Vec::from_iter(entries.iter().map(entry)),
+            "entries": entries.iter().map(entry).collect::<Json>(),
             "leaderCommit": commit,
         });
         self.send(from, to, term, request)
@@ -142,7 +142,8 @@ impl Cluster {
     fn is(&self, verdict: Verdict, phrases: &[&str]) -> Summary {
         let summary = self.judge();
         assert_eq!(summary.verdict(), verdict, "{summary}");
-        let text = Vec::from_iter(summary.to_string().split_whitespace()).join(" ");
+        let text = summary.to_string();
+        let text = text.split_whitespace().collect::<Vec<_>>().join(" ");
         for phrase in phrases {
             assert!(text.contains(phrase), "expected `{phrase}` in: {summary}");
         }
@@ -442,9 +443,8 @@ fn a_sole_voter_may_tell_late_how_far_it_has_committed() {
     let interludes: [&dyn Fn(&mut Cluster); 2] = [
         &|cluster| _ = cluster.append((1, 2, 1), (1, 1), &[], 1),
         &|cluster| {
-            _ = cluster
-                .send(2, 3, 2, snapshot.clone())
-                .acknowledge(3, 2, 2, 2)
+            cluster.send(2, 3, 2, snapshot.clone());
+            cluster.acknowledge(3, 2, 2, 2);
         },
     ];
     for interlude in interludes {

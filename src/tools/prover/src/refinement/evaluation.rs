@@ -10,7 +10,7 @@ use super::legend::{self, Entry};
 use super::program::{Effect, PlannedUpdate};
 use super::query::{Cell, Limits, Operation, Test};
 use super::table::{Table, columns, covers};
-use super::values::{Argument, Quorum, UNMENTIONED, Value, member, show};
+use super::values::{Argument, Quorum, UNMENTIONED, Value, is_hash, member, show};
 use crate::logic::{self, COLUMNS_MAX, Comparison, Kind, NODE, SortId, SymbolId, System, Term};
 
 /// The state of a node: one table for each symbol. States share the tables in which they agree.
@@ -127,7 +127,7 @@ impl<'a> Evaluator<'a> {
     /// nothing that the run shows.
     pub(super) fn try_show(&self, sort: SortId, value: Value) -> Option<String> {
         let vocabulary = &self.system.vocabulary;
-        match legend::look_up(&vocabulary.sorts[sort].name, value) {
+        match legend::look_up(&vocabulary.sorts[sort].name, value, is_hash(value)) {
             Entry::Original(text) => Some(text),
             Entry::Auxiliary => None,
             Entry::Literal => {

@@ -8,8 +8,6 @@ use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::fmt::Debug;
 
-use super::values::{Value, is_hash};
-
 thread_local! {
     /// Apart from the legend, since a variable without a destructor is cheaper to read.
     static IS_RECORDING: Cell<bool> = const { Cell::new(false) };
@@ -19,63 +17,37 @@ thread_local! {
 #[derive(Default)]
 struct Legend {
     /// For each sort, by its name, the `Debug` texts of the values that have one.
-    sorts: BTreeMap<&'static str, BTreeMap<Value, String>>,
+    sorts: BTreeMap<&'static str, BTreeMap<u128, String>>,
     /// The `Debug` texts of hashed values. Hashes differ even between sorts.
-    hashes: BTreeMap<Value, String>,
+    hashes: BTreeMap<u128, String>,
 }
 
-/// Returns `value`, and notes that it stands for `original` in the specification's sort with this
-/// name. A counterexample then prints `original`, as its diagram does, and not the number.
-///
-/// Use this wherever you compute an encoding by hand. [`hashed`](super::hashed) needs no such help.
-/// Once a sort is encoded, its values without an original are left out, except 0. A search never
-/// formats `original`.
-///
-/// ```
-/// use quorate_prover::{Value, encoded, pair};
-///
-/// #[derive(Debug)]
-/// struct Ballot {
-///     round: u64,
-///     leader: u64,
-/// }
-///
-/// // A false guard is reported "for b = Ballot(round=2, leader=1)", and not "for b = 2.1".
-/// fn rank(ballot: &Ballot) -> Value {
-///     encoded("ballot", pair(ballot.round, ballot.leader), ballot)
-/// }
-///
-/// assert_eq!(rank(&Ballot { round: 2, leader: 1 }), pair(2, 1));
-/// ```
+/// Notes that `value` stands for `original` in the sort with this name.
 #[inline]
-pub fn encoded(sort: &'static str, value: Value, original: &(impl Debug + ?Sized)) -> Value {
+pub(super) fn note(sort: &'static str, value: u128, original: &dyn Debug) {
     if IS_RECORDING.get() {
-        record(Some(sort), value, &original);
+        record(Some(sort), value, original);
     }
-    value
 }
 
-/// Returns `value`, and notes that the sort with this name is [`encoded`], although this value may
-/// stand for nothing in the run. An example is a bound above all ids that a node has used. A
-/// counterexample leaves such a value out.
+/// Notes that the values of the sort with this name are encodings.
 #[inline]
-pub fn auxiliary(sort: &'static str, value: Value) -> Value {
+pub(super) fn note_sort(sort: &'static str) {
     if IS_RECORDING.get() {
         LEGEND.with_borrow_mut(|legend| _ = legend.sorts.entry(sort).or_default());
     }
-    value
 }
 
 /// Notes that `hash` stands for `original`, in any sort.
 #[inline]
-pub(super) fn note_hash(hash: Value, original: &dyn Debug) {
+pub(super) fn note_hash(hash: u128, original: &dyn Debug) {
     if IS_RECORDING.get() {
         record(None, hash, original);
     }
 }
 
 #[cold]
-fn record(sort: Option<&'static str>, value: Value, original: &dyn Debug) {
+fn record(sort: Option<&'static str>, value: u128, original: &dyn Debug) {
     let text = format!("{original:?}");
     LEGEND.with_borrow_mut(|legend| {
         let texts = match sort {
@@ -103,7 +75,7 @@ pub(super) fn recording<T>(explain: impl FnOnce() -> T) -> T {
     explain()
 }
 
-/// What the legend says about a value.
+/// The meaning of a value, according to the legend.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Entry {
     /// The value encodes this one, which is in the notation of the diagram.
@@ -115,7 +87,7 @@ pub(super) enum Entry {
 }
 
 /// Looks up a value of the sort with this name.
-pub(super) fn look_up(sort: &str, value: Value) -> Entry {
+pub(super) fn look_up(sort: &str, value: u128, is_hash: bool) -> Entry {
     if !IS_RECORDING.get() {
         return Entry::Literal;
     }
@@ -125,7 +97,7 @@ pub(super) fn look_up(sort: &str, value: Value) -> Entry {
         match text.or_else(|| legend.hashes.get(&value)) {
             Some(text) => Entry::Original(quorate_drawing::compact(text)),
             // The guards themselves write 0 for the least value of a sort.
-            None if is_hash(value) || of_sort.is_some() && value != 0 => Entry::Auxiliary,
+            None if is_hash || of_sort.is_some() && value != 0 => Entry::Auxiliary,
             None => Entry::Literal,
         }
     })
@@ -134,7 +106,7 @@ pub(super) fn look_up(sort: &str, value: Value) -> Entry {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{hashed, pair};
+    use crate::{auxiliary, encoded, hashed, pair};
 
     fn original(text: &str) -> Entry {
         Entry::Original(text.to_owned())
@@ -145,10 +117,10 @@ mod tests {
         recording(|| {
             encoded("ballot", 1, "first");
             encoded("request", 1, &Some(7));
-            assert_eq!(look_up("ballot", 1), original("first"));
-            assert_eq!(look_up("request", 1), original("7"));
-            assert_eq!(look_up("term", 1), Entry::Literal);
-            assert_eq!(look_up("key", hashed("x")), original("x"));
+            assert_eq!(look_up("ballot", 1, false), original("first"));
+            assert_eq!(look_up("request", 1, false), original("7"));
+            assert_eq!(look_up("term", 1, false), Entry::Literal);
+            assert_eq!(look_up("key", hashed("x"), true), original("x"));
         });
     }
 
@@ -156,8 +128,8 @@ mod tests {
     fn a_value_without_an_original_is_left_out_unless_it_is_zero() {
         recording(|| {
             let bound = auxiliary("request", pair(2, 0));
-            assert_eq!(look_up("request", bound), Entry::Auxiliary);
-            assert_eq!(look_up("request", 0), Entry::Literal);
+            assert_eq!(look_up("request", bound, false), Entry::Auxiliary);
+            assert_eq!(look_up("request", 0, false), Entry::Literal);
         });
     }
 
@@ -173,6 +145,6 @@ mod tests {
 
         recording(|| encoded("ballot", 1, "first"));
         encoded("ballot", 1, &Unprintable);
-        assert_eq!(recording(|| look_up("ballot", 1)), Entry::Literal);
+        assert_eq!(recording(|| look_up("ballot", 1, false)), Entry::Literal);
     }
 }

@@ -597,8 +597,8 @@ impl<'s, 'a> Search<'s, 'a> {
         needed
     }
 
-    /// The first call on the way from `before` to `end` that has an [output](super::outputs) beyond the
-    /// `said` facts, and that output.
+    /// The first call on the way from `before` to `end` that has an [output](super::outputs) beyond
+    /// the `said` facts, and that output.
     pub(super) fn first_unsaid_output<'p>(
         &mut self,
         before: &[Table],

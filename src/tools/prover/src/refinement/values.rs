@@ -21,7 +21,7 @@ pub type Value = u128;
 pub(super) const UNMENTIONED: Value = Value::MAX;
 
 /// The value of a pair, such as a round and a node. Pairs compare by `high` first. A
-/// counterexample prints it as `high.low`, unless [`encoded`](super::encoded) names its original.
+/// counterexample prints it as `high.low`, unless [`encoded`] names its original.
 ///
 /// ```
 /// use quorate_prover::pair;
@@ -34,12 +34,50 @@ pub const fn pair(high: u64, low: u64) -> Value {
 }
 
 /// A value for anything that can be hashed, such as a command, in a sort without an order. Two
-/// different things get the same value with a probability of about 2^-64. A counterexample prints the
-/// content, and not its hash.
+/// different things get the same value with a probability of about 2^-64. A counterexample prints
+/// the content, and not its hash.
 pub fn hashed(content: &(impl Hash + Debug + ?Sized)) -> Value {
     let hash = pair(u64::MAX, fingerprint(content));
     legend::note_hash(hash, &content);
     hash
+}
+
+/// Returns `value`, and notes that it stands for `original` in the specification's sort with this
+/// name. A counterexample then prints `original`, as its diagram does, and not the number.
+///
+/// Use this wherever you compute an encoding by hand. [`hashed`] needs no such help.
+/// Once a sort is encoded, its values without an original are left out, except 0. A search never
+/// formats `original`.
+///
+/// ```
+/// use quorate_prover::{Value, encoded, pair};
+///
+/// #[derive(Debug)]
+/// struct Ballot {
+///     round: u64,
+///     leader: u64,
+/// }
+///
+/// // A false guard is reported "for b = Ballot(round=2, leader=1)", and not "for b = 2.1".
+/// fn rank(ballot: &Ballot) -> Value {
+///     encoded("ballot", pair(ballot.round, ballot.leader), ballot)
+/// }
+///
+/// assert_eq!(rank(&Ballot { round: 2, leader: 1 }), pair(2, 1));
+/// ```
+#[inline]
+pub fn encoded(sort: &'static str, value: Value, original: &(impl Debug + ?Sized)) -> Value {
+    legend::note(sort, value, &original);
+    value
+}
+
+/// Returns `value`, and notes that the sort with this name is [`encoded`], although this value may
+/// stand for nothing in the run. An example is a bound above all ids that a node has used. A
+/// counterexample leaves such a value out.
+#[inline]
+pub fn auxiliary(sort: &'static str, value: Value) -> Value {
+    legend::note_sort(sort);
+    value
 }
 
 /// The member of a sort that an abstraction means by a value, which it gives to the symbol or the

@@ -761,7 +761,9 @@ impl<'w> FairSuffixes<'w> {
 /// The step in which a node restarts, if it is down and its crash is not permanent.
 fn restart(space: &mut Space<'_>, node: u32) -> Option<u32> {
     match space.nodes.get(node).status {
-        NodeStatus::Down(_) if !space.rules.is_crash_stop => space.step(node, Input::Boot(0)),
+        NodeStatus::Down(_) if !space.interner.model.faults.is_crash_stop => {
+            space.step(node, Input::Boot(0))
+        }
         NodeStatus::Down(_) | NodeStatus::Up(_) | NodeStatus::Byzantine => None,
     }
 }
@@ -769,7 +771,7 @@ fn restart(space: &mut Space<'_>, node: u32) -> Option<u32> {
 /// Those of `nodes` that have crashed permanently. They count among the failures that the protocol
 /// tolerates, so a set of failures is tried only if it includes them.
 fn stopped(space: &Space<'_>, nodes: &[u32]) -> NodeSet {
-    if !space.rules.is_crash_stop {
+    if !space.interner.model.faults.is_crash_stop {
         return NodeSet::EMPTY;
     }
     (0..)

@@ -326,7 +326,6 @@ impl<'w> Interner<'w> {
             notice: faults.notice.clone(),
             can_crash: faults.can_crash,
             crashes: faults.crashes,
-            is_crash_stop: faults.is_crash_stop,
             lying_disk: faults.disk == DiskModel::Lying,
             partitions: faults
                 .partitions
@@ -884,7 +883,6 @@ pub(crate) struct Rules {
     pub(crate) notice: Option<DynValue>,
     pub(crate) can_crash: NodeSet,
     pub(crate) crashes: u32,
-    pub(crate) is_crash_stop: bool,
     pub(crate) lying_disk: bool,
     pub(crate) partitions: Vec<Barrier>,
     pub(crate) partition_budget: u32,
