@@ -200,6 +200,12 @@ impl Swim {
     ) {
         self.merge(state, states, out);
         let target = self.me;
+        // A member that has lost its disk may leave in an incarnation that the others have passed.
+        // Its answers would then keep it alive in their views for ever.
+        let is_overridden = states.get(&target) > state.volatile.view.get(&target);
+        if is_overridden && self.has_left(&state.volatile) {
+            return;
+        }
         let states = self.with_updates(&state.volatile, from);
         out.send(
             from,
