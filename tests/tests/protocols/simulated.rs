@@ -48,6 +48,18 @@ first_seeds! {
     batch: quorate_models::clients::batch::SimulatedLog, 40;
 }
 
+/// In this run, one step installs a state, executes two more batches, and makes each stable.
+#[test]
+fn a_pbft_replica_may_execute_up_to_a_stable_checkpoint_as_its_transfer_ends() {
+    SimulatedPbft.assert_holds(70_155..70_156);
+}
+
+/// In this run, the others hold the member alive in a later incarnation than that of its leaving.
+#[test]
+fn a_swim_member_that_leaves_after_losing_its_disk_is_not_held_alive() {
+    quorate_models::membership::swim::SimulatedSwim.assert_holds(70_253..70_254);
+}
+
 /// The first run that catches a bug.
 fn catch(plan: &dyn Plan) -> Option<Failure> {
     (0..SEEDS_PER_BUG).find_map(|seed| plan.run(seed).err())

@@ -129,8 +129,36 @@ impl<K: Keys> Abstraction for PbftAbstraction<K> {
     }
 
     /// A new view may assign the same batches as the old one, so the refinement check would not try
-    /// the action that leaves the old view unless it is suggested.
+    /// the action that leaves the old view unless it is suggested. And after a state transfer, the
+    /// same step may execute up to a later stable checkpoint, which the check would install.
     fn suggest(&self, step: &Step<'_, Pbft<K>>, suggestions: &mut Suggestions<'_>) {
+        let mut installed = None;
+        for event in &step.events {
+            match (event, installed) {
+                (Event::Transferred { checkpoint }, _) => {
+                    installed = Some(checkpoint.sequence);
+                    suggestions.action("install", checkpoint.sequence.0);
+                }
+                (
+                    Event::Executed {
+                        sequence, batch, ..
+                    },
+                    Some(_),
+                ) => {
+                    let digest = hashed(&self.keys.digest(batch));
+                    suggestions.action("execute", (sequence.0, digest));
+                }
+                (Event::Stabilised { checkpoint }, Some(installed)) => {
+                    if installed < checkpoint.sequence {
+                        suggestions.action("stabilise", checkpoint.sequence.0);
+                    }
+                    if step.before.durable.low() < checkpoint.sequence {
+                        suggestions.action("discard", checkpoint.sequence.0);
+                    }
+                }
+                _ => {}
+            }
+        }
         if step.before.durable.view < step.after.durable.view {
             suggestions.action("advance", step.after.durable.view.0);
         }
