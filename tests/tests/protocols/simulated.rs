@@ -51,13 +51,19 @@ first_seeds! {
 /// In this run, one step installs a state, executes two more batches, and makes each stable.
 #[test]
 fn a_pbft_replica_may_execute_up_to_a_stable_checkpoint_as_its_transfer_ends() {
-    SimulatedPbft.assert_holds(70_155..70_156);
+    assert_passes(&SimulatedPbft, 70_155);
 }
 
 /// In this run, the others hold the member alive in a later incarnation than that of its leaving.
 #[test]
 fn a_swim_member_that_leaves_after_losing_its_disk_is_not_held_alive() {
-    quorate_models::membership::swim::SimulatedSwim.assert_holds(70_253..70_254);
+    assert_passes(&quorate_models::membership::swim::SimulatedSwim, 70_253);
+}
+
+fn assert_passes(system: &dyn Simulated, seed: u64) {
+    if let Err(failure) = system.plan(Options::default()).run(seed) {
+        panic!("{failure}");
+    }
 }
 
 /// The first run that catches a bug.
