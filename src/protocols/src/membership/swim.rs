@@ -728,7 +728,8 @@ impl Swim {
         out.emit(Event::Left { call_id });
     }
 
-    /// True if this member has left the group. It then still answers pings, but starts no probes.
+    /// True if this member has left the group. It then starts no probes, and answers a ping only
+    /// if that holds no newer state of it.
     fn has_left(&self, volatile: &Volatile) -> bool {
         let mine = volatile.view.get(&self.me);
         mine.is_some_and(|mine| mine.status == Status::Left)

@@ -295,7 +295,8 @@ fn entry_of(bytes: &[u8]) -> Value {
     encoded("entry", hashed(bytes), &String::from_utf8_lossy(bytes))
 }
 
-/// The digest of a leaf. It is not [`hashed`], which would print the hash of the entry.
+/// The digest of a leaf. With [`hashed`], a counterexample would print it as the pair of "leaf" and
+/// the entry's number, which no diagram shows.
 fn leaf(entry: Value) -> Value {
     pair(u64::MAX, fingerprint(&("leaf", entry)))
 }

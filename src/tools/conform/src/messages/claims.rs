@@ -41,7 +41,8 @@ pub(super) enum Claim {
         /// The highest index that the leader had sent to it, or that it knew to be committed.
         offered: Mark,
         excuse: Option<Excuse>,
-        /// False if a leader counts itself only for lack of a result whose line may be missing.
+        /// True if the node must keep the entry from now on. False for a leader whose log has a
+        /// gap: it may have committed by a result that the log lacks, and not by its own copy.
         is_binding: bool,
     },
     /// `spoken` is the first line in which the node has relied on being in the claim's term.

@@ -18,7 +18,8 @@ thread_local! {
 struct Legend {
     /// For each sort, by its name, the `Debug` texts of the values that have one.
     sorts: BTreeMap<&'static str, BTreeMap<u128, String>>,
-    /// The `Debug` texts of hashed values. Hashes differ even between sorts.
+    /// The `Debug` texts of hashed values. One table serves all sorts, since a hash depends only on
+    /// its content.
     hashes: BTreeMap<u128, String>,
 }
 
@@ -30,7 +31,7 @@ pub(super) fn note(sort: &'static str, value: u128, original: &dyn Debug) {
     }
 }
 
-/// Notes that the values of the sort with this name are encodings.
+/// Notes that this sort's numbers are encodings, so that one without an original is not printed.
 #[inline]
 pub(super) fn note_sort(sort: &'static str) {
     if IS_RECORDING.get() {
