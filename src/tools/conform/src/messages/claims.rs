@@ -349,9 +349,7 @@ impl<'a> Observer<'a> {
             Body::Vote => {
                 self.speak(term, place);
                 if self.in_term(term).voted_for.insert(to) {
-                    let heard = self.gap().map_or(self.heard, |_| self.heard.max(term));
-                    let candidate = to;
-                    self.claim(term, place, Claim::Vote { candidate, heard });
+                    self.vote(term, to, place);
                 }
             }
             Body::Entries(index) | Body::Snapshot(index) => {
@@ -376,6 +374,24 @@ impl<'a> Observer<'a> {
             let commit = self.commit(message.commit, Some(term), place);
             self.of_term(term).commits.push(commit);
         }
+    }
+
+    fn vote(&mut self, term: Term, candidate: NodeId, place: Place) {
+        let has_gap = self.gap().is_some();
+        let heard = self.heard.max(if has_gap { term } else { Term::NONE });
+        let voter = self.source(place);
+        let leader = self.leaders.by_term.get(&term);
+        // The lines of a node with a gap do not show when it has voted. A correct node has done so
+        // before it took an entry of that term, since no candidate's log is as new as that entry.
+        let takes_entry = |(source, claim): &(Source, Claim)| match claim {
+            Claim::Acknowledgement { index, .. } if has_gap && source.node == voter.node => {
+                leader.is_some_and(|leader| leader.is_own(*index))
+            }
+            Claim::Acknowledgement { .. } | Claim::Vote { .. } | Claim::Start { .. } => false,
+        };
+        let claims = &mut self.of_term(term).of_nodes;
+        let at = claims.iter().position(takes_entry).unwrap_or(claims.len());
+        claims.insert(at, (voter, Claim::Vote { candidate, heard }));
     }
 
     fn acknowledge(&mut self, term: Term, index: u64, place: Place) {

@@ -65,6 +65,11 @@ impl Leader {
         }
     }
 
+    /// True if the entry at `index` is known to be of the leader's own term.
+    pub(super) fn is_own(&self, index: u64) -> bool {
+        self.base.index < index && index <= self.end && !self.is_guessed(index)
+    }
+
     /// True if the entry at `index` is taken for one of the leader's own only for lack of evidence.
     pub(super) fn is_guessed(&self, index: u64) -> bool {
         !self.has_asked && self.base.index < index && index < self.first_own && index <= self.end

@@ -291,10 +291,6 @@ impl Replay<'_> {
         let request = requests.max_by_key(|request| request.last);
         let voter = self.voters[slot(node)];
         let own = voter.kept.map(|kept| kept.entry).unwrap_or_default();
-        // If only its receiver has logged a vote, it may precede all acknowledgements of its term.
-        if own.term == term && voter.vote.is_none() && self.traffic.gap(node).is_some() {
-            return Ok(());
-        }
         let last = request.map_or(own, |request| request.last);
         let kept = self.release(node, last, heard.max(term.previous()))?;
         let grant = |steps: &mut Steps| step!(steps, node.grant(candidate, last.index, last.term));
@@ -504,9 +500,8 @@ impl Replay<'_> {
         let node = source.node;
         let term = self.term;
         let entry = Position { term, index };
-        let is_own = self.logs.leaders.get(&term).is_some_and(|leader| {
-            leader.base.index < index && index <= leader.end && !leader.is_guessed(index)
-        });
+        let leader = self.logs.leaders.get(&term);
+        let is_own = leader.is_some_and(|leader| leader.is_own(index));
         let kept = &mut self.voters[slot(node)].kept;
         if is_own && kept.is_none_or(|kept| kept.entry < entry) {
             let place = source.place;

@@ -563,6 +563,16 @@ fn a_late_vote_of_a_missing_node_is_not_taken_to_follow_its_acknowledgement() {
 }
 
 #[test]
+fn two_late_votes_of_a_missing_node_are_refused() {
+    let mut cluster = Cluster::of(5);
+    cluster.elect(1, 1, (0, 0), &[2, 4]);
+    cluster.replicate(1, 3, 1, (0, 0), &[(1, "a")], 0);
+    cluster.elect(1, 1, (0, 0), &[3]).elect(5, 1, (0, 0), &[3]);
+    cluster.0.remove(&3);
+    cluster.is(Verdict::Violation, &["votes for node 5 in term 1"]);
+}
+
+#[test]
 fn a_name_for_no_vote_is_no_voter() {
     let mut cluster = Cluster::of(3);
     cluster.write(
