@@ -3,5 +3,6 @@
 pub mod kv;
 pub mod prelude;
 pub mod probes;
+pub(crate) mod request_ids;
 pub mod state_view;
 pub mod workload;

@@ -4,12 +4,14 @@
 use quorate_checker::refinement::{StateRef, Step};
 use quorate_machine::{CallId, NodeId};
 use quorate_protocols::clients::cache::{
-    Age, Cache, Call, Durable, Event, Fallback, Message, Need, Reach, RequestId, Volatile, Waiting,
+    Age, Cache, Call, Durable, Event, Fallback, Message, Need, Reach, Volatile, Waiting,
 };
 use quorate_prover::{
-    Abstraction, Refinement, Suggestions, Trusted, Value, View, auxiliary, encoded, hashed, pair,
+    Abstraction, Refinement, Suggestions, Trusted, Value, View, auxiliary, hashed, pair,
 };
 pub use quorate_specs::CACHE as SPECIFICATION;
+
+use crate::common::request_ids::{id, own_id};
 
 /// Checks that [`Cache`] refines [`SPECIFICATION`], for any caches, keys and limits.
 pub fn refinement() -> Refinement<OneStep> {
@@ -281,21 +283,6 @@ fn add_values(incarnation: u64, volatile: &Volatile, view: &mut View<'_>) {
             view.fact("invalidate", (key, fetch.floor.0));
         }
     }
-}
-
-fn id(request: RequestId) -> Value {
-    encoded(
-        "request",
-        pair(request.incarnation, request.number),
-        &request,
-    )
-}
-
-fn own_id(incarnation: u64, number: u64) -> Value {
-    id(RequestId {
-        incarnation,
-        number,
-    })
 }
 
 /// A value that was put, as a get would return it.

@@ -12,14 +12,13 @@ use std::marker::PhantomData;
 
 use quorate_checker::clocks::{Count, TimedEvent};
 use quorate_checker::refinement::{Contains, StateRef, Step};
-use quorate_protocols::membership::lease::{
-    Event, Holder, Lease, Message, Outcome, RequestId, Timer,
-};
-use quorate_prover::{Abstraction, Refinement, Trusted, Value, View, auxiliary, encoded, pair};
+use quorate_protocols::membership::lease::{Event, Holder, Lease, Message, Outcome, Timer};
+use quorate_prover::{Abstraction, Refinement, Trusted, Value, View, auxiliary, pair};
 pub use quorate_specs::LEASE as SPECIFICATION;
 
 use super::{TERM, TimedLease};
 use crate::common::prelude::*;
+use crate::common::request_ids::{id, own_id};
 
 /// Checks that the nodes of a model refine [`SPECIFICATION`]. `drift` is the number of ticks that
 /// the model lets a holder's clock lose in a term, whatever the machine allows for.
@@ -112,7 +111,7 @@ impl<M: Clocked> Abstraction for Node<M> {
         view.local("issued", authority.epoch.0);
         if let Some(grant) = &authority.grant {
             view.local("lent", grant.to);
-            view.fact("grant", (grant.to, id_of(grant.request), authority.epoch.0));
+            view.fact("grant", (grant.to, id(grant.request), authority.epoch.0));
             // Without a timer, as after a crash, a whole term is still to come.
             let to_wait = time_left(Timer::Expire).map_or(self.term, |left| left.least);
             view.local("to_wait", to_wait);
@@ -166,10 +165,10 @@ impl<M: Clocked> Abstraction for Node<M> {
         match M::message(message) {
             Some(Message::Request { request, renews }) => {
                 let token = renews.map_or(0, |epoch| epoch.0);
-                view.fact("asks", (from, id_of(*request), token));
+                view.fact("asks", (from, id(*request), token));
             }
             Some(Message::Granted { request, epoch }) => {
-                view.fact("grant", (to, id_of(*request), epoch.0));
+                view.fact("grant", (to, id(*request), epoch.0));
             }
             Some(Message::Write { epoch, number, .. }) => {
                 view.fact("write", (from, epoch.0, *number));
@@ -183,7 +182,7 @@ impl<M: Clocked> Abstraction for Node<M> {
     fn event(&self, event: &M::Event, step: &Step<'_, M>, view: &mut View<'_>) {
         match M::event(event) {
             Some(Event::Leased { to, request, epoch }) => {
-                view.fact("grant", (*to, id_of(*request), epoch.0));
+                view.fact("grant", (*to, id(*request), epoch.0));
             }
             Some(Event::Held { epoch, .. }) => view.fact("acquired", (self.me, epoch.0)),
             Some(Event::Accepted { from, epoch }) => {
@@ -250,20 +249,5 @@ fn lease_state<'a, M: Clocked>(state: &StateRef<'a, M>) -> StateRef<'a, Lease> {
     M::state(StateRef {
         durable: state.durable,
         volatile: state.volatile,
-    })
-}
-
-fn id_of(request: RequestId) -> Value {
-    encoded(
-        "request",
-        pair(request.incarnation, request.number),
-        &request,
-    )
-}
-
-fn own_id(incarnation: u64, number: u64) -> Value {
-    id_of(RequestId {
-        incarnation,
-        number,
     })
 }
