@@ -93,6 +93,7 @@ impl Coins {
         Outbox {
             outputs: Vec::new(),
             coins: Some(self.clone()),
+            origins: None,
         }
     }
 

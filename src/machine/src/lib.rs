@@ -49,6 +49,7 @@ mod data;
 #[doc(hidden)]
 pub mod derive_support;
 pub mod encoding;
+mod origins;
 pub mod protocol;
 mod quorum;
 pub mod signatures;
@@ -69,6 +70,7 @@ pub use collections::{
     Element, Map, MapChange, MapIter, NodeSet, NodeSetIter, Seq, SeqChange, SeqIter,
 };
 pub use data::Data;
+pub use origins::{Origin, Origins};
 pub use quorate_machine_derive::Durable;
 pub use quorum::{QuorumError, Quorums};
 pub use signatures::{Signature, Signed};
@@ -345,6 +347,7 @@ pub enum Output<M: Machine> {
 pub struct Outbox<M: Machine> {
     outputs: Vec<Output<M>>,
     coins: Option<Coins>,
+    origins: Option<Origins>,
 }
 
 /// An empty outbox for a machine that never calls [`Outbox::choose`].
@@ -353,17 +356,23 @@ impl<M: Machine> Default for Outbox<M> {
         Self {
             outputs: Vec::new(),
             coins: None,
+            origins: None,
         }
     }
 }
 
 impl<M: Machine> Outbox<M> {
     /// Sends `message` to one node.
+    #[track_caller]
     pub fn send(&mut self, to: NodeId, message: M::Message) {
+        if let Some(origins) = &self.origins {
+            origins.record(Some(to), &message);
+        }
         self.outputs.push(Output::Send { to, message });
     }
 
     /// Sends `message` to each of `nodes`.
+    #[track_caller]
     pub fn broadcast(&mut self, nodes: impl IntoIterator<Item = NodeId>, message: &M::Message) {
         for to in nodes {
             self.send(to, message.clone());
@@ -381,7 +390,11 @@ impl<M: Machine> Outbox<M> {
     }
 
     /// Reports an event, such as the reply to a client request, to the application or to observers.
+    #[track_caller]
     pub fn emit(&mut self, event: M::Event) {
+        if let Some(origins) = &self.origins {
+            origins.record(None, &event);
+        }
         self.outputs.push(Output::Event(event));
     }
 
@@ -401,11 +414,19 @@ impl<M: Machine> Outbox<M> {
         coins.choose(outcomes)
     }
 
-    /// Creates an empty outbox with the same coins, for a machine that this one wraps.
+    /// Makes the outbox record where its messages and events come from, or with `None` stop that.
+    #[must_use]
+    pub fn with_origins(self, origins: Option<Origins>) -> Self {
+        Self { origins, ..self }
+    }
+
+    /// Creates an empty outbox with the same coins and the same record of [`Origins`], for a
+    /// machine that this one wraps.
     pub fn nested<N: Machine>(&self) -> Outbox<N> {
         Outbox {
             outputs: Vec::new(),
             coins: self.coins.clone(),
+            origins: self.origins.clone(),
         }
     }
 

@@ -133,23 +133,27 @@ impl<P: Protocol> Node<P> {
 
     /// Sends a message to a node. The message may arrive late, twice or never, even if the node
     /// sends it to itself.
+    #[track_caller]
     pub fn send(&mut self, to: NodeId, message: P::Message) {
         self.out.send(to, message);
     }
 
     /// Sends a message to all other nodes.
+    #[track_caller]
     pub fn broadcast(&mut self, message: P::Message) {
         self.out
             .broadcast(self.members.difference(self.id.into()), &message);
     }
 
     /// Answers the client request `id`, which this node received.
+    #[track_caller]
     pub fn reply(&mut self, id: CallId, reply: P::Reply) {
         self.out.emit(Numbered(id, Answer::Reply(reply)));
     }
 
     /// Tells the client that its request `id` has no effect, now or later, and may be retried at
     /// any node. To reject a request permanently, use [`Node::reply`] instead.
+    #[track_caller]
     pub fn refuse(&mut self, id: CallId) {
         self.out.emit(Numbered(id, Answer::Refused));
     }
@@ -160,6 +164,7 @@ impl<P: Protocol> Node<P> {
     ///
     /// The checker counts the request as returned, so a protocol that always gives up after
     /// some fault does not violate "every request returns".
+    #[track_caller]
     pub fn give_up(&mut self, id: CallId) {
         self.out.emit(Numbered(id, Answer::Unknown));
     }

@@ -213,6 +213,7 @@ fn receive(process: &mut Process, from: NodeId, message: Message) {
 }
 
 /// The roles of one process need no network between them.
+#[track_caller]
 fn send(process: &mut Process, to: NodeId, message: Message) {
     if to == process.id {
         receive(process, to, message);
@@ -221,6 +222,7 @@ fn send(process: &mut Process, to: NodeId, message: Message) {
     }
 }
 
+#[track_caller]
 fn send_to_acceptors(proposer: &mut Process, request: Message) {
     proposer.broadcast(request);
     send(proposer, proposer.id, request);

@@ -421,6 +421,7 @@ impl Pbft {
     }
 
     /// Sends a message to one node. A message to the node itself is handled at once.
+    #[track_caller]
     fn send(self, node: &mut Node<Self>, to: NodeId, message: Message) {
         if to == node.id {
             self.receive(node, to, message);
@@ -430,6 +431,7 @@ impl Pbft {
     }
 
     /// Sends a message to all replicas, including this one.
+    #[track_caller]
     fn multicast(self, node: &mut Node<Self>, message: Message) {
         node.broadcast(message.clone());
         self.receive(node, node.id, message);

@@ -170,14 +170,14 @@ impl Machine for Membership {
     type Volatile = Volatile;
 
     fn boot(&self, durable: &mut Durable, out: &mut Outbox<Self>) -> Volatile {
-        let mut inner_out = Outbox::default();
+        let mut inner_out = out.nested();
         let swim = if self.is_worker(self.swim.me) {
             self.swim.boot(&mut durable.swim, &mut inner_out)
         } else {
             swim::Volatile::default()
         };
         forward(&mut inner_out, out, Message::Swim, Timer::Swim, Event::Swim);
-        let mut inner_out = Outbox::default();
+        let mut inner_out = out.nested();
         let singleton = self.singleton.boot(&mut durable.lease, &mut inner_out);
         forward_service(&mut inner_out, out);
         let mut state = State {
@@ -440,7 +440,7 @@ impl Membership {
             durable: core::mem::take(&mut state.durable.swim),
             volatile: core::mem::take(&mut state.volatile.swim),
         };
-        let mut inner_out = Outbox::default();
+        let mut inner_out = out.nested();
         step(&self.swim, &mut inner, &mut inner_out);
         state.durable.swim = inner.durable;
         state.volatile.swim = inner.volatile;
@@ -459,7 +459,7 @@ impl Membership {
             durable: core::mem::take(&mut state.durable.lease),
             volatile: core::mem::take(&mut state.volatile.singleton),
         };
-        let mut inner_out = Outbox::default();
+        let mut inner_out = out.nested();
         step(&self.singleton, &mut inner, &mut inner_out);
         state.durable.lease = inner.durable;
         state.volatile.singleton = inner.volatile;

@@ -565,6 +565,7 @@ impl PaxosCommit {
     }
 
     /// Sends a message. A message to this node itself is handled at once.
+    #[track_caller]
     fn send(&self, state: &mut State<Self>, to: NodeId, message: Message, out: &mut Outbox<Self>) {
         if to == self.me {
             self.on_message(state, to, message, out);
@@ -575,6 +576,7 @@ impl PaxosCommit {
 
     /// Sends a message to each of `nodes`. If this node is among them, it handles its own copy
     /// last.
+    #[track_caller]
     fn broadcast(
         &self,
         state: &mut State<Self>,

@@ -742,6 +742,7 @@ fn decide(
     }
 }
 
+#[track_caller]
 fn send_decision(
     out: &mut Outbox<Commit>,
     to: NodeSet,

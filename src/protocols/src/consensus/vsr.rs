@@ -367,6 +367,7 @@ fn leads(node: &Replica) -> bool {
 }
 
 /// Sends a message, or handles it at once if it is for this node.
+#[track_caller]
 fn deliver(node: &mut Replica, to: NodeId, message: Message) {
     if to == node.id {
         // The settings affect only timers, so the default ones handle a message identically.

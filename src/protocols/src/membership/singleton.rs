@@ -224,7 +224,7 @@ impl Machine for Singleton {
     type Volatile = Volatile;
 
     fn boot(&self, durable: &mut Durable, out: &mut Outbox<Self>) -> Volatile {
-        let mut inner_out = Outbox::default();
+        let mut inner_out = out.nested();
         let lease = self.lease.boot(durable, &mut inner_out);
         forward(&mut inner_out, out);
         let links = self.watch_links(&durable.authority, out);
@@ -436,7 +436,7 @@ impl Singleton {
             durable: core::mem::take(&mut state.durable),
             volatile: core::mem::take(&mut state.volatile.lease),
         };
-        let mut inner_out = Outbox::default();
+        let mut inner_out = out.nested();
         step(&self.lease, &mut inner, &mut inner_out);
         state.durable = inner.durable;
         state.volatile.lease = inner.volatile;

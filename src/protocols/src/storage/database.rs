@@ -522,6 +522,7 @@ impl Database {
     }
 
     /// Sends a message to these nodes. If this node is among them, it handles the message at once.
+    #[track_caller]
     fn send(
         &self,
         state: &mut State<Self>,

@@ -370,7 +370,7 @@ impl Machine for Rebalance {
 
     fn boot(&self, durable: &mut Durable, out: &mut Outbox<Self>) -> Volatile {
         let view = self.view(durable);
-        let mut outputs = Outbox::default();
+        let mut outputs = out.nested();
         let database = self
             .database_for(&view)
             .boot(&mut durable.database, &mut outputs);
@@ -590,6 +590,7 @@ impl Rebalance {
     }
 
     /// Sends a message to these nodes. If this node is among them it handles the message at once.
+    #[track_caller]
     fn send(
         &self,
         state: &mut State<Self>,
@@ -636,7 +637,7 @@ impl Rebalance {
             durable: core::mem::take(&mut state.durable.database),
             volatile: core::mem::take(&mut state.volatile.database),
         };
-        let mut outputs = Outbox::default();
+        let mut outputs = out.nested();
         handler(&self.database_for(&view), &mut inner, &mut outputs);
         state.durable.database = inner.durable;
         state.volatile.database = inner.volatile;

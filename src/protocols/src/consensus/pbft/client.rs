@@ -135,6 +135,7 @@ impl<K: Keys> Pbft<K> {
 
     /// Ends a client request with the answer that enough replicas have given. §4.1: the view in
     /// that answer tells the client the current primary.
+    #[track_caller]
     pub(super) fn return_to_caller(
         state: &mut State<Self>,
         call_id: CallId,

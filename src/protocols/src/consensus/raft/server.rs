@@ -172,7 +172,7 @@ impl<A: Application> Machine for Server<A> {
     type Volatile = Volatile<A>;
 
     fn boot(&self, durable: &mut Self::Durable, out: &mut Outbox<Self>) -> Volatile<A> {
-        let mut inner = Outbox::default();
+        let mut inner = out.nested();
         let mut volatile = Volatile {
             raft: self.raft.boot(durable, &mut inner),
             pending: Map::new(),
@@ -555,7 +555,7 @@ impl<A: Application> Server<A> {
             ..*old
         };
         let mut raft = State { durable, volatile };
-        let mut inner = Outbox::default();
+        let mut inner = out.nested();
         handler(&mut raft, &mut inner);
         let is_upgraded = self.pass_on(&mut state.volatile, inner, out);
         if is_upgraded || state.volatile.applied_bytes >= self.snapshot_bytes {
