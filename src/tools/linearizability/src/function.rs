@@ -1,5 +1,6 @@
 //! A specification made of one sequential function.
 
+use std::fmt::Debug;
 use std::hash::{Hash, Hasher};
 use std::marker::PhantomData;
 
@@ -11,7 +12,7 @@ use crate::specification::Specification;
 /// Checks that operations are linearizable for an object that starts as `initial` and executes
 /// calls with `apply`. Calls for which `key` returns different values go to independent objects.
 /// Pass `|_| ()` if there is only one object.
-pub fn check_function<K: Ord, P: Clone + Eq + Hash, C: Eq + Hash, R: Eq>(
+pub fn check_function<K: Ord, P: Clone + Eq + Hash, C: Eq + Hash, R: Debug + Eq>(
     initial: P,
     apply: impl Fn(&mut P, &C) -> R,
     key: impl Fn(&C) -> K,
@@ -59,7 +60,7 @@ impl<K, P, C: Hash, R> Hash for Bound<'_, K, P, C, R> {
 
 struct Function<'a, K, P, C, R>(P, PhantomData<Bound<'a, K, P, C, R>>);
 
-impl<'a, K: Ord, P: Clone + Eq + Hash, C: Eq + Hash, R: Eq> Specification
+impl<'a, K: Ord, P: Clone + Eq + Hash, C: Eq + Hash, R: Debug + Eq> Specification
     for Function<'a, K, P, C, R>
 {
     type Call = Bound<'a, K, P, C, R>;

@@ -37,6 +37,7 @@
 //! *Faster linearizability checking via P-compositionality*, FORTE 2015) and in turns, so that a
 //! part that is hard to decide does not hide a violation in another part.
 
+mod alternatives;
 mod explanation;
 mod function;
 mod history;
@@ -49,6 +50,7 @@ mod register;
 mod search;
 mod specification;
 
+pub use alternatives::{Watcher, WrongReply};
 pub use explanation::{Refutation, Violation};
 pub use function::check_function;
 pub use history::{Event, History, Misuse, Operation, OperationId};

@@ -5,6 +5,7 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
+use crate::alternatives;
 use crate::explanation::{Explanation, Refutation, Violation};
 use crate::history::{History, OperationId};
 use crate::limits::{Budget, Limit, Limits, Verdict};
@@ -48,7 +49,9 @@ pub fn check<S: Specification>(
     limits: Limits,
 ) -> Report {
     let parts = by_key::<S>(operations);
-    report(erase(initial, &parts), Budget::start(limits))
+    let report = report(erase(initial, &parts), Budget::start(limits));
+    alternatives::report(initial, operations, !report.violations.is_empty());
+    report
 }
 
 /// Checks that a history is linearizable, without limits on time or memory. Returns a valid order,
@@ -62,7 +65,10 @@ pub fn linearizable<S: Specification>(
     initial: &S,
     history: &History<S::Call, S::Reply>,
 ) -> Result<Vec<OperationId>, Refutation> {
-    order_or_refutation(erase(initial, &by_key::<S>(&history.operations())))
+    let operations = history.operations();
+    let order = order_or_refutation(erase(initial, &by_key::<S>(&operations)));
+    alternatives::report(initial, &operations, order.is_err());
+    order
 }
 
 /// Checks that each read that returned, together with all writes but no other read, is

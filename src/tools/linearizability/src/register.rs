@@ -32,7 +32,7 @@ pub enum RegisterReply<V> {
     Value(V),
 }
 
-impl<V: Clone + Eq + Hash> Specification for Register<V> {
+impl<V: Clone + Debug + Eq + Hash> Specification for Register<V> {
     type Call = RegisterCall<V>;
     type Reply = RegisterReply<V>;
     type Key = ();
@@ -105,7 +105,7 @@ pub enum CasReply<V> {
     Mismatched,
 }
 
-impl<V: Clone + Eq + Hash> Specification for CasRegister<V> {
+impl<V: Clone + Debug + Eq + Hash> Specification for CasRegister<V> {
     type Call = CasCall<V>;
     type Reply = CasReply<V>;
     type Key = ();
@@ -168,7 +168,7 @@ pub struct KeyValueCall<K, V> {
     pub call: CasCall<Option<V>>,
 }
 
-impl<K: Ord + Hash, V: Clone + Eq + Hash> Specification for KeyValue<K, V> {
+impl<K: Ord + Hash, V: Clone + Debug + Eq + Hash> Specification for KeyValue<K, V> {
     type Call = KeyValueCall<K, V>;
     type Reply = CasReply<Option<V>>;
     type Key = K;

@@ -1,5 +1,6 @@
 //! The interface of sequential specifications.
 
+use std::fmt::Debug;
 use std::hash::Hash;
 
 use crate::history::Operation;
@@ -20,7 +21,7 @@ pub trait Specification {
     /// A call of a client.
     type Call: Eq + Hash;
     /// A reply of the object.
-    type Reply: Eq;
+    type Reply: Debug + Eq;
     /// The key of a part; `()` if there is one part.
     type Key: Ord;
     /// The state of one part.
