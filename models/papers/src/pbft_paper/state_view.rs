@@ -72,6 +72,9 @@ pub(super) fn draw(replica: &Drawn<'_, MachineOf<Pbft>>) -> StateView {
 /// Puts each tile at the position of its sequence number, and fills the gaps. A tile beyond
 /// [`ALIGNED_MAX`] follows one that gives its number.
 fn aligned(mut tiles: BTreeMap<Sequence, Tile>) -> Vec<Tile> {
+    for (sequence, tile) in &mut tiles {
+        *tile = std::mem::take(tile).at(*sequence);
+    }
     let far = tiles.split_off(&(ALIGNED_MAX + 1));
     let last = tiles.keys().copied().max().unwrap_or(0);
     let near = (1..=last).map(|sequence| tiles.remove(&sequence).unwrap_or_else(|| Tile::new("–")));

@@ -24,7 +24,8 @@ pub(super) fn draw(server: &Drawn<'_, MachineOf<Raft>>) -> StateView {
             Command::Get(name) => format!("{name}?"),
         };
         let tile = Tile::new(text).note(format!("t{}", entry.term));
-        tile.colour(entry.term).settled(Some(index) <= commit)
+        let tile = tile.colour(entry.term).at(index as u64);
+        tile.settled(Some(index) <= commit)
     });
     let caption = facts.into_iter().flatten().collect::<Vec<_>>().join(", ");
     StateView::new(caption).row("log", log)

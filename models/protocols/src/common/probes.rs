@@ -230,7 +230,7 @@ impl<M: Machine> Mutation<M> for Bug {
         out: &mut Outbox<M>,
     ) -> Option<Input<M>> {
         let is_call = matches!(input, Input::Call(_));
-        let mut inner = Outbox::default();
+        let mut inner = out.nested();
         handle(correct, state, input, &mut inner);
         for output in inner.drain() {
             let is_dropped = match self {

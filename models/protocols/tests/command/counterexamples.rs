@@ -308,6 +308,66 @@ fn each_change_stands_at_its_own_step_and_no_step_is_missing_unmarked() {
 }
 
 #[test]
+fn each_step_of_correct_code_names_the_lines_that_send_its_outputs() {
+    let mut unnamed = BTreeSet::new();
+    for run in runs() {
+        for step in run.drawn().all_steps() {
+            let mut results = step.result.iter();
+            let has_outputs = results.any(|one| !one.sent.is_empty() || !one.events.is_empty());
+            if has_outputs && step.correct.is_none() && step.sources.is_empty() {
+                unnamed.insert(format!("{}/{}", run.protocol, run.model));
+            }
+        }
+    }
+    // This bug takes some steps with coins of its own, and so with an outbox of its own.
+    assert_eq!(Vec::from_iter(unnamed), ["epidemics_paper/fixed-partner"]);
+}
+
+#[test]
+fn a_history_that_is_not_linearizable_has_a_wrong_reply_and_the_allowed_ones() {
+    let mut unexplained = Vec::new();
+    for run in runs() {
+        let mut property = run.property.iter();
+        if !property.any(|property| property.name.contains("linearizable")) {
+            continue;
+        }
+        let mut wrong = run.requests.iter().flat_map(|one| &one.wrong_reply);
+        match wrong.next() {
+            Some(reply) => assert!(!reply.allowed.contains(&reply.actual), "{}", run.model),
+            None => unexplained.push(format!("{}/{}", run.protocol, run.model)),
+        }
+    }
+    let without_refuted_order = [
+        // A request gets no answer.
+        "cap_store/cp-is-not-both",
+        // A retry gets another reply than the first attempt.
+        "pbft/retry-signed-by-another",
+        "raft/expired-session-accepted",
+        "raft/forgets-sessions",
+        "raft/snapshot-forgets-sessions",
+        // A request is refused after it has been read.
+        "strong_store/unknown-reported-as-failed",
+    ];
+    assert_eq!(unexplained, without_refuted_order);
+}
+
+/// In Figure 8 the bug acts once more at the end, when the entry is lost already.
+#[test]
+fn the_cause_of_a_run_is_one_of_its_mistakes_and_often_not_the_first() {
+    let mut later = 0;
+    for run in runs() {
+        let Some(cause) = &run.cause else { continue };
+        let mut mistakes = run.all_steps().filter(|step| step.correct.is_some());
+        let place = mistakes.position(|step| step.id == *cause);
+        later += usize::from(place.expect(&run.model) > 0);
+        if (run.protocol.as_str(), run.model.as_str()) == ("raft_paper", "figure-8-counted") {
+            assert_eq!(cause, "7");
+        }
+    }
+    assert!(later > 50, "{later}");
+}
+
+#[test]
 fn a_timed_cluster_is_drawn_as_its_members_with_their_heartbeats() {
     let mut runs = runs();
     runs.retain(|run| ["split_brain", "failure_detector"].contains(&run.protocol.as_str()));

@@ -91,16 +91,14 @@ fn the_controls_of_stateright_work_or_say_why_not_in_a_browser() {
         "quorum_register no-write-back",
         include_str!("explorer/controls.js"),
     );
+    const SAVED_BY_HAND: &str = "return (await fetch('.save/?from=start')).text();";
     let assertion =
-        "expect(all('.main-flex button')[0].disabled && all('#no-search')[0], 'no search');";
-    let script = [include_str!("explorer/page.js"), assertion].concat();
+        "expect(one('.main-flex button').disabled && all('#no-search')[0], 'no search');";
     let mut browser = Browser::start();
-    visit(&mut browser, "quorum_register", |browser| {
-        // That is the address of the playground, whose paths the Explorer beside it shows.
-        let origin = browser.run("return location.origin;");
-        browser.open(&format!("{}/#/steps/0", origin.as_str().unwrap()));
-        browser.run(&script);
-    });
+    let saved = run_in(&mut browser, "quorum_register", SAVED_BY_HAND);
+    let file = tempfile::Builder::new().suffix(".txt").tempfile().unwrap();
+    std::fs::write(&file, saved.as_str().unwrap()).unwrap();
+    explore_in(&mut browser, &file.path().to_string_lossy(), assertion);
 }
 
 /// Visits every twentieth trace, and with `DEEP=1` all of them. `SAMPLE_ONE_IN` thins them out.

@@ -164,7 +164,7 @@ fn the_site_is_small_and_every_link_leads_somewhere() {
         .chain(files(&SITE, "json").values())
         .map(String::len)
         .sum();
-    assert!(size < 40_000_000, "{size} bytes");
+    assert!(size < 56_000_000, "{size} bytes");
     for (path, html) in &pages {
         let links = between(html, " href=\"", '"').filter(|link| {
             !["https://github.com/", "data:", "?"]
@@ -207,10 +207,11 @@ fn a_page_that_marks_a_step_shows_the_lines_of_its_bug() {
                 continue;
             };
             marked += 1;
-            assert!(html.contains("The lines that differ"), "{path:?}");
+            let has = |role| html.contains(&format!("\"role\":\"{role}\""));
+            assert!(has("setup"), "{path:?}");
             // A wrong setting or a lying disk has no lines besides those of its check.
             assert!(
-                html.contains("The marked lines") || !bug.model().has_seeded_code(),
+                has("bug") || !bug.model().has_seeded_code(),
                 "{path:?}: the check should name its variant of `Bug`"
             );
         }

@@ -1,4 +1,4 @@
-//! The playground, used in a browser as a reader uses it, and asked as its page asks it.
+//! Runs that a reader plays and continues, in a browser and by the questions that the page asks.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -10,8 +10,8 @@ use quorate_checker::model::Rng;
 use serde_json::Value;
 
 use super::browser::Browser;
-use super::explorer::run_in;
-use super::model;
+use super::explorer::{run_in, visit};
+use super::{between, model};
 
 /// The protocols whose playgrounds have no choice of client requests, each with the reason.
 const WITHOUT_CHOICE: [(&str, &str); 3] = [
@@ -20,10 +20,16 @@ const WITHOUT_CHOICE: [(&str, &str); 3] = [
     ("failure_detector", "it has one call, without arguments"),
 ];
 
+/// The counterexample of Figure 8 of the Raft paper. A test runs in the folder of its package.
+pub(super) const FIGURE_8: &str = "../../tests/traces/raft_paper/figure-8-counted.txt";
+const HELPERS: &str = include_str!("playground/helpers.js");
+
 /// A running `explore`, which is killed when it is dropped.
 struct Server {
     process: Child,
     address: String,
+    /// The folder of the model with which it opens.
+    first: String,
 }
 
 impl Server {
@@ -35,14 +41,18 @@ impl Server {
             .lines()
             .map(Result::unwrap);
         let line = lines.find(|line| line.starts_with("http")).expect(protocol);
-        let address = line.split('/').nth(2).unwrap().to_owned();
-        Self { process, address }
+        let [address, first] = [2, 3].map(|at| line.split('/').nth(at).unwrap().to_owned());
+        Self {
+            process,
+            address,
+            first,
+        }
     }
 
-    /// The answer at `/play/PATH`, or `None` if it says that a step is not possible.
+    /// The answer at `/PATH`, or `None` if it says that a step is not possible.
     fn try_ask(&self, path: &str) -> Option<String> {
         let mut connection = TcpStream::connect(&self.address).unwrap();
-        let request = format!("GET /play/{path} HTTP/1.0\r\n\r\n");
+        let request = format!("GET /{path} HTTP/1.0\r\n\r\n");
         connection.write_all(request.as_bytes()).unwrap();
         let mut answer = String::new();
         connection.read_to_string(&mut answer).unwrap();
@@ -74,11 +84,21 @@ fn protocols() -> impl Iterator<Item = &'static str> {
     registry.map(|protocol| protocol.name)
 }
 
-/// Opens the playground of a protocol, and runs a script there.
+/// Opens the page that `explore` has for these arguments, and runs a script there.
 #[track_caller]
-fn play(protocol: &str, script: &str) -> Value {
-    let script = [include_str!("playground/page.js"), script].concat();
-    run_in(&mut Browser::start(), protocol, &script)
+fn play(arguments: &str, script: &str) -> Value {
+    run_in(
+        &mut Browser::start(),
+        arguments,
+        &[HELPERS, script].concat(),
+    )
+}
+
+/// The frames of a drawing: the boot, and then the steps.
+fn frames(drawing: &Value) -> Value {
+    let html = drawing["html"].as_str().unwrap();
+    let (_, rest) = html.split_once("<script type=application/json>").unwrap();
+    serde_json::from_str(rest.split_once("</script>").unwrap().0).unwrap()
 }
 
 /// Replays a saved path, and returns the exit status with the printed verdict.
@@ -91,9 +111,9 @@ fn replay(saved: &Value) -> (Option<i32>, String) {
     (output.status.code(), verdict)
 }
 
-/// Shows every eighth seeded bug of each protocol, and with `DEEP=1` all of them.
+/// Takes every eighth seeded bug of each protocol, and with `DEEP=1` all of them.
 #[test]
-fn a_seeded_bug_is_shown_to_its_end_and_can_be_switched_off() {
+fn a_counterexample_can_be_taken_over_at_its_end_and_its_bug_switched_off() {
     let stride = if std::env::var_os("DEEP").is_some() {
         1
     } else {
@@ -102,27 +122,36 @@ fn a_seeded_bug_is_shown_to_its_end_and_can_be_switched_off() {
     let mut faults = Vec::new();
     for protocol in protocols() {
         let server = Server::start(protocol);
-        for bug in items(&server.ask("catalogue")["bugs"])
-            .iter()
-            .step_by(stride)
-        {
-            let name = format!("{protocol}/{}", bug["name"].as_str().unwrap());
-            let with = server.ask(&format!("show/{}", bug["model"]));
-            if with["show"]["is_whole"] != true {
-                faults.push(format!("{name}: {}", with["show"]["ending"]));
-            }
-            let without = server.ask(&format!("show/{}", bug["without"]));
-            // A note says that the correct code runs in another model.
-            let count = |answer: &Value| items(&answer["view"]["nodes"]).len();
-            assert!(
-                !without["note"].is_null() || count(&with) == count(&without),
-                "{name}"
-            );
-            let blames_bug = without["show"]["ending"]
-                .to_string()
-                .contains("cannot happen without the bug");
-            assert!(without["note"].is_null() || !blames_bug, "{name}");
-            if items(&without["show"]["violated"]).contains(&bug["violates"]) {
+        let catalogue = server.ask(&format!("{}/.catalogue", server.first));
+        let bugs = items(&catalogue).iter().filter(|one| one["is_bug"] == true);
+        for bug in bugs.step_by(stride) {
+            let folder = bug["folder"].as_str().unwrap();
+            let name = format!("{protocol}/{folder}");
+            let ask = |query: &str| server.ask(&format!("{folder}/.run/?{query}"));
+            let found = ask("");
+            let recorded = frames(&found);
+            let last = items(&recorded["frames"]).last().unwrap()["id"].as_str();
+            // This is refused unless the playground can take all those steps.
+            let played = frames(&ask(&format!("from={}", last.unwrap())));
+            let ids = |run: &Value| -> BTreeSet<String> {
+                let all = items(&run["frames"]).iter();
+                all.map(|frame| frame["id"].to_string()).collect()
+            };
+            assert!(ids(&recorded).is_subset(&ids(&played)), "{name}");
+
+            let without = ask("bug=off");
+            // The first note says that the correct code runs in another model.
+            let is_same_model = without["notes"][0].is_null();
+            let is_alike = frames(&without)["names"] == recorded["names"];
+            assert!(is_alike || !is_same_model, "{name}");
+            let blames_bug = without["notes"].to_string().contains("without the bug");
+            assert!(is_same_model || !blames_bug, "{name}");
+            let verdict = |drawing: &Value| {
+                let html = drawing["html"].as_str().unwrap();
+                let mut violated = between(html, "<small>Violated</small>", '<');
+                violated.next().map(str::to_owned)
+            };
+            if verdict(&without) == verdict(&found) {
                 faults.push(format!("{name} is still there when it is switched off"));
             }
         }
@@ -135,51 +164,60 @@ fn a_seeded_bug_is_shown_to_its_end_and_can_be_switched_off() {
 fn each_protocol_offers_a_choice_of_calls_that_raise_no_false_alarm() {
     for protocol in protocols() {
         let server = Server::start(protocol);
-        let model = server.ask("catalogue")["usual"]["model"].take();
-        let mut answer = server.ask(&format!("start/{model}"));
-        let of_kind = |view: &Value, kind: &str| -> Vec<Value> {
-            let actions = items(&view["actions"]).iter();
+        let first = &server.first;
+        let run = frames(&server.ask(&format!("{first}/.run/")));
+        let mut offer = server.ask(&format!("{first}/.offer/"));
+        let of_kind = |offer: &Value, kind: &str| -> Vec<Value> {
+            let actions = items(&offer["actions"]).iter();
             actions
                 .filter(|action| action["kind"] == kind)
                 .cloned()
                 .collect()
         };
-        let calls = of_kind(&answer["view"], "new_call");
+        let calls = of_kind(&offer, "new_call");
         let texts: BTreeSet<_> = calls.iter().map(|call| call["text"].as_str()).collect();
         let is_excused = WITHOUT_CHOICE.iter().any(|(name, _)| *name == protocol);
         assert_eq!(texts.len() < 2, is_excused, "{protocol}: {texts:?}");
 
         // The timers of a timed cluster may fire only in their time, which the page sees to.
-        let timers = if answer["is_timed"] == true {
+        let timers = if offer["is_timed"] == true {
             ""
         } else {
             "fire"
         };
         let mut rng = Rng::of_run(1);
-        let mut in_flight = items(&answer["sent"]).to_vec();
+        let sent_in = |run: &Value| -> Vec<Value> {
+            let all = items(&run["frames"]).iter();
+            all.flat_map(|frame| items(&frame["sent"]).to_vec())
+                .collect()
+        };
+        let mut in_flight = sent_in(&run);
+        let mut moves = String::new();
         for _ in 0..100 {
-            let view = &answer["view"];
+            let key_of = |mut action: Value| action["key"].take();
             let chosen = if rng.one_in(8) {
-                rng.pick(&of_kind(view, "new_call"))
+                rng.pick(&of_kind(&offer, "new_call")).map(key_of)
             } else if in_flight.is_empty() || rng.one_in(30) {
-                rng.pick(&of_kind(view, timers))
+                rng.pick(&of_kind(&offer, timers)).map(key_of)
             } else {
                 Some(in_flight.remove(0))
             };
-            let step = chosen.and_then(|action| {
-                let key = action["key"].as_str().unwrap();
-                server.try_ask(&format!("step/{model}/{}/{key}/0", view["position"]))
+            let step = chosen.and_then(|key| {
+                let key = key.as_str().unwrap();
+                server.try_ask(&format!("{first}/.step/?moves={moves}{key}"))
             });
             let Some(step) = step else { continue };
-            answer = serde_json::from_str(&step).unwrap();
-            in_flight.extend_from_slice(items(&answer["sent"]));
-            for property in items(&answer["view"]["properties"]) {
-                assert_eq!(property["holds"], true, "{protocol}: {property}");
+            let mut answer: Value = serde_json::from_str(&step).unwrap();
+            moves += &format!("{}.", answer["move"].as_str().unwrap());
+            in_flight.extend(sent_in(&answer["run"]));
+            offer = answer["offer"].take();
+            for property in items(&offer["properties"]) {
+                assert_eq!(property[1], true, "{protocol}: {property}");
             }
         }
         // A replay must draw the same client requests again.
         if protocol == "raft" {
-            let saved = server.try_ask(&format!("save/{model}/{}", answer["view"]["position"]));
+            let saved = server.try_ask(&format!("{first}/.save/?moves={moves}"));
             let (status, verdict) = replay(&saved.into());
             assert_eq!(status, Some(0), "{verdict}");
         }
@@ -189,7 +227,7 @@ fn each_protocol_offers_a_choice_of_calls_that_raise_no_false_alarm() {
 /// Plays Figure 8 of the Raft paper by a script, which returns its paths with and without the bug.
 #[track_caller]
 fn play_figure_8(script: &str) {
-    let saved = play("raft_paper", script);
+    let saved = play(FIGURE_8, script);
 
     let (status, verdict) = replay(&saved["with_bug"]);
     assert_eq!(status, Some(1), "{verdict}");
@@ -201,14 +239,34 @@ fn play_figure_8(script: &str) {
 
 #[test]
 #[ignore = "needs Chromium"]
-fn figure_8_is_shown_switched_off_saved_and_replayed_in_a_browser() {
-    play_figure_8(include_str!("playground/figure_8_shown.js"));
+fn figure_8_is_played_taken_over_switched_off_saved_and_replayed_in_a_browser() {
+    play_figure_8(include_str!("playground/figure_8_played.js"));
 }
 
 #[test]
 #[ignore = "needs Chromium"]
 fn figure_8_is_played_by_clicks_saved_and_replayed_in_a_browser() {
     play_figure_8(include_str!("playground/figure_8.js"));
+}
+
+#[test]
+#[ignore = "needs Chromium"]
+fn a_reload_restores_every_screen_in_a_browser() {
+    let prelude = [HELPERS, include_str!("playground/screens.js")].concat();
+    visit(&mut Browser::start(), FIGURE_8, |browser| {
+        let count = browser.run(&format!("{prelude} return changes.length;"));
+        let mut screens = BTreeSet::new();
+        for at in 0..count.as_u64().unwrap() {
+            let before = browser.run(&format!("await changes[{at}](); return screenNow();"));
+            let address = browser.run("return location.href;");
+            browser.open("about:blank");
+            browser.open(address.as_str().unwrap());
+            let after = browser.run(&format!("{prelude} return screenNow();"));
+            assert_eq!(before, after, "{address}");
+            screens.insert(after.to_string());
+        }
+        assert_eq!(screens.len(), count, "each change has an effect");
+    });
 }
 
 #[test]

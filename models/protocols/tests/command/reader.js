@@ -2,11 +2,13 @@
 const pages = Array.from(frames, frame => frame.document), [trace, start] = pages;
 const texts = (page, selector) => [...page.querySelectorAll(selector)].filter(one => one.checkVisibility()).map(one => one.innerText).join("|");
 const press = (page, key) => page.body.dispatchEvent(new KeyboardEvent("keydown", { key, bubbles: true }));
-const holders = () => texts(trace, ".panel .node").split("|").map(node => node.match(/value: "(.)"/)?.[1] ?? "-").join("");
+const holders = () => texts(trace, ".panes .node").split("|").map(node => node.match(/value: "(.)"/)?.[1] ?? "-").join("");
 
-trace.querySelector("#fields").open = true;
+expect(texts(trace, "figure.bug .marked").includes("CountsOlderTerms") && !texts(trace, "figure").includes("HalfElects"), "the code is this bug's");
+trace.querySelector(".tabs [value=details]").click();
 press(trace, "ArrowRight");
-expect(trace.location.hash === "#step-10", "a key steps on from the mistake");
+expect(texts(trace, "#place") === "After step 10", "a key steps on from the mistake");
+while (trace.location.hash !== "#step-10") await new Promise(resolve => setTimeout(resolve, 10));
 trace.querySelector("#step-8").click();
 expect(holders() === "ABA", "after a click on step 8, A is on a majority");
 expect(/^c0#1 Put[^|]*@t1$/.test(texts(trace, ".node.acts ins")), "the new entry is marked, and nothing else");
@@ -17,7 +19,6 @@ expect(texts(trace, "#said").startsWith("n0→n2 AppendEntries"), "a step is ann
 expect(!texts(trace, ".node").includes("snapshot"), "constant fields are hidden");
 trace.querySelector("#all").click();
 expect(texts(trace, ".node").includes("snapshot"), "until they are asked for");
-expect(texts(trace, ".own").includes("CountsOlderTerms") && !texts(trace, "#code").includes("HalfElects"), "the code is this bug's");
 
 const search = words => {
   Object.assign(start.querySelector("#query"), { value: words }).dispatchEvent(new Event("input"));

@@ -1,4 +1,4 @@
-//! The README's animation, recorded from the playground:
+//! The README's animation, recorded from the Explorer:
 //!
 //! ```sh
 //! BLESS=1 cargo test -p quorate-models --test command -- --ignored recording::
@@ -14,6 +14,7 @@ use quorate_models::ROOT;
 
 use super::browser::Browser;
 use super::explorer::visit;
+use super::playground::FIGURE_8;
 
 /// The limit of the animation's size. Every visitor of the README loads it.
 const BYTES_MAX: u64 = 600_000;
@@ -26,7 +27,7 @@ const FILTERS: &str = "split[frames][sample];\
 /// Plays the film, and returns its frames as a list in ffmpeg's format `concat`.
 fn record(browser: &mut Browser) -> String {
     browser.run(concat!(
-        include_str!("playground/page.js"),
+        include_str!("playground/helpers.js"),
         include_str!("playground/recording.js")
     ));
     let mut list = String::new();
@@ -43,9 +44,10 @@ fn record(browser: &mut Browser) -> String {
 #[ignore = "needs Chromium and ffmpeg"]
 fn figure_8_is_recorded_for_the_readme() {
     let list = tempfile::NamedTempFile::new().unwrap();
-    fs::write(&list, visit(&mut Browser::start(), "raft_paper", record)).unwrap();
+    let frames = visit(&mut Browser::start(), FIGURE_8, record);
+    fs::write(&list, frames).unwrap();
 
-    let animation = Path::new(env!("CARGO_TARGET_TMPDIR")).join("playground.gif");
+    let animation = Path::new(env!("CARGO_TARGET_TMPDIR")).join("figure-8.gif");
     let mut ffmpeg = Command::new("ffmpeg");
     ffmpeg.args("-y -v error -f concat -safe 0 -protocol_whitelist file,data -i".split(' '));
     ffmpeg.arg(list.path());
@@ -56,7 +58,7 @@ fn figure_8_is_recorded_for_the_readme() {
     let bytes = animation.metadata().unwrap().len();
     assert!(bytes <= BYTES_MAX, "the animation has {bytes} bytes");
     if env::var_os("BLESS").is_some() {
-        let kept = Path::new(ROOT).join("src/book/images/playground.gif");
+        let kept = Path::new(ROOT).join("src/book/images/figure-8.gif");
         fs::copy(animation, kept).unwrap();
     }
 }

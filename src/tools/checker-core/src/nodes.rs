@@ -8,6 +8,7 @@ pub mod bounds;
 pub mod clocks;
 pub(crate) mod input;
 pub(crate) mod node;
+pub(crate) mod origins;
 pub(crate) mod panics;
 pub mod variant;
 pub(crate) mod variant_switches;

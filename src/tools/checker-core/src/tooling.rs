@@ -29,6 +29,7 @@ pub use crate::runs::scaling::Scaling;
 
 // The material of reports and counterexamples.
 pub use crate::nodes::clocks::recording::Happening;
+pub use crate::nodes::origins::origins;
 pub use crate::nodes::variant_switches::as_correct;
 pub use crate::properties::explanation::collection::explanations;
 pub use crate::states::transition_kind::expression_for;

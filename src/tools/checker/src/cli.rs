@@ -94,7 +94,7 @@ pub struct Extras<'a> {
     /// The protocols that `simulate` runs with clusters and clients of their own, and not in a
     /// simulation model.
     pub subjects: &'a [&'a dyn Simulated],
-    /// A folder with the counterexample of each seeded bug, as `PROTOCOL/BUG.txt`. The playground
+    /// A folder with the counterexample of each seeded bug, as `PROTOCOL/BUG.txt`. The Explorer
     /// shows these, and searches only for one that is missing or no longer fits. `list` says how to
     /// open them.
     pub traces: Option<&'a Path>,

@@ -82,8 +82,7 @@
 //! 7. **`traces`** describes the path to a violation as data, and follows a saved one.
 //!    `core/steps/narration.rs` words each step. The crate `quorate-drawing` lays the path out:
 //!    `text.rs` has the format that is printed and saved, and `html.rs` the diagram.
-//!    **`presentation`** has the JSON, and the Explorer and the playground with their `.js` and
-//!    `.css` files.
+//!    **`presentation`** has the JSON, and the Explorer, in which a reader takes over a run.
 //!
 //! Three things take their steps from `transitions.rs` without the engine. `core/plain_model.rs`
 //! hands them to stateright's Explorer. **`core/oracles`** searches by brute force, to test the

@@ -132,6 +132,11 @@ pub fn compact(text: &str) -> String {
     plain(text, KEY_VALUE_MAX)
 }
 
+/// Replaces each value by its [compact] form. Values that differ still do so afterwards.
+pub fn compact_together<'a>(values: impl IntoIterator<Item = &'a mut String>) {
+    abbreviate(values.into_iter().map(|value| (value, KEY_VALUE_MAX)));
+}
+
 /// A value in at most `limit` characters. The innermost parts are left out first.
 fn plain(text: &str, limit: usize) -> String {
     let text = without_digests(text);

@@ -1,5 +1,8 @@
 //! A counterexample as data. The doc comments become the descriptions of the JSON Schema.
 
+use std::fmt;
+use std::panic::Location;
+
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -35,6 +38,8 @@ pub struct Counterexample {
     pub names: Vec<String>,
     /// The nodes after their first boot.
     pub nodes: Vec<Node>,
+    /// The messages that the nodes have sent in that boot.
+    pub first_messages: Vec<Envelope>,
     /// The scripted steps that lead to the state in which the search begins.
     pub prefix: Vec<Step>,
     /// The steps that the search found.
@@ -49,6 +54,11 @@ pub struct Counterexample {
     /// The values for which the property is false: those that conflict, or the client requests that
     /// are unanswered.
     pub witnesses: Vec<Witness>,
+    /// The id of the mistake that decides the run: the last one from which on correct nodes would
+    /// not violate the property. Null if there is no such step, or only one mistake.
+    pub cause: Option<String>,
+    /// The requests of clients, in the order in which they are made.
+    pub requests: Vec<Request>,
     /// A hand-written explanation of the run, if there is one.
     pub narration: Option<Narration>,
     /// Sentences that explain how the protocol prints its values. May be empty.
@@ -70,6 +80,111 @@ pub struct Counterexample {
     /// The encoded messages that Byzantine nodes have made up in a random run. A replay needs them.
     #[serde(skip)]
     pub forgeries: Vec<Vec<u8>>,
+}
+
+/// A message between two nodes.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct Envelope {
+    /// The sender.
+    pub from: u64,
+    /// The receiver.
+    pub to: u64,
+    /// The content, as `Debug` prints it.
+    pub message: String,
+}
+
+impl Envelope {
+    /// A few letters that name the message in the address of a page.
+    pub fn key(&self) -> String {
+        // FNV-1a. A saved address must stay valid, so the hash is none that may change.
+        let text = format!("{} {} {}", self.from, self.to, self.message);
+        let hash = text.bytes().fold(0xcbf2_9ce4_8422_2325, |hash: u64, byte| {
+            (hash ^ u64::from(byte)).wrapping_mul(0x100_0000_01b3)
+        });
+        format!("{:08x}", (hash ^ hash >> 32) & 0xffff_ffff)
+    }
+}
+
+/// A line of a source file.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct Place {
+    /// The path of the file, as the compiler was given it.
+    pub file: String,
+    /// The number of the line, counted from 1.
+    pub line: u32,
+}
+
+impl Place {
+    /// The number of the line, counted from 0.
+    pub(crate) fn index(&self) -> usize {
+        self.line.saturating_sub(1) as usize
+    }
+}
+
+impl From<&Location<'_>> for Place {
+    fn from(location: &Location<'_>) -> Self {
+        Self {
+            file: location.file().to_owned(),
+            line: location.line(),
+        }
+    }
+}
+
+/// Prints `file:line`, which editors and terminals turn into a link.
+impl fmt::Display for Place {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}:{}", self.file, self.line)
+    }
+}
+
+/// One attempt of a client to have a request served.
+#[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
+pub struct Request {
+    /// The index of the client. Null for a client without a script.
+    pub client: Option<usize>,
+    /// The node that is called.
+    pub node: u64,
+    /// The request.
+    pub call: Moment,
+    /// The event that answers it, if one does.
+    pub answer: Option<Moment>,
+    /// The kind of that answer.
+    pub outcome: Option<AnswerKind>,
+    /// The replies that the request could have had, if its own is the one with which the history
+    /// ceases to be linearizable.
+    pub wrong_reply: Option<WrongReply>,
+}
+
+/// The beginning or the end of a request.
+#[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
+pub struct Moment {
+    /// The id of the step, which may be among the omitted ones.
+    pub step: String,
+    /// A number that is greater for each later moment.
+    pub time: usize,
+    /// The request or the event, as `Debug` prints it.
+    pub value: String,
+}
+
+/// The outcome that an event reports to a client.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum AnswerKind {
+    /// The request has taken effect.
+    Reply,
+    /// The request has no effect, now or later.
+    Refused,
+    /// The request may take effect at any time, or never.
+    Unknown,
+}
+
+/// A reply that no order of the requests explains, in the terms of the sequential specification.
+#[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
+pub struct WrongReply {
+    /// The reply that the client has got.
+    pub actual: String,
+    /// The replies with which the history would be linearizable.
+    pub allowed: Vec<String>,
 }
 
 /// One of the values that together make a property false.
@@ -221,6 +336,19 @@ pub struct Step {
     pub input: Option<String>,
     /// The effect at the node.
     pub result: Option<Outcome>,
+    /// For each event of the result, the kind of answer that it is. Null if it answers no request.
+    pub answers: Vec<Option<AnswerKind>>,
+    /// The lines of code that send the messages and emit the events, in order.
+    pub sources: Vec<Place>,
+    /// The messages that the network itself adds: notices of broken connections, and duplicates.
+    pub added: Vec<Envelope>,
+    /// The messages that the network drops in this step. The default network never says so.
+    pub dropped: Vec<Envelope>,
+    /// True if all earlier messages are lost before this step, the first of a fair suffix.
+    pub drops_all: bool,
+    /// If the partition changes, the links that are cut from now on, each from its sender to its
+    /// receiver.
+    pub blocked: Option<Vec<[u64; 2]>>,
     /// The effect that the step would have without the seeded bug. Null if the bug makes no
     /// difference in this step.
     pub correct: Option<Outcome>,
@@ -326,7 +454,7 @@ pub struct Updated {
 }
 
 /// The kind of an action.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 #[expect(missing_docs, reason = "the names are those of the actions")]
 pub enum StepKind {
@@ -344,6 +472,8 @@ pub enum StepKind {
     Reset,
     /// The common clock of a timed cluster advances.
     Tick,
+    /// In a run that is played by hand, the network drops or duplicates a message.
+    Network,
 }
 
 impl StepKind {
@@ -446,6 +576,17 @@ impl Counterexample {
     /// The run that a diagram shows: that of the [members](Self::members), or else this one.
     pub fn drawn(&self) -> &Self {
         self.members.as_deref().unwrap_or(self)
+    }
+
+    /// The index in [`Self::all_steps`] of the step at which a page opens: the
+    /// [cause](Self::cause), or else the first mistake, or else the last step.
+    pub(crate) fn opening(&self) -> Option<usize> {
+        let is_cause = |step: &Step| self.cause.as_ref() == Some(&step.id);
+        let is_mistake = |step: &Step| step.correct.is_some() || step.refusal.is_some();
+        let cause = self.all_steps().position(is_cause);
+        cause
+            .or_else(|| self.all_steps().position(is_mistake))
+            .or_else(|| self.all_steps().count().checked_sub(1))
     }
 
     /// Such as `n0`.

@@ -16,10 +16,11 @@ use std::collections::HashSet;
 use std::ops::Range;
 
 use crate::compact_debug::{KEY_VALUE_MAX, abbreviate};
-use crate::counterexample::{Counterexample, Node, Status, Step, StepKind};
+use crate::counterexample::{Counterexample, Node, Place, Status, Step, StepKind};
 pub use change::Piece;
 pub use fields::{Clause, Fields};
 use sentences::Values;
+pub(crate) use sentences::wrong_reply;
 
 /// A run of up to so many steps is never folded.
 const UNFOLDED_MAX: usize = 16;
@@ -117,6 +118,8 @@ pub struct Row {
     pub sentence: String,
     /// The events that the node emits.
     pub events: Vec<String>,
+    /// As [`Step::sources`].
+    pub sources: Vec<Place>,
     /// The difference between the states of the node before and after this step.
     pub change: Vec<Piece>,
     /// The status of each node after the step.
@@ -315,6 +318,7 @@ fn row(
         sentence: sentences::of_step(run, place, input.as_deref()),
         input,
         events,
+        sources: step.sources.clone(),
         change: change.unwrap_or_default(),
         statuses: after.iter().map(|node| node.status).collect(),
         mistake,
@@ -418,7 +422,7 @@ impl Layout<'_> {
         self.rows.len() > UNFOLDED_MAX
             && matches!(
                 row.kind,
-                StepKind::Deliver | StepKind::Timer | StepKind::Tick
+                StepKind::Deliver | StepKind::Timer | StepKind::Tick | StepKind::Network
             )
             && !is_suspect
             && !is_notable

@@ -1,25 +1,43 @@
-//! A counterexample as HTML: the violated property on the left, and the sequence diagram beside it.
+//! A counterexample as a web page: the violated property, and beside it two views of the run, the
+//! sequence diagram and the cluster. Below them are the code, the clients' history and the details.
+//! All parts show the step at one cursor.
 
 mod fields;
+mod frames;
+mod history;
 mod panel;
 mod sequence;
 
+use crate::code::Code;
 use crate::counterexample::{Counterexample, Narration};
 use crate::diagram::Diagram;
 use crate::escape;
+pub use frames::Frames;
+use panel::Panel;
 pub use panel::state_views;
 
 /// The style sheet of a [`page`].
-pub const STYLE: &str = include_str!("drawing.css");
-/// The script that steps through a [`page`]. It defines the function `stepper`.
-pub const SCRIPT: &str = include_str!("drawing.js");
+pub const STYLE: &str = concat!(
+    include_str!("page/layout.css"),
+    include_str!("page/diagram.css"),
+    include_str!("page/cluster.css"),
+    include_str!("page/panes.css")
+);
+/// The script of a [`page`]. `new Viewer(element)` makes the page move.
+pub const SCRIPT: &str = concat!(
+    include_str!("page/elements.js"),
+    include_str!("page/diagram.js"),
+    include_str!("page/cluster.js"),
+    include_str!("page/panes.js"),
+    include_str!("page/viewer.js")
+);
 
-/// Draws a run as one element of the class `counterexample`. Its second part, of the class `run`,
-/// is the sequence diagram.
-pub fn page(run: &Counterexample) -> String {
+/// Draws a run, with the `code` of its steps, as one element of the class `counterexample`.
+pub fn page(run: &Counterexample, code: &Code) -> String {
     let run = run.drawn();
     let diagram = Diagram::of(run);
-    let narration = run.narration.as_ref();
+    // A run that is played by hand keeps only the remarks on its steps.
+    let narration = run.narration.as_ref().filter(|told| !told.title.is_empty());
     let summary = if run.summary.is_empty() {
         &run.model
     } else {
@@ -42,13 +60,25 @@ pub fn page(run: &Counterexample) -> String {
             inline(why)
         )
     });
+    let mut panel = Panel::new(run);
+    let sequence = sequence::draw(run, &diagram, &mut panel);
+    let frames = serde_json::to_string(&Frames::of(run, code)).expect("keys are strings");
     format!(
-        "<section class=counterexample><div><hgroup>{title}</hgroup>{}{}</div>\n{}</section>\n",
+        "<section class=counterexample><div class=summary><hgroup>{title}</hgroup>{}{}</div>\n\
+         <div class=run id=\"diagram\">{sequence}{CONTROLS}<div class=\"panes scripted\">\
+         <section data-pane=code></section>{}{}</div>\n\
+         <script type=application/json>{}</script></div></section>\n",
         verdict(run, &diagram),
         told.unwrap_or_default(),
-        sequence::draw(run, &diagram)
+        history::draw(run),
+        panel.html(),
+        // Only these two end a script, or hide its end.
+        frames.replace("</", "<\\/").replace("<!", "\\u003c!"),
     )
 }
+
+/// The parts of a page that are the same for every run, and that its script fills.
+const CONTROLS: &str = include_str!("page/controls.html");
 
 /// The violated property with its meaning, and the values that violate it.
 fn verdict(run: &Counterexample, diagram: &Diagram) -> String {

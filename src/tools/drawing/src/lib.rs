@@ -10,6 +10,7 @@
 //! [`suggestions`] for a mistyped name.
 
 mod bug_effects;
+pub mod code;
 mod compact_debug;
 mod counterexample;
 pub mod diagram;
@@ -22,10 +23,11 @@ pub mod text;
 mod value;
 
 pub use bug_effects::without_the_bug;
-pub use compact_debug::{compact, name};
+pub use compact_debug::{compact, compact_together, name};
 pub use counterexample::{
-    BrokenRule, Counterexample, FairSuffix, Fold, Narration, Node, Outcome, Property, PropertyKind,
-    Refusal, Remark, Sent, Status, Step, StepKind, Updated, Witness, WitnessKind,
+    AnswerKind, BrokenRule, Counterexample, Envelope, FairSuffix, Fold, Moment, Narration, Node,
+    Outcome, Place, Property, PropertyKind, Refusal, Remark, Request, Sent, Status, Step, StepKind,
+    Updated, Witness, WitnessKind, WrongReply,
 };
 pub use state_view::{StateView, Tile};
 pub use value::{Change, Edit, Element, Field, changes, differing_fields, fields};

@@ -46,6 +46,8 @@ pub struct Tile {
     pub(crate) settled: bool,
     /// The tile's share of the width of its row. Null if the tile is as wide as its text.
     span: Option<u32>,
+    /// The tile's index in a log. Null if its row is no log.
+    pub(crate) index: Option<u64>,
 }
 
 impl StateView {
@@ -150,6 +152,13 @@ impl Tile {
         Self { span, ..self }
     }
 
+    /// Gives the tile its index in a log. A page draws the rows of such tiles as one table, with a
+    /// column for each index, so that the logs of all nodes line up.
+    pub fn at(self, index: u64) -> Self {
+        let index = Some(index);
+        Self { index, ..self }
+    }
+
     /// The text with its small print.
     pub(crate) fn content(&self) -> String {
         format!("{} {}", self.text, self.note).trim().to_owned()
@@ -159,9 +168,11 @@ impl Tile {
         let colour = self.colour.map(|number| format!(" data-c={number}"));
         let tag = if self.settled { "b" } else { "i" };
         let span = self.span.map(|columns| format!(" style=--span:{columns}"));
+        let index = self.index.map(|index| format!(" data-i={index}"));
         format!(
-            "<{tag}{}{}>{}<small>{}</small></{tag}>",
+            "<{tag}{}{}{}>{}<small>{}</small></{tag}>",
             colour.unwrap_or_default(),
+            index.unwrap_or_default(),
             span.unwrap_or_default(),
             escape(&self.text),
             escape(&self.note)

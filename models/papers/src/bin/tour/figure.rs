@@ -40,7 +40,7 @@ pub(crate) fn print(bounds: Bounds, model: &DynModel, path: &[Action]) -> Outcom
             .find_map(|(id, (before, after))| Some(format!("n{id} {}", describe(before, after)?)));
         if let Some(sentence) = sentence {
             let cells = pair[1].iter().map(|server| cell(server));
-            print_row(&step.to_string(), &sentence, cells);
+            print_row(&step_id(step, bounds.beginning.len()), &sentence, cells);
         }
     }
     println!(
@@ -61,6 +61,15 @@ pub(crate) fn print(bounds: Bounds, model: &DynModel, path: &[Action]) -> Outcom
         firsts.join(", but ")
     );
     Ok(())
+}
+
+/// The id that the n-th step of the run has in every diagram, where the `given` ones begin with p.
+fn step_id(number: usize, given: usize) -> String {
+    if number <= given {
+        format!("p{number}")
+    } else {
+        (number - given).to_string()
+    }
 }
 
 /// The state of each server, if all of them run.

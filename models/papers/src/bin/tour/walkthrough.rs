@@ -105,15 +105,12 @@ fn remove_a_rule(suite: &Suite) -> Outcome {
     let path = with_mistakes_early(&model, path);
     let given = FIGURE_8.beginning.len();
     println!(
-        "   Without it, the last cluster fails after the {given} given steps and {} found ones:\n",
+        "   Without it, the last cluster fails after {given} given steps (p) and {} found ones:\n",
         path.len()
     );
     figure::print(FIGURE_8, &model, &path)?;
     let (step, reason) = first_refused(bug, &path).ok_or("the specification allows the bug")?;
-    println!(
-        "   The specification forbids step {}: {reason}",
-        given + step
-    );
+    println!("   The specification forbids step {step}: {reason}");
     Ok(())
 }
 

@@ -24,7 +24,8 @@ pub(super) fn draw(node: &Drawn<'_, Variant<Batch>>) -> StateView {
 
 fn of_server(batch: &Batch, durable: &Durable, volatile: Option<&Volatile>) -> StateView {
     let is_full = volatile.is_some_and(|volatile| batch.room <= volatile.taken);
-    let log = durable.log.iter().map(|value| item(value).settled(true));
+    let log = (0..).zip(durable.log.iter());
+    let log = log.map(|(index, value)| item(value).settled(true).at(index));
     let state_view = with_facts([is_full.then(|| "no capacity".to_owned())])
         .of_kind("server")
         .row("log", log);

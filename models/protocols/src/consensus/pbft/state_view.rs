@@ -162,11 +162,14 @@ fn with_votes(state_view: StateView, memory: &Volatile) -> StateView {
 /// Puts each tile at the position of its sequence number, and fills the gaps. `stable` is the last
 /// stable checkpoint. A tile beyond [`ALIGNED_MAX`] follows one that gives its number.
 fn aligned(mut tiles: BTreeMap<Sequence, Tile>, stable: Sequence) -> Vec<Tile> {
+    for (sequence, tile) in &mut tiles {
+        *tile = std::mem::take(tile).at(sequence.0);
+    }
     let far = tiles.split_off(&Sequence(ALIGNED_MAX + 1));
     let last = tiles.keys().copied().fold(stable, Sequence::max);
     let near = (1..=last.0.min(ALIGNED_MAX)).map(|number| match tiles.remove(&Sequence(number)) {
         Some(tile) => tile,
-        None if number <= stable.0 => Tile::new("compacted").settled(true),
+        None if number <= stable.0 => Tile::new("compacted").settled(true).at(number),
         None => Tile::new("–"),
     });
     let numbered = |(sequence, tile): (Sequence, _)| [Tile::new(format!("#{}:", sequence.0)), tile];

@@ -198,8 +198,8 @@ fn follower(id: NodeId, progress: &Progress) -> Option<Tile> {
 /// A tile for each index from 1 on, compacted or not, so that the logs of all members line up.
 fn log(log: &Log, disk: &Log, commit: Index, shows_id: &dyn Fn(RequestId) -> bool) -> Vec<Tile> {
     let mut index = log.base().index;
-    let compacted = |_| Tile::new("compacted").settled(true);
-    let mut tiles: Vec<Tile> = (0..index.0.min(COMPACTED_MAX)).map(compacted).collect();
+    let compacted = |index| Tile::new("compacted").settled(true).at(index);
+    let mut tiles: Vec<Tile> = (1..=index.0.min(COMPACTED_MAX)).map(compacted).collect();
     for entry @ Entry { term, command } in log.entries() {
         index = index.next();
         let text = match command {
@@ -219,7 +219,7 @@ fn log(log: &Log, disk: &Log, commit: Index, shows_id: &dyn Fn(RequestId) -> boo
         let is_written = disk.get(index) == Some(entry);
         let note = format!("t{}{}", term.0, if is_written { "" } else { ",unsaved" });
         let tile = Tile::new(text).note(note).colour(term.0);
-        tiles.push(tile.settled(index <= commit));
+        tiles.push(tile.settled(index <= commit).at(index.0));
     }
     tiles
 }

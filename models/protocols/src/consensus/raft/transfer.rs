@@ -93,7 +93,7 @@ impl Mutation<Raft> for Bug {
         match (self, input) {
             (Self::TransferNeverTimesOut, Input::Timer(Timer::Transfer)) => None,
             (Self::TransferNeverTimesOut, Input::Timer(timer)) => {
-                let mut inner = Outbox::default();
+                let mut inner = out.nested();
                 correct.on_timer(state, timer, &mut inner);
                 for output in inner.drain() {
                     let is_repeated = matches!(

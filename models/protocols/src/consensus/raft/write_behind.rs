@@ -115,7 +115,7 @@ impl WriteBehind {
     ) {
         let WriteBehindVolatile { volatile, durable } = state.volatile.clone();
         let mut inner = State { durable, volatile };
-        let mut outbox = Outbox::default();
+        let mut outbox = out.nested();
         handle(&self.member, &mut inner, &mut outbox);
         let waits = self.pass(&mut outbox, out);
         let State { durable, volatile } = inner;
@@ -161,7 +161,7 @@ impl Machine for WriteBehind {
     type Volatile = WriteBehindVolatile;
 
     fn boot(&self, durable: &mut Durable, out: &mut Outbox<Self>) -> WriteBehindVolatile {
-        let mut outbox = Outbox::default();
+        let mut outbox = out.nested();
         let volatile = self.member.boot(durable, &mut outbox);
         self.pass(&mut outbox, out);
         let durable = durable.clone();

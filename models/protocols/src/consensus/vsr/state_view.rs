@@ -19,7 +19,10 @@ pub(super) fn draw(node: &Drawn<'_, MachineOf<Vsr>>) -> StateView {
         .requests
         .iter()
         .enumerate()
-        .map(|(place, entry)| request(entry).settled(place < memory.log.commit));
+        .map(|(place, entry)| {
+            let tile = request(entry).at(place as u64 + 1);
+            tile.settled(place < memory.log.commit)
+        });
     let acknowledged = memory
         .prepared
         .iter()

@@ -52,7 +52,7 @@ impl Machine for Member {
     type Volatile = Volatile;
 
     fn boot(&self, durable: &mut Durable, out: &mut Outbox<Self>) -> Volatile {
-        let mut outbox = Outbox::default();
+        let mut outbox = out.nested();
         let store = self.store.boot(durable, &mut outbox);
         self.pass(outbox, out);
         let early = Vec::new();
@@ -189,7 +189,7 @@ impl Member {
         act: impl FnOnce(&mut State<Variant<Causal>>, &mut Outbox<Variant<Causal>>),
     ) {
         let mut inner = Self::store_state(state);
-        let mut outbox = Outbox::default();
+        let mut outbox = out.nested();
         act(&mut inner, &mut outbox);
         state.durable = inner.durable;
         state.volatile.store = inner.volatile;

@@ -402,7 +402,7 @@ impl Mutation<Database> for CoordinatorNotRepaired {
             me: NodeId(9),
             ..correct.clone()
         };
-        let mut outputs = Outbox::default();
+        let mut outputs = out.nested();
         quorate_machine::handle(&outsider, state, input, &mut outputs);
         for output in outputs.drain() {
             if !matches!(output, Output::Send { to, .. } if to == correct.me) {

@@ -31,7 +31,7 @@ document.body.dispatchEvent(new KeyboardEvent("keydown", { keyCode: 75, bubbles:
 await until("the key k goes back", () => text("#place") !== last);
 
 all(".main-flex button")[0].click();
-for (let polls = 0; !(await (await fetch("/.status")).json()).done; polls += 1) {
+for (let polls = 0; !(await (await fetch(".status")).json()).done; polls += 1) {
   expect(polls < 20000, "stateright's search never ends");
   await new Promise(resolve => setTimeout(resolve, 20));
 }

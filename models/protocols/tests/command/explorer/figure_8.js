@@ -1,26 +1,25 @@
 // Steps through Raft's Figure 8.
-const logs = () => all(".state_views .state_view").map(view => view.querySelector("[data-c]")?.firstChild.data ?? "-").join();
-expect(text("#title") === "raft/figure-8-counted", "the model is named");
+const logs = () => all(".logs tr").slice(1).map(row => one("[data-c]", row)?.firstChild.data ?? "-").join() || "none";
+expect(one("#models").selectedOptions[0].text.startsWith("raft/figure-8-counted"), "the model is named");
 expect(scrollY === 0 && text(".counterexample h1").startsWith("Figure 8"), "the page opens at the drawing");
 expect(texts(".header a").join() === "Stateright Explorer,Save", "no link seems to be quorate's, and leads to stateright");
-expect(all(".violation").length === 1 && text(".violated") === "", "which has one verdict");
+expect(all(".violation").length === 1 && text(".main-flex .violated") === "", "which has one verdict");
 expect(text(".step.mistake").includes("u = term(n)"), "and the rule that is broken");
 expect(text(".diagram .phase").startsWith("The prefix.") && all(".step > a")[0].textContent === "p1", "the prefix is marked");
-expect(logs() === "x=A,x=B,x=A", "the logs are drawn");
+expect(text("#place") === "After step 9" && logs() === "x=A,x=B,x=A", "the logs are drawn at the mistake");
+expect(/^\S+\.rs:\d+$/.test(texts(".step cite")[0]), "a step names its line");
 expect(text(".state") === "" && text(".details") === "", "fields and effects are behind a click");
 expect(all(".arrows .sent").length === 14 && all(".arrows .lost").length > 0, "each message has an arrow");
 
-await click("#step-9");
-expect(text("#place") === "After step 9", "a click selects a step");
-await click("#fields summary");
-await click("#effects summary");
+await click(".tabs button", "Details");
 expect(texts(".node.acts p").some(line => /^commit\s+0\s*1$/.test(line)), "the changed field is marked");
 expect(text("#effects .deviation").includes("commit = 0 instead of 1"), "the bug is explained");
 await click("#step-11");
+expect(text("#place") === "After step 11", "a click selects a step");
 expect(text("#effects .input").includes("Vote { term: t4 }"), "and so is each step");
 
 expect(all(".path-list li").length === 13 && all(".path-list li").at(-1).querySelector(".is-selected-state"), "there is one numbering");
-const offered = await (await fetch(`/.states${app.selectedStep().path}`)).json();
+const offered = await (await fetch(`.states${app.selectedStep().path}`)).json();
 const useful = offered.filter(step => step.state);
 expect(all("#choices a").length === useful.length && useful.length < offered.length, "idle steps are left out");
 expect(/^n0 \(\d\)\|n2 \(\d\)$/.test(text("#choices summary")), "the choices are grouped by node");

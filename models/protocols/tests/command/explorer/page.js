@@ -1,5 +1,4 @@
 // The means by which the tests in explorer.rs read and use the Explorer's page.
-const all = selector => [...document.querySelectorAll(selector)];
 const texts = selector => all(selector).filter(element => element.checkVisibility()).map(element => element.innerText);
 const text = selector => texts(selector).join("|");
 const violated = () => all("#properties li.violated").map(item => item.textContent);
@@ -10,7 +9,7 @@ async function settled() {
     expect(polls < 20000, `the page of ${location} never shows its path`);
     await new Promise(resolve => setTimeout(resolve, 10));
     const path = location.hash.slice("#/steps".length).split("?")[0];
-    const isShown = app.farthestStep().path === path && document.querySelector("#counterexample .run");
+    const isShown = app.farthestStep().path === path && explorer.run?.path === path.slice(1);
     if (isShown && !document.querySelector("[aria-busy=true]")) return;
   }
 }

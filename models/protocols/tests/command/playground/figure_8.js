@@ -23,10 +23,10 @@ async function replicate(leader) {
 async function copyOldEntry() {
   await elect("n0", 1, 1);
   await deliver("RequestVote", "n0", "n1");
-  await tell("n0", "Call Set('x'");
+  await tell("n0", "Call Set(x");
   await tell("n0", "Crash");
   await elect("n1", 1, 2);
-  await tell("n1", "Call Set('y'");
+  await tell("n1", "Call Set(y");
   await tell("n1", "Crash");
   await tell("n0", "Restart");
   await elect("n0", 2, 3);
@@ -43,29 +43,30 @@ async function overwrite() {
   expect(log("n2") === "t2", `the entry is overwritten: ${log("n2")}`);
 }
 
-await click("[role=switch]", "figure-8-counted");
+async function startOver() {
+  Object.assign(one("#cursor"), { value: 0 }).dispatchEvent(new Event("input"));
+  await settled();
+}
+
+await startOver();
 await copyOldEntry();
 expect(log("n0") === "[t1]", `the bug commits the entry: ${log("n0")}`);
 await overwrite();
-expect(
-  text("#violation").includes("State Machine Safety"),
-  `the violation is announced: ${text("#violation")}`,
-);
+expect(text(".violation h2").includes("State Machine Safety"), `it is announced: ${text(".verdict")}`);
 const withBug = await save();
-const explanation = await (await fetch(document.querySelector("#why").href)).text();
-expect(explanation.includes("/#/steps/0/"), `a link leads to the path: ${explanation}`);
 
-await click("#undo");
-expect(!violated().includes("State Machine Safety"), "the last step is undone");
-await click("[role=switch]", "figure-8-counted");
+await click("#back");
+expect(!violated().includes("State Machine Safety"), "the step before is safe");
+await click("#forward");
+await click("#bug");
 expect(
   log("n2") === "t2" && violated().length === 0,
-  `the steps are kept without the bug: ${text("#sentence")}`,
+  `the steps are kept without the bug: ${text("#notice")}`,
 );
 
-await click("#reset");
+await startOver();
 await copyOldEntry();
 expect(log("n0") === "t1", `the correct leader does not commit the entry: ${log("n0")}`);
 await overwrite();
-expect(violated().length === 0 && text("#violation") === "", `nothing is violated: ${violated()}`);
+expect(violated().length === 0 && !one(".violation"), `nothing is violated: ${violated()}`);
 return { with_bug: withBug, without_bug: await save() };

@@ -2,7 +2,7 @@
 const FRAME_MS = 80;
 // The times for which the first step, the mistake and the violation stand still, to be read.
 const START_MS = 1200;
-const MISTAKE_MS = 2400;
+const MISTAKE_MS = 4000;
 const END_MS = 5000;
 
 // The page's time passes only in `nextFrame`, so a slow machine records the same film.
@@ -16,35 +16,32 @@ async function passTime() {
   now += FRAME_MS;
   animate(now);
   await settled();
-  for (const animation of document.getAnimations()) {
-    animation.pause();
-    // A colour that changes gradually would cost many bytes.
-    if (animation instanceof CSSTransition) animation.finish();
-    else animation.currentTime = animation.age = (animation.age ?? 0) + FRAME_MS;
+  // A colour that changes gradually would cost many bytes.
+  for (const animation of document.getAnimations()) animation.finish();
+}
+
+async function* playUntil(isReached) {
+  while (!isReached()) {
+    yield FRAME_MS;
+    await passTime();
   }
 }
 
 async function* frames() {
-  const speed = document.querySelector("#speed");
-  speed.stepUp();
-  speed.dispatchEvent(new Event("input"));
-  const button = '[aria-label="Show me figure-8-counted"]';
-  await click(button);
-  document.querySelector(button).scrollIntoView({ block: "center" });
-  await passTime();
+  one("#speed").value = "4×";
+  // Each step scrolls the diagram, and changes the code. Both cost many bytes, so the film skips the
+  // prefix, and shows code only at the mistake.
+  await click("#step-p9");
+  await click(".tabs button", "History");
+  await click("#play");
   yield START_MS;
-  for (const [selector, pause] of [
-    ["#told .mistake", MISTAKE_MS],
-    ["#ending", END_MS],
-  ]) {
-    while (text(selector) === "") {
-      expect(text("#play") === "Pause", `the show goes on until ${selector}`);
-      yield FRAME_MS;
-      await passTime();
-    }
-    yield pause;
-  }
-  expect(text("#violation").includes("State Machine Safety"), "the film ends with the violation");
+  yield* playUntil(() => one(".mistake[aria-current]"));
+  await click(".tabs button", "Code");
+  yield MISTAKE_MS;
+  await click(".tabs button", "History");
+  yield* playUntil(() => text("#play") === "Play");
+  yield END_MS;
+  expect(violated().includes("State Machine Safety"), "the film ends with the violation");
 }
 
 const film = frames();

@@ -1,9 +1,7 @@
 // Crashes one of three nodes, which the others then suspect.
-const suspects = (node, peer) => text(`#${node} .state_view p`).includes(`suspects${peer}`);
+const suspects = (node, peer) => text(`#state-${node[1]} .state_view p`).includes(`suspects${peer}`);
 
-const speed = document.querySelector("#speed");
-speed.value = speed.max;
-await click("#play", "Play");
+await playFast();
 await until("a heartbeat flies", () => text(".message").includes("Heartbeat"));
 await click("#play", "Pause");
 await tell("n2", "Crash");

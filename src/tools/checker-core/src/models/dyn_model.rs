@@ -423,7 +423,7 @@ impl DynModel {
     }
 
     /// True if [`DynModel::playground`] has made this model.
-    pub(crate) fn is_playground(&self) -> bool {
+    pub fn is_playground(&self) -> bool {
         matches!(self.mode, Mode::Playground { .. })
     }
 

@@ -19,6 +19,7 @@ use quorate_drawing::Node as Printed;
 use quorate_machine::{Choice, Coins, Input, Machine, NodeId, Output, State, handle};
 
 use crate::nodes::input::{DynEnvelope, NodeInput, Outcomes, Turn};
+use crate::nodes::origins;
 use crate::nodes::panics::{Panic, quietly};
 use crate::nodes::watchdog::{Code, Running};
 use crate::values::round_trip::{
@@ -457,7 +458,7 @@ pub struct Effect {
     /// The messages that the node sent, in order.
     pub sent: Vec<Shared<DynEnvelope>>,
     /// The timers that the node set, including those that were already set.
-    pub(crate) timers: Vec<DynValue>,
+    pub timers: Vec<DynValue>,
     /// The events that the node emitted, in order.
     pub events: Vec<DynValue>,
     /// The failure of the node in this step.
@@ -748,7 +749,7 @@ fn attempt<M: Machine>(
 ) -> Result<(State<M>, Vec<Output<M>>), Panic> {
     let mut begin = Some(begin);
     quietly(&mut || {
-        let mut out = coins.outbox();
+        let mut out = coins.outbox().with_origins(origins::record());
         let state = match begin.take() {
             Some(Begin::Step(state, input)) => {
                 let mut state = state.clone();

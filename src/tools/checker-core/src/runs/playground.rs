@@ -20,7 +20,6 @@ use crate::nodes::variant_switches::{Part, as_correct, without};
 use crate::properties::property::{Condition, DynProperty, Kind};
 use crate::states::action::Partition;
 use crate::states::state::ModelState;
-use crate::values::value::DynValue;
 
 /// More crashes, partitions and resets than anybody will click.
 const FAULTS: u8 = 100;
@@ -44,7 +43,7 @@ impl Switches {
 
     /// The name of the model from which the playground with this name is made. Returns `None` for
     /// the name of any other model.
-    pub(super) fn model_of_playground(name: &str) -> Option<&str> {
+    pub fn model_of_playground(name: &str) -> Option<&str> {
         let name = name.strip_suffix(DynModel::PLAYGROUND)?;
         Some(
             name.trim_end_matches(Self::OWN_MACHINES)
@@ -53,7 +52,7 @@ impl Switches {
     }
 
     /// The switches of the playground with this name.
-    pub(super) fn named(name: &str) -> Self {
+    pub fn named(name: &str) -> Self {
         Self {
             has_own_machines: name.contains(Self::OWN_MACHINES),
             is_fixed: name.contains(Self::FIXED),
@@ -164,10 +163,7 @@ impl DynModel {
     fn switch_off_bugs(&mut self) {
         self.name += Switches::FIXED;
         self.summary = format!("without the bug, which was: {}", self.summary);
-        let for_fair_suffixes = self.liveness.machines.iter_mut().flatten();
-        for machine in self.machines.iter_mut().chain(for_fair_suffixes) {
-            *machine = without(Part::SeededBugs, machine);
-        }
+        self.switch_off_bugs_of_machines();
         // Some properties probe a node: they give inputs to a machine of their own.
         for property in self.properties.iter_mut().chain(&mut self.set_aside) {
             if let Condition::Of(_, holds) = &mut property.condition {
@@ -185,11 +181,6 @@ impl DynModel {
     /// True if the model [begins after](crate::model::ClusterModel::begins_after) a prefix.
     pub fn has_prefix(&self) -> bool {
         !self.prefix.steps.is_empty()
-    }
-
-    /// True if the event ends a call, so that a playground shows it as a reply.
-    pub fn is_answer(&self, event: &DynValue) -> bool {
-        self.ghost.finished(event).is_some()
     }
 
     fn is_safe_at_boot(&self) -> bool {

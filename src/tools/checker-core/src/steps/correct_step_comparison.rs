@@ -13,7 +13,7 @@ use quorate_machine::NodeId;
 use crate::models::DynModel;
 use crate::nodes::input::NodeInput;
 use crate::nodes::node::{DynMachine, Effect};
-use crate::nodes::variant_switches::{HAS_SKIPPED_BUG, as_correct, as_unbounded};
+use crate::nodes::variant_switches::{HAS_SKIPPED_BUG, Part, as_correct, as_unbounded, without};
 use crate::states::state::ModelState;
 
 /// All that a node does in one step.
@@ -65,6 +65,30 @@ impl DynModel {
             None
         };
         correct.filter(|correct| actual.differs_from(correct))
+    }
+
+    /// This model with the correct nodes with which [`DynModel::deviation`] compares. Its
+    /// properties stay as they are.
+    #[must_use]
+    pub fn with_correct_nodes(&self) -> Self {
+        let mut model = self.clone();
+        if self.has_seeded_code() {
+            model.switch_off_bugs_of_machines();
+        } else if let Some(original) = &self.original {
+            // The two models may have different bounds, and a bound is no correction.
+            let unbounded = |machine| without(Part::Bounds, machine);
+            model.machines = original.machines.iter().map(unbounded).collect();
+            let for_fair_suffixes = &original.liveness.machines;
+            model.liveness.machines.clone_from(for_fair_suffixes);
+        }
+        model
+    }
+
+    pub(crate) fn switch_off_bugs_of_machines(&mut self) {
+        let for_fair_suffixes = self.liveness.machines.iter_mut().flatten();
+        for machine in self.machines.iter_mut().chain(for_fair_suffixes) {
+            *machine = without(Part::SeededBugs, machine);
+        }
     }
 
     /// The timers that a step sets or restarts, each with its delay. Empty outside a fair suffix

@@ -68,9 +68,9 @@ pub(super) enum Command {
     },
     /// Print the JSON Schema of the output of --format json.
     Schema,
-    /// Open the counterexample of a model or seeded bug in stateright's Explorer. A model that
-    /// holds, or a protocol alone, opens as a playground, with client requests, crashes and
-    /// partitions at will.
+    /// Open the counterexample of a model or seeded bug in stateright's Explorer. At any step you
+    /// can take over, with client requests, crashes and partitions at will. A model that holds, or
+    /// a protocol alone, opens at its start.
     Explore {
         #[command(flatten)]
         target: Target,

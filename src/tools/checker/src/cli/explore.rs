@@ -1,4 +1,4 @@
-//! The command `explore`: a counterexample in stateright's Explorer, and the playground.
+//! The command `explore`: a run of a model in stateright's Explorer.
 
 use std::io::ErrorKind;
 use std::net::{Ipv4Addr, SocketAddr, TcpListener};
@@ -7,10 +7,10 @@ use std::process::ExitCode;
 
 use quorate_drawing::terminal::fit;
 
-use crate::check::{Check, Suite, Violation};
+use crate::check::{Check, Suite};
 use crate::cli::printing::no_verdict;
 use crate::cli::{progress, saved_traces};
-use crate::presentation::explorer::{Explorer, Playground, Session};
+use crate::presentation::explorer::{Catalogue, Session, serve_forever};
 
 /// The port of the Explorer, if it is free and the user names no address.
 const DEFAULT_PORT: u16 = 3000;
@@ -31,9 +31,9 @@ impl Address {
     }
 }
 
-/// Serves the counterexample of a check, if it has one, and the playground. Unless the user has
-/// named the check, or the program has only one protocol, nothing is searched, and the playground
-/// chooses its first model itself.
+/// Serves the counterexample of a check, or else its model. Unless the user has named the check, or
+/// the program has only one protocol, nothing is searched, and the model is one that is good to
+/// play.
 pub(super) fn explore(
     (protocol, check): (&Suite, &Check),
     is_named: bool,
@@ -52,26 +52,16 @@ pub(super) fn explore(
             eprintln!("The search was stopped before it had a counterexample.");
         }
     }
-    let named = (is_named || violation.is_some()).then_some(check);
-    let playground = Playground::new(protocol, named, traces, address.first_choice().ip());
-    if let Some(violation) = violation {
-        if let Some(playground) = &playground {
-            playground.remember(check, &violation);
-        }
-        let Violation {
-            model,
-            property,
-            path,
-            ..
-        } = violation;
-        let session = Session::new(protocol.name, model, &path, Some(property));
-        return serve(listener, session, playground.as_ref());
-    }
-    let session = Session::new(protocol.name, check.model().playground(), &[], None);
-    let title = fit(&protocol.title());
-    serve_after(listener, session, playground.as_ref(), |address| {
-        format!("{title}\nhttp://{address}/play (Ctrl-C to stop)")
-    })
+    let check = if is_named || violation.is_some() {
+        check
+    } else {
+        Catalogue::usual(protocol).unwrap_or(check)
+    };
+    let session = Session::of_check(protocol.name, check, violation)?;
+    serve(
+        listener,
+        &Catalogue::of_protocol(session, protocol, check, traces),
+    )
 }
 
 pub(super) fn of_file(
@@ -88,8 +78,10 @@ pub(super) fn of_file(
     let model = copy.with_forgeries_of(&replayed.path);
     let property = run.property.as_ref().map(|property| property.name.as_str());
     let session = Session::new(&run.protocol, model, &replayed.path, property);
-    let playground = Playground::new(protocol, Some(check), traces, address.first_choice().ip());
-    serve(listener, session, playground.as_ref())
+    serve(
+        listener,
+        &Catalogue::of_protocol(session, protocol, check, traces),
+    )
 }
 
 /// Listens at the address. If the user has named none and the default port is in use, the system
@@ -111,36 +103,15 @@ pub(super) fn listen(address: Address) -> Result<TcpListener, String> {
     })
 }
 
-/// Prints the address of the session's path and that of the playground, and serves both.
-pub(super) fn serve(
-    listener: TcpListener,
-    session: Session,
-    playground: Option<&Playground<'_>>,
-) -> Result<ExitCode, String> {
-    let title = fit(&session.title());
-    let link = session.link().to_owned();
-    serve_after(listener, session, playground, |address| {
-        let mut lines = format!("{title}\nhttp://{address}/#/steps/{link} (Ctrl-C to stop)");
-        if playground.is_some() {
-            lines += &format!("\nhttp://{address}/play (the playground)");
-        }
-        lines
-    })
-}
-
-/// Serves until the process ends, after printing the `lines` that are made of the address.
-fn serve_after(
-    listener: TcpListener,
-    session: Session,
-    playground: Option<&Playground<'_>>,
-    lines: impl FnOnce(SocketAddr) -> String,
-) -> Result<ExitCode, String> {
-    let cannot_start = |error| format!("cannot start the Explorer: {error}");
+/// Prints the address of the catalogue's first run, and serves until the process ends.
+pub(super) fn serve(listener: TcpListener, catalogue: &Catalogue<'_>) -> Result<ExitCode, String> {
     // With port 0 the system has chosen one.
-    let address = listener.local_addr().map_err(cannot_start)?;
-    let explorer = Explorer::start(listener, session).map_err(cannot_start)?;
-    println!("{}", lines(address));
-    explorer.serve(playground);
+    let address = listener
+        .local_addr()
+        .map_err(|error| format!("cannot start the Explorer: {error}"))?;
+    println!("{}", fit(&catalogue.title()));
+    println!("http://{address}{} (Ctrl-C to stop)", catalogue.address());
+    serve_forever(&listener, catalogue);
     Ok(ExitCode::SUCCESS)
 }
 

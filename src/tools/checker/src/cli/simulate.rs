@@ -20,7 +20,7 @@ use crate::cli::saved_traces::save;
 use crate::cli::selection::{SelectError, UnknownName, find, names, select};
 use crate::cli::verdict::{CAUGHT, ERROR, NOT_CAUGHT, Shown, VIOLATION};
 use crate::engine::Verdict;
-use crate::presentation::explorer::Session;
+use crate::presentation::explorer::{Catalogue, Session};
 
 #[derive(Args, Debug)]
 pub(super) struct Simulate {
@@ -466,7 +466,7 @@ impl Simulate {
         };
         if let Some(path) = failure.path {
             let session = Session::new(protocol, path.model, &path.actions, path.violated);
-            serve(listen(address)?, session, None)?;
+            serve(listen(address)?, &Catalogue::of_run(session))?;
         }
         Ok(())
     }

@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::{fs, io};
 
+use quorate_drawing::Place;
 use schemars::JsonSchema;
 use schemars::generate::SchemaSettings;
 use serde::Serialize;
@@ -97,15 +98,6 @@ struct ListedModel {
     declared_at: Option<Place>,
 }
 
-/// A line of the source.
-#[derive(Serialize, JsonSchema)]
-struct Place {
-    /// The path of the file, as the compiler was given it.
-    file: &'static str,
-    /// The number of the line, counted from 1.
-    line: u32,
-}
-
 impl Listed {
     pub(crate) fn new(protocol: &Suite) -> Self {
         let list = |checks: &[Check]| checks.iter().map(ListedModel::new).collect();
@@ -139,10 +131,7 @@ impl ListedModel {
             scenario: check.is_scenario(),
             deep: check.depth == Depth::Deep,
             expected: check.expected,
-            declared_at: check.declared_at.map(|location| Place {
-                file: location.file(),
-                line: location.line(),
-            }),
+            declared_at: check.declared_at.map(Place::from),
             name: model.name().to_owned(),
             summary: model.summary().to_owned(),
         }

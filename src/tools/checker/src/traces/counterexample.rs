@@ -6,11 +6,13 @@
 //! differently. Step ids such as `p3` and `r13` name steps of the prefix and of the fair suffix
 //! (the recovery).
 
+mod cause;
 mod findings;
 mod folding;
 mod hidden_bug;
 mod member_steps;
 mod narrations;
+mod requests;
 mod step;
 mod witnesses;
 
@@ -22,8 +24,9 @@ use crate::action::Action;
 use crate::property::Kind;
 use crate::state::ModelState;
 use crate::traces::counterexample::findings::End;
-use crate::traces::counterexample::step::Describer;
-pub(crate) use crate::traces::counterexample::step::effects;
+pub(crate) use crate::traces::counterexample::member_steps::network_step;
+use crate::traces::counterexample::step::{Describer, blocked};
+pub(crate) use crate::traces::counterexample::step::{describe_step, effects, envelope};
 use crate::traces::counterexample::witnesses::Past;
 use crate::traces::members::MemberRun;
 use crate::traces::origin::{Source, command};
@@ -51,8 +54,7 @@ pub fn describe(
     let cycle = is_eventually.then(|| cycle(model, initial, path)).flatten();
     let log = property.and_then(|property| model.log_fair_suffix(&state, property));
     let last = log.as_ref().map_or(&state, |log| &log.last);
-    // Only the violation of a safety property has values that conflict.
-    if let Some(log) = log.as_ref().filter(|log| log.failure.is_some()) {
+    if let Some(log) = &log {
         record(model.for_fair_suffixes(), log, &mut past);
     }
     let end = End {
@@ -84,11 +86,14 @@ pub fn describe(
         network: model.describe_network(),
         specification: model.explained_specification().map(str::to_owned),
         nodes: model.print_nodes(&booted),
+        first_messages: booted.network.iter().map(|sent| envelope(sent)).collect(),
         prefix,
         steps,
         cycle,
         findings,
         witnesses,
+        cause: None,
+        requests: Vec::new(),
         narration: None,
         notation: narrations::notation(model.narrations),
         history: history
@@ -104,7 +109,9 @@ pub fn describe(
             .as_ref()
             .map(|log| describe_fair_suffix(&mut describer, log)),
     };
-    if run.is_violation() {
+    run.requests = requests::of(&run, model, property, &past, last);
+    if let Some(property) = property.filter(|_| run.is_violation()) {
+        run.cause = cause::of(&run, model, property, path);
         explain_cause(&mut run, model, &state);
     }
     let members = MemberRun::of(model, path, log.as_ref());
@@ -250,12 +257,17 @@ fn describe_fair_suffix(describer: &mut Describer<'_>, log: &Log) -> FairSuffix 
         (true, true) => "arrive, except where a crash or the partition breaks their link",
         (true, false) => "arrive",
     };
+    let mut steps = folding::steps(describer, log);
+    if let Some(first) = steps.first_mut() {
+        first.blocked = Some(blocked(describer.model, log.partition.as_ref()));
+        first.drops_all = !log.delivers;
+    }
     FairSuffix {
         conditions: format!("{faults} The messages sent before this point {fate}."),
         delivers: log.delivers,
         down: log.down.iter().map(|node| node.0).collect(),
         partition: log.partition.as_ref().map(ToString::to_string),
-        steps: folding::steps(describer, log),
+        steps,
         end: log.end.clone(),
         failure: log.failure.clone(),
     }

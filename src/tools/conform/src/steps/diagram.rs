@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
+use quorate_drawing::code::Code;
 use quorate_drawing::{
     self as drawing, Counterexample, Narration, Node, Outcome, Sent, StepKind, html,
 };
@@ -202,11 +203,12 @@ pub(super) fn document(mut run: Counterexample, finding: &Finding<'_>) -> String
         why: format!("{} **The rule:** {}.", finding.reason(), finding.cause()),
         ..Narration::default()
     });
-    let (style, page, script) = (html::STYLE, html::page(&run), html::SCRIPT);
+    let (style, script) = (html::STYLE, html::SCRIPT);
+    let page = html::page(&run, &Code::default());
     format!(
         "<!doctype html>\n<html lang=en><meta charset=utf-8><title>conform</title>\n\
          <style>{style}\nbody {{ margin: 0 1rem; background: var(--page) }}\n\
          .counterexample {{ height: 100vh }}</style>\n{page}<script>{script}\n\
-         stepper(document.querySelector(\".run\"), () => {{}}).reveal();</script>\n"
+         new Viewer(one(\".counterexample\")).open(null, \"details\");</script>\n"
     )
 }

@@ -5,7 +5,7 @@ use super::{Charge, change};
 use crate::bug_effects::{self, Notation};
 use crate::compact_debug::{self, KEY_VALUE_MAX, abbreviate, name};
 use crate::counterexample::{
-    BrokenRule, Counterexample, Outcome, Refusal, Step, StepKind, Witness, WitnessKind,
+    BrokenRule, Counterexample, Outcome, Refusal, Step, StepKind, Witness, WitnessKind, WrongReply,
 };
 use crate::value::{Edit, differences};
 
@@ -68,6 +68,8 @@ pub(super) fn label(step: &Step) -> String {
         StepKind::Heal => "healed",
         StepKind::Reset => "reset",
         StepKind::Tick => "",
+        StepKind::Network if step.added.is_empty() => "lost",
+        StepKind::Network => "duplicated",
     };
     word.to_owned()
 }
@@ -126,11 +128,14 @@ pub(super) fn mistakes(run: &Counterexample) -> Vec<Vec<Charge>> {
             .as_ref()
             .zip(step.correct.as_ref())
             .map(|(actual, correct)| {
-                let opening = match run.summary.as_str() {
+                let mut opening = match run.summary.as_str() {
                     _ if !std::mem::take(&mut is_first) => "The bug acts again.".to_owned(),
                     "" => "The bug acts here.".to_owned(),
                     title => format!("The bug acts here: {title}."),
                 };
+                if run.cause.as_ref() == Some(&step.id) {
+                    opening += " This mistake decides the run.";
+                }
                 charge_of_bug(&opening, actual, correct)
             });
         let of_specification = step.refusal.as_ref().map(charge_of_specification);
@@ -225,6 +230,15 @@ pub(super) fn evidence(run: &Counterexample) -> Vec<String> {
         sentences.push(sentence);
     }
     sentences.extend(comparisons(&run.witnesses, &in_words));
+    for request in &run.requests {
+        if let Some((answer, wrong)) = request.answer.as_ref().zip(request.wrong_reply.as_ref()) {
+            let call = compact_debug::compact(&request.call.value);
+            let (step, words) = (&answer.step, wrong_reply(wrong));
+            sentences.push(format!(
+                "Step {step}: no order of the requests lets {call} {words}"
+            ));
+        }
+    }
     let has_failure = !sentences.is_empty();
     sentences.extend(run.findings.iter().cloned());
     let suffix = run
@@ -233,6 +247,17 @@ pub(super) fn evidence(run: &Counterexample) -> Vec<String> {
         .filter(|suffix| suffix.failure.is_none() || !has_failure);
     sentences.extend(suffix.map(|suffix| suffix.end.clone()));
     sentences
+}
+
+/// The end of a sentence that begins as "No order of the requests lets it".
+pub(crate) fn wrong_reply(wrong: &WrongReply) -> String {
+    let mut actual = wrong.actual.clone();
+    let mut allowed = wrong.allowed.clone();
+    compact_debug::compact_together(allowed.iter_mut().chain([&mut actual]));
+    if allowed.is_empty() {
+        return format!("return {actual}, or anything else.");
+    }
+    format!("return {actual}. Allowed: {}.", allowed.join(" or "))
 }
 
 /// The witnesses, with their paths and values in words.

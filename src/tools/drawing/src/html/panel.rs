@@ -1,15 +1,12 @@
-//! The panel below the diagram, which shows the nodes after the selected step.
+//! The pane *Details*, which shows the fields of the nodes after the selected step.
 //!
-//! Each step of the diagram holds its details and the new state of its node, hidden. The page's
-//! script copies those into the panel when the step is selected.
-
-use std::collections::HashMap;
-use std::ptr;
+//! Each step of the diagram holds its details and the new fields of its node, hidden. The page's
+//! script copies those into the pane when the step is selected.
 
 use super::fields::Fields;
 use crate::bug_effects::without_the_bug;
 use crate::compact_debug::{KEY_VALUE_MAX, abbreviate};
-use crate::counterexample::{Counterexample, Node, Nodes, Status, Step};
+use crate::counterexample::{Counterexample, Node, Nodes, Step};
 use crate::diagram::{self, fields};
 use crate::escape;
 use crate::text::effects;
@@ -51,8 +48,6 @@ pub(super) fn line(fields: &diagram::Fields) -> String {
 
 pub(super) struct Panel<'a> {
     run: &'a Counterexample,
-    /// The drawing of each state of the run, by the state's address.
-    state_views: HashMap<*const Node, String>,
     fields: Fields<'a>,
     nodes: Nodes<'a>,
 }
@@ -68,11 +63,6 @@ impl<'a> Panel<'a> {
         }
         Self {
             run,
-            state_views: run
-                .all_states()
-                .map(ptr::from_ref)
-                .zip(state_views(run.all_states()))
-                .collect(),
             fields,
             nodes: Nodes::new(&run.nodes),
         }
@@ -93,49 +83,28 @@ impl<'a> Panel<'a> {
         html
     }
 
-    /// The new state view of a node if that has changed, and its fields with their changes marked.
+    /// The fields of a node, with their changes marked.
     fn state(&mut self, node: u64, state: &'a Node) -> String {
         let place = usize::try_from(node).unwrap_or(usize::MAX);
         let Some(&previous) = self.nodes.now.get(place) else {
             return String::new();
         };
         let before = self.nodes.update(node, state).unwrap_or(previous);
-        let mut html = card(place, state, &self.fields.html(state, Some(before)));
-        let state_view = self.state_view(state);
-        if state_view != self.state_view(previous) {
-            html += &format!("<div class=state_view data-node={node}>{state_view}</div>");
-        }
-        html
+        card(place, &self.fields.html(state, Some(before)))
     }
 
-    fn state_view(&self, state: &Node) -> &str {
-        &self.state_views[&ptr::from_ref(state)]
-    }
-
-    /// The panel, in the state before the first step.
+    /// The pane, in the state before the first step.
     pub(super) fn html(&self) -> String {
-        let mut state_views = String::new();
-        let mut cards = String::new();
-        for (id, node) in self.run.nodes.iter().enumerate() {
+        let cards = self.run.nodes.iter().enumerate().map(|(id, node)| {
             let name = escape(&self.run.name_of(id as u64));
-            let heading = format!("<h3>{name} <em></em></h3>");
-            let state_view = self.state_view(node);
-            state_views += &format!("<div>{heading}<div class=state_view>{state_view}</div></div>");
-            let card = card(id, node, &self.fields.html(node, None));
-            cards += &format!("<div class=node>{heading}{card}</div>\n");
-        }
+            let card = card(id, &self.fields.html(node, None));
+            format!("<div class=node><h3>{name}</h3>{card}</div>\n")
+        });
         format!(
-            "<section class=\"panel scripted\" aria-label=\"State of the nodes\">\
-             <div class=controls><button id=back aria-keyshortcuts=ArrowLeft>← Back</button>\
-             <button id=forward aria-keyshortcuts=ArrowRight>Step →</button>\
-             <output><span id=place></span> <span id=said class=spoken></span></output></div>\n\
-             <div class=scrolled tabindex=0 role=group aria-label=Nodes>\
-             <div class=state_views>{state_views}</div>\n\
-             <details id=effects><summary>The input and the effects of this step</summary>\
-             <div class=details></div></details>\n\
-             <details id=fields><summary>The fields of the nodes</summary>\
-             <label><input type=checkbox id=all> also those that never change</label>\
-             {cards}<p id=history></p></details></div></section>\n"
+            "<section data-pane=details tabindex=0><div class=details id=effects></div>\
+             <div><label><input type=checkbox id=all> also the fields that never change</label>\
+             {}<p id=ghost></p></div></section>\n",
+            cards.collect::<String>()
         )
     }
 }
@@ -170,18 +139,13 @@ fn details(step: &Step, node: &str) -> String {
     let history = step
         .history
         .iter()
-        .map(|line| format!("<p class=history>{}</p>", escape(line)));
+        .map(|line| format!("<p class=ghost>{}</p>", escape(line)));
     format!(
         "<div class=details>{html}</div>{}",
         history.collect::<String>()
     )
 }
 
-fn card(id: usize, node: &Node, fields: &str) -> String {
-    let status = if node.status == Status::Down {
-        " data-status=down"
-    } else {
-        ""
-    };
-    format!("<dl class=state data-node={id}{status}>{fields}</dl>")
+fn card(id: usize, fields: &str) -> String {
+    format!("<dl class=state data-node={id}>{fields}</dl>")
 }

@@ -8,17 +8,26 @@
 //! All steps are in the page. Its script collapses each *fold* (a group of routine steps), and
 //! moves the arrows accordingly.
 
+use super::frames::event_class;
 use super::inline;
 use super::panel::Panel;
-use crate::counterexample::{Counterexample, Status, StepKind};
+use crate::counterexample::{Counterexample, Status, Step, StepKind};
 use crate::diagram::{Arrow, Cell, Diagram, Line, Piece, Row};
 use crate::escape;
 
-/// Draws the diagram and its panel, as one element of the class `run`.
-pub(super) fn draw(run: &Counterexample, diagram: &Diagram) -> String {
+/// A change of a log with more tiles than this leaves out those that are far from the change.
+const SHORT_LOG_MAX: usize = 4;
+
+/// Draws the diagram, as one element of the class `diagram`.
+pub(super) fn draw<'a>(
+    run: &'a Counterexample,
+    diagram: &Diagram,
+    panel: &mut Panel<'a>,
+) -> String {
     let mut grid = Grid {
+        run,
         diagram,
-        panel: Panel::new(run),
+        panel,
         items: String::new(),
         height: 0,
         rows: Vec::new(),
@@ -34,23 +43,23 @@ pub(super) fn draw(run: &Counterexample, diagram: &Diagram) -> String {
         .map(|arrow| grid.arrow(arrow))
         .collect();
     format!(
-        "<div class=run id=\"diagram\" style=--lanes:{};--digits:{}>\
-         <section class=diagram aria-label=\"Sequence diagram\" tabindex=0>\n\
+        "<section class=diagram style=--lanes:{};--digits:{} \
+         aria-label=\"Sequence diagram\" tabindex=0>\n\
          <div class=lanes>{}</div><ol>\n{}<li class=arrows aria-hidden=true>{}{arrows}\n</ol>\n{}\
-         </section>\n{}</div>\n",
+         </section>\n",
         diagram.lanes.len(),
         diagram.id_width(),
         lanes.collect::<String>(),
         grid.items,
         markers(),
-        legend(run),
-        grid.panel.html()
+        legend(run)
     )
 }
 
-struct Grid<'a> {
+struct Grid<'a, 'run> {
+    run: &'run Counterexample,
     diagram: &'a Diagram,
-    panel: Panel<'a>,
+    panel: &'a mut Panel<'run>,
     /// The rows of the grid so far, as HTML, and their number.
     items: String,
     height: usize,
@@ -58,7 +67,7 @@ struct Grid<'a> {
     rows: Vec<usize>,
 }
 
-impl Grid<'_> {
+impl Grid<'_, '_> {
     fn line(&mut self, line: &Line) {
         match line {
             Line::Step(place) => self.step(*place),
@@ -137,7 +146,7 @@ impl Grid<'_> {
             self.height,
             statuses(row),
             escape(&row.label),
-            words(row),
+            words(self.run, row, self.run.step(place)),
             self.panel.step(place)
         );
     }
@@ -188,13 +197,19 @@ fn statuses(row: &Row) -> String {
 }
 
 /// All that stands to the right of the lanes.
-fn words(row: &Row) -> String {
-    let mut html = format!("<p class=label>{}</p>", escape(&row.sentence));
+fn words(run: &Counterexample, row: &Row, step: &Step) -> String {
+    let sources = row.sources.iter().map(|place| {
+        let name = place.file.rsplit(['/', '\\']).next().unwrap_or_default();
+        format!(" <cite>{}:{}</cite>", escape(name), place.line)
+    });
+    let sources: String = sources.collect();
+    let mut html = format!("<p class=label>{}{sources}</p>", escape(&row.sentence));
     if !row.change.is_empty() {
         html += &format!("<p class=change>{}</p>", pieces(&row.change));
     }
-    for event in &row.events {
-        html += &format!("<p class=event>⇒ {}</p>", escape(event));
+    for (at, event) in row.events.iter().enumerate() {
+        let class = event_class(run, step, at);
+        html += &format!("<p class=\"event {class}\">⇒ {}</p>", escape(event));
     }
     for charge in &row.mistake {
         html += &format!("<p class=charge>▲ {}</p>", inline_code(&charge.text));
@@ -234,6 +249,15 @@ fn pieces(pieces: &[Piece]) -> String {
     let parts = Piece::parts(pieces).map(|part| {
         let html: Vec<String> = part.iter().map(piece).collect();
         match part {
+            [Piece::Label(_), tiles @ ..]
+                if tiles.len() > SHORT_LOG_MAX && is_of_log(&tiles[0]) =>
+            {
+                format!(
+                    "<span class=long>{} {}</span>",
+                    html[0],
+                    near_changes(tiles, &html[1..])
+                )
+            }
             [Piece::Fields(_)] => html.concat(),
             [Piece::Label(_)] => format!("<span>{} <small>empty</small></span>", html[0]),
             [Piece::Label(_), ..] => format!("<span>{}</span>", html.join(" ")),
@@ -241,6 +265,29 @@ fn pieces(pieces: &[Piece]) -> String {
         }
     });
     parts.collect::<Vec<_>>().join(" ")
+}
+
+fn is_of_log(piece: &Piece) -> bool {
+    matches!(piece, Piece::Tile(tile) | Piece::KeptTile(tile) | Piece::LostTile(tile)
+        if tile.index.is_some())
+}
+
+/// The `html` of the tiles of a long log that change, and of their neighbours. Each shows its
+/// index, so the others need not stand there to tell the place.
+fn near_changes(tiles: &[Piece], html: &[String]) -> String {
+    let is_kept = |piece: &Piece| matches!(piece, Piece::KeptTile(_));
+    let mut shown: Vec<&str> = (0..tiles.len())
+        .map(|at| {
+            let around = &tiles[at.saturating_sub(1)..tiles.len().min(at + 2)];
+            if around.iter().all(is_kept) {
+                "…"
+            } else {
+                &html[at]
+            }
+        })
+        .collect();
+    shown.dedup();
+    shown.join(" ")
 }
 
 /// The heads of the arrows.

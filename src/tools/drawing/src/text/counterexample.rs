@@ -3,11 +3,12 @@
 //!
 //! ```text
 //!       n0  n1  n2
-//!    2  ├───┼──>●   n0→n2 RequestVote(term=3)
+//!    2  ├───┼──>●   n0→n2 RequestVote(term=3)  src/raft.rs:210
 //!       │   │   │     term 3, voted for n0
 //! ```
 //!
-//! An arrow stands in the line of the step that receives its message.
+//! An arrow stands in the line of the step that receives its message. That line ends with the
+//! places in the code from which the step sends its own messages and replies.
 
 use super::wrap;
 use crate::counterexample::{Counterexample, Property, Status};
@@ -114,7 +115,9 @@ impl Page<'_> {
             self.lanes(row.from, row.node),
             self.id_width
         );
-        self.add(&margin, "", &row.sentence);
+        let sources = row.sources.iter().map(|place| format!("  {place}"));
+        let sentence = row.sentence.clone() + &sources.collect::<String>();
+        self.add(&margin, "", &sentence);
         for line in lines(&row.change) {
             self.words("  ", &line);
         }

@@ -87,7 +87,7 @@ pub(super) fn fence_ignoring(
     let Some(database::Message::Fence { upto, cells, .. }) = received(&input).cloned() else {
         return Some(input);
     };
-    let mut outputs = Outbox::default();
+    let mut outputs = out.nested();
     quorate_machine::handle(correct, state, input, &mut outputs);
     let durable = &state.durable.database;
     for mut output in outputs.drain() {

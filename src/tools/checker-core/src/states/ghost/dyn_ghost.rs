@@ -6,6 +6,7 @@ use std::hash::{Hash, Hasher};
 use std::marker::PhantomData;
 use std::sync::Arc;
 
+use quorate_machine::protocol::Answer;
 use quorate_machine::{CallId, Machine, NodeId};
 
 use crate::nodes::watchdog::{Code, Running};
@@ -29,6 +30,7 @@ trait Erased: Any + Debug + Send + Sync {
     fn with_id(&self, call: &DynValue, id: CallId) -> DynValue;
     fn finished(&self, event: &DynValue) -> Option<CallId>;
     fn is_refusal(&self, event: &DynValue) -> bool;
+    fn answer(&self, event: &DynValue) -> Option<(CallId, Answer<()>)>;
     fn on_call(&self, client: usize, node: NodeId, call: &DynValue) -> DynGhost;
     fn on_event(&self, node: NodeId, event: &DynValue) -> DynGhost;
     fn on_crash(&self, node: NodeId) -> DynGhost;
@@ -76,6 +78,12 @@ impl<M: Machine, G: Ghost<M>> Erased for Typed<M, G> {
 
     fn is_refusal(&self, event: &DynValue) -> bool {
         G::is_refusal(event.typed())
+    }
+
+    fn answer(&self, event: &DynValue) -> Option<(CallId, Answer<()>)> {
+        let event = event.typed();
+        let by_ghost = || Some((G::finished(event)?, Answer::Reply(())));
+        M::answered(event).or_else(by_ghost)
     }
 
     fn on_call(&self, client: usize, node: NodeId, call: &DynValue) -> DynGhost {
@@ -135,6 +143,11 @@ impl DynGhost {
 
     pub(crate) fn is_refusal(&self, event: &DynValue) -> bool {
         self.0.is_refusal(event)
+    }
+
+    /// The client request that an event answers, and the kind of that answer.
+    pub fn answer(&self, event: &DynValue) -> Option<(CallId, Answer<()>)> {
+        self.0.answer(event)
     }
 
     /// The ghost after [`Ghost::on_call`].

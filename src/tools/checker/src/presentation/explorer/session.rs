@@ -1,4 +1,4 @@
-//! The answers to the questions that quorate's script adds to the Explorer's page.
+//! One model in the Explorer: its paths, their runs, and the verdicts in their states.
 //!
 //! A path is written as in stateright's addresses: a 0 for the initial state, and then the index of
 //! each action among the possible ones, separated by slashes.
@@ -6,26 +6,31 @@
 use std::collections::BTreeMap;
 
 use quorate_checker_core::tooling::{DynModel, DynProperty, sentence_in};
-use quorate_drawing::{Counterexample, html};
+use quorate_drawing::Counterexample;
 use serde_json::{Value, json};
 
 use crate::action::Action;
+use crate::check::{Check, Violation};
+use crate::error::CheckError;
 use crate::property::Kind;
 use crate::refinement::REFINES;
 use crate::state::ModelState;
 use crate::traces::counterexample::describe;
 use crate::traces::origin::Source;
+use crate::traces::trace::replay;
 
 /// A model in the Explorer, with the path at which it was opened.
 pub(crate) struct Session {
-    protocol: String,
+    pub(super) protocol: String,
     pub(super) model: DynModel,
     /// The model with all its properties, even those that a seeded bug has set aside. Here a
     /// fair suffix fails only if it misses its goal, so that each property has a verdict of its
     /// own.
     oracle: DynModel,
+    /// The path, and the same as stateright writes it: without the steps that change nothing.
+    path: Vec<Action>,
     link: String,
-    /// The name of the property that the path `link` violates.
+    /// The name of the property that the path violates.
     pub(super) violated: Option<String>,
     /// True if the last state of that path satisfies the property, and a fair suffix violates it.
     ends_with_fair_suffix: bool,
@@ -71,13 +76,29 @@ impl Session {
             protocol: protocol.to_owned(),
             model,
             oracle: oracle.without_safety_in_fair_suffixes(),
+            path: path.to_vec(),
             link,
             ends_with_fair_suffix,
             violated: violated.map(str::to_owned),
         }
     }
 
-    pub(crate) fn title(&self) -> String {
+    /// The session of a check's counterexample. Without one, it opens in the initial state.
+    pub(crate) fn of_check(
+        protocol: &str,
+        check: &Check,
+        violation: Option<Violation>,
+    ) -> Result<Self, CheckError> {
+        if let Some(found) = violation {
+            let violated = Some(found.property);
+            return Ok(Self::new(protocol, found.model, &found.path, violated));
+        }
+        let model = check.model();
+        model.validate()?;
+        Ok(Self::new(protocol, model, &[], None))
+    }
+
+    pub(super) fn title(&self) -> String {
         format!(
             "{}/{}: {}",
             self.protocol,
@@ -87,12 +108,16 @@ impl Session {
     }
 
     /// The path at which the Explorer opens.
-    pub(crate) fn link(&self) -> &str {
+    pub(super) fn link(&self) -> &str {
         &self.link
     }
 
     /// The actions of a path, and its last state. Returns `None` if the model has no such path.
-    fn follow(&self, link: &str) -> Option<(Vec<Action>, ModelState)> {
+    pub(super) fn follow(&self, link: &str) -> Option<(Vec<Action>, ModelState)> {
+        if link == self.link {
+            let (last, _) = replay(&self.model, &self.path).pop()?;
+            return Some((self.path.clone(), last));
+        }
         let mut indices = link.split('/');
         indices.next().filter(|first| *first == "0")?;
         let mut state = self.model.initial();
@@ -144,13 +169,16 @@ impl Session {
         Some(describe(&self.protocol, model, name, &path, Source::Given))
     }
 
-    /// The drawing of a path.
-    pub(super) fn drawing(&self, link: &str) -> Option<Value> {
-        let run = self.run(link)?;
-        Some(json!({
-            "is_simulation": self.model.is_simulation(),
-            "html": html::page(&run),
-        }))
+    /// For each step of a path, the number of steps up to it that stateright knows.
+    pub(super) fn depths(&self, link: &str) -> Vec<usize> {
+        let (path, _) = self.follow(link).unzip();
+        let states = replay(&self.model, &path.unwrap_or_default());
+        let changes = states.windows(2).map(|pair| pair[0].0 != pair[1].0);
+        let depths = changes.scan(0, |depth, is_change| {
+            *depth += usize::from(is_change);
+            Some(*depth)
+        });
+        depths.collect()
     }
 
     /// The verdict on every property in the last state of a path, the violated ones first.

@@ -21,8 +21,6 @@ use crate::value::variant;
 
 /// The number of steps at the end that are always shown.
 const LAST: usize = 2;
-/// If more than twice as many steps are new, only this many are shown at each end.
-const NEW_AT_EACH_END: usize = 20;
 /// The number of kinds of steps that a fold names.
 const KINDS_MAX: usize = 4;
 
@@ -32,9 +30,6 @@ pub(super) fn steps(describer: &mut Describer<'_>, log: &Log) -> Vec<Step> {
     let is_new = new_steps(model, &log.steps);
     let count = log.steps.len();
     let mut shown: Vec<usize> = (0..count).filter(|at| is_new[*at]).collect();
-    if shown.len() > 2 * NEW_AT_EACH_END {
-        shown.drain(NEW_AT_EACH_END..shown.len() - NEW_AT_EACH_END);
-    }
     shown.extend(log.steps.iter().position(|taken| is_mistake(model, taken)));
     shown.extend(count.saturating_sub(LAST)..count);
     shown.sort_unstable();
@@ -53,9 +48,8 @@ pub(super) fn steps(describer: &mut Describer<'_>, log: &Log) -> Vec<Step> {
             add(next, None);
             next = at;
         }
-        let are_repeats = !is_new[next..at].contains(&true);
         let after = &log.steps[at].before;
-        add(at, fold(model, &log.steps[next..at], after, are_repeats));
+        add(at, fold(model, &log.steps[next..at], after));
         next = at + 1;
     }
     steps
@@ -105,7 +99,7 @@ fn is_mistake(model: &DynModel, taken: &Taken) -> bool {
 }
 
 /// Sums up `steps`, which lead to the state `after`. Returns `None` if there are no steps.
-fn fold(model: &DynModel, steps: &[Taken], after: &ModelState, are_repeats: bool) -> Option<Fold> {
+fn fold(model: &DynModel, steps: &[Taken], after: &ModelState) -> Option<Fold> {
     let before = &steps.first()?.before;
     let mut kinds = BTreeMap::new();
     for (_, input) in steps.iter().filter_map(|taken| taken.input(model)) {
@@ -127,14 +121,13 @@ fn fold(model: &DynModel, steps: &[Taken], after: &ModelState, are_repeats: bool
     if kinds.len() > KINDS_MAX {
         named.push("and others".to_owned());
     }
-    let which = if are_repeats {
-        "like earlier ones"
-    } else {
-        "more"
-    };
     Some(Fold {
         steps: steps.len(),
-        text: format!("{} steps {which}: {}", steps.len(), named.join(", ")),
+        text: format!(
+            "{} steps like earlier ones: {}",
+            steps.len(),
+            named.join(", ")
+        ),
         updated: updated(model, before, after),
     })
 }

@@ -8,15 +8,18 @@ use quorate_drawing::{Counterexample, Fold, Step, StepKind, Witness, WitnessKind
 use crate::state::ModelState;
 use crate::traces::counterexample::findings::{self, End};
 use crate::traces::counterexample::folding::updated;
-use crate::traces::counterexample::step::Describer;
+use crate::traces::counterexample::requests;
+use crate::traces::counterexample::step::{Describer, envelope};
 use crate::traces::counterexample::witnesses::Past;
 use crate::traces::members::{MemberRun, MemberStep, Move};
 
 /// The run that diagrams show in place of the run of the `cluster`.
 pub(super) fn describe(cluster: &Counterexample, members: &MemberRun) -> Counterexample {
     let model = &members.model;
+    let booted = model.booted();
     let mut run = Counterexample {
-        nodes: model.print_nodes(&model.booted()),
+        nodes: model.print_nodes(&booted),
+        first_messages: booted.network.iter().map(|sent| envelope(sent)).collect(),
         prefix: Vec::new(),
         steps: Vec::new(),
         history: String::new(),
@@ -47,7 +50,13 @@ pub(super) fn describe(cluster: &Counterexample, members: &MemberRun) -> Counter
                 + 1,
         )
     });
-    run.witnesses = witnesses(cluster, members);
+    let cause = run.all_steps().find(|step| {
+        step.correct.is_some() && step.id.split('.').next() == cluster.cause.as_deref()
+    });
+    run.cause = cause.map(|step| step.id.clone());
+    let past = past(members);
+    run.requests = requests::of(&run, model, None, &past, &members.last);
+    run.witnesses = witnesses(cluster, members, &past);
     if run.witnesses.is_empty() {
         let of_cluster = cluster
             .witnesses
@@ -103,22 +112,30 @@ fn shown_steps(cluster: &Counterexample, members: &MemberRun) -> Vec<Step> {
 }
 
 fn step(describer: &mut Describer<'_>, members: &MemberRun, step: &MemberStep) -> Step {
-    let of_network = |kind| Step {
-        kind,
-        text: step.kind.sentence().unwrap_or_default(),
-        ..Step::default()
-    };
     let described = match &step.kind {
         Move::Action(action) => describer.step(&step.before, action).0,
-        Move::Tick(_) => of_network(StepKind::Tick),
-        Move::Partition(links) if links.is_empty() => of_network(StepKind::Heal),
-        Move::Partition(_) => of_network(StepKind::Partition),
+        other @ (Move::Tick(_) | Move::Partition(_)) => network_step(other),
     };
     Step {
         id: step.id.clone(),
         sent_in: step.sent_in.map(|place| members.steps[place].id.clone()),
         lost_to: step.lost_to.iter().map(|node| node.0).collect(),
         ..described
+    }
+}
+
+/// Describes a tick of the clock, or a change of the partition.
+pub(crate) fn network_step(change: &Move) -> Step {
+    let (kind, links) = match change {
+        Move::Partition(links) if links.is_empty() => (StepKind::Heal, Some(links)),
+        Move::Partition(links) => (StepKind::Partition, Some(links)),
+        Move::Tick(_) | Move::Action(_) => (StepKind::Tick, None),
+    };
+    Step {
+        kind,
+        text: change.sentence().unwrap_or_default(),
+        blocked: links.map(|links| links.iter().map(|(from, to)| [from.0, to.0]).collect()),
+        ..Step::default()
     }
 }
 
@@ -138,8 +155,20 @@ fn fold(members: &MemberRun, omitted: &[MemberStep], after: &ModelState) -> Opti
     })
 }
 
+fn past(members: &MemberRun) -> Past {
+    let model = &members.model;
+    let mut past = Past::default();
+    for step in &members.steps {
+        if let Move::Action(action) = &step.kind {
+            let input = model.input(&step.before, action);
+            past.record(model, &step.id, &step.before, Some(action), input);
+        }
+    }
+    past
+}
+
 /// The values that conflict, if the members' own model has the violated property too.
-fn witnesses(cluster: &Counterexample, members: &MemberRun) -> Vec<Witness> {
+fn witnesses(cluster: &Counterexample, members: &MemberRun, past: &Past) -> Vec<Witness> {
     let model = &members.model;
     let is_violated = |property: &&DynProperty| {
         cluster
@@ -150,16 +179,9 @@ fn witnesses(cluster: &Counterexample, members: &MemberRun) -> Vec<Witness> {
     let Some(property) = model.properties().iter().find(is_violated) else {
         return Vec::new();
     };
-    let mut past = Past::default();
-    for step in &members.steps {
-        if let Move::Action(action) = &step.kind {
-            let input = model.input(&step.before, action);
-            past.record(model, &step.id, &step.before, Some(action), input);
-        }
-    }
     let end = End {
         state: &members.last,
-        past: &past,
+        past,
         suffix: None,
         cycle: None,
     };

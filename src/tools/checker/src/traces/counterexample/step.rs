@@ -1,16 +1,19 @@
 //! Describes one step: its input, its effect, the effect without the seeded bug, and the actions of
 //! the specification.
 
+use std::collections::BTreeSet;
+
 use quorate_checker_core::tooling::{
-    Cause, Conduct, DynModel, DynNode, Effect, NodeInput, Taken, failure, network_changes,
+    Cause, Conduct, DynModel, DynNode, Effect, NodeInput, Taken, failure, network_changes, origins,
     sentence_in,
 };
-use quorate_drawing::{Outcome, Sent, Step, StepKind, text};
-use quorate_machine::NodeId;
+use quorate_drawing::{AnswerKind, Envelope, Outcome, Place, Sent, Step, StepKind, name, text};
+use quorate_machine::protocol::Answer;
+use quorate_machine::{NodeId, NodeSet, Origin};
 
-use crate::action::Action;
+use crate::action::{Action, Partition};
 use crate::refinement::REFINES;
-use crate::state::ModelState;
+use crate::state::{DynEnvelope, ModelState};
 
 /// Describes the steps of one run, in their order.
 pub(super) struct Describer<'a> {
@@ -35,6 +38,9 @@ impl<'a> Describer<'a> {
         }
         let next = model.apply(last, action).unwrap_or_else(|| last.clone());
         step.remarks = network_changes(model, last, action, &next);
+        if model.chosen_network().has_queues() {
+            add_queue_changes(&mut step, last, &next);
+        }
         let ghost = &next.environment.ghost;
         step.history = (*ghost != last.environment.ghost).then(|| format!("{ghost:?}"));
         (step, next)
@@ -72,6 +78,11 @@ impl<'a> Describer<'a> {
         let Some(effect) = model.effect_of(last, node, input, outcomes) else {
             return;
         };
+        let ghost = &last.environment.ghost;
+        let answer = |event| ghost.answer(event).map(|(_, answer)| answer_kind(&answer));
+        step.answers = effect.events.iter().map(answer).collect();
+        let origins = origins(|| _ = model.recompute(last, node, input, outcomes));
+        step.sources = sources(&effect, &origins);
         let correct = correct_outcome(model, last, node, input, outcomes);
         step.correct = correct.filter(|correct| Some(correct) != step.result.as_ref());
         if let Some(before) = last.node(node).filter(|_| self.is_refining) {
@@ -84,6 +95,104 @@ impl<'a> Describer<'a> {
             }
         }
     }
+}
+
+/// Describes one action that is taken in `last`, apart from its run.
+pub(crate) fn describe_step(model: &DynModel, last: &ModelState, action: &Action) -> Step {
+    let is_refining = false;
+    Describer { model, is_refining }.step(last, action).0
+}
+
+pub(super) fn answer_kind(answer: &Answer<()>) -> AnswerKind {
+    match answer {
+        Answer::Reply(()) => AnswerKind::Reply,
+        Answer::Refused => AnswerKind::Refused,
+        Answer::Unknown => AnswerKind::Unknown,
+    }
+}
+
+pub(crate) fn envelope(sent: &DynEnvelope) -> Envelope {
+    Envelope {
+        from: sent.from.0,
+        to: sent.to.0,
+        message: format!("{:?}", sent.message),
+    }
+}
+
+/// The places from which the outputs of an `effect` come, each once.
+///
+/// A machine may wrap the message of an inner machine in one of its own, and a seeded bug may
+/// change or drop it. So each output is traced to the first origin that it contains, or else to one
+/// with the same name.
+fn sources(effect: &Effect, origins: &[Origin]) -> Vec<Place> {
+    let messages = effect
+        .sent
+        .iter()
+        .map(|sent| (Some(sent.to), &sent.message));
+    let events = effect.events.iter().map(|event| (None, event));
+    let outputs: Vec<(Option<NodeId>, String)> = messages
+        .chain(events)
+        .map(|(to, value)| (to, format!("{value:?}")))
+        .collect();
+    let mut found = BTreeSet::new();
+    for (to, text) in &outputs {
+        let is_of_other = |origin: &Origin| {
+            let mut others = outputs.iter().filter(|(_, other)| other != text);
+            others.any(|(_, other)| *other == origin.output)
+        };
+        let first = |fits: &dyn Fn(&str) -> bool| {
+            let mut all = origins.iter();
+            all.position(|origin| origin.to == *to && fits(&origin.output) && !is_of_other(origin))
+        };
+        let is_namesake = |output: &str| name(text).ends_with(&name(output));
+        found.extend(first(&|output| text.contains(output)).or_else(|| first(&is_namesake)));
+    }
+    let mut places = Vec::new();
+    for place in found
+        .into_iter()
+        .map(|at| Place::from(origins[at].location))
+    {
+        if !places.contains(&place) {
+            places.push(place);
+        }
+    }
+    places
+}
+
+/// Notes the messages that enter or leave the queues in a step, although no node sends or receives
+/// them.
+fn add_queue_changes(step: &mut Step, last: &ModelState, next: &ModelState) {
+    let mut expected: Vec<Envelope> = last.network.iter().map(|sent| envelope(sent)).collect();
+    if let Some((from, result)) = step.node.zip(step.result.as_ref()) {
+        for Sent { to, message } in &result.sent {
+            expected.extend(to.iter().map(|&to| Envelope {
+                from,
+                to,
+                message: message.clone(),
+            }));
+        }
+    }
+    let mut take = |wanted: &Envelope| {
+        let found = expected.iter().position(|other| other == wanted);
+        found.map(|at| expected.remove(at)).is_some()
+    };
+    if let (Some(from), Some(to), Some(message)) = (step.from, step.node, step.input.clone()) {
+        take(&Envelope { from, to, message });
+    }
+    let queued = next.network.iter().map(|sent| envelope(sent));
+    step.added = queued.filter(|queued| !take(queued)).collect();
+    step.dropped = expected;
+}
+
+/// The sender and the receiver of each link that a partition blocks.
+pub(super) fn blocked(model: &DynModel, partition: Option<&Partition>) -> Vec<[u64; 2]> {
+    let nodes = NodeSet::first(model.len());
+    nodes
+        .iter()
+        .flat_map(|from| nodes.iter().map(move |to| (from, to)))
+        .filter(|(from, to)| partition.is_some_and(|partition| partition.blocks(*from, *to)))
+        .map(|(from, to)| [from.0, to.0])
+        .collect()
 }
 
 /// The effects of an action as lines of text, without the comparisons that a trace adds.
@@ -123,8 +232,15 @@ fn of_action(model: &DynModel, last: &ModelState, action: &Action) -> Step {
         Action::Forge(_) => StepKind::Forge,
         Action::Fire { .. } => StepKind::Timer,
         Action::Restart { .. } => StepKind::Restart,
-        Action::Partition(_) => StepKind::Partition,
-        Action::Heal | Action::LiftBounds => StepKind::Heal,
+        Action::Partition(index) => {
+            step.blocked = Some(blocked(model, model.faults.partitions.get(*index)));
+            StepKind::Partition
+        }
+        Action::Heal => {
+            step.blocked = Some(Vec::new());
+            StepKind::Heal
+        }
+        Action::LiftBounds => StepKind::Heal,
         Action::Reset { .. } | Action::Disconnect(..) => StepKind::Reset,
         Action::Choosing { .. } => unreachable!("a plain action has no outcomes"),
     };

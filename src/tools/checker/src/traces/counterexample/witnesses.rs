@@ -34,22 +34,22 @@ const REMOVED_MAX: usize = 24;
 const FIELDS_MAX: usize = 2;
 
 /// One thing that the history variable has seen.
-enum Observation {
+pub(super) enum Observation {
     Call(usize, DynValue),
     Event(DynValue),
     Crash,
 }
 
-struct Observed {
-    step: String,
-    node: NodeId,
-    observation: Observation,
+pub(super) struct Observed {
+    pub(super) step: String,
+    pub(super) node: NodeId,
+    pub(super) observation: Observation,
 }
 
 /// The past of a run, as far as a property can depend on it.
 #[derive(Default)]
 pub(super) struct Past {
-    observed: Vec<Observed>,
+    pub(super) observed: Vec<Observed>,
     /// The nodes before each step.
     nodes: Vec<Box<[DynNode]>>,
 }
@@ -96,7 +96,7 @@ impl Past {
     }
 
     /// The history variable after all observations, except those at the places `left_out`.
-    fn history(&self, first: &DynGhost, left_out: &BTreeSet<usize>) -> Option<DynGhost> {
+    pub(super) fn history(&self, first: &DynGhost, left_out: &BTreeSet<usize>) -> Option<DynGhost> {
         let mut fold = || {
             let all = self.observed.iter().enumerate();
             let kept = all.filter(|(place, _)| !left_out.contains(place));

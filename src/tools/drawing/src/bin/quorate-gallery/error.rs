@@ -19,7 +19,7 @@ pub(crate) enum RenderError {
         /// The error of the operating system.
         error: io::Error,
     },
-    /// A file is not valid JSON, TOML or Rust.
+    /// A file is not valid JSON or TOML.
     #[error("cannot parse {path}: {error}")]
     Parse {
         /// The file whose content the parser rejected.

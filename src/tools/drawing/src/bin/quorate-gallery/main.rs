@@ -1,17 +1,16 @@
 //! `quorate-gallery`: renders the JSON that the checker's `gallery` command has exported.
 
 mod data;
+mod documentation;
 mod error;
-mod outline;
 mod pages;
-mod source;
 
 use std::path::PathBuf;
 use std::process::ExitCode;
 
 const USAGE: &str = "usage: quorate-gallery DIR [REPOSITORY]
 Writes pages beside the JSON in DIR, which `cargo model gallery --out DIR` exports.
-Given the path of quorate's REPOSITORY, the pages also show its sources, notes and real bugs.";
+Given the path of quorate's REPOSITORY, the pages also show its documents, notes and real bugs.";
 
 fn main() -> ExitCode {
     let paths: Vec<PathBuf> = std::env::args_os().skip(1).map(PathBuf::from).collect();

@@ -5,13 +5,14 @@ use std::path::Path;
 use minijinja::value::Serde;
 use minijinja::{Environment, context};
 use pulldown_cmark::{BrokenLink, Event, Options, Parser, Tag, TagEnd};
-use quorate_drawing::{Counterexample, html};
+use quorate_drawing::code::{Code, Sources};
+use quorate_drawing::{Counterexample, Place, html};
 use serde::Deserialize as _;
 use serde_json::{Value, json};
 
 use crate::data::{is_in_name, items, read, text, write};
+use crate::documentation::Documentation;
 use crate::error::{RenderError, Result};
-use crate::source::Sources;
 
 macro_rules! files {
     ($($name:literal),*) => { [$(($name, include_str!(concat!("site/", $name)))),*] };
@@ -20,8 +21,8 @@ macro_rules! files {
 /// Writes the pages beside the JSON in `out`, and returns the number of traces.
 ///
 /// If `repository` is the path of quorate's repository, the pages also show the documentation of
-/// protocols, the code of seeded bugs, the words that people search for (`notes.toml`), and the
-/// real bugs of other projects that traces correspond to (`real_bugs.toml`).
+/// protocols, the words that people search for (`notes.toml`), and the real bugs of other projects
+/// that traces correspond to (`real_bugs.toml`).
 ///
 /// # Errors
 ///
@@ -34,12 +35,17 @@ pub(crate) fn render(out: &Path, repository: Option<&Path>) -> Result<usize> {
     };
     let notes = ours("notes.toml")?;
     let bugs = ours("real_bugs.toml")?["bugs"].take();
-    let all_sources = repository.map_or(Ok(Sources::default()), Sources::read)?;
+    let sources = repository.map_or_else(Sources::nearby, |root| Sources::within([root.into()]));
+    let documentation = repository.map_or(Ok(Documentation::default()), Documentation::read)?;
     let resolvers = repository
         .map(|_| read(&out.join("resolvers.json")))
         .transpose()?;
     let mut templates = templates()?;
     templates.add_global("bugs", Serde(items(&bugs)));
+    templates.add_global(
+        "book",
+        std::env::var("GALLERY_BOOK_URL").unwrap_or_default(),
+    );
     templates.add_global("notes", Serde(&notes));
     let page = |file: &str, template: &str, context: minijinja::Value| {
         let root = if file.contains('/') { "../" } else { "" };
@@ -51,11 +57,10 @@ pub(crate) fn render(out: &Path, repository: Option<&Path>) -> Result<usize> {
     let mut protocols = Vec::new();
     let mut ids = Vec::new();
     for listed in items(&read(&out.join("list.json"))?) {
-        let sources = all_sources.of(text(&listed["name"]));
         let (mut protocol, traces) = load(out, listed, &bugs)?;
-        if let Some((title, documentation)) = sources.documentation() {
+        if let Some((title, introduction)) = documentation.of(text(&listed["name"])) {
             protocol["title"] = title.into();
-            protocol["documentation"] = documentation.into();
+            protocol["documentation"] = introduction.into();
         }
         let folder = text(&protocol["id"]);
         let shared = minijinja::Value::from(Serde(&protocol));
@@ -66,13 +71,13 @@ pub(crate) fn render(out: &Path, repository: Option<&Path>) -> Result<usize> {
             let bug = items(&listed["bugs"])
                 .iter()
                 .find(|bug| bug["name"] == entry["name"]);
-            let code = bug.and_then(|bug| sources.seeded_bug(&bug["declared_at"]));
+            let declared_at = bug.and_then(|bug| Place::deserialize(&bug["declared_at"]).ok());
+            let code = Code::of(&run, &sources, declared_at.as_ref());
             let context = context! {
                 protocol => shared.clone(),
                 place,
                 trace => Serde(trace),
-                drawing => html::page(&run),
-                code => Serde(code),
+                drawing => html::page(&run, &code),
             };
             page(&format!("{id}.html"), "trace.html", context)?;
             ids.push(id.to_owned());

@@ -1,23 +1,15 @@
 // Stepping and searching. Without this script every page still shows all its steps and links.
 "use strict";
-const one = (selector, within = document) => within.querySelector(selector);
-const all = (selector, within = document) => [...within.querySelectorAll(selector)];
 document.documentElement.classList.add("js");
-if (one(".run")) stepThrough(one(".run"));
+if (one(".run")) stepThrough();
 if (one("#query")) search();
 
-function stepThrough(run) {
-  const { ids, show, reveal } = stepper(run, id => {
-    history.replaceState(null, "", id === null ? location.pathname : `#step-${id}`);
-  });
-  function follow() {
-    const named = ids.find(id => `#step-${id}` === location.hash);
-    if (!named) return;
-    show(named);
-    reveal();
-  }
+function stepThrough() {
+  const viewer = new Viewer(one(".counterexample"));
+  const follow = () => viewer.open(location.hash.replace(/^#(step-)?/, ""), new URLSearchParams(location.search).get("pane"));
   addEventListener("hashchange", follow);
   follow();
+  viewer.onMove = throttled(() => history.replaceState(null, "", `?pane=${viewer.pane}#step-${viewer.id}`));
 }
 
 function search() {

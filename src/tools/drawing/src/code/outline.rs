@@ -6,60 +6,74 @@ use proc_macro2::{Delimiter, TokenStream, TokenTree};
 use syn::punctuated::Punctuated;
 use syn::spanned::Spanned;
 use syn::visit::{self, Visit};
-use syn::{Attribute, Expr, Lit, Member, Pat, Token, Type};
+use syn::{Expr, Pat, Token, Type};
 
 /// Consecutive lines of a file, counted from 0.
 pub(crate) type Lines = Range<usize>;
 
-/// The parts of a file that the gallery quotes or searches, each list in the order of the source.
-#[derive(Default)]
-pub(crate) struct Outline {
-    /// The module's documentation, as Markdown.
-    pub(crate) documentation: String,
-    /// The names of the protocols that the file declares, taken from its `Suite { name, .. }`
-    /// expressions.
-    pub(crate) protocols: Vec<String>,
-    pub(crate) enums: Vec<Enum>,
-    pub(crate) unit_structs: Vec<String>,
-    pub(crate) impls: Vec<Impl>,
-    pub(crate) functions: Vec<Definition>,
-    pub(crate) variables: Vec<Definition>,
+/// The parts of a file that a page quotes or searches. The functions and the names are in
+/// the order of the source.
+#[derive(Debug, Default)]
+pub(super) struct Outline {
+    pub(super) enums: Vec<Enum>,
+    pub(super) unit_structs: Vec<String>,
+    pub(super) impls: Vec<Impl>,
+    pub(super) functions: Vec<Definition>,
+    pub(super) variables: Vec<Definition>,
     /// The lines of each statement, each match arm, and each field of a struct expression.
-    pub(crate) statements: Vec<Lines>,
+    pub(super) statements: Vec<Lines>,
     /// The elements of arrays, and the arguments of macros such as `vec!`.
-    pub(crate) elements: Vec<Lines>,
-    pub(crate) names: Vec<Name>,
+    pub(super) elements: Vec<Lines>,
+    pub(super) arms: Vec<Arm>,
+    pub(super) names: Vec<Name>,
 }
 
-pub(crate) struct Enum {
-    pub(crate) name: String,
-    pub(crate) variants: Vec<String>,
+/// An arm of a `match`.
+#[derive(Debug)]
+pub(super) struct Arm {
+    pub(super) lines: Lines,
+    /// The line at which its `match` begins.
+    pub(super) of_match: usize,
+    /// The variants in its pattern, each after the name of its enum, which is empty if not written.
+    pub(super) variants: Vec<(String, String)>,
+    /// The name of the function that it calls, if it does nothing else.
+    pub(super) only_call: Option<String>,
 }
 
-pub(crate) struct Impl {
-    pub(crate) trait_name: Option<String>,
-    pub(crate) type_name: String,
-    pub(crate) lines: Lines,
+#[derive(Debug)]
+pub(super) struct Enum {
+    pub(super) name: String,
+    pub(super) variants: Vec<String>,
+}
+
+#[derive(Debug)]
+pub(super) struct Impl {
+    pub(super) trait_name: Option<String>,
+    pub(super) type_name: String,
+    pub(super) lines: Lines,
 }
 
 /// The name and the lines of a function (without its attributes) or of a `let` statement.
-pub(crate) struct Definition {
-    pub(crate) name: String,
-    pub(crate) lines: Lines,
+#[derive(Debug)]
+pub(super) struct Definition {
+    pub(super) name: String,
+    pub(super) lines: Lines,
 }
 
 /// One occurrence of an identifier or a keyword.
-pub(crate) struct Name {
-    pub(crate) text: String,
-    pub(crate) line: usize,
-    pub(crate) qualifier: Qualifier,
+#[derive(Debug)]
+pub(super) struct Name {
+    pub(super) text: String,
+    pub(super) line: usize,
+    pub(super) qualifier: Qualifier,
     /// True if parentheses follow.
-    pub(crate) is_called: bool,
+    pub(super) is_called: bool,
 }
 
 /// The path segment or the receiver before a [`Name`]. The string is empty if something other than
 /// an identifier precedes the `::` or the `.`, as in `f().name`.
-pub(crate) enum Qualifier {
+#[derive(Debug)]
+pub(super) enum Qualifier {
     None,
     /// `parent::name`
     Path(String),
@@ -68,13 +82,10 @@ pub(crate) enum Qualifier {
 }
 
 impl Outline {
-    pub(crate) fn parse(text: &str) -> syn::Result<Self> {
+    pub(super) fn parse(text: &str) -> syn::Result<Self> {
         let tokens: TokenStream = text.parse()?;
         let file: syn::File = syn::parse2(tokens.clone())?;
-        let mut outline = Self {
-            documentation: documentation(&file.attrs),
-            ..Self::default()
-        };
+        let mut outline = Self::default();
         outline.visit_file(&file);
         // The syntax tree does not cover the inside of a macro such as `matches!`, so names are
         // collected from the tokens instead.
@@ -82,16 +93,29 @@ impl Outline {
         Ok(outline)
     }
 
-    pub(crate) fn names_in(&self, lines: &Lines) -> &[Name] {
+    pub(super) fn names_in(&self, lines: &Lines) -> &[Name] {
         let first_from = |line| self.names.partition_point(|name| name.line < line);
         &self.names[first_from(lines.start)..first_from(lines.end)]
     }
 
-    pub(crate) fn mentions(&self, lines: &Lines, name: &str) -> bool {
+    /// The innermost function that has this line.
+    pub(super) fn function_around(&self, line: usize) -> Option<&Definition> {
+        let mut functions = self.functions.iter();
+        functions.rfind(|function| function.lines.contains(&line))
+    }
+
+    /// The piece around a line that begins last. Of several that begin on one line, it is the
+    /// longest, because an excerpt consists of whole lines.
+    pub(super) fn innermost(pieces: &[Lines], line: usize) -> Option<Lines> {
+        let around = pieces.iter().filter(|lines| lines.contains(&line));
+        around.max_by_key(|lines| (lines.start, lines.end)).cloned()
+    }
+
+    pub(super) fn mentions(&self, lines: &Lines, name: &str) -> bool {
         self.names_in(lines).iter().any(|found| found.text == name)
     }
 
-    pub(crate) fn begins_with(&self, lines: &Lines, name: &str) -> bool {
+    pub(super) fn begins_with(&self, lines: &Lines, name: &str) -> bool {
         self.names_in(lines)
             .first()
             .is_some_and(|first| first.text == name)
@@ -126,6 +150,12 @@ impl Outline {
 }
 
 impl Visit<'_> for Outline {
+    fn visit_item_mod(&mut self, module: &syn::ItemMod) {
+        if module.ident != "tests" {
+            visit::visit_item_mod(self, module);
+        }
+    }
+
     fn visit_item_enum(&mut self, item: &syn::ItemEnum) {
         let variants = item
             .variants
@@ -179,18 +209,25 @@ impl Visit<'_> for Outline {
         visit::visit_stmt(self, statement);
     }
 
-    fn visit_arm(&mut self, arm: &syn::Arm) {
-        self.statements.push(lines(arm));
-        visit::visit_arm(self, arm);
+    fn visit_expr_match(&mut self, expression: &syn::ExprMatch) {
+        let of_match = lines(&expression.match_token).start;
+        for arm in &expression.arms {
+            self.statements.push(lines(arm));
+            let mut variants = Variants::default();
+            variants.visit_pat(&arm.pat);
+            self.arms.push(Arm {
+                lines: lines(arm),
+                of_match,
+                variants: variants.0,
+                only_call: only_call(&arm.body),
+            });
+        }
+        visit::visit_expr_match(self, expression);
     }
 
     fn visit_expr_struct(&mut self, value: &syn::ExprStruct) {
         for field in &value.fields {
             self.statements.push(lines(field));
-            let is_name = matches!(&field.member, Member::Named(name) if name == "name");
-            if is_name && value.path.is_ident("Suite") {
-                self.protocols.extend(string(&field.expr));
-            }
         }
         visit::visit_expr_struct(self, value);
     }
@@ -220,27 +257,33 @@ fn last_segment(path: &syn::Path) -> String {
     last.ident.to_string()
 }
 
-/// The value of an expression that is a string literal.
-fn string(expression: &Expr) -> Option<String> {
-    if let Expr::Lit(literal) = expression
-        && let Lit::Str(string) = &literal.lit
-    {
-        Some(string.value())
-    } else {
-        None
+/// The last two segments of each path of a pattern.
+#[derive(Default)]
+struct Variants(Vec<(String, String)>);
+
+impl Visit<'_> for Variants {
+    fn visit_path(&mut self, path: &syn::Path) {
+        let mut names = path.segments.iter().rev().map(|one| one.ident.to_string());
+        if let Some(variant) = names.next() {
+            self.0.push((names.next().unwrap_or_default(), variant));
+        }
     }
 }
 
-/// The text of the doc comments among these attributes.
-fn documentation(attributes: &[Attribute]) -> String {
-    let comments = attributes
-        .iter()
-        .filter(|attribute| attribute.path().is_ident("doc"));
-    let lines = comments.filter_map(|comment| {
-        let line = string(&comment.meta.require_name_value().ok()?.value)?;
-        Some(line.strip_prefix(' ').unwrap_or(&line).to_owned())
-    });
-    lines.collect::<Vec<_>>().join("\n")
+fn only_call(body: &Expr) -> Option<String> {
+    if let Expr::Block(block) = body
+        && let [syn::Stmt::Expr(only, _)] = block.block.stmts.as_slice()
+    {
+        only_call(only)
+    } else if let Expr::MethodCall(call) = body {
+        Some(call.method.to_string())
+    } else if let Expr::Call(call) = body
+        && let Expr::Path(function) = &*call.func
+    {
+        Some(last_segment(&function.path))
+    } else {
+        None
+    }
 }
 
 fn qualifier(before: &[TokenTree]) -> Qualifier {

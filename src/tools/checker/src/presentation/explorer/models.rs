@@ -7,8 +7,8 @@ use quorate_checker_core::tooling::{DynModel, Run, Switches, guarded};
 use crate::Network;
 use crate::check::{Check, Suite};
 use crate::model::DiskModel;
-use crate::presentation::explorer::playground::recording::Recording;
-use crate::presentation::explorer::playground::show::{Code, Show};
+use crate::presentation::explorer::recording::Recording;
+use crate::presentation::explorer::script::{Code, Script};
 
 /// The correct model that is marked for the playground, or else the first one of those that are
 /// most like a deployment.
@@ -31,16 +31,16 @@ pub(super) fn usual(protocol: &Suite) -> Option<&Check> {
 
 /// The switches with which the playground of a seeded `bug` follows its counterexample furthest.
 pub(super) fn switches_for(bug: &DynModel, recording: &Recording) -> Switches {
-    let show = |switches| {
+    let script = |switches| {
         let mut run = Run::new(bug.clone().playground_with(switches));
-        Show::new(recording, &mut run, &[], Code::Recorded)
+        Script::new(recording, &mut run, Code::Recorded)
     };
     let own = Switches {
         has_own_machines: true,
         is_fixed: false,
     };
-    let usual = show(Switches::default());
-    if !usual.is_whole && usual.steps.len() < show(own).steps.len() {
+    let usual = script(Switches::default());
+    if usual.obstacle.is_some() && usual.positions.len() < script(own).positions.len() {
         own
     } else {
         Switches::default()

@@ -1,0 +1,137 @@
+//! The pane *History*: the requests of clients as Herlihy and Wing draw them (TOPLAS 12(3), 1990).
+//!
+//! Time runs to the right. Each client has a lane, and each request is a bar from its call to its
+//! answer. Only the order of these moments matters, so each has a column of the same width.
+
+use super::frames::answer_class;
+use crate::compact_debug::{KEY_VALUE_MAX, compact, compact_together, exact};
+use crate::counterexample::{AnswerKind, Counterexample, Request};
+use crate::diagram::wrong_reply;
+use crate::escape;
+
+/// The requests of one client that do not overlap.
+struct Lane {
+    client: Option<usize>,
+    /// The column at which its last bar ends.
+    end: usize,
+}
+
+/// Draws the pane, or nothing if no client makes a request.
+pub(super) fn draw(run: &Counterexample) -> String {
+    let requests = &run.requests;
+    if requests.is_empty() {
+        return String::new();
+    }
+    let mut moments: Vec<_> = requests
+        .iter()
+        .flat_map(|request| request.answer.iter().chain([&request.call]))
+        .collect();
+    moments.sort_by_key(|moment| moment.time);
+    // The first column has the names of the clients.
+    let column = |time| 2 + moments.partition_point(|moment| moment.time < time);
+    let mut words: Vec<String> = moments.iter().map(|moment| moment.value.clone()).collect();
+    compact_together(&mut words);
+    // The compact form leaves out a field that is `None`, such as the value that a swap expects.
+    for (words, moment) in words.iter_mut().zip(&moments) {
+        let whole = exact(&moment.value);
+        if whole.matches("None").count() > words.matches("None").count()
+            && whole.len() <= KEY_VALUE_MAX
+        {
+            *words = whole;
+        }
+    }
+    let words_at = |time| escape(&words[column(time) - 2]);
+
+    let mut by_client: Vec<&Request> = requests.iter().collect();
+    by_client.sort_by_key(|request| (request.client.is_none(), request.client));
+    let mut lanes: Vec<Lane> = Vec::new();
+    let mut html = String::new();
+    for request in by_client {
+        let Request { client, call, .. } = request;
+        let answer = request.answer.as_ref();
+        let start = column(call.time);
+        let end = answer.map_or(moments.len() + 3, |answer| column(answer.time) + 1);
+        let is_free = |lane: &Lane| lane.client == *client && lane.end <= start;
+        let lane = lanes.iter().position(is_free).unwrap_or_else(|| {
+            let name = client.map_or("new client".to_owned(), |index| format!("client {index}"));
+            html += &format!("<b style=grid-row:{}>{name}</b>", lanes.len() + 2);
+            let client = *client;
+            lanes.push(Lane { client, end });
+            lanes.len() - 1
+        });
+        lanes[lane].end = end;
+        let mut class = request.outcome.map_or("open", answer_class).to_owned();
+        let mut ending = answer.map_or("no answer".to_owned(), |answer| words_at(answer.time));
+        if let Some(wrong) = &request.wrong_reply {
+            class += " violating";
+            let words = escape(&wrong_reply(wrong));
+            ending += &format!("<strong>No order lets it {words}</strong>");
+        } else if is_last_witness(run, request) {
+            class += " violating";
+            ending += &format!("<strong>{}</strong>", escape(&charge(requests, request)));
+        }
+        html += &format!(
+            "<button class=\"{class}\" style=grid-area:{0}/{start}/{0}/{end} data-call={1} \
+             data-answer=\"{2}\"><span>{3} <small>at {4}</small></span> <span>⇒ {ending}</span>\
+             </button>",
+            lane + 2,
+            call.step,
+            answer.map_or("", |answer| &answer.step),
+            words_at(call.time),
+            escape(&run.name_of(request.node)),
+        );
+    }
+    let steps = moments.iter().map(|moment| {
+        let is_call = requests.iter().any(|one| one.call.time == moment.time);
+        let class = if is_call { "" } else { " class=answer" };
+        format!("<i{class}>{}</i>", moment.step)
+    });
+    format!(
+        "<section data-pane=history><div class=history style=--moments:{}><i>step</i>{}<i></i>\
+         {html}</div><p class=legend>{}</p></section>",
+        moments.len(),
+        steps.collect::<String>(),
+        legend(requests)
+    )
+}
+
+/// True if the request's answer is the last of the events that violate the property.
+fn is_last_witness(run: &Counterexample, request: &Request) -> bool {
+    let last = run.witnesses.iter().rfind(|witness| witness.step.is_some());
+    last.zip(request.answer.as_ref())
+        .is_some_and(|(witness, answer)| {
+            witness.step.as_ref() == Some(&answer.step) && witness.value == answer.value
+        })
+}
+
+/// Says what is known of an answer that violates the property, although no order is refuted.
+fn charge(requests: &[Request], request: &Request) -> String {
+    let is_alike = |other: &&Request| {
+        let mut answers = other.answer.iter().zip(&request.answer);
+        answers.any(|(earlier, later)| earlier.time < later.time)
+            && other.outcome == Some(AnswerKind::Reply)
+            && compact(&other.call.value) == compact(&request.call.value)
+    };
+    let mut sentence = "With this answer, the property is violated.".to_owned();
+    if request.outcome == Some(AnswerKind::Refused) {
+        sentence += " A refused request must never take effect.";
+    } else if let Some(first) = requests.iter().rfind(is_alike) {
+        let step = &first.call.step;
+        sentence += &format!(" An equal request, that of step {step}, has had a reply before.");
+    }
+    sentence
+}
+
+fn legend(requests: &[Request]) -> String {
+    let has = |outcome| requests.iter().any(|request| request.outcome == outcome);
+    let mut text = "A bar lasts from a request to its answer. In a linearizable history, each \
+        request seems to take effect at one moment within its bar."
+        .to_owned();
+    if has(Some(AnswerKind::Refused)) {
+        text += " A refused request must never take effect.";
+    }
+    if has(None) || has(Some(AnswerKind::Unknown)) {
+        text += " A request with a dashed bar may take effect at any later time, or never.";
+    }
+    text
+}
