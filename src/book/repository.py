@@ -3,7 +3,8 @@
 Pages use ordinary relative links and literal code, so that they can be read without mdBook.
 The build fails if a link has no target, or if a block of Rust is not an excerpt of a source file
 that its page links to. Pages that run as doctests may have any Rust. Links that leave the book are
-redirected to BOOK_SOURCE_URL, or else to this checkout.
+redirected to BOOK_SOURCE_URL, or else to this checkout. If BOOK_GALLERY_URL is set, the first page
+links to the gallery there.
 """
 
 import json
@@ -81,6 +82,12 @@ def redirect(page, link):
     return f"]({base}/{target.relative_to(ROOT).as_posix()}{link['anchor'] or ''})"
 
 
+def with_gallery(text):
+    url = os.environ.get("BOOK_GALLERY_URL")
+    link = f"[The gallery]({url}) has a page for every counterexample, which you can step through."
+    return text.replace("<!-- the gallery -->", link if url else "")
+
+
 def chapters(items):
     for item in items:
         if isinstance(item, dict) and "Chapter" in item:
@@ -97,7 +104,8 @@ def main():
     for chapter in chapters(book["items"]):
         page = BOOK / chapter["source_path"]
         listed.add(page)
-        chapter["content"] = LINK.sub(lambda link: redirect(page, link), chapter["content"])
+        linked = LINK.sub(lambda link: redirect(page, link), chapter["content"])
+        chapter["content"] = with_gallery(linked)
     errors = [f"{page}: not in SUMMARY.md" for page in BOOK.rglob("*.md") if page not in listed]
     for page in sorted([*listed, *ROOT.glob("*.md")]):
         errors += [f"{page}: {problem}" for problem in problems(page)]
