@@ -27,7 +27,6 @@ const BULK_PACKETS: usize = 16;
 pub struct Quic {
     shared: Arc<Mutex<Shared>>,
     peers: Peers,
-    changes: Receiver<Change>,
     /// The thread ends when the sender is dropped.
     stand_in: Option<(Sender<()>, JoinHandle<()>)>,
 }
@@ -35,13 +34,34 @@ pub struct Quic {
 #[derive(Debug)]
 struct Shared {
     sessions: Sessions,
+    changes: Receiver<Change>,
     /// The last time at which the event loop attended to the sessions.
     attended_at: Instant,
 }
 
-/// Changes the members that a running [`Quic`] knows, from any thread. A change takes effect before
-/// the transport next sends or delivers a message. It is not stored, so after a restart the
-/// [`Options`] must have it.
+impl Shared {
+    fn apply_changes(&mut self) {
+        for (node, member) in self.changes.try_iter() {
+            match member {
+                Some((address, key)) => self.sessions.insert_peer(node, Some(address), key),
+                None => self.sessions.remove_peer(node),
+            }
+        }
+    }
+
+    /// Handles the packets that have arrived, and returns their number.
+    fn receive(&mut self) -> io::Result<usize> {
+        let packets = self.sessions.receive()?;
+        // A member may have been revoked since the lock was taken, and have sent these packets
+        // after that.
+        self.apply_changes();
+        Ok(packets)
+    }
+}
+
+/// Changes the members that a running [`Quic`] knows, from any thread. A change holds for every
+/// message that is sent after the call has returned, by either side. It is not stored, so after a
+/// restart the [`Options`] must have it.
 #[derive(Clone, Debug)]
 pub struct Peers {
     changes: Sender<Change>,
@@ -87,6 +107,7 @@ impl Quic {
         };
         let shared = Arc::new(Mutex::new(Shared {
             sessions,
+            changes,
             attended_at: Instant::now(),
         }));
         let (stop, stopped) = mpsc::channel();
@@ -99,7 +120,6 @@ impl Quic {
         Ok(Self {
             shared,
             peers,
-            changes,
             stand_in: Some((stop, thread)),
         })
     }
@@ -113,12 +133,7 @@ impl Quic {
     fn lock(&self) -> io::Result<MutexGuard<'_, Shared>> {
         let panicked = |_| io::Error::other("the QUIC transport has panicked");
         let mut shared = self.shared.lock().map_err(panicked)?;
-        for (node, member) in self.changes.try_iter() {
-            match member {
-                Some((address, key)) => shared.sessions.insert_peer(node, Some(address), key),
-                None => shared.sessions.remove_peer(node),
-            }
-        }
+        shared.apply_changes();
         Ok(shared)
     }
 }
@@ -137,7 +152,7 @@ fn stand_in(shared: &Mutex<Shared>, stopped: &Receiver<()>) {
             continue;
         }
         // If the socket has failed, the loop finds that out when it returns.
-        let packets = shared.sessions.receive().unwrap_or(0);
+        let packets = shared.receive().unwrap_or(0);
         shared.sessions.transmit();
         pause = match shared.sessions.time_to_next_timer() {
             _ if packets > 0 => BUSY_INTERVAL,
@@ -166,7 +181,7 @@ impl Transport for Quic {
 
     fn receive(&mut self, deliver: &mut dyn FnMut(Received<'_>)) -> io::Result<()> {
         let mut shared = self.lock()?;
-        if shared.sessions.receive()? >= BULK_PACKETS {
+        if shared.receive()? >= BULK_PACKETS {
             shared.sessions.transmit();
         }
         shared.sessions.deliver(deliver);
