@@ -14,7 +14,7 @@ pub mod matrix;
 pub mod paxos_paper;
 pub mod pbft_paper;
 pub mod raft_paper;
-mod state_view;
+pub mod state_view;
 pub mod strong_store;
 
 /// The root of the checkout in which this crate was built.

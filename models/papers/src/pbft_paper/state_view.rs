@@ -2,16 +2,11 @@
 //! that it keeps from earlier views, and the requests that it has executed. As a client, it has the
 //! results that replicas have reported.
 
-use std::collections::BTreeMap;
-
 use quorate_checker::calls::MachineOf;
 use quorate_checker::state_view::{Drawn, StateView, Tile};
-use quorate_papers::pbft::{Digest, Operation, Pbft, Phase, Sequence, primary};
+use quorate_papers::pbft::{Digest, Operation, Pbft, Phase, primary};
 
-use crate::state_view::colour;
-
-/// The last sequence number up to which entries line up. A Byzantine primary may use any number.
-const ALIGNED_MAX: Sequence = 8;
+use crate::state_view::{aligned, colour};
 
 pub(super) fn draw(replica: &Drawn<'_, MachineOf<Pbft>>) -> StateView {
     let durable = replica.durable;
@@ -61,25 +56,12 @@ pub(super) fn draw(replica: &Drawn<'_, MachineOf<Pbft>>) -> StateView {
         .into_iter()
         .flat_map(|call| &call.results)
         .map(|(sender, result)| Tile::new(format!("{sender}:{result}")).colour(*result));
-    let state_view = StateView::new(caption).row("log", aligned(log.collect()));
+    let state_view = StateView::new(caption).row("log", aligned(log, 0));
     state_view
-        .row_if_any("prepared", aligned(earlier.collect()))
+        .row_if_any("prepared", aligned(earlier, 0))
         .row_if_any("executed", executed)
         .row_if_any("view-changes", view_changes)
         .row_if_any("replies", results)
-}
-
-/// Puts each tile at the position of its sequence number, and fills the gaps. A tile beyond
-/// [`ALIGNED_MAX`] follows one that gives its number.
-fn aligned(mut tiles: BTreeMap<Sequence, Tile>) -> Vec<Tile> {
-    for (sequence, tile) in &mut tiles {
-        *tile = std::mem::take(tile).at(*sequence);
-    }
-    let far = tiles.split_off(&(ALIGNED_MAX + 1));
-    let last = tiles.keys().copied().max().unwrap_or(0);
-    let near = (1..=last).map(|sequence| tiles.remove(&sequence).unwrap_or_else(|| Tile::new("–")));
-    let numbered = |(sequence, tile)| [Tile::new(format!("seq{sequence}:")), tile];
-    near.chain(far.into_iter().flat_map(numbered)).collect()
 }
 
 /// A request with its client and its timestamp, such as `n0#1:+1`, in a colour of its own.

@@ -2,21 +2,17 @@
 //! gathered, the certificates that it keeps from earlier views, and the calls that wait at it. A
 //! batch has the colour of its digest, and `#1` is a sequence number.
 
-use std::collections::BTreeMap;
-
 use crate::common::state_view::{list, operation, unless_zero, values, with_facts};
 use quorate_checker::state_view::{Drawn, StateView, Tile, nodes};
 use quorate_checker::value::fingerprint;
 use quorate_checker::variant::Variant;
 use quorate_machine::NodeSet;
+use quorate_papers_models::state_view::aligned;
 use quorate_protocols::consensus::pbft::{
     Batch, Digest, Durable, Keys, Request, Sequence, Signed, Stage, ViewStatus, Volatile, Votes,
 };
 
 use super::Replica;
-
-/// The last sequence number up to which slots line up. A Byzantine primary may use any number.
-const ALIGNED_MAX: u64 = 8;
 
 /// A function that gives the text of a request.
 type Naming = fn(&Signed<Request>) -> String;
@@ -72,26 +68,25 @@ fn of_replica(node: &Drawn<'_, Variant<Replica>>, name: Naming) -> StateView {
             Stage::Committed => "committed",
         };
         let tile = batch(replica, durable, slot.digest, name).note(phase);
-        (*sequence, tile.settled(slot.stage == Stage::Committed))
+        (sequence.0, tile.settled(slot.stage == Stage::Committed))
     });
     let certified = durable
         .certificates
         .values()
         .map(|certificate| certificate.assignment);
-    let earlier: BTreeMap<Sequence, Tile> = certified
+    let earlier: Vec<_> = certified
         .filter(|assignment| assignment.view != durable.view)
         .map(|assignment| {
             let tile = batch(replica, durable, assignment.digest, name);
             (
-                assignment.sequence,
+                assignment.sequence.0,
                 tile.note(format!("view{}", assignment.view.0)),
             )
         })
         .collect();
-    let mut state_view =
-        with_facts(facts(node)).row("slots", aligned(slots.collect(), durable.low()));
+    let mut state_view = with_facts(facts(node)).row("slots", aligned(slots, durable.low().0));
     if !earlier.is_empty() {
-        state_view = state_view.row("certificates", aligned(earlier, durable.low()));
+        state_view = state_view.row("certificates", aligned(earlier, durable.low().0));
     }
     if let Some(memory) = node.volatile {
         state_view = with_votes(state_view, memory);
@@ -157,23 +152,6 @@ fn with_votes(state_view: StateView, memory: &Volatile) -> StateView {
         .row_if_any("commits", commits)
         .row_if_any("checkpoints", checkpoints)
         .row_if_any("view-changes", changes)
-}
-
-/// Puts each tile at the position of its sequence number, and fills the gaps. `stable` is the last
-/// stable checkpoint. A tile beyond [`ALIGNED_MAX`] follows one that gives its number.
-fn aligned(mut tiles: BTreeMap<Sequence, Tile>, stable: Sequence) -> Vec<Tile> {
-    for (sequence, tile) in &mut tiles {
-        *tile = std::mem::take(tile).at(sequence.0);
-    }
-    let far = tiles.split_off(&Sequence(ALIGNED_MAX + 1));
-    let last = tiles.keys().copied().fold(stable, Sequence::max);
-    let near = (1..=last.0.min(ALIGNED_MAX)).map(|number| match tiles.remove(&Sequence(number)) {
-        Some(tile) => tile,
-        None if number <= stable.0 => Tile::new("compacted").settled(true).at(number),
-        None => Tile::new("–"),
-    });
-    let numbered = |(sequence, tile): (Sequence, _)| [Tile::new(format!("#{}:", sequence.0)), tile];
-    near.chain(far.into_iter().flat_map(numbered)).collect()
 }
 
 /// The requests that a digest stands for. If the replica lacks them, two hexadecimal digits tell
