@@ -10,7 +10,7 @@ use quorate_drawing::terminal::fit;
 use crate::check::{Check, Suite};
 use crate::cli::printing::no_verdict;
 use crate::cli::{progress, saved_traces};
-use crate::presentation::explorer::{Catalogue, Session, serve_forever};
+use crate::presentation::explorer::{Catalogue, Session, serve_forever, usual_model};
 
 /// The port of the Explorer, if it is free and the user names no address.
 const DEFAULT_PORT: u16 = 3000;
@@ -55,7 +55,7 @@ pub(super) fn explore(
     let check = if is_named || violation.is_some() {
         check
     } else {
-        Catalogue::usual(protocol).unwrap_or(check)
+        usual_model(protocol).unwrap_or(check)
     };
     let session = Session::of_check(protocol.name, check, violation)?;
     serve(

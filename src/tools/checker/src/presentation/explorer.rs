@@ -49,6 +49,7 @@ use serde_json::{Value, json};
 
 pub(crate) use crate::presentation::explorer::catalogue::Catalogue;
 use crate::presentation::explorer::game::PlayError;
+pub(crate) use crate::presentation::explorer::models::usual_model;
 use crate::presentation::explorer::page::{Address, Page};
 pub(crate) use crate::presentation::explorer::session::Session;
 

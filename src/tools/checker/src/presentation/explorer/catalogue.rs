@@ -11,7 +11,6 @@ use serde_json::{Value, json};
 use crate::check::{Check, Expected, Suite};
 use crate::engine::ignore_progress;
 use crate::error::CheckError;
-use crate::presentation::explorer::models;
 use crate::presentation::explorer::page::Page;
 use crate::presentation::explorer::session::Session;
 use crate::presentation::export::file_name;
@@ -30,14 +29,15 @@ pub(crate) struct Catalogue<'a> {
 
 struct Entry<'a> {
     check: &'a Check,
+    name: String,
+    summary: String,
     folder: String,
     page: OnceLock<Result<Page<'a>, CheckError>>,
 }
 
 /// The name of a model, as far as an address can have it without escapes.
 fn folder(name: &str) -> String {
-    let is_kept = |letter: char| letter.is_ascii_alphanumeric() || letter == '_';
-    let folder = name.replace(|letter| !is_kept(letter), "-");
+    let folder = file_name(name).replace(|letter: char| !letter.is_ascii(), "-");
     if folder.is_empty() {
         "-".into()
     } else {
@@ -75,11 +75,6 @@ impl<'a> Catalogue<'a> {
         }
     }
 
-    /// The correct model that stands for a protocol.
-    pub(crate) fn usual(protocol: &Suite) -> Option<&Check> {
-        models::usual(protocol)
-    }
-
     /// The name and the description of the first model.
     pub(crate) fn title(&self) -> String {
         self.first.session.title()
@@ -99,16 +94,18 @@ impl<'a> Catalogue<'a> {
         self.entries.get_or_init(|| {
             let mut entries: Vec<Entry<'a>> = Vec::new();
             for check in self.protocol.iter().flat_map(|protocol| protocol.checks()) {
-                let mut folder = folder(&check.name());
+                let model = check.model();
+                let mut folder = folder(model.name());
                 // Two names may differ only in letters that a folder lacks.
                 while entries.iter().any(|entry| entry.folder == folder) {
                     folder.push('-');
                 }
-                let page = OnceLock::new();
                 entries.push(Entry {
                     check,
+                    name: model.name().to_owned(),
+                    summary: model.summary().to_owned(),
                     folder,
-                    page,
+                    page: OnceLock::new(),
                 });
             }
             entries
@@ -152,13 +149,12 @@ impl<'a> Catalogue<'a> {
 
     /// The models and the seeded bugs, for the page's menu.
     pub(super) fn list(&self) -> Value {
-        let entries = self.entries().iter().map(|Entry { check, folder, .. }| {
-            let model = check.model();
+        let entries = self.entries().iter().map(|entry| {
             json!({
-                "folder": folder,
-                "name": model.name(),
-                "summary": model.summary(),
-                "is_bug": matches!(check.expected, Expected::Violates { .. }),
+                "folder": entry.folder,
+                "name": entry.name,
+                "summary": entry.summary,
+                "is_bug": matches!(entry.check.expected, Expected::Violates { .. }),
             })
         });
         entries.collect()

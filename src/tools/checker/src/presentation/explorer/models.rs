@@ -12,7 +12,7 @@ use crate::presentation::explorer::script::{Code, Script};
 
 /// The correct model that is marked for the playground, or else the first one of those that are
 /// most like a deployment.
-pub(super) fn usual(protocol: &Suite) -> Option<&Check> {
+pub(crate) fn usual_model(protocol: &Suite) -> Option<&Check> {
     let merits = |model: DynModel| {
         [
             model.shown_len() > 1,

@@ -201,8 +201,8 @@ impl<'a> Page<'a> {
 
     fn seat(&self, link: &str, is_fixed: bool) -> Result<Seat, PlayError> {
         let session = &self.session;
-        let (path, _) = session.follow(link).ok_or(PlayError::UnknownAddress)?;
-        let run = session.run(link).ok_or(PlayError::UnknownAddress)?;
+        let (path, last) = session.follow(link).ok_or(PlayError::UnknownAddress)?;
+        let run = session.describe(link, &path, &last);
         let model = session.model.clone();
         let recording = Recording::new(&model, &path, &run);
         let switches = if model.is_playground() {

@@ -30,6 +30,8 @@ pub(crate) struct Session {
     /// The path, and the same as stateright writes it: without the steps that change nothing.
     path: Vec<Action>,
     link: String,
+    /// For each step of the path, the number of steps up to it that the link has.
+    depths: Vec<usize>,
     /// The name of the property that the path violates.
     pub(super) violated: Option<String>,
     /// True if the last state of that path satisfies the property, and a fair suffix violates it.
@@ -56,6 +58,8 @@ impl Session {
         violated: Option<&str>,
     ) -> Self {
         let mut link = "0".to_owned();
+        let mut depth = 0;
+        let mut depths = Vec::new();
         let mut state = model.initial();
         for action in path {
             let place = model
@@ -65,8 +69,10 @@ impl Session {
             // stateright knows no path with a step that changes nothing.
             if let Some((place, next)) = place.zip(model.apply(&state, action)) {
                 link += &format!("/{place}");
+                depth += 1;
                 state = next;
             }
+            depths.push(depth);
         }
         let mut properties = model.properties().iter();
         let ends_with_fair_suffix = properties
@@ -78,6 +84,7 @@ impl Session {
             oracle: oracle.without_safety_in_fair_suffixes(),
             path: path.to_vec(),
             link,
+            depths,
             ends_with_fair_suffix,
             violated: violated.map(str::to_owned),
         }
@@ -154,6 +161,16 @@ impl Session {
     /// Describes a path, as a counterexample if its last state violates a property.
     pub(super) fn run(&self, link: &str) -> Option<Counterexample> {
         let (path, state) = self.follow(link)?;
+        Some(self.describe(link, &path, &state))
+    }
+
+    /// As [`Session::run`], for a path that has been [followed](Session::follow) to `state`.
+    pub(super) fn describe(
+        &self,
+        link: &str,
+        path: &[Action],
+        state: &ModelState,
+    ) -> Counterexample {
         let mut properties: Vec<&DynProperty> = self.oracle.properties().iter().collect();
         // The property of the search comes first, and a wrong answer matters more than a late one.
         properties.sort_by_key(|property| {
@@ -162,23 +179,19 @@ impl Session {
         });
         let mut properties = properties.into_iter();
         let violated =
-            properties.find(|property| self.verdict(property, link, &state) == Verdict::Violated);
+            properties.find(|property| self.verdict(property, link, state) == Verdict::Violated);
         let widened = violated.map(|property| self.model.with_property(property));
         let model = widened.as_ref().unwrap_or(&self.model);
         let name = violated.map(|property| property.name);
-        Some(describe(&self.protocol, model, name, &path, Source::Given))
+        describe(&self.protocol, model, name, path, Source::Given)
     }
 
     /// For each step of a path, the number of steps up to it that stateright knows.
     pub(super) fn depths(&self, link: &str) -> Vec<usize> {
-        let (path, _) = self.follow(link).unzip();
-        let states = replay(&self.model, &path.unwrap_or_default());
-        let changes = states.windows(2).map(|pair| pair[0].0 != pair[1].0);
-        let depths = changes.scan(0, |depth, is_change| {
-            *depth += usize::from(is_change);
-            Some(*depth)
-        });
-        depths.collect()
+        if link == self.link {
+            return self.depths.clone();
+        }
+        (1..=link.matches('/').count()).collect()
     }
 
     /// The verdict on every property in the last state of a path, the violated ones first.
