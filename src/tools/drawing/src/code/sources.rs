@@ -80,7 +80,8 @@ impl Sources {
         candidates.find(|candidate| candidate.exists())
     }
 
-    pub(super) fn text(&self, path: &Path) -> Option<String> {
+    /// The content of a file, if it can be read.
+    pub fn text(&self, path: &Path) -> Option<String> {
         fs::read_to_string(self.locate(path)?).ok()
     }
 
@@ -98,7 +99,7 @@ impl Sources {
     }
 
     /// The Rust files in a folder and below it, sorted.
-    pub(super) fn below(&self, folder: &Path) -> Vec<PathBuf> {
+    pub fn below(&self, folder: &Path) -> Vec<PathBuf> {
         let entries = self.locate(folder).and_then(|path| fs::read_dir(path).ok());
         let mut found = Vec::new();
         for entry in entries.into_iter().flatten().flatten() {

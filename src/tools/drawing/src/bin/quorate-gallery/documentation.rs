@@ -1,9 +1,8 @@
 //! The documentation of quorate's protocols, from the comments at the top of their modules.
 
-use std::fs;
 use std::path::{Path, PathBuf};
 
-use crate::error::{RenderError, Result};
+use quorate_drawing::code::Sources;
 
 const FOLDERS: [&str; 4] = [
     "models/papers/src",
@@ -17,21 +16,12 @@ const FOLDERS: [&str; 4] = [
 pub(crate) struct Documentation(Vec<(PathBuf, String)>);
 
 impl Documentation {
-    pub(crate) fn read(root: &Path) -> Result<Self> {
-        let mut files = Vec::new();
-        let mut waiting = FOLDERS.map(|folder| root.join(folder)).to_vec();
-        while let Some(path) = waiting.pop() {
-            let unreadable = |error| RenderError::read(&path, error);
-            if path.is_dir() {
-                let entries = fs::read_dir(&path).map_err(unreadable)?;
-                waiting.extend(entries.flatten().map(|entry| entry.path()));
-            } else if path.extension().is_some_and(|kind| kind == "rs") {
-                let text = fs::read_to_string(&path).map_err(unreadable)?;
-                files.push((path.strip_prefix(root).unwrap_or(&path).to_owned(), text));
-            }
-        }
-        files.sort();
-        Ok(Self(files))
+    pub(crate) fn read(repository: &Sources) -> Self {
+        let paths = FOLDERS
+            .iter()
+            .flat_map(|folder| repository.below(folder.as_ref()));
+        let files = paths.filter_map(|path| repository.text(&path).map(|text| (path, text)));
+        Self(files.collect())
     }
 
     /// The title and the introduction (the Markdown up to the next heading) of the module which

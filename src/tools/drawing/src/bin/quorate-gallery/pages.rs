@@ -36,7 +36,8 @@ pub(crate) fn render(out: &Path, repository: Option<&Path>) -> Result<usize> {
     let notes = ours("notes.toml")?;
     let bugs = ours("real_bugs.toml")?["bugs"].take();
     let sources = repository.map_or_else(Sources::nearby, |root| Sources::within([root.into()]));
-    let documentation = repository.map_or(Ok(Documentation::default()), Documentation::read)?;
+    let documentation =
+        repository.map_or_else(Documentation::default, |_| Documentation::read(&sources));
     let resolvers = repository
         .map(|_| read(&out.join("resolvers.json")))
         .transpose()?;
