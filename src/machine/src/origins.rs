@@ -28,7 +28,7 @@ pub struct Origin {
 pub struct Origins(Rc<RefCell<Vec<Origin>>>);
 
 impl Origins {
-    /// Removes and returns the origins so far, in order.
+    /// Returns the origins in the order of their calls, and leaves the record empty.
     pub fn take(&self) -> Vec<Origin> {
         self.0.take()
     }

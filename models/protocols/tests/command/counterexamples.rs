@@ -331,8 +331,8 @@ fn a_history_that_is_not_linearizable_has_a_wrong_reply_and_the_allowed_ones() {
         if !property.any(|property| property.name.contains("linearizable")) {
             continue;
         }
-        let mut wrong = run.requests.iter().flat_map(|one| &one.wrong_reply);
-        match wrong.next() {
+        let mut answers = run.requests.iter().flat_map(|request| &request.answer);
+        match answers.find_map(|answer| answer.wrong_reply.as_ref()) {
             Some(reply) => assert!(!reply.allowed.contains(&reply.actual), "{}", run.model),
             None => unexplained.push(format!("{}/{}", run.protocol, run.model)),
         }

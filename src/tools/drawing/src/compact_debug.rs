@@ -122,25 +122,27 @@ fn unwrapped(text: &str, opens_envelopes: bool) -> (String, Tree<'_>) {
 pub fn name(text: &str) -> String {
     let (wrappers, tree) = unwrapped(text, true);
     match leading_name(tree.text) {
-        "" => plain(text, 16),
+        "" => plain(text, 16, Style::Short),
         name => wrappers + name,
     }
 }
 
 /// A value as a diagram shows it. `text` is the value as `Debug` prints it.
 pub fn compact(text: &str) -> String {
-    plain(text, KEY_VALUE_MAX)
+    plain(text, KEY_VALUE_MAX, Style::Short)
 }
 
-/// Replaces each value by its [compact] form. Values that differ still do so afterwards.
+/// Replaces each value by its [compact] form. Values that differ still do so afterwards. A field
+/// that is `None` is kept, since it matters in a request: a swap may expect that there is no value.
 pub fn compact_together<'a>(values: impl IntoIterator<Item = &'a mut String>) {
-    abbreviate(values.into_iter().map(|value| (value, KEY_VALUE_MAX)));
+    let values = values.into_iter().map(|value| (value, KEY_VALUE_MAX));
+    abbreviate_in(Style::ShortWithNone, values);
 }
 
 /// A value in at most `limit` characters. The innermost parts are left out first.
-fn plain(text: &str, limit: usize) -> String {
+fn plain(text: &str, limit: usize, style: Style) -> String {
     let text = without_digests(text);
-    let short = |tree: &Tree<'_>, depth| print(tree, depth, &[], Style::Short);
+    let short = |tree: &Tree<'_>, depth| print(tree, depth, &[], style);
     let is_long = short(&unwrapped(&text, false).1, DEPTH_MAX).len() > limit;
     let (wrappers, tree) = unwrapped(&text, is_long);
     let depth_max = if is_long { DEPTH_MAX } else { usize::MAX };
@@ -176,19 +178,23 @@ pub(crate) fn path(field: &str) -> String {
 /// Values that differ get different words. Where the short words of several would be equal, the
 /// parts in which those values differ are shown in any case, even beyond the limit.
 pub(crate) fn abbreviate<'a>(values: impl IntoIterator<Item = (&'a mut String, usize)>) {
+    abbreviate_in(Style::Short, values);
+}
+
+fn abbreviate_in<'a>(style: Style, values: impl IntoIterator<Item = (&'a mut String, usize)>) {
     let values: Vec<(&mut String, usize)> = values.into_iter().collect();
     let distinct = values.iter().map(|(text, limit)| (text.as_str(), *limit));
     let mut forms: BTreeMap<(&str, usize), String> = BTreeMap::new();
     for (text, limit) in distinct.clone() {
         forms
             .entry((text, limit))
-            .or_insert_with(|| plain(text, limit));
+            .or_insert_with(|| plain(text, limit, style));
     }
     // The last of these prints the text itself, so that no two forms remain alike.
-    let attempts: [fn(&str, usize, &[&str]) -> String; 3] = [
+    let attempts: [fn(&str, usize, &[&str], Style) -> String; 3] = [
         with_differences,
-        |text, _, _| exact(text),
-        |text, _, _| text.to_owned(),
+        |text, _, _, _| exact(text),
+        |text, _, _, _| text.to_owned(),
     ];
     for attempt in attempts {
         let mut alike: BTreeMap<String, BTreeSet<&str>> = BTreeMap::new();
@@ -199,7 +205,7 @@ pub(crate) fn abbreviate<'a>(values: impl IntoIterator<Item = (&'a mut String, u
             let mut rivals: Vec<&str> = alike[form.as_str()].iter().copied().collect();
             rivals.retain(|rival| rival != text);
             if !rivals.is_empty() {
-                *form = attempt(text, *limit, &rivals);
+                *form = attempt(text, *limit, &rivals, style);
             }
         }
     }
@@ -211,7 +217,7 @@ pub(crate) fn abbreviate<'a>(values: impl IntoIterator<Item = (&'a mut String, u
 
 /// A value with the parts in which it differs from its `rivals`, and with as much of the rest as
 /// fits. If those parts alone are far too long, only the first difference from each rival is shown.
-fn with_differences(text: &str, limit: usize, rivals: &[&str]) -> String {
+fn with_differences(text: &str, limit: usize, rivals: &[&str], style: Style) -> String {
     let (_, call_id) = split_call_id(text);
     let text = without_digests(text);
     let (wrappers, tree) = unwrapped(&text, false);
@@ -224,7 +230,7 @@ fn with_differences(text: &str, limit: usize, rivals: &[&str]) -> String {
         .collect();
     let form = |depth, style| wrappers.clone() + &print(&tree, depth, &rivals, style);
     let fitting = |depth_max: usize, limit: usize| {
-        let mut forms = (0..=depth_max).rev().map(|depth| form(depth, Style::Short));
+        let mut forms = (0..=depth_max).rev().map(|depth| form(depth, style));
         forms.find(|form| form.chars().count() <= limit)
     };
     let form = fitting(DEPTH_MAX, limit.saturating_add(limit / 2))
@@ -238,7 +244,9 @@ fn with_differences(text: &str, limit: usize, rivals: &[&str]) -> String {
 enum Style {
     /// The fields that are of interest, and all that differ from those of a rival.
     Short,
-    /// The same, but only the first field that differs from that of each rival.
+    /// The same, and the fields that are `None`.
+    ShortWithNone,
+    /// The fields that are of interest, and the first that differs from that of each rival.
     FirstDifferences,
     /// All fields.
     Exact,
@@ -264,7 +272,7 @@ fn print(tree: &Tree<'_>, depth: usize, rivals: &[&Tree<'_>], style: Style) -> S
         None => (tree.head.to_owned(), tree.tail.to_owned()),
     };
     let mut shown: Vec<String> = Vec::new();
-    let are_of_interest = are_of_interest(tree);
+    let are_of_interest = are_of_interest(tree, style);
     for ((child, rivals), is_of_interest) in
         tree.children.iter().zip(differences).zip(are_of_interest)
     {
@@ -279,7 +287,7 @@ fn print(tree: &Tree<'_>, depth: usize, rivals: &[&Tree<'_>], style: Style) -> S
                 }
                 continue;
             }
-            None if is_of_interest || style == Style::Exact => print(child, below, &[], style),
+            None if is_of_interest => print(child, below, &[], style),
             None => continue,
         };
         shown.push(labelled(tree, child, &value, style));
@@ -315,16 +323,17 @@ fn differences<'a, 't>(
 }
 
 /// For each child, false if it is a field that a reader can usually do without.
-fn are_of_interest(tree: &Tree<'_>) -> Vec<bool> {
-    if !tree.is_struct() {
+fn are_of_interest(tree: &Tree<'_>, style: Style) -> Vec<bool> {
+    if !tree.is_struct() || style == Style::Exact {
         return vec![true; tree.children.len()];
     }
     let is_needed = |child: &&Tree<'_>| !PLUMBING.contains(&child.key);
     let needed: Vec<&Tree<'_>> = tree.children.iter().filter(is_needed).collect();
     let is_of_interest = |child: &Tree<'_>| {
         let is_idle = child.is_absent() || child.is_struct() && child.is_empty();
+        let is_kept = style == Style::ShortWithNone && child.text == "None";
         // The first field is the main one, so it is shown even if it is empty.
-        is_needed(&child) && (!is_idle || needed[0].key == child.key || needed.len() < 3)
+        is_needed(&child) && (!is_idle || is_kept || needed[0].key == child.key || needed.len() < 3)
     };
     tree.children.iter().map(is_of_interest).collect()
 }
@@ -339,15 +348,12 @@ fn labelled(tree: &Tree<'_>, child: &Tree<'_>, value: &str, style: Style) -> Str
         .strip_prefix(type_name)
         .filter(|rest| is_repeated && rest.starts_with('('));
     let value = rest.unwrap_or(value);
+    // Without its key, a number says nothing, and neither does a `None` that was kept.
+    let needs_key =
+        value.starts_with(char::is_numeric) || style == Style::ShortWithNone && value == "None";
     match child.key {
         "" => value.to_owned(),
-        // A number is never evident.
-        key if EVIDENT.contains(&key)
-            && tree.is_struct()
-            && !value.starts_with(char::is_numeric) =>
-        {
-            value.to_owned()
-        }
+        key if EVIDENT.contains(&key) && tree.is_struct() && !needs_key => value.to_owned(),
         key => {
             let key = print(&Tree::parse("", key), usize::MAX, &[], style);
             format!("{key}={value}")
@@ -382,11 +388,21 @@ mod tests {
     #[test]
     fn a_value_loses_its_punctuation_and_then_its_innermost_parts() {
         let text = r#"Raft(Append { term: 3, log: [Put("x", Some("A"))], read: None }) [call 1]"#;
+        let plain = |text, limit| plain(text, limit, Style::Short);
         assert_eq!(name(text), "Raft:Append");
         assert_eq!(plain(text, 80), "Raft:Append(term=3, log=[Put(x, A)])");
         assert_eq!(plain(text, 34), "Raft:Append(term=3, log=[Put(…)])");
         assert_eq!(plain(text, 10), "Raft:Appe…");
         assert_eq!(plain("Reply(Value(None)) [call 2]", 80), "Value(None)");
+    }
+
+    #[test]
+    fn a_request_keeps_the_fields_that_are_none() {
+        let mut swaps =
+            [1, 2].map(|id| format!("Swap {{ key: x, expected: None, new: A }} [call {id}]"));
+        assert_eq!(compact(&swaps[0]), "Swap(x, new=A)");
+        compact_together(&mut swaps);
+        assert_eq!(swaps[0], "Swap(x, expected=None, new=A) [call 1]");
     }
 
     fn abbreviated(texts: &[&str], limit: usize) -> Vec<String> {

@@ -146,12 +146,31 @@ pub struct Request {
     pub node: u64,
     /// The request.
     pub call: Moment,
-    /// The event that answers it, if one does.
-    pub answer: Option<Moment>,
-    /// The kind of that answer.
-    pub outcome: Option<AnswerKind>,
-    /// The replies that the request could have had, if its own is the one with which the history
-    /// ceases to be linearizable.
+    /// Null if no event answers it.
+    pub answer: Option<Answer>,
+}
+
+impl Request {
+    /// The kind of its answer, if it has one.
+    pub fn outcome(&self) -> Option<AnswerKind> {
+        self.answer.as_ref().map(|answer| answer.kind)
+    }
+
+    /// Its call, and then its answer.
+    pub(crate) fn moments(&self) -> impl Iterator<Item = &Moment> {
+        let answer = self.answer.as_ref().map(|answer| &answer.event);
+        [&self.call].into_iter().chain(answer)
+    }
+}
+
+/// The end of a request.
+#[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
+pub struct Answer {
+    /// The event that answers the request.
+    pub event: Moment,
+    /// The outcome that it reports.
+    pub kind: AnswerKind,
+    /// Null unless this is the reply with which the history ceases to be linearizable.
     pub wrong_reply: Option<WrongReply>,
 }
 
@@ -201,6 +220,12 @@ pub struct Witness {
     pub subject: String,
     /// The content of the field, or the event, the message or the request, as `Debug` prints it.
     pub value: String,
+}
+
+impl Witness {
+    pub(crate) fn is_event(&self, step: &str, event: &str) -> bool {
+        self.step.as_deref() == Some(step) && self.value == event
+    }
 }
 
 /// The place in which a property has read a value.
@@ -417,6 +442,30 @@ impl From<String> for Refusal {
 }
 
 impl Step {
+    /// The message or the disconnect notification that the step receives.
+    pub fn received(&self) -> Option<Envelope> {
+        Some(Envelope {
+            from: self.from?,
+            to: self.node?,
+            message: self.input.clone()?,
+        })
+    }
+
+    /// The messages that the step sends, one for each receiver.
+    pub fn sent(&self) -> Vec<Envelope> {
+        let Some((from, result)) = self.node.zip(self.result.as_ref()) else {
+            return Vec::new();
+        };
+        let copies = result.sent.iter().flat_map(|Sent { to, message }| {
+            to.iter().map(move |&to| Envelope {
+                from,
+                to,
+                message: message.clone(),
+            })
+        });
+        copies.collect()
+    }
+
     /// The node whose message the step receives. A disconnect notification has none.
     pub(crate) fn sender(&self) -> Option<u64> {
         self.from.filter(|_| self.kind != StepKind::Notice)
@@ -587,6 +636,13 @@ impl Counterexample {
         cause
             .or_else(|| self.all_steps().position(is_mistake))
             .or_else(|| self.all_steps().count().checked_sub(1))
+    }
+
+    /// True if this event of a step is the last of those that violate the property together.
+    pub(crate) fn blames(&self, step: &str, event: &str) -> bool {
+        let mut witnesses = self.witnesses.iter();
+        let last = witnesses.rfind(|witness| witness.step.is_some());
+        last.is_some_and(|witness| witness.is_event(step, event))
     }
 
     /// Such as `n0`.

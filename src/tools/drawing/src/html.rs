@@ -72,7 +72,8 @@ pub fn page(run: &Counterexample, code: &Code) -> String {
         told.unwrap_or_default(),
         history::draw(run),
         panel.html(),
-        // Only these two end a script, or hide its end.
+        // In a script element, `</` may end the element and `<!` may begin a comment. A browser
+        // gives no other text a meaning there.
         frames.replace("</", "<\\/").replace("<!", "\\u003c!"),
     )
 }

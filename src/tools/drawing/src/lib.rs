@@ -25,9 +25,9 @@ mod value;
 pub use bug_effects::without_the_bug;
 pub use compact_debug::{compact, compact_together, name};
 pub use counterexample::{
-    AnswerKind, BrokenRule, Counterexample, Envelope, FairSuffix, Fold, Moment, Narration, Node,
-    Outcome, Place, Property, PropertyKind, Refusal, Remark, Request, Sent, Status, Step, StepKind,
-    Updated, Witness, WitnessKind, WrongReply,
+    Answer, AnswerKind, BrokenRule, Counterexample, Envelope, FairSuffix, Fold, Moment, Narration,
+    Node, Outcome, Place, Property, PropertyKind, Refusal, Remark, Request, Sent, Status, Step,
+    StepKind, Updated, Witness, WitnessKind, WrongReply,
 };
 pub use state_view::{StateView, Tile};
 pub use value::{Change, Edit, Element, Field, changes, differing_fields, fields};

@@ -16,7 +16,7 @@ pub fn origins(compute: impl FnOnce()) -> Vec<Origin> {
     RECORD.take().unwrap_or_default().take()
 }
 
-/// The record that [`origins`] keeps on this thread, if it runs.
+/// The record to which a handler must report its outputs. `None` outside a call of [`origins`].
 pub(crate) fn record() -> Option<Origins> {
     RECORD.with_borrow(Clone::clone)
 }

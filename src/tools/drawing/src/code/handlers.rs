@@ -35,7 +35,7 @@ impl Reached<'_> {
         quoted
     }
 
-    /// The names in the code that runs, each with its line.
+    /// The identifiers of the function, each with its line, except in the arms for other inputs.
     fn names(&self) -> impl Iterator<Item = (&str, usize)> {
         let all = self.file.outline.names_in(&self.function.lines).iter();
         all.filter(|name| self.others.iter().all(|arm| !arm.contains(&name.line)))

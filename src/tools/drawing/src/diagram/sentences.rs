@@ -231,9 +231,11 @@ pub(super) fn evidence(run: &Counterexample) -> Vec<String> {
     }
     sentences.extend(comparisons(&run.witnesses, &in_words));
     for request in &run.requests {
-        if let Some((answer, wrong)) = request.answer.as_ref().zip(request.wrong_reply.as_ref()) {
+        if let Some(answer) = &request.answer
+            && let Some(wrong) = &answer.wrong_reply
+        {
             let call = compact_debug::compact(&request.call.value);
-            let (step, words) = (&answer.step, wrong_reply(wrong));
+            let (step, words) = (&answer.event.step, wrong_reply(wrong));
             sentences.push(format!(
                 "Step {step}: no order of the requests lets {call} {words}"
             ));

@@ -9,9 +9,7 @@ use serde::Serialize;
 
 use super::panel::state_views;
 use crate::code::{Code, Quote};
-use crate::counterexample::{
-    AnswerKind, Counterexample, Envelope, Node, Status, Step, Updated, Witness,
-};
+use crate::counterexample::{AnswerKind, Counterexample, Envelope, Node, Status, Step, Updated};
 use crate::{StateView, compact, name};
 
 /// The changes of a run, which serialize to the JSON that the script of a page reads.
@@ -70,18 +68,13 @@ struct Message {
 /// The CSS class of the event with the index `at` in a step. Of the answers that violate a property
 /// together, only the last is to blame.
 pub(super) fn event_class(run: &Counterexample, step: &Step, at: usize) -> &'static str {
-    let event = step
-        .result
-        .as_ref()
-        .and_then(|result| result.events.get(at));
-    let is_this = |witness: &Witness| {
-        witness.step.as_ref() == Some(&step.id) && Some(&witness.value) == event
-    };
-    let mut witnesses = run.witnesses.iter().filter(|one| one.step.is_some());
+    let event = step.result.iter().flat_map(|result| &result.events).nth(at);
+    let event = event.map_or("", String::as_str);
+    let mut witnesses = run.witnesses.iter();
     match step.answers.get(at).copied().flatten() {
-        Some(_) if witnesses.next_back().is_some_and(is_this) => "violating",
+        Some(_) if run.blames(&step.id, event) => "violating",
         Some(kind) => answer_class(kind),
-        None if witnesses.any(is_this) => "violating",
+        None if witnesses.any(|witness| witness.is_event(&step.id, event)) => "violating",
         None => "report",
     }
 }
@@ -147,33 +140,26 @@ impl<'a> Frames<'a> {
     }
 
     fn frame(&mut self, run: &Counterexample, step: &'a Step) -> Frame<'a> {
-        let mut frame = Frame {
+        let mut sent = step.sent();
+        sent.retain(|envelope| !step.lost_to.contains(&envelope.to));
+        let events = step.result.iter().flat_map(|result| &result.events);
+        let classed = |(at, event): (_, &String)| (event_class(run, step, at), compact(event));
+        Frame {
             id: &step.id,
             node: step.node,
+            views: Vec::new(),
             clears: step.fold.is_some() || step.drops_all,
-            blocked: step.blocked.as_deref(),
-            quotes: self.code.quotes.get(&step.id).map_or(&[], Vec::as_slice),
+            received: step.received().map(|one| self.add(&one)),
+            sent: sent
+                .iter()
+                .chain(&step.added)
+                .map(|one| self.add(one))
+                .collect(),
             dropped: step.dropped.iter().map(Envelope::key).collect(),
-            ..Frame::default()
-        };
-        if let (Some(from), Some(to), Some(message)) = (step.from, step.node, step.input.clone()) {
-            frame.received = Some(self.add(&Envelope { from, to, message }));
+            blocked: step.blocked.as_deref(),
+            events: events.enumerate().map(classed).collect(),
+            quotes: self.code.quotes.get(&step.id).map_or(&[], Vec::as_slice),
         }
-        if let Some((from, result)) = step.node.zip(step.result.as_ref()) {
-            for sent in &result.sent {
-                for &to in sent.to.iter().filter(|to| !step.lost_to.contains(to)) {
-                    let message = sent.message.clone();
-                    frame.sent.push(self.add(&Envelope { from, to, message }));
-                }
-            }
-            let events = result.events.iter().enumerate();
-            let classed = |(at, event): (_, &String)| (event_class(run, step, at), compact(event));
-            frame.events = events.map(classed).collect();
-        }
-        frame
-            .sent
-            .extend(step.added.iter().map(|one| self.add(one)));
-        frame
     }
 
     /// Adds a message to the table, and returns its key.

@@ -4,7 +4,7 @@
 //! answer. Only the order of these moments matters, so each has a column of the same width.
 
 use super::frames::answer_class;
-use crate::compact_debug::{KEY_VALUE_MAX, compact, compact_together, exact};
+use crate::compact_debug::{compact, compact_together};
 use crate::counterexample::{AnswerKind, Counterexample, Request};
 use crate::diagram::wrong_reply;
 use crate::escape;
@@ -22,24 +22,12 @@ pub(super) fn draw(run: &Counterexample) -> String {
     if requests.is_empty() {
         return String::new();
     }
-    let mut moments: Vec<_> = requests
-        .iter()
-        .flat_map(|request| request.answer.iter().chain([&request.call]))
-        .collect();
+    let mut moments: Vec<_> = requests.iter().flat_map(Request::moments).collect();
     moments.sort_by_key(|moment| moment.time);
     // The first column has the names of the clients.
     let column = |time| 2 + moments.partition_point(|moment| moment.time < time);
     let mut words: Vec<String> = moments.iter().map(|moment| moment.value.clone()).collect();
     compact_together(&mut words);
-    // The compact form leaves out a field that is `None`, such as the value that a swap expects.
-    for (words, moment) in words.iter_mut().zip(&moments) {
-        let whole = exact(&moment.value);
-        if whole.matches("None").count() > words.matches("None").count()
-            && whole.len() <= KEY_VALUE_MAX
-        {
-            *words = whole;
-        }
-    }
     let words_at = |time| escape(&words[column(time) - 2]);
 
     let mut by_client: Vec<&Request> = requests.iter().collect();
@@ -48,7 +36,7 @@ pub(super) fn draw(run: &Counterexample) -> String {
     let mut html = String::new();
     for request in by_client {
         let Request { client, call, .. } = request;
-        let answer = request.answer.as_ref();
+        let answer = request.answer.as_ref().map(|answer| &answer.event);
         let start = column(call.time);
         let end = answer.map_or(moments.len() + 3, |answer| column(answer.time) + 1);
         let is_free = |lane: &Lane| lane.client == *client && lane.end <= start;
@@ -60,13 +48,17 @@ pub(super) fn draw(run: &Counterexample) -> String {
             lanes.len() - 1
         });
         lanes[lane].end = end;
-        let mut class = request.outcome.map_or("open", answer_class).to_owned();
+        let mut class = request.outcome().map_or("open", answer_class).to_owned();
         let mut ending = answer.map_or("no answer".to_owned(), |answer| words_at(answer.time));
-        if let Some(wrong) = &request.wrong_reply {
+        if let Some(wrong) = request
+            .answer
+            .iter()
+            .find_map(|one| one.wrong_reply.as_ref())
+        {
             class += " violating";
             let words = escape(&wrong_reply(wrong));
             ending += &format!("<strong>No order lets it {words}</strong>");
-        } else if is_last_witness(run, request) {
+        } else if answer.is_some_and(|answer| run.blames(&answer.step, &answer.value)) {
             class += " violating";
             ending += &format!("<strong>{}</strong>", escape(&charge(requests, request)));
         }
@@ -95,25 +87,16 @@ pub(super) fn draw(run: &Counterexample) -> String {
     )
 }
 
-/// True if the request's answer is the last of the events that violate the property.
-fn is_last_witness(run: &Counterexample, request: &Request) -> bool {
-    let last = run.witnesses.iter().rfind(|witness| witness.step.is_some());
-    last.zip(request.answer.as_ref())
-        .is_some_and(|(witness, answer)| {
-            witness.step.as_ref() == Some(&answer.step) && witness.value == answer.value
-        })
-}
-
 /// Says what is known of an answer that violates the property, although no order is refuted.
 fn charge(requests: &[Request], request: &Request) -> String {
     let is_alike = |other: &&Request| {
         let mut answers = other.answer.iter().zip(&request.answer);
-        answers.any(|(earlier, later)| earlier.time < later.time)
-            && other.outcome == Some(AnswerKind::Reply)
+        answers.any(|(earlier, later)| earlier.event.time < later.event.time)
+            && other.outcome() == Some(AnswerKind::Reply)
             && compact(&other.call.value) == compact(&request.call.value)
     };
     let mut sentence = "With this answer, the property is violated.".to_owned();
-    if request.outcome == Some(AnswerKind::Refused) {
+    if request.outcome() == Some(AnswerKind::Refused) {
         sentence += " A refused request must never take effect.";
     } else if let Some(first) = requests.iter().rfind(is_alike) {
         let step = &first.call.step;
@@ -123,7 +106,7 @@ fn charge(requests: &[Request], request: &Request) -> String {
 }
 
 fn legend(requests: &[Request]) -> String {
-    let has = |outcome| requests.iter().any(|request| request.outcome == outcome);
+    let has = |outcome| requests.iter().any(|request| request.outcome() == outcome);
     let mut text = "A bar lasts from a request to its answer. In a linearizable history, each \
         request seems to take effect at one moment within its bar."
         .to_owned();

@@ -488,8 +488,10 @@ impl Played {
         run.prefix.extend(prefix);
         let of_witnesses = run.witnesses.iter_mut().flat_map(|one| &mut one.step);
         let of_requests = run.requests.iter_mut().flat_map(|request| {
-            let moments = request.answer.iter_mut().chain([&mut request.call]);
-            moments.map(|moment| &mut moment.step)
+            let answer = request.answer.iter_mut().map(|answer| &mut answer.event);
+            answer
+                .chain([&mut request.call])
+                .map(|moment| &mut moment.step)
         });
         for id in of_witnesses.chain(of_requests).chain(&mut run.cause) {
             if let Some(own) = ids.get(id) {

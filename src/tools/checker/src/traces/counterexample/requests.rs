@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 
 use quorate_checker_core::histories::Watcher;
 use quorate_checker_core::tooling::{DynModel, DynProperty, quietly};
-use quorate_drawing::{AnswerKind, Counterexample, Moment, Request, WrongReply};
+use quorate_drawing::{Answer, AnswerKind, Counterexample, Moment, Request, WrongReply};
 use quorate_machine::CallId;
 
 use crate::property::Kind;
@@ -38,8 +38,6 @@ pub(super) fn of(
                     node: observed.node.0,
                     call: moment(call),
                     answer: None,
-                    outcome: None,
-                    wrong_reply: None,
                 };
                 requests.extend(ghost.call_id(call).map(|id| (id, request)));
             }
@@ -49,10 +47,12 @@ pub(super) fn of(
                 };
                 let mut open = requests.iter_mut().filter(|(_, one)| one.answer.is_none());
                 if let Some((_, request)) = open.rfind(|(of, _)| *of == id) {
-                    request.answer = Some(moment(event));
-                    request.outcome = Some(answer_kind(&answer));
                     let own = wrong.take_if(|(at, _)| *at == time);
-                    request.wrong_reply = own.map(|(_, reply)| reply);
+                    request.answer = Some(Answer {
+                        event: moment(event),
+                        kind: answer_kind(&answer),
+                        wrong_reply: own.map(|(_, reply)| reply),
+                    });
                 }
             }
             Observation::Crash => {}
@@ -61,7 +61,7 @@ pub(super) fn of(
     // A fair suffix may retry a request thousands of times.
     let listed: BTreeSet<&String> = run.all_steps().map(|step| &step.id).collect();
     let is_shown = |request: &Request| {
-        request.outcome == Some(AnswerKind::Reply) || listed.contains(&request.call.step)
+        request.outcome() == Some(AnswerKind::Reply) || listed.contains(&request.call.step)
     };
     let all = requests.into_iter().map(|(_, request)| request);
     all.filter(is_shown).collect()

@@ -163,21 +163,13 @@ fn sources(effect: &Effect, origins: &[Origin]) -> Vec<Place> {
 /// them.
 fn add_queue_changes(step: &mut Step, last: &ModelState, next: &ModelState) {
     let mut expected: Vec<Envelope> = last.network.iter().map(|sent| envelope(sent)).collect();
-    if let Some((from, result)) = step.node.zip(step.result.as_ref()) {
-        for Sent { to, message } in &result.sent {
-            expected.extend(to.iter().map(|&to| Envelope {
-                from,
-                to,
-                message: message.clone(),
-            }));
-        }
-    }
+    expected.extend(step.sent());
     let mut take = |wanted: &Envelope| {
         let found = expected.iter().position(|other| other == wanted);
         found.map(|at| expected.remove(at)).is_some()
     };
-    if let (Some(from), Some(to), Some(message)) = (step.from, step.node, step.input.clone()) {
-        take(&Envelope { from, to, message });
+    if let Some(received) = step.received() {
+        take(&received);
     }
     let queued = next.network.iter().map(|sent| envelope(sent));
     step.added = queued.filter(|queued| !take(queued)).collect();
