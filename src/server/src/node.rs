@@ -213,15 +213,23 @@ impl Node {
     }
 }
 
-/// The journal's advice names no command, since it is also meant for users of the library.
+/// The adapter's errors name no command or config file, since they are also meant for users of the
+/// library.
 fn explain_start(error: StartError) -> Failure {
     let is_lost = matches!(&error, StartError::Journal(journal) if matches!(
         journal.problem,
         Problem::Missing | Problem::MissingFile | Problem::Damaged { .. } | Problem::OlderFormat(_)
     ));
-    let commands = "\n`init` bootstraps a new cluster. In a cluster of Raft, `member remove` and \
-        then `member add` replace a node that has lost its journal.";
-    Failure::Failed(format!("{error}{}", if is_lost { commands } else { "" }))
+    let advice = if is_lost {
+        "\n`init` bootstraps a new cluster. In a cluster of Raft, `member remove` and then \
+         `member add` replace a node that has lost its journal."
+    } else if matches!(error, StartError::Bind(..)) {
+        "\nFree that address, or change this node's `address` in the config files. If the host \
+         cannot bind the address at which others reach it, set `listen`."
+    } else {
+        ""
+    };
+    Failure::Failed(format!("{error}{advice}"))
 }
 
 pub(crate) fn unknown_command(name: &str) -> Failure {

@@ -63,14 +63,19 @@ impl Serve {
         // With a handler, a write beyond `ulimit -f` fails with an error that the node can report.
         // Without one, the signal kills the process.
         let _ = signal_hook::flag::register(SIGXFSZ, Arc::default());
-        let bind = |address| {
-            TcpListener::bind(address)
-                .map_err(|error| Failure::Failed(format!("cannot listen on {address}: {error}")))
+        let bind = |address, setting| {
+            TcpListener::bind(address).map_err(|error| {
+                Failure::Failed(format!(
+                    "cannot listen on {address}: {error}\nFree that address, or change {setting}."
+                ))
+            })
         };
         // The ports open after the recovery, so that clients meanwhile turn to another node.
         let port = Arc::new(Port::new(Node::start(config, service)?, password));
-        let clients = bind(address)?;
-        let scrapers = metrics_address.map(bind).transpose()?;
+        let clients = bind(address, "this node's `clients` in the config files")?;
+        let scrapers = metrics_address
+            .map(|address| bind(address, "`--metrics`, or `metrics` in the config file"))
+            .transpose()?;
         start_threads(&port, clients, scrapers)
             .map_err(|error| Failure::Failed(format!("cannot start: {error}")))?;
         print(&greeting);

@@ -2,7 +2,7 @@
 
 use std::fs;
 use std::io::{Read as _, Write as _};
-use std::net::TcpStream;
+use std::net::{TcpListener, TcpStream, UdpSocket};
 use std::os::unix::fs::PermissionsExt as _;
 use std::process::Command;
 
@@ -119,6 +119,23 @@ fn serve_refuses_a_bad_config_and_never_creates_a_journal() {
         cluster.expect(serve, 2, words);
     }
     cluster.expect("serve --config c/n7.toml", 2, "n7.toml");
+}
+
+#[test]
+fn serve_names_the_setting_of_a_port_that_is_in_use() {
+    let cluster = Cluster::init(2, "");
+    let serve = "serve --config c/n0.toml";
+    let tcp = TcpListener::bind("127.0.0.1:0").unwrap();
+    let busy = tcp.local_addr().unwrap();
+    cluster.expect(&format!("{serve} --metrics {busy}"), 1, "`--metrics`");
+
+    cluster.edit(0, |config| config.peers[0].clients = busy.to_string());
+    cluster.expect(serve, 1, "`clients`");
+
+    let udp = UdpSocket::bind("127.0.0.1:0").unwrap();
+    let busy = udp.local_addr().unwrap();
+    cluster.edit(0, |config| config.peers[0].address = busy.to_string());
+    cluster.expect(serve, 1, "`address`");
 }
 
 #[test]
