@@ -89,7 +89,7 @@ fn coordination() -> Vec<Service> {
 fn clients() -> Vec<Service> {
     vec![
         tunable("cache", 2..=64, Cache::new, Served::calls),
-        tunable("log", 2..=64, Batch::new, fallible),
+        tunable("batch", 2..=64, Batch::new, fallible),
         plain(
             "retries",
             2..=64,

@@ -10,7 +10,7 @@
 //! - `quorum_register`, `cap_store` and `strong_store` read from a majority, so they need no member
 //!   to be up to date. Only a later client request on the same key repairs a copy.
 //! - `two_phase_commit` and `paxos_commit` commit nothing at a participant that is cut off.
-//! - `cache` and `log` keep their data on one member.
+//! - `cache` and `batch` keep their data on one member.
 //! - `raft_paper` is too slow by design. The member that returns forces an election, and the
 //!   new leader steps back through the log by one entry in each round trip, as in Figure 2.
 //! - `pbft_paper` has no state transfer.

@@ -146,7 +146,7 @@ fn deployed() -> Vec<(&'static str, String)> {
         ("causal", &Causal::new(me, members)),
         ("membership", &Membership::new(me, &members.into())),
         ("cache", &Cache::new(me, members)),
-        ("log", &Batch::new(me, members)),
+        ("batch", &Batch::new(me, members)),
     ];
     machines
         .map(|(name, machine)| (name, settings(machine)))

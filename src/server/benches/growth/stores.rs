@@ -44,7 +44,7 @@ pub(crate) const STORES: &[Store] = &[
         ..Store::new("agreed", SET)
     },
     Store::new("cache", PUT),
-    Store::new("log", "CALL Append VALUE"),
+    Store::new("batch", "CALL Append VALUE"),
     Store::new("strong_store", PUT),
     Store::new("vsr", PUT),
     Store::new("merkle_sync", PUT),

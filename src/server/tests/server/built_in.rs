@@ -42,7 +42,7 @@ const CASES: &[Case] = &[
     ("lease", 3, &[(0, "CALL Acquire"), (0, "CALL Write blue")], 2, (2, "STATUS"), "blue"),
     ("membership", 3, &[(0, "CALL Write blue")], 2, (2, "STATUS"), "blue"),
     ("cache", 3, &[(1, "CALL Put k blue")], 0, (2, "CALL GetCurrent k"), "blue"),
-    ("log", 2, &[(1, "CALL Append blue")], 0, (0, "CALL Read 0 10"), "blue"),
+    ("batch", 2, &[(1, "CALL Append blue")], 0, (0, "CALL Read 0 10"), "blue"),
     ("retries", 2, &[(1, "CALL Add 100000")], 0, (1, "CALL Add 0"), "00000"),
     ("backoff", 2, &[(1, "CALL Send")], 0, (1, "CALL Send"), "null"),
     ("paxos_paper", 3, &[(0, "CALL Propose a")], 1, (1, "CALL Propose b"), r#"FAILED "a""#),
