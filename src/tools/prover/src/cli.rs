@@ -475,7 +475,9 @@ fn read(target: &str, built_in: &[BuiltIn]) -> Result<Specification, Error> {
         known.dedup_by_key(|name| name.replace('-', "_"));
         let advice = did_you_mean(&nearest(target, known.iter().copied()))
             .unwrap_or_else(|| format!("name a file NAME.spec, or one of {}", known.join(", ")));
-        Error::Usage(format!("{target:?} has no specification; {advice}"))
+        Error::Usage(format!(
+            "this program has no specification for {target:?}; {advice}"
+        ))
     })
 }
 

@@ -10,6 +10,7 @@ use std::path::Path;
 use std::process::ExitCode;
 
 use clap::{Args as _, FromArgMatches as _};
+use quorate_checker::check::Suite;
 use quorate_checker::cli::{self, Extras};
 use quorate_checker::tooling::advise_if_slow;
 use quorate_papers_models::counts::Table;
@@ -38,8 +39,18 @@ fn main() -> ExitCode {
         epidemics_paper::protocol(),
     ]
     .map(|suite| Table::stored().pin(suite));
+    let status = execute(&registry);
+    if status == ExitCode::from(2)
+        && let Some(name) = absent_protocol(&registry)
+    {
+        eprintln!("The tour lacks `{name}`. Give the same arguments to `cargo model`.");
+    }
+    status
+}
+
+fn execute(registry: &[Suite]) -> ExitCode {
     let prove = Prove::augment_args(clap::Command::new("prove")).display_order(1);
-    let matches = cli::parse(cli::parser(&registry).subcommand(prove));
+    let matches = cli::parse(cli::parser(registry).subcommand(prove));
     if let Some(("prove", matches)) = matches.subcommand() {
         let prove = Prove::from_arg_matches(matches).unwrap_or_else(|error| error.exit());
         return prove.run(&specifications(), None);
@@ -48,7 +59,21 @@ fn main() -> ExitCode {
         traces: Some(&Path::new(ROOT).join("tests/traces")),
         ..Extras::default()
     };
-    cli::execute(&registry, &matches, extras)
+    cli::execute(registry, &matches, extras)
+}
+
+/// A protocol that only `cargo model` has, if an argument names one, perhaps within a path.
+fn absent_protocol(registry: &[Suite]) -> Option<&'static str> {
+    let arguments: Vec<_> = std::env::args_os().skip(1).collect();
+    let is_named = |name: &str| {
+        let mut words = arguments
+            .iter()
+            .flat_map(|argument| Path::new(argument).iter());
+        words.any(|word| word.to_string_lossy().replace('-', "_") == name)
+    };
+    let models = Table::stored().0.keys();
+    let mut protocols = models.filter_map(|model| model.split('/').next());
+    protocols.find(|name| is_named(name) && registry.iter().all(|suite| suite.name != *name))
 }
 
 fn specifications() -> [BuiltIn; 6] {
