@@ -46,7 +46,7 @@ fn elect(nodes: &mut [RaftNode], group: &[u64]) {
 fn main() {
     for case in ["change at once", "write first"] {
         let all = [0, 1, 2, 3];
-        let peers = |id| all.into_iter().filter(move |it| *it != id);
+        let peers = |id| all.into_iter().filter(move |peer| *peer != id);
         let nodes = &mut all.map(|id| RaftNode::new(RaftConfig::new(id, peers(id))));
         elect(nodes, &all);
         run(nodes, 0, Event::RemoveServer(3), &[]);

@@ -72,7 +72,7 @@ fn main() {
         }
         nodes[0].step(late_answer).unwrap();
         let granted = nodes[0].ready().take_read_states();
-        let read = granted.iter().find(|it| it.request_ctx == b"second").map(|it| it.index);
+        let read = granted.iter().find(|read| read.request_ctx == b"second").map(|read| read.index);
         println!("{case}: committed {}, read at {read:?}", nodes[1].raft.raft_log.committed);
     }
 }

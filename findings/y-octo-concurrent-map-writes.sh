@@ -21,7 +21,7 @@ fn read(map: &Map) -> String {
 fn main() {
     for case in ["concurrent", "in turn"] {
         let [mut left, mut right] = [1, 2].map(Doc::with_client);
-        let mut maps = [&left, &right].map(|it| it.get_or_create_map("map").unwrap());
+        let mut maps = [&left, &right].map(|doc| doc.get_or_create_map("map").unwrap());
         maps[0].insert("key".into(), "left").unwrap();
         if case == "in turn" {
             right.apply_update_from_binary_v1(left.encode_update_v1().unwrap()).unwrap();
@@ -29,7 +29,7 @@ fn main() {
         maps[1].insert("key".into(), "right").unwrap();
 
         for exchange in 1..=2 {
-            let [of_left, of_right] = [&left, &right].map(|it| it.encode_update_v1().unwrap());
+            let [of_left, of_right] = [&left, &right].map(|doc| doc.encode_update_v1().unwrap());
             left.apply_update_from_binary_v1(of_right).unwrap();
             right.apply_update_from_binary_v1(of_left).unwrap();
             let [at_left, at_right] = maps.each_ref().map(read);
