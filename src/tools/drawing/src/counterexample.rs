@@ -292,7 +292,7 @@ pub struct Property {
 impl Property {
     /// The meaning with a label, so that nobody takes it for a fact about a run that violates it.
     /// Empty if the property has no meaning.
-    pub fn labelled_meaning(&self) -> String {
+    pub(crate) fn labelled_meaning(&self) -> String {
         if self.meaning.is_empty() {
             String::new()
         } else {

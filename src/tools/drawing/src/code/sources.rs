@@ -12,11 +12,12 @@ use super::outline::{Lines, Outline};
 /// The most lines of a function that are shown before and after a line that sends.
 const CONTEXT_MAX: usize = 25;
 
-/// The source files of a program. Each is parsed once, when it is first needed.
+/// The source files of a program. Each is read once and parsed once, when that is first needed.
 #[derive(Debug)]
 pub struct Sources {
     /// The folders to which the compiler's paths may be relative.
     roots: Vec<PathBuf>,
+    texts: Mutex<HashMap<PathBuf, Option<Arc<str>>>>,
     parsed: Mutex<HashMap<PathBuf, Option<Arc<File>>>>,
 }
 
@@ -71,6 +72,7 @@ impl Sources {
     pub fn within(roots: impl IntoIterator<Item = PathBuf>) -> Self {
         Self {
             roots: roots.into_iter().collect(),
+            texts: Mutex::default(),
             parsed: Mutex::default(),
         }
     }
@@ -81,8 +83,10 @@ impl Sources {
     }
 
     /// The content of a file, if it can be read.
-    pub fn text(&self, path: &Path) -> Option<String> {
-        fs::read_to_string(self.locate(path)?).ok()
+    pub fn text(&self, path: &Path) -> Option<Arc<str>> {
+        let read = || Some(fs::read_to_string(self.locate(path)?).ok()?.into());
+        let mut texts = self.texts.lock().unwrap_or_else(PoisonError::into_inner);
+        texts.entry(path.to_owned()).or_insert_with(read).clone()
     }
 
     pub(super) fn file(&self, path: &Path) -> Option<Arc<File>> {

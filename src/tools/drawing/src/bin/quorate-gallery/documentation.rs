@@ -1,6 +1,7 @@
 //! The documentation of quorate's protocols, from the comments at the top of their modules.
 
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 use quorate_drawing::code::Sources;
 
@@ -13,7 +14,7 @@ const FOLDERS: [&str; 4] = [
 
 /// The Rust files of the protocols and of their models, sorted by their paths in the repository.
 #[derive(Default)]
-pub(crate) struct Documentation(Vec<(PathBuf, String)>);
+pub(crate) struct Documentation(Vec<(PathBuf, Arc<str>)>);
 
 impl Documentation {
     pub(crate) fn read(repository: &Sources) -> Self {
