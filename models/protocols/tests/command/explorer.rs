@@ -10,11 +10,35 @@ use super::browser::Browser;
 use super::{between, files};
 
 /// A running `explore`, which is killed when it is dropped.
-struct Explorer(Child);
+pub(super) struct Explorer {
+    process: Child,
+    /// The address that it has printed.
+    pub(super) url: String,
+}
+
+impl Explorer {
+    pub(super) fn start(arguments: &str) -> Self {
+        let mut command = Command::new(env!("CARGO_BIN_EXE_model"));
+        command.args(["explore", "--address", "127.0.0.1:0"]);
+        command.args(arguments.split(' ')).stdout(Stdio::piped());
+        // This exists before anything can panic, so that the process is killed then too.
+        let mut explorer = Self {
+            process: command.spawn().unwrap(),
+            url: String::new(),
+        };
+        let output = BufReader::new(explorer.process.stdout.as_mut().unwrap());
+        let mut lines = output.lines().map(Result::unwrap);
+        let line = lines
+            .find(|line| line.starts_with("http"))
+            .expect(arguments);
+        explorer.url += line.split(' ').next().unwrap();
+        explorer
+    }
+}
 
 impl Drop for Explorer {
     fn drop(&mut self) {
-        let _ = (self.0.kill(), self.0.wait());
+        let _ = (self.process.kill(), self.process.wait());
     }
 }
 
@@ -30,17 +54,8 @@ pub(super) fn visit<T>(
     arguments: &str,
     act: impl FnOnce(&mut Browser) -> T,
 ) -> T {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_model"));
-    command.args(["explore", "--address", "127.0.0.1:0"]);
-    command.args(arguments.split(' ')).stdout(Stdio::piped());
-    let mut explorer = Explorer(command.spawn().unwrap());
-    let mut lines = BufReader::new(explorer.0.stdout.as_mut().unwrap())
-        .lines()
-        .map(Result::unwrap);
-    let line = lines
-        .find(|line| line.starts_with("http"))
-        .expect(arguments);
-    browser.open(line.split(' ').next().unwrap());
+    let explorer = Explorer::start(arguments);
+    browser.open(&explorer.url);
     let result = act(browser);
     // The page polls its server, and must not see it go.
     browser.open("about:blank");

@@ -2,15 +2,14 @@
 
 use std::collections::BTreeSet;
 use std::fs;
-use std::io::{BufRead as _, BufReader, Read as _, Write as _};
+use std::io::{Read as _, Write as _};
 use std::net::TcpStream;
-use std::process::{Child, Command, Stdio};
 
 use quorate_checker::model::Rng;
 use serde_json::Value;
 
 use super::browser::Browser;
-use super::explorer::{run_in, visit};
+use super::explorer::{Explorer, run_in, visit};
 use super::{between, model};
 
 /// The protocols whose playgrounds have no choice of client requests, each with the reason.
@@ -24,9 +23,9 @@ const WITHOUT_CHOICE: [(&str, &str); 3] = [
 pub(super) const FIGURE_8: &str = "../../tests/traces/raft_paper/figure-8-counted.txt";
 const HELPERS: &str = include_str!("playground/helpers.js");
 
-/// A running `explore`, which is killed when it is dropped.
+/// A running `explore`, which is asked without a browser.
 struct Server {
-    process: Child,
+    _explorer: Explorer,
     address: String,
     /// The folder of the model with which it opens.
     first: String,
@@ -34,16 +33,10 @@ struct Server {
 
 impl Server {
     fn start(protocol: &str) -> Self {
-        let mut command = Command::new(env!("CARGO_BIN_EXE_model"));
-        command.args(["explore", "--address", "127.0.0.1:0", protocol]);
-        let mut process = command.stdout(Stdio::piped()).spawn().unwrap();
-        let mut lines = BufReader::new(process.stdout.as_mut().unwrap())
-            .lines()
-            .map(Result::unwrap);
-        let line = lines.find(|line| line.starts_with("http")).expect(protocol);
-        let [address, first] = [2, 3].map(|at| line.split('/').nth(at).unwrap().to_owned());
+        let explorer = Explorer::start(protocol);
+        let [address, first] = [2, 3].map(|at| explorer.url.split('/').nth(at).unwrap().to_owned());
         Self {
-            process,
+            _explorer: explorer,
             address,
             first,
         }
@@ -66,12 +59,6 @@ impl Server {
 
     fn ask(&self, path: &str) -> Value {
         serde_json::from_str(&self.try_ask(path).expect(path)).unwrap()
-    }
-}
-
-impl Drop for Server {
-    fn drop(&mut self) {
-        let _ = (self.process.kill(), self.process.wait());
     }
 }
 
