@@ -243,7 +243,8 @@ impl Game {
         let (wanted, coin) = word.split_once('_').unwrap_or((word, "0"));
         let coin: usize = coin.parse().map_err(|_| impossible())?;
         let link = self.sent.get(wanted).map(|sent| (sent.from, sent.to));
-        // To print every message in flight would take longer than the step.
+        // The key of a message is a hash of its `Debug` text, which is slow to make. So messages on
+        // other links than the wanted one are ruled out first.
         let is_wanted = |action: &Action| {
             let is_elsewhere = matches!(action, Action::Deliver(sent)
                 if sent.notice.is_none() && Some((sent.from.0, sent.to.0)) != link);

@@ -181,7 +181,8 @@ impl<'a> Page<'a> {
         Ok(text::page(&run))
     }
 
-    /// Brings the game to the end of a run, and calls `act` there.
+    /// Replays the run that `address` names in the model's playground, and calls `act` in its last
+    /// state.
     fn play<T>(
         &self,
         address: &Address<'_>,
