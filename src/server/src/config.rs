@@ -216,7 +216,7 @@ pub(crate) fn resolve(address: &str) -> Result<SocketAddr, ConfigError> {
 }
 
 pub(crate) fn read(path: &Path) -> Result<String, ConfigError> {
-    fs::read_to_string(path).map_err(|error| ConfigError::File(path.into(), error))
+    quorate_text::read(path).map_err(|error| ConfigError::File(path.into(), error))
 }
 
 /// Durably writes a file that only its owner can read. The file must not exist.

@@ -1,8 +1,8 @@
 //! `cargo exercise`: lists the exercises, and carries out the steps of one.
 
+use std::env;
 use std::path::{Path, PathBuf};
 use std::process::{Command, ExitCode};
-use std::{env, fs};
 
 use clap::{Parser, ValueEnum};
 use quorate_checker::drawing::terminal::{WIDTH_MAX, fit};
@@ -134,7 +134,7 @@ fn ask(attempt: &Attempt, resets: bool) -> Result<(), Error> {
 
 /// The file, with the line of the marker unless the student has deleted that.
 fn place_to_edit(file: &Path) -> Result<String, Error> {
-    let text = fs::read_to_string(file).map_err(Error::at(file))?;
+    let text = quorate_text::read(file).map_err(Error::at(file))?;
     let here = env::current_dir().unwrap_or_default();
     let file = file.strip_prefix(here).unwrap_or(file).display();
     Ok(

@@ -69,7 +69,7 @@ impl Attempt {
     pub fn reset(&self) -> Result<(), Error> {
         let paper = self.exercise.paper;
         let source = root().join(format!("src/papers/src/{}.rs", paper.module));
-        let text = fs::read_to_string(&source).map_err(Error::at(source))?;
+        let text = quorate_text::read(&source).map_err(Error::at(source))?;
         // The header explains the rules, and so would give most solutions away.
         let code: String = text
             .lines()

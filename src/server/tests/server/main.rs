@@ -6,3 +6,4 @@ mod cluster;
 mod commands;
 mod members;
 mod nemesis;
+mod saved_files;

@@ -252,7 +252,7 @@ impl Check {
     /// Builds the model with all its properties.
     fn whole_model(&self) -> DynModel {
         let mut model = (self.make)();
-        model.narrations = self.narrations;
+        model.narrations = quorate_text::included(self.narrations);
         model
     }
 

@@ -301,8 +301,7 @@ pub fn steps(page: &str) -> Vec<Vec<String>> {
 /// The comment at the top of a [`page`], with single spaces between its words. It begins with
 /// `PROTOCOL/MODEL: `, and holds the headline.
 pub fn head(page: &str) -> String {
-    // Some editors put a byte order mark first.
-    let lines = page.trim_start_matches('\u{feff}').trim_start().lines();
+    let lines = page.trim_start().lines();
     let comments = lines.map_while(|line| line.strip_prefix("# "));
     with_single_spaces(&comments.collect::<Vec<_>>().join(" "))
 }

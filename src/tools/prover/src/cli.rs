@@ -454,6 +454,7 @@ fn append(path: &Path, addition: &str) -> io::Result<()> {
         .append(true)
         .create(true)
         .open(path)?;
+    // This refuses UTF-16, which the lines of UTF-8 would damage.
     let proof = io::read_to_string(&file)?;
     file.write_all([separator(&proof), addition].concat().as_bytes())
 }

@@ -52,10 +52,11 @@ pub(crate) struct Source {
 
 impl Source {
     pub(crate) fn text(&self, file: File) -> &str {
-        match file {
+        // `specification!` fills a `static`, so it cannot do this itself.
+        quorate_text::included(match file {
             File::Specification => &self.specification,
             File::Proof => &self.proof,
-        }
+        })
     }
 
     fn file_name(&self, file: File) -> String {

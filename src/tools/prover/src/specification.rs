@@ -11,7 +11,7 @@ use crate::prover::{Effort, Prover};
 #[cfg(feature = "refinement")]
 use crate::refinement::program::Program;
 use crate::report::{GuardReport, Report, Run};
-use crate::source::{Source, SpecificationError};
+use crate::source::{File, Source, SpecificationError};
 
 /// Embeds the files `NAME.spec` and `NAME.proof` as a [`Specification`]. The files must stand in
 /// the folder of the source file that uses the macro, and the second may be empty.
@@ -97,7 +97,7 @@ impl Specification {
         let stem = stem(path);
         let read = |extension: &str| {
             let path = PathBuf::from(format!("{stem}.{extension}"));
-            std::fs::read_to_string(&path).map_err(|error| ReadError { path, error })
+            quorate_text::read(&path).map_err(|error| ReadError { path, error })
         };
         let specification = read("spec")?;
         let proof = match read("proof") {
@@ -132,12 +132,12 @@ impl Specification {
 
     /// The text of `NAME.spec`.
     pub fn text(&self) -> &str {
-        &self.source.specification
+        self.source.text(File::Specification)
     }
 
     /// The text of `NAME.proof`.
     pub fn proof(&self) -> &str {
-        &self.source.proof
+        self.source.text(File::Proof)
     }
 
     /// The names of the `safety` lines, in the order of the text.

@@ -101,7 +101,7 @@ pub(super) fn open<'a>(
         path: file.to_owned(),
         error,
     };
-    let text = fs::read_to_string(file).map_err(|error| OpenError::Read {
+    let text = quorate_text::read(file).map_err(|error| OpenError::Read {
         path: file.to_owned(),
         error,
     })?;

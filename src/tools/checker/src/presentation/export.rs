@@ -208,7 +208,7 @@ pub fn export(registry: &[Suite], kept: Option<&Path>, out: &Path) -> Result<(),
         for check in protocol.checks() {
             let name = format!("{}/{}", file_name(protocol.name), file_name(&check.name()));
             let text =
-                kept.and_then(|kept| fs::read_to_string(kept.join(format!("{name}.txt"))).ok());
+                kept.and_then(|kept| quorate_text::read(kept.join(format!("{name}.txt"))).ok());
             let file = out.join(format!("{name}.json"));
             match find(protocol.name, check, text)? {
                 Some(found) => write(&file, &json(&found))?,

@@ -50,7 +50,7 @@ pub struct Run {
 ///
 /// If the file cannot be read, or is not a list of runs.
 pub fn read(file: &Path) -> io::Result<Vec<Run>> {
-    match std::fs::read_to_string(file) {
+    match quorate_text::read(file) {
         Ok(text) => Ok(serde_json::from_str(&text)?),
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(Vec::new()),
         Err(error) => Err(error),

@@ -132,7 +132,7 @@ impl fmt::Display for Replayed {
 /// If the text is no trace, its property does not exist, its settings are no longer drawn, or the
 /// model is not valid.
 pub fn replay(protocol: &str, model: &DynModel, saved: &str) -> Result<Replayed, ReplayError> {
-    let head = text::head(saved);
+    let head = text::head(quorate_text::included(saved));
     let (name, _) = head.split_once(':').ok_or(ReplayError::NoTrace)?;
     // The rest of a file that was cut short would pass.
     let steps = text::steps(saved).len();

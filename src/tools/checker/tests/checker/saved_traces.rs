@@ -120,6 +120,8 @@ fn a_replay_says_whether_the_run_still_fails() {
         replayed(&broken, &text.replace('\n', "\r\n")),
         (Ending::Fails, None)
     );
+    let included = format!("\u{feff}{text}");
+    assert_eq!(replayed(&broken, &included), (Ending::Fails, None));
     let renumbered = text.replace("\n 2  ", "\n 7  ");
     assert_eq!(replayed(&broken, &renumbered), (Ending::Fails, None));
     let fixed = model(true).into();

@@ -84,7 +84,7 @@ impl Sources {
 
     /// The content of a file, if it can be read.
     pub fn text(&self, path: &Path) -> Option<Arc<str>> {
-        let read = || Some(fs::read_to_string(self.locate(path)?).ok()?.into());
+        let read = || Some(quorate_text::read(self.locate(path)?).ok()?.into());
         let mut texts = self.texts.lock().unwrap_or_else(PoisonError::into_inner);
         texts.entry(path.to_owned()).or_insert_with(read).clone()
     }

@@ -34,7 +34,7 @@ fn examples() -> TempDir {
     ] {
         fs::write(folder.path().join(name), text).unwrap();
     }
-    fs::write(folder.path().join("binary.spec"), [0xff, 0xfe]).unwrap();
+    fs::write(folder.path().join("binary.spec"), [0xff, 0xff]).unwrap();
     folder
 }
 
@@ -101,6 +101,47 @@ fn only_the_first_counterexample_is_printed() {
         run("half --search-limit 0").1.matches(") is false").count(),
         1
     );
+}
+
+#[test]
+fn files_from_windows_give_the_result_of_clean_ones() {
+    let folder = examples();
+    let save = |name, bytes: &[u8]| fs::write(folder.path().join(name), bytes).unwrap();
+    let marked = |text: &str| format!("\u{feff}{}", text.replace('\n', "\r\n"));
+    let utf_16 = |text| -> Vec<u8> {
+        marked(text)
+            .encode_utf16()
+            .flat_map(u16::to_le_bytes)
+            .collect()
+    };
+    let error = run_in(folder.path(), "wrong");
+    save("wrong.spec", &utf_16("sort node\nsort Value"));
+    assert_eq!(run_in(folder.path(), "wrong"), error);
+
+    save("election.spec", marked(ELECTION).as_bytes());
+    save("election.proof", &utf_16(ELECTION_PROOF));
+    assert_eq!(run_in(folder.path(), "election --search-limit 0").0, 0);
+
+    // Lines of UTF-8 cannot be added to UTF-16.
+    let proof = utf_16("# Nothing yet.\n");
+    save("unproved.proof", &proof);
+    let (status, printed) = run_in(folder.path(), "unproved --write");
+    assert!(status == 2 && printed.contains("UTF-8"), "{printed}");
+    assert_eq!(
+        fs::read(folder.path().join("unproved.proof")).unwrap(),
+        proof
+    );
+}
+
+#[test]
+fn an_included_specification_may_begin_with_a_byte_order_mark() {
+    let [text, proof] = [ELECTION, ELECTION_PROOF].map(|text| &*format!("\u{feff}{text}").leak());
+    let included = quorate_prover::Specification::new("election", text, proof);
+    assert_eq!(
+        [included.text(), included.proof()],
+        [ELECTION, ELECTION_PROOF]
+    );
+    included.properties().unwrap();
 }
 
 #[test]

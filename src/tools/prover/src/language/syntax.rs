@@ -543,7 +543,7 @@ peg::parser! {
             (depth <= DEPTH_MAX).then(|| cursor.depth.set(depth)).ok_or(TOO_DEEP)
         }
 
-        rule _ = quiet!{([' ' | '\t' | '\r' | '\n' | '\u{feff}'] / "#" [^'\n']*)*}
+        rule _ = quiet!{([' ' | '\t' | '\r' | '\n'] / "#" [^'\n']*)*}
     }
 }
 

@@ -29,7 +29,7 @@ pub(super) fn processes(
          `quorate_distributed_search::install()` first in `main`. In quorate's repository, use \
          `cargo model`.",
     )?;
-    let list = std::fs::read_to_string(path)
+    let list = quorate_text::read(path)
         .map_err(|error| format!("cannot read {}: {error}", path.display()))?;
     let hosts =
         Hosts::new(&list, process).map_err(|problem| format!("{}: {problem}", path.display()))?;

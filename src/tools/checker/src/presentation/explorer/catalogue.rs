@@ -1,7 +1,6 @@
 //! The models that one Explorer serves: that of the run which it was asked for, and the other
 //! models and seeded bugs of its protocol. Each has a folder in the address, named after it.
 
-use std::fs;
 use std::path::Path;
 use std::sync::OnceLock;
 
@@ -137,7 +136,7 @@ impl<'a> Catalogue<'a> {
         let model = check.model();
         let stored = self.traces.and_then(|traces| {
             let file = file_name(model.name()) + ".txt";
-            let text = fs::read_to_string(traces.join(file_name(name)).join(file)).ok()?;
+            let text = quorate_text::read(traces.join(file_name(name)).join(file)).ok()?;
             saved_trace::follow(&model, property, &text)
                 .or_else(|| saved_trace::parse(name, &model, property, &text))
         });

@@ -8,7 +8,7 @@ use crate::error::{RenderError, Result};
 
 /// Reads a file of JSON or TOML.
 pub(crate) fn read(file: &Path) -> Result<Value> {
-    let text = std::fs::read_to_string(file).map_err(|error| RenderError::read(file, error))?;
+    let text = quorate_text::read(file).map_err(|error| RenderError::read(file, error))?;
     if file.extension().is_some_and(|kind| kind == "toml") {
         return toml::from_str(&text).map_err(|error| RenderError::parse(file, error));
     }
