@@ -203,18 +203,14 @@ impl<D> fmt::Debug for Journal<D> {
 
 fn whole_state<D: Durable>(state: D) -> WholeState {
     Box::new(move |write| {
-        let default = D::default();
-        write(encode(&default)?)?;
-        let changes = state.changes_since(&default);
-        // The node keeps changing its state, which shares memory with this copy. A value that the
-        // node replaces is freed only once nothing here refers to it. So the copy is dropped now,
-        // and each change as soon as it is encoded.
-        drop(state);
-        for change in changes {
-            let encoded = encode(&change)?;
-            drop(change);
-            write(encoded)?;
-        }
-        Ok(())
+        let mut written = write(encode(&D::default())?);
+        state.into_changes(&mut |change| {
+            if written.is_ok() {
+                let encoded = encode(&change);
+                drop(change);
+                written = encoded.map_err(Problem::from).and_then(&mut *write);
+            }
+        });
+        written
     })
 }

@@ -169,6 +169,16 @@ pub trait Durable: Value + Default {
     /// result is empty if nothing changed.
     fn changes_since(&self, older: &Self) -> Vec<Self::Change>;
 
+    /// Passes the changes since the default value to `visit`, as a journal does to write a
+    /// snapshot. By default all of them are in memory at once, with a copy of every value.
+    fn into_changes(self, visit: &mut dyn FnMut(Self::Change)) {
+        let changes = self.changes_since(&Self::default());
+        // The node goes on changing its own state, which shares memory with this one. A value that
+        // it replaces is freed only once nothing here refers to it.
+        drop(self);
+        changes.into_iter().for_each(visit);
+    }
+
     /// Applies one change. This must not panic on any change, since a damaged disk may supply it.
     fn apply(&mut self, change: Self::Change);
 }

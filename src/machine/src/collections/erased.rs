@@ -40,9 +40,13 @@ impl DynElement {
         value.expect("nobody shares a new value")
     }
 
-    pub(super) fn into_inner<T: Element>(self) -> T {
+    pub(super) fn into_shared<T: Element>(self) -> Arc<T> {
         let value = self.0.downcast().ok();
-        Arc::unwrap_or_clone(value.expect("the elements of a collection have one type"))
+        value.expect("the elements of a collection have one type")
+    }
+
+    pub(super) fn into_inner<T: Element>(self) -> T {
+        Arc::unwrap_or_clone(self.into_shared())
     }
 }
 

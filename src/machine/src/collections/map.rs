@@ -77,6 +77,24 @@ impl<K, V> Few<K, V> {
     }
 }
 
+/// The result of [`Map::get_shared`].
+enum SharedValue<K, V> {
+    /// The entries, and the position of the value among them.
+    Few(Few<K, V>, usize),
+    Many(Arc<V>),
+}
+
+impl<K, V> Deref for SharedValue<K, V> {
+    type Target = V;
+
+    fn deref(&self) -> &V {
+        match self {
+            Self::Few(entries, position) => &entries[*position].1,
+            Self::Many(value) => value,
+        }
+    }
+}
+
 impl<K, V> Map<K, V> {
     /// The empty map. It allocates nothing.
     pub const fn new() -> Self {
@@ -106,6 +124,18 @@ impl<K: Element + Ord, V: Element> Map<K, V> {
         match &self.0 {
             Entries::Few(entries) => search(entries, key).ok().map(|found| &entries[found].1),
             Entries::Many(entries, _) => entries.get(key),
+        }
+    }
+
+    /// The value at `key`, without a copy, in a form that outlives this version of the map. It
+    /// keeps at most 16 entries in memory.
+    pub fn get_shared(&self, key: &K) -> Option<impl Deref<Target = V> + Send + use<K, V>> {
+        match &self.0 {
+            Entries::Few(entries) => {
+                let found = search(entries, key).ok()?;
+                Some(SharedValue::Few(entries.clone(), found))
+            }
+            Entries::Many(entries, _) => entries.get_shared(key).map(SharedValue::Many),
         }
     }
 
@@ -823,6 +853,7 @@ mod tests {
             let keys = standard.keys().step_by(1 + standard.len() / 32);
             for key in keys.flat_map(|key| [*key, key + 1]).chain([0, u32::MAX]) {
                 assert_eq!(self.get(&key), standard.get(&key));
+                assert_eq!(self.get_shared(&key).as_deref(), standard.get(&key));
                 assert_eq!(self.contains_key(&key), standard.contains_key(&key));
                 for bound in [Bound::Included(key), Bound::Excluded(key)] {
                     let (above, below) = ((bound, Bound::Unbounded), (Bound::Unbounded, bound));

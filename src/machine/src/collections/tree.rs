@@ -1,6 +1,7 @@
 //! The tree in which a large [`Map`](super::Map) keeps its entries.
 
 use alloc::boxed::Box;
+use alloc::sync::Arc;
 use core::borrow::Borrow;
 use core::marker::PhantomData;
 use core::ops::Bound;
@@ -38,6 +39,11 @@ impl<K: Element + Ord, V: Element> Tree<K, V> {
     {
         let key: &dyn Probe = &Sought::<K, Q>::new(key);
         self.0.get(key).map(DynElement::get)
+    }
+
+    pub(super) fn get_shared(&self, key: &K) -> Option<Arc<V>> {
+        let key: &dyn Probe = &Sought::<K, K>::new(key);
+        self.0.get(key).cloned().map(DynElement::into_shared)
     }
 
     #[expect(
