@@ -195,6 +195,7 @@ pub(crate) fn to_theirs(from: NodeId, to: NodeId, ours: &Message) -> eraftpb::Me
         | Message::Received { .. }
         | Message::Forward(_)
         | Message::Answer(..)
+        | Message::ReadIndex(..)
         | Message::TimeoutNow { .. } => unreachable!("{ours:?} belongs to a disabled feature"),
     };
     addressed(theirs, from, to, (kind, *term))

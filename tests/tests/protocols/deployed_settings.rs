@@ -33,6 +33,7 @@ const SIZES: &str = "batch_entries_max batch_bytes_max messages_max entries kept
                      pieces_max snapshot_bytes kept_bytes_max command_bytes_max \
                      clients_max pending_max drift_ms \
                      window_bytes_max election_doublings_max snapshot_resend_ms commit_interval \
+                     resend_doublings_max \
                      interval window batch_requests_max page_bytes_max waiting_max fetch_ms \
                      batch_max block_size radix retries_max bypassed_max \
                      neighbours_max helpers updates_max update_pings suspicion_periods \
@@ -75,6 +76,7 @@ fn without_numbers(line: &str) -> String {
         "retries_max: 0,",
         "election_doublings_max: 0,",
         "commit_interval: 0,",
+        "resend_doublings_max: 0,",
     ];
     if line.ends_with(" 0,") && !may_be_zero.contains(&line.trim()) {
         return line.to_owned();

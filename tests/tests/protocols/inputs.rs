@@ -77,6 +77,7 @@ fn raft() {
     let mut limits = limits![Server:
         snapshot_bytes,
         kept_bytes_max,
+        resend_doublings_max,
         raft.batch_entries_max,
         raft.batch_bytes_max,
         raft.window_bytes_max,
@@ -135,7 +136,11 @@ fn pbft() {
         pending_max,
         watermarks.window,
     ];
-    assert_system(models::consensus::pbft::SimulatedPbft, limits, &[]);
+    let exceptions = &[
+        // To PBFT a batch is a write like any other. The server's nemesis sends them.
+        "operation Batch",
+    ];
+    assert_system(models::consensus::pbft::SimulatedPbft, limits, exceptions);
 }
 
 /// The two systems have one machine, and each makes the client requests of one way to write a key.
@@ -179,6 +184,8 @@ fn database() {
     let exceptions = &[
         // The server never makes this call, and the simulation wants an answer to each.
         "Database Suspect",
+        // The database refuses it, since its keys have no common log.
+        "Database Transact operation Batch",
     ];
     let agreed = models::storage::rebalance::SimulatedDatabase;
     let watch = Watch::new(&agreed, limits, exceptions);
@@ -315,7 +322,8 @@ fn the_runs_of_each_other_protocol_make_every_kind_of_call() {
             "cap_store" => assert_calls::<cap_store::Call>(protocol, &[]),
             "strong_store" => assert_calls::<strong_store::Call>(protocol, &[]),
             "epidemics_paper" => assert_calls::<epidemics::Call>(protocol, &[]),
-            "vsr" => assert_calls::<kv::Operation>(protocol, &[]),
+            // The server makes batches only for `raft` and `pbft`.
+            "vsr" => assert_calls::<kv::Operation>(protocol, &["Batch"]),
             "two_phase_commit" | "paxos_commit" => {
                 assert_calls::<two_phase_commit::Call>(protocol, &[]);
             }

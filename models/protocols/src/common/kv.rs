@@ -87,7 +87,13 @@ impl Specification for OneStore {
     type Key = String;
     type Part = Option<String>;
 
+    /// The operations of a model's batch have one key, and replies so short that all are executed.
     fn key_of(call: &Operation) -> &String {
+        if let Operation::Batch(operations) = call
+            && let Some(first) = operations.first()
+        {
+            return first.key();
+        }
         call.key()
     }
 
@@ -122,6 +128,16 @@ impl Specification for OneStore {
                 }
                 _ => (Some(new.clone()), Reply::Value(part.clone())),
             },
+            Operation::Batch(operations) => {
+                let mut part = part.clone();
+                let mut replies = Vec::new();
+                for operation in operations.iter() {
+                    let (next, reply) = Self::apply(&part, operation);
+                    part = next;
+                    replies.push(reply);
+                }
+                (part, Reply::Batch(replies.into()))
+            }
         }
     }
 
@@ -146,7 +162,8 @@ impl Specification for OneStore {
             | Operation::Delete { .. }
             | Operation::CompareAndSwap { .. }
             | Operation::Increment { .. }
-            | Operation::Exchange { .. } => false,
+            | Operation::Exchange { .. }
+            | Operation::Batch(_) => false,
         }
     }
 

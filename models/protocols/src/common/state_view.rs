@@ -88,6 +88,11 @@ pub fn operation(operation: &Operation) -> String {
             format!("{}→{new}", assignment(key, expected.as_deref()))
         }
         Operation::Increment { key, by } => format!("{key}{by:+}"),
+        Operation::Batch(operations) => operations
+            .iter()
+            .map(self::operation)
+            .collect::<Vec<_>>()
+            .join(","),
     };
     short(&text)
 }

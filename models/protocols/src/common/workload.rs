@@ -160,6 +160,15 @@ pub fn request_id<S: SystemUnderTest>(attempt: &Attempt<'_, S>) -> RequestId {
     }
 }
 
+/// The operation of an attempt. Every third client sends it in a batch, as a pipeline does.
+pub fn sometimes_batched(client: u64, operation: Operation) -> Operation {
+    if client.is_multiple_of(3) {
+        Operation::Batch([operation].into())
+    } else {
+        operation
+    }
+}
+
 /// Converts an operation into the `Call` of a store, as the server does.
 ///
 /// # Panics
@@ -177,5 +186,8 @@ pub fn call<C: FromOperation>(call_id: CallId, operation: Operation, context: C:
 pub fn reply(event: impl IntoReply) -> Option<Reply> {
     let reply = event.into_reply()?;
     assert_ne!(reply, Reply::Conflict, "a request id names one command");
+    if let Reply::Batch(replies) = &reply {
+        return replies.first().cloned();
+    }
     (reply != Reply::Forgotten).then_some(reply)
 }

@@ -110,7 +110,8 @@ impl Mapping for Full {
             | Message::Stale { .. }
             | Message::TimeoutNow { .. }
             | Message::Forward(_)
-            | Message::Answer(..) => return None,
+            | Message::Answer(..)
+            | Message::ReadIndex(..) => return None,
         })
     }
 

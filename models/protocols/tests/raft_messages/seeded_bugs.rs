@@ -88,6 +88,8 @@ const UNJUDGED: &[&str] = &[
     "no other leader during a lease",
     "each answer is due",
     "a call has one entry",
+    "a pipeline takes effect in order",
+    "a read index covers earlier writes",
     // The contents of snapshots.
     "stores match the log",
     "snapshots and members match the log",

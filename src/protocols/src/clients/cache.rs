@@ -273,7 +273,8 @@ impl FromOperation for Call {
             Operation::Delete { .. }
             | Operation::CompareAndSwap { .. }
             | Operation::Increment { .. }
-            | Operation::Exchange { .. } => None,
+            | Operation::Exchange { .. }
+            | Operation::Batch(_) => None,
         }
     }
 }

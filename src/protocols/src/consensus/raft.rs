@@ -204,7 +204,8 @@ impl<A: Application> Machine for Raft<A> {
                 request_id,
                 operation,
             } => self.on_command(state, call_id, request_id, operation, out),
-            Call::Read { call_id, key } => self.on_read(state, call_id, key, out),
+            Call::Read { call_id, key } => self.on_read(state, call_id, Some(key), out),
+            Call::ReadIndex { call_id } => self.on_read(state, call_id, None, out),
             Call::Members { call_id, change } => self.on_change(state, call_id, change, out),
             Call::Transfer { call_id, to } => self.on_transfer(state, call_id, to, out),
         }
@@ -273,7 +274,7 @@ impl<A: Application> Machine for Raft<A> {
                 self.on_request_vote(state, from, (term, last), Campaign::Transfer, out);
             }
             // Only a `Server` sends these messages, and it handles them before Raft sees them.
-            Message::Forward(_) | Message::Answer(..) => {}
+            Message::Forward(_) | Message::Answer(..) | Message::ReadIndex(..) => {}
         }
     }
 
@@ -352,6 +353,7 @@ impl<A: Application> Machine for Raft<A> {
     fn call_id(call: &Call<A>) -> Option<CallId> {
         let (Call::Command { call_id, .. }
         | Call::Read { call_id, .. }
+        | Call::ReadIndex { call_id }
         | Call::Members { call_id, .. }
         | Call::Transfer { call_id, .. }) = call;
         Some(*call_id)
@@ -359,9 +361,9 @@ impl<A: Application> Machine for Raft<A> {
 
     fn answered(event: &Event<A>) -> Option<(CallId, Answer<()>)> {
         match event {
-            Event::Replied { call_id, .. } | Event::Transferred { call_id, .. } => {
-                Some((*call_id, Answer::Reply(())))
-            }
+            Event::Replied { call_id, .. }
+            | Event::ReadIndex { call_id, .. }
+            | Event::Transferred { call_id, .. } => Some((*call_id, Answer::Reply(()))),
             Event::Refused { call_id, .. } => Some((*call_id, Answer::Refused)),
             Event::Abandoned { call_id } => Some((*call_id, Answer::Unknown)),
             Event::Elected { .. }

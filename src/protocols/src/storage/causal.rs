@@ -345,7 +345,8 @@ impl FromOperation for Call {
             Operation::Delete { key } => (key, String::new()),
             Operation::CompareAndSwap { .. }
             | Operation::Increment { .. }
-            | Operation::Exchange { .. } => return None,
+            | Operation::Exchange { .. }
+            | Operation::Batch(_) => return None,
         };
         Some(Self::Put {
             call_id,

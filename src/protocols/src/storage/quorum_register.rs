@@ -181,7 +181,8 @@ impl FromOperation for Call {
             kv::Operation::Delete { .. }
             | kv::Operation::CompareAndSwap { .. }
             | kv::Operation::Increment { .. }
-            | kv::Operation::Exchange { .. } => None,
+            | kv::Operation::Exchange { .. }
+            | kv::Operation::Batch(_) => None,
         }
     }
 }

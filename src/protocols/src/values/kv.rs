@@ -2,6 +2,7 @@
 //! request ids by which a retried command takes effect once.
 
 use alloc::string::{String, ToString};
+use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::fmt;
 
@@ -10,9 +11,11 @@ use serde::{Deserialize, Serialize};
 use crate::values::ring::murmur3;
 use quorate_machine::Map;
 
+mod batch;
 mod calls;
 mod records;
 
+pub use batch::BATCH_REPLY_BYTES_MAX;
 pub use calls::{FromOperation, IntoReply};
 pub use records::{Record, Records, Seen};
 
@@ -40,8 +43,8 @@ pub struct RequestId {
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Digest(pub u64);
 
-/// A command on one key. Execution is deterministic: the same operation turns equal stores into
-/// equal stores.
+/// A command on one key, or a batch of them. Execution is deterministic: the same operation turns
+/// equal stores into equal stores.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[expect(missing_docs, reason = "the types of the fields explain them")]
 pub enum Operation {
@@ -71,6 +74,10 @@ pub enum Operation {
         new: String,
         presence: Presence,
     },
+    /// Executes these operations in order, as far as their replies fit [`BATCH_REPLY_BYTES_MAX`].
+    /// This is no transaction: the client sends the rest again, and other commands may come
+    /// between. Only a store with one log for all keys takes a batch.
+    Batch(Arc<[Operation]>),
 }
 
 /// The state of a key in which an [`Operation::Exchange`] writes.
@@ -112,6 +119,8 @@ pub enum Reply {
     /// Unknown outcome: the client has sent a later command since, or its record has expired. The
     /// command may have been executed. This attempt is not executed.
     Forgotten,
+    /// The replies to the first operations of a batch. The other operations were not executed.
+    Batch(Arc<[Reply]>),
 }
 
 impl quorate_machine::Data for Operation {}
@@ -141,7 +150,7 @@ impl Operation {
         matches!(self, Self::Get { .. })
     }
 
-    /// Key that the operation reads or writes.
+    /// Key that the operation reads or writes. That of a batch is empty.
     pub fn key(&self) -> &String {
         match self {
             Self::Get { key }
@@ -150,13 +159,16 @@ impl Operation {
             | Self::CompareAndSwap { key, .. }
             | Self::Increment { key, .. }
             | Self::Exchange { key, .. } => key,
+            Self::Batch(_) => const { &String::new() },
         }
     }
 
-    /// The values that the operation writes, or compares with the key's value.
+    /// The values that the operation writes, or compares with the key's value. A batch has none.
     pub fn values(&self) -> impl Iterator<Item = &String> {
         let values = match self {
-            Self::Get { .. } | Self::Delete { .. } | Self::Increment { .. } => [None, None],
+            Self::Get { .. } | Self::Delete { .. } | Self::Increment { .. } | Self::Batch(_) => {
+                [None, None]
+            }
             Self::Put { value, .. } | Self::Exchange { new: value, .. } => [Some(value), None],
             Self::CompareAndSwap { expected, new, .. } => [Some(new), expected.as_ref()],
         };
@@ -164,6 +176,7 @@ impl Operation {
     }
 
     /// Applies the operation to a key's current value. Returns the key's new value and the reply.
+    /// A batch needs [the whole store](Operation::execute), so none of its operations is applied.
     pub fn apply(&self, value: Option<&String>) -> (Option<String>, Reply) {
         match self {
             Self::Get { .. } => (value.cloned(), Reply::Value(value.cloned())),
@@ -188,6 +201,7 @@ impl Operation {
                 let next = presence.allows(value).then_some(new).or(value);
                 (next.cloned(), Reply::Value(value.cloned()))
             }
+            Self::Batch(_) => (value.cloned(), Reply::Batch([].into())),
         }
     }
 
@@ -202,6 +216,7 @@ impl Operation {
             }
             Self::Increment { key, .. } => (4, [Some(key.as_str()), None, None]),
             Self::Exchange { key, new, .. } => (6, [Some(key.as_str()), Some(new), None]),
+            Self::Batch(_) => return Digest::of(self),
         };
         let number = match self {
             Self::Increment { by, .. } => *by,
@@ -209,7 +224,8 @@ impl Operation {
             Self::Get { .. }
             | Self::Put { .. }
             | Self::Delete { .. }
-            | Self::CompareAndSwap { .. } => 0,
+            | Self::CompareAndSwap { .. }
+            | Self::Batch(_) => 0,
         };
         let mut bytes = Vec::with_capacity(self.bytes() + 40);
         bytes.push(kind);
@@ -223,13 +239,20 @@ impl Operation {
         Digest(murmur3(&bytes).0)
     }
 
-    /// Length of key and values, in bytes.
+    /// Length of key and values, in bytes. For a batch, it includes the encoding around them.
     pub fn bytes(&self) -> usize {
+        if let Self::Batch(operations) = self {
+            let bytes = |operation: &Self| batch::OPERATION_BYTES + operation.bytes();
+            return operations.iter().map(bytes).sum();
+        }
         self.key().len() + self.values().map(String::len).sum::<usize>()
     }
 
     /// Executes the operation on a map of values.
     pub fn execute(&self, values: &mut Map<String, String>) -> Reply {
+        if let Self::Batch(operations) = self {
+            return batch::execute(operations, values);
+        }
         let key = self.key();
         let (value, reply) = self.apply(values.get(key));
         match value {
@@ -245,10 +268,14 @@ impl Operation {
 }
 
 impl Reply {
-    /// Length of the returned value, in bytes.
+    /// Length of the returned value, in bytes. For a batch, it includes the encoding around each.
     pub fn bytes(&self) -> usize {
         match self {
             Self::Value(value) => value.as_ref().map_or(0, String::len),
+            Self::Batch(replies) => {
+                let bytes = |reply: &Self| batch::REPLY_BYTES + reply.bytes();
+                replies.iter().map(bytes).sum()
+            }
             Self::Done | Self::Mismatched | Self::NotANumber | Self::Conflict | Self::Forgotten => {
                 0
             }

@@ -75,7 +75,8 @@ fn collect_fields(data: &Data<'_>, path: &str, kinds: &mut Kinds) {
     }
 }
 
-/// The kinds that the values of a type can have. The type must not contain itself.
+/// The kinds that the values of a type can have. If the type contains itself, a variant is left out
+/// directly within itself.
 ///
 /// A type tells a deserializer of all variants at each place that it reaches. So one value is made
 /// for each kind that is known so far, which reveals the kinds inside that one.
@@ -116,7 +117,9 @@ impl Tracer<'_> {
     /// Returns the name that leads to the goal, or else the first.
     fn choose(&self, names: &[&'static str]) -> &'static str {
         let kind = |name: &&str| join(&self.path, name);
-        self.found.borrow_mut().extend(names.iter().map(kind));
+        let is_new = |name: &&&str| self.path.rsplit(' ').next() != Some(**name);
+        let new = names.iter().filter(is_new);
+        self.found.borrow_mut().extend(new.map(kind));
         let toward_goal = names.iter().find(|name| is_within(self.goal, &kind(name)));
         toward_goal.unwrap_or(&names[0])
     }

@@ -1,7 +1,10 @@
 //! Clients of a cluster of full Raft are answered promptly, also under a permanent fault.
 
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+
 use quorate_machine::{Machine as _, NodeId};
-use quorate_protocols::consensus::raft::server::{Message, Request, Server};
+use quorate_protocols::consensus::raft::server::{Call, Event, Message, Request, Server};
 use quorate_protocols::consensus::raft::{
     Command, Entry, Flow, Index, Operation, Position, Reads, Refusal, Term,
 };
@@ -32,6 +35,47 @@ fn without_faults_no_call_waits_for_a_timer_and_an_idle_cluster_is_quiet() {
         assert!(cluster.simulation.traffic.messages - before <= 62 * (voters - 1));
         assert_eq!(cluster.elections(), 1);
     }
+}
+
+#[test]
+fn a_read_index_follows_a_write_at_another_member_without_waiting_for_a_heartbeat() {
+    for reads in READS {
+        let mut cluster = start(3, 0, |server| server.raft.reads = reads);
+        let [leader, follower, _] = cluster.roles();
+        for node in [leader, follower].repeat(10) {
+            let write = cluster.increment(leader);
+            cluster.await_reply(ms(8), write);
+            let written = cluster.commit(leader);
+            let read = cluster.send(node, None, |call_id| Call::ReadIndex { call_id });
+            let answer = cluster.await_answer(ms(4), read);
+            assert!(matches!(answer, Event::ReadIndex { .. }), "{answer:?}");
+            assert_eq!(cluster.commit(node), written);
+        }
+    }
+}
+
+#[test]
+fn an_unanswered_request_is_forwarded_less_and_less_often() {
+    let forwards = |doublings_max| {
+        let mut cluster = start(3, 0, |server| server.resend_doublings_max = doublings_max);
+        let [_, follower, _] = cluster.roles();
+        let count = Arc::new(AtomicUsize::new(0));
+        let counted = Arc::clone(&count);
+        cluster.simulation.lose(move |_, _, message| {
+            let is_forward = matches!(message, Message::Forward(_));
+            counted.fetch_add(is_forward.into(), Ordering::Relaxed);
+            is_forward
+        });
+        cluster.increment(follower);
+        cluster.run(ms(2000));
+        count.load(Ordering::Relaxed)
+    };
+    // At once, and after 100, 200, 400 and 800 ms more, each up to a fifth later.
+    assert_eq!(
+        forwards(Server::new(NodeId(0), NodeId(0).into()).resend_doublings_max),
+        5
+    );
+    assert!(forwards(0) >= 17);
 }
 
 #[test]

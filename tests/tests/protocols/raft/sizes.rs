@@ -103,13 +103,16 @@ fn no_entry_or_piece_is_longer_than_its_reported_size() {
             presence: Presence::Present,
         },
     ];
-    for operation in operations {
+    let batch = Operation::Batch(operations.clone().into());
+    for operation in operations.into_iter().chain([batch]) {
         assert_operation_is_bounded::<KeyValues>(operation);
     }
     assert_operation_is_bounded::<UserApplication<Notes>>(Instruction::Upgrade(u32::MAX));
     let mut first = Encoded::new_in(u32::MAX, &long()).unwrap();
     <UserApplication<Notes>>::default().admits(&mut first);
+    let batch = Instruction::Batch(vec![first.clone(); 20]);
     assert_operation_is_bounded::<UserApplication<Notes>>(Instruction::Command(first));
+    assert_operation_is_bounded::<UserApplication<Notes>>(batch);
 
     let record = Record {
         serial: u64::MAX,
@@ -118,6 +121,11 @@ fn no_entry_or_piece_is_longer_than_its_reported_size() {
         moment: u64::MAX,
     };
     assert_piece_is_bounded::<KeyValues>(&Piece::Value(long(), long()));
+    for reply in [Reply::Mismatched, Reply::Value(Some("x".repeat(256)))] {
+        let reply = Reply::Batch(vec![reply; 100].into());
+        let record = Record { reply, ..record };
+        assert_piece_is_bounded::<KeyValues>(&Piece::Session(u64::MAX, record));
+    }
     assert_piece_is_bounded::<KeyValues>(&Piece::Session(u64::MAX, record));
     assert_piece_is_bounded::<UserApplication<Notes>>(&Piece::Value(
         u64::MAX,

@@ -332,7 +332,8 @@ impl<M: HasRaft> Abstraction for RaftAbstraction<M> {
             | Message::Received { .. }
             | Message::TimeoutNow { .. }
             | Message::Forward(_)
-            | Message::Answer(..) => {}
+            | Message::Answer(..)
+            | Message::ReadIndex(..) => {}
         }
     }
 

@@ -5,8 +5,8 @@
 //! client requests to the leader, and sending entries before they are on the leader's disk are on
 //! in every model here. An exhaustive search of all these features at once is too large, so a
 //! [`Setup`] withholds some inputs, and the checker's report names them. `feature_combinations.rs`
-//! builds models for every pair of [`Feature`]s, and `models.rs` and `forwarding.rs` have those for
-//! what those models cannot reach.
+//! builds models for every pair of [`Feature`]s, and `models.rs`, `forwarding.rs` and
+//! `pipelines.rs` have those for what those models cannot reach.
 //!
 //! Liveness is checked by a *fair suffix*: one fair run without further faults, which the checker
 //! starts from every reachable state. The bounds of a model do not apply in a fair suffix.
@@ -20,6 +20,7 @@ mod invalid_messages;
 mod liveness;
 mod models;
 mod partitions;
+mod pipelines;
 mod prefixes;
 mod promotion;
 mod properties;
@@ -76,12 +77,14 @@ pub(super) fn models() -> Vec<Check> {
     let mut all = feature_combinations::models();
     all.extend(models::models());
     all.extend(forwarding::models());
+    all.extend(pipelines::models());
     all
 }
 
 pub(super) fn bugs() -> Vec<Check> {
     let mut all = bugs::bugs();
     all.extend(forwarding::bugs());
+    all.extend(pipelines::bugs());
     all
 }
 
@@ -99,7 +102,12 @@ impl HasTimers for Member {
     fn raft_timer(timer: &Timer) -> Option<raft::Timer> {
         match timer {
             Timer::Raft(timer) => Some(*timer),
-            Timer::Resend(_) | Timer::GiveUp(_) | Timer::Write | Timer::Poll | Timer::Pause => None,
+            Timer::Resend(_)
+            | Timer::LongResend(..)
+            | Timer::GiveUp(_)
+            | Timer::Write
+            | Timer::Poll
+            | Timer::Pause => None,
         }
     }
 }
@@ -194,6 +202,7 @@ impl Setup {
         let Server {
             raft: mut deployed,
             command_bytes_max,
+            resend_doublings_max,
             timeouts,
             ..
         } = <Server>::deployed(me, members, 1, self.lease_drift_ms);
@@ -224,6 +233,13 @@ impl Setup {
             snapshot_bytes: self.snapshot_bytes,
             kept_bytes_max: self.kept_bytes_max,
             commit_interval: self.commit_interval,
+            // These models time how soon replication comes to rest. A request that has backed off
+            // would hide that behind its own delay.
+            resend_doublings_max: if self.repeats {
+                0
+            } else {
+                resend_doublings_max
+            },
             timeouts,
         }
     }
@@ -258,7 +274,7 @@ impl Setup {
     fn holds_back(self, timer: Timer) -> bool {
         match timer {
             Timer::Raft(raft::Timer::Heartbeat) => !self.repeats && self.lease_drift_ms.is_none(),
-            Timer::Resend(_) => !self.repeats,
+            Timer::Resend(_) | Timer::LongResend(..) => !self.repeats,
             Timer::Raft(raft::Timer::Quorum) => !self.checks_quorum,
             Timer::GiveUp(_) | Timer::Poll => !self.gives_up,
             Timer::Pause => self.commit_interval != 0,
@@ -506,6 +522,7 @@ impl Bound<Server> for Bounds {
             }
             Timer::Raft(_)
             | Timer::Resend(_)
+            | Timer::LongResend(..)
             | Timer::GiveUp(_)
             | Timer::Poll
             | Timer::Pause
@@ -515,7 +532,10 @@ impl Bound<Server> for Bounds {
 
     fn is_lost(&self, from: NodeId, message: &Message) -> bool {
         self.setup.lossy_links.contains(&(from.0, self.me.0))
-            && !matches!(message, Message::Forward(_) | Message::Answer(..))
+            && !matches!(
+                message,
+                Message::Forward(_) | Message::Answer(..) | Message::ReadIndex(..)
+            )
     }
 }
 
@@ -534,7 +554,7 @@ impl Mutation<Server> for Bounds {
         _: &mut Outbox<Server>,
     ) -> Option<Input<Server>> {
         let Input::Message {
-            message: Message::Forward(Call::Read { .. }),
+            message: Message::Forward(Call::Read { .. } | Call::ReadIndex { .. }),
             ..
         } = input
         else {

@@ -173,6 +173,7 @@ impl<M: Machine<Call = Call, Event = Event>> Ghost<M> for History {
             Event::Leased { .. }
             | Event::LeaseEnded { .. }
             | Event::Replied { .. }
+            | Event::ReadIndex { .. }
             | Event::Abandoned { .. }
             | Event::Refused { .. } => {}
         }
@@ -230,8 +231,8 @@ impl<M: Machine<Call = Call, Event = Event>> Ghost<M> for ClientHistory {
                 call_id, operation, ..
             } => (call_id, operation.clone()),
             Call::Read { call_id, key } => (call_id, Operation::Get { key: key.clone() }),
-            // These client requests do not concern the store.
-            Call::Members { .. } | Call::Transfer { .. } => return,
+            // These client requests neither read nor write the store.
+            Call::Members { .. } | Call::Transfer { .. } | Call::ReadIndex { .. } => return,
         };
         self.calls.asked(operation_id(*call_id), operation);
     }

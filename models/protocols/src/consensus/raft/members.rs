@@ -634,7 +634,11 @@ fn count_own_confirmation(correct: &Raft, state: &mut State<Raft>) -> Vec<Event>
             let is_ready = read.round <= leader.round && read.index <= volatile.commit;
             if is_ready {
                 let call_id = read.call_id;
-                let reply = Reply::Value(volatile.store.values.get(&read.key).cloned());
+                let value = read
+                    .key
+                    .as_ref()
+                    .and_then(|key| volatile.store.values.get(key));
+                let reply = Reply::Value(value.cloned());
                 answers.push(Event::Replied { call_id, reply });
             }
             !is_ready

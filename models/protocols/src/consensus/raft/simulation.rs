@@ -61,6 +61,7 @@ impl SystemUnderTest for SimulatedRaft {
         server.snapshot_bytes = rng.any_of(&[700, 50_000]);
         server.kept_bytes_max = rng.any_of(&[700, 50_000]);
         server.timeouts.give_up_ms = 600;
+        server.resend_doublings_max = 1;
         let raft = &mut server.raft;
         let pipelined = |messages_max| Flow::Pipelined { messages_max };
         raft.spares = nodes.difference(voters);
@@ -119,13 +120,15 @@ impl SystemUnderTest for SimulatedRaft {
 
     fn call(&self, attempt: Attempt<'_, Self>) -> Call {
         let call_id = attempt.call_id;
-        if let Operation::Get { key } = attempt.operation {
+        let request_id = workload::request_id(&attempt);
+        let operation = workload::sometimes_batched(attempt.client, attempt.operation);
+        if let Operation::Get { key } = operation {
             return Call::Read { call_id, key };
         }
         Call::Command {
             call_id,
-            request_id: workload::request_id(&attempt),
-            operation: attempt.operation,
+            request_id,
+            operation,
         }
     }
 
@@ -134,6 +137,10 @@ impl SystemUnderTest for SimulatedRaft {
     }
 
     fn operate(&self, rng: &mut Rng, member: &Member<Server>, call_id: CallId) -> Option<Call> {
+        // No client has a use for the reply, so only the oracle judges it.
+        if call_id.is_multiple_of(8) {
+            return Some(Call::ReadIndex { call_id });
+        }
         let raft = &member.machine.raft;
         let nodes = raft.members.union(raft.spares);
         let node = rng.any_node(nodes)?;

@@ -70,6 +70,7 @@ impl Early {
             | Message::RequestVoteAsTransferee { .. }
             | Message::Forward(_)
             | Message::Answer(..)
+            | Message::ReadIndex(..)
             | Message::TimeoutNow { .. } => true,
         }
     }

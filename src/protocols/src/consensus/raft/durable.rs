@@ -1,6 +1,7 @@
 //! The persistent state of a node, and the changes that its journal records.
 
 use alloc::vec::Vec;
+use core::mem::take;
 
 use serde::{Deserialize, Serialize};
 
@@ -69,56 +70,13 @@ impl<A: Application> quorate_machine::Durable for Durable<A> {
 
     fn changes_since(&self, older: &Self) -> Vec<Change<A>> {
         let mut changes = Vec::new();
-        if (self.term, self.vote) != (older.term, older.vote) {
-            changes.push(Change::Ballot(self.term, self.vote));
-        }
-        let new = &self.snapshot;
-        let old = &older.snapshot;
-        let is_another = new != old;
-        // If the log has all entries between the two snapshots, recovery can rebuild the new
-        // snapshot from the old one, so the journal need not store its content.
-        let is_taken = is_another
-            && new.position.index > old.position.index
-            && self.log.base().index <= old.position.index
-            && self.log.contains(new.position);
-        if is_another && !is_taken {
-            if A::ADD_PART.is_some() {
-                changes.extend(in_pieces(new));
-            } else {
-                if old.position != Position::default() {
-                    // Recovery applies each change before it decodes the next one. This empty
-                    // snapshot makes it free the old store first, so that it never holds both.
-                    changes.push(Change::Snapshot(Snapshot::default()));
-                }
-                changes.push(Change::Snapshot(new.clone()));
-            }
-        }
-        let mut before = older.log.clone();
-        if self.log.base() != before.base() {
-            changes.push(Change::Compacted(self.log.base()));
-            before.compact(self.log.base());
-        }
-        let shared = self.log.shared_with(&before);
-        if shared < before.last().index {
-            changes.push(Change::Truncated(shared));
-        }
-        let added = self.log.after(shared, u32::MAX);
-        changes.extend(added.into_iter().map(Change::Appended));
-        if is_taken {
-            let sessions = &new.store.sessions;
-            // The limit matters only if sessions were dropped, and then the store has exactly as
-            // many as the limit allows.
-            let forgets = sessions.forgotten() > old.store.sessions.forgotten();
-            let clients = forgets.then(|| u32::try_from(sessions.len()).ok());
-            changes.push(Change::SnapshotTaken {
-                position: new.position,
-                clients_max: clients.flatten().unwrap_or(u32::MAX),
-            });
-        }
-        if self.committed != older.committed {
-            changes.push(Change::Committed(self.committed));
-        }
+        self.visit_changes(older, &mut |change| changes.push(change));
         changes
+    }
+
+    /// Copies one piece or entry at a time, so that the store is never in memory twice.
+    fn into_changes(self, visit: &mut dyn FnMut(Change<A>)) {
+        self.visit_changes(&Self::default(), visit);
     }
 
     fn apply(&mut self, change: Change<A>) {
@@ -141,28 +99,81 @@ impl<A: Application> quorate_machine::Durable for Durable<A> {
     }
 }
 
-/// The changes that install `snapshot`, none of which is much longer than its largest value.
-fn in_pieces<A: Application>(snapshot: &Snapshot<A>) -> Vec<Change<A>> {
+/// Visits the changes that install `snapshot`, none of which is much longer than its largest value.
+fn in_pieces<A: Application>(snapshot: &Snapshot<A>, visit: &mut dyn FnMut(Change<A>)) {
     let mut store = Store::default();
     store.sessions.forget(snapshot.store.sessions.forgotten());
-    let mut changes = Vec::from([Change::Snapshot(Snapshot { store, ..*snapshot })]);
+    visit(Change::Snapshot(Snapshot { store, ..*snapshot }));
+    let mut pieces = Vec::new();
     let mut bytes = 0;
     for piece in A::split(&snapshot.store).pieces(&Cursor::Start) {
-        let piece_bytes = A::piece_bytes(&piece);
-        if let Some(Change::Pieces(pieces)) = changes.last_mut()
-            && bytes < PIECES_BYTES
-        {
-            pieces.push(piece);
-            bytes += piece_bytes;
-        } else {
-            changes.push(Change::Pieces([piece].into()));
-            bytes = piece_bytes;
+        bytes += A::piece_bytes(&piece);
+        pieces.push(piece);
+        if bytes >= PIECES_BYTES {
+            visit(Change::Pieces(take(&mut pieces)));
+            bytes = 0;
         }
     }
-    changes
+    if !pieces.is_empty() {
+        visit(Change::Pieces(pieces));
+    }
 }
 
 impl<A: Application> Durable<A> {
+    /// Passes the changes that turn `older` into this state to `visit`.
+    fn visit_changes(&self, older: &Self, visit: &mut dyn FnMut(Change<A>)) {
+        if (self.term, self.vote) != (older.term, older.vote) {
+            visit(Change::Ballot(self.term, self.vote));
+        }
+        let new = &self.snapshot;
+        let old = &older.snapshot;
+        let is_another = new != old;
+        // If the log has all entries between the two snapshots, recovery can rebuild the new
+        // snapshot from the old one, so the journal need not store its content.
+        let is_taken = is_another
+            && new.position.index > old.position.index
+            && self.log.base().index <= old.position.index
+            && self.log.contains(new.position);
+        if is_another && !is_taken {
+            if A::ADD_PART.is_some() {
+                in_pieces(new, visit);
+            } else {
+                if old.position != Position::default() {
+                    // Recovery applies each change before it decodes the next one. This empty
+                    // snapshot makes it free the old store first, so that it never holds both.
+                    visit(Change::Snapshot(Snapshot::default()));
+                }
+                visit(Change::Snapshot(new.clone()));
+            }
+        }
+        let mut before = older.log.clone();
+        if self.log.base() != before.base() {
+            visit(Change::Compacted(self.log.base()));
+            before.compact(self.log.base());
+        }
+        let shared = self.log.shared_with(&before);
+        if shared < before.last().index {
+            visit(Change::Truncated(shared));
+        }
+        for entry in self.log.entries_after(shared) {
+            visit(Change::Appended(entry.clone()));
+        }
+        if is_taken {
+            let sessions = &new.store.sessions;
+            // The limit matters only if sessions were dropped, and then the store has exactly as
+            // many as the limit allows.
+            let forgets = sessions.forgotten() > old.store.sessions.forgotten();
+            let clients = forgets.then(|| u32::try_from(sessions.len()).ok());
+            visit(Change::SnapshotTaken {
+                position: new.position,
+                clients_max: clients.flatten().unwrap_or(u32::MAX),
+            });
+        }
+        if self.committed != older.committed {
+            visit(Change::Committed(self.committed));
+        }
+    }
+
     /// Adds a piece to the store of the snapshot.
     fn add(&mut self, piece: Piece<A>) {
         let store = &mut self.snapshot.store;

@@ -41,6 +41,9 @@ pub enum Call<A: Application = KeyValues> {
         /// The voter that is to become leader.
         to: NodeId,
     },
+    /// Wait until the node's own store has every write that is complete by now. The answer is
+    /// [`Event::ReadIndex`]. Refused with [`Reads::Log`](super::Reads::Log).
+    ReadIndex { call_id: CallId },
 }
 
 /// A command or a read, without its ids. The method `call` of a deployed node, and that of a
@@ -51,6 +54,9 @@ pub enum Request<A: Application = KeyValues> {
     Command(A::Operation),
     /// Reads without a log entry.
     Read(A::Query),
+    /// Waits until the node's own store has every write that is complete by now. Whatever is read
+    /// from that store after the reply is linearizable.
+    ReadIndex,
 }
 
 impl Request {
@@ -81,6 +87,7 @@ impl<A: Application> Request<A> {
                 operation,
             },
             Self::Read(key) => Call::Read { call_id, key },
+            Self::ReadIndex => Call::ReadIndex { call_id },
         }
     }
 }
@@ -178,14 +185,20 @@ pub enum Event<A: Application = KeyValues> {
     Abandoned { call_id: CallId },
     /// The client request was refused, and will have no effect.
     Refused { call_id: CallId, refusal: Refusal },
+    /// Answers [`Call::ReadIndex`].
+    ReadIndex {
+        call_id: CallId,
+        /// An entry that this node has applied. No write that preceded the request is after it.
+        index: Index,
+    },
 }
 
 impl<A: Application> IntoReply<A::Reply> for Event<A> {
     fn into_reply(self) -> Option<A::Reply> {
-        let Self::Replied { reply, .. } = self else {
-            return None;
-        };
-        Some(reply)
+        if let Self::Replied { reply, .. } = self {
+            return Some(reply);
+        }
+        matches!(self, Self::ReadIndex { .. }).then_some(A::DONE)
     }
 }
 

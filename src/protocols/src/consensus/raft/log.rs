@@ -169,12 +169,9 @@ impl<A: Application> Log<A> {
     /// Returns at most `limit` entries after `index`, with a total size of at most `bytes_max`
     /// bytes. The first entry is returned even if it exceeds that size.
     pub(super) fn batch(&self, index: Index, limit: u32, bytes_max: u32) -> Vec<Entry<A>> {
-        let Some(offset) = self.offset(index.next()) else {
-            return Vec::new(); // Compacted: the follower needs a snapshot.
-        };
         let mut bytes = 0;
         let mut batch = Vec::new();
-        for entry in self.entries.suffix(offset).take(limit as usize) {
+        for entry in self.entries_after(index).take(limit as usize) {
             bytes += entry.bytes();
             if bytes >= bytes_max as usize && !batch.is_empty() {
                 break;
@@ -182,6 +179,14 @@ impl<A: Application> Log<A> {
             batch.push(entry.clone());
         }
         batch
+    }
+
+    /// The entries after `index`, or none if the first of them is compacted.
+    pub(super) fn entries_after(&self, index: Index) -> impl Iterator<Item = &Entry<A>> {
+        let offset = self.offset(index.next());
+        offset
+            .into_iter()
+            .flat_map(|offset| self.entries.suffix(offset))
     }
 
     /// All entries, in order.

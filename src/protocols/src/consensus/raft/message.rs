@@ -100,6 +100,8 @@ pub enum Message<A: Application = KeyValues> {
     Forward(Call<A>),
     /// Answers [`Message::Forward`].
     Answer(quorate_machine::CallId, A::Reply),
+    /// Answers a forwarded [`Call::ReadIndex`].
+    ReadIndex(quorate_machine::CallId, Index),
 }
 
 /// Tells whether more chunks of a snapshot follow this chunk.

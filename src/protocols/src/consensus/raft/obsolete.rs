@@ -71,6 +71,7 @@ impl Rules {
             | Message::Received { .. }
             | Message::Forward(_)
             | Message::Answer(..)
+            | Message::ReadIndex(..)
             | Message::TimeoutNow { .. } => return true,
         };
         match leader_of(from, term) {
@@ -93,6 +94,7 @@ impl Rules {
             Message::RequestPreVote { .. }
             | Message::Forward(_)
             | Message::Answer(..)
+            | Message::ReadIndex(..)
             | Message::RequestVoteAsTransferee { .. } => false,
             Message::PreVote { term } | Message::Stale { term } => *term <= now,
             Message::RequestVote { term, .. } => {

@@ -25,8 +25,9 @@ use quorate_machine::{CallId, NodeId, NodeSet, Outbox, State};
 pub struct Read<A: Application = KeyValues> {
     /// The client request to answer.
     pub call_id: CallId,
-    /// The query that the application must answer. For [`KeyValues`], this is a key.
-    pub key: A::Query,
+    /// The query that the application must answer. For [`KeyValues`], this is a key. It is
+    /// `None` if the client has asked only for the read index.
+    pub key: Option<A::Query>,
     /// The read index: the leader answers only once it has applied the entry at this index.
     pub index: Index,
     /// The first round of heartbeats that starts after the read arrived.
@@ -42,7 +43,7 @@ impl<A: Application> Raft<A> {
         &self,
         state: &mut State<Self>,
         call_id: CallId,
-        key: A::Query,
+        key: Option<A::Query>,
         out: &mut Outbox<Self>,
     ) {
         let refuse = |refusal| Event::Refused { call_id, refusal };
@@ -123,9 +124,13 @@ impl<A: Application> Leading<'_, A> {
         leader.reads.retain(|read| {
             let is_ready = read.confirmed && read.index <= self.commit;
             if is_ready {
-                out.emit(Event::Replied {
-                    call_id: read.call_id,
-                    reply: self.store.values.read(&read.key),
+                let Read { call_id, index, .. } = *read;
+                out.emit(match &read.key {
+                    Some(key) => {
+                        let reply = self.store.values.read(key);
+                        Event::Replied { call_id, reply }
+                    }
+                    None => Event::ReadIndex { call_id, index },
                 });
             }
             !is_ready

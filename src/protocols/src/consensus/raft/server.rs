@@ -16,6 +16,7 @@
 //! A leader changes the voters only if a majority of the new voters answers its [`Poll`].
 
 mod poll;
+mod read_index;
 
 use alloc::format;
 use alloc::string::String;
@@ -90,6 +91,9 @@ pub struct Server<A: Application = KeyValues> {
     /// restart. It is written together with later entries, and alone only
     /// [once writes pause](Timer::Pause), so that no write waits for a further flush.
     pub commit_interval: u32,
+    /// The number of times that the delay before a client request is forwarded again may double.
+    /// With 0, an overloaded leader gets each request once for every [`Timeouts::resend_ms`].
+    pub resend_doublings_max: u8,
     /// The delays of the timers that a server has besides those of Raft.
     pub timeouts: Timeouts,
 }
@@ -97,8 +101,8 @@ pub struct Server<A: Application = KeyValues> {
 crate::timeouts! {
     /// The timeouts of the client requests that a [`Server`] takes.
     pub struct Timeouts {
-        /// The time after which a member forwards an unanswered client request to the leader again.
-        /// A value below the time of a commit costs only messages.
+        /// The time after which a member first forwards an unanswered client request to the leader
+        /// again. A value below the time of a commit costs only messages.
         resend_ms = 100,
         /// The time after which a member gives up a client request. It should cover an election and
         /// a commit.
@@ -134,6 +138,18 @@ pub enum Timer {
     Poll,
     /// Nothing has been committed for half a second, so the journal gets the commit index alone.
     Pause,
+    /// Replaces [`Timer::Resend`] once that has fired. The delay is doubled this number of times.
+    LongResend(CallId, u8),
+}
+
+impl Timer {
+    /// The timer that forwards a client request again, after a delay with this many doublings.
+    const fn resend(call_id: CallId, doublings: u8) -> Self {
+        match doublings {
+            0 => Self::Resend(call_id),
+            _ => Self::LongResend(call_id, doublings),
+        }
+    }
 }
 
 /// The delay of [`Timer::Pause`], in milliseconds.
@@ -161,6 +177,8 @@ pub struct Volatile<A: Application = KeyValues> {
     /// that index. Raft rules this out, so some disk has lost what it had acknowledged. A deployed
     /// member then [stops](Machine::remedy).
     pub contradiction: Option<(NodeId, Index)>,
+    /// The pending client requests that have a read index which this member has yet to apply.
+    pub read_indices: Map<CallId, Index>,
 }
 
 impl<A: Application> Machine for Server<A> {
@@ -181,6 +199,7 @@ impl<A: Application> Machine for Server<A> {
             unwritten: None,
             poll: None,
             contradiction: None,
+            read_indices: Map::new(),
         };
         self.pass_on(&mut volatile, inner, out);
         volatile
@@ -197,7 +216,9 @@ impl<A: Application> Machine for Server<A> {
                 let refusal = Refusal::TooLong { bytes_max };
                 return out.emit(Event::Refused { call_id, refusal });
             }
-            Call::Command { call_id, .. } | Call::Read { call_id, .. } => call_id,
+            Call::Command { call_id, .. }
+            | Call::Read { call_id, .. }
+            | Call::ReadIndex { call_id } => call_id,
             Call::Members { call_id, .. } | Call::Transfer { call_id, .. }
                 if state.volatile.poll.is_some() =>
             {
@@ -217,7 +238,7 @@ impl<A: Application> Machine for Server<A> {
         }
         state.volatile.pending.insert(call_id, (call, false));
         out.set_timer(Timer::GiveUp(call_id));
-        self.forward(state, call_id, out);
+        self.forward(state, call_id, 0, out);
     }
 
     fn on_message(
@@ -236,6 +257,9 @@ impl<A: Application> Machine for Server<A> {
             self.execute(state, from, call, out);
         } else if let Message::Answer(call_id, reply) = message {
             self.answer(&mut state.volatile, self.raft.me, call_id, reply, out);
+        } else if let Message::ReadIndex(call_id, index) = message {
+            Self::await_index(&mut state.volatile, call_id, index);
+            self.answer_read_indices(&mut state.volatile, out);
         } else {
             Self::count_answer(state, from, &message);
             self.run(state, out, |state, out| {
@@ -254,7 +278,10 @@ impl<A: Application> Machine for Server<A> {
             Timer::Write => self.run(state, out, |_, _| {}),
             Timer::Poll => Self::on_poll_timeout(state, out),
             Timer::Pause => self.record_commit(state),
-            Timer::Resend(call_id) => self.forward(state, call_id, out),
+            Timer::Resend(call_id) => self.forward(state, call_id, 1, out),
+            Timer::LongResend(call_id, doublings) => {
+                self.forward(state, call_id, doublings.saturating_add(1), out);
+            }
             Timer::GiveUp(call_id) => {
                 let refusal = Refusal::NotLeader;
                 match state.volatile.pending.remove(&call_id) {
@@ -262,7 +289,8 @@ impl<A: Application> Machine for Server<A> {
                     Some(_) => out.emit(Event::Refused { call_id, refusal }),
                     None => {}
                 }
-                out.cancel_timer(Timer::Resend(call_id));
+                state.volatile.read_indices.remove(&call_id);
+                self.cancel_resend(call_id, 0, out);
             }
         }
     }
@@ -278,6 +306,10 @@ impl<A: Application> Machine for Server<A> {
             Timer::Poll => up_to_a_thirtieth_more(self.timeouts.poll_ms),
             Timer::Pause => up_to_a_thirtieth_more(PAUSE_MS),
             Timer::Resend(_) => spread(self.timeouts.resend_ms, 20),
+            Timer::LongResend(_, doublings) => {
+                let factor = super::backoff::factor(*doublings);
+                spread(self.timeouts.resend_ms.saturating_mul(factor), 20)
+            }
             Timer::GiveUp(_) => up_to_a_thirtieth_more(self.timeouts.give_up_ms),
         }
     }
@@ -322,7 +354,7 @@ impl<A: Application> Calls for Server<A> {
     fn is_retryable(&self, call: &Call<A>) -> bool {
         match call {
             Call::Command { operation, .. } => !self.is_too_long(operation),
-            Call::Read { .. } => true,
+            Call::Read { .. } | Call::ReadIndex { .. } => true,
             Call::Members { .. } | Call::Transfer { .. } => false,
         }
     }
@@ -363,6 +395,8 @@ impl<A: Application> Server<A> {
             snapshot_bytes: 16 << 20,
             kept_bytes_max: 64 << 20,
             commit_interval: 1,
+            // Up to 800 ms, by default.
+            resend_doublings_max: 3,
             timeouts: Timeouts::DEFAULT,
         }
     }
@@ -418,19 +452,36 @@ impl<A: Application> Server<A> {
         Some(named.find(differs)?.index)
     }
 
-    /// Hands a pending client request to the leader, if one is known.
-    fn forward(&self, state: &mut State<Self>, call_id: CallId, out: &mut Outbox<Self>) {
+    /// Hands a pending client request to the leader, if one is known. The delay before the next
+    /// attempt is doubled this number of times, up to the limit.
+    fn forward(
+        &self,
+        state: &mut State<Self>,
+        call_id: CallId,
+        doublings: u8,
+        out: &mut Outbox<Self>,
+    ) {
         if let Some(leader) = self.leader(state)
             && let Some((call, is_sent)) = state.volatile.pending.get_mut(&call_id)
         {
             *is_sent = true;
-            out.set_timer(Timer::Resend(call_id));
+            out.set_timer(Timer::resend(
+                call_id,
+                doublings.min(self.resend_doublings_max),
+            ));
             let call = call.clone();
             if leader == self.raft.me {
                 self.execute(state, leader, call, out);
             } else {
                 out.send(leader, Message::Forward(call));
             }
+        }
+    }
+
+    /// Cancels the timer that forwards a client request again, if it has at least `doublings`.
+    fn cancel_resend(&self, call_id: CallId, doublings: u8, out: &mut Outbox<Self>) {
+        for doublings in doublings..=self.resend_doublings_max {
+            out.cancel_timer(Timer::resend(call_id, doublings));
         }
     }
 
@@ -443,7 +494,10 @@ impl<A: Application> Server<A> {
         call: Call<A>,
         out: &mut Outbox<Self>,
     ) {
-        let (Call::Command { call_id, .. } | Call::Read { call_id, .. }) = call else {
+        let (Call::Command { call_id, .. }
+        | Call::Read { call_id, .. }
+        | Call::ReadIndex { call_id }) = call
+        else {
             return;
         };
         if self.leader(state) != Some(self.raft.me) || state.volatile.origins.contains_key(&call_id)
@@ -470,6 +524,9 @@ impl<A: Application> Server<A> {
         {
             leader.waiting.insert(index, call_id);
             return;
+        }
+        if let Call::ReadIndex { .. } = call {
+            self.send_commit_index(state, origin, out);
         }
         let written = state.durable.log.clone();
         let committed = state.durable.committed;
@@ -520,12 +577,26 @@ impl<A: Application> Server<A> {
         reply: A::Reply,
         out: &mut Outbox<Self>,
     ) {
-        if origin != self.raft.me {
+        if origin == self.raft.me {
+            self.finish(volatile, Event::Replied { call_id, reply }, call_id, out);
+        } else {
             out.send(origin, Message::Answer(call_id, reply));
-        } else if volatile.pending.remove(&call_id).is_some() {
-            out.cancel_timer(Timer::Resend(call_id));
+        }
+    }
+
+    /// Ends a client request with this answer, if it is still pending.
+    fn finish(
+        &self,
+        volatile: &mut Volatile<A>,
+        answer: Event<A>,
+        call_id: CallId,
+        out: &mut Outbox<Self>,
+    ) {
+        volatile.read_indices.remove(&call_id);
+        if volatile.pending.remove(&call_id).is_some() {
+            self.cancel_resend(call_id, 0, out);
             out.cancel_timer(Timer::GiveUp(call_id));
-            out.emit(Event::Replied { call_id, reply });
+            out.emit(answer);
         }
     }
 
@@ -578,9 +649,11 @@ impl<A: Application> Server<A> {
         if commit != state.volatile.raft.commit && self.is_commit_due(state) {
             out.set_timer(Timer::Pause);
         }
+        self.answer_read_indices(&mut state.volatile, out);
         if leader != self.leader(state) {
             for call_id in state.volatile.pending.clone().keys() {
-                self.forward(state, *call_id, out);
+                self.cancel_resend(*call_id, 1, out);
+                self.forward(state, *call_id, 0, out);
             }
         }
         self.settle_poll(state, out);
@@ -663,6 +736,9 @@ impl<A: Application> Server<A> {
                         Some(origin) => self.answer(volatile, origin, call_id, reply, out),
                         None => out.emit(Event::Replied { call_id, reply }),
                     }
+                }
+                Output::Event(Event::ReadIndex { call_id, index }) => {
+                    self.give_read_index(volatile, call_id, index, out);
                 }
                 Output::Event(Event::Refused { call_id, .. } | Event::Abandoned { call_id })
                     if volatile.origins.remove(&call_id).is_some() => {}

@@ -249,6 +249,11 @@ impl<T> Encoded<T> {
     }
 
     /// The encoding for one version, called a *form*.
+    /// True if this version of the state machine can express the value.
+    pub fn has_form(&self, version: u32) -> bool {
+        self.form(version).is_some()
+    }
+
     pub(super) fn form(&self, version: u32) -> Option<&[u8]> {
         let (_, bytes) = self.forms.iter().find(|(of, _)| *of == version)?;
         Some(bytes)

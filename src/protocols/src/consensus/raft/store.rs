@@ -26,7 +26,7 @@ pub trait Application: Value + Default {
     /// A part of a snapshot, which fits in a message.
     type Part: Value;
 
-    /// The reply to a membership change.
+    /// The reply to a membership change, and to a request for a read index.
     const DONE: Self::Reply;
     /// The reply to a command whose request id was used for another command: see
     /// [`Seen::Conflict`].

@@ -37,7 +37,7 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use super::state_machine::{AnyReply, AnyState, Loaded, load, oldest, upgrade};
 use super::{Application, Encoded, Parts, Piece, StateMachine, Store};
 use crate::values::bytes::Bytes;
-use crate::values::kv::{Digest, Record};
+use crate::values::kv::{BATCH_REPLY_BYTES_MAX, Digest, Record};
 use crate::values::ring::murmur3;
 use quorate_machine::encoding::Unencodable;
 
@@ -148,6 +148,8 @@ pub enum Instruction<S: StateMachine> {
     Command(Encoded<S::Command>),
     /// Converts the state to this version, unless it has that or a later one.
     Upgrade(u32),
+    /// Executes these commands in order, until their replies exceed [`BATCH_REPLY_BYTES_MAX`].
+    Batch(Vec<Encoded<S::Command>>),
 }
 
 /// The reply to an [`Instruction`].
@@ -175,6 +177,8 @@ pub enum Applied<S: StateMachine> {
     ReplyLost,
     /// A reply as a session keeps it, with the command that got it. No client gets this.
     Kept(Encoded<S::Command>, Box<Self>),
+    /// The replies to the first commands of a batch. The other commands were not executed.
+    Batch(Vec<Self>),
 }
 
 impl<S: StateMachine, G: Guard> UserApplication<S, G> {
@@ -213,7 +217,7 @@ impl<S: StateMachine, G: Guard> UserApplication<S, G> {
             });
             command.initial_states = initial_states.collect();
         }
-        command.form(self.current_version()).is_some()
+        command.has_form(self.current_version())
     }
 
     /// The reply of [`StateMachine::read`] in this state, if it has one.
@@ -330,6 +334,22 @@ impl<S: StateMachine, G: Guard> UserApplication<S, G> {
         Applied::OtherVersion(version)
     }
 
+    fn apply_batch(&mut self, commands: &[Encoded<S::Command>]) -> Applied<S> {
+        let mut replies = Vec::new();
+        let mut bytes = 0;
+        for command in commands {
+            let applied = self.apply(command);
+            if let Applied::Reply(reply) = &applied {
+                bytes += forms_bytes(&reply.forms);
+            }
+            replies.push(applied);
+            if bytes > BATCH_REPLY_BYTES_MAX {
+                break;
+            }
+        }
+        Applied::Batch(replies)
+    }
+
     fn upgrade(&mut self, to: u32) {
         match &mut self.content {
             Content::Empty { version } => *version = to.max(*version),
@@ -365,6 +385,7 @@ impl<S: StateMachine, G: Guard> Application for UserApplication<S, G> {
                 self.upgrade(*version);
                 Applied::Done
             }
+            Instruction::Batch(commands) => self.apply_batch(commands),
         }
     }
 
@@ -372,7 +393,7 @@ impl<S: StateMachine, G: Guard> Application for UserApplication<S, G> {
         match instruction {
             Instruction::Command(command) => self.try_read(command).unwrap_or(Applied::NotARead),
             Instruction::Upgrade(version) if *version <= self.current_version() => Applied::Done,
-            Instruction::Upgrade(_) => Applied::NotARead,
+            Instruction::Upgrade(_) | Instruction::Batch(_) => Applied::NotARead,
         }
     }
 
@@ -407,7 +428,7 @@ impl<S: StateMachine, G: Guard> Application for UserApplication<S, G> {
     fn digest(instruction: &Instruction<S>) -> Digest {
         match instruction {
             Instruction::Command(command) => form_digests(command).next().unwrap_or(Digest(0)),
-            Instruction::Upgrade(_) => Digest::of(&(2_u8, instruction)),
+            Instruction::Upgrade(_) | Instruction::Batch(_) => Digest::of(&(2_u8, instruction)),
         }
     }
 
@@ -440,6 +461,7 @@ impl<S: StateMachine, G: Guard> Application for UserApplication<S, G> {
                 first.and_then(|first| G::run(|| command.equals::<S>(first)).ok()?)
             }
             Instruction::Upgrade(_) => Some(Self::digest(instruction) == record.digest),
+            Instruction::Batch(_) => (Self::digest(instruction) == record.digest).then_some(true),
         };
         match is_retry {
             Some(true) => reply.clone(),
@@ -451,11 +473,13 @@ impl<S: StateMachine, G: Guard> Application for UserApplication<S, G> {
     // The numbers allow for the names of fields and variants, for lengths, and for integers.
 
     fn operation_bytes(instruction: &Instruction<S>) -> usize {
+        let bytes = |command: &Encoded<S::Command>| {
+            forms_bytes(&command.forms) + forms_bytes(&command.initial_states) + 40
+        };
         match instruction {
-            Instruction::Command(command) => {
-                forms_bytes(&command.forms) + forms_bytes(&command.initial_states) + 40
-            }
+            Instruction::Command(command) => bytes(command),
             Instruction::Upgrade(_) => 20,
+            Instruction::Batch(commands) => commands.iter().map(bytes).sum::<usize>() + 20,
         }
     }
 
@@ -607,6 +631,7 @@ impl<S: StateMachine> Debug for Instruction<S> {
         match self {
             Self::Command(command) => command.fmt(f),
             Self::Upgrade(version) => write!(f, "upgrade to version {version}"),
+            Self::Batch(commands) => commands.fmt(f),
         }
     }
 }
@@ -759,6 +784,21 @@ mod tests {
         member: &UserApplication<Old>,
     ) -> UserApplication<New> {
         decode(&encode(member).unwrap()).unwrap()
+    }
+
+    #[test]
+    fn a_batch_is_executed_exactly_as_far_as_it_has_replies() {
+        for (count, is_whole) in [(0, true), (128, true), (1000, false)] {
+            let commands = (1..=count).map(|term| Encoded::command::<SumAndLast>(&term).unwrap());
+            let mut member = UserApplication::<SumAndLast>::default();
+            let Applied::Batch(replies) = member.execute(&Instruction::Batch(commands.collect()))
+            else {
+                panic!("a batch has a list of replies");
+            };
+            let executed = u32::try_from(replies.len()).unwrap();
+            assert_eq!(executed == count, is_whole);
+            assert_eq!(member, after(1..=executed));
+        }
     }
 
     #[test]

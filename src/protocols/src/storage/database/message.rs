@@ -121,7 +121,8 @@ impl FromOperation for Call {
                     Operation::Delete { key } => (key, None),
                     Operation::CompareAndSwap { .. }
                     | Operation::Increment { .. }
-                    | Operation::Exchange { .. } => return None,
+                    | Operation::Exchange { .. }
+                    | Operation::Batch(_) => return None,
                 };
                 Some(Self::Write {
                     call_id,

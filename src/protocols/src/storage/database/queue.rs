@@ -111,9 +111,10 @@ impl Database {
     }
 }
 
-/// True for a key or a value that is too long.
+/// True for a key or a value that is too long, and for a batch, since each key has its own Paxos.
 fn is_malformed(operation: &kv::Operation) -> bool {
-    operation.key().len() > KEY_BYTES_MAX
+    matches!(operation, kv::Operation::Batch(_))
+        || operation.key().len() > KEY_BYTES_MAX
         || operation
             .values()
             .any(|value| value.len() > VALUE_BYTES_MAX)

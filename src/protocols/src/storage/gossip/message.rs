@@ -61,7 +61,8 @@ impl FromOperation for Call {
             }),
             Operation::CompareAndSwap { .. }
             | Operation::Increment { .. }
-            | Operation::Exchange { .. } => None,
+            | Operation::Exchange { .. }
+            | Operation::Batch(_) => None,
         }
     }
 }

@@ -94,6 +94,7 @@ fn id_of(call: &Call) -> CallId {
     match call {
         Call::Command { call_id, .. }
         | Call::Read { call_id, .. }
+        | Call::ReadIndex { call_id }
         | Call::Members { call_id, .. }
         | Call::Transfer { call_id, .. } => *call_id,
     }
@@ -111,13 +112,13 @@ fn look_up<'a, M: HasCalls>(step: &Step<'a, M>, call_id: CallId) -> Known<'a> {
         Some(Call::Command { .. } | Call::Members { .. } | Call::Transfer { .. }) => {
             return Known::Command;
         }
-        None => {}
+        Some(Call::ReadIndex { .. }) | None => {}
     }
     let Some(leader) = leader_of(&step.before) else {
         return Known::Nothing;
     };
     if let Some(read) = leader.reads.iter().find(|read| read.call_id == call_id) {
-        Known::Read(&read.key)
+        read.key.as_ref().map_or(Known::Nothing, Known::Read)
     } else if leader.waiting.values().any(|waiting| *waiting == call_id) {
         Known::Command
     } else {
@@ -163,7 +164,7 @@ fn source_of<M: HasRaft>(step: &Step<'_, M>, query: &String, reply: &Reply) -> O
 }
 
 /// The answers to reads that a leader finishes without a reply. A server drops the reply to a
-/// client request that it has given up.
+/// client request that it has given up, and a request for a read index gets none.
 fn unsent_answers<M: HasRaft>(step: &Step<'_, M>, sent: &[Answer]) -> Vec<Answer> {
     let leaders = (leader_of(&step.before), leader_of(&step.after));
     let ((Some(before), Some(after)), Some(state)) = (leaders, step.after.volatile) else {
@@ -180,7 +181,12 @@ fn unsent_answers<M: HasRaft>(step: &Step<'_, M>, sent: &[Answer]) -> Vec<Answer
         .map(|read| Answer {
             read: read.call_id.into(),
             index: state.commit.0.into(),
-            reply: hashed(&state.store.values.read(&read.key)),
+            reply: hashed(
+                &read
+                    .key
+                    .as_ref()
+                    .map_or(Reply::Done, |key| state.store.values.read(key)),
+            ),
         })
         .collect()
 }
@@ -268,6 +274,7 @@ impl<M: HasCalls> Abstraction for ReadsAbstraction<M> {
             Message::Answer(call_id, reply) => self.add_reply(*call_id, reply, view),
             // The specification lets any node `call` a read, so a forwarded one needs no fact.
             Message::Forward(_)
+            | Message::ReadIndex(..)
             | Message::RequestPreVote { .. }
             | Message::PreVote { .. }
             | Message::RequestVote { .. }

@@ -39,7 +39,7 @@ type Seen<'a> = Snapshot<'a, Member, ServerHistory>;
 
 /// A model without clients that begins after the first commit. Once faults end, each request must
 /// return before it would time out at its member.
-fn elected(setup: Setup, name: &str, make: Make<'_, Server>) -> Model {
+pub(super) fn elected(setup: Setup, name: &str, make: Make<'_, Server>) -> Model {
     let all = setup.nodes();
     setup
         .model(name, make)

@@ -31,6 +31,9 @@ pub(super) struct ServerHistory {
     /// The index of the last entry that some leader has found on a majority.
     decided: Index,
     pub(super) has_wrong_answer: bool,
+    /// The requests for a read index that are in progress, each with `decided` when it was made.
+    reading: BTreeMap<CallId, Index>,
+    pub(super) has_stale_read_index: bool,
 }
 
 impl fmt::Debug for ServerHistory {
@@ -68,6 +71,10 @@ impl Ghost<Member> for ServerHistory {
     fn on_call(&mut self, client: usize, node: NodeId, call: &Call) {
         let change = match call {
             Call::Members { change, .. } => Some(*change),
+            Call::ReadIndex { call_id } => {
+                self.reading.insert(*call_id, self.decided);
+                None
+            }
             Call::Command { .. } | Call::Read { .. } | Call::Transfer { .. } => None,
         };
         let call_id = Self::call_id(call);
@@ -89,6 +96,11 @@ impl Ghost<Member> for ServerHistory {
         if let (Event::Replied { .. }, Some(change)) = (event, change.flatten()) {
             self.has_wrong_answer |= !self.has_committed(change);
         }
+        if let (Some(decided), Event::ReadIndex { index, .. }) =
+            (self.reading.remove(&call_id), event)
+        {
+            self.has_stale_read_index |= *index < decided;
+        }
         if let Event::Refused { .. } = event {
             self.clients.calls.refused(operation_id(call_id));
         }
@@ -97,6 +109,8 @@ impl Ghost<Member> for ServerHistory {
 
     fn on_crash(&mut self, node: NodeId) {
         self.waiting.retain(|_, (taker, _)| *taker != node);
+        self.reading
+            .retain(|call_id, _| self.waiting.contains_key(call_id));
     }
 
     /// Renames the members that received client requests. The node ids in the changes need no

@@ -159,6 +159,7 @@ impl LeaseHistory {
             | Event::Committed { .. }
             | Event::Installed { .. }
             | Event::Transferred { .. }
+            | Event::ReadIndex { .. }
             | Event::Abandoned { .. }
             | Event::Refused { .. } => {}
         }
