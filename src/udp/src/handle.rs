@@ -1,5 +1,6 @@
 //! The application's end of a running node: client requests, events and shutdown.
 
+use std::hash::{BuildHasher as _, RandomState};
 use std::io;
 use std::pin::Pin;
 use std::sync::atomic::Ordering;
@@ -44,6 +45,24 @@ pub struct Handle<M: Machine> {
 pub struct Pending<T> {
     outcome: flume::Receiver<Result<T, CallError>>,
     timeout: Duration,
+}
+
+/// A client with an id of its own, whose requests are numbered: see [`Handle::call_in`]. A protocol
+/// keeps a record for each recent client, so use a session for many requests.
+#[derive(Debug)]
+pub struct Session {
+    client: u64,
+    serial: u64,
+}
+
+/// A new session, with a random id.
+impl Default for Session {
+    fn default() -> Self {
+        Self {
+            client: RandomState::new().hash_one(()),
+            serial: 0,
+        }
+    }
 }
 
 impl<M: Machine> Handle<M> {
@@ -97,8 +116,39 @@ impl<M: Machine> Handle<M> {
     where
         M: Calls<Request: Send, Reply: Send>,
     {
+        self.call_as(|ids| ids, request)
+    }
+
+    /// Like [`Handle::call`], as the next request of `session`. With a protocol that has request
+    /// ids, a command whose outcome was unknown never takes effect after a later command of its
+    /// session. Wait for each outcome before the next request, which would supersede it.
+    pub fn call_in(&self, session: &mut Session, request: M::Request) -> Pending<M::Reply>
+    where
+        M: Calls<Request: Send, Reply: Send>,
+    {
+        session.serial += 1;
+        let Session { client, serial } = *session;
+        self.call_as(
+            move |ids| CallIds {
+                client,
+                serial,
+                ..ids
+            },
+            request,
+        )
+    }
+
+    /// Makes a client request with the ids that `choose` makes of new ones.
+    fn call_as(
+        &self,
+        choose: impl FnOnce(CallIds) -> CallIds + Send + 'static,
+        request: M::Request,
+    ) -> Pending<M::Reply>
+    where
+        M: Calls<Request: Send, Reply: Send>,
+    {
         self.request(|sender| Request::Call {
-            build: Box::new(|machine: &M, state, ids| machine.call(state, ids, request)),
+            build: Box::new(|machine: &M, state, ids| machine.call(state, choose(ids), request)),
             is_retryable: M::is_retryable,
             respond: Box::new(move |outcome| {
                 let reply = outcome.and_then(|event| match event.map(M::answer) {

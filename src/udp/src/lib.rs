@@ -77,7 +77,7 @@ mod udp;
 pub use callers::CallError;
 pub use deployment::{Deployment, StartError};
 pub use event_loop::{Clock, EventLoop, Io, Stop};
-pub use handle::{Handle, Pending};
+pub use handle::{Handle, Pending, Session};
 pub use keys::{Ed25519, InvalidKey, Keys, PublicKey, SecretKey};
 pub use network::{Received, Statistics, Transport, Unsendable};
 pub use options::Options;
