@@ -9,7 +9,8 @@ use std::ops::RangeInclusive;
 use quorate_machine::protocol::{Calls, Member, Protocol};
 use quorate_machine::{Machine, NodeId, NodeSet, Quorums};
 use quorate_papers::{
-    cap_store::Cap, epidemics::Epidemics, paxos, pbft as pbft_paper, raft, strong_store,
+    cap_store::Cap, epidemics::Epidemics, paxos, pbft as pbft_paper, raft as raft_paper,
+    strong_store,
 };
 use quorate_protocols::clients::retries::{self, Add, Tenant};
 use quorate_protocols::clients::{backoff::Backoff, batch::Batch, cache::Cache};
@@ -26,14 +27,15 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use crate::failure::Failure;
-use crate::key_value;
 use crate::service::{Fields, Json, Served, Service};
 use timeouts::Tunable;
 
 mod database;
 mod gossip;
+mod key_value;
 mod pbft;
 mod quorum_register;
+mod raft;
 mod timeouts;
 
 /// All built-in protocols.
@@ -43,12 +45,15 @@ pub fn services() -> Vec<Service> {
 
 fn stores() -> Vec<Service> {
     vec![
-        crate::raft::key_value(),
+        raft::service(),
         pbft::service(),
         Service::new("vsr", 3..=64, |name| {
             Served::new(
                 Deployment::protocol(name, &Vsr::default()),
-                |node, words| key_value::json(&node.call(words.parse()?).wait()?),
+                async |node, words| {
+                    let key_value::Call(operation) = words.parse()?;
+                    key_value::json(&node.call(operation).await?)
+                },
             )
         }),
         quorum_register::service(),
@@ -109,7 +114,7 @@ fn papers() -> Vec<Service> {
                 |paxos::Call::Propose(value), chosen| chosen != value,
             )
         }),
-        Service::protocol("raft_paper", 1..=64, raft::Raft::default()),
+        Service::protocol("raft_paper", 1..=64, raft_paper::Raft::default()),
         Service::protocol("pbft_paper", 4..=64, pbft_paper::Pbft::default()),
         Service::protocol("cap_store", 1..=64, Cap::CONSISTENT),
         Service::protocol("cap_available", 1..=64, Cap::AVAILABLE),
@@ -162,8 +167,8 @@ where
     T: Serialize + Debug + Send + 'static,
     E: Display + Send + 'static,
 {
-    Served::new(deployment, |node, words| {
-        let reply = node.call(words.parse()?).wait()?;
+    Served::new(deployment, async |node, words| {
+        let reply = node.call(words.parse()?).await?;
         Ok(Json::of(&reply.map_err(failed)?))
     })
 }
@@ -174,11 +179,14 @@ fn judged<P: Protocol>(
     protocol: &P,
     is_failure: fn(&P::Call, &P::Reply) -> bool,
 ) -> Served<Member<P>> {
-    Served::new(Deployment::protocol(name, protocol), move |node, words| {
-        let call: P::Call = words.parse()?;
-        let reply = node.call(call.clone()).wait()?;
-        Json::of(&reply).failed_if(is_failure(&call, &reply))
-    })
+    Served::new(
+        Deployment::protocol(name, protocol),
+        async move |node, words| {
+            let call: P::Call = words.parse()?;
+            let reply = node.call(call.clone()).await?;
+            Json::of(&reply).failed_if(is_failure(&call, &reply))
+        },
+    )
 }
 
 fn failed(reason: impl Display) -> Failure {
@@ -222,9 +230,9 @@ fn counter(deployment: Deployment<retries::Service>) -> Served<retries::Service>
         },
     }
 
-    Served::new(deployment, |node, words| {
+    Served::new(deployment, async |node, words| {
         let Request::Add { by, tenant } = words.parse()?;
-        let sum = node.call((Tenant(tenant), Add { by })).wait()?;
+        let sum = node.call((Tenant(tenant), Add { by })).await?;
         Ok(Json::of(&sum.map_err(failed)?))
     })
 }

@@ -15,7 +15,8 @@ use serde::{Deserialize, Serialize};
 
 pub(crate) const CONNECTIONS_MAX: u32 = 1024;
 pub(crate) const CLIENT_TIMEOUT_MS: u32 = 10_000;
-pub(crate) const CALL_TIMEOUT_MS: u32 = 5000;
+/// Redis's clients send a command again after 5 s, which would execute it twice.
+pub(crate) const CALL_TIMEOUT_MS: u32 = 3000;
 
 /// The content of a config file.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -42,14 +43,15 @@ pub struct Config {
     pub listen_clients: Option<String>,
     /// The TCP address that serves `/metrics` to Prometheus, without a password.
     pub metrics: Option<String>,
-    /// The limit on open client connections. Each has a thread.
+    /// The limit on open client connections.
     #[serde(default = "default::<CONNECTIONS_MAX>")]
     pub connections_max: u32,
     /// The time within which a client must authenticate, finish a request that it has begun, or
     /// take a reply. An idle connection has no limit.
     #[serde(default = "default::<CLIENT_TIMEOUT_MS>")]
     pub client_timeout_ms: u32,
-    /// The time after which an unanswered client request ends with an unknown outcome.
+    /// The time after which an unanswered client request ends with an unknown outcome. Keep it a
+    /// second below the time after which your clients send a command again.
     #[serde(default = "default::<CALL_TIMEOUT_MS>")]
     pub call_timeout_ms: u32,
     /// The protocol's own settings.

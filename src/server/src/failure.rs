@@ -30,6 +30,14 @@ impl Failure {
         Self::Invalid(reason.to_string())
     }
 
+    /// This failure of a command that only reads, and so has no effect, whatever became of it.
+    pub(crate) fn of_read(self) -> Self {
+        if let Self::Unknown(_) = self {
+            return Self::Refused("the read has got no reply in time".into());
+        }
+        self
+    }
+
     /// The text without its first word.
     pub fn reason(&self) -> &str {
         let (Self::Invalid(reason)

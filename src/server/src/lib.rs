@@ -12,24 +12,9 @@
 //! A program describes each of its protocols as a [`Service`], and passes them to
 //! [`command::main`]. [`config`] describes a node's files.
 //!
-//! # The client port
-//!
-//! Clients speak version 2 of Redis's protocol, without inline commands.
-//!
-//! | command | reply |
-//! |---|---|
-//! | `PING`, `AUTH password` | as in Redis |
-//! | `CALL word ...` | the protocol's reply as JSON. [`Words`] describes the syntax |
-//! | `GET key`, `SET key value`, `DEL key`, `INCR key` | as in Redis, if the protocol has the command |
-//! | `NODE`, `STATUS`, `MEMBER ...` | these serve the commands of the program |
-//!
-//! `INCRBY key 1` counts as `INCR key`, because redis-py sends that. Any other command or option is
-//! an error. The first word of an error tells whether the command took effect: see [`Failure`]. A
-//! connection that breaks before the reply leaves the outcome unknown.
-//!
-//! The commands of one connection are executed one after another. Keys and values must be UTF-8,
-//! and a request has at most 2 MiB. The port is **not encrypted**. It needs a password unless it
-//! listens on loopback, and whoever may use it may also add and remove members.
+//! The book's page "The client port" (`src/book/operations/clients.md`) lists the commands that
+//! clients can send, and the limits. The first word of an error tells whether the command took
+//! effect: see [`Failure`].
 
 #[cfg(feature = "built-in")]
 pub mod built_in;
@@ -38,9 +23,9 @@ pub mod client;
 pub mod command;
 pub mod config;
 mod failure;
-pub mod key_value;
 mod metrics;
 mod node;
+mod pipeline;
 mod port;
 pub mod raft;
 pub mod resp;

@@ -1,4 +1,4 @@
-//! A running node of any protocol, and the commands that its clients can give it.
+//! A running node of any protocol, and the commands by which an operator inspects and changes it.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -11,11 +11,10 @@ use quorate_udp::{Options, PublicKey, StartError, Statistics};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
-use crate::call_parser::Words;
 use crate::config::{Config, Peer};
 use crate::failure::Failure;
 use crate::roster::{Gossip, Network, Roster};
-use crate::service::{Fields, Json, KeyCommand, KeyReply, Running, Startable};
+use crate::service::{Fields, Json, Running, Startable};
 
 /// The time for which a membership change waits for a majority to store the roster.
 const AGREEMENT_TIMEOUT: Duration = Duration::from_secs(2);
@@ -24,6 +23,13 @@ pub(crate) struct Node {
     pub(crate) config: Config,
     pub(crate) running: Box<dyn Running>,
     gossip: Option<Gossip>,
+}
+
+/// A command of the client port that serves the program's own commands. It may block.
+pub(crate) enum OperatorCommand {
+    Node,
+    Status,
+    Member(MemberStep),
 }
 
 /// The reply to `NODE`, by which a client makes sure that it has reached the node that it means.
@@ -85,28 +91,12 @@ impl Node {
         })
     }
 
-    /// Executes a command of an authenticated client. `name` is in upper case.
-    pub(crate) fn execute(&self, name: &str, arguments: &[&str]) -> Result<KeyReply, Failure> {
-        let text = |Json(text)| KeyReply::Value(Some(text));
-        let command = match (name, arguments) {
-            ("GET", &[key]) => KeyCommand::Get(key.into()),
-            ("SET", &[key, value]) => KeyCommand::Set(key.into(), value.into()),
-            ("DEL", &[key]) => KeyCommand::Del(key.into()),
-            ("INCR", &[key]) | ("INCRBY", &[key, "1"]) => KeyCommand::Incr(key.into()),
-            ("CALL", words) => return self.running.call(Words::new(words)).map(text),
-            ("NODE", []) => return Ok(text(Json::of(&self.introduction()))),
-            ("STATUS", []) => return Ok(text(Json::of(&self.status()?))),
-            ("MEMBER", words) => {
-                let was_done = self.take_step(Words::new(words).parse()?)?;
-                return Ok(text(Json::of(&was_done)));
-            }
-            ("SET", _) => return Err(Failure::invalid("SET takes a key, a value and no option")),
-            ("GET" | "DEL" | "INCR", _) => {
-                return Err(Failure::invalid(format!("{name} takes exactly one key")));
-            }
-            _ => return Err(unknown_command(name)),
-        };
-        self.running.execute(command)
+    pub(crate) fn execute(&self, command: OperatorCommand) -> Result<Json, Failure> {
+        Ok(match command {
+            OperatorCommand::Node => Json::of(&self.introduction()),
+            OperatorCommand::Status => Json::of(&self.status()?),
+            OperatorCommand::Member(step) => Json::of(&self.take_step(step)?),
+        })
     }
 
     fn introduction(&self) -> Introduction {
@@ -230,14 +220,6 @@ fn explain_start(error: StartError) -> Failure {
         ""
     };
     Failure::Failed(format!("{error}{advice}"))
-}
-
-pub(crate) fn unknown_command(name: &str) -> Failure {
-    // redis-py falls back to RESP2 only if the error for HELLO begins with these two words.
-    let name: String = name.chars().take(64).collect();
-    Failure::invalid(format!(
-        "unknown command '{name}', or wrong arguments for it"
-    ))
 }
 
 fn taken(id: u64) -> Failure {

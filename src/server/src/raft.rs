@@ -1,4 +1,4 @@
-//! Serves Raft: its settings, its status, its membership changes, and the key-value store on it.
+//! Serves Raft: its settings, its status, its membership changes, and its sessions.
 
 use std::collections::BTreeMap;
 
@@ -11,11 +11,15 @@ use serde::Deserialize;
 use serde_json::json;
 
 use crate::failure::Failure;
-
+use crate::pipeline::{BATCHES_VERSION, Session};
 use crate::service::{BadSettings, Fields, MembershipOf, Served};
 
 /// The longest command. It fits a message of QUIC, and exceeds a request on the client port.
 const COMMAND_BYTES_MAX: u32 = 4 << 20;
+
+/// The requests in progress at a leader. It drops further forwarded ones, so this leaves room for
+/// all that the client ports of several nodes admit.
+const PENDING_MAX: usize = 4096;
 
 /// The table `[settings]` of Raft, and of a state machine on it.
 #[derive(Clone, Debug, Deserialize)]
@@ -55,7 +59,8 @@ impl Settings {
         let lease = self.lease_drift_ms.map(|drift_ms| (drift_ms, election_ms));
         let deployment = Deployment::machine(name, move |me, members| {
             self.server(me, members).expect("the settings were checked")
-        });
+        })
+        .version(BATCHES_VERSION);
         // A lease is safe only if every voter waits as long as the leader believes.
         Ok(match lease {
             Some(lease) => deployment.parameters(&lease),
@@ -73,6 +78,7 @@ impl Settings {
         }
         let mut server = Server::deployed(me, members, self.snapshot_entries, self.lease_drift_ms);
         server.command_bytes_max = COMMAND_BYTES_MAX;
+        server.raft.pending_max = PENDING_MAX;
         let mut timeouts = server.raft.timeouts.by_name();
         timeouts.extend(server.timeouts.by_name());
         set_timeouts(timeouts, &self.timeouts)?;
@@ -108,30 +114,18 @@ pub(crate) fn set_timeouts(
     Ok(())
 }
 
-/// The service `raft`: a linearizable key-value store. `CALL` takes its operations.
-#[cfg(feature = "built-in")]
-pub fn key_value() -> crate::Service {
-    use quorate_protocols::values::kv::{Operation, Reply};
-
-    use crate::{Service, key_value};
-
-    fn call(node: &Handle<Server>, operation: Operation) -> Result<Reply, Failure> {
-        let request = if let Operation::Get { key } = operation {
-            Request::get(key)
-        } else {
-            Request::Command(operation)
-        };
-        Ok(node.call(request).wait()?)
+/// Makes sure that no earlier command of the session takes effect from now on, so that a read can
+/// follow. A later command of the session does that, such as `nothing`, which changes no state.
+pub(crate) async fn settle<A: Application>(
+    node: &Handle<Server<A>>,
+    session: &mut Session,
+    nothing: A::Operation,
+) -> Result<(), Failure> {
+    if session.is_in_doubt() {
+        let settled = session.call(node, Request::Command(nothing)).await;
+        settled.map_err(|_| CallError::Refused)?;
     }
-
-    Service::with_settings("raft", 1..=64, |name, settings: Settings, _| {
-        let served = Served::new(settings.deployment(name)?, |node, words| {
-            key_value::json(&call(node, words.parse()?)?)
-        })
-        .keys(|node, command| key_value::execute(command, |operation| call(node, operation)))
-        .status(status);
-        Ok(with_membership(served, || Request::get("")))
-    })
+    Ok(())
 }
 
 /// The status fields of any Raft node.
@@ -154,18 +148,15 @@ pub(crate) fn status<A: Application>(state: &State<Server<A>>) -> Fields {
     ]
 }
 
-/// Adds `member add` and `member remove`. `read` makes any request that only reads.
-pub(crate) fn with_membership<A: Application>(
-    mut served: Served<Server<A>>,
-    read: fn() -> Request<A>,
-) -> Served<Server<A>> {
+/// Adds `member add` and `member remove`.
+pub(crate) fn with_membership<A: Application>(mut served: Served<Server<A>>) -> Served<Server<A>> {
     served.membership = Some(MembershipOf {
-        read: Box::new(move |node| {
+        read: |node| {
             leaders_members(node)?;
             // A deposed leader may not know it yet. A linearizable read finds that out.
-            node.call(read()).wait()?;
+            node.call(Request::ReadIndex).wait()?;
             leaders_members(node)
-        }),
+        },
         change: change_members,
     });
     served

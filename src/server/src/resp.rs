@@ -1,4 +1,4 @@
-//! Redis's wire protocol, RESP2, within the limits that a server needs.
+//! Redis's wire protocol within the limits that a server needs.
 //!
 //! The library's decoder recurses into nested arrays and accepts any declared length. A request is
 //! a flat array of bulk strings, so the lengths are checked here, and the library gets one string
@@ -16,7 +16,7 @@ const HEADER_BYTES_MAX: usize = 24;
 /// A complete request.
 #[derive(Debug, PartialEq, Eq)]
 pub struct Request<'a> {
-    /// The command and its arguments.
+    /// The command and its arguments. A blank line has none, and gets no reply.
     pub words: Vec<&'a [u8]>,
     /// The number of bytes that the request takes in the input.
     pub length: usize,
@@ -39,6 +39,17 @@ pub enum BadRequest {
 ///
 /// If no further input could make it a request of at most `bytes_max` bytes.
 pub fn parse_request(input: &[u8], bytes_max: usize) -> Result<Option<Request<'_>>, BadRequest> {
+    // `redis-cli --pipe` sends a blank line after its input.
+    match input {
+        [b'\r'] => return Ok(None),
+        [b'\r', b'\n', ..] => {
+            return Ok(Some(Request {
+                words: Vec::new(),
+                length: 2,
+            }));
+        }
+        _ => {}
+    }
     let Some((count, mut length)) = header(input, b'*')? else {
         return Ok(None);
     };
@@ -68,6 +79,47 @@ pub fn parse_request(input: &[u8], bytes_max: usize) -> Result<Option<Request<'_
     Ok(Some(Request { words, length }))
 }
 
+/// The part of a request that has yet to be dropped. A request that the server will not hold is
+/// dropped as it arrives, so that the connection can go on after it.
+#[derive(Debug, Default)]
+pub(crate) struct Skipped {
+    /// `None` until the request's first line has been read.
+    words: Option<usize>,
+    /// The rest of the current word.
+    bytes: usize,
+}
+
+impl Skipped {
+    pub(crate) fn is_complete(&self) -> bool {
+        self.words == Some(0) && self.bytes == 0
+    }
+
+    /// Returns the number of bytes at the start of `input` that belong to the request.
+    pub(crate) fn take(&mut self, input: &[u8]) -> Result<usize, BadRequest> {
+        let mut used = 0;
+        loop {
+            let bytes = self.bytes.min(input.len() - used);
+            self.bytes -= bytes;
+            used += bytes;
+            if self.bytes > 0 || self.is_complete() {
+                return Ok(used);
+            }
+            let kind = if self.words.is_some() { b'$' } else { b'*' };
+            let Some((number, length)) = header(&input[used..], kind)? else {
+                return Ok(used);
+            };
+            used += length;
+            match &mut self.words {
+                None => self.words = Some(number),
+                Some(words) => {
+                    *words -= 1;
+                    self.bytes = number.saturating_add(2);
+                }
+            }
+        }
+    }
+}
+
 /// Reads a line such as `*3`. Returns the number, and the length of the line.
 fn header(input: &[u8], kind: u8) -> Result<Option<(usize, usize)>, BadRequest> {
     if input.first().is_some_and(|first| *first != kind) {
@@ -89,12 +141,6 @@ pub(crate) fn write(output: &mut Vec<u8>, frame: &BorrowedFrame<'_>) {
     output.resize(start + frame.encode_len(false), 0);
     let length = encode_borrowed(&mut output[start..], frame, false);
     output.truncate(start + length.expect("the buffer has the frame's length"));
-}
-
-/// Appends an error. Its text may quote a client's words, which must not end the line.
-pub(crate) fn write_error(output: &mut Vec<u8>, text: &str) {
-    let line = text.replace(['\r', '\n'], " ");
-    write(output, &BorrowedFrame::Error(&line));
 }
 
 #[cfg(test)]
@@ -133,6 +179,23 @@ mod tests {
             let parsed = parse_request(input.as_bytes(), 100);
             assert_eq!(parsed, Err(BadRequest::TooLong(100)), "{input:?}");
         }
+    }
+
+    #[test]
+    fn a_request_is_skipped_exactly_however_it_arrives() {
+        let request = b"*3\r\n$3\r\nSET\r\n$0\r\n\r\n$4\r\n\r\n*1\r\n";
+        let input = [request, &b"*1\r\n"[..]].concat();
+        for cut in 0..input.len() {
+            let mut skipped = Skipped::default();
+            let first = skipped.take(&input[..cut]).unwrap();
+            assert_eq!(skipped.is_complete(), cut >= request.len());
+            let second = skipped.take(&input[first..]).unwrap();
+            assert!(skipped.is_complete() && first + second == request.len());
+        }
+        assert_eq!(
+            Skipped::default().take(b"*2\r\n*1\r\n"),
+            Err(BadRequest::Malformed)
+        );
     }
 
     #[test]

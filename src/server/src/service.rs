@@ -3,6 +3,7 @@
 use std::fmt::Debug;
 use std::io;
 use std::ops::RangeInclusive;
+use std::pin::Pin;
 use std::sync::Arc;
 
 use quorate_machine::protocol::{Answer, Calls, Protocol};
@@ -15,6 +16,8 @@ use serde_json::Value;
 
 pub use crate::call_parser::Words;
 pub use crate::failure::Failure;
+use crate::pipeline::{BATCH_COMMANDS_MAX, Command, Replies, Session};
+pub use crate::pipeline::{KeyCommand, KeyReply};
 
 /// A protocol under its name, as the commands `init` and `serve` know it.
 ///
@@ -99,20 +102,36 @@ impl Service {
 
 /// A [`Deployment`], and the translation of clients' commands into its `Call`s.
 ///
-/// The functions that get a [`Handle`] run on the thread of the client's connection, and block it
-/// until the outcome is known.
+/// The functions that get a [`Handle`] are async. They share one thread with all connections, so
+/// they must `.await` an outcome, and never block. A connection's next command begins once the
+/// function has returned.
 pub struct Served<M: Machine> {
     deployment: Deployment<M>,
-    call: Box<dyn Fn(&Handle<M>, Words<'_>) -> Result<Json, Failure> + Send + Sync>,
-    keys: Option<Box<dyn Fn(&Handle<M>, KeyCommand) -> Result<KeyReply, Failure> + Send + Sync>>,
+    execute: Execute<M>,
+    /// The number of commands that `execute` can take at once.
+    commands_max: usize,
     status: fn(&State<M>) -> Fields,
     pub(crate) membership: Option<MembershipOf<M>>,
+}
+
+type Task<'a> = Pin<Box<dyn Future<Output = Replies> + 'a>>;
+type Execute<M> =
+    Box<dyn for<'a> Fn(&'a Handle<M>, &'a mut Session, &'a [Command]) -> Task<'a> + Send + Sync>;
+
+fn boxed<M: Machine>(
+    execute: impl AsyncFn(&Handle<M>, &mut Session, &[Command]) -> Replies + Send + Sync + 'static,
+) -> Execute<M> {
+    let execute = Arc::new(execute);
+    Box::new(move |node, session, commands| {
+        let execute = Arc::clone(&execute);
+        Box::pin(async move { execute(node, session, commands).await })
+    })
 }
 
 /// The functions that read and change the members of a machine.
 pub(crate) struct MembershipOf<M: Machine> {
     /// Returns the committed membership, if this node is the leader.
-    pub(crate) read: Box<dyn Fn(&Handle<M>) -> Result<Membership, Failure> + Send + Sync>,
+    pub(crate) read: fn(&Handle<M>) -> Result<Membership, Failure>,
     pub(crate) change: fn(&Handle<M>, MemberChange) -> Result<(), Failure>,
 }
 
@@ -121,16 +140,35 @@ pub(crate) struct MembershipOf<M: Machine> {
 pub type Fields = Vec<(&'static str, Value)>;
 
 impl<M: Machine> Served<M> {
-    /// `call` executes `CALL`. It usually parses the words, makes a request, and waits for the
-    /// reply.
+    /// `call` executes `CALL`. It usually parses the words, makes a request, and awaits the reply.
     pub fn new(
         deployment: Deployment<M>,
-        call: impl Fn(&Handle<M>, Words<'_>) -> Result<Json, Failure> + Send + Sync + 'static,
+        call: impl AsyncFn(&Handle<M>, Words<'_>) -> Result<Json, Failure> + Send + Sync + 'static,
     ) -> Self {
+        let served = Self::batched(deployment, async move |node, _, commands| {
+            let Command::Call(words) = &commands[0] else {
+                return vec![Err(Command::no_keys())];
+            };
+            let words: Vec<&str> = words.iter().map(String::as_str).collect();
+            vec![call(node, Words::new(&words)).await.map(KeyReply::from)]
+        });
+        Self {
+            commands_max: 1,
+            ..served
+        }
+    }
+
+    /// `execute` gets the next commands of a connection, and executes as many of the first as it
+    /// can keep in order, at least one. A command whose outcome it reports as unknown must never
+    /// take effect after a later one of the session.
+    pub(crate) fn batched<F>(deployment: Deployment<M>, execute: F) -> Self
+    where
+        F: AsyncFn(&Handle<M>, &mut Session, &[Command]) -> Replies + Send + Sync + 'static,
+    {
         Self {
             deployment,
-            call: Box::new(call),
-            keys: None,
+            execute: boxed(execute),
+            commands_max: BATCH_COMMANDS_MAX,
             status: |_| Fields::new(),
             membership: None,
         }
@@ -150,8 +188,8 @@ impl<M: Machine> Served<M> {
     where
         M: Calls<Request: DeserializeOwned + Send, Reply: Serialize + Debug + Send>,
     {
-        Self::new(deployment, move |node, words| {
-            let reply = node.call(words.parse()?).wait()?;
+        Self::new(deployment, async move |node, words| {
+            let reply = node.call(words.parse()?).await?;
             Json::of(&reply).failed_if(is_failure(&reply))
         })
     }
@@ -161,9 +199,9 @@ impl<M: Machine> Served<M> {
     /// client request. For a request without an id it is `null`, once the request's changes are
     /// durable.
     pub fn machine(deployment: Deployment<M>) -> Self {
-        Self::new(deployment, |node, words| {
+        Self::new(deployment, async |node, words| {
             let call: M::Call = words.with_call_id(fastrand::u64(..)).parse()?;
-            let Some(event) = node.call_with(|_, _| call).wait()? else {
+            let Some(event) = node.call_with(|_, _| call).await? else {
                 return Ok(Json::of(&()));
             };
             let json = Json::of(&event).without_call_id();
@@ -180,9 +218,13 @@ impl<M: Machine> Served<M> {
     #[must_use]
     pub fn keys<F>(mut self, execute: F) -> Self
     where
-        F: Fn(&Handle<M>, KeyCommand) -> Result<KeyReply, Failure> + Send + Sync + 'static,
+        F: AsyncFn(&Handle<M>, KeyCommand) -> Result<KeyReply, Failure> + Send + Sync + 'static,
     {
-        self.keys = Some(Box::new(execute));
+        let call = self.execute;
+        self.execute = boxed(async move |node, session, commands| match &commands[0] {
+            Command::Key(command) => vec![execute(node, command.clone()).await],
+            Command::Call(_) => call(node, session, commands).await,
+        });
         self
     }
 
@@ -194,28 +236,10 @@ impl<M: Machine> Served<M> {
     }
 }
 
-/// One of Redis's commands. The client port has checked that keys and values are UTF-8.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum KeyCommand {
-    /// `GET key`, which is answered with [`KeyReply::Value`].
-    Get(String),
-    /// `SET key value`, which is answered with [`KeyReply::Ok`].
-    Set(String, String),
-    /// `DEL key`, which is answered with the [number](KeyReply::Integer) of keys removed.
-    Del(String),
-    /// `INCR key`, which is answered with the new [number](KeyReply::Integer).
-    Incr(String),
-}
-
-/// The reply to a [`KeyCommand`].
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum KeyReply {
-    /// `OK`.
-    Ok,
-    /// A key's value, if it has one.
-    Value(Option<String>),
-    /// A number.
-    Integer(i64),
+impl From<Json> for KeyReply {
+    fn from(Json(text): Json) -> Self {
+        Self::Value(Some(text))
+    }
 }
 
 /// The reply to `CALL`, as JSON text.
@@ -276,8 +300,10 @@ pub(crate) trait Startable: Send + Sync {
 
 /// A running node of any machine.
 pub(crate) trait Running: Send + Sync {
-    fn call(&self, words: Words<'_>) -> Result<Json, Failure>;
-    fn execute(&self, command: KeyCommand) -> Result<KeyReply, Failure>;
+    /// The number of commands that `execute` can take at once.
+    fn commands_max(&self) -> usize;
+    /// See [`Served::batched`].
+    fn execute<'a>(&'a self, session: &'a mut Session, commands: &'a [Command]) -> Task<'a>;
     fn status(&self) -> Result<(Fields, Statistics), CallError>;
     fn members(&self) -> Result<Membership, Failure>;
     fn change_members(&self, change: MemberChange) -> Result<(), Failure>;
@@ -317,15 +343,12 @@ fn fixed_members() -> Failure {
 }
 
 impl<M: Machine> Running for Started<M> {
-    fn call(&self, words: Words<'_>) -> Result<Json, Failure> {
-        (self.served.call)(&self.handle, words)
+    fn commands_max(&self) -> usize {
+        self.served.commands_max
     }
 
-    fn execute(&self, command: KeyCommand) -> Result<KeyReply, Failure> {
-        match &self.served.keys {
-            Some(execute) => execute(&self.handle, command),
-            None => Err(Failure::invalid("this protocol has no keys: use CALL")),
-        }
+    fn execute<'a>(&'a self, session: &'a mut Session, commands: &'a [Command]) -> Task<'a> {
+        (self.served.execute)(&self.handle, session, commands)
     }
 
     fn status(&self) -> Result<(Fields, Statistics), CallError> {

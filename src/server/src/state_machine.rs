@@ -17,15 +17,18 @@ use quorate_protocols::consensus::raft::server::{Request, Server};
 use quorate_protocols::consensus::raft::{
     Applied, Encoded, Guard, Instruction, Panicked, StateMachine, UserApplication,
 };
-use quorate_udp::{Deployment, Handle, Pending};
+use quorate_udp::{CallError, Deployment, Handle, Pending};
 use serde_json::json;
 
 use crate::failure::Failure;
+use crate::pipeline::{Command, Replies, Session, parse};
 use crate::raft::{self, Settings};
 use crate::service::{BadSettings, Fields, Json, Served, Service};
 
 /// One node of a cluster that replicates `S`.
 pub type Replicated<S> = Server<UserApplication<S, Catching>>;
+
+type Requested<S> = Request<UserApplication<S, Catching>>;
 
 /// The guard that turns a panic of the state machine into an error.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -45,16 +48,8 @@ impl Guard for Catching {
 /// Serves `S` under `name`. `CALL` takes its commands, and the words `@upgrade VERSION`.
 pub fn service<S: StateMachine>(name: &str) -> Service {
     Service::with_settings(name, 1..=64, |name, settings: Settings, _| {
-        let served = Served::new(deployment::<S>(name, settings)?, |node, words| {
-            if words.first() == Some("@upgrade") && words.rest().first().is_some() {
-                upgrade(node, words.rest().parse()?)?;
-                return Ok(Json::of(&"Done"));
-            }
-            Ok(Json::of(&call(node, &words.parse()?)?))
-        });
-        // An upgrade to version 0 changes nothing, and so can be a read.
-        let read = || Request::Read(Instruction::Upgrade(0));
-        Ok(raft::with_membership(served.status(status), read))
+        let served = Served::batched(deployment::<S>(name, settings)?, execute);
+        Ok(raft::with_membership(served.status(status)))
     })
 }
 
@@ -80,7 +75,9 @@ pub fn call<S: StateMachine>(
     node: &Handle<Replicated<S>>,
     command: &S::Command,
 ) -> Result<S::Reply, Failure> {
-    let request = prepare(node, command)?.wait().map_err(not_begun)??;
+    let (request, _) = prepare(node, encode::<S>(command)?, Vec::new())
+        .wait()
+        .map_err(not_begun)??;
     reply(node.call(request).wait()?)
 }
 
@@ -93,7 +90,9 @@ pub async fn call_async<S: StateMachine>(
     node: &Handle<Replicated<S>>,
     command: &S::Command,
 ) -> Result<S::Reply, Failure> {
-    let request = prepare(node, command)?.await.map_err(not_begun)??;
+    let (request, _) = prepare(node, encode::<S>(command)?, Vec::new())
+        .await
+        .map_err(not_begun)??;
     reply(node.call(request).await?)
 }
 
@@ -104,40 +103,113 @@ pub async fn call_async<S: StateMachine>(
 ///
 /// If this program lacks the version, or as for [`call`]. An upgrade can safely be repeated.
 pub fn upgrade<S: StateMachine>(node: &Handle<Replicated<S>>, version: u32) -> Result<(), Failure> {
+    upgraded(node.call(upgrade_request(version)?).wait()?)
+}
+
+fn upgrade_request<S: StateMachine>(version: u32) -> Result<Requested<S>, Failure> {
     let versions = UserApplication::<S>::oldest_version()..=S::VERSION;
     if !versions.contains(&version) {
         let mistake = format!("this node's program has the versions {versions:?}, not {version}");
         return Err(Failure::Invalid(mistake));
     }
-    let request = Request::Command(Instruction::Upgrade(version));
-    let applied = node.call(request).wait()?;
+    Ok(Request::Command(Instruction::Upgrade(version)))
+}
+
+fn upgraded<S: StateMachine>(applied: Applied<S>) -> Result<(), Failure> {
     if applied == Applied::Done {
         return Ok(());
     }
     reply(applied).map(drop)
 }
 
-/// Encodes a command, and asks the node's state whether it is a read.
-fn prepare<S: StateMachine>(
+/// Executes the first commands of a connection.
+async fn execute<S: StateMachine>(
     node: &Handle<Replicated<S>>,
-    command: &S::Command,
-) -> Result<Pending<Result<Request<UserApplication<S, Catching>>, Failure>>, Failure> {
-    let mut command = Encoded::command::<S>(command).map_err(Failure::invalid)?;
-    Ok(node.inspect(move |state, _| {
-        let application = &state.volatile.raft.store.values;
-        if !application.admits(&mut command) {
-            return Err(lacks_command(application.current_version()));
+    session: &mut Session,
+    commands: &[Command],
+) -> Replies {
+    let outcome = match &commands[0] {
+        Command::Call(words) if words.len() > 1 && words[0] == "@upgrade" => {
+            execute_upgrade(node, session, &words[1..]).await
         }
-        match application.try_read(&command) {
-            // In the log it would reach `apply`, where the same panic would stop every node.
-            Some(Applied::ReadFailed(reason)) => Err(Failure::Invalid(reason)),
-            Some(_) => Ok(Request::Read(Instruction::Command(command))),
-            None => Ok(Request::Command(Instruction::Command(command))),
-        }
-    }))
+        Command::Call(_) | Command::Key(_) => execute_batch(node, session, commands).await,
+    };
+    outcome.unwrap_or_else(|failure| vec![Err(failure)])
 }
 
-fn not_begun(_: quorate_udp::CallError) -> Failure {
+async fn execute_upgrade<S: StateMachine>(
+    node: &Handle<Replicated<S>>,
+    session: &mut Session,
+    words: &[String],
+) -> Result<Replies, Failure> {
+    let request = upgrade_request(parse(words)?)?;
+    upgraded(session.call(node, request).await?)?;
+    Ok(vec![Ok(Json::of(&"Done").into())])
+}
+
+/// The error is that of the first command.
+async fn execute_batch<S: StateMachine>(
+    node: &Handle<Replicated<S>>,
+    session: &mut Session,
+    commands: &[Command],
+) -> Result<Replies, Failure> {
+    let (first, later) = session.parse_batch(commands, |command| match command {
+        Command::Call(words) => encode::<S>(&parse(words)?),
+        Command::Key(_) => Err(Command::no_keys()),
+    })?;
+    let (request, count) = prepare(node, first, later).await.map_err(not_begun)??;
+    if let Request::Read(_) = request {
+        raft::settle(node, session, Instruction::Batch(Vec::new())).await?;
+    }
+    let applied = match session.call(node, request).await {
+        Ok(Applied::Batch(applied)) => applied,
+        Ok(applied) if count == 1 => vec![applied],
+        Ok(_) => return Ok(vec![Err(CallError::Unknown.into()); count]),
+        Err(error) => return Ok(vec![Err(error.into()); count]),
+    };
+    session.note_batch(count, applied.len());
+    let json = |applied| Ok(Json::of(&reply(applied)?).into());
+    Ok(applied.into_iter().map(json).collect())
+}
+
+fn encode<S: StateMachine>(command: &S::Command) -> Result<Encoded<S::Command>, Failure> {
+    Encoded::command::<S>(command).map_err(Failure::invalid)
+}
+
+/// Makes the request for `first` and, unless that is a read, for the `later` commands up to the
+/// next read. Returns it with the number of its commands. Only the node's state can tell what is a
+/// read.
+fn prepare<S: StateMachine>(
+    node: &Handle<Replicated<S>>,
+    mut first: Encoded<S::Command>,
+    later: Vec<Encoded<S::Command>>,
+) -> Pending<Result<(Requested<S>, usize), Failure>> {
+    node.inspect(move |state, _| {
+        let application = &state.volatile.raft.store.values;
+        if !application.admits(&mut first) {
+            return Err(lacks_command(application.current_version()));
+        }
+        match application.try_read(&first) {
+            // In the log it would reach `apply`, where the same panic would stop every node.
+            Some(Applied::ReadFailed(reason)) => return Err(Failure::Invalid(reason)),
+            Some(_) => return Ok((Request::Read(Instruction::Command(first)), 1)),
+            None => {}
+        }
+        let version = application.current_version();
+        let mut batch = vec![first];
+        batch.extend(later.into_iter().take_while(|command| {
+            command.has_form(version) && application.try_read(command).is_none()
+        }));
+        let count = batch.len();
+        let instruction = match count {
+            1 => Instruction::Command(batch.remove(0)),
+            _ => Instruction::Batch(batch),
+        };
+        Ok((Request::Command(instruction), count))
+    })
+}
+
+fn not_begun(_: CallError) -> Failure {
     Failure::Refused("the node is overloaded or has stopped".into())
 }
 
@@ -158,8 +230,8 @@ fn reply<S: StateMachine>(applied: Applied<S>) -> Result<S::Reply, Failure> {
         Applied::NotARead => Err(Failure::Refused("this node lags behind the leader".into())),
         Applied::ReadFailed(reason) => Err(Failure::Invalid(reason)),
         Applied::ReplyLost => Err(lost()),
-        Applied::Done | Applied::Conflict | Applied::Forgotten => {
-            Err(quorate_udp::CallError::Unknown.into())
+        Applied::Done | Applied::Conflict | Applied::Forgotten | Applied::Batch(_) => {
+            Err(CallError::Unknown.into())
         }
     }
 }

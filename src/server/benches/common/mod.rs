@@ -1,4 +1,4 @@
-//! The parts that the benchmarks `links` and `growth` share.
+//! The parts that the benchmarks of the server share.
 
 pub(crate) mod process;
 pub(crate) mod program;

@@ -129,7 +129,7 @@ impl Cluster {
         self.nodes.iter().map(figure).sum()
     }
 
-    fn connect(&self, id: u16) -> io::Result<Redis> {
+    pub(crate) fn connect(&self, id: u16) -> io::Result<Redis> {
         let socket = TcpStream::connect((self.host, FIRST_CLIENT_PORT + id))?;
         socket.set_nodelay(true)?;
         socket.set_read_timeout(Some(WAIT_MAX))?;
@@ -138,7 +138,7 @@ impl Cluster {
 
     /// Finds a node that takes writes. A follower does not count, since forwarding costs time, and
     /// would do so in only some runs.
-    fn find_writable_node(&mut self) -> io::Result<u16> {
+    pub(crate) fn find_writable_node(&mut self) -> io::Result<u16> {
         let started = Instant::now();
         let mut refusal = String::new();
         while started.elapsed() < WAIT_MAX {

@@ -13,9 +13,8 @@ use quorate_udp::{CallError, Deployment, Handle};
 use serde::{Deserialize, Serialize};
 
 use super::timeouts::Timeouts;
-use super::{failed, no_increment};
+use super::{failed, key_value, no_increment};
 use crate::failure::Failure;
-use crate::key_value;
 use crate::service::{BadSettings, Fields, KeyCommand, KeyReply, Served, Service};
 
 /// All nodes must agree on these for ever, apart from the timeouts.
@@ -46,10 +45,13 @@ enum Writes {
 
 pub(super) fn service() -> Service {
     Service::with_settings("database", 1..=64, |name, settings: Settings, founders| {
-        let served = Served::new(deployment(name, &settings, founders)?, |node, words| {
-            key_value::json(&call(node, words.parse()?)?.map_err(failed)?)
-        });
-        let execute = move |node: &_, command| execute(node, settings.writes, command);
+        let served = Served::new(
+            deployment(name, &settings, founders)?,
+            async |node, words| {
+                key_value::json(&call(node, words.parse()?).await?.map_err(failed)?)
+            },
+        );
+        let execute = async move |node: &_, command| execute(node, settings.writes, command).await;
         Ok(served.keys(execute).status(fields))
     })
 }
@@ -114,30 +116,35 @@ fn racks(names: &[String], founders: usize) -> Result<Vec<NodeSet>, BadSettings>
     Ok(racks)
 }
 
-fn call(node: &Handle<Rebalance>, request: Request) -> Result<Result<Reply, Rejection>, CallError> {
+async fn call(
+    node: &Handle<Rebalance>,
+    request: Request,
+) -> Result<Result<Reply, Rejection>, CallError> {
     let since_1970 = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default();
     let now = u64::try_from(since_1970.as_millis()).unwrap_or(u64::MAX);
-    node.call(Timed { now, request }).wait()
+    node.call(Timed { now, request }).await
 }
 
-/// Only with agreed writes does `DEL` learn whether the key had a value. Otherwise it replies `OK`
-/// in place of a count.
-fn execute(
+async fn execute(
     node: &Handle<Rebalance>,
     writes: Writes,
     command: KeyCommand,
 ) -> Result<KeyReply, Failure> {
+    let call = async |request| call(node, request).await?.map_err(Failure::invalid);
     let request = match command.clone() {
         KeyCommand::Get(key) => Request::Get { key },
         KeyCommand::Set(key, value) => Request::Put { key, value },
+        // Where the last write wins, a delete does not learn what it has replaced.
+        KeyCommand::Del(key) if writes == Writes::LastWriteWins => {
+            let before = call(Request::Get { key: key.clone() }).await;
+            let had_value = before.map_err(Failure::of_read)? != Reply::Value(None);
+            call(Request::Delete { key }).await?;
+            return Ok(KeyReply::Integer(had_value.into()));
+        }
         KeyCommand::Del(key) => Request::Delete { key },
         KeyCommand::Incr(_) => return Err(no_increment("database")),
     };
-    let reply = call(node, request)?.map_err(Failure::invalid)?;
-    if writes == Writes::LastWriteWins && reply == Reply::Done {
-        return Ok(KeyReply::Ok);
-    }
-    key_value::execute(command, |_| Ok(reply))
+    key_value::key_reply(&command, call(request).await?)
 }
 
 /// The ring is shown once it has changed. A change is complete when its step is `Settled`.

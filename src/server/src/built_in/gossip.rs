@@ -1,39 +1,84 @@
 //! The gossip store, in which each node answers from its own copy.
 //!
-//! `SET` and `DEL` replace the values that the node has. `DEL` replies `OK` in place of a count,
-//! because the node cannot know whether the key has a value elsewhere.
+//! `SET` and `DEL` replace the values that the node has, and `DEL` counts by those.
 
 use quorate_machine::NodeSet;
 use quorate_protocols::storage::gossip::Gossip;
-use quorate_protocols::storage::gossip::client::Request;
-use quorate_udp::Handle;
+use quorate_protocols::storage::gossip::client::{Rejection, Request, Siblings};
+use quorate_udp::{Handle, Pending};
 
-use super::{fallible, no_increment, tunable};
+use super::{failed, no_increment, tunable};
 use crate::failure::Failure;
-use crate::service::{KeyCommand, KeyReply, Service};
+use crate::pipeline::{Command, Replies, Session, parse};
+use crate::service::{Json, KeyCommand, KeyReply, Served, Service};
+
+type Outcome = Pending<Result<Option<Siblings>, Rejection>>;
 
 pub(super) fn service() -> Service {
     let gossip = |me, members: NodeSet| Gossip::new(me, members.into());
     tunable("gossip", 1..=64, gossip, |deployment| {
-        fallible(deployment).keys(execute)
+        Served::batched(deployment, execute)
     })
 }
 
-fn execute(node: &Handle<Gossip>, command: KeyCommand) -> Result<KeyReply, Failure> {
+/// A node takes requests in their order, and completes each in the step that takes it. So all can
+/// be under way at once, and share a flush.
+async fn execute(node: &Handle<Gossip>, _: &mut Session, commands: &[Command]) -> Replies {
+    let begun: Vec<_> = commands
+        .iter()
+        .map(|command| begin(node, command))
+        .collect();
+    let mut replies = Vec::new();
+    for (command, begun) in commands.iter().zip(begun) {
+        replies.push(match begun {
+            Ok((before, outcome)) => finish(command, before, outcome).await,
+            Err(failure) => Err(failure),
+        });
+    }
+    replies
+}
+
+/// Makes the request of a command. For `DEL`, a read of the key precedes it.
+fn begin(node: &Handle<Gossip>, command: &Command) -> Result<(Option<Outcome>, Outcome), Failure> {
     let context = None;
-    let request = match command {
-        KeyCommand::Get(key) => Request::Get { key },
-        KeyCommand::Set(key, value) => Request::Put {
+    let mut before = None;
+    let request = match command.clone() {
+        Command::Call(words) => parse(&words)?,
+        Command::Key(KeyCommand::Get(key)) => Request::Get { key },
+        Command::Key(KeyCommand::Set(key, value)) => Request::Put {
             key,
             value,
             context,
         },
-        KeyCommand::Del(key) => Request::Delete { key, context },
-        KeyCommand::Incr(_) => return Err(no_increment("gossip")),
+        Command::Key(KeyCommand::Del(key)) => {
+            before = Some(node.call(Request::Get { key: key.clone() }));
+            Request::Delete { key, context }
+        }
+        Command::Key(KeyCommand::Incr(_)) => return Err(no_increment("gossip")),
     };
-    match node.call(request).wait()?.map_err(Failure::invalid)? {
-        Some(siblings) => only_value(&siblings.values).map(KeyReply::Value),
-        None => Ok(KeyReply::Ok),
+    Ok((before, node.call(request)))
+}
+
+async fn finish(
+    command: &Command,
+    before: Option<Outcome>,
+    outcome: Outcome,
+) -> Result<KeyReply, Failure> {
+    let reply = outcome.await?;
+    if let Command::Call(_) = command {
+        return Ok(Json::of(&reply.map_err(failed)?).into());
+    }
+    if let Some(siblings) = reply.map_err(Failure::invalid)? {
+        return only_value(&siblings.values).map(KeyReply::Value);
+    }
+    let Some(before) = before else {
+        return Ok(KeyReply::Ok);
+    };
+    match before.await {
+        Ok(Ok(Some(found))) => Ok(KeyReply::Integer((!found.values.is_empty()).into())),
+        _ => Err(Failure::Unknown(
+            "the key is deleted, but could not be read first".into(),
+        )),
     }
 }
 

@@ -7,13 +7,14 @@ use quorate_machine::State;
 use quorate_protocols::consensus::pbft::{
     self, DeployedKeys, OPERATION_BYTES_MAX, Pbft, REPLICAS_MAX, ViewStatus,
 };
-use quorate_protocols::values::kv::{Operation, Reply};
+use quorate_protocols::values::kv::Operation;
 use quorate_protocols::values::timeouts::Timeout;
 use quorate_udp::{Deployment, Handle};
 
+use super::key_value;
 use super::timeouts::{Settings, Tunable};
 use crate::failure::Failure;
-use crate::key_value;
+use crate::pipeline::{BATCHES_VERSION, Command, Replies, Session};
 use crate::service::{Fields, Served, Service};
 
 type Replica = Pbft<DeployedKeys>;
@@ -26,23 +27,21 @@ pub(super) fn service() -> Service {
             timeouts,
             ..Pbft::deployed(me, members, signer)
         });
-        let served = Served::new(deployment, |node, words| {
-            key_value::json(&call(node, words.parse()?)?)
-        });
-        Ok(served
-            .keys(|node, command| key_value::execute(command, |operation| call(node, operation)))
-            .status(fields))
+        Ok(Served::batched(deployment.version(BATCHES_VERSION), execute).status(fields))
     })
 }
 
-fn call(node: &Handle<Replica>, operation: Operation) -> Result<Reply, Failure> {
-    // The replica would only refuse it, and so advise the client to try again.
-    if operation.bytes() > OPERATION_BYTES_MAX {
-        return Err(Failure::invalid(format!(
-            "a key and its values have at most {OPERATION_BYTES_MAX} bytes together"
-        )));
-    }
-    Ok(node.call(operation).wait()?)
+async fn execute(node: &Handle<Replica>, session: &mut Session, commands: &[Command]) -> Replies {
+    let call = async |session: &mut Session, operation: Operation| {
+        // The replica would only refuse it, and so advise the client to try again.
+        if operation.bytes() > OPERATION_BYTES_MAX {
+            return Err(Failure::invalid(format!(
+                "a key and its values have at most {OPERATION_BYTES_MAX} bytes together"
+            )));
+        }
+        Ok(session.call(node, operation).await?)
+    };
+    key_value::execute(session, commands, OPERATION_BYTES_MAX, call).await
 }
 
 fn fields(state: &State<Replica>) -> Fields {

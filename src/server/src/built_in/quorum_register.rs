@@ -1,7 +1,7 @@
 //! The quorum register (ABD).
 //!
-//! A register has no delete, so `DEL` writes the empty value, and `GET` takes that for none. It
-//! replies `OK` in place of a count, because a write does not learn what it has overwritten.
+//! A register has no delete, so `DEL` writes the empty value, and `GET` takes that for none. A
+//! write does not learn what it has overwritten, so `DEL` reads the key first.
 
 use quorate_machine::{NodeSet, Quorums};
 use quorate_protocols::storage::quorum_register::Register;
@@ -40,19 +40,26 @@ pub(super) fn service() -> Service {
     )
 }
 
-fn execute(node: &Handle<Register>, command: KeyCommand) -> Result<KeyReply, Failure> {
-    let call = |request| node.call(request).wait()?.map_err(Failure::invalid);
-    let put = |key, value| call(Request::Put { key, value }).map(|_| KeyReply::Ok);
+async fn execute(node: &Handle<Register>, command: KeyCommand) -> Result<KeyReply, Failure> {
+    let call = async |request| node.call(request).await?.map_err(Failure::invalid);
+    let put = async |key, value| call(Request::Put { key, value }).await;
+    let get = async |key| {
+        let value = call(Request::Get { key }).await.map_err(Failure::of_read);
+        value.map(|value| value.filter(|value| !value.is_empty()))
+    };
     match command {
-        KeyCommand::Get(key) => {
-            let value = call(Request::Get { key })?;
-            Ok(KeyReply::Value(value.filter(|value| !value.is_empty())))
-        }
+        KeyCommand::Get(key) => get(key).await.map(KeyReply::Value),
         KeyCommand::Set(_, value) if value.is_empty() => Err(Failure::invalid(
             "the register cannot hold an empty value, which marks a deleted key",
         )),
-        KeyCommand::Set(key, value) => put(key, value),
-        KeyCommand::Del(key) => put(key, String::new()),
+        KeyCommand::Set(key, value) => put(key, value).await.map(|_| KeyReply::Ok),
+        KeyCommand::Del(key) => {
+            let had_value = get(key.clone()).await?.is_some();
+            if had_value {
+                put(key, String::new()).await?;
+            }
+            Ok(KeyReply::Integer(had_value.into()))
+        }
         KeyCommand::Incr(_) => Err(no_increment("quorum_register")),
     }
 }

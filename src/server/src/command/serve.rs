@@ -145,5 +145,5 @@ fn start_threads(
             Box::new(move |port| metrics::listen(&port, &listener)),
         )?;
     }
-    spawn("client port", Box::new(move |port| port.listen(&clients)))
+    port.start(clients)
 }

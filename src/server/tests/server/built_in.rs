@@ -165,11 +165,11 @@ fn a_reply_that_reports_a_failure_has_a_failure_status() {
 #[test]
 fn redis_commands_claim_only_what_the_store_knows() {
     let long = format!("SET k {}", "v".repeat(769));
-    for (flags, deleted, absent) in [
-        ("quorum_register", "OK", "OK"),
-        ("gossip", "OK", "OK"),
-        ("database", "OK", "OK"),
-        ("database --set writes=agreed", "1", "0"),
+    for flags in [
+        "quorum_register",
+        "gossip",
+        "database",
+        "database --set writes=agreed",
     ] {
         let cluster = Cluster::start(1, &format!("--protocol {flags}"));
         dialogue(
@@ -179,8 +179,8 @@ fn redis_commands_claim_only_what_the_store_knows() {
                 (&long, "ERR a key has at most"),
                 ("INCR n", "ERR"),
                 ("GET k", "blue"),
-                ("DEL k", deleted),
-                ("DEL k", absent),
+                ("DEL k", "1"),
+                ("DEL k", "0"),
                 ("GET k", "nil"),
             ],
         );

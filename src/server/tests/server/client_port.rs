@@ -9,13 +9,17 @@ use std::time::Duration;
 
 use crate::cluster::{Cluster, PATIENCE, QUORATE, eventually};
 
-fn connect(cluster: &Cluster) -> TcpStream {
-    let stream = TcpStream::connect(&cluster.config(0).peers[0].clients).unwrap();
+pub(crate) fn connect_to(cluster: &Cluster, id: u64) -> TcpStream {
+    let stream = TcpStream::connect(&cluster.config(id).peer(id).unwrap().clients).unwrap();
     stream.set_read_timeout(Some(PATIENCE)).unwrap();
     stream
 }
 
-fn request(line: &str) -> String {
+fn connect(cluster: &Cluster) -> TcpStream {
+    connect_to(cluster, 0)
+}
+
+pub(crate) fn request(line: &str) -> String {
     let words: Vec<_> = line.split(' ').collect();
     let bulk = words
         .iter()
@@ -24,7 +28,7 @@ fn request(line: &str) -> String {
 }
 
 /// Sends `input` on a new connection, and returns all that the node answers.
-fn exchange(cluster: &Cluster, input: impl AsRef<[u8]>) -> String {
+pub(crate) fn exchange(cluster: &Cluster, input: impl AsRef<[u8]>) -> String {
     let mut stream = connect(cluster);
     stream.write_all(input.as_ref()).unwrap();
     stream.shutdown(Shutdown::Write).unwrap();
@@ -35,7 +39,7 @@ fn exchange(cluster: &Cluster, input: impl AsRef<[u8]>) -> String {
 
 /// Sends all requests at once, and compares the start of each reply.
 #[track_caller]
-fn pipeline(cluster: &Cluster, dialogue: &[(&str, &str)]) {
+pub(crate) fn pipeline(cluster: &Cluster, dialogue: &[(&str, &str)]) {
     let input: String = dialogue.iter().map(|(line, _)| request(line)).collect();
     let output = exchange(cluster, input);
     let replies: Vec<_> = output
@@ -54,7 +58,7 @@ fn is_served(stream: &mut TcpStream) -> bool {
     sent.and_then(|()| stream.read_exact(&mut reply)).is_ok() && reply == *b"+PONG\r\n"
 }
 
-fn served_connection(cluster: &Cluster) -> TcpStream {
+pub(crate) fn served_connection(cluster: &Cluster) -> TcpStream {
     eventually("a connection is served", || {
         let mut stream = connect(cluster);
         is_served(&mut stream).then_some(stream)
@@ -75,7 +79,8 @@ fn a_pipeline_is_executed_in_order_and_all_else_is_an_error() {
             ("INCRBY a 2", "-ERR"),
             ("SET a 1 NX", "-ERR SET takes"),
             ("DEL a b", "-ERR DEL takes"),
-            ("MULTI", "-ERR unknown command 'MULTI'"),
+            ("EXPIRE a 1", "-ERR unknown command 'EXPIRE'"),
+            ("CALL Batch []", "-ERR"),
             ("x\r\n+OK", "-ERR unknown command 'X  +OK'"),
             ("AUTH secret", "-ERR this node has no password"),
             ("CALL Get a", r#"{"Value":"43"}"#),
@@ -86,7 +91,7 @@ fn a_pipeline_is_executed_in_order_and_all_else_is_an_error() {
             ("DEL a", ":0"),
         ],
     );
-    assert!(exchange(&cluster, "*0\r\n").starts_with("-ERR unknown command"));
+    assert_eq!(exchange(&cluster, "*0\r\n\r\n"), "");
 }
 
 #[test]
@@ -133,7 +138,7 @@ fn a_password_is_required_if_there_is_one() {
         &[
             ("SET a b", "-NOAUTH"),
             ("NODE", "-NOAUTH"),
-            ("HELLO 3", "-ERR unknown command "),
+            ("HELLO 3", "-NOAUTH"),
             ("AUTH default secret", "+OK"),
             ("GET a", "$-1"),
         ],

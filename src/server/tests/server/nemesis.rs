@@ -49,7 +49,8 @@ fn raft_is_linearizable_under_kills_pauses_and_partitions() {
             1 => Command::Incr,
             _ => Command::Get,
         };
-        (number % 2, command)
+        // Most pipelines stay on one key, since their order is checked for each key.
+        (number / 8 % 2, command)
     };
     let clients = Workload::default().clients(4, NodeSet::first(3), request);
     let seconds = env::var("NEMESIS_SECONDS").map_or(10, |text| text.parse().unwrap());
@@ -57,7 +58,12 @@ fn raft_is_linearizable_under_kills_pauses_and_partitions() {
         .run(Duration::from_secs(seconds))
         .unwrap_or_else(|error| panic!("\n{error}"));
     println!("{totals}");
-    for count in [Count::Kill, Count::Pause, Count::DroppedMessage] {
+    for count in [
+        Count::Kill,
+        Count::Pause,
+        Count::DroppedMessage,
+        Count::Pipeline,
+    ] {
         assert!(totals[count] > 0, "{totals}");
     }
 }
