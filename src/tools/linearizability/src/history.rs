@@ -271,6 +271,10 @@ pub struct Operation<'a, C, R> {
     pub called_at: usize,
     /// The time of the return, if it returned. A call at the same time is concurrent.
     pub returned_at: Option<usize>,
+    /// A number that is shared by the operations which a client sent without waiting for replies.
+    /// Those with the same key take effect in the order of their calls. One of unknown outcome may
+    /// still have no effect, but has none after a later one.
+    pub pipeline: Option<usize>,
 }
 
 // Deriving `Copy` and `Clone` would require them of `C` and `R`, which are only borrowed.
@@ -293,12 +297,16 @@ impl<'a, C, R> Operation<'a, C, R> {
             reply,
             called_at,
             returned_at,
+            pipeline: None,
         }
     }
 
-    /// An operation with the same id and times, but with another call and reply.
+    /// An operation with the same id, times and pipeline, but with another call and reply.
     pub fn with<'b, D, S>(&self, call: &'b D, reply: Option<&'b S>) -> Operation<'b, D, S> {
-        Operation::new(self.id, (self.called_at, call), self.returned_at.zip(reply))
+        Operation {
+            pipeline: self.pipeline,
+            ..Operation::new(self.id, (self.called_at, call), self.returned_at.zip(reply))
+        }
     }
 
     /// True if this operation returned before the other was called. Neither precedes the other if

@@ -3,6 +3,8 @@
 //! A *part* is an independent piece of the object, such as one key of a store. Each part is
 //! searched separately. A unit of *work* is roughly one call of the specification.
 
+mod pipelines;
+
 use std::collections::{BTreeMap, VecDeque};
 
 use crate::alternatives;
@@ -42,16 +44,30 @@ impl Report {
     }
 }
 
-/// Checks that operations, given in any order, are linearizable, and explains the verdict.
+/// Checks that operations, given in any order, are linearizable, and explains the verdict. The
+/// order must keep that of each [pipeline](crate::Operation::pipeline).
 pub fn check<S: Specification>(
     initial: &S,
     operations: &[OperationOf<'_, S>],
     limits: Limits,
 ) -> Report {
-    let parts = by_key::<S>(operations);
-    let report = report(erase(initial, &parts), Budget::start(limits));
+    let budget = Budget::start(limits);
+    let report = if operations.iter().any(|one| one.pipeline.is_some()) {
+        pipelines::check(initial, operations, budget)
+    } else {
+        check_intervals(initial, operations, budget)
+    };
     alternatives::report(initial, operations, !report.violations.is_empty());
     report
+}
+
+/// Like [`check`], but only their times put the operations in order.
+fn check_intervals<S: Specification>(
+    initial: &S,
+    operations: &[OperationOf<'_, S>],
+    budget: Budget,
+) -> Report {
+    report(erase(initial, &by_key::<S>(operations)), budget)
 }
 
 /// Checks that a history is linearizable, without limits on time or memory. Returns a valid order,

@@ -27,6 +27,7 @@ pub(crate) struct Span {
     pub(crate) called: usize,
     pub(crate) returned: usize,
     pub(crate) has_reply: bool,
+    pub(crate) pipeline: Option<usize>,
 }
 
 /// A [`Specification`] applied to operations, which are named by their index in the order of calls.
@@ -93,6 +94,7 @@ impl<S: Specification> Object for Typed<'_, S> {
             called: operation.called_at.min(NEVER - 1),
             returned: operation.returned_at.map_or(NEVER, |at| at.min(NEVER - 1)),
             has_reply: operation.reply.is_some(),
+            pipeline: operation.pipeline,
         }
     }
 

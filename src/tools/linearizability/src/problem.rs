@@ -13,6 +13,7 @@
 //!
 //! A *class* is a set of operations with the same call and reply.
 
+use std::collections::BTreeMap;
 use std::ops::Range;
 
 use crate::limits::{Budget, Limit};
@@ -177,6 +178,7 @@ impl Problem {
         let late = items.iter_mut().rev().take_while(|item| item.called > end);
         late.for_each(|item| item.is_excluded = true);
         Self {
+            edges: pipeline_edges(object, &items),
             items,
             ..Self::default()
         }
@@ -330,6 +332,18 @@ impl Problem {
         }
         self
     }
+}
+
+/// Pairs `(later, earlier)` of required operations that follow each other in a pipeline. An edge
+/// cannot order an operation that may be left out, so [`crate::pipelines`] does that.
+fn pipeline_edges(object: &dyn Object, items: &[Item]) -> Vec<(usize, usize)> {
+    let mut latest = BTreeMap::new();
+    let edge = |item: &Item| {
+        let earlier = latest.insert(object.span(item.operation).pipeline?, item.operation)?;
+        (items[earlier].called < item.called).then_some((item.operation, earlier))
+    };
+    let required = items.iter().filter(|item| item.is_required);
+    required.filter_map(edge).collect()
 }
 
 /// The indices of the wanted items that are not excluded.

@@ -285,6 +285,7 @@ fn operations_have_places_and_a_precedence() {
         reply: Some(&RegisterReply::Done),
         called_at: 0,
         returned_at: Some(2),
+        pipeline: None,
     };
     assert_eq!(operations[0], expected);
     assert_eq!(
