@@ -34,8 +34,9 @@ const IDLE_PARTITIONS_MAX: u64 = 10;
 /// Runs a program's nodes as processes on this host, and makes requests at their client ports.
 ///
 /// It kills one node or all with SIGKILL, pauses a node with SIGSTOP, and partitions the network.
-/// A run passes if the replies fit the workload's model, no node ends by itself, and every client
-/// completes five requests after each fault. However short it is, it has each kind of fault.
+/// A run passes if the replies fit the workload's model, the requests of a pipeline take effect in
+/// their order, no node ends by itself, and every client completes five requests after each fault.
+/// However short it is, it has each kind of fault.
 ///
 /// A killed process loses nothing that it has written, so only the
 /// [`Simulation`](crate::Simulation) can find a missing flush.

@@ -17,6 +17,8 @@ pub enum Count {
     Refusal,
     /// A request ended with an unknown outcome.
     UnknownOutcome,
+    /// A client sent several requests without waiting for their replies.
+    Pipeline,
     /// A process was killed, and the cache of its disk survived.
     Kill,
     /// A node lost its power, and with it what was not flushed.
@@ -59,6 +61,7 @@ impl Count {
             Self::Reply => "replies",
             Self::Refusal => "refusals",
             Self::UnknownOutcome => "unknown outcomes",
+            Self::Pipeline => "pipelines",
             Self::Kill => "kills",
             Self::PowerLoss => "power losses",
             Self::CrashAtDisk => "crashes during a disk operation",

@@ -20,7 +20,8 @@ type Check<C> = dyn Fn(&[Operation<'_, C, String>], Limits) -> Report + Send + S
 /// The clients of a cluster, whose requests have the type `C`.
 ///
 /// A client makes one request at a time, at one of its contacts, and goes on to its next request
-/// once it has a reply.
+/// once it has a reply. A client of the [`Nemesis`](crate::Nemesis) sometimes sends its next few
+/// requests at once, as a pipeline.
 #[derive(Clone)]
 pub struct Workload<C> {
     clients: Vec<(NodeSet, Arc<dyn Fn(RequestKey) -> C + Send + Sync>)>,
@@ -31,7 +32,7 @@ pub struct Workload<C> {
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct RequestKey {
     pub(crate) client: usize,
-    /// The number of requests that the client has completed.
+    /// The number of requests that the client has completed, plus those before it in its pipeline.
     pub(crate) position: usize,
     /// The index in the history.
     pub(crate) number: usize,
@@ -69,7 +70,8 @@ impl<C: Clone + Debug + Eq + Hash + Send + Sync + 'static> Workload<C> {
     }
 
     /// Requires the replies to be those of one object, which starts as `S::default()` and executes
-    /// each request with `apply`. Requests with different keys go to independent objects.
+    /// each request with `apply`. Requests with different keys go to independent objects, so the
+    /// order of a pipeline is only required among its requests with the same key.
     #[must_use]
     pub fn linearizable<S: Clone + Default + Eq + Hash, K: Ord, R: Serialize + Debug>(
         self,
@@ -83,7 +85,8 @@ impl<C: Clone + Debug + Eq + Hash + Send + Sync + 'static> Workload<C> {
     }
 
     /// Requires the history to pass `check`. It lacks the refused requests, and each of its replies
-    /// is a [`reply_text`].
+    /// is a [`reply_text`]. The checks of `quorate_linearizability` require the order of each
+    /// [`Operation::pipeline`].
     #[must_use]
     pub fn checked_by(
         mut self,

@@ -20,6 +20,10 @@ const TIMEOUT_DURING_FAULT: Duration = Duration::from_millis(400);
 const TIMEOUT: Duration = Duration::from_secs(30);
 /// The longest pause between two requests, in milliseconds.
 const PAUSE_MS_MAX: u64 = 30;
+/// A client sends a pipeline in one of this many turns, and a single request in the others.
+const TURNS_PER_PIPELINE: u8 = 4;
+/// The most requests in a pipeline. The more requests overlap, the longer the check takes.
+const PIPELINE_REQUESTS_MAX: usize = 4;
 
 /// Translates a request into the words of a command.
 pub(super) type Words = dyn Fn(RequestKey) -> Vec<String> + Send + Sync;
@@ -76,14 +80,26 @@ impl Clients {
             else {
                 continue;
             };
-            let key = self.call(client, NodeId(peer.id));
-            let answer = self.request(&mut connection, &words(key), timeout);
-            if answer != Answer::Unknown {
+            let keys = self.call(client, NodeId(peer.id));
+            let commands: Vec<_> = keys.iter().copied().map(words).collect();
+            let commands: Vec<Vec<&str>> = commands
+                .iter()
+                .map(|words| words.iter().map(String::as_str).collect())
+                .collect();
+            let mut is_usable = true;
+            for (key, outcome) in keys
+                .into_iter()
+                .zip(connection.pipeline(&commands, timeout))
+            {
+                let answer = self.answer(outcome);
+                is_usable &= answer != Answer::Unknown;
+                let mut progress = self.lock();
+                progress.completed[client] += usize::from(matches!(answer, Answer::Reply(_)));
+                progress.history.end(self.began.elapsed(), key, answer);
+            }
+            if is_usable {
                 connections.insert(peer.id, connection);
             }
-            let mut progress = self.lock();
-            progress.completed[client] += usize::from(matches!(answer, Answer::Reply(_)));
-            progress.history.end(self.began.elapsed(), key, answer);
         }
     }
 
@@ -98,22 +114,20 @@ impl Clients {
         (!progress.is_over).then_some(timeout)
     }
 
-    fn call(&self, client: usize, node: NodeId) -> RequestKey {
+    /// Records the next request of a client, or the next few as a pipeline.
+    fn call(&self, client: usize, node: NodeId) -> Vec<RequestKey> {
         let mut progress = self.lock();
+        let now = self.began.elapsed();
         let position = progress.completed[client];
-        progress
-            .history
-            .call(self.began.elapsed(), client, position, node)
+        if fastrand::u8(..TURNS_PER_PIPELINE) > 0 {
+            return vec![progress.history.call(now, client, position, node)];
+        }
+        let positions = position..position + fastrand::usize(2..=PIPELINE_REQUESTS_MAX);
+        progress.history.call_pipeline(now, client, positions, node)
     }
 
-    fn request(
-        &self,
-        connection: &mut Client,
-        words: &[String],
-        timeout: Duration,
-    ) -> Answer<String> {
-        let words: Vec<&str> = words.iter().map(String::as_str).collect();
-        match connection.request(&words, timeout) {
+    fn answer(&self, outcome: Result<Option<String>, Failure>) -> Answer<String> {
+        match outcome {
             Ok(Some(reply)) if reply == "OK" => Answer::Reply(format!("{reply:?}")),
             Ok(Some(reply)) | Err(Failure::Failed(reply)) => Answer::Reply(reply),
             Ok(None) => Answer::Reply("null".into()),
