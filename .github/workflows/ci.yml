@@ -28,4 +28,8 @@ jobs:
           persist-credentials: false
       # The checkout belongs to another user than the container's root.
       - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
+      # The Redis clients need a newer Node.js than Debian's.
+      - uses: actions/setup-node@v4
+        with:
+          node-version: 22
       - run: .ci/run

@@ -1,50 +1,91 @@
 #!/usr/bin/env bash
-# Runs redis-cli, redis-benchmark and redis-py against three nodes of Raft: run.sh PROGRAM
-# Needs Linux, and Debian's redis-tools and python3-pip.
+# Runs real Redis clients against three nodes of Raft, all with their defaults: run.sh PROGRAM
+# Needs Linux, Debian's redis-tools, pip, and Node.js 20 with npm.
+# The test of redis-rs is src/server/tests/server/redis_rs.rs.
 set -euo pipefail
 quorate=$(realpath "$1")
-export PYTHONPATH=$(realpath "$(dirname "$0")/../..")/target/redis-py-8.2.1
-[ -d "$PYTHONPATH" ] || python3 -m pip install -q --target "$PYTHONPATH" redis==8.2.1
+here=$(realpath "$(dirname "$0")")
+installed=$("$here/install.sh")
+export PYTHONPATH=$installed/python
 
 # A loopback address of this run's own, on which the default ports are free.
 host=127.$((RANDOM % 254 + 1)).$((RANDOM % 256)).$((RANDOM % 254 + 1))
-cd "$(mktemp -d)"
-trap 'kill $(jobs -p) || true; wait; rm -r "$PWD"' EXIT
-"$quorate" init . --protocol raft $(printf -- "--host $host --clients $host %.0s" 0 1 2) >/dev/null
-echo secret >password
-for id in 0 1 2; do
-    sed -i -e '1i password_file = "password"' -e '/^call_timeout_ms/s/=.*/= 60000/' n$id.toml
-    "$quorate" serve --config n$id.toml --log warn &
-done
-for _ in {1..600}; do "$quorate" status --config n0.toml &>/dev/null && break || sleep 0.1; done
+ports=(6379 6380 6381)
+nodes=()
+password=()
+failed=()
 
-expect() {
-    local reply=$(REDISCLI_AUTH=secret redis-cli -h "$host" -p 6380 "${@:2}")
-    [[ $reply == "$1"* ]] || { echo "${*:2}: expected $1, got $reply" >&2; exit 1; }
+stop_cluster() {
+    ((${#nodes[@]} > 0)) || return 0
+    kill "${nodes[@]}" || true
+    wait "${nodes[@]}" || true
+    nodes=()
 }
-expect OK set greeting hello
-expect hello get greeting
-expect '{"Value":"hello"}' call Get greeting
-expect 1 del greeting
-expect 'ERR SET takes' set greeting hello ex 10
 
-redis-benchmark -h "$host" -p 6379 -a secret -t set,get,incr -n 1000 -c 20 --csv
-redis-benchmark -h "$host" -p 6381 -a secret -t incr -n 400 -c 5 -P 8 --csv
-expect 1400 get counter:__rand_int__
+# usage: start_cluster FOLDER
+start_cluster() {
+    local id addresses=()
+    for id in 0 1 2; do addresses+=(--host "$host" --clients "$host"); done
+    "$quorate" init "$1" --protocol raft "${addresses[@]}" >/dev/null
+    for id in 0 1 2; do
+        if ((${#password[@]} > 0)); then
+            # As an editor on Windows saves it: with a byte order mark and CRLF.
+            printf '\xef\xbb\xbf%s\r\n' "${password[0]}" >"$1/password"
+            sed -i '1i password_file = "password"' "$1/n$id.toml"
+        fi
+        "$quorate" serve --config "$1/n$id.toml" --log warn >/dev/null &
+        nodes+=($!)
+    done
+    local deadline=$((SECONDS + 120))
+    until "$quorate" status --config "$1/n0.toml" &>report; do
+        ((SECONDS < deadline)) || { cat report >&2 && exit 1; }
+        sleep 0.1
+    done
+}
 
-python3 - "$host" <<'PYTHON'
-import sys, redis
+# usage: test_client PORT COMMAND...
+#
+# On a slow machine a node rightly answers TRYAGAIN or UNKNOWN, and then the client starts over with
+# other keys. Any other failure, such as a wrong count, is final.
+test_client() {
+    local attempt name="${*: -1} at port $1${password[0]+, with a password}"
+    name=${name##*/}
+    for attempt in {1..5}; do
+        if timeout 300 "${@:2}" "$host" "$1" "${name%% *}:$1:$attempt" "${password[@]}" &>output; then
+            echo "passed: $name"
+            return
+        fi
+        tail -n 30 output >&2
+        # redis-py turns the first of these words into the name of a class.
+        grep -qwE 'TRYAGAIN|TryAgainError|UNKNOWN' output || break
+    done
+    echo "FAILED: $name"
+    failed+=("$name")
+}
 
-for options in [{}, {"protocol": 2}]:
-    client = redis.Redis(sys.argv[1], password="secret", socket_timeout=60, **options)
-    assert client.ping() and client.set("n", 41) and client.incr("n") == 42
-    replies = client.pipeline(transaction=False).get("n").delete("n").get("n").execute()
-    assert replies == [b"42", 1, None], replies
-    assert client.execute_command("CALL", "Put", "n", "null") == b'"Done"'
-    try:
-        client.set("n", b"\xff")
-        sys.exit("a value that is not UTF-8 was accepted")
-    except redis.ResponseError:
-        assert client.get("n") == b"null"
-PYTHON
-echo "All three clients work."
+# Each client meets the leader and the followers.
+test_clients() {
+    local port
+    for port in "${ports[@]}"; do
+        test_client "$port" "$here/redis-cli.sh"
+        test_client "$port" "$here/redis-benchmark.sh"
+        test_client "$port" python3 "$here/redis_py.py"
+        test_client "$port" node "$installed/ioredis.js"
+        test_client "$port" node "$installed/node-redis.js"
+    done
+}
+
+folder=$(mktemp -d)
+trap 'stop_cluster; rm -r "$folder"' EXIT
+cd "$folder"
+
+start_cluster open
+test_clients
+stop_cluster
+
+password=(secret)
+start_cluster protected
+test_clients
+
+((${#failed[@]} == 0)) || { printf 'FAILED: %s\n' "${failed[@]}" >&2 && exit 1; }
+echo "All clients work."
