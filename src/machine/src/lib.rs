@@ -275,6 +275,13 @@ pub trait Machine: Clone + Debug + Eq + Hash + Send + Sync + 'static {
         None
     }
 
+    /// If the node runs but cannot serve its clients from `state`, says why, and what an operator
+    /// can do. The command `status` then fails with this text. The default is `None`.
+    fn obstacle(&self, state: &State<Self>) -> Option<String> {
+        let _ = state;
+        None
+    }
+
     /// The id by which an event will answer `call`. By default no event does, so nobody waits.
     fn call_id(call: &Self::Call) -> Option<CallId> {
         let _ = call;

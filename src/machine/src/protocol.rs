@@ -1,6 +1,7 @@
 //! A shorter way to write a [`Machine`], for protocols whose clients make requests and wait for
 //! replies.
 
+use alloc::string::String;
 use alloc::sync::Arc;
 use core::fmt::{self, Debug};
 use core::hash::{Hash, Hasher};
@@ -82,6 +83,21 @@ pub trait Protocol: Data {
     #[must_use]
     fn deployed(&self) -> Self {
         self.clone()
+    }
+
+    /// Returns the settings for a transport whose longest message has `bytes_max` bytes. Override
+    /// this if messages grow with the state, to refuse requests before one no longer fits. Keep the
+    /// number in a field with `#[serde(skip)]`, so that a journal opens with any transport.
+    #[must_use]
+    fn with_message_limit(self, bytes_max: usize) -> Self {
+        let _ = bytes_max;
+        self
+    }
+
+    /// Says why the node cannot serve its clients, as [`Machine::obstacle`] does.
+    fn obstacle(&self, durable: &Self::Durable, volatile: &Self::Volatile) -> Option<String> {
+        let _ = (durable, volatile);
+        None
     }
 }
 
@@ -383,6 +399,10 @@ impl<P: Protocol> Machine for Member<P> {
 
     fn delay(&self, timer: &P::Timer) -> Range<Duration> {
         self.protocol.delay(timer)
+    }
+
+    fn obstacle(&self, state: &State<Self>) -> Option<String> {
+        self.protocol.obstacle(&state.durable, &state.volatile)
     }
 
     fn call_id(call: &Self::Call) -> Option<CallId> {

@@ -199,6 +199,10 @@ impl Transport for Quic {
     fn waker(&self) -> Waker {
         self.peers.waker.clone()
     }
+
+    fn message_bytes_max(&self) -> usize {
+        MESSAGE_BYTES_MAX
+    }
 }
 
 impl Drop for Quic {

@@ -46,6 +46,8 @@ pub(crate) struct Status {
     /// The protocol's own fields, in the order in which they are shown.
     pub(crate) protocol: Vec<(String, serde_json::Value)>,
     pub(crate) adapter: Vec<(String, serde_json::Value)>,
+    /// The reason why the node cannot serve.
+    pub(crate) obstacle: Option<String>,
 }
 
 /// The steps of `member add` and `member remove`. Only the leader takes them, and each can be
@@ -108,9 +110,10 @@ impl Node {
     }
 
     pub(crate) fn status(&self) -> Result<Status, Failure> {
-        let (fields, statistics) = self.running.status().map_err(|_| {
+        let silent = |_| {
             Failure::Refused("the node is overloaded, waits for its disk, or has stopped".into())
-        })?;
+        };
+        let (fields, statistics) = self.running.status().map_err(silent)?;
         let owned = |fields: Fields| {
             let fields = fields.into_iter();
             fields.map(|(name, value)| (name.into(), value)).collect()
@@ -118,6 +121,7 @@ impl Node {
         Ok(Status {
             protocol: owned(fields),
             adapter: owned(adapter_fields(&statistics, &self.introduction().roster)),
+            obstacle: self.running.obstacle().map_err(silent)?,
         })
     }
 

@@ -234,6 +234,10 @@ impl Transport for Network {
     fn waker(&self) -> Waker {
         self.quic.waker()
     }
+
+    fn message_bytes_max(&self) -> usize {
+        self.quic.message_bytes_max()
+    }
 }
 
 #[cfg(test)]

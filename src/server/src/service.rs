@@ -305,6 +305,7 @@ pub(crate) trait Running: Send + Sync {
     /// See [`Served::batched`].
     fn execute<'a>(&'a self, session: &'a mut Session, commands: &'a [Command]) -> Task<'a>;
     fn status(&self) -> Result<(Fields, Statistics), CallError>;
+    fn obstacle(&self) -> Result<Option<String>, CallError>;
     fn members(&self) -> Result<Membership, Failure>;
     fn change_members(&self, change: MemberChange) -> Result<(), Failure>;
     fn join(&self) -> Result<(), Stop>;
@@ -356,6 +357,10 @@ impl<M: Machine> Running for Started<M> {
         self.handle
             .inspect(move |state, statistics| (fields(state), statistics))
             .wait()
+    }
+
+    fn obstacle(&self) -> Result<Option<String>, CallError> {
+        self.handle.obstacle().wait()
     }
 
     fn members(&self) -> Result<Membership, Failure> {

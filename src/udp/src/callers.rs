@@ -50,7 +50,7 @@ pub(crate) enum Request<M: Machine> {
         is_retryable: fn(&M, &M::Call) -> bool,
         respond: Respond<M::Event>,
     },
-    Inspect(Box<dyn FnOnce(&State<M>, Statistics) + Send>),
+    Inspect(Box<dyn FnOnce(&M, &State<M>, Statistics) + Send>),
     Subscribe(flume::Sender<M::Event>),
 }
 
@@ -152,7 +152,7 @@ impl<M: Machine> Callers<M> {
         self.has_more_requests = requests.len() == REQUESTS_PER_TURN_MAX;
         for request in requests {
             match request {
-                Request::Inspect(look) => look(state, statistics()),
+                Request::Inspect(look) => look(machine, state, statistics()),
                 Request::Subscribe(subscriber) => self.subscribers.push(subscriber),
                 Request::Call { respond, .. } if self.in_progress.len() >= QUEUE_MAX => {
                     respond(Err(CallError::Busy));

@@ -16,7 +16,9 @@ use crate::keys::{Ed25519, random_bytes};
 use crate::network::Transport;
 use crate::options::Options;
 
-type Build<M> = dyn Fn(NodeId, NodeSet, Option<Ed25519>) -> Result<M, StartError> + Send + Sync;
+/// The last argument is the length of the longest message.
+type Build<M> =
+    dyn Fn(NodeId, NodeSet, Option<Ed25519>, usize) -> Result<M, StartError> + Send + Sync;
 
 /// A protocol under its name, with the function that builds each node's machine.
 ///
@@ -62,13 +64,14 @@ impl<P: Protocol> Deployment<Member<P>> {
             version: P::VERSION,
             parameters: encode_unchecked(&protocol),
             signs: P::SIGNS,
-            build: Arc::new(move |id, members, signer| {
+            build: Arc::new(move |id, members, signer, bytes_max| {
                 if !members.contains(id) {
                     let mistake =
                         format!("{id} is no founder, and this protocol has fixed members");
                     return Err(StartError::Options(mistake));
                 }
-                let member = Member::new(protocol.clone(), id, members);
+                let protocol = protocol.clone().with_message_limit(bytes_max);
+                let member = Member::new(protocol, id, members);
                 Ok(match signer {
                     Some(signer) => member.with_signer(signer),
                     None => member,
@@ -87,7 +90,7 @@ impl<M: Machine> Deployment<M> {
         Self::new(
             name,
             false,
-            Arc::new(move |id, members, _| Ok(build(id, members))),
+            Arc::new(move |id, members, _, _| Ok(build(id, members))),
         )
     }
 
@@ -96,7 +99,7 @@ impl<M: Machine> Deployment<M> {
         name: &str,
         build: impl Fn(NodeId, NodeSet, Ed25519) -> M + Send + Sync + 'static,
     ) -> Self {
-        let build = move |id, members, signer: Option<_>| {
+        let build = move |id, members, signer: Option<_>, _| {
             Ok(build(
                 id,
                 members,
@@ -163,7 +166,7 @@ impl<M: Machine> Deployment<M> {
     ///
     /// If the options are invalid, or if a journal exists already or cannot be written.
     pub fn bootstrap(&self, options: &Options) -> Result<(), StartError> {
-        self.build(options)?;
+        self.build(options, usize::MAX)?;
         self.open_journal(options, Start::Bootstrap).map(drop)
     }
 
@@ -180,7 +183,7 @@ impl<M: Machine> Deployment<M> {
         options: &Options,
         bind: impl FnOnce(&Options, u32) -> io::Result<T>,
     ) -> Result<Handle<M>, StartError> {
-        self.build(options)?;
+        self.build(options, usize::MAX)?;
         let (journal, durable) = self.open_journal(options, Start::Recover)?;
         let address = options.listen_address()?;
         let fingerprint =
@@ -210,14 +213,14 @@ impl<M: Machine> Deployment<M> {
         options: &Options,
         io: Io<M>,
     ) -> Result<(Handle<M>, EventLoop<M>), StartError> {
-        let machine = self.build(options)?;
+        let machine = self.build(options, io.transport.message_bytes_max())?;
         let (handle, callers) = Handle::new(options, io.transport.waker(), !io.seed);
         let booted = catch_panic(|| EventLoop::boot(machine, options.node, io, callers));
         Ok((handle, booted.map_err(Stop::Panic)??))
     }
 
     /// Checks the options, and builds the node's machine.
-    fn build(&self, options: &Options) -> Result<M, StartError> {
+    fn build(&self, options: &Options, message_bytes_max: usize) -> Result<M, StartError> {
         if let Some(mistake) = options.mistake() {
             return Err(StartError::Options(mistake));
         }
@@ -228,7 +231,8 @@ impl<M: Machine> Deployment<M> {
         let context = self.context(options);
         let signer = options.keys.clone().map(|keys| Ed25519 { keys, context });
         let members = NodeSet::first(options.founders);
-        catch_panic(|| (self.build)(options.node, members, signer)).map_err(Stop::Panic)?
+        let build = || (self.build)(options.node, members, signer, message_bytes_max);
+        catch_panic(build).map_err(Stop::Panic)?
     }
 
     /// The part of the identity that all nodes share.

@@ -186,8 +186,17 @@ impl<M: Machine> Handle<M> {
         look: impl FnOnce(&State<M>, Statistics) -> T + Send + 'static,
     ) -> Pending<T> {
         self.request(|sender| {
-            Request::Inspect(Box::new(move |state, statistics| {
+            Request::Inspect(Box::new(move |_, state, statistics| {
                 drop(sender.send(Ok(look(state, statistics))));
+            }))
+        })
+    }
+
+    /// The [reason](Machine::obstacle) why this node cannot serve, if its machine knows one.
+    pub fn obstacle(&self) -> Pending<Option<String>> {
+        self.request(|sender| {
+            Request::Inspect(Box::new(move |machine: &M, state, _| {
+                drop(sender.send(Ok(machine.obstacle(state))));
             }))
         })
     }

@@ -46,6 +46,11 @@ pub trait Transport: Send {
 
     /// A waker that ends the current [`Transport::wait`], or else the next one.
     fn waker(&self) -> Waker;
+
+    /// The length of the longest message that [`Transport::send`] takes. The default is no limit.
+    fn message_bytes_max(&self) -> usize {
+        usize::MAX
+    }
 }
 
 /// Something that a [`Transport`] has received.

@@ -158,4 +158,8 @@ impl Transport for Udp {
     fn waker(&self) -> Waker {
         self.socket.waker()
     }
+
+    fn message_bytes_max(&self) -> usize {
+        Self::MESSAGE_BYTES_MAX.into()
+    }
 }

@@ -38,7 +38,9 @@ impl ShowStatus {
                 Ok(Status {
                     protocol,
                     mut adapter,
+                    obstacle,
                 }) => {
+                    errors.extend(obstacle.map(|text| format!("\n  n{}: {text}", peer.id)));
                     adapter.retain(|(name, _)| self.json || name == "silent_peers");
                     row.extend(protocol.into_iter().chain(adapter));
                 }
@@ -59,7 +61,7 @@ impl ShowStatus {
             Ok(())
         } else {
             Err(Failure::Failed(format!(
-                "not all nodes answer:{}",
+                "not all nodes serve:{}",
                 errors.concat()
             )))
         }
