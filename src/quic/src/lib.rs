@@ -80,7 +80,7 @@
 //!   make it fail. The ids of nodes and the fingerprint are not encrypted, and the key exchange,
 //!   X25519, does not resist quantum computers.
 //! - A node whose clock was set back while it was down may wait ten seconds for its handshakes to
-//!   be answered. Two processes with one key keep replacing each other's sessions.
+//!   be answered.
 
 mod outbox;
 mod session;

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use quinn_proto::{Connection, Dir, ReadError, StreamId};
 use quorate_machine::NodeId;
-use quorate_udp::Socket;
+use quorate_udp::{Route, Socket};
 
 use crate::outbox::{LENGTH_BYTES, Outbox};
 
@@ -111,7 +111,12 @@ impl Session {
 
     /// Sends the packets that congestion control allows. Only the peer's current session gets its
     /// `outbox`.
-    pub(crate) fn transmit(&mut self, outbox: Option<&mut Outbox>, socket: &Socket, now: Instant) {
+    pub(crate) fn transmit(
+        &mut self,
+        outbox: Option<&mut Outbox>,
+        socket: &mut Socket,
+        now: Instant,
+    ) {
         self.is_touched = false;
         if self.is_established && !self.connection.is_closed() {
             self.write(outbox);
@@ -123,7 +128,11 @@ impl Session {
         }
         let mut packet = Vec::new();
         while let Some(transmit) = self.connection.poll_transmit(now, 1, &mut packet) {
-            socket.send(&packet[..transmit.size], transmit.destination);
+            let route = Route {
+                remote: transmit.destination,
+                local: transmit.src_ip,
+            };
+            socket.send(&packet[..transmit.size], route);
             packet.clear();
         }
         let sent = self.connection.stats().frame_tx;

@@ -21,7 +21,7 @@ use quinn_proto::{
     ProtectedHeader,
 };
 use quorate_machine::NodeId;
-use quorate_udp::{Options, PublicKey, Received, SecretKey, Socket, Unsendable};
+use quorate_udp::{Names, Options, PublicKey, Received, Route, SecretKey, Socket, Unsendable};
 
 use crate::outbox::Outbox;
 use crate::session::Session;
@@ -76,6 +76,7 @@ pub(crate) struct Sessions {
     tls: Tls,
     socket: Socket,
     is_ipv6: bool,
+    pub(crate) names: Names,
     buffer: Vec<u8>,
     endpoint: Endpoint,
     peers: BTreeMap<NodeId, Peer>,
@@ -103,12 +104,14 @@ impl Sessions {
         config
             .cid_generator(move || Box::new(connection_ids(fingerprint)))
             .grease_quic_bit(false);
+        let socket = Socket::bind(address)?;
         let mut sessions = Self {
             node: options.node,
             fingerprint,
             secret: keys.secret.clone(),
             tls: Tls::new(&keys.secret, fingerprint)?,
-            socket: Socket::bind(address)?,
+            names: Names::new(socket.waker()),
+            socket,
             is_ipv6: address.is_ipv6(),
             // The socket lets IP fragment, so QUIC must not probe for larger packets than 1,200.
             endpoint: Endpoint::new(Arc::new(config), None, false, None),
@@ -120,6 +123,9 @@ impl Sessions {
         };
         for (node, key) in &keys.public {
             sessions.insert_peer(*node, options.peers.get(node).copied(), *key);
+        }
+        for (node, name) in &options.names {
+            sessions.names.insert(*node, name);
         }
         Ok(sessions)
     }
@@ -136,7 +142,7 @@ impl Sessions {
         if self.peers.get(&node).is_some_and(|peer| peer.key != key) {
             self.remove_peer(node);
         }
-        let peer = self.peers.entry(node).or_insert_with(|| Peer {
+        self.peers.entry(node).or_insert_with(|| Peer {
             key,
             tickets: Tickets::new(&self.secret, &key),
             given_address: None,
@@ -146,24 +152,36 @@ impl Sessions {
             next_dial: Instant::now(),
             dials: 0,
         });
+        self.names.remove(node);
+        self.set_address(node, address);
+    }
+
+    fn set_address(&mut self, node: NodeId, address: Option<SocketAddr>) {
+        let Some(peer) = self.peers.get_mut(&node) else {
+            return;
+        };
         // A socket for IPv6 reports IPv4 sources as mapped addresses, and QUIC compares addresses.
         peer.given_address = address.map(|address| match address {
             SocketAddr::V4(v4) if self.is_ipv6 => (v4.ip().to_ipv6_mapped(), v4.port()).into(),
             SocketAddr::V4(_) | SocketAddr::V6(_) => address,
         });
+        peer.next_dial = Instant::now();
     }
 
     pub(crate) fn remove_peer(&mut self, node: NodeId) {
         self.close_where(|session| session.peer == node);
         self.peers.remove(&node);
+        self.names.remove(node);
     }
 
     /// Queues a message until the next [`Sessions::transmit`].
     pub(crate) fn send(&mut self, to: NodeId, message: &[u8]) -> Result<(), Unsendable> {
+        // Until its name resolves, a peer is like one that is down.
+        let has_name = self.names.contains(to);
         let peer = self
             .peers
             .get_mut(&to)
-            .filter(|peer| peer.given_address.or(peer.proved_address).is_some())
+            .filter(|peer| has_name || peer.given_address.or(peer.proved_address).is_some())
             .ok_or(Unsendable::UnknownPeer)?;
         let under_way = peer.current.map(|handle| &*self.all[&handle].under_way);
         peer.outbox.push(message, under_way.unwrap_or_default());
@@ -189,7 +207,7 @@ impl Sessions {
                 .filter(|peer| peer.current == Some(*handle) && !peer.outbox.is_empty())
                 .map(|peer| &mut peer.outbox);
             if session.is_touched || outbox.is_some() {
-                session.transmit(outbox, &self.socket, now);
+                session.transmit(outbox, &mut self.socket, now);
             }
         }
     }
@@ -219,14 +237,17 @@ impl Sessions {
     /// Handles the packets that have arrived and the timers that are due, and returns the number of
     /// packets. Messages stay in their streams, under flow control, until [`Sessions::deliver`].
     pub(crate) fn receive(&mut self) -> io::Result<usize> {
+        for (node, address) in self.names.changes().collect::<Vec<_>>() {
+            self.set_address(node, Some(address));
+        }
         let mut packets = 0;
         while packets < PACKETS_PER_TURN_MAX
-            && let Some((length, source)) = self.socket.receive(&mut self.buffer)?
+            && let Some((length, route)) = self.socket.receive(&mut self.buffer)?
         {
             packets += 1;
             self.has_news = true;
-            if let Err(reason) = self.handle_packet(length, source) {
-                self.note_dropped(source, reason);
+            if let Err(reason) = self.handle_packet(length, route) {
+                self.note_dropped(route.remote, reason);
             }
         }
         self.advance(Instant::now());
@@ -240,7 +261,7 @@ impl Sessions {
     }
 
     /// Handles the packet in `buffer`, which may come from anyone.
-    fn handle_packet(&mut self, length: usize, source: SocketAddr) -> Result<(), &'static str> {
+    fn handle_packet(&mut self, length: usize, route: Route) -> Result<(), &'static str> {
         let now = Instant::now();
         let mut admitted = None;
         if length > 0 && self.buffer[0] & LONG_HEADER != 0 {
@@ -253,7 +274,7 @@ impl Sessions {
         let unsent = &mut Vec::new();
         match self
             .endpoint
-            .handle(now, source, None, None, packet, unsent)
+            .handle(now, route.remote, route.local, None, packet, unsent)
         {
             Some(DatagramEvent::ConnectionEvent(handle, event)) => {
                 let session = self.all.get_mut(&handle).ok_or(FOREIGN)?;
@@ -400,9 +421,10 @@ impl Sessions {
         }
     }
 
-    /// Delivers the messages that have arrived, and the reasons for dropped packets.
+    /// Delivers the messages that have arrived, and the reasons for dropped and unsent packets.
     pub(crate) fn deliver(&mut self, deliver: &mut dyn FnMut(Received<'_>)) {
         self.has_news = false;
+        self.socket.report(deliver);
         for (source, reason) in self.dropped.drain(..) {
             deliver(Received::Dropped(source, reason));
         }
@@ -481,7 +503,7 @@ impl Sessions {
         if session.is_established {
             let now = Instant::now();
             session.connection.close(now, 0_u32.into(), Bytes::new());
-            session.transmit(None, &self.socket, now);
+            session.transmit(None, &mut self.socket, now);
         }
         self.endpoint.handle_event(handle, EndpointEvent::drained());
         if let Some(peer) = self.peers.get_mut(&session.peer) {

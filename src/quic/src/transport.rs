@@ -34,17 +34,23 @@ pub struct Quic {
 #[derive(Debug)]
 struct Shared {
     sessions: Sessions,
-    changes: Receiver<Change>,
+    changes: Receiver<(NodeId, Change)>,
     /// The last time at which the event loop attended to the sessions.
     attended_at: Instant,
 }
 
 impl Shared {
     fn apply_changes(&mut self) {
-        for (node, member) in self.changes.try_iter() {
-            match member {
-                Some((address, key)) => self.sessions.insert_peer(node, Some(address), key),
-                None => self.sessions.remove_peer(node),
+        for (node, change) in self.changes.try_iter() {
+            match change {
+                Change::Address(address, key) => {
+                    self.sessions.insert_peer(node, Some(address), key);
+                }
+                Change::Name(name, key) => {
+                    self.sessions.insert_peer(node, None, key);
+                    self.sessions.names.insert(node, &name);
+                }
+                Change::Removal => self.sessions.remove_peer(node),
             }
         }
     }
@@ -64,26 +70,36 @@ impl Shared {
 /// restart the [`Options`] must have it.
 #[derive(Clone, Debug)]
 pub struct Peers {
-    changes: Sender<Change>,
+    changes: Sender<(NodeId, Change)>,
     waker: Waker,
 }
 
-type Change = (NodeId, Option<(SocketAddr, PublicKey)>);
+#[derive(Debug)]
+enum Change {
+    Address(SocketAddr, PublicKey),
+    Name(String, PublicKey),
+    Removal,
+}
 
 impl Peers {
     /// Adds a member, or changes its address or key. Only a new key ends its sessions.
     pub fn insert(&self, node: NodeId, address: SocketAddr, key: PublicKey) {
-        self.change((node, Some((address, key))));
+        self.change(node, Change::Address(address, key));
+    }
+
+    /// Like [`Peers::insert`], with a `HOST:PORT` that is treated as in [`Options::names`].
+    pub fn insert_name(&self, node: NodeId, name: &str, key: PublicKey) {
+        self.change(node, Change::Name(name.into(), key));
     }
 
     /// Revokes a member: its sessions end, and its key is no longer accepted.
     pub fn remove(&self, node: NodeId) {
-        self.change((node, None));
+        self.change(node, Change::Removal);
     }
 
-    fn change(&self, change: Change) {
+    fn change(&self, node: NodeId, change: Change) {
         // This fails only if the node has stopped.
-        let _ = self.changes.send(change);
+        let _ = self.changes.send((node, change));
         self.waker.wake_by_ref();
     }
 }

@@ -14,6 +14,7 @@ use crate::event_loop::{EventLoop, Io, Stop, catch_panic};
 use crate::handle::Handle;
 use crate::keys::{Ed25519, random_bytes};
 use crate::network::Transport;
+use crate::network::starts::{self, Starts};
 use crate::options::Options;
 
 /// The last argument is the length of the longest message.
@@ -167,7 +168,8 @@ impl<M: Machine> Deployment<M> {
     /// If the options are invalid, or if a journal exists already or cannot be written.
     pub fn bootstrap(&self, options: &Options) -> Result<(), StartError> {
         self.build(options, usize::MAX)?;
-        self.open_journal(options, Start::Bootstrap).map(drop)
+        let _locked = self.open_journal(options, Start::Bootstrap)?;
+        Ok(starts::bootstrap(&options.data, &self.identity(options))?)
     }
 
     /// Recovers a node from its journal, and runs it on a thread of its own.
@@ -190,6 +192,12 @@ impl<M: Machine> Deployment<M> {
             crc32fast::hash(&encode_unchecked(&(self.context(options), self.version)));
         let transport =
             bind(options, fingerprint).map_err(|error| StartError::Bind(address, error))?;
+        let token = u64::from_le_bytes(random_bytes()?);
+        let identity = self.identity(options);
+        let mut starts = Starts::begin(&options.data, &identity, self.signer(options), token)?;
+        for peer in options.nodes().filter(|peer| *peer != options.node) {
+            starts.add_peer(peer);
+        }
         let io = Io {
             transport: Box::new(transport),
             journal,
@@ -197,13 +205,14 @@ impl<M: Machine> Deployment<M> {
             clock: Box::new(Instant::now()),
             seed: u64::from_le_bytes(random_bytes()?),
         };
-        let (mut handle, event_loop) = self.boot(options, io)?;
+        let (mut handle, event_loop) = self.boot_with(options, io, Some(starts))?;
         handle.spawn(event_loop)?;
         Ok(handle)
     }
 
     /// Boots a node on any network, disk and clock, and leaves it to the caller to drive the event
-    /// loop.
+    /// loop. Such a node exchanges no tokens of its starts, so a rollback of its disk goes
+    /// unnoticed.
     ///
     /// # Errors
     ///
@@ -213,9 +222,18 @@ impl<M: Machine> Deployment<M> {
         options: &Options,
         io: Io<M>,
     ) -> Result<(Handle<M>, EventLoop<M>), StartError> {
+        self.boot_with(options, io, None)
+    }
+
+    fn boot_with(
+        &self,
+        options: &Options,
+        io: Io<M>,
+        starts: Option<Starts>,
+    ) -> Result<(Handle<M>, EventLoop<M>), StartError> {
         let machine = self.build(options, io.transport.message_bytes_max())?;
         let (handle, callers) = Handle::new(options, io.transport.waker(), !io.seed);
-        let booted = catch_panic(|| EventLoop::boot(machine, options.node, io, callers));
+        let booted = catch_panic(|| EventLoop::boot(machine, options.node, io, starts, callers));
         Ok((handle, booted.map_err(Stop::Panic)??))
     }
 
@@ -228,11 +246,15 @@ impl<M: Machine> Deployment<M> {
             let mistake = format!("{} signs its messages: give the node its keys", self.name);
             return Err(StartError::Options(mistake));
         }
-        let context = self.context(options);
-        let signer = options.keys.clone().map(|keys| Ed25519 { keys, context });
+        let signer = self.signer(options);
         let members = NodeSet::first(options.founders);
         let build = || (self.build)(options.node, members, signer, message_bytes_max);
         catch_panic(build).map_err(Stop::Panic)?
+    }
+
+    fn signer(&self, options: &Options) -> Option<Ed25519> {
+        let context = self.context(options);
+        options.keys.clone().map(|keys| Ed25519 { keys, context })
     }
 
     /// The part of the identity that all nodes share.

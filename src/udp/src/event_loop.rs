@@ -16,6 +16,7 @@ use quorate_machine::{Coins, Input, Machine, NodeId, Output, Sealed, State, Step
 
 use crate::callers::Callers;
 use crate::deadlines::Deadlines;
+use crate::network::starts::{Refusal, Starts};
 use crate::network::{Network, Statistics, Transport};
 
 /// A node drops its messages to itself beyond this number in one turn, as a network might.
@@ -60,6 +61,13 @@ pub enum Stop {
     /// The socket failed.
     #[error("the socket failed: {0}")]
     Socket(Arc<io::Error>),
+    /// This peer has heard from the node in a start that the node's directory knows nothing of.
+    #[error(
+        "its directory is an older copy: {0} has heard from it in a later start. It has forgotten \
+         what it acknowledged, so put its latest directory back, or treat it as a lost disk. To go \
+         back to a backup, restore all nodes"
+    )]
+    RolledBack(NodeId),
     /// The machine sent a message that no node could read back.
     #[error("a message cannot be sent: {0}")]
     Unencodable(Unencodable),
@@ -103,6 +111,7 @@ impl<M: Machine> EventLoop<M> {
         machine: M,
         id: NodeId,
         io: Io<M>,
+        starts: Option<Starts>,
         callers: Callers<M>,
     ) -> Result<Self, Stop> {
         let mut random = fastrand::Rng::with_seed(io.seed);
@@ -120,7 +129,7 @@ impl<M: Machine> EventLoop<M> {
             machine,
             state,
             journal: io.journal,
-            network: Network::new(id, io.transport),
+            network: Network::new(id, io.transport, starts),
             callers,
             clock: io.clock,
             random,
@@ -187,7 +196,11 @@ impl<M: Machine> EventLoop<M> {
             inputs.push(Input::Message { from, message });
             Ok(())
         };
-        self.network.receive(&mut deliver).map_err(socket_failed)?;
+        match self.network.receive(&mut deliver).map_err(socket_failed)? {
+            Some(Refusal::Disk(error)) => return Err(Stop::Disk(error)),
+            Some(Refusal::RolledBack(peer)) => return Err(Stop::RolledBack(peer)),
+            None => {}
+        }
 
         let statistics = || Statistics {
             journal: self.journal.statistics(),

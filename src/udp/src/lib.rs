@@ -47,6 +47,8 @@
 //!
 //! - **No message or reply leaves before the state that it depends on is durable.**
 //! - **A node starts only from its own, undamaged journal**, and never from an empty directory.
+//! - **A node whose directory was rolled back stops** as soon as it meets a peer that has heard
+//!   from it in a later start. That peer takes none of its messages. See `network/starts.rs`.
 //! - **A failed disk, a panic or a broken invariant stops the node**, with nothing of that *turn*
 //!   (iteration of the event loop) sent. An invariant that takes over 20 µs is checked only in some
 //!   turns.
@@ -59,7 +61,8 @@
 //!
 //! [`Udp`] neither authenticates nor encrypts, and carries at most 65,000 bytes in a message. The
 //! crate `quorate-quic` lifts both limits. The whole state is in memory. A node does nothing else
-//! while it flushes, and cannot tell if its disk was rolled back to an earlier copy.
+//! while it flushes. Nobody detects a rollback to a copy that was taken during the node's last
+//! start.
 //!
 //! A node logs through [`tracing`], and touches neither signals nor the standard output.
 
@@ -69,6 +72,7 @@ mod deployment;
 mod event_loop;
 mod handle;
 mod keys;
+mod names;
 mod network;
 mod options;
 mod socket;
@@ -79,7 +83,8 @@ pub use deployment::{Deployment, StartError};
 pub use event_loop::{Clock, EventLoop, Io, Stop};
 pub use handle::{Handle, Pending, Session};
 pub use keys::{Ed25519, InvalidKey, Keys, PublicKey, SecretKey};
+pub use names::{Names, resolve};
 pub use network::{Received, Statistics, Transport, Unsendable};
 pub use options::Options;
-pub use socket::Socket;
+pub use socket::{Route, Socket};
 pub use udp::Udp;

@@ -1,5 +1,7 @@
 //! The interface to a transport, and the counters and logs that all transports share.
 
+pub(crate) mod starts;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::net::SocketAddr;
@@ -8,6 +10,8 @@ use std::time::Duration;
 
 use quorate_machine::NodeId;
 use tracing::{error, info, warn};
+
+use starts::{Refusal, Starts};
 
 /// A peer is silent once it has ignored this many messages, over at least this time. The time
 /// alone would not do, because a protocol need not answer every message.
@@ -60,6 +64,15 @@ pub enum Received<'a> {
     Message(NodeId, &'a [u8]),
     /// The source of a datagram that was dropped, and the reason. Each reason is logged once.
     Dropped(SocketAddr, &'static str),
+    /// Datagrams that the operating system did not send. Each kind of error is logged once.
+    Unsent {
+        /// The receiver of the first of them.
+        to: SocketAddr,
+        /// The error that they share.
+        error: &'a io::Error,
+        /// Their number.
+        count: u64,
+    },
 }
 
 /// The reason why a [`Transport`] cannot carry a message.
@@ -86,6 +99,8 @@ pub struct Statistics {
     pub messages_undecodable: u64,
     /// Received datagrams that were malformed, or did not come from this cluster.
     pub datagrams_dropped: u64,
+    /// Datagrams that the operating system did not send, as when a firewall forbids it.
+    pub datagrams_unsent: u64,
     /// The peers that have ignored at least ten messages, for at least three seconds.
     pub silent_peers: BTreeSet<NodeId>,
     /// The commits and snapshots of the journal.
@@ -104,22 +119,26 @@ enum Problem {
     Unsendable(NodeId, Unsendable),
     Undecodable(NodeId),
     Dropped(&'static str),
+    Unsent(Option<i32>),
 }
 
 /// The transport of a node, with its counters and logs.
 pub(crate) struct Network {
     node: NodeId,
     transport: Box<dyn Transport>,
+    /// A simulated node has none.
+    starts: Option<Starts>,
     statistics: Statistics,
     unanswered: BTreeMap<NodeId, Unanswered>,
     logged: BTreeSet<Problem>,
 }
 
 impl Network {
-    pub(crate) fn new(node: NodeId, transport: Box<dyn Transport>) -> Self {
+    pub(crate) fn new(node: NodeId, transport: Box<dyn Transport>, starts: Option<Starts>) -> Self {
         Self {
             node,
             transport,
+            starts,
             statistics: Statistics::default(),
             unanswered: BTreeMap::new(),
             logged: BTreeSet::new(),
@@ -136,7 +155,11 @@ impl Network {
 
     pub(crate) fn send(&mut self, peer: NodeId, message: &[u8], now: Duration) {
         let node = self.node;
-        if let Err(reason) = self.transport.send(peer, message) {
+        let sent = match &mut self.starts {
+            Some(starts) => starts.send(&mut *self.transport, peer, message),
+            None => self.transport.send(peer, message),
+        };
+        if let Err(reason) = sent {
             self.statistics.messages_unsendable += 1;
             if self.logged.insert(Problem::Unsendable(peer, reason)) {
                 error!(%node, %peer, bytes = message.len(), "cannot send a message: {reason}");
@@ -159,13 +182,25 @@ impl Network {
     }
 
     /// Passes each message that has arrived to `decode`, whose error says why it does not fit.
+    /// Returns the reason to stop, if a greeting gives one.
     pub(crate) fn receive(
         &mut self,
         decode: &mut dyn FnMut(NodeId, &[u8]) -> Result<(), String>,
-    ) -> io::Result<()> {
+    ) -> io::Result<Option<Refusal>> {
         let node = self.node;
+        let mut refusal = None;
         self.transport.receive(&mut |received| match received {
             Received::Message(peer, bytes) => {
+                if let Some(starts) = &mut self.starts {
+                    match starts.receive(peer, bytes) {
+                        Ok(false) if !starts.doubts(peer) => {}
+                        Ok(_) => return,
+                        Err(reason) => {
+                            refusal = Some(reason);
+                            return;
+                        }
+                    }
+                }
                 self.unanswered.remove(&peer);
                 if self.statistics.silent_peers.remove(&peer) {
                     info!(%node, %peer, "the peer answers again");
@@ -185,14 +220,31 @@ impl Network {
                     warn!(%node, %source, "dropped a datagram: {reason}");
                 }
             }
-        })
+            Received::Unsent { to, error, count } => {
+                self.statistics.datagrams_unsent += count;
+                if self.logged.insert(Problem::Unsent(error.raw_os_error())) {
+                    warn!(%node, %to, "cannot send a datagram: {error}");
+                }
+            }
+        })?;
+        self.send_greetings();
+        Ok(refusal)
+    }
+
+    fn send_greetings(&mut self) {
+        if let Some(starts) = &mut self.starts {
+            starts.send_due(&mut *self.transport);
+        }
     }
 
     pub(crate) fn flush(&mut self) {
+        self.send_greetings();
         self.transport.flush();
     }
 
     pub(crate) fn wait(&mut self, timeout: Option<Duration>) -> io::Result<()> {
-        self.transport.wait(timeout)
+        let greeting = self.starts.as_ref().and_then(Starts::time_to_next_greeting);
+        self.transport
+            .wait(timeout.into_iter().chain(greeting).min())
     }
 }

@@ -16,8 +16,10 @@ use crate::keys::Keys;
 pub struct Options {
     /// This node.
     pub node: NodeId,
-    /// The address of every node, including this one.
+    /// The address of this node, and of every other that has no name.
     pub peers: BTreeMap<NodeId, SocketAddr>,
+    /// The `HOST:PORT` of other nodes. It is looked up every two seconds, and need not resolve.
+    pub names: BTreeMap<NodeId, String>,
     /// The number of nodes that founded the cluster, from 1 to 64. They have the ids 0, 1, 2 and so
     /// on. The number never changes, even if the protocol lets members join and leave.
     pub founders: usize,
@@ -47,6 +49,7 @@ impl Options {
             node,
             founders: peers.len(),
             peers,
+            names: BTreeMap::new(),
             data: data.into(),
             cluster: 0,
             listen: None,
@@ -67,6 +70,11 @@ impl Options {
             .ok_or(io::ErrorKind::AddrNotAvailable.into())
     }
 
+    /// The nodes that have an address or a name, including this one.
+    pub(crate) fn nodes(&self) -> impl Iterator<Item = NodeId> {
+        self.peers.keys().chain(self.names.keys()).copied()
+    }
+
     /// Returns the first mistake in these settings, with what to do about it.
     pub(crate) fn mistake(&self) -> Option<String> {
         let Self { node, founders, .. } = self;
@@ -85,7 +93,7 @@ impl Options {
             }
         }
         let keys = self.keys.as_ref()?;
-        if let Some(peer) = self.peers.keys().find(|id| !keys.public.contains_key(id)) {
+        if let Some(peer) = self.nodes().find(|id| !keys.public.contains_key(id)) {
             return Some(format!("{peer} has no public key: list those of all peers"));
         }
         (keys.public[node] != keys.secret.public())

@@ -9,15 +9,15 @@
 
 use std::collections::BTreeMap;
 use std::io;
-use std::net::SocketAddr;
 use std::task::Waker;
 use std::time::Duration;
 
 use quorate_machine::NodeId;
 
+use crate::names::Names;
 use crate::network::{Received, Transport, Unsendable};
 use crate::options::Options;
-use crate::socket::Socket;
+use crate::socket::{Route, Socket};
 
 const HEADER_BYTES: usize = 24;
 /// Messages share a datagram up to this length, which IP need not fragment on an Ethernet.
@@ -33,7 +33,9 @@ pub struct Udp {
     socket: Socket,
     node: NodeId,
     fingerprint: u32,
-    peers: BTreeMap<NodeId, SocketAddr>,
+    /// A datagram leaves from the address at which its receiver last called this node.
+    peers: BTreeMap<NodeId, Route>,
+    names: Names,
     /// For each receiver, the messages of its next datagram with their lengths.
     queued: BTreeMap<NodeId, Vec<u8>>,
     buffer: Vec<u8>,
@@ -51,17 +53,25 @@ impl Udp {
     ///
     /// If the address cannot be bound.
     pub fn bind(options: &Options, fingerprint: u32) -> io::Result<Self> {
+        let local = None;
+        let route = |(&peer, &remote)| (peer, Route { remote, local });
+        let socket = Socket::bind(options.listen_address()?)?;
+        let mut names = Names::new(socket.waker());
+        for (&peer, name) in &options.names {
+            names.insert(peer, name);
+        }
         Ok(Self {
-            socket: Socket::bind(options.listen_address()?)?,
+            socket,
+            names,
             node: options.node,
             fingerprint,
-            peers: options.peers.clone(),
+            peers: options.peers.iter().map(route).collect(),
             queued: BTreeMap::new(),
             buffer: vec![0; 1 << 16],
         })
     }
 
-    fn send_datagram(&self, to: NodeId, messages: &[u8]) {
+    fn send_datagram(&mut self, to: NodeId, messages: &[u8]) {
         let mut datagram = Vec::with_capacity(HEADER_BYTES + messages.len());
         datagram.extend([0; 4]);
         datagram.extend(self.fingerprint.to_le_bytes());
@@ -114,7 +124,12 @@ impl Transport for Udp {
                 "a datagram holds 65,000 bytes; for longer messages, use the QUIC transport",
             ))?;
         if !self.peers.contains_key(&to) {
-            return Err(Unsendable::UnknownPeer);
+            // Until its name resolves, a peer is like one that is down.
+            return self
+                .names
+                .contains(to)
+                .then_some(())
+                .ok_or(Unsendable::UnknownPeer);
         }
         let mut queued = self.queued.remove(&to).unwrap_or_default();
         if !queued.is_empty() && HEADER_BYTES + queued.len() + 2 + message.len() > SHARED_BYTES_MAX
@@ -135,17 +150,24 @@ impl Transport for Udp {
     }
 
     fn receive(&mut self, deliver: &mut dyn FnMut(Received<'_>)) -> io::Result<()> {
+        self.socket.report(deliver);
+        for (peer, remote) in self.names.changes() {
+            let local = None;
+            self.peers.insert(peer, Route { remote, local });
+        }
         for _ in 0..DATAGRAMS_PER_TURN_MAX {
-            let Some((length, source)) = self.socket.receive(&mut self.buffer)? else {
+            let Some((length, route)) = self.socket.receive(&mut self.buffer)? else {
                 break;
             };
             match self.parse(&self.buffer[..length]) {
                 Ok((from, messages)) => {
+                    let entry = self.peers.entry(from);
+                    entry.and_modify(|peer| peer.local = route.local);
                     for message in messages {
                         deliver(Received::Message(from, message));
                     }
                 }
-                Err(reason) => deliver(Received::Dropped(source, reason)),
+                Err(reason) => deliver(Received::Dropped(route.remote, reason)),
             }
         }
         Ok(())

@@ -151,6 +151,7 @@ fn drive(mut quic: Quic, commands: &Receiver<Option<Command>>, inbox: &Mutex<Inb
         match received {
             Received::Message(from, message) => inbox.messages.push((from, message.to_vec())),
             Received::Dropped(_, reason) => inbox.reasons.push(reason),
+            Received::Unsent { .. } => {}
         }
     };
     loop {

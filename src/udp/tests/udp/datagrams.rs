@@ -23,6 +23,7 @@ fn receive(udp: &mut Udp, count: usize) -> Vec<Result<Vec<u8>, &'static str>> {
         let mut deliver = |received: Received<'_>| match received {
             Received::Message(_, bytes) => all.push(Ok(bytes.to_vec())),
             Received::Dropped(_, reason) => all.push(Err(reason)),
+            Received::Unsent { error, .. } => panic!("{error}"),
         };
         udp.receive(&mut deliver).unwrap();
     }

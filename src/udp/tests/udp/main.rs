@@ -5,6 +5,7 @@ mod clusters;
 mod datagrams;
 mod failures;
 mod harness;
+mod peers;
 mod scripted_machine;
 mod starting;
 mod turns;
