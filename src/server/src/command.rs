@@ -37,7 +37,7 @@ enum Command {
     #[command(after_help = call::HELP)]
     Call(call::Call),
     /// Shows the state of every node
-    #[command(after_help = "The exit status is 1 if a node does not answer.")]
+    #[command(after_help = status::HELP)]
     Status(status::ShowStatus),
     /// Adds or removes a member of a Raft cluster
     #[command(subcommand, after_help = member::HELP)]
@@ -191,9 +191,15 @@ impl Cluster {
         peers
     }
 
+    /// A command has no log of its own, so it goes by those of the nodes.
+    fn learn(&mut self, client: &Client) {
+        self.roster.merge(&client.roster);
+        self.roster.retired.extend(&client.roster.retired);
+    }
+
     fn connect(&mut self, peer: &Peer) -> Result<Client, Failure> {
         let client = Client::connect(&self.config, peer, CONNECT_TIMEOUT)?;
-        self.roster.merge(&client.roster);
+        self.learn(&client);
         Ok(client)
     }
 
@@ -219,7 +225,7 @@ impl Cluster {
                     .collect()
             });
             for client in connected.iter().flatten() {
-                self.roster.merge(&client.roster);
+                self.learn(client);
             }
             clients.extend(new.into_iter().zip(connected));
         }

@@ -5,7 +5,7 @@
 
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, Write as _};
-use std::net::{SocketAddr, ToSocketAddrs as _};
+use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -65,7 +65,7 @@ fn default<const VALUE: u32>() -> u32 {
     VALUE
 }
 
-/// One node of the cluster. A host name in an address is resolved when a node starts.
+/// One node of the cluster. A host name in its `address` is looked up again and again.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Peer {
@@ -159,7 +159,7 @@ impl Config {
         self.peers.iter().find(|peer| peer.id == id)
     }
 
-    /// The adapter's options for this node. Resolves the addresses, and reads the secret key.
+    /// The adapter's options for this node. Resolves its own address, and reads its secret key.
     ///
     /// # Errors
     ///
@@ -177,7 +177,11 @@ impl Config {
             let id = NodeId(peer.id);
             let key = peer.key.parse().map_err(|_| ConfigError::Peer(peer.id))?;
             keys.public.insert(id, key);
-            options.peers.insert(id, resolve(&peer.address)?);
+            if peer.id != self.node && is_name(&peer.address) {
+                options.names.insert(id, peer.address.clone());
+            } else {
+                options.peers.insert(id, resolve(&peer.address)?);
+            }
         }
         options.keys = Some(keys);
         options.founders = self.founders;
@@ -206,15 +210,16 @@ impl Config {
     }
 }
 
-/// Resolves `HOST:PORT`. IPv4 is preferred, so that hosts with different resolvers agree.
+/// True for a `HOST:PORT` whose host is no IP address.
+fn is_name(address: &str) -> bool {
+    let port = address
+        .rsplit_once(':')
+        .map(|(_, port)| port.parse::<u16>());
+    matches!(port, Some(Ok(1..))) && address.parse::<SocketAddr>().is_err()
+}
+
 pub(crate) fn resolve(address: &str) -> Result<SocketAddr, ConfigError> {
-    address
-        .to_socket_addrs()
-        .and_then(|all| {
-            all.min_by_key(SocketAddr::is_ipv6)
-                .ok_or(io::ErrorKind::NotFound.into())
-        })
-        .map_err(|error| ConfigError::Address(address.into(), error))
+    quorate_udp::resolve(address).map_err(|error| ConfigError::Address(address.into(), error))
 }
 
 pub(crate) fn read(path: &Path) -> Result<String, ConfigError> {

@@ -24,6 +24,7 @@ pub mod command;
 pub mod config;
 mod failure;
 mod metrics;
+mod network;
 mod node;
 mod pipeline;
 mod port;

@@ -1,34 +1,42 @@
 //! A running node of any protocol, and the commands by which an operator inspects and changes it.
 
+mod members;
+
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use quorate_journal::Problem;
-use quorate_machine::NodeId;
-use quorate_protocols::consensus::raft::{MemberChange, Membership};
+use quorate_machine::{NodeId, NodeSet};
 use quorate_quic::Quic;
-use quorate_udp::{Options, PublicKey, StartError, Statistics};
+use quorate_udp::{Options, StartError, Statistics, Transport as _};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
-use crate::config::{Config, Peer};
+use crate::config::Config;
 use crate::failure::Failure;
-use crate::roster::{Gossip, Network, Roster};
+use crate::network::{Network, Probe};
+use crate::roster::Roster;
+use crate::roster::gossip::Gossip;
 use crate::service::{Fields, Json, Running, Startable};
+pub(crate) use members::MemberStep;
 
-/// The time for which a membership change waits for a majority to store the roster.
-const AGREEMENT_TIMEOUT: Duration = Duration::from_secs(2);
+/// The time for which `CHECK` waits for the peers and for an obstacle to go, as after a start.
+const CHECK_TIMEOUT: Duration = Duration::from_secs(3);
+const CHECK_INTERVAL: Duration = Duration::from_millis(25);
 
 pub(crate) struct Node {
     pub(crate) config: Config,
     pub(crate) running: Box<dyn Running>,
     gossip: Option<Gossip>,
+    probe: Arc<Probe>,
 }
 
 /// A command of the client port that serves the program's own commands. It may block.
 pub(crate) enum OperatorCommand {
     Node,
     Status,
+    /// The reply lists the peers that this node does not hear.
+    Check,
     Member(MemberStep),
 }
 
@@ -50,53 +58,55 @@ pub(crate) struct Status {
     pub(crate) obstacle: Option<String>,
 }
 
-/// The steps of `member add` and `member remove`. Only the leader takes them, and each can be
-/// repeated. The reply is true if the step had been taken before.
-#[derive(Debug, Serialize, Deserialize)]
-pub(crate) enum MemberStep {
-    /// Lists a new node in the roster, and makes it a learner.
-    Add(Peer),
-    Promote(u64),
-    Remove(u64),
-    /// Retires the id of a node that is no member.
-    Retire(u64),
-}
-
 impl Node {
     pub(crate) fn start(config: Config, service: Arc<dyn Startable>) -> Result<Self, Failure> {
         let roster = Roster::load(&config.data)?;
-        if roster.retired.contains(&config.node) {
-            let id = config.node;
-            return Err(Failure::invalid(format!(
-                "n{id} was removed from the cluster"
-            )));
-        }
-        let present = Config {
-            peers: roster.peers(&config).into_values().collect(),
-            ..config.clone()
-        };
+        let mut present = config.clone();
+        present
+            .peers
+            .retain(|peer| peer.id == config.node || !roster.retired.contains(&peer.id));
         let has_membership = service.has_membership();
-        let mut gossip = None;
+        let mut shared = None;
         let mut bind = |options: &Options, fingerprint| {
             let quic = Quic::bind(options, fingerprint)?;
-            gossip = has_membership.then(|| Gossip::new(&config, roster.clone(), quic.peers()));
-            let gossip = gossip.clone();
-            Ok(Network { quic, gossip })
+            let gossip = has_membership
+                .then(|| Gossip::new(&config, roster.clone(), quic.peers(), &present.peers));
+            let probe = Arc::new(Probe::new(quic.waker()));
+            shared = Some((gossip.clone(), Arc::clone(&probe)));
+            Ok(Network {
+                quic,
+                gossip,
+                probe,
+            })
         };
         let running = service
             .start(&present.options()?, &mut bind)
             .map_err(explain_start)?;
-        Ok(Self {
+        let (gossip, probe) = shared.expect("a running node has a transport");
+        let node = Self {
             config,
             running,
             gossip,
-        })
+            probe,
+        };
+        if let Some(gossip) = &node.gossip {
+            gossip.store()?;
+            // If this fails, the node has stopped, and `serve` reports why.
+            let id = node.config.node;
+            if node.follow_log().is_ok() && gossip.roster().retired.contains(&id) {
+                return Err(Failure::invalid(format!(
+                    "n{id} was removed from the cluster"
+                )));
+            }
+        }
+        Ok(node)
     }
 
     pub(crate) fn execute(&self, command: OperatorCommand) -> Result<Json, Failure> {
         Ok(match command {
             OperatorCommand::Node => Json::of(&self.introduction()),
             OperatorCommand::Status => Json::of(&self.status()?),
+            OperatorCommand::Check => Json::of(&self.check()),
             OperatorCommand::Member(step) => Json::of(&self.take_step(step)?),
         })
     }
@@ -125,85 +135,19 @@ impl Node {
         })
     }
 
-    fn take_step(&self, step: MemberStep) -> Result<bool, Failure> {
-        let Some(gossip) = &self.gossip else {
-            return Err(Failure::invalid(
-                "this protocol has no members to add or remove",
-            ));
-        };
-        let (MemberStep::Add(Peer { id, .. })
-        | MemberStep::Promote(id)
-        | MemberStep::Remove(id)
-        | MemberStep::Retire(id)) = step;
-        if id >= 64 {
-            return Err(Failure::invalid("ids end at 63, and are never used again"));
+    /// Waits until the node has heard each peer and has no obstacle, and returns the peers that it
+    /// has not heard in time.
+    fn check(&self) -> Vec<u64> {
+        let peers = self.introduction().roster.peers(&self.config);
+        let others = peers.into_keys().filter(|id| *id != self.config.node);
+        let mut unheard: NodeSet = others.map(NodeId).collect();
+        let deadline = Instant::now() + CHECK_TIMEOUT;
+        while Instant::now() < deadline
+            && !(unheard.is_empty() && self.running.obstacle() == Ok(None))
+        {
+            unheard = self.probe.ask(unheard, CHECK_INTERVAL);
         }
-        let node = NodeId(id);
-        let members = self.running.members()?;
-        let is_member = members.everyone().contains(node);
-        let roster = gossip.roster();
-        let is_known = roster.retired.contains(&id) || roster.peers(&self.config).contains_key(&id);
-        let change = match step {
-            MemberStep::Add(peer) => {
-                self.check_listing(&peer, &roster)?;
-                let added = [(id, peer)].into();
-                let agreed = announce(gossip, &Roster { added, ..roster }, members)?;
-                if agreed.retired.contains(&id) {
-                    return Err(taken(id));
-                }
-                (!is_member).then_some(MemberChange::AddLearner(node))
-            }
-            MemberStep::Promote(_) if !is_member => {
-                let advice = "run `member remove` for it, and add a new node";
-                return Err(Failure::invalid(format!("{node} is no member: {advice}")));
-            }
-            MemberStep::Promote(_) => {
-                (!members.has_voter(node)).then_some(MemberChange::Promote(node))
-            }
-            MemberStep::Remove(_) | MemberStep::Retire(_) if !is_member && !is_known => {
-                return Err(Failure::invalid(format!("{node} has never been a member")));
-            }
-            MemberStep::Remove(_) if members.voters == node.into() => {
-                return Err(Failure::invalid(format!("{node} is the last voter")));
-            }
-            MemberStep::Remove(_) => is_member.then_some(MemberChange::Remove(node)),
-            MemberStep::Retire(_) if is_member => {
-                return Err(Failure::invalid(format!("{node} is still a member")));
-            }
-            MemberStep::Retire(_) => {
-                let retired = [id].into();
-                announce(gossip, &Roster { retired, ..roster }, members)?;
-                None
-            }
-        };
-        match change {
-            Some(change) => self.running.change_members(change).map(|()| false),
-            None => Ok(true),
-        }
-    }
-
-    /// Refuses a listing that would keep a node from starting, or clashes with another.
-    fn check_listing(&self, new: &Peer, roster: &Roster) -> Result<(), Failure> {
-        let address: std::net::SocketAddr = new.address.parse().map_err(Failure::invalid)?;
-        new.key.parse::<PublicKey>().map_err(Failure::invalid)?;
-        if address.port() == 0 || address.ip().is_unspecified() {
-            return Err(Failure::invalid(format!(
-                "no node can be reached at {address}"
-            )));
-        }
-        if roster.retired.contains(&new.id) || new.id < self.config.founders as u64 {
-            return Err(taken(new.id));
-        }
-        for (id, peer) in roster.peers(&self.config) {
-            let has_address = crate::config::resolve(&peer.address).ok() == Some(address);
-            if id == new.id && peer.key != new.key {
-                return Err(taken(id));
-            } else if id != new.id && (has_address || peer.key == new.key) {
-                let mistake = format!("n{id} has that address or key: remove n{id} first");
-                return Err(Failure::Invalid(mistake));
-            }
-        }
-        Ok(())
+        unheard.iter().map(|peer| peer.0).collect()
     }
 }
 
@@ -224,30 +168,6 @@ fn explain_start(error: StartError) -> Failure {
         ""
     };
     Failure::Failed(format!("{error}{advice}"))
-}
-
-fn taken(id: u64) -> Failure {
-    Failure::Failed(format!(
-        "the id {id} was given to another node, or is retired"
-    ))
-}
-
-/// Adds `news` to the roster, and returns the roster once a majority of the voters has stored it.
-fn announce(gossip: &Gossip, news: &Roster, members: Membership) -> Result<Roster, Failure> {
-    gossip
-        .learn(news)
-        .map_err(|error| Failure::Refused(error.to_string()))?;
-    let deadline = Instant::now() + AGREEMENT_TIMEOUT;
-    while Instant::now() < deadline {
-        let (roster, nodes) = gossip.agreement();
-        if members.is_quorum(nodes) {
-            return Ok(roster);
-        }
-        std::thread::sleep(Duration::from_millis(10));
-    }
-    Err(Failure::Unknown(
-        "no majority of the voters has stored the new list of nodes yet".into(),
-    ))
 }
 
 fn adapter_fields(statistics: &Statistics, roster: &Roster) -> Fields {
@@ -276,6 +196,7 @@ fn adapter_fields(statistics: &Statistics, roster: &Roster) -> Fields {
             "datagrams_dropped_total",
             json!(statistics.datagrams_dropped),
         ),
+        ("datagrams_unsent_total", json!(statistics.datagrams_unsent)),
         ("journal_bytes", json!(statistics.journal.bytes)),
         ("journal_commits_total", json!(statistics.journal.commits)),
         (

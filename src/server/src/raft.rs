@@ -12,6 +12,7 @@ use serde_json::json;
 
 use crate::failure::Failure;
 use crate::pipeline::{BATCHES_VERSION, Session};
+use crate::roster::Logged;
 use crate::service::{BadSettings, Fields, MembershipOf, Served};
 
 /// The longest command. It fits a message of QUIC, and exceeds a request on the client port.
@@ -156,6 +157,13 @@ pub(crate) fn with_membership<A: Application>(mut served: Served<Server<A>>) -> 
             // A deposed leader may not know it yet. A linearizable read finds that out.
             node.call(Request::ReadIndex).wait()?;
             leaders_members(node)
+        },
+        logged: |state| {
+            let raft = &state.volatile.raft;
+            Logged {
+                members: raft.members.membership,
+                commit: (raft.members.index <= raft.commit).then_some(raft.commit.0),
+            }
         },
         change: change_members,
     });

@@ -1,64 +1,109 @@
 //! The addresses and keys of the members that joined after `init`, and the ids that are retired.
 //!
 //! Raft's log says which ids are members, but not how to reach them. Nor could it: a node that was
-//! down may have to accept a new leader's key before it can get that log. So the nodes gossip a
-//! [`Roster`] beside Raft's messages, and each stores its copy next to its journal.
+//! down may have to accept a new leader's key before it can get that log. So the nodes
+//! [gossip](gossip) their listings beside Raft's messages, and each stores them next to its
+//! journal.
 //!
-//! An id only ever moves from unknown to listed to retired. Two different listings of one id merge
-//! to retired, so a node never vouches for two keys. The leader adds a learner only after a
-//! majority of the voters has reported its listing, and `member add` creates the new node's journal
-//! only after that, once. So at most one key for an id ever gets a journal.
+//! What a node hears is only a hint. It *retires* a peer, and so revokes its key, only if its own
+//! committed log shows that the peer is no member, and it accepts every member that its log has.
+//!
+//! The leader adds a learner only after a majority of the voters has reported its listing, and
+//! `member add` creates the new node's journal only after that, once. A node keeps the first
+//! listing of an id, so at most one key for an id ever gets a journal. It takes another listing
+//! only from a peer that has heard a node with that key, which must therefore be the one.
 //!
 //! The limit: a node learns only from peers that it knows. If all of them were removed while it was
 //! down, add a present member to the `[[peers]]` of its config file.
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::io;
-use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
-use std::task::Waker;
-use std::time::{Duration, Instant};
+pub(crate) mod gossip;
 
-use quorate_machine::{NodeId, NodeSet};
-use quorate_quic::{Peers, Quic};
-use quorate_udp::{Received, Transport, Unsendable};
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::Path;
+
+use quorate_machine::NodeId;
+use quorate_protocols::consensus::raft::Membership;
 use serde::{Deserialize, Serialize};
 
 use crate::config::{self, Config, ConfigError, Peer};
 
 /// The name of the roster's file in the data directory.
 const FILE: &str = "members.json";
-/// The start of a gossip message. A message of Raft begins with the encoding of its variant.
-const GOSSIP: &[u8] = b"\xff\xffquorate roster\xff\xff";
-/// The time between two messages to a peer that has not reported this node's roster.
-const GOSSIP_INTERVAL: Duration = Duration::from_millis(500);
 
 /// The changes to the founders.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Roster {
-    /// The later members, whose [`Peer::address`] needs no resolving.
+    /// The later members.
     pub(crate) added: BTreeMap<u64, Peer>,
-    /// The ids that are never used again.
+    /// For a later member, an index of the log after which it is never added. A log that ends
+    /// before that index may lack the member only because it is behind.
+    #[serde(default)]
+    pub(crate) added_by: BTreeMap<u64, u64>,
+    /// The ids that are never used again, by this node's own log.
     pub(crate) retired: BTreeSet<u64>,
 }
 
+/// The members by one node's log.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Logged {
+    /// The latest membership.
+    pub(crate) members: Membership,
+    /// The commit index, if that membership is known to be committed.
+    pub(crate) commit: Option<u64>,
+}
+
+/// The content of the roster's file.
+#[derive(Serialize, Deserialize)]
+#[serde(untagged)]
+enum File {
+    Checked {
+        /// The checksum of the roster as compact JSON.
+        crc32: u32,
+        roster: serde_json::Value,
+    },
+    /// The format of commit 42eea52e, which a node replaces when it starts.
+    Unchecked(serde_json::Value),
+}
+
 impl Roster {
+    /// Takes the hints of another node.
     pub(crate) fn merge(&mut self, other: &Self) {
-        self.retired.extend(&other.retired);
         for (&id, peer) in &other.added {
-            if self.added.entry(id).or_insert_with(|| peer.clone()) != peer {
-                self.retired.insert(id);
-            }
+            self.added.entry(id).or_insert_with(|| peer.clone());
         }
-        self.added.retain(|id, _| !self.retired.contains(id));
+        for (&id, &index) in &other.added_by {
+            let known = self.added_by.entry(id).or_default();
+            *known = index.max(*known);
+        }
+    }
+
+    fn has_same_hints(&self, other: &Self) -> bool {
+        (&self.added, &self.added_by) == (&other.added, &other.added_by)
+    }
+
+    /// Retires the ids that the log has removed, and no others.
+    fn follow(&mut self, founders: u64, Logged { members, commit }: Logged) {
+        let is_member = |id| members.everyone().contains(NodeId(id));
+        self.retired.retain(|id| !is_member(*id));
+        let Some(commit) = commit else { return };
+        for NodeId(id) in members.everyone().iter().filter(|node| node.0 >= founders) {
+            self.added_by.entry(id).or_insert(commit);
+        }
+        let later = self.added_by.iter().filter(|(_, index)| **index <= commit);
+        let ever = (0..founders).chain(later.map(|(id, _)| *id));
+        self.retired.extend(ever.filter(|id| !is_member(*id)));
     }
 
     /// The present nodes, by id. An entry in the config file overrides that in the roster.
     pub(crate) fn peers(&self, config: &Config) -> BTreeMap<u64, Peer> {
         let mut peers = self.added.clone();
         peers.extend(config.peers.iter().map(|peer| (peer.id, peer.clone())));
-        peers.retain(|id, _| !self.retired.contains(id));
+        peers.retain(|id, _| *id < 64 && !self.retired.contains(id));
         peers
+    }
+
+    fn checksum(&self) -> u32 {
+        crc32fast::hash(&serde_json::to_vec(self).expect("a roster has an encoding"))
     }
 
     pub(crate) fn load(data: &Path) -> Result<Self, ConfigError> {
@@ -66,177 +111,30 @@ impl Roster {
         if path.try_exists().is_ok_and(|exists| !exists) {
             return Ok(Self::default());
         }
-        serde_json::from_str(&config::read(&path)?)
-            .map_err(|error| ConfigError::Content(path, error.to_string()))
+        Self::parse(&config::read(&path)?).ok_or_else(|| {
+            let mistake = "the file is damaged: replace it with that of another node, or delete \
+                           it, and this node learns the later members from its peers";
+            ConfigError::Content(path, mistake.into())
+        })
+    }
+
+    fn parse(text: &str) -> Option<Self> {
+        match serde_json::from_str(text).ok()? {
+            File::Checked { crc32, roster } => {
+                let roster: Self = serde_json::from_value(roster).ok()?;
+                (roster.checksum() == crc32).then_some(roster)
+            }
+            File::Unchecked(roster) => serde_json::from_value(roster).ok(),
+        }
+    }
+
+    fn text(&self) -> String {
+        let file = serde_json::json!({ "crc32": self.checksum(), "roster": self });
+        format!("{file:#}\n")
     }
 
     pub(crate) fn store(&self, data: &Path) -> Result<(), ConfigError> {
-        let text = serde_json::to_string_pretty(self).expect("a roster has an encoding");
-        config::replace(&data.join(FILE), &text)
-    }
-}
-
-/// A running node's roster, which its transport shares with the threads of its clients.
-#[derive(Clone)]
-pub(crate) struct Gossip(Arc<Mutex<Shared>>);
-
-struct Shared {
-    me: u64,
-    data: PathBuf,
-    /// The peers in the config file.
-    configured: BTreeSet<u64>,
-    /// This node's roster, which is on its disk.
-    roster: Roster,
-    /// The latest roster that each peer has reported.
-    reported: BTreeMap<u64, Roster>,
-    next_round: Instant,
-    peers: Peers,
-}
-
-#[derive(Serialize, Deserialize)]
-struct Message {
-    roster: Roster,
-    is_reply: bool,
-}
-
-impl Gossip {
-    pub(crate) fn new(config: &Config, roster: Roster, peers: Peers) -> Self {
-        Self(Arc::new(Mutex::new(Shared {
-            me: config.node,
-            data: config.data.clone(),
-            configured: config.peers.iter().map(|peer| peer.id).collect(),
-            roster,
-            reported: BTreeMap::new(),
-            next_round: Instant::now(),
-            peers,
-        })))
-    }
-
-    pub(crate) fn roster(&self) -> Roster {
-        self.lock().roster.clone()
-    }
-
-    /// Merges `news` into the roster, durably, and then lets the transport know.
-    pub(crate) fn learn(&self, news: &Roster) -> Result<(), ConfigError> {
-        let mut shared = self.lock();
-        let mut merged = shared.roster.clone();
-        merged.merge(news);
-        if merged == shared.roster {
-            return Ok(());
-        }
-        merged.store(&shared.data)?;
-        // Removals go first, because a new member may have the address of the one it replaces.
-        for &id in merged.retired.difference(&shared.roster.retired) {
-            tracing::info!("n{id} is retired");
-            if id != shared.me {
-                shared.peers.remove(NodeId(id));
-            }
-        }
-        for (id, peer) in &merged.added {
-            let is_known = shared.roster.added.contains_key(id) || shared.configured.contains(id);
-            if let (false, Ok(address), Ok(key)) =
-                (is_known, peer.address.parse(), peer.key.parse())
-            {
-                tracing::info!("n{id} is at {address}");
-                shared.peers.insert(NodeId(*id), address, key);
-            }
-        }
-        shared.roster = merged;
-        shared.next_round = Instant::now();
-        Ok(())
-    }
-
-    /// Returns the roster, and the nodes that are known to have stored exactly that.
-    pub(crate) fn agreement(&self) -> (Roster, NodeSet) {
-        let shared = self.lock();
-        let others = shared.reported.keys().filter(|id| shared.agrees(**id));
-        let nodes = others.chain([&shared.me]).map(|&id| NodeId(id)).collect();
-        (shared.roster.clone(), nodes)
-    }
-
-    fn lock(&self) -> MutexGuard<'_, Shared> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-}
-
-impl Shared {
-    fn agrees(&self, peer: u64) -> bool {
-        *self.reported.get(&peer).unwrap_or(&Roster::default()) == self.roster
-    }
-
-    fn message(&self, is_reply: bool) -> Vec<u8> {
-        let roster = self.roster.clone();
-        let json = serde_json::to_vec(&Message { roster, is_reply });
-        [GOSSIP, &json.expect("a roster has an encoding")].concat()
-    }
-}
-
-/// The transport of a deployed node: QUIC, with the gossip beside it if the members can change.
-pub(crate) struct Network {
-    pub(crate) quic: Quic,
-    pub(crate) gossip: Option<Gossip>,
-}
-
-impl Transport for Network {
-    fn send(&mut self, to: NodeId, message: &[u8]) -> Result<(), Unsendable> {
-        self.quic.send(to, message)
-    }
-
-    /// Raft's timers cause a turn often enough, so the gossip needs none of its own.
-    fn flush(&mut self) {
-        if let Some(mut shared) = self.gossip.as_ref().map(Gossip::lock)
-            && shared.next_round <= Instant::now()
-        {
-            shared.next_round = Instant::now() + GOSSIP_INTERVAL;
-            let mut peers = shared.configured.clone();
-            peers.extend(shared.roster.added.keys());
-            for &id in peers.difference(&shared.roster.retired) {
-                if id != shared.me && !shared.agrees(id) {
-                    let _ = self.quic.send(NodeId(id), &shared.message(false));
-                }
-            }
-        }
-        self.quic.flush();
-    }
-
-    fn receive(&mut self, deliver: &mut dyn FnMut(Received<'_>)) -> io::Result<()> {
-        let Some(gossip) = &self.gossip else {
-            return self.quic.receive(deliver);
-        };
-        let mut messages: Vec<(NodeId, Message)> = Vec::new();
-        self.quic.receive(&mut |received| {
-            if let Received::Message(from, bytes) = received
-                && let Some(json) = bytes.strip_prefix(GOSSIP)
-                && let Ok(message) = serde_json::from_slice(json)
-            {
-                messages.push((from, message));
-            } else {
-                deliver(received);
-            }
-        })?;
-        for (from, message) in messages {
-            if let Err(error) = gossip.learn(&message.roster) {
-                tracing::error!("cannot store the members: {error}");
-            }
-            let mut shared = gossip.lock();
-            shared.reported.insert(from.0, message.roster);
-            if !message.is_reply {
-                let _ = self.quic.send(from, &shared.message(true));
-            }
-        }
-        Ok(())
-    }
-
-    fn wait(&mut self, timeout: Option<Duration>) -> io::Result<()> {
-        self.quic.wait(timeout)
-    }
-
-    fn waker(&self) -> Waker {
-        self.quic.waker()
-    }
-
-    fn message_bytes_max(&self) -> usize {
-        self.quic.message_bytes_max()
+        config::replace(&data.join(FILE), &self.text())
     }
 }
 
@@ -244,28 +142,64 @@ impl Transport for Network {
 mod tests {
     use super::*;
 
-    #[test]
-    fn two_keys_for_one_id_retire_it_for_ever() {
-        let listing = |key: &str| {
-            let peer = Peer {
-                id: 3,
-                address: "127.0.0.1:7003".into(),
-                clients: "127.0.0.1:6382".into(),
-                key: key.into(),
-            };
-            Roster {
-                added: [(3, peer)].into(),
-                ..Roster::default()
-            }
+    fn listing(key: &str) -> Roster {
+        let peer = Peer {
+            id: 3,
+            address: "127.0.0.1:7003".into(),
+            clients: "127.0.0.1:6382".into(),
+            key: key.into(),
         };
-        let mut roster = Roster::default();
-        for key in ["a", "a"] {
-            roster.merge(&listing(key));
-            assert_eq!(roster, listing("a"));
+        Roster {
+            added: [(3, peer)].into(),
+            ..Roster::default()
         }
-        for key in ["b", "b", "a"] {
-            roster.merge(&listing(key));
-            assert!(roster.added.is_empty() && roster.retired.contains(&3));
+    }
+
+    fn retired(roster: &mut Roster, voters: &[u64], commit: Option<u64>) -> Vec<u64> {
+        let members = Membership::of(voters.iter().copied().map(NodeId).collect());
+        roster.follow(3, Logged { members, commit });
+        roster.retired.iter().copied().collect()
+    }
+
+    #[test]
+    fn no_hint_retires_a_member_or_replaces_its_key() {
+        let mut roster = listing("a");
+        roster.merge(&Roster {
+            added_by: [(1, 0), (3, 0)].into(),
+            retired: [1, 3].into(),
+            ..listing("b")
+        });
+        assert!(retired(&mut roster, &[0, 1, 2, 3], Some(9)).is_empty());
+        assert_eq!(roster.added, listing("a").added);
+    }
+
+    #[test]
+    fn only_a_committed_removal_retires() {
+        let mut informed = listing("a");
+        assert!(retired(&mut informed, &[0, 1, 2], Some(4)).is_empty());
+        assert!(retired(&mut informed, &[0, 1, 2, 3], Some(5)).is_empty());
+        assert!(retired(&mut informed, &[0, 2, 3], None).is_empty());
+        assert_eq!(retired(&mut informed, &[0, 2, 3], Some(6)), [1]);
+        assert_eq!(retired(&mut informed, &[0, 2], Some(7)), [1, 3]);
+
+        // This node gets both the addition and the removal of n3 in one snapshot.
+        let mut behind = Roster::default();
+        behind.merge(&informed);
+        assert!(retired(&mut behind, &[0, 1, 2], Some(4)).is_empty());
+        assert_eq!(retired(&mut behind, &[0, 2], Some(7)), [1, 3]);
+    }
+
+    #[test]
+    fn no_flipped_bit_changes_what_is_read() {
+        let mut roster = listing("a");
+        retired(&mut roster, &[0, 2, 3], Some(6));
+        let text = roster.text().into_bytes();
+        for bit in 0..8 * text.len() {
+            let mut damaged = text.clone();
+            damaged[bit / 8] ^= 1 << (bit % 8);
+            let read = Roster::parse(&String::from_utf8_lossy(&damaged));
+            assert!(read.is_none_or(|read| read == roster), "bit {bit}");
         }
+        assert_eq!(Roster::parse(&roster.text()), Some(roster));
     }
 }

@@ -16,8 +16,10 @@ use serde_json::Value;
 
 pub use crate::call_parser::Words;
 pub use crate::failure::Failure;
+use crate::network::Network;
 use crate::pipeline::{BATCH_COMMANDS_MAX, Command, Replies, Session};
 pub use crate::pipeline::{KeyCommand, KeyReply};
+use crate::roster::Logged;
 
 /// A protocol under its name, as the commands `init` and `serve` know it.
 ///
@@ -132,6 +134,7 @@ fn boxed<M: Machine>(
 pub(crate) struct MembershipOf<M: Machine> {
     /// Returns the committed membership, if this node is the leader.
     pub(crate) read: fn(&Handle<M>) -> Result<Membership, Failure>,
+    pub(crate) logged: fn(&State<M>) -> Logged,
     pub(crate) change: fn(&Handle<M>, MemberChange) -> Result<(), Failure>,
 }
 
@@ -285,7 +288,7 @@ impl Json {
 }
 
 /// Makes a node's transport, given the cluster's fingerprint.
-pub(crate) type Bind<'a> = &'a mut dyn FnMut(&Options, u32) -> io::Result<crate::roster::Network>;
+pub(crate) type Bind<'a> = &'a mut dyn FnMut(&Options, u32) -> io::Result<Network>;
 
 /// A [`Served`] of any machine. This trait and the next are all that is compiled for each machine.
 pub(crate) trait Startable: Send + Sync {
@@ -307,6 +310,7 @@ pub(crate) trait Running: Send + Sync {
     fn status(&self) -> Result<(Fields, Statistics), CallError>;
     fn obstacle(&self) -> Result<Option<String>, CallError>;
     fn members(&self) -> Result<Membership, Failure>;
+    fn logged_members(&self) -> Result<Logged, Failure>;
     fn change_members(&self, change: MemberChange) -> Result<(), Failure>;
     fn join(&self) -> Result<(), Stop>;
     fn shutdown(&self) -> Result<(), Stop>;
@@ -366,6 +370,12 @@ impl<M: Machine> Running for Started<M> {
     fn members(&self) -> Result<Membership, Failure> {
         let membership = self.served.membership.as_ref().ok_or_else(fixed_members)?;
         (membership.read)(&self.handle)
+    }
+
+    fn logged_members(&self) -> Result<Logged, Failure> {
+        let membership = self.served.membership.as_ref().ok_or_else(fixed_members)?;
+        let logged = membership.logged;
+        Ok(self.handle.inspect(move |state, _| logged(state)).wait()?)
     }
 
     fn change_members(&self, change: MemberChange) -> Result<(), Failure> {

@@ -154,8 +154,8 @@ impl Init {
 }
 
 pub(super) const MOVE_ADVICE: &str = "\
-For a node N on another host, move nN.toml, nN.key and the directory nN there. Keep no
-copy of that directory: a node that starts from it again has forgotten what it acknowledged.";
+For a node N on another host, move nN.toml, nN.key and the directory nN there. The
+directory must outlive the process: the others refuse a node that starts from an older copy.";
 
 /// Removes the files of an `init` that has failed.
 fn empty(directory: &Path) {
@@ -202,14 +202,22 @@ pub(super) fn client_address(id: u64, given: Option<&String>) -> String {
 
 /// Refuses a node that could not reach one of the `others`, or could not listen beside it.
 pub(super) fn check_addresses(new: &Peer, others: &[Peer]) -> Result<(), Failure> {
-    let host = resolve(&new.address)?.ip();
+    let address = resolve(&new.address)?;
+    let host = address.ip();
     let clients = resolve(&new.clients)?;
     for other in others {
         let id = other.id;
         // A node that is gone for good may no longer have a name.
-        let Ok(other_host) = resolve(&other.address).map(|address| address.ip()) else {
+        let Ok(other_address) = resolve(&other.address) else {
             continue;
         };
+        if address == other_address {
+            return Err(Failure::Invalid(format!(
+                "n{} needs a host and port of its own, not {address}",
+                new.id
+            )));
+        }
+        let other_host = other_address.ip();
         if host.is_ipv4() != other_host.is_ipv4() {
             return Err(Failure::Invalid(format!(
                 "{host} cannot reach n{id} at {other_host}: use IPv4 or IPv6 for all nodes"

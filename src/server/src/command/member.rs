@@ -77,7 +77,8 @@ impl Member {
             Self::Add { host, clients, .. } => change.add(&host, clients.as_ref(), &*service),
             Self::Remove { node, .. } => {
                 change.take(&MemberStep::Remove(node))?;
-                change.take(&MemberStep::Retire(node))?;
+                // If the leader has removed itself, this waits until the next one knows.
+                change.take(&MemberStep::Remove(node))?;
                 print(&format!(
                     "n{node} is removed. Stop it, and delete its files."
                 ));
@@ -138,7 +139,7 @@ impl Change {
             }
             (None, Some(peer)) => peer.id,
             (None, None) => {
-                let peer = self.draft(&address.to_string(), clients)?;
+                let peer = self.draft(&host.into(), clients)?;
                 self.admit(peer, service)?
             }
         };

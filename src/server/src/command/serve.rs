@@ -20,7 +20,7 @@ use crate::node::Node;
 use crate::port::Port;
 use crate::service::Service;
 
-/// The time between two looks at the status, for the log.
+/// The time between two looks at the status and the members.
 const WATCH_INTERVAL: Duration = Duration::from_millis(500);
 
 #[derive(Args)]
@@ -98,10 +98,13 @@ fn start_log(level: LevelFilter) -> WorkerGuard {
     guard
 }
 
-/// Logs the changes of the protocol's status, such as a new role. A brief one may be missed.
-fn log_changes(node: &Node) {
+/// Logs the changes of the protocol's status, such as a new role. A brief one may be missed. Also
+/// revokes the members that the log has removed.
+fn watch(node: &Node) {
     let mut before = Vec::new();
     loop {
+        // After a failure, the next round tries again.
+        let _ = node.follow_log();
         if let Ok(status) = node.status() {
             let mut fields = status.protocol;
             fields.retain(|(_, value)| !value.is_number());
@@ -137,7 +140,7 @@ fn start_threads(
         // The main thread reports the outcome.
         let _ = port.node.running.shutdown();
     };
-    spawn("status log", Box::new(|port| log_changes(&port.node)))?;
+    spawn("status", Box::new(|port| watch(&port.node)))?;
     spawn("signals", Box::new(stop_on_signal))?;
     if let Some(listener) = scrapers {
         spawn(

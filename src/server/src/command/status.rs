@@ -1,13 +1,21 @@
 //! The command `status`.
 
+use std::collections::BTreeMap;
+use std::thread;
 use std::time::Duration;
 
 use clap::Args;
 use serde_json::{Map, Value};
 
 use super::{Cluster, ConfigFile, print};
+use crate::client::Client;
+use crate::config::Peer;
 use crate::failure::Failure;
 use crate::node::Status;
+
+pub(super) const HELP: &str = "\
+The exit status is 1 if a node does not answer, does not hear another, or cannot serve its clients. \
+The standard error then says why.";
 
 /// The time for which a node that has accepted the connection may take to answer.
 const TIMEOUT: Duration = Duration::from_secs(10);
@@ -27,28 +35,36 @@ impl ShowStatus {
     pub(super) fn run(self) -> Result<(), Failure> {
         let mut rows = Vec::new();
         let mut errors = Vec::new();
-        for (peer, client) in Cluster::open(&self.config)?.connect_all() {
+        let mut clients = Cluster::open(&self.config)?.connect_all();
+        let mut broken_links = check(&mut clients);
+        for (peer, client) in clients {
             let status = client.and_then(|mut client| client.request_json(&["STATUS"], TIMEOUT));
             let mut row: Row = vec![
                 ("node".into(), peer.id.into()),
                 ("clients".into(), peer.clients.into()),
                 ("up".into(), status.is_ok().into()),
             ];
+            let mut reasons = Vec::from_iter(broken_links.remove(&peer.id));
             match status {
                 Ok(Status {
                     protocol,
                     mut adapter,
                     obstacle,
                 }) => {
-                    errors.extend(obstacle.map(|text| format!("\n  n{}: {text}", peer.id)));
                     adapter.retain(|(name, _)| self.json || name == "silent_peers");
                     row.extend(protocol.into_iter().chain(adapter));
+                    reasons.extend(obstacle);
                 }
-                Err(failure) => {
-                    row.extend(self.json.then(|| ("error".into(), failure.reason().into())));
-                    errors.push(format!("\n  n{}: {}", peer.id, failure.reason()));
-                }
+                Err(failure) => reasons.push(failure.reason().into()),
             }
+            if self.json && !reasons.is_empty() {
+                row.push(("error".into(), reasons.join("; ").into()));
+            }
+            errors.extend(
+                reasons
+                    .iter()
+                    .map(|text| format!("\n  n{}: {text}", peer.id)),
+            );
             rows.push(row);
         }
         if self.json {
@@ -66,6 +82,36 @@ impl ShowStatus {
             )))
         }
     }
+}
+
+/// Lets all nodes try their links at once, and describes the broken ones of each. That takes
+/// seconds if a node is down, and the command fails then anyway, so it is left out.
+fn check(clients: &mut [(Peer, Result<Client, Failure>)]) -> BTreeMap<u64, String> {
+    if clients.iter().any(|(_, client)| client.is_err()) {
+        return BTreeMap::new();
+    }
+    let ids: Vec<u64> = clients.iter().map(|(peer, _)| peer.id).collect();
+    let check_one = |(peer, client): &mut (Peer, Result<Client, Failure>)| {
+        // If this fails, so does `STATUS`, unless the node runs a release without the command.
+        let unheard: Vec<u64> = client
+            .as_mut()
+            .ok()?
+            .request_json(&["CHECK"], TIMEOUT)
+            .ok()?;
+        let present = unheard.iter().filter(|id| ids.contains(id));
+        let names: Vec<_> = present.map(|id| format!("n{id}")).collect();
+        let advice = "see the nodes' logs, and check their addresses and firewalls";
+        let text = format!("does not hear {}: {advice}", names.join(", "));
+        (!names.is_empty()).then_some((peer.id, text))
+    };
+    thread::scope(|scope| {
+        let spawn = |client| scope.spawn(|| check_one(client));
+        let threads: Vec<_> = clients.iter_mut().map(spawn).collect();
+        let joined = threads.into_iter().map(thread::ScopedJoinHandle::join);
+        joined
+            .filter_map(|outcome| outcome.expect("a request does not panic"))
+            .collect()
+    })
 }
 
 /// Lays out a column for each field that any row has.

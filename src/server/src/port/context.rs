@@ -259,6 +259,7 @@ fn operator_command(name: &str, arguments: &[&[u8]]) -> Result<OperatorCommand, 
     match (name, &arguments[..]) {
         ("NODE", []) => Ok(OperatorCommand::Node),
         ("STATUS", []) => Ok(OperatorCommand::Status),
+        ("CHECK", []) => Ok(OperatorCommand::Check),
         ("MEMBER", words) => Words::new(words).parse().map(OperatorCommand::Member),
         ("SET", _) => Err(Failure::invalid("SET takes a key, a value and no option")),
         ("INCRBY", _) => Err(Failure::invalid("INCRBY adds only 1: use CALL Increment")),

@@ -7,6 +7,7 @@ mod commands;
 mod connection_commands;
 mod members;
 mod nemesis;
+mod peers;
 mod pipelines;
 mod redis_rs;
 mod saved_files;

@@ -5,9 +5,10 @@ use std::process::Stdio;
 
 use quorate::server::Failure;
 use quorate::udp::SecretKey;
-use serde_json::json;
+use serde_json::{Value, json};
 
 use crate::cluster::{Cluster, Process, eventually, free_address};
+use crate::peers::await_health;
 
 fn add_line(address: &str, timeout: u32) -> String {
     format!(
@@ -78,7 +79,7 @@ fn a_node_that_was_down_learns_the_new_member_and_remembers_it() {
     remove(&cluster, 0);
     eventually("n2 knows the voters", || {
         let rows = cluster.status();
-        let is_known = |row: &serde_json::Value| row["voters"] == json!([1, 2, 3]);
+        let is_known = |row: &Value| row["voters"] == json!([1, 2, 3]);
         rows.iter().all(is_known).then_some(())
     });
 
@@ -127,4 +128,45 @@ fn an_interrupted_addition_is_finished_without_a_second_journal_and_no_id_is_reu
         fs::remove_file(cluster.path(name)).unwrap();
     }
     add(&mut cluster, 2, &address);
+}
+
+#[test]
+fn no_damage_to_the_list_of_members_expels_one() {
+    let mut cluster = Cluster::start(3, "");
+    add(&mut cluster, 3, &free_address());
+    remove(&cluster, 1);
+    cluster.kill(1);
+    let path = cluster.path("n0/members.json");
+    let read = || -> Value { serde_json::from_slice(&fs::read(&path).unwrap()).unwrap() };
+    eventually("n0 has retired n1", || {
+        (read()["roster"]["retired"] == json!([1])).then_some(())
+    });
+    cluster.kill(0);
+    let mut file = read();
+    file["roster"]["retired"] = json!([3]);
+    fs::write(&path, file.to_string()).unwrap();
+    cluster.expect(
+        "serve --config c/n0.toml",
+        2,
+        "members.json: the file is damaged",
+    );
+
+    // The earlier format has no checksum.
+    let added = &file["roster"]["added"];
+    let mut wrong_key = added.clone();
+    wrong_key["3"]["key"] = SecretKey::generate().unwrap().public().to_string().into();
+    for (added, retired) in [(added, 3), (added, 2), (added, 0), (&wrong_key, 1)] {
+        let earlier = json!({ "added": added, "retired": [retired] });
+        fs::write(&path, earlier.to_string()).unwrap();
+        cluster.serve(0);
+        await_health(&cluster);
+        eventually("the file is repaired", || {
+            let roster = &read()["roster"];
+            (roster["retired"] == json!([1]) && roster["added"] == file["roster"]["added"])
+                .then_some(())
+        });
+        let rows = cluster.status();
+        assert!(rows.len() == 3 && rows.iter().all(|row| row["voters"] == json!([0, 2, 3])));
+        cluster.kill(0);
+    }
 }
