@@ -77,16 +77,33 @@ fn expand(input: &DeriveInput) -> syn::Result<TokenStream> {
         // If the type lacks a trait, the compiler is to point at the field.
         let span = field.ty.span().resolved_at(Span::call_site());
         let part = quote_spanned!(span=> <#ty as #machine::derive_support::Field<#is_durable>>);
-        let (content, pattern, argument) = variant_of(field, &ty, &part, &machine);
-        variants.push(quote!(#(#[serde(#naming)])* #variant #content));
-        comparisons.push(quote! {
-            for #argument in #part::changes_since(&self.#member, &older.#member) {
-                changes.push(__Change::#variant #pattern);
-            }
-        });
-        arms.push(quote! {
-            __Change::#variant #pattern => #part::apply(&mut self.#member, #argument)
-        });
+        let encoding = serde_attributes(&field.attrs, &ENCODING);
+        if encoding.is_empty() {
+            variants.push(quote!(#(#[serde(#naming)])* #variant(#part::Change)));
+            comparisons.push(quote! {
+                for change in #part::changes_since(&self.#member, &older.#member) {
+                    changes.push(__Change::#variant(change));
+                }
+            });
+            arms.push(
+                quote!(__Change::#variant(change) => #part::apply(&mut self.#member, change)),
+            );
+        } else {
+            // A field's own encoding takes the bare value, so the variant itself is the `NewValue`.
+            variants.push(quote! {
+                #(#[serde(#naming)])*
+                #variant { #[serde(rename = "(whole)")] #(#[serde(#encoding)])* value: #ty }
+            });
+            comparisons.push(quote! {
+                let [new, old] = [self, older].map(|state| __Change::#variant {
+                    value: ::core::clone::Clone::clone(&state.#member),
+                });
+                if !#machine::encoding::is_identical::<Self::Change>(&new, &old) {
+                    changes.push(new);
+                }
+            });
+            arms.push(quote!(__Change::#variant { value } => self.#member = value));
+        }
     }
     let vec = quote!(#machine::derive_support::Vec);
     Ok(quote! {
@@ -136,26 +153,6 @@ fn bounded_by_value(generics: &Generics, machine: &Path) -> Generics {
     bounded
 }
 
-/// Returns three forms of the variant that holds the changes of a field: the declaration of its
-/// data, a pattern for that data, and the field's own change in terms of that pattern.
-fn variant_of(
-    field: &Field,
-    ty: &TokenStream,
-    part: &TokenStream,
-    machine: &Path,
-) -> (TokenStream, TokenStream, TokenStream) {
-    let encoding = serde_attributes(&field.attrs, &ENCODING);
-    if encoding.is_empty() {
-        return (quote!((#part::Change)), quote!((change)), quote!(change));
-    }
-    // A field's own encoding takes the bare value, so the variant itself is the `NewValue`.
-    (
-        quote!({ #[serde(rename = "(whole)")] #(#[serde(#encoding)])* value: #ty }),
-        quote!({ value }),
-        quote!(#machine::derive_support::NewValue { value }),
-    )
-}
-
 /// A constant that is true if the field yields its own changes, and false if it is written whole.
 fn is_durable(
     field: &Field,
@@ -163,9 +160,7 @@ fn is_durable(
     input: &DeriveInput,
     machine: &Path,
 ) -> syn::Result<TokenStream> {
-    Ok(if !serde_attributes(&field.attrs, &ENCODING).is_empty() {
-        quote!(false)
-    } else if is_marked_as_nested(&field.attrs)? {
+    Ok(if is_marked_as_nested(&field.attrs)? {
         quote!(true)
     } else if is_generic(ty.clone(), input) {
         // A constant in a type cannot depend on a parameter, so here the spelling must do.

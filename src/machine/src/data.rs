@@ -22,24 +22,28 @@ pub trait Data: Value {}
 /// Makes standard types [`Data`], and [`Durable`] if they have a default. A journal stores the
 /// whole value whenever any part of it has changed.
 macro_rules! data {
-    (@one $type:ty; $($part:ident)*) => {
+    (@one $type:ty; $($part:ident)* $(=> $is_same:path)?) => {
         #[diagnostic::do_not_recommend]
         impl<$($part: Data),*> Data for $type {}
 
         #[diagnostic::do_not_recommend]
         impl<$($part: Data),*> Durable for $type where for<'any> Self: Default {
-            crate::written_whole!();
+            crate::written_whole!($($is_same)?);
         }
     };
-    ($($name:ident $(<$($part:ident),+>)?)*) => {
-        $(data! { @one $name$(<$($part),+>)?; $($($part)+)? })*
+    (without parts: $($name:ident)*) => {
+        $(data! { @one $name; => PartialEq::eq })*
+    };
+    ($($name:ident<$($part:ident),+>)*) => {
+        $(data! { @one $name<$($part),+>; $($part)+ })*
     };
     ($(($($part:ident),*))*) => {
         $(data! { @one ($($part,)*); $($part)* })*
     };
 }
 
-data! { bool char u8 u16 u32 u64 u128 usize i8 i16 i32 i64 i128 String NodeId NodeSet }
+data! { without parts: bool char String NodeId NodeSet }
+data! { without parts: u8 u16 u32 u64 u128 usize i8 i16 i32 i64 i128 }
 data! { Box<T> Option<T> Result<T, E> Signed<T> }
 data! { Vec<T> VecDeque<T> BTreeSet<T> BTreeMap<K, V> }
 data! { () (A, B) (A, B, C) (A, B, C, D) }

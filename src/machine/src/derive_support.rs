@@ -49,20 +49,24 @@ impl<T: Durable> Field<true> for T {
     }
 }
 
-impl<T: Clone + Eq> Field<false> for T {
+impl<T: Clone + Eq + Serialize> Field<false> for T {
     crate::written_whole!();
 }
 
-/// The items of [`Durable`] for a type whose only change is a new value.
+/// The items of [`Durable`] for a type whose only change is a new value. The argument is the test for
+/// an unchanged value.
 #[doc(hidden)]
 #[macro_export]
 macro_rules! written_whole {
     () => {
+        $crate::written_whole!($crate::encoding::is_identical);
+    };
+    ($is_same:path) => {
         type Change = $crate::derive_support::NewValue<Self>;
 
         fn changes_since(&self, older: &Self) -> $crate::derive_support::Vec<Self::Change> {
             let mut changes = $crate::derive_support::Vec::new();
-            if self != older {
+            if !$is_same(self, older) {
                 let value = ::core::clone::Clone::clone(self);
                 changes.push($crate::derive_support::NewValue { value });
             }

@@ -44,17 +44,20 @@ use serde::Serialize;
 use serde::de::Error as _;
 
 use self::reader::{DeclaredNames, read};
-use self::writer::write;
+use self::writer::{write, write_shallow};
 use crate::Value;
 
 pub mod any_shape;
 mod comparison;
 mod error;
 mod reader;
+mod spellings;
 mod token;
 mod writer;
 
 pub use error::Undecodable;
+pub use spellings::Spellings;
+pub(crate) use writer::is_shallow;
 
 /// The error for a value that its encoding does not give back.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -106,12 +109,28 @@ pub fn encode_unchecked(value: &impl Serialize) -> Vec<u8> {
     write(value).unwrap_or_default()
 }
 
+/// True if two values are equal and have the same encoding, so that a journal which holds one need
+/// not store the other. `==` alone does not tell, since it may compare only an id.
+///
+/// A [`Map`](crate::Map) or [`Seq`](crate::Seq) whose memory both values share is not inspected.
+pub fn is_identical<T: PartialEq + Serialize>(one: &T, other: &T) -> bool {
+    core::ptr::eq(one, other)
+        || (one == other
+            && (write_shallow(one).ok() == write_shallow(other).ok()
+                || write(one).ok() == write(other).ok()))
+}
+
 /// Decodes the bytes of [`encode`], which another release of the program may have written.
 ///
 /// # Errors
 ///
 /// If the bytes are no value of this type, or if the value would lose some of their data.
 pub fn decode<T: Value>(bytes: &[u8]) -> Result<T, Undecodable> {
+    decode_and_encode(bytes).map(|(value, _)| value)
+}
+
+/// Decodes a value, and also returns the bytes that this release writes for it.
+fn decode_and_encode<T: Value>(bytes: &[u8]) -> Result<(T, Vec<u8>), Undecodable> {
     let value = read::<T>(bytes, None)?;
     let again = write(&value).map_err(Undecodable::custom)?;
     if again != bytes {
@@ -120,5 +139,5 @@ pub fn decode<T: Value>(bytes: &[u8]) -> Result<T, Undecodable> {
         read::<T>(bytes, Some(&mut declared))?;
         comparison::check_kept(&[bytes], &[&again], &declared)?;
     }
-    Ok(value)
+    Ok((value, again))
 }

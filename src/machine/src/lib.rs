@@ -138,6 +138,9 @@ impl<T> Value for T where
 /// nothing for these two. The value of an entry is written whole, so prefer `Map<(K, u64), V>` to
 /// `Map<K, Seq<V>>`.
 ///
+/// A value has changed if `==` or [its encoding](encoding::is_identical) says so. So an update is
+/// stored even if the value's `PartialEq` compares only an id.
+///
 /// A field with `#[serde(with = ..)]` is also written whole, and so is a struct that serde converts
 /// to another type, of which it skips a field, or that has a `#[repr]`. A field whose type has a
 /// generic parameter is written whole unless that type is spelled `Map` or `Seq`, or the

@@ -40,6 +40,10 @@ impl DynElement {
         value.expect("nobody shares a new value")
     }
 
+    pub(super) fn address(&self) -> usize {
+        Arc::as_ptr(&self.0).addr()
+    }
+
     pub(super) fn into_shared<T: Element>(self) -> Arc<T> {
         let value = self.0.downcast().ok();
         value.expect("the elements of a collection have one type")
@@ -102,6 +106,19 @@ impl<K: Element + Borrow<Q>, Q: Ord + ?Sized> Probe for Sought<'_, K, Q> {
 
     fn compare(&self, key: &dyn Any) -> Ordering {
         self.0.cmp(typed::<K>(key).borrow())
+    }
+}
+
+/// Equals the first key with which it is compared, so a search for it ends in the root of a tree.
+pub(super) struct AnyKey;
+
+impl Probe for AnyKey {
+    fn key(&self) -> Option<&dyn Any> {
+        None
+    }
+
+    fn compare(&self, _: &dyn Any) -> Ordering {
+        Ordering::Equal
     }
 }
 

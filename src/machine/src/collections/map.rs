@@ -13,6 +13,7 @@ use core::slice;
 use super::erased::Element;
 use super::tree::{Tree, TreeCursor, typed};
 use crate::derive_support::OldValue;
+use crate::encoding::{is_identical, is_shallow};
 use crate::{Durable, Value};
 use im::ordmap::DiffItem;
 use serde::de::{Error, MapAccess, Visitor};
@@ -223,38 +224,55 @@ impl<K: Element + Ord, V: Element> Map<K, V> {
         V: PartialEq,
     {
         let mut found = Vec::new();
+        self.visit_unshared(older, &mut |key, value, old| {
+            if value != old.map(|(_, value)| value) {
+                found.push((key, value));
+            }
+        });
+        found.into_iter()
+    }
+
+    /// Visits each key whose entry may differ from that in `older`, with its value here and its
+    /// entry there.
+    fn visit_unshared<'a>(
+        &'a self,
+        older: &'a Self,
+        visit: &mut dyn FnMut(&'a K, Option<&'a V>, Option<(&'a K, &'a V)>),
+    ) {
         match (&self.0, &older.0) {
             (Entries::Few(new), Entries::Few(old)) if new.is_shared(old) => {}
             (Entries::Many(new, _), Entries::Many(old, _)) => {
                 for item in old.entries().diff(new.entries()) {
-                    let (entry, is_present) = match item {
-                        DiffItem::Add(key, value) => ((key, value), true),
-                        DiffItem::Remove(key, value) => ((key, value), false),
+                    let (entry, is_present, old) = match item {
+                        DiffItem::Add(key, value) => ((key, value), true, None),
+                        DiffItem::Remove(key, value) => ((key, value), false, Some((key, value))),
                         // `im` compares the erased values by address, so it also reports a value
                         // that was replaced by an equal one.
-                        DiffItem::Update { old, new } if typed::<K, V>(old) == typed(new) => {
-                            continue;
-                        }
-                        DiffItem::Update { new, .. } => (new, true),
+                        DiffItem::Update { old, new } => (new, true, Some(old)),
                     };
                     let (key, value) = typed(entry);
-                    found.push((key, is_present.then_some(value)));
+                    visit(key, is_present.then_some(value), old.map(typed));
                 }
             }
             (Entries::Few(_), _) | (_, Entries::Few(_)) => {
                 for (key, value) in self {
-                    if older.get(key) != Some(value) {
-                        found.push((key, Some(value)));
-                    }
+                    visit(key, Some(value), older.entry(key));
                 }
-                for (key, _) in older {
+                for (key, value) in older {
                     if !self.contains_key(key) {
-                        found.push((key, None));
+                        visit(key, None, Some((key, value)));
                     }
                 }
             }
         }
-        found.into_iter()
+    }
+
+    fn entry(&self, key: &K) -> Option<(&K, &V)> {
+        let Entries::Few(entries) = &self.0 else {
+            return self.range(key..=key).next();
+        };
+        let (key, value) = &entries[search(entries, key).ok()?];
+        Some((key, value))
     }
 
     /// The entries whose keys are in `range`, by increasing key. Empty if the range ends before it
@@ -441,14 +459,23 @@ impl<K: Value, V: Value> Durable for Map<K, V> {
     type Change = MapChange<K, V>;
 
     fn changes_since(&self, older: &Self) -> Vec<Self::Change> {
-        let differences = self.differences(older);
-        let mut changes = Vec::with_capacity(differences.len());
-        for (key, value) in differences {
-            changes.push(match value {
-                Some(value) => MapChange::Insert(key.clone(), value.clone()),
-                None => MapChange::Remove(key.clone()),
-            });
-        }
+        let mut changes = Vec::new();
+        self.visit_unshared(older, &mut |key, value, old| {
+            if let Some((old_key, old_value)) = old {
+                match value {
+                    Some(value) if is_identical(key, old_key) => {
+                        if is_identical(value, old_value) {
+                            return;
+                        }
+                    }
+                    // `insert` may keep an equal key, and with it what `==` does not compare.
+                    Some(_) | None => changes.push(MapChange::Remove(old_key.clone())),
+                }
+            }
+            if let Some(value) = value {
+                changes.push(MapChange::Insert(key.clone(), value.clone()));
+            }
+        });
         changes
     }
 
@@ -534,6 +561,13 @@ impl<K: Element + Ord, V: Element> FromIterator<(K, V)> for Map<K, V> {
 
 impl<K: Element + Ord + Serialize, V: Element + Serialize> Serialize for Map<K, V> {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        if is_shallow::<S>() {
+            let address = match &self.0 {
+                Entries::Few(entries) => entries.as_ptr().addr(),
+                Entries::Many(entries, _) => entries.address(),
+            };
+            return (self.len(), address).serialize(serializer);
+        }
         let mut entries = serializer.serialize_map(Some(self.len()))?;
         for (key, value) in self {
             entries.serialize_entry(key, value)?;

@@ -6,6 +6,7 @@ use core::marker::PhantomData;
 
 use super::erased::{DynElement, Element};
 use crate::derive_support::OldValue;
+use crate::encoding::{is_identical, is_shallow};
 use crate::{Durable, Value};
 use serde::de::{SeqAccess, Visitor};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
@@ -142,7 +143,7 @@ impl<T: Value> Durable for Seq<T> {
             changes.push(SeqChange::PopFront(count));
             rest.apply(SeqChange::PopFront(count));
         }
-        let kept = self.shared_prefix(&rest);
+        let kept = self.prefix_by(&rest, is_identical);
         if kept < rest.len() {
             changes.push(SeqChange::Truncate(kept));
         }
@@ -182,6 +183,10 @@ impl<T: Element + Eq> Seq<T> {
     /// Returns the length of the longest common prefix. For two versions of the same sequence, this
     /// compares only the elements near the point where the versions diverge.
     pub fn shared_prefix(&self, other: &Self) -> usize {
+        self.prefix_by(other, T::eq)
+    }
+
+    fn prefix_by(&self, other: &Self, is_same: impl Fn(&T, &T) -> bool) -> usize {
         let both = self.len().min(other.len());
         let is_one = |place: usize| self.0.get(place) == other.0.get(place);
         if self.0.ptr_eq(&other.0) {
@@ -200,7 +205,8 @@ impl<T: Element + Eq> Seq<T> {
             }
             back *= 2;
         }
-        let rest = (from..both).take_while(|place| self.get(*place) == other.get(*place));
+        let rest =
+            (from..both).take_while(|place| is_same(self.0[*place].get(), other.0[*place].get()));
         from + rest.count()
     }
 }
@@ -252,6 +258,10 @@ impl<T: Element> FromIterator<T> for Seq<T> {
 
 impl<T: Element + Serialize> Serialize for Seq<T> {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        if is_shallow::<S>() {
+            // Two versions that share an element at the same index share all before it.
+            return (self.len(), self.0.back().map(DynElement::address)).serialize(serializer);
+        }
         serializer.collect_seq(self)
     }
 }

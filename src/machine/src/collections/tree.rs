@@ -9,7 +9,7 @@ use core::ptr;
 
 use im::OrdMap;
 
-use super::erased::{DynElement, DynKey, Element, Probe, Sought};
+use super::erased::{AnyKey, DynElement, DynKey, Element, Probe, Sought};
 
 /// An entry as the tree stores it.
 type DynEntry<'a> = (&'a DynKey, &'a DynElement);
@@ -31,6 +31,12 @@ impl<K: Element + Ord, V: Element> Tree<K, V> {
 
     pub(super) fn entries(&self) -> &OrdMap<DynKey, DynElement> {
         &self.0
+    }
+
+    /// An address within the root, which two versions share only if they share all their memory.
+    pub(super) fn address(&self) -> usize {
+        let entry = self.0.get_key_value(&AnyKey as &dyn Probe);
+        entry.map_or(0, |(key, _)| ptr::from_ref(key).addr())
     }
 
     pub(super) fn get<Q: Ord + ?Sized>(&self, key: &Q) -> Option<&V>

@@ -25,7 +25,23 @@ pub(super) const WIDE_POSITIVE: i8 = 0;
 pub(super) const WIDE_NEGATIVE: i8 = 1;
 
 pub(super) fn write<T: Serialize>(value: &T) -> Result<Vec<u8>, Error> {
-    let mut writer = Writer {
+    write_as::<T, false>(value)
+}
+
+/// Like [`write`], but each `Map` and `Seq` is written as the address of its content. The bytes of
+/// two values can be compared for as long as both exist.
+pub(super) fn write_shallow<T: Serialize>(value: &T) -> Result<Vec<u8>, Error> {
+    write_as::<T, true>(value)
+}
+
+/// True for the serializer of [`write_shallow`]. serde has no other way to ask a serializer.
+#[inline]
+pub(crate) fn is_shallow<S: Serializer>() -> bool {
+    type_name::<S>() == type_name::<&mut Writer<true>>()
+}
+
+fn write_as<T: Serialize, const IS_SHALLOW: bool>(value: &T) -> Result<Vec<u8>, Error> {
+    let mut writer = Writer::<IS_SHALLOW> {
         // Most values fit, and then need only one allocation.
         bytes: ByteBuf::with_capacity(256),
         type_name: "",
@@ -54,7 +70,7 @@ impl ser::Error for Error {
 
 type Done = Result<(), Error>;
 
-struct Writer {
+struct Writer<const IS_SHALLOW: bool> {
     bytes: ByteBuf,
     /// The type of the value that was begun last.
     type_name: &'static str,
@@ -78,7 +94,7 @@ impl Container {
     }
 }
 
-impl Writer {
+impl<const IS_SHALLOW: bool> Writer<IS_SHALLOW> {
     fn value<T: Serialize + ?Sized>(&mut self, value: &T) -> Done {
         self.type_name = type_name::<T>();
         value.serialize(self)
@@ -93,7 +109,11 @@ impl Writer {
     }
 
     #[inline]
-    fn open(&mut self, container: Container, count: Option<usize>) -> Result<Parts<'_>, Error> {
+    fn open(
+        &mut self,
+        container: Container,
+        count: Option<usize>,
+    ) -> Result<Parts<'_, IS_SHALLOW>, Error> {
         if let Some(count) = count {
             container.write_header(&mut self.bytes, count)?;
         }
@@ -127,14 +147,14 @@ impl Writer {
 }
 
 /// A list or a map that is being written.
-struct Parts<'a> {
-    writer: &'a mut Writer,
+struct Parts<'a, const IS_SHALLOW: bool> {
+    writer: &'a mut Writer<IS_SHALLOW>,
     /// The kind and the offset of the header, if the count was unknown at the start.
     missing_header: Option<(Container, usize)>,
     count: usize,
 }
 
-impl Parts<'_> {
+impl<const IS_SHALLOW: bool> Parts<'_, IS_SHALLOW> {
     #[inline]
     fn close(self) -> Done {
         match self.missing_header {
@@ -155,16 +175,16 @@ macro_rules! scalars {
     };
 }
 
-impl<'a> Serializer for &'a mut Writer {
+impl<'a, const IS_SHALLOW: bool> Serializer for &'a mut Writer<IS_SHALLOW> {
     type Ok = ();
     type Error = Error;
-    type SerializeSeq = Parts<'a>;
-    type SerializeTuple = Parts<'a>;
-    type SerializeTupleStruct = Parts<'a>;
-    type SerializeTupleVariant = Parts<'a>;
-    type SerializeMap = Parts<'a>;
-    type SerializeStruct = Parts<'a>;
-    type SerializeStructVariant = Parts<'a>;
+    type SerializeSeq = Parts<'a, IS_SHALLOW>;
+    type SerializeTuple = Parts<'a, IS_SHALLOW>;
+    type SerializeTupleStruct = Parts<'a, IS_SHALLOW>;
+    type SerializeTupleVariant = Parts<'a, IS_SHALLOW>;
+    type SerializeMap = Parts<'a, IS_SHALLOW>;
+    type SerializeStruct = Parts<'a, IS_SHALLOW>;
+    type SerializeStructVariant = Parts<'a, IS_SHALLOW>;
 
     scalars! {
         serialize_bool(bool) write_bool;
@@ -251,7 +271,7 @@ impl<'a> Serializer for &'a mut Writer {
         self.value(value)
     }
 
-    fn serialize_seq(self, count: Option<usize>) -> Result<Parts<'a>, Error> {
+    fn serialize_seq(self, count: Option<usize>) -> Result<Self::SerializeSeq, Error> {
         if self.is_at_set() {
             self.bytes.as_mut_vec().push(COLLECTION);
         }
@@ -259,11 +279,11 @@ impl<'a> Serializer for &'a mut Writer {
     }
 
     #[inline]
-    fn serialize_tuple(self, count: usize) -> Result<Parts<'a>, Error> {
+    fn serialize_tuple(self, count: usize) -> Result<Self::SerializeSeq, Error> {
         self.open(Container::List, Some(count))
     }
 
-    fn serialize_tuple_struct(self, _: &str, count: usize) -> Result<Parts<'a>, Error> {
+    fn serialize_tuple_struct(self, _: &str, count: usize) -> Result<Self::SerializeSeq, Error> {
         self.open(Container::List, Some(count))
     }
 
@@ -273,12 +293,12 @@ impl<'a> Serializer for &'a mut Writer {
         _: u32,
         variant: &str,
         count: usize,
-    ) -> Result<Parts<'a>, Error> {
+    ) -> Result<Self::SerializeSeq, Error> {
         self.variant(variant)?;
         self.open(Container::List, Some(count))
     }
 
-    fn serialize_map(self, count: Option<usize>) -> Result<Parts<'a>, Error> {
+    fn serialize_map(self, count: Option<usize>) -> Result<Self::SerializeSeq, Error> {
         // A map without a count is a struct with a flattened field.
         if count.is_some() {
             self.bytes.as_mut_vec().push(COLLECTION);
@@ -287,7 +307,7 @@ impl<'a> Serializer for &'a mut Writer {
     }
 
     #[inline]
-    fn serialize_struct(self, _: &str, count: usize) -> Result<Parts<'a>, Error> {
+    fn serialize_struct(self, _: &str, count: usize) -> Result<Self::SerializeSeq, Error> {
         self.open(Container::Map, Some(count))
     }
 
@@ -298,7 +318,7 @@ impl<'a> Serializer for &'a mut Writer {
         _: u32,
         variant: &str,
         count: usize,
-    ) -> Result<Parts<'a>, Error> {
+    ) -> Result<Self::SerializeSeq, Error> {
         self.variant(variant)?;
         self.open(Container::Map, Some(count))
     }
@@ -307,7 +327,7 @@ impl<'a> Serializer for &'a mut Writer {
 /// Implements serde's traits for the parts of a list, or with a `name` for those of a struct.
 macro_rules! parts {
     ($($trait:ident::$method:ident($($name:ident)?);)*) => {
-        $(impl ser::$trait for Parts<'_> {
+        $(impl<const IS_SHALLOW: bool> ser::$trait for Parts<'_, IS_SHALLOW> {
             type Ok = ();
             type Error = Error;
 
@@ -334,7 +354,7 @@ parts! {
     SerializeStructVariant::serialize_field(name);
 }
 
-impl ser::SerializeMap for Parts<'_> {
+impl<const IS_SHALLOW: bool> ser::SerializeMap for Parts<'_, IS_SHALLOW> {
     type Ok = ();
     type Error = Error;
 

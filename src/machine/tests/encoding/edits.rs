@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use quorate_machine::encoding::encode;
+use quorate_machine::encoding::{Spellings, encode};
 use quorate_machine::{Durable, Map, NodeId, Seq, Signature, Signed, state};
 
 use crate::{assert_refused, read_as};
@@ -12,14 +12,16 @@ const PAGE: &str = include_str!("../../../book/tutorial/editing-types.md");
 /// The value as the new program reads it: as a whole, and from a journal, which holds the old
 /// default and the changes since then.
 fn read_back<Old: Durable, New: Durable>(old: &Old) -> [Result<New, String>; 2] {
-    let replay = || {
-        let mut state: New = read_as(&Old::default())?;
+    let mut spellings = Spellings::default();
+    let mut replay = || {
+        let mut state: New = spellings.decode_default(&encode(&Old::default()).unwrap())?;
         for change in old.changes_since(&Old::default()) {
-            state.apply(read_as(&change)?);
+            state.apply(spellings.decode_change(&encode(&change).unwrap())?);
         }
-        Ok(state)
+        spellings.check().map(|()| state)
     };
-    [read_as(old), replay()]
+    let replayed = replay().and_then(|_| replay());
+    [read_as(old), replayed.map_err(|error| error.to_string())]
 }
 
 /// Requires of each column of a line what the page says. A harmless edit must give `expected`, and
@@ -106,6 +108,15 @@ lines! {
             #[derive(Default)]
             struct T { #[serde(default = "seven")] fee: u8, note: Option<u8>, sum: u8 }
         } = T { fee: 7, note: None, sum: 1 };
+    }
+    merged_keys: "Merge two stored keys of a map with an `alias`" {
+        old { #[derive(Default)] struct T { sums: Map<Tier, i64> } enum Tier { Premium, Gold } } =
+            T { sums: Map::from_iter([(Tier::Gold, 5), (Tier::Premium, -70)]) };
+        new {
+            #[derive(Default)] struct T { sums: Map<Tier, i64> }
+            enum Tier { #[serde(alias = "Gold")] Premium }
+        };
+        names "the same key twice";
     }
     alias: "Rename a field or a variant, with `#[serde(alias = \"old\")]`" {
         old { #[derive(Default)] struct T { kinds: BTreeSet<(Kind, u32)> } } =
