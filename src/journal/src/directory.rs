@@ -1,11 +1,21 @@
 //! A journal's storage in a directory of the file system, with its lock.
 
-use std::fs::{self, DirBuilder, File, OpenOptions, TryLockError};
+use std::collections::BTreeSet;
+#[cfg(not(all(test, unix)))]
+use std::fs::{self, File, OpenOptions};
+use std::fs::{DirBuilder, Metadata, TryLockError};
 use std::io::{self, ErrorKind, Seek, SeekFrom, Write};
+#[cfg(all(not(test), unix))]
+use std::os::unix::fs::OpenOptionsExt as _;
+#[cfg(unix)]
+use std::os::unix::fs::{FileExt as _, MetadataExt as _};
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::thread::{self, JoinHandle};
 
+use crate::format::WORD_BYTES;
+#[cfg(all(test, unix))]
+use crate::observed::{self as fs, File, OpenOptions};
 use crate::storage::write_zeros;
 use crate::{FileName, Fill, JournalError, Problem, ReadSeek, Start, Storage};
 
@@ -15,15 +25,39 @@ const UNFLUSHED_BYTES_MAX: usize = 1 << 22;
 
 /// A locked directory, whose files only their owner can access.
 ///
+/// Each flush, and each creation of a file, fails if the directory or one of its files was moved,
+/// removed or replaced. Other files and subdirectories are ignored.
+///
 /// Dropping it waits for the snapshot that it is writing, if any, and then releases the lock.
 #[derive(Debug)]
 pub struct Directory {
-    root: PathBuf,
-    lock: Arc<Lock>,
+    shared: Arc<Shared>,
     /// The file written last, kept open.
-    file: Option<(FileName, File)>,
+    file: Option<OpenFile>,
     /// The threads that this handle has spawned.
     threads: Mutex<Vec<JoinHandle<()>>>,
+}
+
+/// The part of a directory that all its handles share.
+#[derive(Debug)]
+struct Shared {
+    /// The path as it was given.
+    place: PathBuf,
+    /// The absolute path, which stays right if the process changes its working directory.
+    root: PathBuf,
+    lock: Lock,
+    /// The snapshots and segments that must exist.
+    names: Mutex<BTreeSet<FileName>>,
+}
+
+#[derive(Debug)]
+struct OpenFile {
+    name: FileName,
+    file: File,
+    /// The last word that was written, with its offset.
+    written: Option<(u64, [u8; WORD_BYTES])>,
+    /// The last word before the latest flush. An older copy of the file lacks it.
+    flushed: Option<(u64, [u8; WORD_BYTES])>,
 }
 
 impl Directory {
@@ -44,25 +78,88 @@ impl Directory {
                 }
             }
         }
+        let shared = Shared {
+            place: path.into(),
+            root: std::path::absolute(path).map_err(unusable)?,
+            lock: lock(path).map_err(|problem| problem.at(path))?,
+            names: Mutex::default(),
+        };
         Ok(Self {
-            root: path.into(),
-            lock: Arc::new(lock(path).map_err(|problem| problem.at(path))?),
+            shared: Arc::new(shared),
             file: None,
             threads: Mutex::default(),
         })
     }
 
     fn path(&self, name: FileName) -> PathBuf {
-        self.root.join(name.to_string())
+        self.shared.root.join(name.to_string())
+    }
+
+    fn open(&mut self, name: FileName) -> io::Result<&mut OpenFile> {
+        if self.file.as_ref().is_none_or(|open| open.name != name) {
+            self.check_in_place()?;
+            let path = self.path(name);
+            self.file = Some(OpenFile {
+                name,
+                file: OpenOptions::new().read(true).write(true).open(path)?,
+                written: None,
+                flushed: None,
+            });
+        }
+        Ok(self.file.as_mut().ok_or(ErrorKind::NotFound)?)
     }
 
     fn file(&mut self, name: FileName) -> io::Result<&mut File> {
-        if self.file.as_ref().is_none_or(|(open, _)| *open != name) {
-            let file = OpenOptions::new().write(true).open(self.path(name))?;
-            self.file = Some((name, file));
+        Ok(&mut self.open(name)?.file)
+    }
+
+    fn required(&self) -> MutexGuard<'_, BTreeSet<FileName>> {
+        let names = self.shared.names.lock();
+        names.unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Notes that a file exists. Recovery does without that of a clean stop.
+    fn require(&self, name: FileName) {
+        if !matches!(name, FileName::Closed(_)) {
+            self.required().insert(name);
         }
-        let (_, file) = self.file.as_mut().ok_or(ErrorKind::NotFound)?;
-        Ok(file)
+    }
+
+    /// Fails unless the next start would find all that was written. The system goes on writing and
+    /// flushing an open file that no path leads to.
+    fn check_in_place(&self) -> io::Result<()> {
+        check_same(&self.shared.lock.0, &self.shared.root.join("lock"))?;
+        // The guard keeps a snapshot's thread from removing a file meanwhile.
+        for name in self.required().iter() {
+            let path = self.path(*name);
+            match &self.file {
+                Some(open) if open.name == *name => open.check(&path)?,
+                Some(_) | None => _ = metadata(&path)?,
+            }
+        }
+        Ok(())
+    }
+}
+
+impl OpenFile {
+    /// Fails if `path` is another file, or if an older copy was written over this one.
+    fn check(&self, path: &Path) -> io::Result<()> {
+        check_same(&self.file, path)?;
+        let Some((offset, word)) = self.flushed else {
+            return Ok(());
+        };
+        let mut found = [0; WORD_BYTES];
+        #[cfg(unix)]
+        let read = self.file.read_exact_at(&mut found, offset);
+        #[cfg(not(unix))]
+        let read = (&self.file)
+            .seek(SeekFrom::Start(offset))
+            .and_then(|_| io::Read::read_exact(&mut &self.file, &mut found));
+        match read {
+            Ok(()) if found == word => Ok(()),
+            Err(error) if error.kind() != ErrorKind::UnexpectedEof => Err(error),
+            Ok(()) | Err(_) => Err(replaced(path)),
+        }
     }
 }
 
@@ -78,13 +175,12 @@ impl Drop for Directory {
 
 impl Storage for Directory {
     fn place(&self) -> PathBuf {
-        self.root.clone()
+        self.shared.place.clone()
     }
 
     fn share(&self) -> Box<dyn Storage> {
         Box::new(Self {
-            root: self.root.clone(),
-            lock: Arc::clone(&self.lock),
+            shared: Arc::clone(&self.shared),
             file: None,
             threads: Mutex::default(),
         })
@@ -106,15 +202,16 @@ impl Storage for Directory {
             #[cfg(unix)]
             let _ = file.set_permissions(std::os::unix::fs::PermissionsExt::from_mode(0o600));
             file.sync_all()?;
+            self.require(name);
         }
-        for unfinished in ["snapshot.new", "journal.new"] {
-            let _ = fs::remove_file(self.root.join(unfinished));
+        for unfinished in ["snapshot.new", "journal.new", "closed.new"] {
+            let _ = fs::remove_file(self.shared.root.join(unfinished));
         }
-        File::open(&self.root)?.sync_all()
+        File::open(&self.shared.root)?.sync_all()
     }
 
     fn names(&self) -> io::Result<Vec<FileName>> {
-        names(&self.root)
+        names(&self.shared.root)
     }
 
     fn read(&self, name: FileName) -> io::Result<Box<dyn ReadSeek + '_>> {
@@ -122,10 +219,15 @@ impl Storage for Directory {
     }
 
     fn write(&mut self, name: FileName, offset: u64, bytes: &[u8]) -> io::Result<()> {
-        let file = self.file(name)?;
+        let open = self.open(name)?;
+        let word_offset = offset + bytes.len().saturating_sub(WORD_BYTES) as u64;
+        open.written = bytes.last_chunk().map(|word| (word_offset, *word));
+        open.flushed
+            .take_if(|(start, _)| offset < *start + WORD_BYTES as u64);
+        let file = &mut open.file;
         // One system call in place of two.
         #[cfg(unix)]
-        return std::os::unix::fs::FileExt::write_all_at(file, bytes, offset);
+        return file.write_all_at(bytes, offset);
         #[cfg(not(unix))]
         return file
             .seek(SeekFrom::Start(offset))
@@ -133,7 +235,11 @@ impl Storage for Directory {
     }
 
     fn sync(&mut self, name: FileName) -> io::Result<()> {
-        self.file(name)?.sync_data()
+        self.file(name)?.sync_data()?;
+        self.check_in_place()?;
+        let open = self.open(name)?;
+        open.flushed = open.written;
+        Ok(())
     }
 
     fn grow(&mut self, name: FileName, from: u64, to: u64) -> io::Result<()> {
@@ -144,8 +250,10 @@ impl Storage for Directory {
     }
 
     fn create(&mut self, name: FileName, fill: Fill<'_>) -> io::Result<()> {
+        // A directory that has taken the place of this one must be left unchanged.
+        self.check_in_place()?;
         let path = self.path(name);
-        let directory = File::open(&self.root)?;
+        let directory = File::open(&self.shared.root)?;
         let temporary = path.with_extension("new");
         // A crash may have left the temporary file behind. If it cannot be removed, `create_new`
         // reports an error.
@@ -154,14 +262,16 @@ impl Storage for Directory {
         let filled = match name {
             FileName::Snapshot(_) => fill(&mut Flushing { file, unflushed: 0 }),
             // The commit waits for the whole of a new segment, and one flush is the fastest.
-            FileName::Segment(_) => fill(file),
+            FileName::Segment(_) | FileName::Closed(_) => fill(file),
         };
         filled
             .and_then(|()| file.sync_all())
             .and_then(|()| fs::rename(&temporary, path))
             // The rename is durable only once the directory is flushed.
             .and_then(|()| directory.sync_all())
-            .inspect_err(|_| drop(fs::remove_file(&temporary)))
+            .inspect_err(|_| drop(fs::remove_file(&temporary)))?;
+        self.require(name);
+        self.check_in_place()
     }
 
     fn trim(&mut self, name: FileName, length: u64) -> io::Result<()> {
@@ -171,11 +281,41 @@ impl Storage for Directory {
     }
 
     fn remove(&mut self, name: FileName) -> io::Result<()> {
+        self.required().remove(&name);
         match fs::remove_file(self.path(name)) {
             Err(error) if error.kind() != ErrorKind::NotFound => Err(error),
             Ok(()) | Err(_) => Ok(()),
         }
     }
+}
+
+/// Fails unless `path` leads to `file`, whose number no other file can get while it is open.
+fn check_same(file: &File, path: &Path) -> io::Result<()> {
+    #[cfg(unix)]
+    let identity = |metadata: Metadata| (metadata.dev(), metadata.ino());
+    #[cfg(not(unix))]
+    let identity = |metadata: Metadata| metadata.created().ok();
+    if identity(metadata(path)?) == identity(file.metadata()?) {
+        Ok(())
+    } else {
+        Err(replaced(path))
+    }
+}
+
+fn metadata(path: &Path) -> io::Result<Metadata> {
+    fs::metadata(path).map_err(|error| {
+        if error.kind() == ErrorKind::NotFound {
+            replaced(path)
+        } else {
+            error
+        }
+    })
+}
+
+fn replaced(path: &Path) -> io::Error {
+    let path = path.display();
+    let how = format!("{path} was moved, removed or replaced while the node was running");
+    io::Error::new(ErrorKind::NotFound, how)
 }
 
 /// A file that is flushed after every [`UNFLUSHED_BYTES_MAX`].
@@ -263,6 +403,64 @@ fn private() -> OpenOptions {
     let mut options = OpenOptions::new();
     options.write(true);
     #[cfg(unix)]
-    std::os::unix::fs::OpenOptionsExt::mode(&mut options, 0o600);
+    options.mode(0o600);
     options
+}
+
+/// The calls that reach the system, which [`crate::observed`] checks as they are made.
+#[cfg(all(test, unix))]
+mod tests {
+    use std::time::Duration;
+
+    use quorate_machine::{Durable as _, NodeId, Seq};
+
+    use super::*;
+    use crate::observed::{assert_durable, mark_unflushed};
+    use crate::{Identity, Journal};
+
+    #[test]
+    fn all_that_an_operation_relies_on_is_durable_when_it_returns() {
+        let identity = Identity {
+            cluster: 1,
+            protocol: "texts".into(),
+            parameters_digest: 0,
+            node: NodeId(0),
+        };
+        let temporary = tempfile::tempdir().unwrap();
+        let path = temporary.path().join("cluster/node");
+        // Each of these gains a subdirectory.
+        path.ancestors().skip(1).take(2).for_each(mark_unflushed);
+        // Commits that fit, that grow the segment, and that begin a new one.
+        let runs = [
+            (Start::Bootstrap, u64::MAX, vec![1, 100_000, 1]),
+            (Start::Recover, 0, vec![1, 1]),
+            (Start::Recover, u64::MAX, vec![9 << 20, 1]),
+        ];
+        for (start, growth, lengths) in runs {
+            let directory = Box::new(Directory::lock(&path, start).unwrap());
+            let (mut journal, mut texts) =
+                Journal::<Seq<String>>::open(directory, &identity, start).unwrap();
+            assert_durable();
+            journal.set_growth(growth);
+            for length in lengths {
+                let old = texts.clone();
+                texts.push("v".repeat(length));
+                journal.commit(&texts.changes_since(&old), &texts).unwrap();
+                assert_durable();
+            }
+            // A wrong call on the thread of a snapshot makes it fail.
+            while growth == 0 && journal.statistics().snapshots == 0 {
+                assert_eq!(journal.statistics().failed_snapshots, 0);
+                thread::sleep(Duration::from_millis(1));
+            }
+            journal.close().unwrap();
+            assert_durable();
+            drop(journal);
+            // The next start cannot know what its predecessor has flushed.
+            mark_unflushed(&path);
+            for name in names(&path).unwrap() {
+                mark_unflushed(&path.join(name.to_string()));
+            }
+        }
+    }
 }

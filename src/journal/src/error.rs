@@ -199,6 +199,8 @@ fn remedy(error: &io::Error) -> &'static str {
         "raise `ulimit -f`"
     } else if [ErrorKind::StorageFull, ErrorKind::QuotaExceeded].contains(&error.kind()) {
         "make room on the disk"
+    } else if error.kind() == ErrorKind::NotFound {
+        "put the original files back"
     } else {
         "check the disk"
     }

@@ -49,6 +49,10 @@
 //! refused. The zeros of a segment are trimmed once it has a successor. If that successor is lost,
 //! the segment therefore looks cut short, and is refused too.
 //!
+//! Zeros in place of the last records look like a write that never happened. So a journal that is
+//! closed gets a file `closed.N`, which is only a header. Its number of commits stays a lower bound
+//! when the journal is continued, and a journal with fewer is refused.
+//!
 //! Files are written under another name, flushed and renamed, so no snapshot and no header is ever
 //! torn.
 
@@ -97,8 +101,10 @@ pub(crate) fn check_header(bytes: &[u8], identity: &Identity) -> Result<(usize, 
     let mut rest = bytes;
     let damaged = |how| damaged(0, how);
     let short = || damaged("it ends in its header");
-    if take(&mut rest).ok_or_else(short)? != MAGIC {
-        return Err(Problem::NotAJournal);
+    match take(&mut rest).ok_or_else(short)? {
+        MAGIC => {}
+        [0, 0, 0, 0, 0, 0, 0, 0] => return Err(damaged("it has zeros in place of its header")),
+        _ => return Err(Problem::NotAJournal),
     }
     let version = u32::from_le_bytes(take(&mut rest).ok_or_else(short)?);
     if version > FORMAT_VERSION {
@@ -201,6 +207,8 @@ pub(crate) struct SegmentEnd {
     /// The number of bytes from `end` to the last byte that is not zero: the remains of a torn
     /// write.
     pub(crate) torn_bytes: usize,
+    /// The bytes of the last valid record, as they were read. Empty if the segment has none.
+    pub(crate) last_bytes: Vec<u8>,
 }
 
 /// Reads the records of a segment. `last_record` is the number of the last commit before it.
@@ -213,6 +221,7 @@ pub(crate) fn read_segment(
     let written = written(file).map_err(Problem::Unusable)?;
     let end = written.next_multiple_of(WORD_BYTES).min(file.length());
     let mut offset = header_bytes;
+    let mut last = None;
     while offset < end {
         let record = match read_record(file, offset).map_err(Problem::Unusable)? {
             Ok(record) => record,
@@ -229,14 +238,15 @@ pub(crate) fn read_segment(
         if record.number != last_record.wrapping_add(1) {
             return Err(damaged(offset, "a commit is missing, or there twice"));
         }
-        record.visit_values(visit)?;
         last_record = record.number;
         offset = record.end;
+        last.insert(record).visit_values(visit)?;
     }
     Ok(SegmentEnd {
         last_record,
         end: offset,
         torn_bytes: written.saturating_sub(offset),
+        last_bytes: last.map(Record::into_stored).unwrap_or_default(),
     })
 }
 
@@ -272,13 +282,20 @@ struct Record {
     offset: usize,
     end: usize,
     number: u64,
-    /// The header and the values, no longer whitened.
+    /// The length of the values.
+    length: usize,
+    /// The header, the values and their padding, no longer whitened.
     bytes: Vec<u8>,
 }
 
 impl Record {
     fn values(&self) -> &[u8] {
-        &self.bytes[RECORD_HEADER_BYTES..]
+        &self.bytes[RECORD_HEADER_BYTES..][..self.length]
+    }
+
+    fn into_stored(mut self) -> Vec<u8> {
+        whiten(&mut self.bytes, self.offset as u64);
+        self.bytes
     }
 
     fn visit_values(&self, visit: Visit<'_>) -> Result<(), Problem> {
@@ -364,11 +381,11 @@ fn read_record(file: &mut BlockReader<'_>, offset: usize) -> io::Result<Result<R
     if crc32fast::hash(&bytes[RECORD_HEADER_BYTES..]) != checksum {
         return fault("the checksum of a record is wrong", body..end);
     }
-    bytes.truncate(RECORD_HEADER_BYTES + length);
     Ok(Ok(Record {
         offset,
         end,
         number,
+        length,
         bytes,
     }))
 }

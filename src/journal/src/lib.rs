@@ -25,6 +25,7 @@
 //! let (mut journal, old) = open(Start::Bootstrap)?;
 //! let new = Ballot { term: 7 };
 //! journal.commit(&new.changes_since(&old), &new)?;
+//! journal.close()?;
 //! drop(journal);
 //!
 //! let (_journal, recovered) = open(Start::Recover)?;
@@ -45,6 +46,10 @@
 //! A crash may tear the last record, which was never acknowledged. Recovery cuts that record off.
 //! Any other fault may have destroyed acknowledged changes, so the journal is refused and left as
 //! it is. `format.rs` gives the layout of the files, and explains how the two are told apart.
+//! After [`Journal::close`], no record counts as torn until there is another commit.
+//!
+//! A commit fails if the files were moved, removed or replaced while the journal is open, because
+//! the next start would not find it.
 //!
 //! # Edited types
 //!
@@ -54,18 +59,21 @@
 //!
 //! There is no change for a field that still has its default, and the next release may have another
 //! default. So a journal, and each snapshot, begins with the default value itself. If the program's
-//! default differs from the stored one, the first commit writes the whole state anew.
+//! default differs from the stored one, the first commit writes the whole state anew. So it does
+//! if a key of a `Map` is stored under [another name](quorate_machine::encoding::Spellings).
 //!
 //! # Memory
 //!
-//! The journal holds one record in memory at a time: a commit, or about 256 KiB of a snapshot. A
-//! change is never split, and has at most 4 GiB. While it is encoded or decoded, it is in memory
-//! about three times, because the encoding checks its own result.
+//! The journal holds at most two records in memory. Each is a commit, or about 256 KiB of a
+//! snapshot. A change is never split, and has at most 4 GiB. While it is encoded or decoded, it is
+//! in memory about three times, because the encoding checks its own result.
 
 mod block_reader;
 mod directory;
 mod error;
 mod format;
+#[cfg(all(test, unix))]
+mod observed;
 mod recovery;
 mod snapshot;
 mod storage;
@@ -74,7 +82,7 @@ mod writer;
 use std::fmt;
 use std::marker::PhantomData;
 
-use quorate_machine::encoding::{Undecodable, decode, encode};
+use quorate_machine::encoding::{Spellings, Undecodable, encode};
 use quorate_machine::{Durable, NodeId};
 
 pub use directory::Directory;
@@ -150,13 +158,14 @@ impl<D: Durable> Journal<D> {
     ) -> Result<(Self, D), JournalError> {
         let mut state = D::default();
         let default = encode(&state);
-        let mut apply = |stored: Stored<'_>| -> Result<(), Undecodable> {
-            match stored {
-                Stored::Default(bytes) => state = decode(bytes)?,
-                Stored::Change(bytes) => state.apply(decode(bytes)?),
-            }
-            Ok(())
-        };
+        let mut apply =
+            |stored: Stored<'_>, spellings: &mut Spellings| -> Result<(), Undecodable> {
+                match stored {
+                    Stored::Default(bytes) => state = spellings.decode_default(bytes)?,
+                    Stored::Change(bytes) => state.apply(spellings.decode_change(bytes)?),
+                }
+                Ok(())
+            };
         let journal = Self {
             writer: Writer::open(storage, identity, start, default, &mut apply)?,
             state: PhantomData,
@@ -177,6 +186,16 @@ impl<D: Durable> Journal<D> {
         let mut encoded = changes.iter().map(encode);
         self.writer
             .commit(&mut encoded, &|| whole_state(state.clone()))
+    }
+
+    /// Records that all commits so far are complete, for a node that stops cleanly. Recovery then
+    /// refuses the journal if any of them is missing, even one that looks like a torn write.
+    ///
+    /// # Errors
+    ///
+    /// If a commit has failed, or if the record may not be durable. That loses no commit.
+    pub fn close(&mut self) -> Result<(), JournalError> {
+        self.writer.close()
     }
 
     /// Sets the least length of the segments at which a snapshot is due, which is 1 MiB at first.

@@ -2,7 +2,7 @@
 
 use std::io::{self, ErrorKind};
 
-use quorate_machine::encoding::Undecodable;
+use quorate_machine::encoding::{Spellings, Undecodable};
 
 use crate::block_reader::{BlockReader, blocks};
 use crate::error::{catch_panic, damaged};
@@ -19,7 +19,8 @@ pub(crate) enum Stored<'a> {
 }
 
 /// Decodes a value, and applies it to the state. No other part of recovery knows the state's type.
-pub(crate) type Apply<'a> = &'a mut dyn FnMut(Stored<'_>) -> Result<(), Undecodable>;
+pub(crate) type Apply<'a> =
+    &'a mut dyn FnMut(Stored<'_>, &mut Spellings) -> Result<(), Undecodable>;
 
 /// The last segment of a journal, to which commits are appended.
 #[derive(Clone, Copy, Default)]
@@ -43,6 +44,11 @@ pub(crate) struct Recovered {
     pub(crate) segment: Segment,
     /// The length of the torn record at the end of that segment, or 0 if there is none.
     torn_bytes: usize,
+    /// The last record of that segment, as it was read.
+    last_bytes: Vec<u8>,
+    /// The number of the last record when the journal was last closed, or 0.
+    closed_at: u64,
+    pub(crate) spellings: Spellings,
 }
 
 /// Applies all that the files `names` hold. No file is changed until all of them are accepted.
@@ -52,21 +58,32 @@ pub(crate) fn recover(
     identity: &Identity,
     apply: Apply<'_>,
 ) -> Result<Recovered, JournalError> {
-    let segments = || names.iter().filter_map(|name| name.segment());
+    let segments = names.iter().filter_map(|name| name.segment());
     // A crash may have left files that the last snapshot covers.
     let last_snapshot = names.iter().filter_map(|name| name.snapshot()).max();
-    let first = last_snapshot.or(segments().min()).unwrap_or(1);
-    let last = segments().fold(first, u64::max);
+    let first = last_snapshot.or(segments.min()).unwrap_or(1);
+    let last = names.iter().map(|name| name.number()).fold(first, u64::max);
     let snapshot = (first != 1).then_some(FileName::Snapshot(first));
+    let closed = names
+        .iter()
+        .filter(|name| matches!(name, FileName::Closed(_)));
 
-    let mut recovered = Recovered::default();
-    for name in snapshot
-        .into_iter()
-        .chain((first..=last).map(FileName::Segment))
-    {
-        recovered
-            .read(storage, name, identity, apply)
-            .map_err(|problem| problem.at(&name.path_in(storage)))?;
+    let mut replay = |spellings| {
+        let mut recovered = Recovered {
+            spellings,
+            ..Recovered::default()
+        };
+        let segments = (first..=last).map(FileName::Segment);
+        for name in closed.clone().copied().chain(snapshot).chain(segments) {
+            recovered
+                .read(storage, name, identity, apply)
+                .map_err(|problem| problem.at(&name.path_in(storage)))?;
+        }
+        Ok(recovered)
+    };
+    let mut recovered = replay(Spellings::default())?;
+    if recovered.spellings.has_outdated_keys() {
+        recovered = replay(recovered.spellings)?;
     }
     let path = FileName::Segment(last).path_in(storage);
     recovered.check_end().map_err(|problem| problem.at(&path))?;
@@ -74,7 +91,7 @@ pub(crate) fn recover(
     // The snapshot must be durable before the files that it covers are removed.
     storage
         .take_over()
-        .and_then(|()| recovered.erase_torn_record(storage))
+        .and_then(|()| recovered.write_end_again(storage))
         .and_then(|()| remove_before(storage, first))
         .map_err(|error| Problem::Unwritable(error).at(&path))?;
     Ok(recovered)
@@ -111,11 +128,15 @@ impl Recovered {
             } else {
                 Stored::Change(value)
             };
-            catch_panic(|| apply(stored).map_err(|error| error.to_string()))
+            catch_panic(|| apply(stored, &mut self.spellings).map_err(|error| error.to_string()))
                 .flatten()
                 .map_err(Problem::Undecodable)
         };
         match name {
+            FileName::Closed(_) => {
+                self.closed_at = self.closed_at.max(records_before);
+                return Ok(());
+            }
             FileName::Snapshot(_) => {
                 read_snapshot(&mut file, header_bytes, &mut take)?;
                 self.last_record = records_before;
@@ -125,9 +146,11 @@ impl Recovered {
                 if records_before != self.last_record {
                     return Err(damaged(0, "commits are missing before it"));
                 }
+                self.last_bytes = Vec::new();
                 let read = read_segment(&mut file, header_bytes, records_before, &mut take)?;
                 self.last_record = read.last_record;
                 self.torn_bytes = read.torn_bytes;
+                self.last_bytes = read.last_bytes;
                 self.earlier_bytes += self.segment.end;
                 self.segment = Segment {
                     number,
@@ -152,24 +175,34 @@ impl Recovered {
             let how = "it was cut short, or the segment after it is missing";
             return Err(damaged(self.end(), how));
         }
-        Ok(())
+        if self.last_record < self.closed_at {
+            let how = "commits are missing that it had when the node stopped";
+            return Err(damaged(self.end(), how));
+        }
+        let merged = self.spellings.check();
+        merged.map_err(|error| Problem::Undecodable(error.to_string()))
     }
 
-    /// Overwrites the torn record with zeros, and flushes the segment to disk.
-    fn erase_torn_record(&self, storage: &mut dyn Storage) -> io::Result<()> {
-        if self.torn_bytes == 0 {
-            return Ok(());
+    /// Writes the last record and the zeros ahead of it again, which erases any torn record.
+    ///
+    /// A flush alone would not make them durable. If an earlier one has failed, Linux may have
+    /// marked their pages as clean, and reads then return what the disk has never stored.
+    fn write_end_again(&self, storage: &mut dyn Storage) -> io::Result<()> {
+        if self.torn_bytes > 0 {
+            tracing::info!(
+                event = "torn_record",
+                bytes = self.torn_bytes,
+                "the journal ends in a write that a crash interrupted; it was never acknowledged, \
+                 and is dropped"
+            );
         }
-        tracing::info!(
-            event = "torn_record",
-            bytes = self.torn_bytes,
-            "the journal ends in a write that a crash interrupted; it was never acknowledged, and \
-             is dropped"
-        );
         let name = FileName::Segment(self.segment.number);
-        for block in blocks(self.end()..self.end() + self.torn_bytes) {
+        let length = usize::try_from(self.segment.length).map_err(io::Error::other)?;
+        for block in blocks(self.end()..length) {
             storage.write(name, block.start as u64, &vec![0; block.len()])?;
         }
+        let start = self.end() - self.last_bytes.len();
+        storage.write(name, start as u64, &self.last_bytes)?;
         storage.sync(name)
     }
 }

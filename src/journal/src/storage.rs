@@ -11,26 +11,28 @@ pub enum FileName {
     Snapshot(u64),
     /// A segment, with a record for each commit.
     Segment(u64),
+    /// The number of the last commit when the journal was closed in the segment of this number.
+    Closed(u64),
 }
 
 impl FileName {
     /// The number of the segment or, for a snapshot, of the segment that follows it.
     pub fn number(self) -> u64 {
-        let (Self::Snapshot(number) | Self::Segment(number)) = self;
+        let (Self::Snapshot(number) | Self::Segment(number) | Self::Closed(number)) = self;
         number
     }
 
     pub(crate) fn snapshot(self) -> Option<u64> {
         match self {
             Self::Snapshot(number) => Some(number),
-            Self::Segment(_) => None,
+            Self::Segment(_) | Self::Closed(_) => None,
         }
     }
 
     pub(crate) fn segment(self) -> Option<u64> {
         match self {
             Self::Segment(number) => Some(number),
-            Self::Snapshot(_) => None,
+            Self::Snapshot(_) | Self::Closed(_) => None,
         }
     }
 
@@ -38,13 +40,14 @@ impl FileName {
         storage.place().join(self.to_string())
     }
 
-    /// Parses a file name. Returns `None` unless it is the name of a snapshot or a segment.
+    /// Parses a file name. Returns `None` unless it is the name of a journal's file.
     pub fn parse(name: &str) -> Option<Self> {
         let (kind, number) = name.split_once('.')?;
         let number = number.parse().ok()?;
         match kind {
             "snapshot" => Some(Self::Snapshot(number)),
             "journal" => Some(Self::Segment(number)),
+            "closed" => Some(Self::Closed(number)),
             _ => None,
         }
     }
@@ -55,6 +58,7 @@ impl fmt::Display for FileName {
         match self {
             Self::Snapshot(number) => write!(f, "snapshot.{number}"),
             Self::Segment(number) => write!(f, "journal.{number}"),
+            Self::Closed(number) => write!(f, "closed.{number}"),
         }
     }
 }
@@ -121,7 +125,8 @@ pub trait Storage: Send + Sync {
     ///
     /// # Errors
     ///
-    /// If the writes may not be durable.
+    /// If the writes may not be durable, or the next start would not find them. They may then stay
+    /// readable without ever becoming durable, unless they are written again.
     fn sync(&mut self, name: FileName) -> io::Result<()>;
 
     /// Extends a file with zeros from the length `from` to `to`, and makes the zeros durable.
@@ -131,8 +136,8 @@ pub trait Storage: Send + Sync {
     /// If there is no room, or the zeros may not be durable.
     fn grow(&mut self, name: FileName, from: u64, to: u64) -> io::Result<()>;
 
-    /// Durably creates a file with the bytes that `fill` writes. After a crash the file is complete
-    /// or absent.
+    /// Durably creates a file with the bytes that `fill` writes. It replaces any file of that
+    /// name. After a crash the file is complete, or as it was before.
     ///
     /// # Errors
     ///

@@ -41,8 +41,8 @@ pub(crate) struct Writer {
     /// The number of the last record. The default value of a new journal is record 1.
     last_record: u64,
     record: RecordBuffer,
-    /// True if the journal begins with another default than this program has.
-    has_outdated_default: bool,
+    /// True if the journal has another default than this program, or other names for a map's keys.
+    is_outdated: bool,
     has_failed: bool,
     /// The length of the earlier segments that no snapshot covers.
     earlier_bytes: u64,
@@ -77,7 +77,7 @@ impl Writer {
             segment: Segment::default(),
             last_record: 0,
             record: RecordBuffer::new(),
-            has_outdated_default: false,
+            is_outdated: false,
             has_failed: false,
             earlier_bytes: 0,
             snapshot_bytes: 0,
@@ -98,7 +98,8 @@ impl Writer {
                 let recovered = recover(&mut *writer.storage, &names, identity, apply)?;
                 writer.segment = recovered.segment;
                 writer.last_record = recovered.last_record;
-                writer.has_outdated_default = recovered.default != Some(default);
+                writer.is_outdated =
+                    recovered.default != Some(default) || recovered.spellings.has_outdated_keys();
                 writer.earlier_bytes = recovered.earlier_bytes;
                 writer.snapshot_bytes = recovered.snapshot_bytes;
             }
@@ -164,6 +165,17 @@ impl Writer {
         Ok(())
     }
 
+    pub(crate) fn close(&mut self) -> Result<(), JournalError> {
+        if self.has_failed {
+            return Err(Problem::Failed.at(&self.path()));
+        }
+        let name = FileName::Closed(self.segment.number);
+        let header = encode_header(&self.identity, self.last_record);
+        self.storage
+            .create(name, Box::new(|file| file.write_all(&header)))
+            .map_err(|error| Problem::Unwritable(error).at(&name.path_in(&*self.storage)))
+    }
+
     fn try_commit(
         &mut self,
         changes: Changes<'_>,
@@ -172,7 +184,7 @@ impl Writer {
         for change in changes {
             self.record.push(&change?)?;
         }
-        if self.has_outdated_default {
+        if self.is_outdated {
             return self.rewrite(state());
         }
         if self.record.is_empty() {
@@ -195,7 +207,7 @@ impl Writer {
         self.record.clear();
         self.snapshot_bytes = self.prepare_snapshot(state)?.write()?;
         self.earlier_bytes = 0;
-        self.has_outdated_default = false;
+        self.is_outdated = false;
         self.commits += 1;
         self.snapshots += 1;
         Ok(())

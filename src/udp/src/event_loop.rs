@@ -151,7 +151,7 @@ impl<M: Machine> EventLoop<M> {
             let timeout = self.next_turn().map(|at| at.saturating_sub(now));
             self.network.wait(timeout).map_err(socket_failed)?;
         }
-        Ok(())
+        self.journal.close().map_err(disk_failed)
     }
 
     /// Handles all inputs that are ready, with at most one flush. Blocks only for the disk.

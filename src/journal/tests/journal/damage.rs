@@ -1,6 +1,6 @@
 //! A torn record is cut off, and every other fault of the files is refused.
 
-use quorate_journal::FileName::{Segment, Snapshot};
+use quorate_journal::FileName::{Closed, Segment, Snapshot};
 use quorate_journal::Problem;
 
 use crate::Notes;
@@ -67,13 +67,41 @@ fn a_last_record_without_any_of_its_sectors_is_removed() {
 
 #[test]
 fn a_record_of_many_blocks_is_torn_or_damaged_as_a_whole() {
-    let (disk, _) = written([1, 700_000]);
+    let (disk, ends) = written([1, 700_000]);
     edited(&disk, |file| file[600_000] ^= 1).damage();
     let torn = edited(&disk, |file| file[614_400..][..512].fill(0));
     assert_eq!(torn.recover().notes, Notes::of([1]));
     assert_eq!(torn.take_operations().last(), Some(&"sync"));
-    torn.recover();
-    assert_eq!(torn.take_operations(), ["take_over"], "it was erased");
+    let erased = &torn.files()[&Segment(1)][ends[1]..];
+    assert!(erased.iter().all(|byte| *byte == 0));
+}
+
+#[test]
+fn after_a_clean_stop_no_zeros_count_as_a_torn_record() {
+    let (disk, ends) = written([30; 100]);
+    disk.recover().journal.close().unwrap();
+    let borders = ends[..100].iter().copied();
+    for start in (0..ends[100]).step_by(512).chain(borders) {
+        edited(&disk, |file| file[start..].fill(0)).damage();
+    }
+    assert_eq!(disk.recover().notes, Notes::of([30; 100]));
+
+    let error = disk.without(Segment(1)).refusal::<Notes>();
+    assert!(matches!(error.problem, Problem::MissingFile), "{error}");
+    for offset in 0..disk.files()[&Closed(1)].len() {
+        disk.edited(Closed(1), |file| file[offset] ^= 1)
+            .refusal::<Notes>();
+    }
+}
+
+#[test]
+fn only_the_commits_after_a_clean_stop_can_be_torn() {
+    let (disk, ends) = written([1, 700]);
+    disk.recover().journal.close().unwrap();
+    disk.recover().add(700);
+    let zeros_from = |end: usize| edited(&disk, |file| file[end.next_multiple_of(512)..].fill(0));
+    assert_eq!(zeros_from(ends[2]).recover().notes, Notes::of([1, 700]));
+    zeros_from(ends[1]).damage();
 }
 
 #[test]

@@ -1,7 +1,7 @@
 //! A journal in a real directory: starting, locking and restarting.
 
 use std::fs;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::mpsc;
 use std::thread;
 use std::time::Duration;
@@ -70,6 +70,98 @@ fn a_journal_is_locked_until_it_is_dropped_with_its_snapshot_complete() {
     drop(node);
     assert_eq!(names(path), ["journal.2", "lock", "snapshot.2"]);
     assert!(Node::new(open(path, Start::Recover)).notes == Notes::of([100_000, 1]));
+}
+
+fn copy(from: &Path, to: &Path) {
+    fs::create_dir_all(to).unwrap();
+    for name in names(from) {
+        fs::copy(from.join(&name), to.join(&name)).unwrap();
+    }
+}
+
+/// The directory of a stopped node, with the files `snapshot.2` and `journal.2`.
+fn compacted(directory: &TempDir) -> PathBuf {
+    let path = directory.path().join("node");
+    let mut node = Node::new(open(&path, Start::Bootstrap));
+    node.journal.set_growth(0);
+    node.add(1);
+    node.journal.close().unwrap();
+    path
+}
+
+#[cfg(unix)]
+#[test]
+fn nothing_is_committed_once_the_files_are_no_longer_in_place() {
+    // Each gets the directory, and a copy of it from before the last commit.
+    let mishaps: [fn(&Path, &Path); 8] = [
+        |path, _| fs::remove_dir_all(path).unwrap(),
+        |path, _| fs::rename(path, path.with_extension("moved")).unwrap(),
+        |path, _| {
+            fs::rename(path, path.with_extension("moved")).unwrap();
+            copy(&path.with_extension("moved"), path);
+        },
+        |path, older| {
+            fs::remove_dir_all(path).unwrap();
+            copy(older, path);
+        },
+        |path, older| copy(older, path),
+        |path, older| fs::rename(older.join("journal.2"), path.join("journal.2")).unwrap(),
+        |path, _| fs::remove_file(path.join("journal.2")).unwrap(),
+        |path, _| fs::remove_file(path.join("snapshot.2")).unwrap(),
+    ];
+    for (index, mishap) in mishaps.iter().enumerate() {
+        // The commit fits into the segment, grows it, or begins a new one.
+        for length in [1, 100_000, 9 << 20] {
+            let directory = TempDir::new().unwrap();
+            let path = compacted(&directory);
+            let older = path.with_extension("older");
+            let mut node = Node::new(open(&path, Start::Recover));
+            copy(&path, &older);
+            node.add(2);
+            mishap(&path, &older);
+            let Err(error) = node.try_add(length) else {
+                panic!("{length} bytes were committed after mishap {index}");
+            };
+            assert!(error.to_string().contains("or replaced"), "{error}");
+        }
+    }
+}
+
+#[test]
+fn copies_and_other_files_do_not_disturb_a_journal() {
+    let directory = TempDir::new().unwrap();
+    let path = compacted(&directory);
+    let mut node = Node::new(open(&path, Start::Recover));
+    copy(&path, &path.with_extension("copy"));
+    fs::write(path.join("notes.txt"), "other").unwrap();
+    let mut inner = Node::new(open(&path.join("inner"), Start::Bootstrap));
+    node.journal.set_growth(0);
+    for length in 0..50 {
+        node.add(length);
+        inner.add(length);
+    }
+    let Node { journal, notes } = node;
+    drop(journal);
+    assert_eq!(Node::new(open(&path, Start::Recover)).notes, notes);
+}
+
+#[test]
+fn a_backup_of_a_closed_journal_is_restored() {
+    let directory = TempDir::new().unwrap();
+    let path = compacted(&directory);
+    let backup = path.with_extension("backup");
+    copy(&path, &backup);
+    for is_emptied in [false, true] {
+        let mut node = Node::new(open(&path, Start::Recover));
+        node.add(2);
+        node.journal.close().unwrap();
+        drop(node);
+        for name in names(&path).iter().filter(|_| is_emptied) {
+            fs::remove_file(path.join(name)).unwrap();
+        }
+        copy(&backup, &path);
+        assert_eq!(Node::new(open(&path, Start::Recover)).notes, Notes::of([1]));
+    }
 }
 
 #[test]

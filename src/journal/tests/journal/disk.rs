@@ -1,6 +1,7 @@
-//! Files in memory, whose background jobs run when the test says so.
+//! Files in memory that can fail and lose power, and whose background jobs run when the test says
+//! so.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, Cursor, ErrorKind, Read, Seek, SeekFrom};
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex, MutexGuard};
@@ -12,18 +13,47 @@ use crate::{Node, Notes, identity};
 
 pub(crate) type Files = BTreeMap<FileName, Vec<u8>>;
 
+const SECTOR_BYTES: usize = 512;
+
+/// The way in which an operation fails.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Failure {
+    /// It has no effect, and neither has any later one, as if the process had ended.
+    Lasting,
+    /// It alone fails, without effect. A flush then marks its sectors as clean, as Linux does.
+    Once,
+    /// It alone fails, but has its effect.
+    OnceWithEffect,
+}
+
 #[derive(Clone, Default)]
 pub(crate) struct Disk(Arc<Mutex<Shared>>);
 
 #[derive(Default)]
 struct Shared {
+    /// The files as a process reads them, through the cache of the operating system.
     files: Files,
+    /// The durable content of each sector that differs from the cache, by its offset.
+    before: BTreeMap<(FileName, usize), Vec<u8>>,
+    /// Those of these sectors that the next flush will write.
+    dirty: BTreeSet<(FileName, usize)>,
+    /// The durable state of each file that was created or removed since the directory was flushed.
+    unlisted: BTreeMap<FileName, Option<Vec<u8>>>,
     jobs: Vec<Box<dyn FnOnce() + Send>>,
     /// The operations that have changed the disk or started a job.
     operations: Vec<&'static str>,
-    /// The number of such operations that will still succeed, if it is limited.
-    operations_left: Option<usize>,
+    /// The number of such operations that will succeed before one fails.
+    failure: Option<(usize, Failure)>,
+    has_failed: bool,
     longest_read: usize,
+}
+
+impl Shared {
+    fn flush(&mut self, is_flushed: impl Fn(FileName) -> bool) {
+        self.before
+            .retain(|sector, _| !(is_flushed(sector.0) && self.dirty.contains(sector)));
+        self.dirty.retain(|(name, _)| !is_flushed(*name));
+    }
 }
 
 impl Disk {
@@ -100,11 +130,53 @@ impl Disk {
     }
 
     pub(crate) fn fail_after(&self, operations: usize) {
-        self.shared().operations_left = Some(operations);
+        self.fail(operations, Failure::Lasting);
+    }
+
+    pub(crate) fn fail(&self, after_operations: usize, failure: Failure) {
+        self.shared().failure = Some((after_operations, failure));
+    }
+
+    pub(crate) fn has_failed(&self) -> bool {
+        self.shared().has_failed
     }
 
     pub(crate) fn repair(&self) {
-        self.shared().operations_left = None;
+        self.shared().failure = None;
+    }
+
+    /// A copy of the disk as the next process finds it, with its cache.
+    pub(crate) fn after_kill(&self) -> Self {
+        let shared = self.shared();
+        Self(Arc::new(Mutex::new(Shared {
+            files: shared.files.clone(),
+            before: shared.before.clone(),
+            dirty: shared.dirty.clone(),
+            unlisted: shared.unlisted.clone(),
+            ..Shared::default()
+        })))
+    }
+
+    /// A copy of the disk without its cache. The bits of `lost`, in a cycle, say which of the
+    /// sectors and names that were not durable are lost.
+    pub(crate) fn after_power_loss(&self, mut lost: u8) -> Self {
+        let mut is_lost = || {
+            lost = lost.rotate_left(1);
+            lost & 1 == 1
+        };
+        let shared = self.shared();
+        let mut files = shared.files.clone();
+        for ((name, start), old) in shared.before.iter().filter(|_| is_lost()) {
+            let file = files.get_mut(name);
+            for (byte, old) in file.into_iter().flatten().skip(*start).zip(old) {
+                *byte = *old;
+            }
+        }
+        for (name, old) in shared.unlisted.iter().filter(|_| is_lost()) {
+            files.remove(name);
+            files.extend(old.clone().map(|bytes| (*name, bytes)));
+        }
+        Self::with(files)
     }
 
     pub(crate) fn take_operations(&self) -> Vec<&'static str> {
@@ -115,20 +187,30 @@ impl Disk {
         self.shared().longest_read
     }
 
-    fn begin(&self, operation: &'static str) -> io::Result<MutexGuard<'_, Shared>> {
-        let mut shared = self.shared();
-        if let Some(left) = &mut shared.operations_left {
-            *left = left.checked_sub(1).ok_or(ErrorKind::StorageFull)?;
+    /// Makes a change, and reports success, unless a failure is due.
+    fn operate(&self, operation: &'static str, change: impl FnOnce(&mut Shared)) -> io::Result<()> {
+        let shared = &mut *self.shared();
+        let Some((0, failure)) = shared.failure else {
+            shared.failure = shared.failure.map(|(left, failure)| (left - 1, failure));
+            shared.operations.push(operation);
+            change(shared);
+            return Ok(());
+        };
+        shared.has_failed = true;
+        shared.failure.take_if(|_| failure != Failure::Lasting);
+        match failure {
+            Failure::Once if ["sync", "take_over"].contains(&operation) => shared.dirty.clear(),
+            Failure::Lasting | Failure::Once => {}
+            Failure::OnceWithEffect => change(shared),
         }
-        shared.operations.push(operation);
-        Ok(shared)
+        Err(ErrorKind::StorageFull.into())
     }
 
     fn resize(&self, operation: &'static str, name: FileName, length: u64) -> io::Result<()> {
-        let mut shared = self.begin(operation)?;
-        let file = shared.files.get_mut(&name).unwrap();
-        file.resize(length.try_into().unwrap(), 0);
-        Ok(())
+        self.operate(operation, |shared| {
+            let file = shared.files.get_mut(&name).unwrap();
+            file.resize(length.try_into().unwrap(), 0);
+        })
     }
 }
 
@@ -142,12 +224,16 @@ impl Storage for Disk {
     }
 
     fn spawn(&self, job: Box<dyn FnOnce() + Send>) -> io::Result<()> {
-        self.begin("spawn")?.jobs.push(job);
+        self.operate("spawn", |_| {})?;
+        self.shared().jobs.push(job);
         Ok(())
     }
 
     fn take_over(&mut self) -> io::Result<()> {
-        self.begin("take_over").map(drop)
+        self.operate("take_over", |shared| {
+            shared.flush(|_| true);
+            shared.unlisted.clear();
+        })
     }
 
     fn names(&self) -> io::Result<Vec<FileName>> {
@@ -161,14 +247,21 @@ impl Storage for Disk {
     }
 
     fn write(&mut self, name: FileName, offset: u64, bytes: &[u8]) -> io::Result<()> {
-        let mut shared = self.begin("write")?;
-        let file = shared.files.get_mut(&name).unwrap();
-        file[offset.try_into().unwrap()..][..bytes.len()].copy_from_slice(bytes);
-        Ok(())
+        let offset = usize::try_from(offset).unwrap();
+        let end = offset + bytes.len();
+        self.operate("write", |shared| {
+            let file = shared.files.get_mut(&name).unwrap();
+            for start in (offset / SECTOR_BYTES * SECTOR_BYTES..end).step_by(SECTOR_BYTES) {
+                let old = || file[start..file.len().min(start + SECTOR_BYTES)].to_vec();
+                shared.before.entry((name, start)).or_insert_with(old);
+                shared.dirty.insert((name, start));
+            }
+            file[offset..end].copy_from_slice(bytes);
+        })
     }
 
-    fn sync(&mut self, _: FileName) -> io::Result<()> {
-        self.begin("sync").map(drop)
+    fn sync(&mut self, name: FileName) -> io::Result<()> {
+        self.operate("sync", |shared| shared.flush(|file| file == name))
     }
 
     fn grow(&mut self, name: FileName, _: u64, to: u64) -> io::Result<()> {
@@ -178,7 +271,11 @@ impl Storage for Disk {
     fn create(&mut self, name: FileName, fill: Fill<'_>) -> io::Result<()> {
         let mut file = Vec::new();
         fill(&mut file)?;
-        self.begin("create")?.files.insert(name, file);
+        self.operate("create", |shared| {
+            let old = shared.files.insert(name, file);
+            shared.unlisted.entry(name).or_insert(old);
+        })?;
+        self.shared().unlisted.remove(&name);
         Ok(())
     }
 
@@ -187,8 +284,10 @@ impl Storage for Disk {
     }
 
     fn remove(&mut self, name: FileName) -> io::Result<()> {
-        self.begin("remove")?.files.remove(&name);
-        Ok(())
+        self.operate("remove", |shared| {
+            let old = shared.files.remove(&name);
+            shared.unlisted.entry(name).or_insert(old);
+        })
     }
 }
 

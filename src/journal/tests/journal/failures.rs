@@ -4,7 +4,6 @@ use quorate_journal::{Problem, Start};
 use quorate_machine::{Durable, state};
 use serde::{Deserialize, Serialize};
 
-use crate::Notes;
 use crate::disk::Disk;
 use crate::snapshots::{begin_snapshot, two_segments};
 
@@ -31,32 +30,8 @@ fn a_failed_flush_is_never_retried() {
         node.try_add(1).unwrap_err().problem,
         Problem::Failed
     ));
+    node.journal.close().unwrap_err();
     assert_eq!(disk.take_operations(), [""; 0]);
-}
-
-#[test]
-fn a_failure_of_any_operation_loses_no_acknowledged_commit() {
-    for operations in 0..60 {
-        let disk = Disk::default();
-        let mut node = disk.bootstrap();
-        node.journal.set_growth(0);
-        disk.fail_after(operations);
-        let mut acknowledged = Notes::default();
-        // One commit is longer than the zeros ahead.
-        for length in (1..=15).chain([70_000]).cycle() {
-            if node.try_add(length).is_err() {
-                break;
-            }
-            acknowledged = node.notes.clone();
-            disk.run_jobs();
-        }
-        disk.repair();
-        let recovered = disk.recover().notes;
-        assert!(
-            recovered == acknowledged || recovered == node.notes,
-            "{operations}"
-        );
-    }
 }
 
 #[test]

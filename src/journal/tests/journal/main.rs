@@ -1,12 +1,15 @@
 //! The journal, through its public interface.
 
+mod crashes;
 mod damage;
 mod directory;
 mod disk;
 mod edits;
 mod failures;
 mod formats;
+mod keys;
 mod snapshots;
+mod updates;
 
 use quorate_journal::{Identity, Journal, JournalError};
 use quorate_machine::{Durable, NodeId, Seq, state};

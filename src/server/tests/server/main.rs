@@ -5,6 +5,7 @@ mod client_port;
 mod cluster;
 mod commands;
 mod connection_commands;
+mod disks;
 mod members;
 mod nemesis;
 mod peers;
