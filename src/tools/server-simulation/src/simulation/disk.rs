@@ -1,6 +1,6 @@
 //! The files of a simulated node, and the effect of a power loss on them.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::ops::Range;
 
@@ -23,8 +23,10 @@ pub(super) struct Disk {
 pub(super) struct File {
     /// The content as a process reads it, through the cache of the operating system.
     pub(super) bytes: Vec<u8>,
-    /// The durable content of each sector that was written since the last flush, by its offset.
+    /// The durable content of each sector that the disk has yet to store, by its offset.
     before: BTreeMap<usize, Vec<u8>>,
+    /// Those of these sectors that the next flush will write.
+    dirty: BTreeSet<usize>,
 }
 
 impl Disk {
@@ -37,8 +39,11 @@ impl Disk {
     }
 
     pub(super) fn create(&mut self, name: FileName, bytes: Vec<u8>) {
-        let before = BTreeMap::new();
-        self.files.insert(name, File { bytes, before });
+        let file = File {
+            bytes,
+            ..File::default()
+        };
+        self.files.insert(name, file);
     }
 
     pub(super) fn remove(&mut self, name: FileName) {
@@ -56,6 +61,7 @@ impl Disk {
             }
         }
         for file in self.files.values_mut() {
+            file.dirty.clear();
             let unflushed = file.before.len();
             file.before.retain(|_, _| rng.bool());
             match file.before.len() {
@@ -78,24 +84,42 @@ impl File {
         }
         for start in sector_starts(offset..end) {
             let sector = &self.bytes[start..self.bytes.len().min(start + SECTOR_BYTES)];
-            self.before.entry(start).or_insert_with(|| sector.to_vec());
+            // Recovery writes many zeros over zeros, which no power loss can tear.
+            let part = start.max(offset)..end.min(start + SECTOR_BYTES);
+            if self.bytes[part.clone()] != bytes[part.start - offset..part.end - offset] {
+                self.before.entry(start).or_insert_with(|| sector.to_vec());
+            }
+            if self.before.contains_key(&start) {
+                self.dirty.insert(start);
+            }
         }
         self.bytes[offset..end].copy_from_slice(bytes);
         Ok(())
     }
 
     pub(super) fn unflushed_sectors(&self) -> usize {
-        self.before.len()
+        self.dirty.len()
     }
 
     pub(super) fn flush(&mut self) {
-        self.before.clear();
+        for start in std::mem::take(&mut self.dirty) {
+            self.before.remove(&start);
+        }
+    }
+
+    /// Marks the sectors as clean without writing them, as Linux does when a flush fails.
+    pub(super) fn fail_flush(&mut self) {
+        self.dirty.clear();
     }
 
     /// Truncates the file or extends it with zeros, and flushes it.
     pub(super) fn set_length(&mut self, length: usize) {
         self.flush();
         self.bytes.truncate(length);
+        self.before.retain(|start, old| {
+            old.truncate(length.saturating_sub(*start));
+            !old.is_empty()
+        });
         // Unlike `resize`, this is fast in a build without optimisation.
         self.bytes.append(&mut vec![0; length - self.bytes.len()]);
     }

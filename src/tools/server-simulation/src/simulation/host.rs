@@ -359,10 +359,15 @@ impl Storage for SharedHost {
         } else {
             Point::Flush
         };
-        self.operate_atomically(point, |disk| {
+        let flushed = self.operate_atomically(point, |disk| {
             disk.file(name)?.flush();
             Ok(())
-        })
+        });
+        let mut host = self.lock();
+        if flushed.is_err() && !host.is_dead {
+            host.disk.file(name)?.fail_flush();
+        }
+        flushed
     }
 
     fn grow(&mut self, name: FileName, from: u64, to: u64) -> io::Result<()> {
