@@ -53,8 +53,8 @@ impl<T: Clone + Eq + Serialize> Field<false> for T {
     crate::written_whole!();
 }
 
-/// The items of [`Durable`] for a type whose only change is a new value. The argument is the test for
-/// an unchanged value.
+/// The items of [`Durable`] for a type whose only change is a new value. The argument is the test
+/// for an unchanged value.
 #[doc(hidden)]
 #[macro_export]
 macro_rules! written_whole {

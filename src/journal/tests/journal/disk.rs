@@ -18,11 +18,11 @@ const SECTOR_BYTES: usize = 512;
 /// The way in which an operation fails.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Failure {
-    /// It has no effect, and neither has any later one, as if the process had ended.
+    /// Has no effect, and neither has any later operation, as if the process had ended.
     Lasting,
-    /// It alone fails, without effect. A flush then marks its sectors as clean, as Linux does.
+    /// Fails alone, without effect. A flush then marks its sectors as clean, as Linux does.
     Once,
-    /// It alone fails, but has its effect.
+    /// Fails alone, but has its effect.
     OnceWithEffect,
 }
 
