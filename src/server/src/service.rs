@@ -30,6 +30,8 @@ pub struct Service {
     name: String,
     sizes: RangeInclusive<usize>,
     pub(crate) has_failover: bool,
+    /// The settings that `init` writes unless they are given.
+    pub(crate) initial_settings: toml::Table,
     pub(crate) configure: Arc<Configure>,
 }
 
@@ -76,6 +78,7 @@ impl Service {
             name: name.into(),
             sizes,
             has_failover: true,
+            initial_settings: toml::Table::new(),
             configure: Arc::new(move |table, founders| {
                 let settings = crate::call_parser::parse_table(table).map_err(BadSettings)?;
                 Ok(Arc::new(serve(&own_name, settings, founders)?))
@@ -88,6 +91,14 @@ impl Service {
     #[must_use]
     pub fn without_failover(mut self) -> Self {
         self.has_failover = false;
+        self
+    }
+
+    /// Makes `init` write this setting, unless `--set` gives it. New clusters can so get another
+    /// value than the one that existing config files mean by leaving the setting out.
+    #[must_use]
+    pub fn with_initial_setting(mut self, key: &str, value: &str) -> Self {
+        self.initial_settings.insert(key.into(), value.into());
         self
     }
 

@@ -38,7 +38,10 @@ pub(crate) const STORES: &[Store] = &[
     Store::new("quorum_register", SET),
     Store::new("gossip", SET),
     Store::new("causal", PUT),
-    Store::new("database", SET),
+    Store {
+        protocol: "database --set writes=last-write-wins",
+        ..Store::new("database", SET)
+    },
     Store {
         protocol: "database --set writes=agreed",
         ..Store::new("agreed", SET)

@@ -36,10 +36,11 @@ struct Settings {
 #[derive(Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 enum Writes {
-    /// By the clocks of the nodes that take them.
+    /// By the clocks of the nodes that take them. A config file without `writes` means this.
     #[default]
     LastWriteWins,
-    /// By Paxos, which makes every request linearizable whatever the clocks say.
+    /// By Paxos, which makes every request linearizable whatever the clocks say. `init` chooses
+    /// this.
     Agreed,
 }
 
@@ -47,13 +48,30 @@ pub(super) fn service() -> Service {
     Service::with_settings("database", 1..=64, |name, settings: Settings, founders| {
         let served = Served::new(
             deployment(name, &settings, founders)?,
-            async |node, words| {
-                key_value::json(&call(node, words.parse()?).await?.map_err(failed)?)
+            async move |node, words| {
+                let reply = call(node, words.parse()?).await?;
+                key_value::json(&reply.map_err(|rejection| explain(rejection, settings.writes))?)
             },
         );
         let execute = async move |node: &_, command| execute(node, settings.writes, command).await;
         Ok(served.keys(execute).status(fields))
     })
+    .with_initial_setting("writes", "agreed")
+}
+
+/// The machine knows no config file, so its own text names no setting.
+fn explain(rejection: Rejection, writes: Writes) -> Failure {
+    match (rejection, writes) {
+        (Rejection::OtherMode, Writes::Agreed) => failed(
+            "this cluster has `writes = \"agreed\"`, and so no batches or consistency levels: use \
+             Get, Put and Delete, or create a cluster with `init --set writes=last-write-wins`",
+        ),
+        (Rejection::OtherMode, Writes::LastWriteWins) => failed(
+            "CompareAndSwap and Increment need a cluster with `writes = \"agreed\"`, and in this \
+             one the last write wins",
+        ),
+        _ => failed(rejection),
+    }
 }
 
 fn deployment(

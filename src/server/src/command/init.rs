@@ -43,7 +43,11 @@ pub(super) struct Init {
 
 impl Init {
     pub(super) fn run(self, services: &[Service]) -> Result<(), Failure> {
-        let count = self.node_count(services)?;
+        let service = services
+            .iter()
+            .find(|service| service.name() == self.protocol)
+            .expect("the parser knows the names");
+        let count = self.node_count(service)?;
         let secrets: Vec<_> = (0..count).map(|_| secret()).collect::<Result<_, _>>()?;
         let peers: Vec<_> = (0..)
             .zip(secrets.iter().enumerate())
@@ -69,7 +73,7 @@ impl Init {
             connections_max: config::CONNECTIONS_MAX,
             client_timeout_ms: config::CLIENT_TIMEOUT_MS,
             call_timeout_ms: config::CALL_TIMEOUT_MS,
-            settings: settings(&self.settings)?,
+            settings: settings(service, &self.settings)?,
             peers,
         };
         let service = configure(services, &first)?;
@@ -105,11 +109,8 @@ impl Init {
         Ok(())
     }
 
-    fn node_count(&self, services: &[Service]) -> Result<usize, Failure> {
-        let service = services
-            .iter()
-            .find(|service| service.name() == self.protocol);
-        let sizes = service.expect("the parser knows the names").sizes();
+    fn node_count(&self, service: &Service) -> Result<usize, Failure> {
+        let sizes = service.sizes();
         let listed = self.hosts.len().max(self.clients.len());
         let count = match (self.nodes, listed) {
             (Some(count), _) => count.into(),
@@ -245,8 +246,9 @@ fn with_port(host: Option<&String>, port: u64) -> String {
     }
 }
 
-/// Parses the values of `--set`. A value that is not TOML is a string.
-fn settings(assignments: &[String]) -> Result<toml::Table, Failure> {
+/// The service's initial settings, with the values of `--set`. A value that is not TOML is a
+/// string.
+fn settings(service: &Service, assignments: &[String]) -> Result<toml::Table, Failure> {
     let mut text = String::new();
     for assignment in assignments {
         let Some((key, value)) = assignment.split_once('=') else {
@@ -257,6 +259,10 @@ fn settings(assignments: &[String]) -> Result<toml::Table, Failure> {
         let value = value.parse().unwrap_or(toml::Value::from(value));
         text += &format!("{key} = {value}\n");
     }
-    text.parse()
-        .map_err(|error| Failure::invalid(format!("--set: {error}")))
+    let given: toml::Table = text
+        .parse()
+        .map_err(|error| Failure::invalid(format!("--set: {error}")))?;
+    let mut settings = service.initial_settings.clone();
+    settings.extend(given);
+    Ok(settings)
 }

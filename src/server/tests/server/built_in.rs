@@ -20,6 +20,7 @@ type Case = (
     &'static str,
 );
 
+const LAST_WRITE_WINS: &str = "database --set writes=last-write-wins";
 const BEGIN: &str = r#"CALL Begin {"0":{"k":"red"},"1":{"k":"blue"}}"#;
 
 /// A write is repeated after an unknown outcome, so the counters are checked only for their zeros.
@@ -29,8 +30,8 @@ const CASES: &[Case] = &[
     ("pbft", 4, &[(0, "SET k blue")], 1, (1, "GET k"), "blue"),
     ("vsr", 3, &[(0, "CALL Put k blue")], 1, (1, "CALL Get k"), "blue"),
     ("quorum_register", 3, &[(0, "SET k blue")], 1, (1, "GET k"), "blue"),
-    ("database", 3, &[(0, "SET k blue")], 1, (1, "CALL Read k One"), "blue"),
-    ("database --set writes=agreed", 3, &[(0, "SET k blue")], 1, (1, "GET k"), "blue"),
+    (LAST_WRITE_WINS, 3, &[(0, "SET k blue")], 1, (1, "CALL Read k One"), "blue"),
+    ("database", 3, &[(0, "SET k blue")], 1, (1, "GET k"), "blue"),
     ("gossip", 2, &[(0, "SET k blue")], 0, (1, "GET k"), "blue"),
     ("causal", 2, &[(0, "CALL Put k blue")], 0, (1, "CALL Get k"), "blue"),
     ("merkle_sync", 2, &[(0, "CALL Put k blue")], 0, (1, "CALL Get k"), "blue"),
@@ -147,7 +148,7 @@ fn a_reply_that_reports_a_failure_has_a_failure_status() {
         cluster.call(begin, 1, "aborted");
         cluster.call("Get k", 0, "null");
     }
-    for flags in ["strong_store", "database --set writes=agreed"] {
+    for flags in ["strong_store", "database"] {
         let cluster = Cluster::start(1, &format!("--protocol {flags}"));
         cluster.call("CompareAndSwap n null 0", 0, "");
         cluster.call("CompareAndSwap n null 1", 1, "failed");
@@ -165,12 +166,7 @@ fn a_reply_that_reports_a_failure_has_a_failure_status() {
 #[test]
 fn redis_commands_claim_only_what_the_store_knows() {
     let long = format!("SET k {}", "v".repeat(769));
-    for flags in [
-        "quorum_register",
-        "gossip",
-        "database",
-        "database --set writes=agreed",
-    ] {
+    for flags in ["quorum_register", "gossip", "database", LAST_WRITE_WINS] {
         let cluster = Cluster::start(1, &format!("--protocol {flags}"));
         dialogue(
             &cluster,
@@ -228,7 +224,10 @@ fn a_causal_node_does_not_answer_from_before_a_token() {
 
 #[test]
 fn a_write_without_a_quorum_has_an_unknown_outcome() {
-    for protocol in ["quorum_register", "database --set timeouts.retry_ms=10"] {
+    for protocol in [
+        "quorum_register",
+        &format!("{LAST_WRITE_WINS} --set timeouts.retry_ms=10"),
+    ] {
         let mut cluster = Cluster::init(3, &format!("--protocol {protocol}"));
         cluster.edit(0, |config| config.call_timeout_ms = 1_000);
         cluster.serve(0);
@@ -238,7 +237,7 @@ fn a_write_without_a_quorum_has_an_unknown_outcome() {
 
 #[test]
 fn the_database_stamps_writes_with_the_clock_and_keeps_to_its_mode() {
-    let mut cluster = Cluster::init(2, "--protocol database");
+    let mut cluster = Cluster::init(2, &format!("--protocol {LAST_WRITE_WINS}"));
     // Without the clock, n1 would win the tie between two first writes.
     cluster.serve(1);
     assert_eq!(

@@ -6,6 +6,7 @@ mod cluster;
 mod commands;
 mod connection_commands;
 mod disks;
+mod database;
 mod members;
 mod nemesis;
 mod peers;

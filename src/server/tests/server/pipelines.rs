@@ -79,6 +79,7 @@ fn every_store_executes_a_pipeline_in_order() {
         ("gossip", 2, 380, false),
         ("quorum_register", 3, 760, false),
         ("database", 3, 760, false),
+        ("database --set writes=last-write-wins", 3, 760, false),
     ] {
         let cluster = Cluster::start(nodes, &format!("--protocol {flags}"));
         let mut prefix = 0;
