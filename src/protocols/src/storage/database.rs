@@ -262,7 +262,7 @@ impl Machine for Database {
         self.step(state, out, |state, out| match timer {
             Timer::Retry(number) => self.retry(state, number, out),
             Timer::Deliver => self.deliver_hints(state, out),
-            Timer::Expire => Self::expire_hints(state, out),
+            Timer::Expire => self.expire_hints(state, out),
             Timer::Compare(peer) => self.compare(state, peer, out),
             Timer::Collect => self.collect(state, out),
             Timer::Resume(group) => self.resume_collection(state, group, out),
@@ -496,7 +496,7 @@ impl Database {
             } => self.on_fenced(state, from, group, asked, upto, &in_use, out),
             Message::Swept { group, upto, keys } => self.on_swept(state, from, group, upto, &keys),
             Message::TooOld { operation, fence } => {
-                Self::on_too_old(state, from, operation, fence, out);
+                self.on_too_old(state, from, operation, fence, out);
             }
         }
     }

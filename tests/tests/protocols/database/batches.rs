@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use quorate_machine::{NodeId, NodeSet};
 use quorate_protocols::storage::database::{
-    Call, Database, Event, KEY_BYTES_MAX, Level, Refusal, WRITE_KEYS_MAX,
+    Call, Database, Event, Hints, KEY_BYTES_MAX, Level, Refusal, WRITE_KEYS_MAX,
 };
 use quorate_protocols::storage::rebalance::{self, Rebalance, View};
 use quorate_protocols::values::clock::Vector;
@@ -25,6 +25,7 @@ fn members() -> Manual<Database> {
     Manual::new(3, |me| {
         let mut database = node(NodeId(me)).database;
         database.limits.pending_max = 2;
+        database.hints = Hints::Off;
         database
     })
 }
@@ -38,12 +39,16 @@ fn keys_of(member: u64, count: usize) -> Vec<String> {
 }
 
 fn batch(keys: &[String]) -> Call {
+    batch_at(0, keys, Level::All)
+}
+
+fn batch_at(call_id: u64, keys: &[String], level: Level) -> Call {
     let write = |key: &String| (key.clone(), Some("A".into()));
     Call::Write {
-        call_id: 0,
+        call_id,
         now: 1,
         writes: keys.iter().map(write).collect(),
-        level: Level::All,
+        level,
         context: Vector::new(),
     }
 }
@@ -111,4 +116,58 @@ fn a_failed_batch_becomes_whole_when_its_coordinator_gains_the_key_that_is_missi
     cluster.interceptor = None;
     cluster.run_for(Duration::from_secs(2));
     assert_eq!(keys.map(|key| copies(&cluster, &key)), [1, 1]);
+}
+
+/// Each case makes ten times as many batches as there is room for hints.
+#[test]
+fn batches_go_on_while_replicas_are_down_and_are_whole_after_their_return() {
+    for (size, down, level) in [
+        (3, 2..3, Level::Quorum),
+        (3, 1..3, Level::One),
+        (5, 4..5, Level::Quorum),
+        (5, 4..5, Level::One),
+    ] {
+        let members = NodeSet::first(size);
+        let node = |me| {
+            let mut database = Rebalance::new(me, members, NodeSet::EMPTY)
+                .unwrap()
+                .database;
+            database.hints = Hints::Kept { max: 6 };
+            database.limits.pending_max = 4;
+            database
+        };
+        let mut cluster = Simulation::new(members.iter().map(node), FAST, 1);
+        for node in NodeSet::from(down) {
+            cluster.crash(node);
+        }
+        let keys: Vec<_> = (0..200).map(|number| number.to_string()).collect();
+        for pair in keys.chunks(2) {
+            let event = cluster.call_with(NodeId(0), |id| batch_at(id, pair, level));
+            assert!(matches!(event, Some(Event::Wrote { .. })), "{event:?}");
+            cluster.run_for(Duration::from_millis(20));
+        }
+        assert_eq!(cluster.members[&NodeId(0)].state.durable.hints.len(), 6);
+        cluster.heal();
+        cluster.run_for(Duration::from_secs(20));
+        for key in &keys {
+            let disks = cluster.members.values().map(|member| &member.state.durable);
+            assert_eq!(disks.filter(|disk| disk.table.has_value(key)).count(), 3);
+        }
+    }
+}
+
+#[test]
+fn a_batch_keeps_its_hint_while_one_of_its_keys_is_at_no_replica() {
+    let mut network = members();
+    let keys = [keys_of(1, 1), keys_of(2, 1)].concat();
+    for _ in 0..2 {
+        assert!(!succeeds(&mut network, Some(2), &keys));
+        finish(&mut network, 0, |to| to != 2);
+    }
+    let call_id = 0;
+    let refusal = Refusal::NoRoomForHint;
+    assert_eq!(
+        ask(&mut network, 0, Some(2), batch(&keys)),
+        [Event::Refused { call_id, refusal }]
+    );
 }

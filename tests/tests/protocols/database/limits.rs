@@ -158,10 +158,16 @@ fn a_node_whose_peers_are_silent_keeps_a_bounded_number_of_calls_and_hints() {
     }
     assert_eq!(state.durable.hints.len(), 3);
 
-    // A batch cannot do without its hint.
+    // Without anti-entropy, a batch cannot do without its hint.
     let batch = write(&[("a", 1), ("b", 1)], Level::One);
-    assert_eq!(refusal(&machine, &mut state, batch.clone()), None);
-    assert_eq!(refusal(&machine, &mut state, batch), Some(Refusal::Busy));
+    let mut without = machine.clone();
+    without.anti_entropy = None;
+    for _ in 0..4 {
+        assert_eq!(refusal(&without, &mut state, batch.clone()), None);
+    }
+    let no_room = Some(Refusal::NoRoomForHint);
+    assert_eq!(refusal(&without, &mut state, batch.clone()), no_room);
+    assert_eq!(refusal(&machine, &mut state, batch), None);
 
     let outputs = give(&machine, &mut state, Input::Timer(Timer::Deliver));
     assert_eq!(pick!(outputs, Output::Send { to: PEER, .. } => ()).len(), 2);
@@ -172,7 +178,7 @@ fn a_node_whose_peers_are_silent_keeps_a_bounded_number_of_calls_and_hints() {
         .values()
         .map(|hint| hint.writes.len())
         .collect();
-    assert_eq!(left, [2], "only the batch stays");
+    assert_eq!(left, [2; 4], "only the batches stay");
 
     for _ in 0..4 {
         assert_eq!(refusal(&machine, &mut state, quorum_read("a")), None);

@@ -45,6 +45,8 @@ pub(super) enum Bug {
     IncarnationForgotten,
     /// A hint is stored only after the first timeout, not when the write begins.
     HintsOnlyOnTimeout,
+    /// The hint of a batch is dropped once any replica has acknowledged its part.
+    HintDroppedEarly,
     /// A delete removes the key, and leaves no tombstone.
     NoTombstones,
     /// Tombstones are collected after a timeout, even if some replicas lack them.
@@ -124,6 +126,12 @@ impl Mutation<Database> for Bug {
             (Self::HintsOnlyOnTimeout, Input::Timer(Timer::Retry(number))) => {
                 keep_hint(correct, state, number, out);
                 Some(Input::Timer(Timer::Retry(number)))
+            }
+            (Self::HintDroppedEarly, Input::Message { from, message }) => {
+                if let Message::Written { operation } = &message {
+                    state.durable.hints.remove(operation);
+                }
+                Some(Input::Message { from, message })
             }
             (Self::NoTieBreak, Input::Message { from, mut message }) => {
                 keep_first_of_tie(&state.durable, &mut message);

@@ -113,7 +113,7 @@ pub(super) const GONE_STAYS: Property = Property {
     // Such a proposal could bring a deleted value back.
 };
 
-type View<'a, G = History> = Snapshot<'a, Variant<Database>, G>;
+pub(super) type View<'a, G = History> = Snapshot<'a, Variant<Database>, G>;
 
 /// True if every read quorum includes a replica that has the newest acknowledged write.
 pub(super) fn is_visible(snapshot: &View<'_>, cluster: Cluster) -> bool {

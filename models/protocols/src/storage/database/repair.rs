@@ -10,13 +10,14 @@ use super::bugs::Bug;
 use super::obsolete::{obsolete_at_receiver, obsolete_at_sender};
 use super::properties::{
     CONCURRENT_STAY, CONVERGE, DELETED_STAYS, HINTED, MONOTONIC, ONE_VERSION, PLACEMENT,
-    RETURN_ONCE, SWEPT_STAYS, WHOLE, has_collected, has_half_a_batch, have_converged, have_newest,
-    nothing_comes_back, stamps_kept, stamps_sent,
+    RETURN_ONCE, SWEPT_STAYS, View, WHOLE, has_collected, has_half_a_batch, have_converged,
+    have_newest, nothing_comes_back, stamps_kept, stamps_sent,
 };
 use super::script::Op::{Delete, Read, Write, WriteBothKeys};
 use super::script::Script;
 use super::{
-    Cluster, History, KEY, LEVEL_ONE, Model, NO_READ_REPAIR, ROUNDS, SLOPPY, clients, model,
+    Cluster, Contacts, History, KEY, LEVEL_ONE, Model, NO_READ_REPAIR, ROUNDS, SLOPPY, clients,
+    model,
 };
 use crate::common::prelude::*;
 
@@ -141,6 +142,49 @@ fn batches(name: &str, make: Make<'_, Database>) -> Model {
     // A retry only repeats messages that are already in the network.
     .never(kind!(fire Timer::Retry))
     .never(kind!(fire Timer::Deliver))
+}
+
+/// A model with one batch whose hint is dropped as soon as anti-entropy can finish it. The key `x`
+/// is at the coordinator n0 and at n1 and n2, and `y` is at all nodes but n0.
+fn unhinted_batches(name: &str) -> Model {
+    let [x, y] = [KEY, "y"].map(|key| ring::Token::of(key.as_bytes()).0);
+    let members = (0..).zip([x, y, y + 1, y + 2]).map(|(node, token)| {
+        let tokens = vec![ring::Token(token)];
+        let rack = Rack(0);
+        (NodeId(node), Member { rack, tokens })
+    });
+    let ring = Ring::new(3, members).expect("each key has its replicas");
+    let cluster = Cluster {
+        replicas: 4,
+        coordinators: 0,
+        contacts: Contacts::Own,
+        ..ANTI_ENTROPY
+    };
+    let on_ring = |database| {
+        Variant::correct(Database {
+            placement: ring.clone().into(),
+            ..database
+        })
+    };
+    let is_partial = |snapshot: &View<'_>| {
+        let disks = snapshot.durable_states();
+        let copies: usize = disks.map(|(_, disk)| disk.table.cells.len()).sum();
+        (1..6).contains(&copies)
+    };
+    let ops: &[Script] = &[&[WriteBothKeys("a")]];
+    clients(name, cluster, ops, History::default(), &on_ring)
+        .recovers(WHOLE, ROUNDS, move |snapshot| {
+            nobody_waits(snapshot.clients) && !is_partial(snapshot)
+        })
+        .sometimes("part of a batch is there, and no hint", move |snapshot| {
+            let mut disks = snapshot.durable_states();
+            is_partial(snapshot) && disks.all(|(_, disk)| disk.hints.is_empty())
+        })
+        .crashes(NodeSet::first(1), 1)
+        .fires_only_in_fair_suffix("anti-entropy", |timer| matches!(timer, Timer::Compare(_)))
+        // A retry only repeats messages that are already in the network.
+        .never(kind!(fire Timer::Retry))
+        .never(kind!(fire Timer::Deliver))
 }
 
 /// A model of two concurrent writes.
@@ -283,6 +327,10 @@ fn cell_models() -> Vec<Check> {
                 .describe("a batch of two keys with one replica each, and one crash of any node")
         }),
         Check::holds(|| {
+            unhinted_batches("batches-without-room")
+                .describe("a batch on four nodes, whose coordinator has no room for hints")
+        }),
+        Check::holds(|| {
             concurrent("siblings", Conflicts::Siblings)
                 .describe("two concurrent writes, called at replicas")
                 .never(kind!(deliver Message::Compare))
@@ -305,6 +353,10 @@ pub(super) fn bugs() -> Vec<Check> {
         Check::violates(WHOLE, || {
             batches("batch-logged-late", &with(Bug::HintsOnlyOnTimeout))
                 .describe("a batch is kept only from the first timeout on")
+        }),
+        Check::violates(WHOLE, || {
+            batches("batch-hint-dropped-early", &with(Bug::HintDroppedEarly))
+                .describe("the hint of a batch is dropped at its first acknowledgement")
         }),
         Check::violates(DELETED_STAYS, || {
             let kept = Cluster {

@@ -14,13 +14,16 @@
 //! or none. And a node that has lost a key in a ring change may hold the only copy of a write at
 //! consistency level ONE, so it keeps the key's *cell* (its value or tombstone, with its version)
 //! as a hint until all new replicas have it.
+//!
+//! A node has room for a limited number of hints. Beyond it, a single write gets none. A batch gets
+//! one only until anti-entropy can finish it, so a replica that stays down stops neither.
 
 use alloc::vec::Vec;
 use core::ops::Bound;
 
 use serde::{Deserialize, Serialize};
 
-use super::{Cell, Database, Durable, Hints, Key, OperationId, Placement, Timer};
+use super::{Cell, Database, Durable, Hints, Key, OperationId, Placement, Timer, Value};
 use quorate_machine::{Map, NodeId, NodeSet, Outbox, State};
 
 /// A write that some replicas have not acknowledged.
@@ -46,16 +49,41 @@ pub enum Cleanup {
 }
 
 impl Database {
-    /// True if a write of `keys` keys may begin. A batch needs room for its hint; a single-key
-    /// write can proceed without one.
-    pub(super) fn has_room_for_hint(
+    /// True if a write may begin. A batch may need room for its hint; a single-key write can
+    /// proceed without one.
+    pub(super) fn has_room_for_hint(&self, state: &State<Self>, writes: &[(Key, Value)]) -> bool {
+        let keys = || writes.iter().map(|(key, _)| key);
+        writes.len() == 1
+            || state.durable.hints.len() < self.hints_max() + self.limits.pending_max
+            || self.others(self.all_replicas(keys())).is_empty()
+            || self.is_whole_without_hint(keys(), self.me.into())
+    }
+
+    /// The number of hints beyond which this node keeps only those that nothing can replace.
+    fn hints_max(&self) -> usize {
+        match self.hints {
+            Hints::Off => 0,
+            Hints::Kept { max } => max as usize,
+        }
+    }
+
+    /// True if anti-entropy will bring every key of a batch to its replicas, of which those in
+    /// `stored` have it. A key must be at a majority, from which a ring change also copies it, or
+    /// in this node's own table, which lasts as long as a hint does.
+    fn is_whole_without_hint<'a>(
         &self,
-        state: &State<Self>,
-        replicas: NodeSet,
-        keys: usize,
+        mut keys: impl Iterator<Item = &'a Key>,
+        stored: NodeSet,
     ) -> bool {
-        let is_needed = keys > 1 && !self.others(replicas).is_empty();
-        !is_needed || state.durable.hints.len() < self.limits.pending_max
+        self.anti_entropy.is_some()
+            && keys.all(|key| self.is_replica(key) || self.placement.is_agreed(key, stored))
+    }
+
+    /// True if the write reaches its replicas, or may be lost as a whole, without this hint.
+    fn is_dispensable(&self, hint: &Hint) -> bool {
+        let keys = || hint.writes.iter().map(|(key, _)| key);
+        let stored = || self.all_replicas(keys()).difference(hint.missing);
+        !hint.lasts || (hint.writes.len() > 1 && self.is_whole_without_hint(keys(), stored()))
     }
 
     /// Stores a hint of the write for the other replicas. This must be called before the write is
@@ -73,17 +101,11 @@ impl Database {
             missing: self.others(replicas),
             lasts: writes.len() > 1,
         };
-        if hint.missing.is_empty() {
+        let is_room = state.durable.hints.len() < self.hints_max();
+        if hint.missing.is_empty() || (!is_room && self.is_dispensable(&hint)) {
             return;
         }
         if !hint.lasts {
-            let is_room = match self.hints {
-                Hints::Off => false,
-                Hints::Kept { max } => state.durable.hints.len() < max as usize,
-            };
-            if !is_room {
-                return;
-            }
             out.set_timer(Timer::Expire);
         }
         Self::put(state, operation, hint, out);
@@ -97,30 +119,34 @@ impl Database {
         state.durable.hints.insert(operation, hint);
     }
 
-    /// Removes a replica that has the write, or rejected it, from the hint.
+    /// Removes a replica that has the write, or rejected it, from the hint. Drops the hint of a
+    /// batch that no longer needs it, if there are too many.
     pub(super) fn remove_hint_for(
+        &self,
         state: &mut State<Self>,
         operation: OperationId,
         replica: NodeId,
         out: &mut Outbox<Self>,
     ) {
+        let are_too_many = state.durable.hints.len() > self.hints_max();
         let Some(hint) = state.durable.hints.get_mut(&operation) else {
             return;
         };
         hint.missing.remove(replica);
-        if hint.missing.is_empty() {
+        if hint.missing.is_empty() || (are_too_many && hint.lasts && self.is_dispensable(hint)) {
             state.durable.hints.remove(&operation);
-            Self::rest(state, out);
+            self.rest(state, out);
         }
     }
 
     /// Cancels the timers that no hint needs any more.
-    fn rest(state: &State<Self>, out: &mut Outbox<Self>) {
+    fn rest(&self, state: &State<Self>, out: &mut Outbox<Self>) {
         let hints = &state.durable.hints;
         if hints.is_empty() {
             out.cancel_timer(Timer::Deliver);
         }
-        if hints.values().all(|hint| hint.lasts) {
+        // To look through many hints at each acknowledgement would cost more than an idle timer.
+        if hints.len() <= self.limits.pending_max && hints.values().all(|hint| hint.lasts) {
             out.cancel_timer(Timer::Expire);
         }
     }
@@ -184,7 +210,7 @@ impl Database {
                 state.durable.hints.insert(operation, hint);
             }
         }
-        Self::rest(state, out);
+        self.rest(state, out);
     }
 
     /// Examines a bounded number of this node's cells after the key `after`, and turns those that
@@ -231,9 +257,9 @@ impl Database {
     }
 
     /// Drops all hints that expire.
-    pub(super) fn expire_hints(state: &mut State<Self>, out: &mut Outbox<Self>) {
+    pub(super) fn expire_hints(&self, state: &mut State<Self>, out: &mut Outbox<Self>) {
         state.durable.hints.retain(|_, hint| hint.lasts);
-        Self::rest(state, out);
+        self.rest(state, out);
     }
 
     /// Sets the timers of the hints that a node finds on its disk after a boot.

@@ -394,8 +394,7 @@ impl IntoReply for Event {
 pub enum Refusal {
     /// Key, value or batch exceed the maximum size, or the batch is empty or repeats a key.
     Malformed,
-    /// This node has too many operations in progress or too many hints for a batch, or the key's
-    /// siblings have grown too large.
+    /// This node has too many operations in progress, or the key's siblings have grown too large.
     Busy,
     /// The key has fewer replicas than the level asks, or too many of them are suspected.
     Unavailable,
@@ -406,6 +405,9 @@ pub enum Refusal {
     NotHere,
     /// The clock has reached its last value.
     Exhausted,
+    /// The batch needs a hint, and this node keeps too many for earlier batches whose keys have not
+    /// reached a majority of their replicas.
+    NoRoomForHint,
 }
 
 /// Reason why a client request was given up.

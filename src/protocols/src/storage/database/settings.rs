@@ -34,12 +34,13 @@ pub enum ReadRepair {
 /// Hints for replicas that do not acknowledge a write.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum Hints {
-    /// Only batches (writes of several keys) are kept as hints.
+    /// Only batches (writes of several keys) are kept as hints, until anti-entropy can finish them.
     Off,
     /// Every write is kept from before it is sent until all replicas acknowledged it or it expires.
-    /// Batches are kept in any case and never expire.
+    /// Batches never expire.
     Kept {
-        /// The maximum number of hints that one node keeps. Further single-key writes get none.
+        /// The maximum number of hints that one node keeps. Further single-key writes get none, and
+        /// further batches only until anti-entropy can finish them.
         max: u32,
     },
 }
@@ -91,9 +92,9 @@ pub enum Turns {
 pub struct Limits {
     /// The maximum number of operations that the node coordinates at once, at least 2. Further
     /// requests are refused as [busy](super::Refusal::Busy). The same number limits hints: with
-    /// this many hints the node refuses batches, and with half as many it pauses handing over the
-    /// keys that it has lost in a ring change. Commands that share a ballot count as one operation,
-    /// and one key gets half of the room.
+    /// this many beyond the maximum of [`Hints`] the node refuses batches that need one, and with
+    /// half as many in all it pauses handing over the keys that it has lost in a ring change.
+    /// Commands that share a ballot count as one operation, and one key gets half of the room.
     pub pending_max: usize,
     /// The maximum number of commands that share a ballot, at least 1.
     pub commands_max: usize,

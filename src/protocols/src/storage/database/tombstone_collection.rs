@@ -387,13 +387,14 @@ impl Database {
 
     /// At a coordinator: handles a replica's rejection of a cell that [`may_be_deleted`].
     pub(super) fn on_too_old(
+        &self,
         state: &mut State<Self>,
         from: NodeId,
         id: OperationId,
         fence: Stamp,
         out: &mut Outbox<Self>,
     ) {
-        Self::remove_hint_for(state, id, from, out);
+        self.remove_hint_for(state, id, from, out);
         let Some((operation, task)) = Operation::find(state, id) else {
             return; // The operation returned long ago.
         };

@@ -76,7 +76,7 @@ impl Database {
         id: OperationId,
         out: &mut Outbox<Self>,
     ) {
-        Self::remove_hint_for(state, id, from, out);
+        self.remove_hint_for(state, id, from, out);
         match Operation::find(state, id) {
             Some((operation, Task::Write(mut write))) => {
                 write.stored.insert(from);
@@ -156,10 +156,9 @@ impl Database {
         if is_malformed(writes) {
             return Err(Refusal::Malformed);
         }
-        let keys = || writes.iter().map(|(key, _)| key);
-        self.admit(&state.volatile, keys(), level)?;
-        if !self.has_room_for_hint(state, self.all_replicas(keys()), writes.len()) {
-            return Err(Refusal::Busy);
+        self.admit(&state.volatile, writes.iter().map(|(key, _)| key), level)?;
+        if !self.has_room_for_hint(state, writes) {
+            return Err(Refusal::NoRoomForHint);
         }
         Ok(())
     }

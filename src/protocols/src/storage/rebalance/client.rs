@@ -88,6 +88,11 @@ pub enum Rejection {
     NoSuchRing,
     #[error("the change needs {0}, from which this node hears nothing: start them first")]
     Unreachable(NodeSet),
+    #[error(
+        "this node keeps too many batches that have not reached a majority of their replicas: \
+         start the nodes that are down, or send the batch to a replica of all its keys"
+    )]
+    NoRoomForHint,
 }
 
 /// No request carries a request id, so none is repeated, and each takes effect at most once. The
@@ -180,6 +185,7 @@ fn database_answer(event: database::Event) -> Answer<Result<Reply, Rejection>> {
             Refusal::Unavailable => Rejection::Unavailable,
             Refusal::NotHere => Rejection::OtherMode,
             Refusal::Exhausted => Rejection::Exhausted,
+            Refusal::NoRoomForHint => Rejection::NoRoomForHint,
         }),
         Event::Failed { failure, .. } => match failure {
             Failure::NoEffect => return Answer::Refused,
