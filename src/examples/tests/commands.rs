@@ -419,3 +419,20 @@ fn an_interrupted_nemesis_leaves_no_process_and_no_file() {
         assert!(TcpStream::connect(peer.clients).is_err());
     }
 }
+
+#[test]
+fn a_full_state_machine_answers_only_reads() {
+    let bank = Shell::new(BANK);
+    bank.init(3);
+    let path = bank.1.path().join("try/n0.toml");
+    let mut config = Config::read(&path).unwrap();
+    config.stored_bytes_max = 5;
+    config.write(&path).unwrap();
+    let _members = [0, 1, 2].map(|id| bank.serve(id));
+    let deposit = |account| {
+        let line = format!("call Deposit {account} 7 --timeout 30 --config try/n1.toml");
+        String::from_utf8(bank.command(&line).output().unwrap().stdout).unwrap()
+    };
+    assert!((0..1000).any(|account| deposit(account).contains("`stored_bytes_max`")));
+    bank.call_patiently("Balance 1000", "0");
+}

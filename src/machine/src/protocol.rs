@@ -78,6 +78,13 @@ pub trait Protocol: Data {
         Duration::from_millis(100)..Duration::from_millis(120)
     }
 
+    /// Returns false for a request that only reads or deletes. A server whose data has reached its
+    /// limit refuses all other requests. By default every request counts as adding data.
+    fn adds_data(call: &Self::Call) -> bool {
+        let _ = call;
+        true
+    }
+
     /// Returns the settings to use when the protocol is deployed, simulated or tested. Override
     /// this if `self` was scaled down for model checking. The default returns `self` unchanged.
     #[must_use]

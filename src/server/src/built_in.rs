@@ -9,18 +9,22 @@ use std::ops::RangeInclusive;
 use quorate_machine::protocol::{Calls, Member, Protocol};
 use quorate_machine::{Machine, NodeId, NodeSet, Quorums};
 use quorate_papers::{
-    cap_store::Cap, epidemics::Epidemics, paxos, pbft as pbft_paper, raft as raft_paper,
-    strong_store,
+    cap_store::{self, Cap},
+    epidemics::{self, Epidemics},
+    paxos, pbft as pbft_paper, raft as raft_paper, strong_store,
 };
+use quorate_protocols::clients::backoff::Backoff;
+use quorate_protocols::clients::batch::{self, Batch};
+use quorate_protocols::clients::cache::{self, Cache};
 use quorate_protocols::clients::retries::{self, Add, Tenant};
-use quorate_protocols::clients::{backoff::Backoff, batch::Batch, cache::Cache};
 use quorate_protocols::commit::paxos_commit::{self, PaxosCommit};
 use quorate_protocols::commit::two_phase_commit::{self, Commit};
 use quorate_protocols::consensus::vsr::Vsr;
 use quorate_protocols::membership::lease::{self, Lease};
 use quorate_protocols::membership::{Membership, failure_detector::Detector};
 use quorate_protocols::membership::{split_brain::SplitBrain, swim::Swim};
-use quorate_protocols::storage::{causal::Causal, merkle_sync::Sync as MerkleSync};
+use quorate_protocols::storage::causal::{self, Causal};
+use quorate_protocols::storage::merkle_sync::{self, Sync as MerkleSync};
 use quorate_protocols::values::merkle::Sha256;
 use quorate_udp::Deployment;
 use serde::de::DeserializeOwned;
@@ -59,12 +63,19 @@ fn stores() -> Vec<Service> {
         quorum_register::service(),
         database::service(),
         gossip::service(),
-        tunable("causal", 1..=64, Causal::new, fallible),
+        tunable("causal", 1..=64, Causal::new, |deployment| {
+            fallible(deployment)
+                .adding_data_if(|request| matches!(request, causal::client::Request::Put { .. }))
+        }),
         plain(
             "merkle_sync",
             2..=64,
             |me, members| MerkleSync::new(me, members, Sha256),
-            fallible,
+            |deployment| {
+                fallible(deployment).adding_data_if(|request| {
+                    matches!(request, merkle_sync::client::Request::Put { .. })
+                })
+            },
         ),
     ]
 }
@@ -75,8 +86,8 @@ fn coordination() -> Vec<Service> {
     let membership = |me, members: NodeSet| Membership::new(me, &members.into());
     let swim = |me, members: NodeSet| Swim::new(me, members.into());
     vec![
-        plain("two_phase_commit", 1..=64, Commit::new, fallible).without_failover(),
-        plain("paxos_commit", 1..=64, paxos_commit, fallible).without_failover(),
+        plain("two_phase_commit", 1..=64, Commit::new, transactions).without_failover(),
+        plain("paxos_commit", 1..=64, paxos_commit, transactions).without_failover(),
         plain("failure_detector", 2..=64, Detector::new, Served::calls).without_failover(),
         plain("swim", 2..=64, swim, Served::calls).without_failover(),
         plain("split_brain", 2..=64, SplitBrain::new, fallible).without_failover(),
@@ -93,8 +104,14 @@ fn coordination() -> Vec<Service> {
 /// In each of these, the first node is the server, and the others are its clients.
 fn clients() -> Vec<Service> {
     vec![
-        tunable("cache", 2..=64, Cache::new, Served::calls),
-        tunable("batch", 2..=64, Batch::new, fallible),
+        tunable("cache", 2..=64, Cache::new, |deployment| {
+            Served::calls(deployment)
+                .adding_data_if(|request| matches!(request, cache::client::Request::Put { .. }))
+        }),
+        tunable("batch", 2..=64, Batch::new, |deployment| {
+            fallible(deployment)
+                .adding_data_if(|request| matches!(request, batch::client::Request::Append { .. }))
+        }),
         plain(
             "retries",
             2..=64,
@@ -105,6 +122,7 @@ fn clients() -> Vec<Service> {
     ]
 }
 
+/// `raft_paper` and `pbft_paper` log their reads for ever, so all their requests add data.
 fn papers() -> Vec<Service> {
     vec![
         Service::new("paxos_paper", 1..=64, |name| {
@@ -116,13 +134,26 @@ fn papers() -> Vec<Service> {
         }),
         Service::protocol("raft_paper", 1..=64, raft_paper::Raft::default()),
         Service::protocol("pbft_paper", 4..=64, pbft_paper::Pbft::default()),
-        Service::protocol("cap_store", 1..=64, Cap::CONSISTENT),
-        Service::protocol("cap_available", 1..=64, Cap::AVAILABLE),
-        Service::protocol("epidemics_paper", 2..=64, Epidemics),
+        cap("cap_store", Cap::CONSISTENT),
+        cap("cap_available", Cap::AVAILABLE),
+        Service::new("epidemics_paper", 2..=64, |name| {
+            Served::calls(Deployment::protocol(name, &Epidemics))
+                .adding_data_if(|call| matches!(call, epidemics::Call::Update(_, Some(_))))
+        }),
         Service::new("strong_store", 1..=64, |name| {
+            use strong_store::Call::{Delete, Get};
+
             judged(name, &strong_store::Store, is_failed_swap)
+                .adding_data_if(|call| !matches!(call, Get(_) | Delete(_)))
         }),
     ]
+}
+
+fn cap(name: &str, protocol: Cap) -> Service {
+    Service::new(name, 1..=64, move |name| {
+        Served::calls(Deployment::protocol(name, &protocol))
+            .adding_data_if(|call| matches!(call, cap_store::Call::Put(..)))
+    })
 }
 
 fn is_failed_swap(
@@ -171,6 +202,18 @@ where
         let reply = node.call(words.parse()?).await?;
         Ok(Json::of(&reply.map_err(failed)?))
     })
+}
+
+/// Serves one of the two protocols of atomic commit.
+fn transactions<M, T, E>(deployment: Deployment<M>) -> Served<M>
+where
+    M: Calls<Request = two_phase_commit::client::Request, Reply = Result<T, E>>,
+    T: Serialize + Debug + Send + 'static,
+    E: Display + Send + 'static,
+{
+    use two_phase_commit::client::Request::{Begin, Veto};
+
+    fallible(deployment).adding_data_if(|request| matches!(request, Begin { .. } | Veto { .. }))
 }
 
 /// Serves a protocol whose reply shows a failure only in comparison with the request.

@@ -17,6 +17,8 @@ pub(crate) const CONNECTIONS_MAX: u32 = 1024;
 pub(crate) const CLIENT_TIMEOUT_MS: u32 = 10_000;
 /// Redis's clients send a command again after 5 s, which would execute it twice.
 pub(crate) const CALL_TIMEOUT_MS: u32 = 3000;
+/// The default of [`Config::stored_bytes_max`]: 2 GiB, as in etcd.
+pub(crate) const STORED_BYTES_MAX: u64 = 2 << 30;
 
 /// The content of a config file.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -54,6 +56,10 @@ pub struct Config {
     /// second below the time after which your clients send a command again.
     #[serde(default = "default::<CALL_TIMEOUT_MS>")]
     pub call_timeout_ms: u32,
+    /// The size of this node's data above which the cluster refuses writes. Reads and deletes go
+    /// on. The node needs several times as much memory.
+    #[serde(default = "stored_bytes_max")]
+    pub stored_bytes_max: u64,
     /// The protocol's own settings.
     #[serde(default)]
     pub settings: toml::Table,
@@ -63,6 +69,10 @@ pub struct Config {
 
 fn default<const VALUE: u32>() -> u32 {
     VALUE
+}
+
+fn stored_bytes_max() -> u64 {
+    STORED_BYTES_MAX
 }
 
 /// One node of the cluster. A host name in its `address` is looked up again and again.
@@ -132,6 +142,11 @@ impl Config {
         {
             return Err(mistake(
                 "`connections_max` and the timeouts must be at least 1",
+            ));
+        }
+        if config.stored_bytes_max == 0 {
+            return Err(mistake(
+                "`stored_bytes_max` must be at least 1: for no limit, give a large number",
             ));
         }
         let file = std::path::absolute(path).map_err(|why| ConfigError::File(path.into(), why))?;

@@ -28,6 +28,7 @@ mod network;
 mod node;
 mod pipeline;
 mod port;
+mod quota;
 pub mod raft;
 pub mod resp;
 mod roster;

@@ -10,6 +10,7 @@ use quorate_machine::{NodeId, NodeSet};
 use quorate_quic::Quic;
 use quorate_udp::{Received, Transport, Unsendable};
 
+use crate::quota::Quota;
 use crate::roster::gossip::{Gossip, Message};
 
 /// No message of a protocol is encoded like these.
@@ -21,6 +22,7 @@ pub(crate) struct Network {
     /// There is none if the members cannot change.
     pub(crate) gossip: Option<Gossip>,
     pub(crate) probe: Arc<Probe>,
+    pub(crate) quota: Arc<Quota>,
 }
 
 /// Finds out which peers a node reaches. The messages of its protocol would not show that, since
@@ -73,6 +75,7 @@ impl Transport for Network {
         if let Some(gossip) = &self.gossip {
             gossip.spread(send);
         }
+        self.quota.send_notices(&mut self.quic);
         self.quic.flush();
     }
 
@@ -92,7 +95,7 @@ impl Transport for Network {
             {
                 rosters.push((gossip, from, message));
             } else if bytes != PONG {
-                deliver(received);
+                self.quota.filter(received, deliver);
             }
         })?;
         {

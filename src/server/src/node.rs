@@ -15,6 +15,7 @@ use serde_json::json;
 use crate::config::Config;
 use crate::failure::Failure;
 use crate::network::{Network, Probe};
+use crate::quota::Quota;
 use crate::roster::Roster;
 use crate::roster::gossip::Gossip;
 use crate::service::{Fields, Json, Running, Startable};
@@ -66,6 +67,10 @@ impl Node {
             .peers
             .retain(|peer| peer.id == config.node || !roster.retired.contains(&peer.id));
         let has_membership = service.has_membership();
+        let quota = Quota::new(&Config {
+            peers: roster.peers(&config).into_values().collect(),
+            ..config.clone()
+        });
         let mut shared = None;
         let mut bind = |options: &Options, fingerprint| {
             let quic = Quic::bind(options, fingerprint)?;
@@ -77,10 +82,11 @@ impl Node {
                 quic,
                 gossip,
                 probe,
+                quota: Arc::clone(&quota),
             })
         };
         let running = service
-            .start(&present.options()?, &mut bind)
+            .start(&present.options()?, &mut bind, &quota)
             .map_err(explain_start)?;
         let (gossip, probe) = shared.expect("a running node has a transport");
         let node = Self {

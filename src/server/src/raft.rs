@@ -4,7 +4,9 @@ use std::collections::BTreeMap;
 
 use quorate_machine::{NodeId, NodeSet, State};
 use quorate_protocols::consensus::raft::server::{Call, Event, Request, Server};
-use quorate_protocols::consensus::raft::{Application, MemberChange, Membership, Refusal, Role};
+use quorate_protocols::consensus::raft::{
+    Application, Durable, MemberChange, Membership, Refusal, Role,
+};
 use quorate_protocols::values::timeouts::Timeout;
 use quorate_udp::{CallError, Deployment, Handle};
 use serde::Deserialize;
@@ -127,6 +129,19 @@ pub(crate) async fn settle<A: Application>(
         settled.map_err(|_| CallError::Refused)?;
     }
     Ok(())
+}
+
+/// The application after all entries of the log. The snapshot and the log themselves still hold
+/// what has been deleted. And a clone of the node's own store would make its next command copy a
+/// state machine, whereas this copies it on the caller's thread.
+pub(crate) fn latest_values<A: Application>(durable: Durable<A>) -> A {
+    let mut store = durable.snapshot.store;
+    let mut index = durable.snapshot.position.index.next();
+    while let Some(entry) = durable.log.get(index) {
+        store.apply(index, &entry.command, u32::MAX);
+        index = index.next();
+    }
+    store.values
 }
 
 /// The status fields of any Raft node.

@@ -1,6 +1,7 @@
 //! The interface by which a protocol is served, whether it is built in or a user's.
 
 use std::fmt::Debug;
+use std::future::ready;
 use std::io;
 use std::ops::RangeInclusive;
 use std::pin::Pin;
@@ -19,6 +20,7 @@ pub use crate::failure::Failure;
 use crate::network::Network;
 use crate::pipeline::{BATCH_COMMANDS_MAX, Command, Replies, Session};
 pub use crate::pipeline::{KeyCommand, KeyReply};
+use crate::quota::{Measure, Quota, bytes_of};
 use crate::roster::Logged;
 
 /// A protocol under its name, as the commands `init` and `serve` know it.
@@ -47,7 +49,11 @@ impl Service {
     /// Serves a [`Protocol`] in clusters of these sizes. `CALL` takes its requests.
     pub fn protocol<P: Protocol>(name: &str, sizes: RangeInclusive<usize>, protocol: P) -> Self {
         Self::new(name, sizes, move |name| {
-            Served::calls(Deployment::protocol(name, &protocol))
+            let served = Served::calls(Deployment::protocol(name, &protocol));
+            Served {
+                trusts_peers: !P::SIGNS,
+                ..served.adding_data_if(P::adds_data)
+            }
         })
     }
 
@@ -125,9 +131,17 @@ pub struct Served<M: Machine> {
     commands_max: usize,
     status: fn(&State<M>) -> Fields,
     pub(crate) membership: Option<MembershipOf<M>>,
+    pub(crate) measure: Measure<M>,
+    /// Tells whether the request in the words of `CALL` may add data.
+    pub(crate) adds_data: AddsData<M>,
+    /// False if a peer may be Byzantine. It must not stop all writes by claiming to be full.
+    pub(crate) trusts_peers: bool,
 }
 
-type Task<'a> = Pin<Box<dyn Future<Output = Replies> + 'a>>;
+pub(crate) type Task<'a, T = Replies> = Pin<Box<dyn Future<Output = T> + 'a>>;
+type AddsData<M> = Box<
+    dyn for<'a> Fn(&'a Handle<M>, &'a [String]) -> Task<'a, Result<bool, Failure>> + Send + Sync,
+>;
 type Execute<M> =
     Box<dyn for<'a> Fn(&'a Handle<M>, &'a mut Session, &'a [Command]) -> Task<'a> + Send + Sync>;
 
@@ -185,6 +199,9 @@ impl<M: Machine> Served<M> {
             commands_max: BATCH_COMMANDS_MAX,
             status: |_| Fields::new(),
             membership: None,
+            measure: |durable| bytes_of(&durable),
+            adds_data: Box::new(|_, _| Box::pin(ready(Ok(true)))),
+            trusts_peers: true,
         }
     }
 
@@ -238,6 +255,24 @@ impl<M: Machine> Served<M> {
         self.execute = boxed(async move |node, session, commands| match &commands[0] {
             Command::Key(command) => vec![execute(node, command.clone()).await],
             Command::Call(_) => call(node, session, commands).await,
+        });
+        self
+    }
+
+    /// Declares which requests of `CALL` may add data. Only those are refused while the data
+    /// exceeds [its limit](crate::config::Config::stored_bytes_max), so `adds_data` should be false
+    /// for reads and deletes. Without this, all are refused. `GET` and `DEL` never are.
+    #[must_use]
+    pub fn adding_data_if<R: DeserializeOwned + 'static>(
+        mut self,
+        adds_data: fn(&R) -> bool,
+    ) -> Self {
+        self.adds_data = Box::new(move |_, words| {
+            let words: Vec<&str> = words.iter().map(String::as_str).collect();
+            let words = Words::new(&words);
+            // The request of `Served::machine` lacks its id.
+            let request = words.parse().or_else(|_| words.with_call_id(0).parse());
+            Box::pin(ready(request.map(|request| adds_data(&request))))
         });
         self
     }
@@ -309,6 +344,7 @@ pub(crate) trait Startable: Send + Sync {
         self: Arc<Self>,
         options: &Options,
         bind: Bind<'_>,
+        quota: &Arc<Quota>,
     ) -> Result<Box<dyn Running>, StartError>;
 }
 
@@ -340,18 +376,52 @@ impl<M: Machine> Startable for Served<M> {
         self: Arc<Self>,
         options: &Options,
         bind: Bind<'_>,
+        quota: &Arc<Quota>,
     ) -> Result<Box<dyn Running>, StartError> {
-        let handle = self.deployment.start(options, bind)?;
+        let handle = Arc::new(self.deployment.start(options, bind)?);
+        quota.watch(&handle, self.measure)?;
         Ok(Box::new(Started {
             served: self,
             handle,
+            quota: Arc::clone(quota),
         }))
     }
 }
 
 struct Started<M: Machine> {
     served: Arc<Served<M>>,
-    handle: Handle<M>,
+    handle: Arc<Handle<M>>,
+    quota: Arc<Quota>,
+}
+
+impl<M: Machine> Started<M> {
+    /// Executes the first commands if they add no data, and otherwise refuses the first.
+    async fn execute_when_full(
+        &self,
+        session: &mut Session,
+        commands: &[Command],
+        refusal: String,
+    ) -> Replies {
+        let is_get_or_del = |command: &Command| {
+            matches!(
+                command,
+                Command::Key(KeyCommand::Get(_) | KeyCommand::Del(_))
+            )
+        };
+        let adds_data = match &commands[0] {
+            Command::Call(words) => (self.served.adds_data)(&self.handle, words).await,
+            command @ Command::Key(_) => Ok(!is_get_or_del(command)),
+        };
+        match adds_data {
+            Ok(false) => {
+                let later = commands[1..].iter().take_while(|next| is_get_or_del(next));
+                let harmless = &commands[..=later.count()];
+                (self.served.execute)(&self.handle, session, harmless).await
+            }
+            Ok(true) => vec![Err(Failure::Failed(refusal))],
+            Err(failure) => vec![Err(failure)],
+        }
+    }
 }
 
 fn fixed_members() -> Failure {
@@ -364,18 +434,25 @@ impl<M: Machine> Running for Started<M> {
     }
 
     fn execute<'a>(&'a self, session: &'a mut Session, commands: &'a [Command]) -> Task<'a> {
-        (self.served.execute)(&self.handle, session, commands)
+        match self.quota.refusal(self.served.trusts_peers) {
+            None => (self.served.execute)(&self.handle, session, commands),
+            Some(refusal) => Box::pin(self.execute_when_full(session, commands, refusal)),
+        }
     }
 
     fn status(&self) -> Result<(Fields, Statistics), CallError> {
         let fields = self.served.status;
-        self.handle
+        let (mut fields, statistics) = self
+            .handle
             .inspect(move |state, statistics| (fields(state), statistics))
-            .wait()
+            .wait()?;
+        fields.push(("stored_bytes", self.quota.bytes().into()));
+        Ok((fields, statistics))
     }
 
     fn obstacle(&self) -> Result<Option<String>, CallError> {
-        self.handle.obstacle().wait()
+        let obstacle = self.handle.obstacle().wait()?;
+        Ok(obstacle.or_else(|| self.quota.refusal(self.served.trusts_peers)))
     }
 
     fn members(&self) -> Result<Membership, Failure> {

@@ -22,6 +22,7 @@ use serde_json::json;
 
 use crate::failure::Failure;
 use crate::pipeline::{Command, Replies, Session, parse};
+use crate::quota::bytes_of;
 use crate::raft::{self, Settings};
 use crate::service::{BadSettings, Fields, Json, Served, Service};
 
@@ -48,7 +49,15 @@ impl Guard for Catching {
 /// Serves `S` under `name`. `CALL` takes its commands, and the words `@upgrade VERSION`.
 pub fn service<S: StateMachine>(name: &str) -> Service {
     Service::with_settings(name, 1..=64, |name, settings: Settings, _| {
-        let served = Served::batched(deployment::<S>(name, settings)?, execute);
+        let mut served = Served::batched(deployment::<S>(name, settings)?, execute);
+        served.adds_data = Box::new(|node, words| Box::pin(adds_data(node, words)));
+        served.measure = |durable| {
+            let application = raft::latest_values(durable);
+            // A state of an earlier version can be reached only through its encoding.
+            application
+                .get()
+                .map_or_else(|| bytes_of(&application), bytes_of)
+        };
         Ok(raft::with_membership(served.status(status)))
     })
 }
@@ -122,6 +131,27 @@ fn upgraded<S: StateMachine>(applied: Applied<S>) -> Result<(), Failure> {
     reply(applied).map(drop)
 }
 
+fn is_upgrade(words: &[String]) -> bool {
+    words.len() > 1 && words[0] == "@upgrade"
+}
+
+/// True unless the words are an upgrade, a delete or a read.
+async fn adds_data<S: StateMachine>(
+    node: &Handle<Replicated<S>>,
+    words: &[String],
+) -> Result<bool, Failure> {
+    if is_upgrade(words) {
+        return Ok(false);
+    }
+    let command = parse(words)?;
+    if !S::adds_data(&command) {
+        return Ok(false);
+    }
+    let prepared = prepare(node, encode::<S>(&command)?, Vec::new());
+    let (request, _) = prepared.await.map_err(not_begun)??;
+    Ok(!matches!(request, Request::Read(_)))
+}
+
 /// Executes the first commands of a connection.
 async fn execute<S: StateMachine>(
     node: &Handle<Replicated<S>>,
@@ -129,7 +159,7 @@ async fn execute<S: StateMachine>(
     commands: &[Command],
 ) -> Replies {
     let outcome = match &commands[0] {
-        Command::Call(words) if words.len() > 1 && words[0] == "@upgrade" => {
+        Command::Call(words) if is_upgrade(words) => {
             execute_upgrade(node, session, &words[1..]).await
         }
         Command::Call(_) | Command::Key(_) => execute_batch(node, session, commands).await,

@@ -54,9 +54,24 @@ pub(super) fn service() -> Service {
             },
         );
         let execute = async move |node: &_, command| execute(node, settings.writes, command).await;
-        Ok(served.keys(execute).status(fields))
+        Ok(served
+            .keys(execute)
+            .adding_data_if(adds_data)
+            .status(fields))
     })
     .with_initial_setting("writes", "agreed")
+}
+
+fn adds_data(request: &Request) -> bool {
+    match request {
+        Request::Put { .. } | Request::CompareAndSwap { .. } | Request::Increment { .. } => true,
+        Request::Write { writes, .. } => writes.iter().any(|(_, value)| value.is_some()),
+        Request::Get { .. }
+        | Request::Read { .. }
+        | Request::Delete { .. }
+        | Request::Join { .. }
+        | Request::Leave { .. } => false,
+    }
 }
 
 /// The machine knows no config file, so its own text names no setting.

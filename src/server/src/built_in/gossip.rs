@@ -18,6 +18,7 @@ pub(super) fn service() -> Service {
     let gossip = |me, members: NodeSet| Gossip::new(me, members.into());
     tunable("gossip", 1..=64, gossip, |deployment| {
         Served::batched(deployment, execute)
+            .adding_data_if(|request| matches!(request, Request::Put { .. }))
     })
 }
 

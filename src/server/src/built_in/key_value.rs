@@ -42,6 +42,10 @@ enum OnOneKey {
     },
 }
 
+pub(super) fn adds_data(Call(operation): &Call) -> bool {
+    !matches!(operation, Operation::Get { .. } | Operation::Delete { .. })
+}
+
 pub(super) fn operation(command: &Command) -> Result<Operation, Failure> {
     Ok(match command {
         Command::Call(words) => parse::<Call>(words)?.0,

@@ -15,6 +15,7 @@ use super::key_value;
 use super::timeouts::{Settings, Tunable};
 use crate::failure::Failure;
 use crate::pipeline::{BATCHES_VERSION, Command, Replies, Session};
+use crate::quota::bytes_of;
 use crate::service::{Fields, Served, Service};
 
 type Replica = Pbft<DeployedKeys>;
@@ -27,7 +28,11 @@ pub(super) fn service() -> Service {
             timeouts,
             ..Pbft::deployed(me, members, signer)
         });
-        Ok(Served::batched(deployment.version(BATCHES_VERSION), execute).status(fields))
+        let mut served = Served::batched(deployment.version(BATCHES_VERSION), execute);
+        // The checkpoints share their memory with these values, and still hold deleted ones.
+        served.measure = |durable| bytes_of(&durable.service.values);
+        served.trusts_peers = false;
+        Ok(served.adding_data_if(key_value::adds_data).status(fields))
     })
 }
 

@@ -35,7 +35,10 @@ pub(super) fn service() -> Service {
                 .map_err(|error| BadSettings(error.to_string()))?;
             let register = move |me, _| Register::new(me, quorums);
             let deployment = settings.timeouts.deploy(name, founders, register)?;
-            Ok(fallible(deployment.parameters(&(read, write))).keys(execute))
+            let served = fallible(deployment.parameters(&(read, write))).keys(execute);
+            Ok(served.adding_data_if(
+                |request| matches!(request, Request::Put { value, .. } if !value.is_empty()),
+            ))
         },
     )
 }

@@ -16,6 +16,7 @@ use tokio::sync::OnceCell;
 use super::key_value;
 use crate::failure::Failure;
 use crate::pipeline::{Command, Replies, Session};
+use crate::quota::bytes_of;
 use crate::raft::{self, Settings};
 use crate::service::{KeyReply, Served, Service};
 
@@ -27,10 +28,12 @@ const SHARED_BYTES_MIN: usize = 4 << 10;
 pub(super) fn service() -> Service {
     Service::with_settings("raft", 1..=64, |name, settings: Settings, _| {
         let reads = Reads::default();
-        let served = Served::batched(
+        let mut served = Served::batched(
             settings.deployment(name)?,
             async move |node, session, commands| execute(node, &reads, session, commands).await,
-        );
+        )
+        .adding_data_if(key_value::adds_data);
+        served.measure = |durable| bytes_of(&raft::latest_values(durable));
         Ok(raft::with_membership(served.status(raft::status)))
     })
 }

@@ -73,6 +73,7 @@ impl Init {
             connections_max: config::CONNECTIONS_MAX,
             client_timeout_ms: config::CLIENT_TIMEOUT_MS,
             call_timeout_ms: config::CALL_TIMEOUT_MS,
+            stored_bytes_max: config::STORED_BYTES_MAX,
             settings: settings(service, &self.settings)?,
             peers,
         };

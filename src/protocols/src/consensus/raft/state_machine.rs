@@ -66,6 +66,13 @@ pub trait StateMachine: Data + Default {
         let _ = command;
         None
     }
+
+    /// Returns false for a command that only deletes. A server whose data has reached its limit
+    /// takes only such commands, and those that [`StateMachine::read`] answers.
+    fn adds_data(command: &Self::Command) -> bool {
+        let _ = command;
+        true
+    }
 }
 
 /// The version before the state machine `S`, with the conversions between the two.
