@@ -43,6 +43,9 @@ pub enum CallError {
 /// answers.
 pub(crate) type Respond<E> = Box<dyn FnOnce(Result<Option<E>, CallError>) + Send>;
 
+/// Looks at the state of a node.
+pub(crate) type Inspection<M> = Box<dyn FnOnce(&M, &State<M>, Statistics) + Send>;
+
 /// A request from the handle to the loop.
 pub(crate) enum Request<M: Machine> {
     Call {
@@ -50,7 +53,7 @@ pub(crate) enum Request<M: Machine> {
         is_retryable: fn(&M, &M::Call) -> bool,
         respond: Respond<M::Event>,
     },
-    Inspect(Box<dyn FnOnce(&M, &State<M>, Statistics) + Send>),
+    Inspect(Inspection<M>),
     Subscribe(flume::Sender<M::Event>),
 }
 
@@ -90,6 +93,7 @@ pub(crate) struct Callers<M: Machine> {
     /// The callers in this turn whose requests get no answer, and so only wait for the
     /// flush.
     awaiting_flush: Vec<Respond<M::Event>>,
+    inspections: Vec<Inspection<M>>,
     subscribers: Vec<flume::Sender<M::Event>>,
 }
 
@@ -110,6 +114,7 @@ impl<M: Machine> Callers<M> {
             deadlines: Deadlines::default(),
             idle_clients: Vec::new(),
             awaiting_flush: Vec::new(),
+            inspections: Vec::new(),
             subscribers: Vec::new(),
         }
     }
@@ -129,7 +134,6 @@ impl<M: Machine> Callers<M> {
         &mut self,
         machine: &M,
         state: &State<M>,
-        statistics: &dyn Fn() -> Statistics,
         now: Duration,
     ) -> Vec<M::Call> {
         let mut calls = Vec::new();
@@ -152,7 +156,7 @@ impl<M: Machine> Callers<M> {
         self.has_more_requests = requests.len() == REQUESTS_PER_TURN_MAX;
         for request in requests {
             match request {
-                Request::Inspect(look) => look(machine, state, statistics()),
+                Request::Inspect(look) => self.inspections.push(look),
                 Request::Subscribe(subscriber) => self.subscribers.push(subscriber),
                 Request::Call { respond, .. } if self.in_progress.len() >= QUEUE_MAX => {
                     respond(Err(CallError::Busy));
@@ -178,6 +182,11 @@ impl<M: Machine> Callers<M> {
             }
         }
         calls
+    }
+
+    /// The inspections that [`Callers::take_calls`] has found in the queue.
+    pub(crate) fn take_inspections(&mut self) -> Vec<Inspection<M>> {
+        std::mem::take(&mut self.inspections)
     }
 
     /// Random ids differ between nodes and restarts without any coordination.

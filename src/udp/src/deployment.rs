@@ -2,7 +2,6 @@
 
 use std::io;
 use std::sync::Arc;
-use std::time::Instant;
 
 use quorate_journal::{Directory, Identity, Journal, JournalError, Start};
 use quorate_machine::encoding::encode_unchecked;
@@ -10,6 +9,7 @@ use quorate_machine::protocol::{Member, Protocol};
 use quorate_machine::{Machine, NodeId, NodeSet};
 use serde::Serialize;
 
+use crate::clock;
 use crate::event_loop::{EventLoop, Io, Stop, catch_panic};
 use crate::handle::Handle;
 use crate::keys::{Ed25519, random_bytes};
@@ -202,7 +202,7 @@ impl<M: Machine> Deployment<M> {
             transport: Box::new(transport),
             journal,
             durable,
-            clock: Box::new(Instant::now()),
+            clock: clock::system(),
             seed: u64::from_le_bytes(random_bytes()?),
         };
         let (mut handle, event_loop) = self.boot_with(options, io, Some(starts))?;

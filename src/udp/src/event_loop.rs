@@ -7,7 +7,7 @@
 use std::ops::Range;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 use std::{io, mem};
 
 use quorate_journal::{Journal, JournalError};
@@ -15,6 +15,7 @@ use quorate_machine::encoding::{Unencodable, decode, encode};
 use quorate_machine::{Coins, Input, Machine, NodeId, Output, Sealed, State, Step, handle};
 
 use crate::callers::Callers;
+use crate::clock::Clock;
 use crate::deadlines::Deadlines;
 use crate::network::starts::{Refusal, Starts};
 use crate::network::{Network, Statistics, Transport};
@@ -23,18 +24,6 @@ use crate::network::{Network, Statistics, Transport};
 const OWN_MESSAGES_MAX: usize = 4096;
 /// A check of the invariant that takes no longer than this is made in every turn.
 const CHEAP_CHECK: Duration = Duration::from_micros(20);
-
-/// A monotonic clock. That of a deployed node is the [`Instant`] at which the node started.
-pub trait Clock: Send {
-    /// The time since some fixed moment.
-    fn now(&self) -> Duration;
-}
-
-impl Clock for Instant {
-    fn now(&self) -> Duration {
-        self.elapsed()
-    }
-}
 
 /// Everything outside the machine: the network, the disk, the time and the randomness.
 pub struct Io<M: Machine> {
@@ -162,10 +151,18 @@ impl<M: Machine> EventLoop<M> {
     pub fn turn(&mut self) -> Result<(), Stop> {
         catch_panic(|| {
             let inputs = self.take_inputs()?;
-            if let Some(batch) = self.step_all(inputs) {
+            // The clock is read after the inputs were taken, and the timers go first. So however
+            // long the process was paused, a lease expires before any read that arrived after its
+            // end. An inspection is such a read, but waits for the flush only if a timer is due.
+            let now = self.clock.now();
+            if self.timers.earliest().is_none_or(|at| now < at) {
+                self.inspect();
+            }
+            if let Some(batch) = self.step_all(inputs, now) {
                 self.check_invariant()?;
                 self.flush_and_send(batch)?;
             }
+            self.inspect();
             self.network.flush();
             Ok(())
         })
@@ -202,24 +199,25 @@ impl<M: Machine> EventLoop<M> {
             None => {}
         }
 
-        let statistics = || Statistics {
-            journal: self.journal.statistics(),
-            ..self.network.statistics()
-        };
         let now = self.clock.now();
-        let calls = self
-            .callers
-            .take_calls(&self.machine, &self.state, &statistics, now);
+        let calls = self.callers.take_calls(&self.machine, &self.state, now);
         inputs.extend(calls.into_iter().map(Input::Call));
         Ok(inputs)
     }
 
+    /// Shows the state to the callers that have asked for it.
+    fn inspect(&mut self) {
+        for look in self.callers.take_inspections() {
+            let statistics = Statistics {
+                journal: self.journal.statistics(),
+                ..self.network.statistics()
+            };
+            look(&self.machine, &self.state, statistics);
+        }
+    }
+
     /// Steps through the timers that are due, and then through `inputs`.
-    ///
-    /// The clock is read after the inputs were taken, and the timers go first. So however long the
-    /// process was paused, a lease expires before any read that arrived after its end.
-    fn step_all(&mut self, inputs: Vec<Input<M>>) -> Option<Sealed<M>> {
-        let now = self.clock.now();
+    fn step_all(&mut self, inputs: Vec<Input<M>>, now: Duration) -> Option<Sealed<M>> {
         let mut steps = Vec::new();
         // One timer at a time, because its handler may cancel the next one.
         while let Some(timer) = self.timers.pop_due(now) {

@@ -52,6 +52,9 @@
 //! - **A failed disk, a panic or a broken invariant stops the node**, with nothing of that *turn*
 //!   (iteration of the event loop) sent. An invariant that takes over 20 µs is checked only in some
 //!   turns.
+//! - **A timer never fires early, and fires before any input that arrives after its deadline.** It
+//!   starts after its turn's flush, and before that turn's messages leave. The clock goes on while
+//!   the process is paused or its host is suspended.
 //! - **Values keep their meaning** across edits of their types, or are refused: messages and
 //!   changes are [encoded by name](quorate_machine::encoding).
 //! - **Bad datagrams are counted and dropped**, and all queues are bounded.
@@ -67,6 +70,7 @@
 //! A node logs through [`tracing`], and touches neither signals nor the standard output.
 
 mod callers;
+mod clock;
 mod deadlines;
 mod deployment;
 mod event_loop;
@@ -79,8 +83,9 @@ mod socket;
 mod udp;
 
 pub use callers::CallError;
+pub use clock::Clock;
 pub use deployment::{Deployment, StartError};
-pub use event_loop::{Clock, EventLoop, Io, Stop};
+pub use event_loop::{EventLoop, Io, Stop};
 pub use handle::{Handle, Pending, Session};
 pub use keys::{Ed25519, InvalidKey, Keys, PublicKey, SecretKey};
 pub use names::{Names, resolve};
