@@ -13,7 +13,7 @@ use quorate_udp::{
 };
 use tempfile::TempDir;
 
-use crate::scripted_machine::{Action, Call, Event, ScriptedMachine, deployment};
+use crate::scripted_machine::{Action, Call, Event, Message, ScriptedMachine, deployment};
 
 // Each test has a thread of its own, on which the node runs too.
 thread_local! {
@@ -24,12 +24,49 @@ thread_local! {
     pub(crate) static EFFECTS: RefCell<Vec<Effect>> = RefCell::default();
     /// The messages that the next turn receives from n1.
     pub(crate) static INBOX: RefCell<Vec<Vec<u8>>> = RefCell::default();
+    /// All that the machine, the disk and the network have seen, with the times.
+    pub(crate) static SEEN: RefCell<Vec<(Duration, Seen)>> = RefCell::default();
+    /// Draws the pauses of the process within its turns, if it has any.
+    pub(crate) static PAUSES: RefCell<Option<fastrand::Rng>> = RefCell::default();
 }
 
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Effect {
     Flush,
     Send(NodeId),
+}
+
+pub(crate) enum Seen {
+    /// The loop has taken an input, which may have arrived just now.
+    Taken,
+    Call(Call),
+    Message(NodeId, Message),
+    Timer(u64),
+    /// A caller was shown this durable state.
+    Inspected(u64),
+    Flushed,
+    Sent(Vec<u8>),
+}
+
+/// Records what was seen. The process may be paused before that.
+pub(crate) fn see(seen: Seen) {
+    maybe_pause();
+    SEEN.with_borrow_mut(|all| all.push((now(), seen)));
+}
+
+fn maybe_pause() {
+    PAUSES.with_borrow_mut(|pauses| {
+        if let Some(rng) = pauses
+            && rng.u8(..20) == 0
+        {
+            let most = rng.choice([5, 100, 15_000]).unwrap();
+            pass(crate::ms(rng.u64(..most)));
+        }
+    });
+}
+
+pub(crate) fn now() -> Duration {
+    NOW.get()
 }
 
 pub(crate) fn pass(time: Duration) {
@@ -50,9 +87,14 @@ impl Harness {
     }
 
     pub(crate) fn seeded(seed: u64) -> Self {
+        Self::with_timeout(seed, Duration::from_secs(5))
+    }
+
+    pub(crate) fn with_timeout(seed: u64, call_timeout: Duration) -> Self {
         let folder = TempDir::new().unwrap();
         let addresses = ["127.0.0.1:1", "127.0.0.1:2"].map(|text| text.parse().unwrap());
-        let options = Options::new(NodeId(0), addresses, folder.path());
+        let mut options = Options::new(NodeId(0), addresses, folder.path());
+        options.call_timeout = call_timeout;
         deployment().bootstrap(&options).unwrap();
         Self::boot(options, folder, seed)
     }
@@ -126,12 +168,17 @@ struct Outside;
 
 impl Clock for Outside {
     fn now(&self) -> Duration {
-        NOW.get()
+        let time = now();
+        maybe_pause();
+        time
     }
 }
 
 impl Transport for Outside {
-    fn send(&mut self, to: NodeId, _: &[u8]) -> Result<(), Unsendable> {
+    fn send(&mut self, to: NodeId, message: &[u8]) -> Result<(), Unsendable> {
+        // No pause comes before this, since it would excuse a timer that starts too late.
+        SEEN.with_borrow_mut(|all| all.push((now(), Seen::Sent(message.into()))));
+        maybe_pause();
         EFFECTS.with_borrow_mut(|effects| effects.push(Effect::Send(to)));
         Ok(())
     }
@@ -140,6 +187,7 @@ impl Transport for Outside {
 
     fn receive(&mut self, deliver: &mut dyn FnMut(Received<'_>)) -> io::Result<()> {
         for message in INBOX.take() {
+            see(Seen::Taken);
             deliver(Received::Message(NodeId(1), &message));
         }
         Ok(())
@@ -161,6 +209,7 @@ impl Storage for Disk {
     fn sync(&mut self, _: FileName) -> io::Result<()> {
         pass(FLUSH.get().ok_or(io::ErrorKind::StorageFull)?);
         EFFECTS.with_borrow_mut(|effects| effects.push(Effect::Flush));
+        see(Seen::Flushed);
         Ok(())
     }
 

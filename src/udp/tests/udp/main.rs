@@ -6,6 +6,7 @@ mod datagrams;
 mod failures;
 mod harness;
 mod peers;
+mod random_runs;
 mod scripted_machine;
 mod starting;
 mod turns;

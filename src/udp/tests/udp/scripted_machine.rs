@@ -8,7 +8,8 @@ use quorate_machine::{CallId, Machine, NodeId, Outbox, State, Value};
 use quorate_udp::Deployment;
 use serde::{Deserialize, Serialize};
 
-use crate::{harness, ms};
+use crate::harness::{self, Seen};
+use crate::ms;
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct ScriptedMachine;
@@ -26,6 +27,10 @@ pub(crate) enum Action {
     CancelTimer(u64),
     /// Gives the first of these answers to the request's first attempt, and so on.
     Answer(Vec<Answer<()>>),
+    /// Answers another request.
+    AnswerTo(CallId, Answer<()>),
+    /// Does nothing, and lets a test recognise its request.
+    Tag(u64),
     /// Lets this many milliseconds pass.
     Take(u64),
     Choose,
@@ -87,6 +92,7 @@ impl Machine for ScriptedMachine {
     }
 
     fn on_call(&self, state: &mut State<Self>, call: Call, out: &mut Outbox<Self>) {
+        harness::see(Seen::Call(call.clone()));
         let attempt = state
             .volatile
             .calls
@@ -104,13 +110,17 @@ impl Machine for ScriptedMachine {
                     let answer = answers[attempt.min(answers.len() - 1)].clone();
                     out.emit(Event::Answered(call.id.unwrap(), answer));
                 }
+                Action::AnswerTo(id, answer) => out.emit(Event::Answered(id, answer)),
                 Action::Take(time) => harness::pass(ms(time)),
                 Action::Choose => {
                     let outcome = out.choose(1_000_000);
                     out.emit(Event::Chose(outcome));
                 }
                 Action::Panic => panic!("told to panic"),
-                Action::BreakInvariant | Action::NeedRemedy | Action::SlowInvariant => {}
+                Action::Tag(_)
+                | Action::BreakInvariant
+                | Action::NeedRemedy
+                | Action::SlowInvariant => {}
             }
         }
     }
@@ -122,11 +132,13 @@ impl Machine for ScriptedMachine {
         message: Message,
         out: &mut Outbox<Self>,
     ) {
+        harness::see(Seen::Message(from, message.clone()));
         out.emit(Event::Received(from, message));
     }
 
     /// Each timer cancels the one with ten times its delay.
     fn on_timer(&self, _: &mut State<Self>, timer: u64, out: &mut Outbox<Self>) {
+        harness::see(Seen::Timer(timer));
         out.cancel_timer(timer * 10);
         out.emit(Event::Fired(timer));
     }
@@ -166,6 +178,7 @@ impl Calls for ScriptedMachine {
     type Reply = ();
 
     fn call(&self, _: &State<Self>, ids: CallIds, actions: Vec<Action>) -> Call {
+        harness::see(Seen::Taken);
         Call {
             id: Some(ids.call),
             request_id: (ids.client, ids.serial),
