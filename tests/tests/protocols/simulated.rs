@@ -90,6 +90,16 @@ fn each_seeded_bug_is_caught_by_a_seed_that_passes_without_it() {
     }
 }
 
+/// Only a large model has an answer that outlives a whole lease, so these runs must have some.
+#[test]
+fn the_first_runs_of_leases_have_answers_from_earlier_leases() {
+    let plan =
+        quorate_models::membership::lease::SimulatedLease.plan(with("accepts-earlier-lease"));
+    let caught = first_seeds_of("lease").filter(|seed| plan.run(*seed).is_err());
+    let count = caught.count();
+    assert!(count >= 3, "{count} runs catch the bug");
+}
+
 #[test]
 fn a_failing_run_is_shrunk_and_is_a_counterexample_of_a_model() {
     let plan = SimulatedRaft.plan(with("stale-acknowledgement"));

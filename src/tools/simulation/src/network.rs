@@ -24,6 +24,9 @@ use crate::tally::kind_of;
 /// The most timers that fire at one moment, before a timer without a delay counts as endless.
 const TIMERS_AT_ONCE_MAX: u32 = 100_000;
 
+/// The number of messages that are kept of each link, for [`Faults::old_answer_percent`].
+const OLD_ANSWERS_MAX: usize = 32;
+
 /// The speed of all links and disks.
 #[derive(Clone, Copy, Debug)]
 pub struct Speed {
@@ -46,6 +49,9 @@ pub struct Faults {
     pub lost_percent: u64,
     /// The messages that arrive a second time, late.
     pub repeated_percent: u64,
+    /// The messages whose sender at once gets an old message of their receiver again, ahead of the
+    /// true answer. That may be any message that was sent while this fault lasted.
+    pub old_answer_percent: u64,
     /// The messages that are late, by up to [`Faults::lateness_max`].
     pub late_percent: u64,
     /// The nodes whose messages are all late, in both directions.
@@ -146,6 +152,8 @@ pub struct Network {
     processes: BTreeMap<NodeId, Process>,
     /// The time until which each link with a limited rate is busy.
     busy_links: BTreeMap<(NodeId, NodeId), Duration>,
+    /// A sample of the messages on each link, for [`Faults::old_answer_percent`].
+    old_answers: BTreeMap<(NodeId, NodeId), Vec<DynValue>>,
     /// The members that have crashed and may restart.
     crashed: BTreeMap<NodeId, DynStopped>,
     /// The inputs that nodes have yet to receive, in order of time.
@@ -168,6 +176,7 @@ impl Network {
             serial: 0,
             processes: BTreeMap::new(),
             busy_links: BTreeMap::new(),
+            old_answers: BTreeMap::new(),
             crashed: BTreeMap::new(),
             agenda: BTreeMap::new(),
         }
@@ -254,6 +263,9 @@ impl Network {
                 messages.append(&mut intercept(from, to, message));
             }
         }
+        for message in &messages {
+            self.answer_from_the_past(from, to, message, departure);
+        }
         let is_ambushed = self
             .faults
             .ambushed
@@ -285,6 +297,24 @@ impl Network {
             let is_late = is_slow || self.happens(self.faults.late_percent);
             let late_time = is_late.then(|| self.rng.any_duration(late.clone()));
             self.schedule(late_time.unwrap_or(arrival), to, input);
+        }
+    }
+
+    /// Remembers a message, and may give its sender an old one from its receiver.
+    fn answer_from_the_past(&mut self, from: NodeId, to: NodeId, message: &DynValue, at: Duration) {
+        if self.faults.old_answer_percent == 0 {
+            return;
+        }
+        let sample = self.old_answers.entry((from, to)).or_default();
+        if sample.len() == OLD_ANSWERS_MAX {
+            sample.swap_remove(self.rng.any_index(OLD_ANSWERS_MAX));
+        }
+        sample.push(message.clone());
+        if self.happens(self.faults.old_answer_percent)
+            && let Some(answers) = self.old_answers.get(&(to, from))
+            && let Some(message) = self.rng.pick(answers)
+        {
+            self.schedule(at, from, DynInput::Message { from: to, message });
         }
     }
 

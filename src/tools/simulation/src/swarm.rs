@@ -109,6 +109,7 @@ impl<S: SystemUnderTest> Simulated for S {
         let swarm = Swarm {
             has_bug: bug.is_some(),
             rare_events: S::RARE_EVENTS,
+            old_answer_percent: S::OLD_ANSWER_PERCENT,
             cluster: Box::new(move |rng, seed| {
                 let mut cluster = Cluster::unstarted(self, self.machines(rng, members), seed);
                 cluster.simulation.bug.clone_from(&bug);
@@ -126,6 +127,7 @@ struct Swarm<'a> {
     cluster: Box<DrawCluster<'a>>,
     has_bug: bool,
     rare_events: &'static [&'static str],
+    old_answer_percent: u64,
 }
 
 /// All that a seed draws for its cluster before the run begins.
@@ -235,6 +237,8 @@ impl Plan for Swarm<'_> {
                 .filter(|(index, _)| is_kept(*index))
             {
                 run.take(step);
+                // A heal ends all faults, but this one lasts as long as the schedule.
+                run.cluster.simulation_mut().faults.old_answer_percent = self.old_answer_percent;
             }
             run.end(drawn.doomed, &mut drawn.rng);
         });

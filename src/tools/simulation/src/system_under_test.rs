@@ -31,6 +31,10 @@ pub trait SystemUnderTest: Sync {
     /// The kinds of messages and events that a search must meet, as a [`Tally`](crate::Tally) names
     /// them. List those that take the most to reach.
     const RARE_EVENTS: &'static [&'static str] = &[];
+    /// The [share of messages](crate::Faults::old_answer_percent) that get an old answer first, for
+    /// as long as a run has faults. Set it if nodes wait for answers so briefly that old messages
+    /// at random times do not meet them.
+    const OLD_ANSWER_PERCENT: u64 = 0;
 
     /// The workload of a cluster with this machine. The generator draws its mix of operations.
     fn workload(&self, rng: &mut Rng, machine: &Self::Machine) -> Self::Workload;

@@ -35,6 +35,8 @@ pub(super) enum Bug {
     FenceTooStrict,
     /// The holder accepts the answer to an earlier write as the answer to its latest one.
     AcceptsStaleAcknowledgement,
+    /// The holder accepts the answer to a write under an earlier lease, if it has the right number.
+    AcceptsEarlierLease,
     /// The authority never ends a lease.
     NeverExpires,
     /// A request is sent once, and awaited forever.
@@ -128,6 +130,10 @@ impl Bug {
             (Self::AcceptsStaleAcknowledgement, Message::Written { number, .. }) => {
                 let holding = state.volatile.holding.as_ref();
                 *number = holding.map_or(*number, |holding| holding.writes);
+            }
+            (Self::AcceptsEarlierLease, Message::Written { epoch, .. }) => {
+                let holding = state.volatile.holding.as_ref();
+                *epoch = holding.map_or(*epoch, |holding| holding.epoch);
             }
             (Self::NoFence, Message::Write { .. }) => resource.epoch = Epoch(0),
             (Self::FenceTooStrict, Message::Write { epoch, .. }) if *epoch == resource.epoch => {

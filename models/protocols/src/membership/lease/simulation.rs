@@ -40,6 +40,7 @@ impl SystemUnderTest for SimulatedLease {
 
     const NAME: &'static str = "lease";
     const RARE_EVENTS: &'static [&'static str] = &["event Accepted", "event Extended"];
+    const OLD_ANSWER_PERCENT: u64 = 50;
 
     fn workload(&self, _: &mut Rng, _: &Lease) -> Requests<Request> {
         Requests {
@@ -135,6 +136,11 @@ impl SystemUnderTest for SimulatedLease {
                 "no-fence",
                 "the resource accepts a write with any token",
                 Seeded::NoFence,
+            ),
+            Bug::new(
+                "accepts-earlier-lease",
+                "the answer to a write under an earlier lease completes a write",
+                Seeded::AcceptsEarlierLease,
             ),
         ]
     }
