@@ -14,7 +14,7 @@ ordered sort ticks                            # a duration
 quorum winning(side)                          # the nodes of a side that the strategy keeps active
 axiom [sides_meet] any winning(S) meets any winning(T)
 
-immutable constant max_age: ticks             # a heartbeat's longest flight, plus the timeout
+immutable constant max_age: ticks             # the greatest age at which a report still counts
 immutable constant limit: ticks               # the longest time of service without a decision
 immutable function less(ticks): ticks         # one tick less
 axiom [counts_down] next(less(D), D) | D = 0 & less(D) = 0
@@ -55,8 +55,8 @@ action send(w, n: node) {
     require to_settle(w, n) = 0
     in_flight(w, n) := true;  sent(w, n, M) := hears(w, n, M);  sent_for(w, n) := max_age
 }
-# Any nodes receive the heartbeat. They cannot see its age. But its flight is bounded, so their
-# timeout ends before it is older than `max_age`.
+# Any nodes receive the heartbeat. Each counts its timeout from before the heartbeat was sent, so it
+# ends before that is older than `max_age`.
 action receive(w, n, m: node, d: ticks) {
     require in_flight(w, m) & d <= sent_for(w, m)
     holds(w, n, m) := true;  copy(w, n, m, X) := sent(w, m, X);  held_for(w, n, m) := d

@@ -90,7 +90,11 @@ fn coordination() -> Vec<Service> {
         plain("paxos_commit", 1..=64, paxos_commit, transactions).without_failover(),
         plain("failure_detector", 2..=64, Detector::new, Served::calls).without_failover(),
         plain("swim", 2..=64, swim, Served::calls).without_failover(),
-        plain("split_brain", 2..=64, SplitBrain::new, fallible).without_failover(),
+        plain("split_brain", 2..=64, SplitBrain::new, |deployment| {
+            // The heartbeats of version 1 have no rounds.
+            fallible(deployment.version(2))
+        })
+        .without_failover(),
         plain("lease", 3..=64, Lease::new, |deployment| {
             fallible(deployment).status(|state| resource_fields(&state.durable))
         })

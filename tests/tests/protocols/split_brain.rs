@@ -7,7 +7,7 @@ use quorate_machine::{Input, Machine, Map, NodeId, NodeSet, State, Step, boot};
 use quorate_models::membership::split_brain::TIMING;
 use quorate_models::membership::split_brain::views::{self, Rule, Tally, by, least};
 use quorate_protocols::membership::split_brain::{
-    Alone, Answer, Call, Durable, Event, Message, Roster, SplitBrain, Stage, Stages, Status,
+    Alone, Answer, Call, Durable, Event, Message, Roster, Round, SplitBrain, Stage, Stages, Status,
     Strategy as Rules, Timer, Turn, Verdict, View, resolve,
 };
 
@@ -333,6 +333,7 @@ impl Simulated {
             admissible: NodeSet::first(64),
             strategy: Rules::KeepMajority,
             timing: TIMING,
+            rounds_max: u64::MAX,
         };
         let Step { state, .. } = boot(&machine, Durable::default());
         let events = Vec::new();
@@ -352,10 +353,16 @@ impl Simulated {
         let from = NodeId(from);
         let reachable = set(reachable);
         let stages = stages.clone();
+        let round = Round {
+            incarnation: self.state.durable.incarnation,
+            number: self.state.volatile.rounds.latest,
+        };
         let message = Message::Heartbeat {
             reachable,
             stages,
             is_settled: true,
+            round,
+            echo: reachable.contains(self.machine.me).then_some(round),
         };
         self.handle(Input::Message { from, message })
     }
@@ -481,14 +488,33 @@ fn some_timer() -> impl Strategy<Value = Timer> {
         Timer::Settle,
         Timer::Limit,
         Timer::TakeOver,
+        Timer::Stale(0..4_u64),
+        Timer::Overdue(0..4_u64),
     }
+}
+
+/// The round of a heartbeat, and its echo.
+fn some_rounds() -> impl Strategy<Value = (Round, Option<Round>)> {
+    let round = || {
+        (1..3_u64, 0..4_u64).prop_map(|(incarnation, number)| Round {
+            incarnation,
+            number,
+        })
+    };
+    (round(), option::of(round()))
 }
 
 fn one_move() -> impl Strategy<Value = Move<SplitBrain>> {
     let stage = any_of! { Stage::Joining, Stage::Up, Stage::Leaving, Stage::Removed };
     let stages = vec((0..70_u64, stage), 0..3);
-    let fields = (0..5_u64, vec(0..64_u64, 0..4), stages, any::<bool>());
-    let message = fields.prop_map(|(from, reachable, stages, is_settled)| {
+    let fields = (
+        0..5_u64,
+        vec(0..64_u64, 0..4),
+        stages,
+        any::<bool>(),
+        some_rounds(),
+    );
+    let message = fields.prop_map(|(from, reachable, stages, is_settled, (round, echo))| {
         let reachable = reachable.into_iter().map(NodeId).collect();
         let stages = stages
             .into_iter()
@@ -500,10 +526,13 @@ fn one_move() -> impl Strategy<Value = Move<SplitBrain>> {
                 reachable,
                 stages,
                 is_settled,
+                round,
+                echo,
             },
         })
     });
-    let of_a_member = (0..4_u64, any::<bool>()).prop_map(|(from, is_settled)| {
+    let fields = (0..4_u64, any::<bool>(), some_rounds());
+    let of_a_member = fields.prop_map(|(from, is_settled, (round, echo))| {
         let reachable = NodeSet::first(4);
         let stages = ups(4);
         Move::Input(Input::Message {
@@ -512,6 +541,8 @@ fn one_move() -> impl Strategy<Value = Move<SplitBrain>> {
                 reachable,
                 stages,
                 is_settled,
+                round,
+                echo,
             },
         })
     });
@@ -553,6 +584,7 @@ proptest! {
             admissible: NodeSet::first(64),
             strategy,
             timing: TIMING,
+            rounds_max: u64::MAX,
         };
         contract::check(&machine, moves);
     }
@@ -588,6 +620,7 @@ fn a_heartbeat_is_due_before_it_is_missed() {
         admissible: NodeSet::first(64),
         strategy: Rules::KeepMajority,
         timing: TIMING,
+        rounds_max: u64::MAX,
     };
     let missing = machine.delay(&Timer::Missing(NodeId(1)));
     assert!(machine.delay(&Timer::Heartbeat).end <= missing.start);

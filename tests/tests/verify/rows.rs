@@ -429,7 +429,7 @@ pub(super) const ROWS: &[Row] = &[
         protocol: "split_brain",
         proved: &[Theorem {
             words: "when one side of a partition takes over, all other sides have stopped \
-                    (assuming fixed members, bounded delays, and clocks that agree)",
+                    (assuming fixed members, and clocks that agree)",
             specification: "split-brain",
             safety: &["one_side"],
             properties: &["one side"],

@@ -22,8 +22,8 @@
 //!   lease gets it.
 //! - **Assumes.** Disks keep what they acknowledged. Nodes crash and restart, and are not
 //!   Byzantine. Only the first guarantee depends on clocks: while the authority's clock counts a
-//!   term `T`, a holder's counts at least `T` less the allowed drift, and a timer fires no later
-//!   than its range. A process that is paused beyond its timer's deadline violates this assumption.
+//!   term `T`, a holder's counts at least `T` less the allowed drift, and a timer that is due
+//!   fires before the next request. The adapter ensures that, also after a pause or a suspend.
 //! - **Leaves out.** Releasing a lease before its term is over; reads of the resource; a replicated
 //!   authority, which would be a replicated log with the messages of this machine as its commands.
 //!

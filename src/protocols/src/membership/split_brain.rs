@@ -17,12 +17,13 @@
 //! - **Guarantees.** Once a node has taken over, no node outside its side serves. If a partition
 //!   lasts, the side that the [`Strategy`] selects takes over. Once all nodes reach each other,
 //!   every member serves again.
-//! - **Assumes.** Synchrony: a heartbeat arrives within one heartbeat interval or never, clocks
-//!   agree, and timers fire in their ranges. [`Timing::is_sound`] tests whether the settling time
-//!   and the margin are long enough under these assumptions. Where time cannot be trusted, a
-//!   takeover needs a [lease](crate::membership::lease) with a fencing token. Nodes crash and
-//!   restart, and are not Byzantine. Each node's disk keeps the list of members. All nodes have the
-//!   same strategy, timing and initial members.
+//! - **Assumes.** Clocks run at the same rate, and a node handles the timers that are due before it
+//!   answers. Heartbeats may be arbitrarily old, and a node may be paused for any time.
+//!   [`Timing::is_sound`] tests whether the settling time and the margin are long enough. Where
+//!   time cannot be trusted, a takeover needs a [lease](crate::membership::lease) with a fencing
+//!   token. Nodes crash and restart, and are not Byzantine. Each node's disk keeps the list of
+//!   members and a count of its boots. All nodes have the same strategy, timing and initial
+//!   members.
 //! - **Leaves out.** Removing members that are gone permanently: a member can leave only while it
 //!   is running. Contending for a lease: under [`Strategy::LeaseMajority`] this machine steps
 //!   aside, and [`singleton`](crate::membership::singleton) contends. Choosing between nodes that
@@ -63,12 +64,19 @@
 //! Only the sender can tell that a report has settled. A receiver may get the same report again and
 //! again, and miss the heartbeats in between, which tell another side something else.
 //!
+//! A report times out on its receiver's clock, counted from before it was sent. For that, a node
+//! numbers its heartbeats in *rounds*, and each heartbeat *echoes* the latest round that its sender
+//! has heard from the receiver. A report counts only until [`Timer::Stale`] of that round fires,
+//! however late or often it arrives. One limit later, [`Timer::Overdue`] ends any service that
+//! still rests on it. So a node that wakes from a long pause steps aside before it answers.
+//!
 //! # The files
 //!
 //! | file | subject |
 //! |---|---|
 //! | this file | the heartbeats and timers, which build a [`View`] and time the decisions |
 //! | `view.rs` | the resolver: a node's side ([`View::side`]), and each [`Strategy`] |
+//! | `rounds.rs` | the age of reports, despite old heartbeats and pauses |
 //! | `roster.rs` | joining and leaving, which you can skip on a first reading |
 //!
 //! Members join and leave one [`Stage`] at a time, and only while all known members reach each
@@ -85,9 +93,11 @@ use quorate_machine::{CallId, Machine, Map, NodeId, NodeSet, Outbox, State};
 
 pub mod client;
 mod roster;
+mod rounds;
 mod view;
 
 pub use roster::{Durable, MEMBERS_MAX, Stage, Stages};
+pub use rounds::{Round, Rounds};
 pub use view::{Alone, CHANGES_MAX, Roster, Strategy, Turn, Verdict, View, resolve};
 
 /// One node of a cluster that resolves partitions.
@@ -121,13 +131,16 @@ pub struct SplitBrain {
     pub strategy: Strategy,
     /// The heartbeat interval and the timeouts, on which safety depends.
     pub timing: Timing,
+    /// The greatest number of a [`Round`], and of an incarnation. A bound keeps models finite. Once
+    /// it is reached, old heartbeats and pauses go unnoticed, so a deployment needs `u64::MAX`.
+    pub rounds_max: u64,
 }
 
 /// The durations of the protocol, in milliseconds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct Timing {
-    /// The interval between two heartbeats. Safety assumes that no heartbeat is in flight for
-    /// longer than this. A longer interval needs a longer settling time and margin.
+    /// The interval between two heartbeats. A longer interval needs a longer settling time and
+    /// margin.
     pub heartbeat_ms: u64,
     /// The time without a heartbeat after which a node counts as unreachable. Too short a time
     /// mistakes a lost heartbeat for a partition. A longer time needs a longer settling time.
@@ -149,9 +162,8 @@ impl Timing {
     /// True if these durations ensure that every unreachable node has stepped aside before another
     /// node takes over from it.
     ///
-    /// - The settling time outlasts every copy of the sender's previous report. A heartbeat is in
-    ///   flight for up to one interval, and its receiver keeps the report for `missing_ms`, by a
-    ///   timer that may fire one interval late.
+    /// - The settling time outlasts every copy of the sender's previous report. A receiver keeps a
+    ///   report for at most `missing_ms` and two intervals, from the round that the report echoes.
     /// - The margin outlasts the limit, whose timer may also fire one interval late.
     ///
     /// The other two conditions are for availability: a heartbeat is due before it is missed,
@@ -159,11 +171,17 @@ impl Timing {
     /// two heartbeats can then arrive two intervals apart. So let `missing_ms` be several
     /// intervals.
     pub fn is_sound(&self) -> bool {
-        let two_intervals = self.heartbeat_ms.saturating_mul(2);
-        self.missing_ms.saturating_add(two_intervals) < self.settle_ms
+        self.stale_ms() < self.settle_ms
             && self.limit_ms.saturating_add(self.heartbeat_ms) < self.margin_ms
             && self.heartbeat_ms < self.missing_ms
             && self.settle_ms < self.limit_ms
+    }
+
+    /// The age at which a round is stale. The two intervals are those by which a round waits for
+    /// its echo, and by which [`Timer::Missing`] may be late.
+    fn stale_ms(&self) -> u64 {
+        let two_intervals = self.heartbeat_ms.saturating_mul(2);
+        self.missing_ms.saturating_add(two_intervals)
     }
 }
 
@@ -197,8 +215,12 @@ pub enum Message {
         reachable: NodeSet,
         /// Each member's stage, as far as the sender knows.
         stages: Stages,
-        /// True if the sender has run for the settling time without a change of the other fields.
+        /// True if the sender has run for the settling time without a change of those fields.
         is_settled: bool,
+        /// The sender's round.
+        round: Round,
+        /// The receiver's latest round that the sender has heard, if the receiver is reachable.
+        echo: Option<Round>,
     },
 }
 
@@ -215,6 +237,10 @@ pub enum Timer {
     Limit,
     /// Takes over, because the takeover delay (`margin_ms`) is over.
     TakeOver,
+    /// Drops the reports that echo the round with this number, or an earlier one.
+    Stale(u64),
+    /// Stops serving without a decision, if the last one rested on such a report.
+    Overdue(u64),
 }
 
 /// Events for observers.
@@ -276,6 +302,8 @@ pub struct Volatile {
     pub agreeing: NodeSet,
     /// The nodes whose reports are settled, among the agreeing nodes and this one.
     pub settled: NodeSet,
+    /// The rounds, which bound the ages of the reports.
+    pub rounds: Rounds,
 }
 
 impl Machine for SplitBrain {
@@ -291,6 +319,7 @@ impl Machine for SplitBrain {
             let members = self.members.iter();
             durable.stages = members.map(|node| (node, Stage::Up)).collect();
         }
+        durable.incarnation = self.next(durable.incarnation);
         out.set_timer(Timer::Heartbeat);
         out.set_timer(Timer::Settle);
         Volatile {
@@ -299,6 +328,7 @@ impl Machine for SplitBrain {
             agreeing: NodeSet::EMPTY,
             // Other nodes may still hold a report from before the crash.
             settled: NodeSet::EMPTY,
+            rounds: Rounds::default(),
         }
     }
 
@@ -336,6 +366,8 @@ impl Machine for SplitBrain {
             reachable,
             stages,
             is_settled,
+            round,
+            echo,
         } = message;
         let is_known = state.durable.roster().known().contains(from);
         // A new node learns that it is joining from the heartbeats of the members.
@@ -343,11 +375,17 @@ impl Machine for SplitBrain {
         if from == self.me || from.0 >= MEMBERS_MAX || !(is_known || is_invited) {
             return; // Not a member.
         }
+        if Self::is_stale(state, from, round, echo) {
+            return;
+        }
         self.merge_stages(state, &stages, out);
         if !state.durable.roster().known().contains(from) {
             return; // This heartbeat has shown that its sender was removed.
         }
         out.set_timer(Timer::Missing(from));
+        state.volatile.rounds.hear(from, round, echo);
+        // A report without an echo has no known age, so it may only make this node step aside.
+        let is_usable = echo.is_some() || !reachable.contains(self.me);
         let agrees = stages == state.durable.stages;
         if agrees {
             state.volatile.agreeing.insert(from);
@@ -355,30 +393,21 @@ impl Machine for SplitBrain {
             state.volatile.agreeing.remove(from);
         }
         // Two nodes with different members could find different sides in the same reports.
-        self.on_report(state, from, reachable, is_settled && agrees, out);
+        self.on_report(
+            state,
+            from,
+            reachable,
+            is_settled && agrees && is_usable,
+            out,
+        );
         self.advance(state, out);
+        Self::record_basis(state);
     }
 
     fn on_timer(&self, state: &mut State<Self>, timer: Timer, out: &mut Outbox<Self>) {
         match timer {
-            Timer::Heartbeat => {
-                out.set_timer(Timer::Heartbeat);
-                let heartbeat = Message::Heartbeat {
-                    reachable: self.reachable(state),
-                    stages: state.durable.stages.clone(),
-                    is_settled: state.volatile.settled.contains(self.me),
-                };
-                let known = state.durable.roster().known();
-                let others = known.iter().filter(|node| *node != self.me);
-                out.broadcast(others, &heartbeat);
-            }
-            Timer::Missing(node) => {
-                if state.volatile.reports.remove(&node).is_some() {
-                    state.volatile.agreeing.remove(node);
-                    state.volatile.settled.remove(node);
-                    self.unsettle(state, out);
-                }
-            }
+            Timer::Heartbeat => self.send_heartbeats(state, out),
+            Timer::Missing(node) => self.forget(state, node, out),
             Timer::Settle => {
                 state.volatile.settled.insert(self.me);
                 self.decide(state, out);
@@ -389,7 +418,10 @@ impl Machine for SplitBrain {
                 }
             }
             Timer::TakeOver => self.on_take_over(state, out),
+            Timer::Stale(number) => self.on_stale(state, number, out),
+            Timer::Overdue(number) => Self::on_overdue(state, number, out),
         }
+        Self::record_basis(state);
     }
 
     fn delay(&self, timer: &Timer) -> Range<Duration> {
@@ -401,14 +433,18 @@ impl Machine for SplitBrain {
             margin_ms,
         } = self.timing;
         let heartbeat_ms = heartbeat_ms.max(1);
-        // Every timer except the heartbeat timer may fire up to one heartbeat interval late.
+        // Every timer except those of a round may fire up to one heartbeat interval late.
         let one_interval_late = heartbeat_ms.saturating_add(1);
+        let stale_ms = self.timing.stale_ms();
+        let longest_limit_ms = limit_ms.saturating_add(heartbeat_ms);
         let (from, width) = match timer {
             Timer::Heartbeat => (heartbeat_ms, 1),
             Timer::Missing(_) => (missing_ms, one_interval_late),
             Timer::Settle => (settle_ms, one_interval_late),
             Timer::Limit => (limit_ms, one_interval_late),
             Timer::TakeOver => (margin_ms, one_interval_late),
+            Timer::Stale(_) => (stale_ms, 1),
+            Timer::Overdue(_) => (stale_ms.saturating_add(longest_limit_ms), 1),
         };
         Duration::from_millis(from)..Duration::from_millis(from.saturating_add(width))
     }
@@ -419,10 +455,13 @@ impl Machine for SplitBrain {
             reports,
             agreeing,
             settled,
+            rounds,
         } = &state.volatile;
         let known = state.durable.roster().known();
         let is_member = |node: &NodeId| *node != self.me && known.contains(*node);
         reports.keys().all(is_member)
+            && rounds.heard.keys().all(|node| reports.contains_key(node))
+            && rounds.echoed.keys().all(|node| reports.contains_key(node))
             && agreeing.iter().all(|node| reports.contains_key(&node))
             && settled.is_subset(agreeing.union(self.me.into()))
             && (*status == Status::Aside || state.durable.counts(self.me))
@@ -455,8 +494,8 @@ impl Machine for SplitBrain {
 
 impl SplitBrain {
     /// A node with the default settings: the side with a majority stays active, and takes
-    /// over about six seconds after a partition. No heartbeat may be in flight for over 200 ms.
-    /// No further node is [admissible](Self::admissible).
+    /// over about six seconds after a partition. Nodes reach each other only while a round trip
+    /// takes less than a second. No further node is [admissible](Self::admissible).
     pub fn new(me: NodeId, members: NodeSet) -> Self {
         Self {
             me,
@@ -470,6 +509,35 @@ impl SplitBrain {
                 limit_ms: 3_000,
                 margin_ms: 3_300,
             },
+            rounds_max: u64::MAX,
+        }
+    }
+
+    /// Sends this node's report to all other members.
+    fn send_heartbeats(&self, state: &mut State<Self>, out: &mut Outbox<Self>) {
+        out.set_timer(Timer::Heartbeat);
+        let round = self.begin_round(state, out);
+        let reachable = self.reachable(state);
+        for to in state.durable.roster().known().difference(self.me.into()) {
+            let heartbeat = Message::Heartbeat {
+                reachable,
+                stages: state.durable.stages.clone(),
+                is_settled: state.volatile.settled.contains(self.me),
+                round,
+                echo: state.volatile.rounds.heard.get(&to).copied(),
+            };
+            out.send(to, heartbeat);
+        }
+    }
+
+    /// Drops the report of a node, which is then unreachable.
+    fn forget(&self, state: &mut State<Self>, node: NodeId, out: &mut Outbox<Self>) {
+        if state.volatile.reports.remove(&node).is_some() {
+            out.cancel_timer(Timer::Missing(node));
+            state.volatile.agreeing.remove(node);
+            state.volatile.settled.remove(node);
+            state.volatile.rounds.forget(node);
+            self.unsettle(state, out);
         }
     }
 

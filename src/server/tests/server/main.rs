@@ -10,6 +10,7 @@ mod disks;
 mod members;
 mod nemesis;
 mod peers;
+mod pauses;
 mod pipelines;
 mod quota;
 mod redis_rs;

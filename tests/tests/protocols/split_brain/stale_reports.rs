@@ -4,11 +4,12 @@
 use std::time::Duration;
 
 use quorate_checker::action::Partition;
-use quorate_machine::{NodeId, NodeSet};
-use quorate_protocols::membership::split_brain::{SplitBrain, Status};
-use quorate_simulation::{FAST, Simulation};
+use quorate_machine::{Input, NodeId, NodeSet, Output};
+use quorate_protocols::membership::split_brain::{Message, SplitBrain, Status, Timer};
+use quorate_simulation::{FAST, Member, Simulation, ms};
 
 use super::set;
+use crate::harness::{give, pick};
 
 /// Long enough for any partition to be resolved.
 const RESOLVED: Duration = Duration::from_secs(10);
@@ -89,6 +90,71 @@ fn no_member_serves_again_before_the_side_that_took_over_notices() {
         cluster.partition(&Partition::OneWay { from: n2, to: n0 });
         keeps_one_side(&mut cluster, RESOLVED);
     }
+}
+
+/// n2 is cut off, but its old heartbeats keep arriving, and so do those that it once got. They go
+/// on after a restart too, when its rounds have the same numbers again.
+#[test]
+fn old_heartbeats_do_not_count_however_often_they_arrive() {
+    for (count, restarts) in [(3, false), (3, true), (30, false)] {
+        let cut_off = NodeId(2);
+        let mut cluster = deployed(count, 0);
+        let states = cluster.members.iter();
+        let old: Vec<_> = states
+            .filter(|(node, _)| **node != cut_off)
+            .flat_map(|(node, _)| [(*node, cut_off), (cut_off, *node)])
+            .map(|(from, to)| (from, to, last_heartbeat(&cluster, from, to)))
+            .collect();
+        cluster.isolate(cut_off);
+        if restarts {
+            cluster.restart(cut_off);
+        }
+        for _ in 0..150 {
+            for (from, to, heartbeat) in &old {
+                cluster.inject(*from, *to, heartbeat.clone());
+            }
+            keeps_one_side(&mut cluster, Duration::from_millis(100));
+            let reports = &cluster.members[&cut_off].state.volatile.reports;
+            assert!(!restarts || reports.is_empty());
+        }
+        let others = NodeSet::first(count).difference(cut_off.into());
+        assert_eq!(status(&cluster, 0), Status::TookOver(others));
+        assert_eq!(status(&cluster, 2), Status::Aside);
+    }
+}
+
+/// The heartbeat that one node has just sent to another.
+fn last_heartbeat(cluster: &Simulation<SplitBrain>, from: NodeId, to: NodeId) -> Message {
+    let Member { machine, state, .. } = &cluster.members[&from];
+    let outputs = give(machine, &mut state.clone(), Input::Timer(Timer::Heartbeat));
+    let sent = pick!(outputs, Output::Send { to: node, message } => (node, message));
+    sent.into_iter().find(|(node, _)| *node == to).unwrap().1
+}
+
+/// Links fail and heal at random, while heartbeats are late and repeated by up to many seconds.
+#[test]
+fn two_sides_never_serve_however_late_heartbeats_are() {
+    let mut takeovers = 0;
+    for seed in 0..30 {
+        let count = 3 + usize::from(seed % 3 == 0) * 2;
+        let mut cluster = deployed(count, seed);
+        let shapes = Partition::all(count as u64);
+        for _ in 0..8 {
+            cluster.heal();
+            let partition = cluster.rng.any_of(&shapes);
+            cluster.partition(&partition);
+            cluster.faults.repeated_percent = cluster.rng.any_of(&[0, 100]);
+            cluster.faults.late_percent = cluster.rng.any_of(&[0, 0, 30, 100]);
+            cluster.faults.lateness_max = cluster.rng.any_of(&[ms(400), ms(2_000), ms(20_000)]);
+            let duration = cluster.rng.any_duration(ms(100)..RESOLVED * 2);
+            keeps_one_side(&mut cluster, duration);
+            takeovers += usize::from(matches!(status(&cluster, 0), Status::TookOver(_)));
+        }
+        cluster.heal();
+        keeps_one_side(&mut cluster, RESOLVED * 4);
+        assert!((0..count as u64).all(|node| status(&cluster, node) == Status::Whole));
+    }
+    assert!(takeovers > 10, "{takeovers}");
 }
 
 /// A decision waits for the reports of the others, which must not use up the limit.

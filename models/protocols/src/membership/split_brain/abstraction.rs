@@ -290,8 +290,8 @@ impl Abstraction for Settings {
     fn function(&self, name: &str, arguments: &[Value]) -> Option<Value> {
         let timing = self.0.timing;
         match (name, arguments) {
-            // These are the bounds of a real cluster, in which a heartbeat may be in flight for one
-            // interval, and a timer may be one interval late.
+            // These are the bounds of a real cluster, in which a report lasts until the round that
+            // it echoes is stale, and the limit's timer may be one interval late.
             ("max_age", []) => Some((timing.missing_ms + 2 * timing.heartbeat_ms).into()),
             ("limit", []) => Some((timing.limit_ms + timing.heartbeat_ms).into()),
             ("less", [ticks]) => Some(ticks.saturating_sub(1)),

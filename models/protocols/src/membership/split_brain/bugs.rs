@@ -13,8 +13,8 @@
 )]
 
 use quorate_protocols::membership::split_brain::{
-    Alone, Answer, Call, Durable, Event, Message, SplitBrain, Stage, Status, Strategy, Timer,
-    Volatile,
+    Alone, Answer, Call, Durable, Event, Message, Round, SplitBrain, Stage, Status, Strategy,
+    Timer, Volatile,
 };
 
 use crate::common::prelude::*;
@@ -57,6 +57,10 @@ pub(super) enum Bug {
     CountsAtOnce,
     /// A restarted node forgets which members have joined or left.
     MembersForgotten,
+    /// A node takes every echo for one of its latest round.
+    OldHeartbeatsCount,
+    /// The limit counts only from the moment at which a node notices that its view has changed.
+    LimitFromWaking,
 }
 
 impl Mutation<SplitBrain> for Bug {
@@ -95,6 +99,10 @@ impl Mutation<SplitBrain> for Bug {
         mut input: Input<SplitBrain>,
         out: &mut Outbox<SplitBrain>,
     ) -> Option<Input<SplitBrain>> {
+        let latest = Round {
+            incarnation: state.durable.incarnation,
+            number: state.volatile.rounds.latest,
+        };
         match (self, &mut input) {
             (Self::ServesAfterSteppingAside, Input::Call(Call::MayServe { call_id })) => {
                 let call_id = *call_id;
@@ -112,11 +120,20 @@ impl Mutation<SplitBrain> for Bug {
                 None
             }
             (Self::AssumesSymmetricLinks, Input::Message { message, .. }) => {
-                let Message::Heartbeat { reachable, .. } = message;
+                let Message::Heartbeat {
+                    reachable, echo, ..
+                } = message;
                 reachable.insert(correct.me);
+                *echo = Some(latest);
                 Some(input)
             }
-            (Self::NoLimit, Input::Timer(Timer::Limit)) => None,
+            (Self::OldHeartbeatsCount, Input::Message { message, .. }) => {
+                let Message::Heartbeat { echo, .. } = message;
+                *echo = echo.and(Some(latest));
+                Some(input)
+            }
+            (Self::NoLimit, Input::Timer(Timer::Limit))
+            | (Self::LimitFromWaking, Input::Timer(Timer::Overdue(_))) => None,
             (Self::UnsettledReports, Input::Message { message, .. }) => {
                 let Message::Heartbeat { is_settled, .. } = message;
                 *is_settled = true;

@@ -23,7 +23,7 @@ pub mod views;
 pub use abstraction::SPECIFICATION;
 use bugs::Bug;
 use history::History;
-use synchronous::{Change, Cluster, Synchronous, TimedState};
+use synchronous::{Change, Cluster, Late, Lateness, ROUNDS_MAX, Synchronous, TimedState};
 
 use crate::common::prelude::*;
 
@@ -80,6 +80,7 @@ struct Bounds {
     /// The initial members.
     members: NodeSet,
     changes: Vec<Change>,
+    lateness: Option<Lateness>,
 }
 
 fn bounds(nodes: usize, strategy: Strategy, partitions_max: u32) -> Bounds {
@@ -92,6 +93,7 @@ fn bounds(nodes: usize, strategy: Strategy, partitions_max: u32) -> Bounds {
         timing: TIMING,
         members: NodeSet::first(nodes),
         changes: Vec::new(),
+        lateness: None,
     }
 }
 
@@ -139,12 +141,27 @@ fn one_way() -> Bounds {
     }
 }
 
+/// The bounds for two nodes, of which n1 may be cut off once, and for a fault that makes something
+/// late.
+fn late(lateness: Lateness) -> Bounds {
+    Bounds {
+        partitions: vec![Partition::Isolate(NodeId(1))],
+        lateness: Some(lateness),
+        ..majority(2, 1)
+    }
+}
+
 impl Bounds {
     /// The bounds in words. The checker sees only one node, and so cannot describe them itself.
     fn describe(&self) -> String {
+        let lateness = match self.lateness {
+            None => "",
+            Some(Lateness::OldHeartbeat) => ", heartbeats that arrive again at any time: 1",
+            Some(Lateness::Pause) => ", pauses: 1",
+        };
         format!(
             "{} members with a common clock, where messages arrive at once unless their link is \
-             cut (partitions: {} out of {} shapes, crashes: {}, changes of members: {})",
+             cut (partitions: {} out of {} shapes, crashes: {}, changes of members: {}{lateness})",
             self.nodes,
             self.partitions_max,
             self.partitions.len(),
@@ -172,6 +189,9 @@ fn model(name: &str, bounds: Bounds, make: Make<'_, SplitBrain>) -> Model {
             admissible: NodeSet::first(bounds.nodes),
             strategy: strategy.clone(),
             timing: bounds.timing,
+            // Where nothing is late, no round is stale before its reports are missing. So one
+            // number will do for all rounds.
+            rounds_max: bounds.lateness.map_or(0, |_| ROUNDS_MAX),
         })
     };
     let nodes = NodeSet::first(bounds.nodes);
@@ -182,6 +202,7 @@ fn model(name: &str, bounds: Bounds, make: Make<'_, SplitBrain>) -> Model {
         partitions_max: bounds.partitions_max,
         crashes_max: bounds.crashes_max,
         changes: bounds.changes,
+        lateness: bounds.lateness,
     };
     let machine = TimedCluster {
         machines: nodes.iter().map(|me| (me, node(me))).collect(),
@@ -208,6 +229,21 @@ fn model(name: &str, bounds: Bounds, make: Make<'_, SplitBrain>) -> Model {
             |seen| seen.ghost.aside_refuses,
         )
         .sometimes(observed("everybody serves"), |seen| seen.ghost.is_whole());
+    if bounds.lateness.is_some() {
+        return model
+            .outside_specification("heartbeats or timers are late")
+            .sometimes(
+                "a side has taken over, and something was late",
+                |snapshot| {
+                    cluster(snapshot).is_some_and(|cluster| {
+                        let has_taken_over =
+                            |node: &TimedState| matches!(node.volatile.status, Status::TookOver(_));
+                        matches!(cluster.late, Late::Kept(..) | Late::Resumed)
+                            && cluster.nodes.iter().any(has_taken_over)
+                    })
+                },
+            );
+    }
     if !is_changing {
         return model.refines(abstraction::refinement());
     }
@@ -260,7 +296,7 @@ fn has_rejoined(cluster: &Cluster) -> bool {
     let roster = first.durable.roster();
     let is_right = |(id, node): (NodeId, &TimedState)| {
         if roster.up.contains(id) {
-            node.volatile.status == Status::Whole && node.durable == first.durable
+            node.volatile.status == Status::Whole && node.durable.stages == first.durable.stages
         } else {
             node.volatile.status == Status::Aside
         }
@@ -287,12 +323,18 @@ fn has_settled(model: &Synchronous, strategy: &Strategy, cluster: &Cluster) -> b
 
 /// Split-brain prevention, its models and its seeded bugs.
 pub fn protocol() -> Suite {
-    let bugs = [bugs_of_sides(), bugs_of_time(), bugs_of_status()];
+    let models = [models(), changing_models(), late_models()];
+    let bugs = [
+        bugs_of_sides(),
+        bugs_of_time(),
+        bugs_of_status(),
+        bugs_of_age(),
+    ];
     Suite {
         name: "split_brain",
         summary: "split-brain prevention: each node decides alone which side of a partition stays \
             active",
-        models: models().into_iter().chain(changing_models()).collect(),
+        models: models.into_iter().flatten().collect(),
         bugs: bugs.into_iter().flatten().collect(),
         soundness_checks: Vec::new(),
     }
@@ -447,6 +489,19 @@ fn changing_models() -> Vec<Check> {
     ]
 }
 
+fn late_models() -> Vec<Check> {
+    vec![
+        Check::holds(|| {
+            correct("old-heartbeat", late(Lateness::OldHeartbeat))
+                .describe("two nodes; one partition, and a heartbeat that arrives again and again")
+        }),
+        Check::holds(|| {
+            correct("pause", late(Lateness::Pause))
+                .describe("two nodes; one partition, and one pause of either node")
+        }),
+    ]
+}
+
 fn buggy(bug: Bug, bounds: Bounds) -> Model {
     model(&name_of(bug), bounds, &with(bug))
 }
@@ -533,6 +588,20 @@ fn bugs_of_time() -> Vec<Check> {
             correct("short-margin", with_margin(NEEDED_MS - 1))
                 .compared_with(correct("", with_margin(NEEDED_MS)))
                 .describe("the margin is shorter than the time until other nodes step aside")
+        }),
+    ]
+}
+
+/// Seeded bugs that are wrong about the age of a report.
+fn bugs_of_age() -> Vec<Check> {
+    vec![
+        Check::violates(ONE_SIDE, || {
+            buggy(Bug::OldHeartbeatsCount, late(Lateness::OldHeartbeat))
+                .describe("the age of a report is counted from its arrival")
+        }),
+        Check::violates(ONE_SIDE, || {
+            buggy(Bug::LimitFromWaking, late(Lateness::Pause))
+                .describe("a node that wakes from a pause serves for a whole limit")
         }),
     ]
 }

@@ -5,10 +5,13 @@
 //! arrives at once, or never if its link is cut. A timer fires after as many ticks as
 //! [`Machine::delay`] gives. If that is a range, the timer may fire at any tick in the range.
 //!
+//! Two faults break this synchrony, in the models that allow them: the network keeps a heartbeat
+//! and repeats it at any later times, and a node is paused while the clock goes on.
+//!
 //! The search takes the whole cluster as a single node. Diagrams and the playground show its
 //! members.
 
-use quorate_checker::clocks::{ClusterStep, SystemModel, TimedCluster, TimedNodeOf};
+use quorate_checker::clocks::{ClusterStep, Count, SystemModel, TimedCluster, TimedNodeOf};
 use quorate_protocols::membership::split_brain::{
     Call, Event, Message, Roster, SplitBrain, Stage, Status, Timer, View,
 };
@@ -26,6 +29,35 @@ pub(super) struct Synchronous {
     pub(super) crashes_max: u32,
     /// The requests to add or remove a member.
     pub(super) changes: Vec<Change>,
+    /// The fault that makes something late, if one may happen.
+    pub(super) lateness: Option<Lateness>,
+}
+
+/// A fault that only the numbers of rounds reveal. It begins before they reach [`ROUNDS_MAX`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub(super) enum Lateness {
+    /// The network keeps one settled heartbeat, and delivers it at any times, even over a cut link.
+    OldHeartbeat,
+    /// One node is paused once, for one of [`PAUSE_TICKS`].
+    Pause,
+}
+
+/// The last round in a model with a [`Lateness`]. All nodes serve two rounds before.
+pub(super) const ROUNDS_MAX: u64 = 9;
+/// The lengths of a pause: too short to notice, and long enough for the others to miss the node, to
+/// decide, and to take over.
+const PAUSE_TICKS: [u64; 4] = [2, 5, 10, 17];
+
+/// The progress of a [`Lateness`].
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+pub(super) enum Late {
+    NotYet,
+    /// The network will keep the next heartbeat from the first node to the second.
+    Keeping(NodeId, NodeId),
+    Kept(NodeId, NodeId, Message),
+    /// This lasts only for a part of one step.
+    Paused(NodeId),
+    Resumed,
 }
 
 /// A request to add or remove a member.
@@ -58,6 +90,12 @@ pub(super) enum Action {
     Change(Change),
     /// The first part of a tick, before any timer fires. Only [`replay_tick`] takes it alone.
     CountDown,
+    /// The network decides to keep the next heartbeat from the first node to the second.
+    Keep(NodeId, NodeId),
+    /// The heartbeat that was kept arrives.
+    Repeat,
+    /// A node is paused for so many ticks, and then handles the timers that are due.
+    Pause(NodeId, u64),
 }
 
 /// The maximum number of nodes in a cluster.
@@ -91,6 +129,7 @@ pub(super) struct Cluster {
     pub(super) partitions: u32,
     /// The number of crashes that may still happen.
     pub(super) crashes: u32,
+    pub(super) late: Late,
 }
 
 impl fmt::Debug for PartitionLinks {
@@ -110,6 +149,9 @@ impl fmt::Debug for Action {
             Self::Partition(links) => format!("Cut {links:?}"),
             Self::CountDown => "CountDown".to_owned(),
             Self::Heal => "Heal".to_owned(),
+            Self::Keep(from, to) => format!("Keep the next heartbeat of {from} to {to}"),
+            Self::Repeat => "Repeat the kept heartbeat".to_owned(),
+            Self::Pause(node, ticks) => format!("Pause of {node} for {ticks} ticks"),
             Self::Restart(node) => format!("Restart of {node}"),
             Self::Ask(node) => format!("MayServe at {node}"),
             Self::Change(Change { at, member, stage }) => match stage {
@@ -147,6 +189,27 @@ impl Synchronous {
         unreachable
     }
 
+    /// The actions by which a [`Lateness`] can begin or go on.
+    fn late_actions(&self, cluster: &Cluster) -> Vec<Action> {
+        let has_rounds_left = |node: &TimedState| node.volatile.rounds.latest + 1 < ROUNDS_MAX;
+        let may_begin = cluster.late == Late::NotYet && cluster.nodes.iter().all(has_rounds_left);
+        let nodes = (0..).map(NodeId).zip(&cluster.nodes);
+        let settled = nodes.filter(|(node, state)| state.volatile.settled.contains(*node));
+        match self.lateness {
+            Some(Lateness::OldHeartbeat) if may_begin => settled
+                .flat_map(|(from, _)| {
+                    let others = self.nodes.difference(from.into()).iter();
+                    others.map(move |to| Action::Keep(from, to))
+                })
+                .collect(),
+            Some(Lateness::Pause) if may_begin => settled
+                .flat_map(|(node, _)| PAUSE_TICKS.map(|ticks| Action::Pause(node, ticks)))
+                .collect(),
+            _ if matches!(cluster.late, Late::Kept(..)) => vec![Action::Repeat],
+            _ => Vec::new(),
+        }
+    }
+
     /// The view that a node will have once every node has noticed the current state of the links.
     pub(super) fn settled_view(&self, cluster: &Cluster, me: NodeId) -> View {
         let reachable = |to: NodeId| -> NodeSet {
@@ -175,11 +238,38 @@ fn tick(step: &mut ClusterStep<'_, Synchronous>) {
     }
 }
 
+/// Lets the clock tick while one node does nothing, and misses its messages. The timers of the
+/// others fire as early as they may, so that they take over as early as they can.
+///
+/// A paused node answers nobody, so the properties judge it only after this step.
+fn pause(step: &mut ClusterStep<'_, Synchronous>, paused: NodeId, ticks: u64) {
+    step.state.late = Late::Paused(paused);
+    for _ in 0..ticks {
+        step.tick();
+        let is_due = |node, left: Count| node != paused && left.may_fire();
+        while let Some((timer, node)) = next_timer(step.state, is_due) {
+            step.handle(node, Input::Timer(timer));
+        }
+    }
+    step.state.late = Late::Resumed;
+    while let Some((timer, node)) = next_due(step.state) {
+        step.handle(node, Input::Timer(timer));
+    }
+}
+
 /// The next timer that must fire, with its node.
 fn next_due(cluster: &Cluster) -> Option<(Timer, NodeId)> {
+    next_timer(cluster, |_, left| left.must_fire())
+}
+
+fn next_timer(
+    cluster: &Cluster,
+    is_due: impl Fn(NodeId, Count) -> bool + Copy,
+) -> Option<(Timer, NodeId)> {
     let nodes = (0..).map(NodeId).zip(&cluster.nodes);
     let due = nodes.flat_map(|(node, state)| {
-        let due = state.timers.running().filter(|(_, left)| left.must_fire());
+        let timers = state.timers.running();
+        let due = timers.filter(move |(_, left)| is_due(node, *left));
         due.map(move |(timer, _)| (*timer, node))
     });
     // `Timer::Heartbeat` sorts before all other timers, so `min` picks heartbeats first.
@@ -223,6 +313,7 @@ impl SystemModel for Synchronous {
             partition: None,
             partitions: self.partitions_max,
             crashes: self.crashes_max,
+            late: Late::NotYet,
         }
     }
 
@@ -254,6 +345,7 @@ impl SystemModel for Synchronous {
                 actions.insert(Action::Change(*change));
             }
         }
+        actions.extend(self.late_actions(cluster));
         if cluster.partition.is_some() {
             actions.insert(Action::Heal);
         } else if cluster.partitions > 0 {
@@ -276,6 +368,13 @@ impl SystemModel for Synchronous {
                 step.state.partitions -= 1;
             }
             Action::Heal => step.state.partition = None,
+            Action::Keep(from, to) => step.state.late = Late::Keeping(from, to),
+            Action::Repeat => {
+                if let Late::Kept(from, to, message) = step.state.late.clone() {
+                    step.handle(to, Input::Message { from, message });
+                }
+            }
+            Action::Pause(node, ticks) => pause(step, node, ticks),
             Action::Restart(node) => {
                 // Whatever its status was before the crash, a node boots as one that has stopped
                 // serving.
@@ -303,6 +402,9 @@ impl SystemModel for Synchronous {
         to: NodeId,
         message: Message,
     ) -> Option<Message> {
+        if cluster.late == Late::Keeping(from, to) {
+            cluster.late = Late::Kept(from, to, message.clone());
+        }
         (!self.is_partitioned(cluster, from, to)).then_some(message)
     }
 
@@ -310,7 +412,8 @@ impl SystemModel for Synchronous {
         let partition = cluster
             .partition
             .and_then(|partition| self.partitions.get(to_usize(partition)));
-        partition.is_some_and(|partition| partition.blocks(from, to))
+        cluster.late == Late::Paused(to)
+            || partition.is_some_and(|partition| partition.blocks(from, to))
     }
 
     fn event(node: NodeId, event: Event) -> NodeEvent {
@@ -325,9 +428,13 @@ impl SystemModel for Synchronous {
             Action::Fire(..) => 300..400,
             Action::Tick | Action::CountDown => 1_000..1_001,
             Action::Heal => 1_000 * HEALS_AFTER..1_000 * HEALS_AFTER + 1,
-            Action::Partition(_) | Action::Restart(_) | Action::Ask(_) | Action::Change(_) => {
-                3_600_000_000..3_600_000_001
-            }
+            Action::Partition(_)
+            | Action::Restart(_)
+            | Action::Ask(_)
+            | Action::Change(_)
+            | Action::Keep(..)
+            | Action::Repeat
+            | Action::Pause(..) => 3_600_000_000..3_600_000_001,
         };
         Duration::from_micros(micros.start)..Duration::from_micros(micros.end)
     }

@@ -8,7 +8,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::{Answer, Roster, SplitBrain, Status, Strategy, Timer, Verdict, resolve, set_status};
+use super::{Answer, Roster, SplitBrain, Status, Strategy, Verdict, resolve, set_status};
 use quorate_machine::{Map, NodeId, NodeSet, Outbox, State};
 
 /// The number of possible member ids. Every member's id must be below it.
@@ -37,6 +37,9 @@ quorate_machine::state! {
     pub struct Durable {
         /// The stages that this node knows. Empty if the node was never a member and is to join.
         pub stages: Stages,
+        /// The number of times that the node has booted. It keeps rounds unique across restarts.
+        #[serde(default)]
+        pub incarnation: u64,
     }
 }
 
@@ -157,8 +160,7 @@ impl SplitBrain {
         state.volatile.agreeing = NodeSet::EMPTY;
         state.volatile.settled = NodeSet::EMPTY;
         if stage == Stage::Removed {
-            state.volatile.reports.remove(&node);
-            out.cancel_timer(Timer::Missing(node));
+            self.forget(state, node, out);
         }
         self.unsettle(state, out);
         if node == self.me && stage == Stage::Removed {
