@@ -13,64 +13,24 @@ use quorate_udp::{
 };
 use tempfile::TempDir;
 
-use crate::scripted_machine::{Action, Call, Event, Message, ScriptedMachine, deployment};
+use crate::scripted_machine::{
+    Action, Call, Event, SEEN, ScriptedMachine, Seen, deployment, maybe_pause, now, pass, see,
+};
 
 // Each test has a thread of its own, on which the node runs too.
 thread_local! {
-    static NOW: Cell<Duration> = Cell::default();
     /// The time that a flush takes, or `None` if it fails.
     pub(crate) static FLUSH: Cell<Option<Duration>> = const { Cell::new(Some(Duration::ZERO)) };
     /// The flushes and the sent messages, in order.
     pub(crate) static EFFECTS: RefCell<Vec<Effect>> = RefCell::default();
     /// The messages that the next turn receives from n1.
     pub(crate) static INBOX: RefCell<Vec<Vec<u8>>> = RefCell::default();
-    /// All that the machine, the disk and the network have seen, with the times.
-    pub(crate) static SEEN: RefCell<Vec<(Duration, Seen)>> = RefCell::default();
-    /// Draws the pauses of the process within its turns, if it has any.
-    pub(crate) static PAUSES: RefCell<Option<fastrand::Rng>> = RefCell::default();
 }
 
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Effect {
     Flush,
     Send(NodeId),
-}
-
-pub(crate) enum Seen {
-    /// The loop has taken an input, which may have arrived just now.
-    Taken,
-    Call(Call),
-    Message(NodeId, Message),
-    Timer(u64),
-    /// A caller was shown this durable state.
-    Inspected(u64),
-    Flushed,
-    Sent(Vec<u8>),
-}
-
-/// Records what was seen. The process may be paused before that.
-pub(crate) fn see(seen: Seen) {
-    maybe_pause();
-    SEEN.with_borrow_mut(|all| all.push((now(), seen)));
-}
-
-fn maybe_pause() {
-    PAUSES.with_borrow_mut(|pauses| {
-        if let Some(rng) = pauses
-            && rng.u8(..20) == 0
-        {
-            let most = rng.choice([5, 100, 15_000]).unwrap();
-            pass(crate::ms(rng.u64(..most)));
-        }
-    });
-}
-
-pub(crate) fn now() -> Duration {
-    NOW.get()
-}
-
-pub(crate) fn pass(time: Duration) {
-    NOW.set(NOW.get() + time);
 }
 
 pub(crate) struct Harness {

@@ -9,9 +9,11 @@ use quorate_machine::protocol::Answer::{self, Refused, Reply, Unknown};
 use quorate_machine::{CallId, NodeId};
 use quorate_udp::{CallError, Pending};
 
-use crate::harness::{self, FLUSH, Harness, INBOX, PAUSES, SEEN, Seen};
+use crate::harness::{EFFECTS, FLUSH, Harness, INBOX};
 use crate::ms;
-use crate::scripted_machine::{Action, Call, Event, Message, encoded, send};
+use crate::scripted_machine::{
+    Action, Call, Event, Message, PAUSES, SEEN, Seen, encoded, now, pass, see, send,
+};
 
 /// The limit on queued client requests, and on those in progress.
 const QUEUE_MAX: usize = 4096;
@@ -165,7 +167,7 @@ impl Run {
                 100..150 => self.any_datagram(),
                 150..175 => self.answer_late(),
                 _ => drop(self.harness.handle.inspect(|state, _| {
-                    harness::see(Seen::Inspected(state.durable));
+                    see(Seen::Inspected(state.durable));
                 })),
             }
         }
@@ -174,10 +176,10 @@ impl Run {
     /// Lets time pass: none, until the next turn is due, or far beyond that.
     fn any_wait(&mut self) {
         let due = self.harness.node.next_turn().unwrap_or_default();
-        let until_due = due.saturating_sub(harness::now());
+        let until_due = due.saturating_sub(now());
         let waits = [0, 3, 40, 9000].map(|most| ms(self.rng.u64(..=most)));
         let waits = [waits[0], waits[1], waits[2], until_due, until_due, waits[3]];
-        harness::pass(self.rng.choice(waits).unwrap());
+        pass(self.rng.choice(waits).unwrap());
         FLUSH.set(self.rng.choice([0, 0, 2, 400].map(ms)));
     }
 }
@@ -186,7 +188,7 @@ impl Run {
 impl Run {
     fn turn(&mut self) {
         SEEN.take();
-        let began = harness::now();
+        let began = now();
         let events = self.harness.turn();
         let (mut taken_at, mut flushes) = (began, 0);
         for (at, seen) in SEEN.take() {
@@ -223,7 +225,7 @@ impl Run {
                 }
             }
         }
-        self.start_timers(harness::now());
+        self.start_timers(now());
         self.assert_no_timer_is_overdue(began);
         assert!(flushes <= 1, "a turn flushes once");
         assert_eq!(self.flushed, self.stored, "the flush precedes a reply");
@@ -326,7 +328,7 @@ impl Run {
                 Err(CallError::Refused) => {
                     request.attempts > 0 && *answers == vec![Refused; request.attempts]
                 }
-                Err(CallError::Unknown) => answers.contains(&Unknown) || earliest <= harness::now(),
+                Err(CallError::Unknown) => answers.contains(&Unknown) || earliest <= now(),
                 Err(CallError::Busy) => request.attempts == 0 && open > QUEUE_MAX,
                 Err(CallError::Stopped) => false,
             };
@@ -340,7 +342,7 @@ impl Run {
 
     /// The loop must not sleep through anything that it owes.
     fn check_next_turn(&self) {
-        let now = harness::now();
+        let now = now();
         let timers = self.timers.values().map(|due| match due {
             Due::NotBefore(latest) | Due::Between(_, latest) => *latest,
         });
@@ -357,7 +359,7 @@ impl Run {
     fn drain(&mut self) {
         self.turn();
         while let Some(at) = self.harness.node.next_turn() {
-            harness::pass(at.saturating_sub(harness::now()));
+            pass(at.saturating_sub(now()));
             self.turn();
         }
         assert!(self.requests.is_empty() && self.timers.is_empty());
@@ -377,7 +379,7 @@ impl Run {
         FLUSH.set(failure.as_ref().map(|_| Duration::ZERO));
         actions.extend(failure);
         let pending = self.harness.handle.call(actions);
-        harness::EFFECTS.take();
+        EFFECTS.take();
         self.harness.failing_turn();
         FLUSH.set(Some(Duration::ZERO));
         let durable = self.harness.restart().node.state().durable;

@@ -1,5 +1,7 @@
-//! A machine that does what its requests tell it to do, and reports its other inputs.
+//! A machine that does what its requests tell it to do, and reports its other inputs. Its
+//! requests can take time, so the test's clock is here too.
 
+use std::cell::{Cell, RefCell};
 use std::ops::Range;
 use std::time::Duration;
 
@@ -8,8 +10,52 @@ use quorate_machine::{CallId, Machine, NodeId, Outbox, State, Value};
 use quorate_udp::Deployment;
 use serde::{Deserialize, Serialize};
 
-use crate::harness::{self, Seen};
 use crate::ms;
+
+thread_local! {
+    static NOW: Cell<Duration> = Cell::default();
+    /// All that the machine, the disk and the network have seen, with the times.
+    pub(crate) static SEEN: RefCell<Vec<(Duration, Seen)>> = RefCell::default();
+    /// Draws the pauses of the process within its turns, if it has any.
+    pub(crate) static PAUSES: RefCell<Option<fastrand::Rng>> = RefCell::default();
+}
+
+pub(crate) enum Seen {
+    /// The loop has taken an input, which may have arrived just now.
+    Taken,
+    Call(Call),
+    Message(NodeId, Message),
+    Timer(u64),
+    /// A caller was shown this durable state.
+    Inspected(u64),
+    Flushed,
+    Sent(Vec<u8>),
+}
+
+/// Records what was seen. The process may be paused before that.
+pub(crate) fn see(seen: Seen) {
+    maybe_pause();
+    SEEN.with_borrow_mut(|all| all.push((now(), seen)));
+}
+
+pub(crate) fn maybe_pause() {
+    PAUSES.with_borrow_mut(|pauses| {
+        if let Some(rng) = pauses
+            && rng.u8(..20) == 0
+        {
+            let most = rng.choice([5, 100, 15_000]).unwrap();
+            pass(ms(rng.u64(..most)));
+        }
+    });
+}
+
+pub(crate) fn now() -> Duration {
+    NOW.get()
+}
+
+pub(crate) fn pass(time: Duration) {
+    NOW.set(NOW.get() + time);
+}
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct ScriptedMachine;
@@ -92,7 +138,7 @@ impl Machine for ScriptedMachine {
     }
 
     fn on_call(&self, state: &mut State<Self>, call: Call, out: &mut Outbox<Self>) {
-        harness::see(Seen::Call(call.clone()));
+        see(Seen::Call(call.clone()));
         let attempt = state
             .volatile
             .calls
@@ -111,7 +157,7 @@ impl Machine for ScriptedMachine {
                     out.emit(Event::Answered(call.id.unwrap(), answer));
                 }
                 Action::AnswerTo(id, answer) => out.emit(Event::Answered(id, answer)),
-                Action::Take(time) => harness::pass(ms(time)),
+                Action::Take(time) => pass(ms(time)),
                 Action::Choose => {
                     let outcome = out.choose(1_000_000);
                     out.emit(Event::Chose(outcome));
@@ -132,13 +178,13 @@ impl Machine for ScriptedMachine {
         message: Message,
         out: &mut Outbox<Self>,
     ) {
-        harness::see(Seen::Message(from, message.clone()));
+        see(Seen::Message(from, message.clone()));
         out.emit(Event::Received(from, message));
     }
 
     /// Each timer cancels the one with ten times its delay.
     fn on_timer(&self, _: &mut State<Self>, timer: u64, out: &mut Outbox<Self>) {
-        harness::see(Seen::Timer(timer));
+        see(Seen::Timer(timer));
         out.cancel_timer(timer * 10);
         out.emit(Event::Fired(timer));
     }
@@ -149,7 +195,7 @@ impl Machine for ScriptedMachine {
 
     fn holds(&self, state: &State<Self>) -> bool {
         if state.volatile.was_told(&Action::SlowInvariant) {
-            harness::pass(ms(1));
+            pass(ms(1));
         }
         !state.volatile.was_told(&Action::BreakInvariant)
     }
@@ -178,7 +224,7 @@ impl Calls for ScriptedMachine {
     type Reply = ();
 
     fn call(&self, _: &State<Self>, ids: CallIds, actions: Vec<Action>) -> Call {
-        harness::see(Seen::Taken);
+        see(Seen::Taken);
         Call {
             id: Some(ids.call),
             request_id: (ids.client, ids.serial),
