@@ -11,6 +11,7 @@ mod members;
 mod nemesis;
 mod peers;
 mod pauses;
+mod old_data;
 mod pipelines;
 mod quota;
 mod redis_rs;
