@@ -41,14 +41,14 @@
 //! matrix compares all nine pairs of a read level and a write level.
 //!
 //! **Assumes.** The nodes are fixed, none is Byzantine, and a disk keeps what it has acknowledged.
-//! A record fits in a message. Nodes may crash, and messages may be lost, repeated and reordered.
+//! Nodes may crash, and messages may be lost, repeated and reordered.
 //!
 //! **Leaves out.** Tombstones stay forever. Anti-entropy sends every record, so with 1,000 keys an
 //! idle cluster in the available mode needs half a core. For more, use the protocol `gossip`.
 
 use alloc::collections::BTreeMap;
 use alloc::string::String;
-use core::ops::Range;
+use core::ops::{Bound, Range};
 use core::time::Duration;
 
 use quorate_machine::protocol::{Node, Protocol};
@@ -60,6 +60,9 @@ pub type Key = String;
 pub type Version = (u64, NodeId);
 
 type Replica = Node<Cap>;
+
+/// The most that a message needs besides its key and its value.
+const HEADER_BYTES: usize = 128;
 
 state! {
     /// The protocol, with its mode. All nodes have the same mode.
@@ -85,6 +88,9 @@ state! {
         pub reads: Level,
         /// The nodes that a put or a delete must reach.
         pub writes: Level,
+        /// The transport's limit, which a deployment sets. It is no part of the mode.
+        #[serde(skip)]
+        pub message_bytes_max: Option<usize>,
     }
 
     /// A number of nodes. The node that was called counts as one of them.
@@ -134,6 +140,8 @@ state! {
     pub struct Memory {
         /// The operations that wait for other nodes, by their numbers.
         pub pending: BTreeMap<u64, Operation>,
+        /// The key at which anti-entropy goes on, if its last round could not send all records.
+        pub next_spread: Option<Key>,
     }
 
     /// A client request that is under way.
@@ -188,15 +196,18 @@ state! {
 impl Cap {
     /// The chapter's `CPSystem`: linearizable, but a node in a minority refuses its client
     /// requests.
-    pub const CONSISTENT: Self = Self {
-        reads: Level::Quorum,
-        writes: Level::Quorum,
-    };
+    pub const CONSISTENT: Self = Self::new(Level::Quorum, Level::Quorum);
     /// The chapter's `APSystem`: every node answers at once, but perhaps with an old value.
-    pub const AVAILABLE: Self = Self {
-        reads: Level::Local,
-        writes: Level::Local,
-    };
+    pub const AVAILABLE: Self = Self::new(Level::Local, Level::Local);
+
+    /// The mode with these levels.
+    pub const fn new(reads: Level, writes: Level) -> Self {
+        Self {
+            reads,
+            writes,
+            message_bytes_max: None,
+        }
+    }
 }
 
 impl Call {
@@ -256,6 +267,14 @@ impl Protocol for Cap {
 
     /// Begins the query phase. The node's own record is the first answer.
     fn on_call(&self, node: &mut Replica, id: CallId, call: Call) {
+        // Not in the chapter: a record that no message can carry would stay at this node.
+        let value = match &call {
+            Call::Put(_, value) => Some(value),
+            Call::Get(_) | Call::Delete(_) => None,
+        };
+        if !self.fits(bytes(call.key(), value)) {
+            return node.refuse(id);
+        }
         node.durable.last_operation += 1;
         let number = node.durable.last_operation;
         let operation = Operation {
@@ -308,15 +327,7 @@ impl Protocol for Cap {
         match timer {
             Timer::Retry(number) => send_requests(node, number),
             Timer::GiveUp(number) => give_up(node, number),
-            // A node passes on the writes of others too, so a write gets around a broken link.
-            Timer::AntiEntropy => {
-                for (key, record) in &node.durable.records.clone() {
-                    let key = key.clone();
-                    let record = record.clone();
-                    node.broadcast(Message::Spread { key, record });
-                }
-                node.set_timer(Timer::AntiEntropy);
-            }
+            Timer::AntiEntropy => self.spread(node),
         }
     }
 
@@ -326,6 +337,11 @@ impl Protocol for Cap {
             Timer::GiveUp(_) => Duration::from_secs(1)..Duration::from_millis(1200),
             Timer::AntiEntropy => Duration::from_millis(500)..Duration::from_secs(1),
         }
+    }
+
+    fn with_message_limit(mut self, bytes_max: usize) -> Self {
+        self.message_bytes_max = Some(bytes_max);
+        self
     }
 }
 
@@ -391,6 +407,42 @@ impl Cap {
         operation.holders.insert(node.id);
         operation.phase = Phase::Store;
     }
+
+    /// Anti-entropy. A node passes on the writes of others too, so a write gets around a broken
+    /// link.
+    ///
+    /// Not in the chapter: a round sends about as much as one message holds, and leaves the rest to
+    /// the next. A longer burst would overflow a queue, and lose the same records in every round.
+    fn spread(self, node: &mut Replica) {
+        let start = node.volatile.next_spread.take();
+        let start = start.map_or(Bound::Unbounded, Bound::Included);
+        let mut sent = 0;
+        for (key, record) in node
+            .durable
+            .records
+            .clone()
+            .range((start, Bound::Unbounded))
+        {
+            let key = key.clone();
+            if !self.fits(sent) {
+                node.volatile.next_spread = Some(key);
+                break;
+            }
+            sent += bytes(&key, record.value.as_ref());
+            let record = record.clone();
+            node.broadcast(Message::Spread { key, record });
+        }
+        node.set_timer(Timer::AntiEntropy);
+    }
+
+    fn fits(self, bytes: usize) -> bool {
+        self.message_bytes_max.is_none_or(|max| bytes <= max)
+    }
+}
+
+/// The length of a message with this key and value, at most.
+fn bytes(key: &Key, value: Option<&String>) -> usize {
+    HEADER_BYTES + key.len() + value.map_or(0, String::len)
 }
 
 /// Notes a node's first answer to a query. An answer without a value counts like any other.

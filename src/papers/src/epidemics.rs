@@ -33,16 +33,15 @@
 //!   site of a client, *an update stays until another replaces it*, and *a replaced value never
 //!   returns*. Even *connected sites converge while a partition lasts*.
 //! - **Assumes.** The sites are fixed and not Byzantine, and their disks keep what they have
-//!   acknowledged. The whole database fits in a message, which on plain UDP has at most 65,000
-//!   bytes. Messages may be lost, repeated or late.
+//!   acknowledged. Messages may be lost, repeated or late.
 //! - **Leaves out.** Checksums and lists of recent updates (§1.3), the discarding of old death
 //!   certificates (§2), and spatial distributions (§3). The full protocol,
 //!   `src/protocols/src/storage/gossip.rs`, exchanges digests, and garbage-collects its death
 //!   certificates.
 
-use alloc::collections::BTreeSet;
+use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::String;
-use core::ops::Range;
+use core::ops::{Bound, Range};
 use core::time::Duration;
 
 use quorate_machine::protocol::{Node, Protocol};
@@ -51,6 +50,8 @@ use quorate_machine::{CallId, Map, NodeId, state};
 /// The paper's `k`: after each unnecessary contact, a site loses interest in a rumor with
 /// probability `1 / K`. With 2, a rumor misses about 6% of many sites (§1.4).
 const K: usize = 2;
+/// The most that a message needs for an entry, besides its key and its value.
+const ENTRY_BYTES: usize = 64;
 
 /// The name of an item in the database.
 pub type Key = String;
@@ -60,7 +61,15 @@ pub type ValueOf = Map<Key, Entry>;
 
 state! {
     /// The protocol, which has no settings.
-    pub struct Epidemics;
+    #[serde(transparent)]
+    pub struct Epidemics {
+        settings: NoSettings,
+        /// The transport's limit, once the site is deployed.
+        #[serde(skip)]
+        message_bytes_max: Option<usize>,
+    }
+
+    struct NoSettings;
 
     /// Orders the updates of one key: by `count`, and then by `site`.
     ///
@@ -100,6 +109,10 @@ state! {
         Push(ValueOf),
         /// The second half: the entries in which the other site was ahead.
         Pulled(ValueOf),
+        /// Not in the paper: the next entries of a database that is too long for one `Push`.
+        Part(ValueOf),
+        /// The answer to the `Part` that ends with this key.
+        Taken(Key),
     }
 
     /// The periodic activities of a site.
@@ -115,8 +128,17 @@ state! {
     pub struct Volatile {
         /// The keys whose entries this site is still spreading as rumors.
         pub hot: BTreeSet<Key>,
+        /// The last key that each partner has taken, while it gets the database in parts.
+        pub taken: BTreeMap<NodeId, Key>,
     }
 }
+
+/// The protocol, with no limit on its messages until it is deployed.
+#[expect(non_upper_case_globals, reason = "it is written like a unit struct")]
+pub const Epidemics: Epidemics = Epidemics {
+    settings: NoSettings,
+    message_bytes_max: None,
+};
 
 type Site = Node<Epidemics>;
 
@@ -134,6 +156,8 @@ impl Protocol for Epidemics {
 
     fn on_call(&self, site: &mut Site, id: CallId, call: Call) {
         match call {
+            // Not in the paper: an entry that no message can carry would never spread.
+            Call::Update(key, v) if !self.fits(bytes(&key, v.as_ref())) => site.refuse(id),
             // §1.1: `s.ValueOf ← (v, Now[])`.
             Call::Update(key, v) => {
                 let t = now(site, &key);
@@ -153,15 +177,17 @@ impl Protocol for Epidemics {
         match message {
             Message::Rumor(key, entry) => hear_rumor(site, from, key, entry),
             Message::AlreadyKnown(key, t) => maybe_lose_interest(site, &key, t),
-            Message::Push(theirs) => resolve_difference(site, from, &theirs),
+            Message::Push(theirs) => self.resolve_difference(site, from, &theirs),
             Message::Pulled(newer) => take_newer(site, &newer),
+            Message::Part(theirs) => take_part(site, from, &theirs),
+            Message::Taken(key) => self.on_taken(site, from, key),
         }
     }
 
     fn on_timer(&self, site: &mut Site, timer: Timer) {
         match timer {
             Timer::Rumors => spread_rumors(site),
-            Timer::AntiEntropy => begin_anti_entropy(site),
+            Timer::AntiEntropy => self.begin_anti_entropy(site),
         }
     }
 
@@ -170,6 +196,11 @@ impl Protocol for Epidemics {
             Timer::Rumors => Duration::from_millis(100)..Duration::from_millis(120),
             Timer::AntiEntropy => Duration::from_secs(1)..Duration::from_millis(1200),
         }
+    }
+
+    fn with_message_limit(mut self, bytes_max: usize) -> Self {
+        self.message_bytes_max = Some(bytes_max);
+        self
     }
 }
 
@@ -198,20 +229,31 @@ fn some_other_site(site: &mut Site) -> Option<NodeId> {
 
 // §1.3: Anti-entropy.
 
-fn begin_anti_entropy(site: &mut Site) {
-    if let Some(partner) = some_other_site(site) {
-        site.send(partner, Message::Push(site.durable.clone()));
+impl Epidemics {
+    fn begin_anti_entropy(&self, site: &mut Site) {
+        if let Some(partner) = some_other_site(site) {
+            let entries = site.durable.iter();
+            if self.fits(
+                entries
+                    .map(|(key, entry)| bytes(key, entry.v.as_ref()))
+                    .sum(),
+            ) {
+                site.send(partner, Message::Push(site.durable.clone()));
+            } else {
+                self.push_part(site, partner);
+            }
+        }
+        site.set_timer(Timer::AntiEntropy);
     }
-    site.set_timer(Timer::AntiEntropy);
-}
 
-/// Push-pull: for each key, the site with the smaller timestamp takes the other's entry.
-fn resolve_difference(site: &mut Site, partner: NodeId, theirs: &ValueOf) {
-    take_newer(site, theirs);
-    let mut newer = site.durable.clone();
-    newer.retain(|key, entry| is_news(theirs, key, entry));
-    if !newer.is_empty() {
-        site.send(partner, Message::Pulled(newer));
+    /// Push-pull: for each key, the site with the smaller timestamp takes the other's entry.
+    fn resolve_difference(&self, site: &mut Site, partner: NodeId, theirs: &ValueOf) {
+        take_newer(site, theirs);
+        let own = site.durable.iter();
+        let newer = self.first_part(own.filter(|(key, entry)| is_news(theirs, key, entry)));
+        if !newer.is_empty() {
+            site.send(partner, Message::Pulled(newer));
+        }
     }
 }
 
@@ -269,5 +311,59 @@ fn maybe_lose_interest(site: &mut Site, key: &Key, t: Timestamp) {
     let is_current = site.durable.get(key).is_some_and(|entry| entry.t == t);
     if is_current && site.volatile.hot.contains(key) && site.choose(K) == 0 {
         site.volatile.hot.remove(key);
+    }
+}
+
+// Not in the paper: a database that is longer than a message is pushed in parts. Each part waits
+// for the answer to the last, since a burst would overflow the same queue in every cycle.
+
+fn bytes(key: &Key, v: Option<&String>) -> usize {
+    ENTRY_BYTES + key.len() + v.map_or(0, String::len)
+}
+
+impl Epidemics {
+    fn fits(&self, bytes: usize) -> bool {
+        self.message_bytes_max.is_none_or(|max| bytes <= max)
+    }
+
+    /// The first entries that fit a message. One that was stored under a higher limit is left out.
+    fn first_part<'a>(&self, entries: impl Iterator<Item = (&'a Key, &'a Entry)>) -> ValueOf {
+        let mut part = ValueOf::default();
+        let mut total = 0;
+        for (key, entry) in entries.filter(|(key, entry)| self.fits(bytes(key, entry.v.as_ref()))) {
+            total += bytes(key, entry.v.as_ref());
+            if !self.fits(total) {
+                break;
+            }
+            part.insert(key.clone(), entry.clone());
+        }
+        part
+    }
+
+    /// If a part or its answer is lost, the next cycle with this partner goes on from that part.
+    fn push_part(&self, site: &mut Site, partner: NodeId) {
+        let taken = site.volatile.taken.get(&partner).cloned();
+        let start = taken.map_or(Bound::Unbounded, Bound::Excluded);
+        let part = self.first_part(site.durable.range((start, Bound::Unbounded)));
+        if part.is_empty() {
+            site.volatile.taken.remove(&partner);
+        } else {
+            site.send(partner, Message::Part(part));
+        }
+    }
+
+    fn on_taken(&self, site: &mut Site, partner: NodeId, key: Key) {
+        // A repeated answer must not double the stream of parts.
+        if site.volatile.taken.get(&partner) < Some(&key) {
+            site.volatile.taken.insert(partner, key);
+            self.push_part(site, partner);
+        }
+    }
+}
+
+fn take_part(site: &mut Site, partner: NodeId, theirs: &ValueOf) {
+    take_newer(site, theirs);
+    if let Some((last, _)) = theirs.last() {
+        site.send(partner, Message::Taken(last.clone()));
     }
 }

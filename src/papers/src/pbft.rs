@@ -36,9 +36,9 @@
 //!
 //! **Leaves out.** Checkpoints (§4.3) and the optimisations (§5). Without checkpoints the log grows
 //! forever, the primary searches it, and a view change repeats all of it. So this file suits only
-//! short runs: once a new-view message is too large for the transport, no view can begin. No
-//! checkpoint holds the water marks back, so a faulty member can force that with its own requests.
-//! It can also fill the window of sequence numbers, and so get a correct primary deposed.
+//! short runs: a deployed replica refuses all requests, also reads, before the log is too long for
+//! a view change. A faulty member can fill the log with its own requests. It can also fill the
+//! window of sequence numbers, and so get a correct primary deposed.
 //!
 //! # Three layers
 //!
@@ -60,6 +60,8 @@
 //! Each node is a replica, and also plays the paper's client for the requests that are made at it.
 
 use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::format;
+use alloc::string::String;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::mem::take;
@@ -80,11 +82,17 @@ pub type Timestamp = u64;
 const TIMEOUT: Duration = Duration::from_secs(1);
 /// The time after which a request or a view-change message is sent again.
 const RETRANSMISSION: Duration = Duration::from_millis(300);
+/// About the most signed assignments that a replica gets again in that time, during a view change.
+const ASSIGNMENTS_PER_RETRANSMISSION: usize = 128;
+/// The most that a message needs for one signed assignment.
+const ASSIGNMENT_BYTES: usize = 270;
+/// The length of a new-view message up to which replicas verify a view change in a few seconds.
+const NEW_VIEW_BYTES: usize = 512 << 10;
 
 state! {
     /// The protocol, with its limits. *f* follows from the number of members.
     ///
-    /// It has no checkpoints, so it suits only a few hundred client requests. For more, use
+    /// It has no checkpoints, so it suits only about 150 client requests. For more, use
     /// `protocols::consensus::pbft`.
     ///
     /// ```
@@ -109,6 +117,9 @@ state! {
         /// The most times that the timeout of a view, one second, is doubled: by default 6. Not in
         /// the paper, which doubles it without limit.
         pub doublings_max: u8,
+        /// The transport's limit, which a deployment sets. Without one, the log has no end.
+        #[serde(skip)]
+        pub message_bytes_max: Option<usize>,
     }
 
     /// An operation on the counter. Its result is the value of the counter afterwards.
@@ -269,10 +280,23 @@ state! {
         pub view_changes: BTreeMap<NodeId, Signed<ViewChange>>,
         /// The number of view changes since a request was last executed.
         pub failed_views: u8,
+        /// The number of times that [`Timer::RepeatViewChange`] has fired since the last message.
+        pub repeats_skipped: usize,
         /// The [`Timer::Suspect`] that is running, if one is.
         pub timer: Option<Timer>,
         /// As a client: the request that waits for replies.
         pub call: Option<OpenCall>,
+        /// The end of the log, if it has one. This follows from the settings and the members.
+        pub capacity: Option<Capacity>,
+    }
+
+    /// Not in the paper: the sequence numbers that a view change can carry.
+    #[derive(Copy)]
+    pub struct Capacity {
+        /// A client makes no request once this number has prepared at its replica.
+        pub full: Sequence,
+        /// No higher number is assigned. Those after `full` are for requests that are under way.
+        pub last: Sequence,
     }
 
     /// A client request that has not returned.
@@ -291,6 +315,7 @@ impl Default for Pbft {
         Self {
             window: 200,
             doublings_max: 6,
+            message_bytes_max: None,
         }
     }
 }
@@ -370,6 +395,9 @@ impl Protocol for Pbft {
 
     /// Not in the paper: a replica that restarts during a view change takes it up again.
     fn on_start(&self, node: &mut Node<Self>) {
+        node.volatile.capacity = self
+            .message_bytes_max
+            .map(|max| capacity(node.members, max));
         if !node.durable.is_active() {
             self.send_view_change(node);
         }
@@ -389,7 +417,7 @@ impl Protocol for Pbft {
         match timer {
             Timer::Retransmit => self.retransmit(node),
             Timer::Suspect(_) => self.start_view_change(node, node.durable.view.saturating_add(1)),
-            Timer::RepeatViewChange => self.send_view_change(node),
+            Timer::RepeatViewChange => self.repeat_view_change(node),
         }
         update_timer(node);
     }
@@ -404,6 +432,23 @@ impl Protocol for Pbft {
             }
         };
         delay..delay + delay / 10
+    }
+
+    fn with_message_limit(mut self, bytes_max: usize) -> Self {
+        self.message_bytes_max = Some(bytes_max);
+        self
+    }
+
+    fn obstacle(&self, durable: &Durable, volatile: &Volatile) -> Option<String> {
+        is_full(durable, volatile).then(|| {
+            format!(
+                "the log is full, since a view change must repeat all of it, so every request is \
+                 refused. This replica has executed {} of them, and its counter is {}. Create a \
+                 new cluster, or use the protocol `pbft`, which has checkpoints",
+                durable.last_executed(),
+                durable.counter
+            )
+        })
     }
 }
 
@@ -444,7 +489,7 @@ impl Pbft {
     /// Sends a request to the primary. A client has one request at a time, so it refuses other
     /// requests.
     fn invoke(self, node: &mut Node<Self>, id: CallId, operation: Operation) {
-        if node.volatile.call.is_some() {
+        if node.volatile.call.is_some() || is_full(&node.durable, &node.volatile) {
             return node.refuse(id);
         }
         node.durable.timestamp += 1;
@@ -545,7 +590,10 @@ impl Pbft {
             digest,
         };
         // Not in the paper: a request beyond the high water mark needs its client to send it again.
-        if node.durable.is_active() && node.durable.admits(&assignment, self.window) {
+        if node.durable.is_active()
+            && node.durable.admits(&assignment, self.window)
+            && has_room(node, sequence)
+        {
             let pre_prepare = node.sign(PrePrepare(assignment));
             self.multicast(node, Message::PrePrepare(pre_prepare));
         }
@@ -564,6 +612,7 @@ impl Pbft {
             && assignment.digest != Digest::Null
             && node.durable.is_active()
             && node.durable.admits(assignment, self.window)
+            && has_room(node, assignment.sequence)
             && node.durable.accepted(assignment.sequence).is_none()
         {
             self.accept(node, pre_prepare);
@@ -700,7 +749,20 @@ impl Pbft {
         });
         // Not in the paper: the message is repeated until the view begins.
         node.set_timer(Timer::RepeatViewChange);
+        node.volatile.repeats_skipped = 0;
         self.multicast(node, Message::ViewChange(view_change));
+    }
+
+    /// Not in the paper: a long message is repeated less often, or the replicas would do nothing
+    /// but verify its copies.
+    fn repeat_view_change(self, node: &mut Node<Self>) {
+        let assignments = node.durable.prepared.len() * node.members.len().pow(2);
+        if node.volatile.repeats_skipped < assignments / ASSIGNMENTS_PER_RETRANSMISSION {
+            node.volatile.repeats_skipped += 1;
+            node.set_timer(Timer::RepeatViewChange);
+        } else {
+            self.send_view_change(node);
+        }
     }
 
     fn on_view_change(self, node: &mut Node<Self>, view_change: Signed<ViewChange>) {
@@ -887,7 +949,8 @@ impl Pbft {
 /// the primary may be one of the *f* + 1 replicas that need a view change to catch up.
 fn update_timer(node: &mut Node<Pbft>) {
     let is_needed = if node.durable.is_active() {
-        !node.volatile.waiting.is_empty()
+        // At the end of the log, no other primary could serve the request either.
+        !node.volatile.waiting.is_empty() && has_room(node, node.durable.last_executed() + 1)
     } else {
         node.volatile.view_changes.len() >= quorum(node.members)
     };
@@ -918,4 +981,31 @@ fn stop_timer(node: &mut Node<Pbft>) {
     if let Some(timer) = node.volatile.timer.take() {
         node.cancel_timer(timer);
     }
+}
+
+// Not in the paper: the end of the log
+
+/// For each sequence number, a new-view message has a pre-prepare, and the certificates of a
+/// quorum. A certificate has at most one assignment from each member.
+fn capacity(members: NodeSet, message_bytes_max: usize) -> Capacity {
+    let bytes = (1 + quorum(members) * members.len()) * ASSIGNMENT_BYTES;
+    let last = (NEW_VIEW_BYTES / bytes + members.len()).min(message_bytes_max / bytes);
+    Capacity {
+        // Each client has at most one request under way.
+        full: (last - members.len().min(last / 2)) as Sequence,
+        last: last as Sequence,
+    }
+}
+
+fn is_full(durable: &Durable, volatile: &Volatile) -> bool {
+    let prepared = durable.prepared.last().map_or(0, |(sequence, _)| *sequence);
+    volatile
+        .capacity
+        .is_some_and(|capacity| prepared >= capacity.full)
+}
+
+fn has_room(node: &Node<Pbft>, sequence: Sequence) -> bool {
+    node.volatile
+        .capacity
+        .is_none_or(|capacity| sequence <= capacity.last)
 }

@@ -300,6 +300,12 @@ impl Protocol for Raft {
             Timer::Heartbeat => Duration::from_millis(50)..Duration::from_millis(60),
         }
     }
+
+    /// Not in the paper: a request must fit a message, in which an entry takes under 64 bytes.
+    fn with_message_limit(self, bytes_max: usize) -> Self {
+        let entries_max = self.entries_max.min(bytes_max / 64);
+        Self { entries_max }
+    }
 }
 
 /// All servers: while commitIndex > lastApplied, apply the next entry (§5.3).

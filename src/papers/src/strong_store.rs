@@ -46,7 +46,7 @@
 //! take effect twice.
 //!
 //! **Assumes.** The nodes are fixed, none is Byzantine, and a disk keeps what it has acknowledged.
-//! A record fits in a message. Nodes may crash, and messages may be lost, repeated and reordered.
+//! Nodes may crash, and messages may be lost, repeated and reordered.
 //!
 //! **Leaves out.** A node that does not lead refuses all client requests. A request that is
 //! repeated after an unknown outcome may take effect twice. A node that can send but not receive
@@ -74,6 +74,9 @@ pub type Round = u64;
 
 type Replica = Node<Store>;
 
+/// The most that a message needs besides its key and its value.
+const HEADER_BYTES: usize = 128;
+
 state! {
     /// The protocol. It has no settings.
     ///
@@ -94,7 +97,16 @@ state! {
     /// ```
     #[doc(alias = "StrongConsistencyStore")]
     #[derive(Copy)]
-    pub struct Store;
+    #[serde(transparent)]
+    pub struct Store {
+        settings: NoSettings,
+        /// The transport's limit, once the node is deployed.
+        #[serde(skip)]
+        message_bytes_max: Option<usize>,
+    }
+
+    #[derive(Copy)]
+    struct NoSettings;
 
     /// A client's request. The reply is the value that the key had before the request.
     pub enum Call {
@@ -220,6 +232,13 @@ state! {
     }
 }
 
+/// The protocol, with no limit on its messages until it is deployed.
+#[expect(non_upper_case_globals, reason = "it is written like a unit struct")]
+pub const Store: Store = Store {
+    settings: NoSettings,
+    message_bytes_max: None,
+};
+
 impl Call {
     /// The key that the client request reads or writes.
     pub fn key(&self) -> &Key {
@@ -229,6 +248,15 @@ impl Call {
             | Self::Delete(key)
             | Self::CompareAndSwap { key, .. } => key,
         }
+    }
+
+    /// The length of a message with the key, and with the value that the request may write.
+    fn message_bytes(&self) -> usize {
+        let value = match self {
+            Self::Put(_, new) | Self::CompareAndSwap { new, .. } => new.len(),
+            Self::Get(_) | Self::Delete(_) => 0,
+        };
+        HEADER_BYTES + self.key().len() + value
     }
 
     /// The key's value after the client request, if it was `found` before.
@@ -303,6 +331,13 @@ impl Protocol for Store {
 
     /// Begins the query. Even a get needs it, since the leader may be deposed and not know it.
     fn on_call(&self, node: &mut Replica, id: CallId, call: Call) {
+        // Not in the chapter: a record that no message can carry would block its key.
+        if self
+            .message_bytes_max
+            .is_some_and(|max| call.message_bytes() > max)
+        {
+            return node.refuse(id);
+        }
         let Role::Leader { last_round } = &mut node.volatile.role else {
             return node.refuse(id);
         };
@@ -375,6 +410,11 @@ impl Protocol for Store {
             Timer::Heartbeat => Duration::from_millis(50)..Duration::from_millis(60),
             Timer::GiveUp(_) => Duration::from_secs(1)..Duration::from_millis(1200),
         }
+    }
+
+    fn with_message_limit(mut self, bytes_max: usize) -> Self {
+        self.message_bytes_max = Some(bytes_max);
+        self
     }
 }
 

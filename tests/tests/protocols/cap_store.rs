@@ -89,7 +89,7 @@ proptest! {
             0..80,
         ),
     ) {
-        let mode = Cap { reads, writes };
+        let mode = Cap::new(reads, writes);
         contract::check(&Member::new(mode, NodeId(id), NodeSet::first(count)), moves);
     }
 }

@@ -24,6 +24,7 @@ mod matrix;
 mod membership;
 mod merkle;
 mod merkle_sync;
+mod message_limits;
 mod paxos_commit;
 mod paxos_paper;
 mod pbft;

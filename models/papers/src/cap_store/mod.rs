@@ -304,10 +304,7 @@ fn ap_permanent_partitions() -> Store {
 
 /// A get may be local if every write reaches all nodes, even for a client that moves.
 fn write_all() -> Store {
-    let mode = Cap {
-        reads: Level::Local,
-        writes: Level::All,
-    };
+    let mode = Cap::new(Level::Local, Level::All);
     without_timeouts(model("write-all", 3, mode, &[&[put("A"), delete(), get()]]))
         .describe("local gets, and writes to all three nodes; a put, a delete and a get")
         .always(observed(READ_YOUR_WRITES), |seen| {
@@ -385,10 +382,7 @@ fn unsafe_consistent_stores() -> Vec<Check> {
             "all-of-the-reachable",
             Bug::CountsOnlyReachable,
             || {
-                let mode = Cap {
-                    reads: Level::Local,
-                    writes: Level::All,
-                };
+                let mode = Cap::new(Level::Local, Level::All);
                 of_sessions(model("", 3, mode, &[&[put("A"), get()]]))
             },
             "gets are local, and a put needs all nodes but those that do not answer in time",

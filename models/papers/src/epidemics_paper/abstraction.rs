@@ -46,12 +46,12 @@ impl Abstraction for Database {
     fn message(&self, _: NodeId, _: NodeId, message: &Message, view: &mut View<'_>) {
         match message {
             Message::Rumor(key, entry) => add_entry(key, entry, view),
-            Message::Push(entries) | Message::Pulled(entries) => {
+            Message::Push(entries) | Message::Pulled(entries) | Message::Part(entries) => {
                 for (key, entry) in entries {
                     add_entry(key, entry, view);
                 }
             }
-            Message::AlreadyKnown(..) => {}
+            Message::AlreadyKnown(..) | Message::Taken(_) => {}
         }
     }
 

@@ -18,6 +18,7 @@ pub(super) enum Bug {
     FixedPartner,
     NoFeedback,
     DatabaseInMemory,
+    FirstPartOnly,
 }
 
 impl Mutation<Site> for Bug {
@@ -54,6 +55,11 @@ impl Mutation<Site> for Bug {
             }
             (Self::NoFeedback, Input::Message { message, .. }) => {
                 if matches!(message, Message::AlreadyKnown(..)) {
+                    return None;
+                }
+            }
+            (Self::FirstPartOnly, Input::Message { message, .. }) => {
+                if matches!(message, Message::Taken(_)) {
                     return None;
                 }
             }

@@ -12,6 +12,7 @@ use quorate_checker::model::{ClusterModel, kind};
 use quorate_checker::prefix::{N0, N1, N2};
 use quorate_checker::property::Property;
 use quorate_machine::NodeId;
+use quorate_machine::protocol::Protocol as _;
 use quorate_papers::epidemics::{Call, Epidemics, Timer};
 
 use crate::faults::sometimes_cut_off;
@@ -41,7 +42,11 @@ fn read(key: &str) -> Call {
 
 /// A model of `count` sites, with at most one client at each.
 fn model(name: &str, count: usize, clients: &[(NodeId, &[Call])]) -> Sites {
-    let mut model = ClusterModel::of(name, count, Epidemics).state_view(state_view::draw);
+    model_of(Epidemics, name, count, clients)
+}
+
+fn model_of(protocol: Epidemics, name: &str, count: usize, clients: &[(NodeId, &[Call])]) -> Sites {
+    let mut model = ClusterModel::of(name, count, protocol).state_view(state_view::draw);
     for (site, calls) in clients {
         model = model.client_at(*site, calls.to_vec());
     }
@@ -143,6 +148,15 @@ fn two_keys() -> Sites {
         .describe("each site is ahead of the other in one key")
 }
 
+fn parts() -> Sites {
+    let first = [update("x", "a"), update("y", "b")];
+    let second = [update("z", "c")];
+    let protocol = Epidemics.with_message_limit(100);
+    model_of(protocol, "parts", 2, &[(N0, &first), (N1, &second)])
+        .describe("a message holds one entry, so anti-entropy pushes three keys in parts")
+        .crashes(0..2, 1)
+}
+
 fn three_sites() -> Sites {
     let first = [update("x", "a")];
     let second = [read("x"), delete("x")];
@@ -182,6 +196,7 @@ pub fn protocol() -> Suite {
             Check::holds_by_subsumption(conflict),
             Check::holds_by_subsumption(overwrite),
             Check::holds_by_subsumption(two_keys),
+            Check::holds_by_subsumption(parts),
             Check::holds_by_subsumption(partitions),
             Check::holds_by_subsumption(three_sites),
         ],
@@ -254,6 +269,13 @@ fn seeded_bugs() -> Vec<Check> {
             Bug::FixedPartner,
             partitions,
             "a site always contacts the first of the others, instead of a random one",
+        ),
+        violates(
+            CONVERGE,
+            "first-part-only",
+            Bug::FirstPartOnly,
+            parts,
+            "anti-entropy sends only as much of the database as one message holds",
         ),
         violates(
             DIE_OUT,

@@ -194,7 +194,7 @@ fn model(place: Place, scripts: &[Vec<Call>], properties: &[Property]) -> Store 
     let scripts: Vec<&[Call]> = scripts.iter().map(Vec::as_slice).collect();
     let make = || {
         // Timeouts would only add failed requests, and no property concerns those.
-        let model = without_timeouts(cap_store::model("", 3, Cap { reads, writes }, &scripts))
+        let model = without_timeouts(cap_store::model("", 3, Cap::new(reads, writes), &scripts))
             .only(&[ONE_VALUE.name, RETURNS_ONCE.name]);
         match fault {
             Fault::None => model,

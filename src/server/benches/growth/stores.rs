@@ -68,7 +68,7 @@ pub(crate) const STORES: &[Store] = &[
     },
     Store {
         node_count: 4,
-        sizes: [30, 300],
+        sizes: [10, 40],
         clients_max: 1,
         ..Store::new("pbft_paper", "CALL Add 1")
     },

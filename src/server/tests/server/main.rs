@@ -8,6 +8,7 @@ mod connection_commands;
 mod database;
 mod disks;
 mod members;
+mod message_limits;
 mod nemesis;
 mod peers;
 mod pauses;
