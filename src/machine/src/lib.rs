@@ -285,6 +285,17 @@ pub trait Machine: Clone + Debug + Eq + Hash + Send + Sync + 'static {
         None
     }
 
+    /// The timer whose handler prepares a clean stop, or `None`, the default, if the node is ready
+    /// to stop in `state`. The handler might save what is only in memory, or hand over a role.
+    ///
+    /// A deployed node that is told to stop takes no new client requests, and fires this timer
+    /// after each batch of steps. It stops as soon as there is none, or after a second. To check a
+    /// clean stop, let a model set the timer: the stop is then a crash that follows its handler.
+    fn stop_timer(&self, state: &State<Self>) -> Option<Self::Timer> {
+        let _ = state;
+        None
+    }
+
     /// The id by which an event will answer `call`. By default no event does, so nobody waits.
     fn call_id(call: &Self::Call) -> Option<CallId> {
         let _ = call;

@@ -106,6 +106,16 @@ pub trait Protocol: Data {
         let _ = (durable, volatile);
         None
     }
+
+    /// Names the timer whose handler prepares a clean stop, as [`Machine::stop_timer`] does.
+    fn stop_timer(
+        &self,
+        durable: &Self::Durable,
+        volatile: &Self::Volatile,
+    ) -> Option<Self::Timer> {
+        let _ = (durable, volatile);
+        None
+    }
 }
 
 /// One node, as the handlers of a [`Protocol`] see it.
@@ -410,6 +420,10 @@ impl<P: Protocol> Machine for Member<P> {
 
     fn obstacle(&self, state: &State<Self>) -> Option<String> {
         self.protocol.obstacle(&state.durable, &state.volatile)
+    }
+
+    fn stop_timer(&self, state: &State<Self>) -> Option<P::Timer> {
+        self.protocol.stop_timer(&state.durable, &state.volatile)
     }
 
     fn call_id(call: &Self::Call) -> Option<CallId> {

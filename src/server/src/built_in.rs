@@ -26,7 +26,7 @@ use quorate_protocols::membership::{split_brain::SplitBrain, swim::Swim};
 use quorate_protocols::storage::causal::{self, Causal};
 use quorate_protocols::storage::merkle_sync::{self, Sync as MerkleSync};
 use quorate_protocols::values::merkle::Sha256;
-use quorate_udp::Deployment;
+use quorate_udp::{CallError, Deployment};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
@@ -56,7 +56,13 @@ fn stores() -> Vec<Service> {
                 Deployment::protocol(name, &Vsr::default()),
                 async |node, words| {
                     let key_value::Call(operation) = words.parse()?;
-                    key_value::json(&node.call(operation).await?)
+                    let reply = node.call(operation).await;
+                    if reply == Err(CallError::Refused) {
+                        let obstacle = node.obstacle().await.ok().flatten();
+                        let too_long = || "the request exceeds the room left in the log".into();
+                        return Err(Failure::Refused(obstacle.unwrap_or_else(too_long)));
+                    }
+                    key_value::json(&reply?)
                 },
             )
         }),

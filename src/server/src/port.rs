@@ -21,7 +21,6 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use socket2::SockRef;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{Notify, Semaphore};
 use tokio::task::{self, LocalSet};
@@ -33,8 +32,6 @@ use admission::Admission;
 
 /// The descriptors that clients cannot take. A journal that cannot open a file stops the node.
 const RESERVED_DESCRIPTORS: u64 = 48;
-/// The connections that wait to be accepted. A client whose handshake is dropped loses a second.
-const BACKLOG: i32 = 4096;
 /// The limit on the threads that execute operators' commands, which block.
 const OPERATOR_THREADS_MAX: usize = 8;
 /// The time for which a new client waits for the place of one that has ended its input.
@@ -99,7 +96,6 @@ impl Port {
             .max_blocking_threads(OPERATOR_THREADS_MAX)
             .enable_all()
             .build()?;
-        SockRef::from(&listener).listen(BACKLOG)?;
         listener.set_nonblocking(true)?;
         let listener = runtime.block_on(async { TcpListener::from_std(listener) })?;
         let port = Arc::clone(self);

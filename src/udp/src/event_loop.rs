@@ -24,6 +24,8 @@ use crate::network::{Network, Statistics, Transport};
 const OWN_MESSAGES_MAX: usize = 4096;
 /// A check of the invariant that takes no longer than this is made in every turn.
 const CHEAP_CHECK: Duration = Duration::from_micros(20);
+/// The time for which a machine may [prepare a clean stop](Machine::stop_timer).
+const STOP_PATIENCE: Duration = Duration::from_secs(1);
 
 /// Everything outside the machine: the network, the disk, the time and the randomness.
 pub struct Io<M: Machine> {
@@ -136,11 +138,39 @@ impl<M: Machine> EventLoop<M> {
     pub(crate) fn run(&mut self) -> Result<(), Stop> {
         while !self.callers.wants_stop() {
             self.turn()?;
-            let now = self.clock.now();
-            let timeout = self.next_turn().map(|at| at.saturating_sub(now));
-            self.network.wait(timeout).map_err(socket_failed)?;
+            self.wait_until(self.next_turn())?;
         }
+        self.prepare_stop()?;
         self.journal.close().map_err(disk_failed)
+    }
+
+    /// Takes turns, each followed by the machine's [stop timer](Machine::stop_timer), until the
+    /// machine is ready to stop or its time is up.
+    fn prepare_stop(&mut self) -> Result<(), Stop> {
+        let deadline = self.clock.now() + STOP_PATIENCE;
+        loop {
+            self.turn()?;
+            let is_ready = catch_panic(|| self.fire_stop_timer()).map_err(Stop::Panic)??;
+            if is_ready || self.clock.now() >= deadline {
+                return Ok(());
+            }
+            self.wait_until(self.next_turn().into_iter().chain([deadline]).min())?;
+        }
+    }
+
+    /// Returns true if the machine is then ready to stop.
+    fn fire_stop_timer(&mut self) -> Result<bool, Stop> {
+        if let Some(timer) = self.machine.stop_timer(&self.state) {
+            let step = self.step(vec![Input::Timer(timer)]);
+            self.check_invariant()?;
+            self.flush_and_send(step)?;
+        }
+        Ok(self.machine.stop_timer(&self.state).is_none())
+    }
+
+    fn wait_until(&mut self, deadline: Option<Duration>) -> Result<(), Stop> {
+        let timeout = deadline.map(|at| at.saturating_sub(self.clock.now()));
+        self.network.wait(timeout).map_err(socket_failed)
     }
 
     /// Handles all inputs that are ready, with at most one flush. Blocks only for the disk.

@@ -212,7 +212,9 @@ impl<M: Machine> Handle<M> {
         self.send(Request::Subscribe(sender)).map(|()| events)
     }
 
-    /// Stops the node after its current turn, and waits as [`Handle::join`] does.
+    /// Stops the node, and waits as [`Handle::join`] does. Further client requests fail with
+    /// [`CallError::Stopped`]. The machine gets up to a second to [prepare](Machine::stop_timer):
+    /// a leader of Raft hands over, for example.
     ///
     /// # Errors
     ///
@@ -256,6 +258,10 @@ impl<M: Machine> Handle<M> {
     }
 
     fn send(&self, request: Request<M>) -> Result<(), CallError> {
+        let is_call = matches!(request, Request::Call { .. });
+        if is_call && self.signals.wants_stop.load(Ordering::SeqCst) {
+            return Err(CallError::Stopped);
+        }
         self.requests
             .try_send(request)
             .map_err(|error| match error {

@@ -1,10 +1,10 @@
 //! # Viewstamped Replication
 //!
-//! A replicated key-value store that keeps its log only in memory.
+//! A replicated key-value store that keeps its log in memory, and writes it only at a clean stop.
 //!
 //! The 2f + 1 replicas take turns as the primary, one for each *view*. The primary numbers the
 //! requests, and executes each request once f backups have it. If the primary falls silent, the
-//! next primary collects f + 1 logs and adopts the most recent one. A replica that restarts has
+//! next primary collects f + 1 logs and adopts the most recent one. A replica that crashes has
 //! lost its state, and does not participate until f + 1 others have answered its recovery request.
 //!
 //! - **Source.** Liskov and Cowling, *Viewstamped Replication Revisited*, MIT-CSAIL-TR-2012-021.
@@ -12,12 +12,12 @@
 //! - **Guarantees.** However many replicas crash, the store is linearizable, and committed
 //!   operations survive into each later view. Client requests return while at most f replicas are
 //!   down or recovering.
-//! - **Assumes.** The disk keeps one number, the count of boots. Liveness needs a view change to
-//!   take under a second. **If more than f replicas are down or recovering at once, the store may
-//!   stop permanently.**
+//! - **Assumes.** The disk keeps the count of boots, and the log from a clean stop to the next
+//!   start. Liveness needs a view change to take under a second. **If more than f replicas have
+//!   crashed and not yet recovered, the store may stop permanently.**
 //! - **Leaves out.** Reconfiguration (§7), the optimizations of §6, and checkpoints (§5.1): the log
-//!   only grows, and view change and recovery send it in one message, so they fail once it outgrows
-//!   what the transport carries. On plain UDP, that is the case after about 1,000 short requests.
+//!   only grows, and view change and recovery send it in one message, so all requests are refused
+//!   once it fills one. On plain UDP, that is the case after about 1,000 short requests.
 //!
 //! The book's page `src/book/protocols/vsr.md` has the properties, assumptions and limits, and
 //! says when each kind of stored state is garbage-collected.
@@ -54,6 +54,8 @@
 //! | view change (§4.2) | [`start_view_change`], [`on_do_view_change`] |
 //! | recovery (§4.3) | [`on_recovery`], [`on_response`] |
 //! | state transfer (§5.2) | [`on_get_state`], [`on_new_state`] |
+//! | a clean stop, which is not in the paper: see [`Saved`] | [`save`], [`resume`] |
+//! | the limit on the log, which is not in the paper: see [`Space`] | [`is_hopeless`] |
 //!
 //! # Two corrections
 //!
@@ -72,10 +74,12 @@
 #![allow(missing_docs, reason = "the other names are those of the paper")]
 
 use alloc::collections::{BTreeMap, VecDeque};
+use alloc::format;
 use alloc::string::String;
 use core::ops::Range;
 use core::time::Duration;
 
+use quorate_machine::encoding::encode_unchecked;
 use quorate_machine::protocol::{Node, Protocol};
 use quorate_machine::{CallId, Map, NodeId, NodeSet, Seq, state};
 
@@ -103,6 +107,10 @@ state! {
         /// their timeouts may differ.
         #[serde(skip)]
         pub timeouts: Timeouts,
+        /// The length of the longest message, if the transport has a limit. It bounds the log, and
+        /// must be the same at all replicas.
+        #[serde(skip)]
+        pub message_bytes_max: Option<usize>,
     }
 
     /// The rule by which a replica begins a view change.
@@ -155,11 +163,43 @@ state! {
         /// Fires when the primary has been silent for too long, or a view change has taken too
         /// long.
         Timeout,
+        /// Saves the replica's state for a [clean stop](Protocol::stop_timer). The replica never
+        /// sets this timer itself.
+        Stop,
     }
 
-    /// The only durable state: the number of times this node has booted.
     #[derive(Default)]
-    pub struct Durable { pub boots: u64 }
+    pub struct Durable {
+        /// The number of times this node has booted without a saved state.
+        pub boots: u64,
+        #[serde(default)]
+        pub saved: Option<Saved>,
+    }
+
+    /// All that a replica has promised, as it writes it at a clean stop. It resumes from this
+    /// without a recovery, so to the others the stop is only a pause.
+    ///
+    /// The copy is true only until the replica goes on. So the step that resumes also erases it,
+    /// and that is durable before the first message leaves.
+    pub struct Saved {
+        pub view: u64,
+        pub last_normal: u64,
+        pub log: Log,
+        pub crashes: CrashVector,
+        /// The first number that this node's client has not used in this boot.
+        pub next_request: u64,
+    }
+
+    /// The room that a log leaves in the one message that must carry it. It only shrinks as the log
+    /// grows, and so does the set of requests that it admits.
+    #[derive(Copy)]
+    pub struct Space {
+        /// The limit on the encoded requests of a log, in bytes.
+        pub bytes_max: usize,
+        pub bytes: usize,
+        /// The length of the longest request in the log.
+        pub longest: usize,
+    }
 
     #[derive(Default)]
     pub enum Status {
@@ -191,8 +231,8 @@ state! {
         /// The local client requests that wait for a reply. The first is this client's only
         /// outstanding request.
         pub calls: VecDeque<(CallId, Operation)>,
-        /// The number of client requests answered since this boot, which numbers the outstanding
-        /// request.
+        /// The number of client requests that have left `calls` since this boot, which numbers the
+        /// outstanding request.
         pub answered: u64,
         /// The replicas known to have timed out: this one, and those whose `Suspect` has arrived
         /// since its own timeout. The set is empty while this replica receives its primary's
@@ -203,6 +243,8 @@ state! {
         pub following: NodeSet,
         /// At the primary: the number of heartbeats sent since the last successful quorum check.
         pub unanswered_heartbeats: u8,
+        /// The room after the executed requests, if messages have a limit.
+        pub space: Option<Space>,
     }
 }
 
@@ -226,6 +268,10 @@ crate::timeouts! {
 /// the default timeouts, this takes about as long as a backup's timeout.
 const UNANSWERED_HEARTBEATS_MAX: u8 = 5;
 
+/// The bytes that a message needs besides the requests of its log. Most are for the crash vector of
+/// 64 replicas.
+pub const ENVELOPE_BYTES: usize = 1_000;
+
 impl Vsr {
     /// Settings with the paper's rule for view changes, meant for the checker. That rule needs
     /// fewer states, and lets a backup begin a view change at any time. Deployed replicas use the
@@ -233,6 +279,7 @@ impl Vsr {
     pub const ON_TIMEOUT: Self = Self {
         view_changes: ViewChanges::OnTimeout,
         timeouts: Timeouts::DEFAULT,
+        message_bytes_max: None,
     };
 }
 
@@ -249,8 +296,12 @@ impl Protocol for Vsr {
     const VERSION: u32 = 2;
 
     fn on_start(&self, node: &mut Replica) {
-        node.durable.boots = node.durable.boots.saturating_add(1);
+        node.volatile.space = self.message_bytes_max.map(Space::new);
         node.set_timer(Timer::Resend);
+        if let Some(saved) = node.durable.saved.take() {
+            return resume(node, saved);
+        }
+        node.durable.boots = node.durable.boots.saturating_add(1);
         // At the first boot there is nothing to recover, so start in view 0 with an empty log.
         if node.durable.boots == 1 {
             return enter_view(node, 0, Log::default());
@@ -262,10 +313,14 @@ impl Protocol for Vsr {
     }
 
     fn on_call(&self, node: &mut Replica, id: CallId, operation: Operation) {
+        if !has_room(&node.volatile, &own_request(node, &operation), []) {
+            return node.refuse(id);
+        }
         node.volatile.calls.push_back((id, operation));
         if node.volatile.calls.len() == 1 {
             send_request(node);
         }
+        erase_if_outdated(node);
     }
 
     fn on_message(&self, node: &mut Replica, from: NodeId, message: Message) {
@@ -311,6 +366,7 @@ impl Protocol for Vsr {
             Message::Suspect { view } => on_suspect(node, from, view),
             Message::Following { view } => on_following(node, from, view),
         }
+        erase_if_outdated(node);
     }
 
     fn on_timer(&self, node: &mut Replica, timer: Timer) {
@@ -324,20 +380,61 @@ impl Protocol for Vsr {
                 start_view_change(node, node.volatile.view.saturating_add(1));
             }
             (Timer::Timeout, ViewChanges::ByMajority) => suspect(node),
+            (Timer::Stop, _) => node.durable.saved = save(&node.volatile),
         }
+        erase_if_outdated(node);
     }
 
     fn deployed(&self) -> Self {
         Self {
             view_changes: ViewChanges::default(),
-            timeouts: self.timeouts,
+            ..*self
         }
+    }
+
+    fn with_message_limit(self, bytes_max: usize) -> Self {
+        Self {
+            message_bytes_max: Some(bytes_max),
+            ..self
+        }
+    }
+
+    fn obstacle(&self, _: &Durable, volatile: &Volatile) -> Option<String> {
+        let view = volatile.view;
+        Some(match (&volatile.status, volatile.space) {
+            (Status::Recovering { responses }, _) => format!(
+                "it lost its log when it last ended, and is recovering. That needs the answers of \
+                 a majority of all replicas, the primary included, and it has {}. Start those that \
+                 are down. If most replicas have lost their logs, the data is gone: create a new \
+                 cluster",
+                responses.len()
+            ),
+            (_, Some(space)) if space.is_full() => format!(
+                "the log is full, so all requests are refused, reads too. It has {} bytes, must \
+                 fit a message of {}, and is never compacted. For more, use a cluster of `raft`",
+                space.bytes,
+                space.bytes_max + ENVELOPE_BYTES
+            ),
+            (Status::ViewChange { .. }, _) => format!(
+                "the view change to view {view} is not complete. If that lasts, see that a \
+                 majority of the replicas runs, has recovered, and can reach each other"
+            ),
+            (Status::Normal, _) if !volatile.suspecting.is_empty() => format!(
+                "the primary of view {view} is silent, and no majority has begun a view change. If \
+                 that lasts, see that a majority of the replicas runs and has recovered"
+            ),
+            (Status::Normal, _) => return None,
+        })
+    }
+
+    fn stop_timer(&self, durable: &Durable, volatile: &Volatile) -> Option<Timer> {
+        (durable.saved.is_none() && !volatile.is_recovering()).then_some(Timer::Stop)
     }
 
     fn delay(&self, timer: &Timer) -> Range<Duration> {
         match timer {
             Timer::Resend => spread(self.timeouts.resend_ms, 25),
-            Timer::Timeout => spread(self.timeouts.view_change_ms, 50),
+            Timer::Timeout | Timer::Stop => spread(self.timeouts.view_change_ms, 50),
         }
     }
 }
@@ -355,6 +452,28 @@ impl Volatile {
     pub fn is_before(&self, view: u64) -> bool {
         self.view <= view && !self.is_normal_in(view)
     }
+
+    /// Executes the next request, if the log has it and it is within the commit-number `commit`.
+    /// Returns its client, and the reply for that client.
+    fn execute_next(&mut self, commit: usize) -> Option<(NodeId, Message)> {
+        let log = &mut self.log;
+        let request = log
+            .requests
+            .get(log.commit)
+            .filter(|_| log.commit < commit)?;
+        let Request { client, number, .. } = *request;
+        let reply = request.operation.execute(&mut self.store);
+        log.commit += 1;
+        self.space = self.space.map(|space| space.after(request));
+        self.client_table.insert(client, (number, reply.clone()));
+        Some((client, Message::Reply { number, reply }))
+    }
+
+    /// True if the uncommitted part of the log has `request`, or a later one of its client.
+    fn has_uncommitted(&self, request: &Request) -> bool {
+        let mut uncommitted = self.log.requests.suffix(self.log.commit);
+        uncommitted.any(|other| other.client == request.client && other.number >= request.number)
+    }
 }
 
 fn primary(node: &Replica, view: u64) -> NodeId {
@@ -370,7 +489,7 @@ fn leads(node: &Replica) -> bool {
 #[track_caller]
 fn deliver(node: &mut Replica, to: NodeId, message: Message) {
     if to == node.id {
-        // The settings affect only timers, so the default ones handle a message identically.
+        // The settings affect only boots and timers, so the default ones will do.
         Vsr::default().on_message(node, to, message);
     } else {
         node.send(to, message);
@@ -390,16 +509,25 @@ fn resend(node: &mut Replica) {
 
 // The client (§4.1).
 
+fn own_request(node: &Replica, operation: &Operation) -> Request {
+    Request {
+        client: node.id,
+        number: (node.durable.boots, node.volatile.answered),
+        operation: operation.clone(),
+    }
+}
+
 /// Sends the outstanding request to all replicas, since any may be the primary by now.
 fn send_request(node: &mut Replica) {
-    if let Some((_, operation)) = node.volatile.calls.front() {
-        let request = Message::Request(Request {
-            client: node.id,
-            number: (node.durable.boots, node.volatile.answered),
-            operation: operation.clone(),
-        });
-        node.broadcast(request.clone());
-        deliver(node, node.id, request);
+    while let Some(&(id, ref operation)) = node.volatile.calls.front() {
+        let request = own_request(node, operation);
+        if !is_hopeless(&node.volatile, &request) {
+            node.broadcast(Message::Request(request.clone()));
+            return deliver(node, node.id, Message::Request(request));
+        }
+        node.volatile.calls.pop_front();
+        node.volatile.answered += 1;
+        node.refuse(id);
     }
 }
 
@@ -418,16 +546,17 @@ fn on_reply(node: &mut Replica, number: RequestNumber, reply: Reply) {
 fn on_request(node: &mut Replica, request: Request) {
     // Unlike the paper's client table, this one holds only executed requests, which no view change
     // can undo. Duplicates of uncommitted requests are found in the log instead.
-    let log = &node.volatile.log;
-    let covers = |other: &Request| other.client == request.client && other.number >= request.number;
-    if !leads(node) || log.requests.suffix(log.commit).any(covers) {
+    if !leads(node) || node.volatile.has_uncommitted(&request) {
         return;
     }
+    let log = &node.volatile.log;
     match node.volatile.client_table.get(&request.client).cloned() {
         Some((number, _)) if number > request.number => {}
         Some((number, reply)) if number == request.number => {
             deliver(node, request.client, Message::Reply { number, reply });
         }
+        // The client refuses this request itself, once it has executed the log.
+        _ if !has_room(&node.volatile, &request, log.requests.suffix(log.commit)) => {}
         _ => {
             node.volatile.log.requests.push(request);
             send_prepare_or_commit(node);
@@ -501,17 +630,9 @@ fn commit_prepared(node: &mut Replica) {
 /// Executes the requests up to the commit-number `commit`, as far as the log has them. The primary
 /// also replies to their clients.
 fn execute(node: &mut Replica, commit: usize) {
-    while let Volatile { log, store, .. } = &mut node.volatile
-        && log.commit < commit
-        && let Some(request) = log.requests.get(log.commit)
-    {
-        let Request { client, number, .. } = *request;
-        let reply = request.operation.execute(store);
-        log.commit += 1;
-        let client_table = &mut node.volatile.client_table;
-        client_table.insert(client, (number, reply.clone()));
+    while let Some((client, reply)) = node.volatile.execute_next(commit) {
         if leads(node) {
-            deliver(node, client, Message::Reply { number, reply });
+            deliver(node, client, reply);
         }
     }
 }
@@ -741,6 +862,110 @@ fn on_new_state(node: &mut Replica, view: u64, after: usize, commit: usize, rest
     }
 }
 
+// A clean stop.
+
+/// Returns the state to write at a clean stop. A replica that is recovering has none.
+fn save(volatile: &Volatile) -> Option<Saved> {
+    (!volatile.is_recovering()).then(|| Saved {
+        view: volatile.view,
+        last_normal: volatile.last_normal,
+        log: volatile.log.clone(),
+        crashes: volatile.crashes.clone(),
+        // An outstanding request may still be executed under its number.
+        next_request: volatile.answered + u64::from(!volatile.calls.is_empty()),
+    })
+}
+
+/// Keeps the disk true if the replica takes further steps after it has saved its state.
+fn erase_if_outdated(node: &mut Replica) {
+    if node.durable.saved.is_some() && node.durable.saved != save(&node.volatile) {
+        node.durable.saved = None;
+    }
+}
+
+fn resume(node: &mut Replica, saved: Saved) {
+    node.volatile = saved.into_volatile(node.id, node.volatile.space);
+    if !leads(node) {
+        node.set_timer(Timer::Timeout);
+    }
+}
+
+impl Saved {
+    /// The state in which the replica `me` resumes, if an empty log leaves `space`. It lacks only
+    /// the messages that the replica had collected, as if the network had lost them.
+    pub fn into_volatile(self, me: NodeId, space: Option<Space>) -> Volatile {
+        let Log { requests, commit } = self.log;
+        let mut volatile = Volatile {
+            view: self.view,
+            last_normal: self.last_normal,
+            log: Log {
+                requests,
+                commit: 0,
+            },
+            crashes: self.crashes,
+            answered: self.next_request,
+            space,
+            ..Volatile::default()
+        };
+        if self.last_normal < self.view {
+            let (started, logs) = (me.into(), BTreeMap::new());
+            volatile.status = Status::ViewChange { started, logs };
+        }
+        while volatile.execute_next(commit).is_some() {}
+        volatile
+    }
+}
+
+// The limit on the log.
+
+/// True if `request` is not in the log, and never will be. Every later log begins with the requests
+/// that this replica has executed, so no primary will have more room than these leave. That makes a
+/// refusal true even if copies of the request are still on their way.
+fn is_hopeless(volatile: &Volatile, request: &Request) -> bool {
+    let last = volatile.client_table.get(&request.client);
+    !has_room(volatile, request, [])
+        && last.is_none_or(|(number, _)| *number < request.number)
+        && !volatile.has_uncommitted(request)
+}
+
+/// True if `request` may follow the executed requests and those `between`.
+fn has_room<'a>(
+    volatile: &Volatile,
+    request: &Request,
+    between: impl IntoIterator<Item = &'a Request>,
+) -> bool {
+    volatile.space.is_none_or(|executed| {
+        let space = between.into_iter().fold(executed, Space::after);
+        !space.is_full() && space.after(request).bytes <= space.bytes_max
+    })
+}
+
+impl Space {
+    fn new(message_bytes_max: usize) -> Self {
+        Self {
+            bytes_max: message_bytes_max.saturating_sub(ENVELOPE_BYTES),
+            bytes: 0,
+            longest: 0,
+        }
+    }
+
+    fn after(self, request: &Request) -> Self {
+        let length = encode_unchecked(request).len();
+        Self {
+            bytes: self.bytes.saturating_add(length),
+            longest: self.longest.max(length),
+            ..self
+        }
+    }
+
+    /// True if the log takes no request at all. That begins while requests like the earlier ones
+    /// still fit, so that their refusal and the replica's [obstacle](Protocol::obstacle) coincide.
+    fn is_full(self) -> bool {
+        let reserve = self.longest.saturating_mul(2).min(self.bytes_max / 4);
+        self.bytes > self.bytes_max - reserve
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use quorate_machine::encoding::encode;
@@ -758,11 +983,23 @@ mod tests {
                 value: "value".into(),
             },
         };
-        let log = Log {
-            requests: (0..1000).map(request).collect(),
-            commit: 1000,
+        let after = |space: Space, number| space.after(&request(number));
+        assert!(!(0..1000).fold(Space::new(65_000), after).is_full());
+        assert!((0..1200).fold(Space::new(65_000), after).is_full());
+    }
+
+    #[test]
+    fn the_longest_envelope_fits_its_reserve() {
+        let response = Message::RecoveryResponse {
+            view: u64::MAX,
+            nonce: u64::MAX,
+            crashes: (0..64).map(|id| (NodeId(id), u64::MAX)).collect(),
+            log: Some(Log {
+                requests: Seq::new(),
+                commit: usize::MAX,
+            }),
         };
-        let bytes = encode(&Message::StartView { view: 1, log }).unwrap().len();
-        assert!((55_000..=65_000).contains(&bytes), "{bytes} bytes");
+        // The header of a long list has four more bytes.
+        assert!(encode(&response).unwrap().len() + 4 <= ENVELOPE_BYTES);
     }
 }

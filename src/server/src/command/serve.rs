@@ -1,14 +1,16 @@
 //! The command `serve`.
 
 use std::io;
-use std::net::TcpListener;
+use std::net::{SocketAddr, TcpListener};
 use std::sync::Arc;
 use std::thread;
 use std::time::Duration;
 
 use clap::Args;
+use quorate_journal::{Directory, Problem, Start};
 use signal_hook::consts::{SIGINT, SIGTERM, SIGXFSZ};
 use signal_hook::iterator::Signals;
+use socket2::{Domain, Socket, Type};
 use tracing::level_filters::LevelFilter;
 use tracing_appender::non_blocking::{NonBlockingBuilder, WorkerGuard};
 
@@ -22,6 +24,10 @@ use crate::service::Service;
 
 /// The time between two looks at the status and the members.
 const WATCH_INTERVAL: Duration = Duration::from_millis(500);
+/// The time in which the client port writes the node's last replies, before the process ends.
+const LAST_REPLIES: Duration = Duration::from_millis(50);
+/// The connections that wait to be accepted. A client whose handshake is dropped loses a second.
+const BACKLOG: i32 = 4096;
 
 #[derive(Args)]
 pub(super) struct Serve {
@@ -63,26 +69,88 @@ impl Serve {
         // With a handler, a write beyond `ulimit -f` fails with an error that the node can report.
         // Without one, the signal kills the process.
         let _ = signal_hook::flag::register(SIGXFSZ, Arc::default());
-        let bind = |address, setting| {
-            TcpListener::bind(address).map_err(|error| {
-                Failure::Failed(format!(
-                    "cannot listen on {address}: {error}\nFree that address, or change {setting}."
-                ))
-            })
-        };
-        // The ports open after the recovery, so that clients meanwhile turn to another node.
-        let port = Arc::new(Port::new(Node::start(config, service)?, password));
-        let clients = bind(address, "this node's `clients` in the config files")?;
+        // A boot counts as a start, and may use up what the last clean stop has saved. So the ports
+        // and the signals are taken before it, and any later failure ends in a clean stop.
+        let clients = Reserved::bind(address, "this node's `clients` in the config files")
+            .map_err(|failure| already_running(&config).unwrap_or(failure))?;
         let scrapers = metrics_address
-            .map(|address| bind(address, "`--metrics`, or `metrics` in the config file"))
+            .map(|address| Reserved::bind(address, "`--metrics`, or `metrics` in the config file"))
             .transpose()?;
-        start_threads(&port, clients, scrapers)
-            .map_err(|error| Failure::Failed(format!("cannot start: {error}")))?;
+        let signals = catch_signals().map_err(cannot_start)?;
+        let port = Arc::new(Port::new(Node::start(config, service)?, password));
+        let open = || {
+            let scrapers = scrapers.map(Reserved::listen).transpose()?;
+            start_threads(&port, signals, clients.listen()?, scrapers).map_err(cannot_start)
+        };
+        open().inspect_err(|_| drop(port.node.running.shutdown()))?;
         print(&greeting);
 
         let stopped = port.node.running.join();
+        thread::sleep(LAST_REPLIES);
         stopped.map_err(|stop| Failure::Failed(format!("the node has stopped: {stop}")))
     }
+}
+
+/// A port that is bound, but refuses connections. During a long recovery, clients then turn to
+/// another node.
+struct Reserved {
+    socket: Socket,
+    address: SocketAddr,
+    /// The setting that names the address.
+    setting: &'static str,
+}
+
+impl Reserved {
+    fn bind(address: SocketAddr, setting: &'static str) -> Result<Self, Failure> {
+        let bind = || {
+            let socket = Socket::new(Domain::for_address(address), Type::STREAM, None)?;
+            // The connections of the previous process may still linger.
+            socket.set_reuse_address(true)?;
+            socket.bind(&address.into())?;
+            Ok(socket)
+        };
+        Ok(Self {
+            socket: bind().map_err(|error| cannot_listen(address, setting, &error))?,
+            address,
+            setting,
+        })
+    }
+
+    fn listen(self) -> Result<TcpListener, Failure> {
+        match self.socket.listen(BACKLOG) {
+            Ok(()) => Ok(self.socket.into()),
+            Err(error) => Err(cannot_listen(self.address, self.setting, &error)),
+        }
+    }
+}
+
+/// The better explanation of a busy port, if this very node holds it.
+fn already_running(config: &Config) -> Option<Failure> {
+    let error = Directory::lock(&config.data, Start::Recover).err()?;
+    matches!(error.problem, Problem::Locked).then(|| Failure::Failed(error.to_string()))
+}
+
+fn cannot_listen(address: SocketAddr, setting: &str, error: &io::Error) -> Failure {
+    Failure::Failed(format!(
+        "cannot listen on {address}: {error}\nFree that address, or change {setting}."
+    ))
+}
+
+#[expect(clippy::needless_pass_by_value, reason = "it is passed to `map_err`")]
+fn cannot_start(error: io::Error) -> Failure {
+    Failure::Failed(format!("cannot start: {error}"))
+}
+
+/// Keeps the first SIGTERM or SIGINT for a clean stop.
+fn catch_signals() -> io::Result<Signals> {
+    let signals = Signals::new([SIGTERM, SIGINT])?;
+    // If the disk hangs, so does the stop. A second signal then ends the process at once.
+    let is_stopping = Arc::default();
+    for signal in [SIGTERM, SIGINT] {
+        signal_hook::flag::register_conditional_default(signal, Arc::clone(&is_stopping))?;
+        signal_hook::flag::register(signal, Arc::clone(&is_stopping))?;
+    }
+    Ok(signals)
 }
 
 /// Lines wait in a queue, and are dropped if it is full, so that a reader that stalls does not
@@ -119,6 +187,7 @@ fn watch(node: &Node) {
 
 fn start_threads(
     port: &Arc<Port>,
+    mut signals: Signals,
     clients: TcpListener,
     scrapers: Option<TcpListener>,
 ) -> io::Result<()> {
@@ -127,13 +196,6 @@ fn start_threads(
         let builder = thread::Builder::new().name(name.into());
         builder.spawn(move || work(port)).map(drop)
     };
-    let mut signals = Signals::new([SIGTERM, SIGINT])?;
-    // If the disk hangs, so does the stop. A second signal then ends the process at once.
-    let is_stopping = Arc::default();
-    for signal in [SIGTERM, SIGINT] {
-        signal_hook::flag::register_conditional_default(signal, Arc::clone(&is_stopping))?;
-        signal_hook::flag::register(signal, Arc::clone(&is_stopping))?;
-    }
     let stop_on_signal = move |port: Arc<Port>| {
         signals.forever().next();
         tracing::info!("stopping");

@@ -12,14 +12,20 @@ use tempfile::TempDir;
 
 use crate::{PATIENCE, add_keys, cluster, ms};
 
-fn bootstrap_all<M: Machine>(deployment: &Deployment<M>, options: &[Options]) -> Vec<Handle<M>> {
+pub(crate) fn bootstrap_all<M: Machine>(
+    deployment: &Deployment<M>,
+    options: &[Options],
+) -> Vec<Handle<M>> {
     for options in options {
         deployment.bootstrap(options).unwrap();
     }
     start_all(deployment, options)
 }
 
-fn start_all<M: Machine>(deployment: &Deployment<M>, options: &[Options]) -> Vec<Handle<M>> {
+pub(crate) fn start_all<M: Machine>(
+    deployment: &Deployment<M>,
+    options: &[Options],
+) -> Vec<Handle<M>> {
     options
         .iter()
         .map(|options| deployment.start(options, Udp::bind).unwrap())

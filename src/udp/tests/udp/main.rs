@@ -9,6 +9,7 @@ mod peers;
 mod random_runs;
 mod scripted_machine;
 mod starting;
+mod stops;
 mod turns;
 
 use std::net::{SocketAddr, UdpSocket};

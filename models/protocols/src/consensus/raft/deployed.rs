@@ -15,6 +15,7 @@ mod bugs;
 mod feature_combinations;
 mod features;
 mod forwarding;
+mod handover;
 mod history;
 mod invalid_messages;
 mod liveness;
@@ -107,7 +108,8 @@ impl HasTimers for Member {
             | Timer::GiveUp(_)
             | Timer::Write
             | Timer::Poll
-            | Timer::Pause => None,
+            | Timer::Pause
+            | Timer::Stop => None,
         }
     }
 }
@@ -278,7 +280,7 @@ impl Setup {
             Timer::Raft(raft::Timer::Quorum) => !self.checks_quorum,
             Timer::GiveUp(_) | Timer::Poll => !self.gives_up,
             Timer::Pause => self.commit_interval != 0,
-            Timer::Raft(_) | Timer::Write => false,
+            Timer::Raft(_) | Timer::Write | Timer::Stop => false,
         }
     }
 
@@ -526,6 +528,7 @@ impl Bound<Server> for Bounds {
             | Timer::GiveUp(_)
             | Timer::Poll
             | Timer::Pause
+            | Timer::Stop
             | Timer::Write => false,
         }
     }

@@ -2,7 +2,7 @@
 //!
 //! The code numbers a replica's boots from 1, and increments the number at the restart. The
 //! specification numbers them from 0, and increments it at the crash. So a replica that is down is
-//! already recovering.
+//! already recovering. But one that has stopped cleanly is only paused, in the state that it saved.
 //!
 //! A [`View`] is called `out` here, since the protocol has views of its own.
 
@@ -60,6 +60,11 @@ fn next_vector(node: NodeId, durable: &Durable) -> CrashVector {
     CrashVector::from_iter(has_booted.then_some((node, durable.boots + 1)))
 }
 
+/// The state in which a replica that is down will resume, if it has stopped cleanly.
+pub(super) fn resumed(node: NodeId, durable: &Durable) -> Option<Volatile> {
+    Some(durable.saved.clone()?.into_volatile(node, None))
+}
+
 fn ticket_value(client: NodeId, number: RequestNumber) -> Value {
     let ticket = (client, number);
     encoded("ticket", hashed(&ticket) & !OPERATION_BITS, &ticket)
@@ -99,6 +104,8 @@ impl VsrAbstraction {
         for state in [&step.before, &step.after] {
             vectors.extend(state.volatile.map(|volatile| volatile.crashes.clone()));
             vectors.push(next_vector(step.node, state.durable));
+            let saved = state.durable.saved.as_ref();
+            vectors.extend(saved.map(|saved| saved.crashes.clone()));
         }
         for (_, message) in step.received.iter().chain(&step.sent) {
             if let Message::StartViewChange { crashes, .. }
@@ -190,7 +197,8 @@ impl Abstraction for VsrAbstraction {
 
     fn state(&self, state: &StateRef<'_, Replica>, out: &mut View<'_>) {
         let boots = state.durable.boots;
-        if let Some(volatile) = state.volatile {
+        let resumed = resumed(self.me, state.durable);
+        if let Some(volatile) = state.volatile.or(resumed.as_ref()) {
             out.local("boot", boot_value(boots));
             out.local("crashes", vector_value(&volatile.crashes));
             self.add_replica(volatile, out);

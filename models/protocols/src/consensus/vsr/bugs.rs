@@ -1,7 +1,7 @@
 //! Seeded bugs of Viewstamped Replication, including the mistakes in the paper as it was published.
 
 use quorate_checker::variant::Mutation;
-use quorate_machine::protocol::Member;
+use quorate_machine::protocol::{Answer, Member, Numbered};
 use quorate_machine::{Input, Outbox, Output, State};
 use quorate_protocols::consensus::vsr::{Durable, Message, Status, Timer, Volatile, Vsr};
 
@@ -24,6 +24,10 @@ pub(super) enum Bug {
     NoStateTransfer,
     DeafPrimaryStays,
     LoneBackupChangesView,
+    KeepsSavedLog,
+    IgnoresSavedLog,
+    OverfillsLog,
+    RefusesTooEarly,
 }
 
 impl Mutation<Replica> for Bug {
@@ -44,8 +48,14 @@ impl Mutation<Replica> for Bug {
             durable.boots = 0;
         } else if *self == Self::NonceReused {
             durable.boots = durable.boots.min(1);
+        } else if *self == Self::IgnoresSavedLog {
+            durable.saved = None;
         }
+        let saved = durable.saved.clone();
         let mut volatile = correct(durable, out);
+        if *self == Self::KeepsSavedLog {
+            durable.saved = saved;
+        }
         if *self == Self::NoCrashVectors {
             volatile.crashes.clear();
         }
@@ -73,6 +83,13 @@ impl Mutation<Replica> for Bug {
             return None;
         }
         let volatile = &mut state.volatile;
+        if let (Self::RefusesTooEarly, Input::Timer(Timer::Timeout)) = (self, &input)
+            && !volatile.log.requests.is_empty()
+            && let Some((id, _)) = volatile.calls.pop_front()
+        {
+            volatile.answered += 1;
+            out.emit(Numbered(id, Answer::Refused));
+        }
         let Input::Message { from, message } = &input else {
             let is_ignored = *self == Self::NoViewChange && input == Input::Timer(Timer::Timeout);
             return (!is_ignored).then_some(input);
@@ -120,6 +137,7 @@ impl Mutation<Replica> for Bug {
             }
             (Self::LongestLogWins, Message::StartViewChange { .. }) => volatile.last_normal = 0,
             (Self::NoClientTable, Message::Request(_)) => volatile.client_table.clear(),
+            (Self::OverfillsLog, Message::Request(_)) => volatile.space = None,
             (Self::NoStateTransfer, Message::GetState { .. }) => return None,
             _ => {}
         }
@@ -146,6 +164,10 @@ impl Mutation<Replica> for Bug {
         {
             state.volatile.calls.clone_from(&before.volatile.calls);
             state.volatile.answered = before.volatile.answered;
+        } else if *self == Self::KeepsSavedLog && state.durable.saved.is_none() {
+            state.durable.saved.clone_from(&before.durable.saved);
+        } else if *self == Self::OverfillsLog && state.volatile.space.is_none() {
+            state.volatile.space = before.volatile.space;
         }
         outputs
     }

@@ -16,7 +16,7 @@ use quorate_protocols::values::kv::Operation;
 
 pub use abstraction::SPECIFICATION;
 use bugs::Bug;
-use model::{Bounds, LIVENESS, SERVES, SURVIVE, has_majority};
+use model::{Bounds, FITS, LIVENESS, REFUSALS, SERVES, SURVIVE, has_majority};
 
 const ONE_CALL: Bounds = Bounds {
     replicas: 3,
@@ -25,6 +25,7 @@ const ONE_CALL: Bounds = Bounds {
     view_changes: ViewChanges::OnTimeout,
     crashes: 0,
     can_crash: &[],
+    clean_stops: false,
     heartbeats: true,
     prefix: &[],
     beginning: "",
@@ -97,6 +98,19 @@ const OVERLAP: &[PrefixStep<Message, Timer>] = &[
     deliver(N2, N4, pattern!(Message::RecoveryResponse { .. })),
 ];
 
+/// A prefix: n0 and n2 commit an operation, and all replicas stop cleanly.
+const ALL_STOPPED: &[PrefixStep<Message, Timer>] = &[
+    client_calls(0, N0),
+    deliver(N0, N2, pattern!(Message::Prepare { .. })),
+    deliver(N2, N0, pattern!(Message::PrepareOk { .. })),
+    fire(N0, pattern!(Timer::Stop)),
+    crash(N0),
+    fire(N1, pattern!(Timer::Stop)),
+    crash(N1),
+    fire(N2, pattern!(Timer::Stop)),
+    crash(N2),
+];
+
 #[expect(clippy::too_many_lines, reason = "a list of checks")]
 pub fn protocol() -> Suite {
     let normal = Bounds {
@@ -159,6 +173,20 @@ pub fn protocol() -> Suite {
         beginning: "n3 and n4 help to commit a call, and n4 restarts and recovers while n3 \
             recovers",
         ..two_crashes
+    };
+    let clean_stops = Bounds {
+        can_crash: &[2],
+        clean_stops: true,
+        ..two_crashes
+    };
+    let all_stopped = Bounds {
+        clients: &[(0, 2)],
+        last_view: 0,
+        crashes: 3,
+        clean_stops: true,
+        prefix: ALL_STOPPED,
+        beginning: "n0 and n2 commit a call, and all replicas stop cleanly",
+        ..crash
     };
     let conflict = Bounds {
         last_view: 2,
@@ -231,6 +259,22 @@ pub fn protocol() -> Suite {
                 },
             ),
             subsumed("two-crashes", two_crashes),
+            subsumed("clean-stops", clean_stops),
+            subsumed(
+                "primary-stops",
+                Bounds {
+                    can_crash: &[0],
+                    crashes: 1,
+                    ..clean_stops
+                },
+            ),
+            Check::holds(move || {
+                all_stopped
+                    .model("all-stopped")
+                    .returns_within(model::PATIENCE)
+                    .never(TransitionKind::CRASH)
+            }),
+            Check::holds_by_subsumption(move || view_change.model_with_limit("full-log")),
             subsumed("queued-calls", queued),
             subsumed(
                 "crash-with-heartbeats",
@@ -433,6 +477,34 @@ pub fn protocol() -> Suite {
                  every primary",
                 ),
             ),
+            Check::violates(
+                SURVIVE,
+                buggy(
+                    "keeps-saved-log",
+                    Bug::KeepsSavedLog,
+                    clean_stops,
+                    "the log of a clean stop stays on disk, and is trusted after a later crash",
+                ),
+            ),
+            Check::violates(RETURNS, move || {
+                all_stopped
+                    .model("ignores-saved-log")
+                    .returns_within(model::PATIENCE)
+                    .describe("as in the paper, a replica must recover after a clean stop too")
+                    .with_bug(Bug::IgnoresSavedLog)
+            }),
+            Check::violates(FITS, move || {
+                view_change
+                    .model_with_limit("overfills-log")
+                    .describe("a primary leaves the limit on the log to the other replicas")
+                    .with_bug(Bug::OverfillsLog)
+            }),
+            Check::violates(REFUSALS, move || {
+                view_change
+                    .model_with_limit("refuses-too-early")
+                    .describe("a replica refuses a call because an uncommitted one fills its log")
+                    .with_bug(Bug::RefusesTooEarly)
+            }),
             Check::violates(RETURNS, move || {
                 two_crashes
                     .model("majority-forgets")

@@ -7,10 +7,12 @@ use quorate_checker::model::Draw;
 use quorate_checker::prefix::PrefixStep;
 use quorate_checker::prelude::*;
 use quorate_checker::state::{Envelope, NodeState, Snapshot, nobody_waits};
-use quorate_checker::variant::Variant;
+use quorate_checker::variant::{Mutation, Variant};
+use quorate_machine::encoding::encode_unchecked;
 use quorate_machine::protocol::Member;
+use quorate_machine::{Input, Outbox, State};
 use quorate_protocols::consensus::vsr::{
-    Message, Request, Timeouts, Timer, ViewChanges, Volatile, Vsr,
+    Durable, ENVELOPE_BYTES, Message, Request, Timeouts, Timer, ViewChanges, Volatile, Vsr,
 };
 use quorate_protocols::values::kv::{Operation, Presence};
 
@@ -34,6 +36,16 @@ pub const SERVES: Property = Property {
     // The replicas that are connected to that primary execute its log and get their replies. Each
     // replica that is connected to all possible primaries then serves a new client request.
 };
+pub const FITS: Property = Property {
+    name: "the log fits a message",
+    meaning: "No replica has more requests than a view change or a recovery can send.",
+};
+pub const REFUSALS: Property = Property {
+    name: "a refused call has no effect",
+    meaning: "No replica executes more requests than there are calls that were not refused.",
+};
+/// The room for requests in [`Bounds::model_with_limit`]: enough for one increment, and not two.
+const LOG_BYTES_MAX: usize = 100;
 /// The time within which the cluster must make progress once faults end.
 pub const PATIENCE: Duration = Duration::from_secs(10);
 
@@ -62,6 +74,41 @@ fn any_call(draw: &mut Draw) -> Operation {
     }
 }
 
+/// Keeps [`Timer::Stop`] set at these replicas. A crash is then a clean stop if it follows that
+/// timer, and a kill otherwise.
+#[derive(Clone, Copy, Debug)]
+struct MayStop(NodeSet);
+
+impl Mutation<Member<Vsr>> for MayStop {
+    fn modifies_outputs(&self) -> bool {
+        false
+    }
+
+    fn boot(
+        &self,
+        correct: &dyn Fn(&mut Durable, &mut Outbox<Member<Vsr>>) -> Volatile,
+        durable: &mut Durable,
+        out: &mut Outbox<Member<Vsr>>,
+    ) -> Volatile {
+        out.set_timer(Timer::Stop);
+        correct(durable, out)
+    }
+
+    fn modify_input(
+        &self,
+        correct: &Member<Vsr>,
+        _: &mut State<Member<Vsr>>,
+        input: Input<Member<Vsr>>,
+        out: &mut Outbox<Member<Vsr>>,
+    ) -> Option<Input<Member<Vsr>>> {
+        if input != Input::Timer(Timer::Stop) {
+            return Some(input);
+        }
+        out.set_timer(Timer::Stop);
+        self.0.contains(correct.id).then_some(input)
+    }
+}
+
 /// The size and the bounds of a model.
 #[derive(Clone, Copy, Debug)]
 pub struct Bounds {
@@ -74,6 +121,8 @@ pub struct Bounds {
     pub view_changes: ViewChanges,
     pub crashes: u32,
     pub can_crash: &'static [u64],
+    /// Whether a crash may also be a clean stop.
+    pub clean_stops: bool,
     /// Whether the `Resend` timer may fire during the search. If not, it fires only in the
     /// fault-free runs that check liveness. The network duplicates messages anyway, so the search
     /// then lacks only the primary's heartbeats.
@@ -95,6 +144,7 @@ impl Bounds {
             Some(format!("calls: {}", calls.collect::<Vec<_>>().join(", "))),
             Some(format!("view changes: {}", self.last_view)),
             (self.crashes > 0).then(|| format!("crashes: {} of {can_crash}", self.crashes)),
+            self.clean_stops.then(|| "clean or not".into()),
             (self.view_changes == ViewChanges::ByMajority).then(|| "as deployed".into()),
             (!self.heartbeats).then(|| "no heartbeats".into()),
             (!self.prefix.is_empty()).then(|| format!("after {} given steps", self.prefix.len())),
@@ -104,10 +154,42 @@ impl Bounds {
 
     pub fn model(self, name: &str) -> ModelOf<Vsr> {
         let all = NodeSet::first(self.replicas);
+        self.safety_model(name, None).recovers_with(
+            LIVENESS,
+            PATIENCE,
+            |model| is_settled(model) || !has_majority(model),
+            |suffix| {
+                suffix
+                    .despite_if_any(all.len() - all.majority(), all)
+                    .without_history()
+                    .without_messages()
+            },
+        )
+    }
+
+    /// The model with these bounds, and a log that has room for one request. Its clients retry a
+    /// refused call for ever, so it has no liveness property.
+    pub fn model_with_limit(self, name: &str) -> ModelOf<Vsr> {
+        self.safety_model(name, Some(ENVELOPE_BYTES + LOG_BYTES_MAX))
+            .always(of_nodes(FITS), |nodes| {
+                volatile_states(nodes).all(|(_, replica)| {
+                    let lengths = replica.log.requests.iter().map(encode_unchecked);
+                    lengths.map(|bytes| bytes.len()).sum::<usize>() <= LOG_BYTES_MAX
+                })
+            })
+            .always(REFUSALS, |model| {
+                let accepted = model.ghost.operations().len();
+                let mut replicas = model.running();
+                replicas.all(|(_, state)| state.volatile.log.commit <= accepted)
+            })
+    }
+
+    fn safety_model(self, name: &str, message_bytes_max: Option<usize>) -> ModelOf<Vsr> {
         let can_crash: NodeSet = self.can_crash.iter().copied().map(NodeId).collect();
         let vsr = Vsr {
             view_changes: self.view_changes,
             timeouts: Timeouts::DEFAULT,
+            message_bytes_max,
         };
         let mut model = ClusterModel::of(name, self.replicas, vsr).state_view(state_view::draw);
         for &(node, calls) in self.clients {
@@ -117,6 +199,10 @@ impl Bounds {
                 NodeId(node),
                 vec![Operation::Increment { key, by: 1 }; calls],
             );
+        }
+        if self.clean_stops {
+            let words = format!("{can_crash} may save their state at any time");
+            model = model.restricted_by(&words, MayStop(can_crash));
         }
         if !self.heartbeats {
             model = model.never(kind!(fire Timer::Resend));
@@ -142,6 +228,7 @@ impl Bounds {
             .timers_fire_if(&timers, move |state, timer| match timer {
                 Timer::Resend => self.heartbeats,
                 Timer::Timeout => state.volatile.view < self.last_view,
+                Timer::Stop => true,
             })
             .drop_obsolete(
                 |_, _| true,
@@ -154,17 +241,6 @@ impl Bounds {
             .always(of_nodes(SURVIVE), survive)
             .refines(abstraction::refinement())
             .except(RETURNS)
-            .recovers_with(
-                LIVENESS,
-                PATIENCE,
-                |model| is_settled(model) || !has_majority(model),
-                |suffix| {
-                    suffix
-                        .despite_if_any(all.len() - all.majority(), all)
-                        .without_history()
-                        .without_messages()
-                },
-            )
     }
 
     /// Requires that the crashes have their typical effects.
@@ -298,10 +374,13 @@ fn is_obsolete(
     node: &NodeState<Replica>,
     can_crash: NodeSet,
 ) -> bool {
-    let unless = |waits: &dyn Fn(u64, &Volatile) -> bool| {
-        !node
-            .up()
-            .is_some_and(|state| waits(state.durable.boots, &state.volatile))
+    let unless = |waits: &dyn Fn(u64, &Volatile) -> bool| match (node.up(), node.durable()) {
+        (Some(state), _) => !waits(state.durable.boots, &state.volatile),
+        (None, Some(durable)) => {
+            let resumed = abstraction::resumed(sent.to, durable);
+            !resumed.is_some_and(|volatile| waits(durable.boots, &volatile))
+        }
+        (None, None) => true,
     };
     match *sent.message {
         Message::Reply { number, .. } => {

@@ -10,7 +10,9 @@ use quorate_protocols::consensus::vsr::{Request, Status, Volatile, Vsr};
 
 pub(super) fn draw(node: &Drawn<'_, MachineOf<Vsr>>) -> StateView {
     let Some(memory) = node.volatile else {
-        return StateView::default().row("log", []);
+        let saved = node.durable.saved.iter();
+        let requests = saved.flat_map(|saved| saved.log.requests.iter());
+        return StateView::default().row("log", requests.map(request));
     };
     let members = node.machine.machine().members;
     let is_primary = NodeId(memory.view % members.len() as u64) == node.id;

@@ -14,7 +14,9 @@
 //! could still destroy it.
 //!
 //! A leader changes the voters only if a majority of the new voters answers its [`Poll`].
+//! Before a clean stop, it gives its leadership to another voter: see [`Handover`].
 
+mod handover;
 mod poll;
 mod read_index;
 
@@ -33,6 +35,7 @@ use super::{
     Refusal, Role, Snapshots,
 };
 use crate::values::timeouts::spread;
+pub use handover::Handover;
 pub use poll::Poll;
 
 /// A client request of a [`Server`]. Membership changes and transfers are not forwarded.
@@ -140,6 +143,9 @@ pub enum Timer {
     Pause,
     /// Replaces [`Timer::Resend`] once that has fired. The delay is doubled this number of times.
     LongResend(CallId, u8),
+    /// The member is [about to stop](Machine::stop_timer), so a leader takes the next step of its
+    /// [`Handover`]. The member never sets this timer itself.
+    Stop,
 }
 
 impl Timer {
@@ -179,6 +185,8 @@ pub struct Volatile<A: Application = KeyValues> {
     pub contradiction: Option<(NodeId, Index)>,
     /// The pending client requests that have a read index which this member has yet to apply.
     pub read_indices: Map<CallId, Index>,
+    /// The search for a successor, at a leader that is about to stop.
+    pub handover: Option<Handover>,
 }
 
 impl<A: Application> Machine for Server<A> {
@@ -200,6 +208,7 @@ impl<A: Application> Machine for Server<A> {
             poll: None,
             contradiction: None,
             read_indices: Map::new(),
+            handover: None,
         };
         self.pass_on(&mut volatile, inner, out);
         volatile
@@ -278,6 +287,7 @@ impl<A: Application> Machine for Server<A> {
             Timer::Write => self.run(state, out, |_, _| {}),
             Timer::Poll => Self::on_poll_timeout(state, out),
             Timer::Pause => self.record_commit(state),
+            Timer::Stop => self.hand_over(state, out),
             Timer::Resend(call_id) => self.forward(state, call_id, 1, out),
             Timer::LongResend(call_id, doublings) => {
                 self.forward(state, call_id, doublings.saturating_add(1), out);
@@ -303,7 +313,7 @@ impl<A: Application> Machine for Server<A> {
         match timer {
             Timer::Raft(timer) => self.raft.delay(timer),
             Timer::Write => Duration::ZERO..Duration::from_nanos(1),
-            Timer::Poll => up_to_a_thirtieth_more(self.timeouts.poll_ms),
+            Timer::Poll | Timer::Stop => up_to_a_thirtieth_more(self.timeouts.poll_ms),
             Timer::Pause => up_to_a_thirtieth_more(PAUSE_MS),
             Timer::Resend(_) => spread(self.timeouts.resend_ms, 20),
             Timer::LongResend(_, doublings) => {
@@ -331,6 +341,30 @@ impl<A: Application> Machine for Server<A> {
              and add one with a new id",
             self.raft.me
         ))
+    }
+
+    fn obstacle(&self, state: &State<Self>) -> Option<String> {
+        if self.leader(state).is_some() {
+            return None;
+        }
+        let membership = state.volatile.raft.members.membership;
+        let voters = membership.voters.union(membership.outgoing);
+        Some(if membership.everyone().contains(self.raft.me) {
+            format!(
+                "it knows no leader. If that lasts, see that a majority of the voters {voters} \
+                 runs, and that they can reach each other and this node"
+            )
+        } else {
+            "it knows no leader, and is no member: it was removed, or has yet to be added".into()
+        })
+    }
+
+    /// A member also waits for the answers to the client requests that it has accepted.
+    fn stop_timer(&self, state: &State<Self>) -> Option<Timer> {
+        let membership = state.volatile.raft.members.membership;
+        let has_successor = membership.voters != self.raft.me.into();
+        let must_hand_over = self.leader(state) == Some(self.raft.me) && has_successor;
+        (must_hand_over || !state.volatile.pending.is_empty()).then_some(Timer::Stop)
     }
 
     fn call_id(call: &Call<A>) -> Option<CallId> {

@@ -11,6 +11,7 @@ use quorate_protocols::consensus::raft::server::{Call, Event, Message, Server, T
 use quorate_protocols::consensus::raft::{self, Leadership, MemberChange, Reply, Role, unchecked};
 
 use super::super::properties::A_LEADER_COMMITS;
+use super::handover::HANDS_OVER;
 use super::history::ANSWERS;
 use super::invalid_messages::IGNORED;
 use super::liveness::{CATCHES_UP, PROMPT, STAYS, STEPS_DOWN};
@@ -46,6 +47,7 @@ enum Bug {
     ChangesWithoutPoll,
     CountsEarlierAnswers,
     WaitsForDeadTransferee,
+    HandsOverBlindly,
     DeafLeaderStays,
     KeepsUnansweredCalls,
     IgnoresWindow,
@@ -177,6 +179,12 @@ pub(super) fn bugs() -> Vec<Check> {
             dead_voter,
             STAYS_ALIVE,
             "a leader never gives up a transfer, and takes no command meanwhile",
+        ),
+        seeded(
+            Bug::HandsOverBlindly,
+            dead_voter,
+            HANDS_OVER,
+            "a leader that stops chooses the longest log, even that of a voter that has died",
         ),
         seeded(
             Bug::DeafLeaderStays,
@@ -345,6 +353,11 @@ impl Mutation<Server> for Bug {
         let volatile = &mut state.volatile.raft;
         let members = volatile.members.membership;
         match (self, &input, &mut volatile.role) {
+            (Self::HandsOverBlindly, Input::Timer(Timer::Stop), _) => {
+                if let Some(handover) = &mut state.volatile.handover {
+                    handover.answered = members.voters;
+                }
+            }
             (Self::NeverStepsDown, _, Role::Leader(leader)) => leader.heard = members.voters,
             (Self::DeafLeaderStays, Input::Timer(timer @ Timer::Raft(raft::Timer::Quorum)), _)
             | (

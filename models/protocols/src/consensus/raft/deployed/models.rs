@@ -25,6 +25,7 @@ use super::super::leases::TICK_MS;
 use super::super::script::Op::{Get, Increment, Put, Retry, ReuseRequestId, Since};
 use super::super::script::Script;
 use super::features::{Feature, triggering};
+use super::handover::with_handover;
 use super::invalid_messages::with_impossible_messages;
 use super::liveness::{with_catching_up, with_prompt_answers, with_staying, with_stepping_down};
 use super::partitions::{with_dead_node, with_freed_calls, with_permanent_partitions};
@@ -493,7 +494,7 @@ pub(super) fn dead_voter(name: &str, make: Make<'_, Server>) -> Model {
         );
     let model = without(&[TransitionKind::CRASH, ELECTIONS, PRE_VOTES], model);
     let model = removing_a_dead_voter(with_dead_node(model, N2));
-    showing(model, &[Feature::Membership])
+    showing(with_handover(model), &[Feature::Membership])
 }
 
 /// A function that builds a model of the given name from the given machine.

@@ -79,17 +79,24 @@ impl<A: Application> Server<A> {
         }
     }
 
-    /// Records `from` as having answered the poll, if `message` replies to a round that began after
-    /// the client request.
+    /// Records `from` as having answered the poll or the handover, if `message` replies to a round
+    /// that began after it.
     pub(super) fn count_answer(state: &mut State<Self>, from: NodeId, message: &Message<A>) {
-        if let Some(poll) = &mut state.volatile.poll
-            && let Message::Appended { term, round, .. }
-            | Message::Conflict { term, round, .. }
-            | Message::Received { term, round, .. } = message
+        if let Message::Appended { term, round, .. }
+        | Message::Conflict { term, round, .. }
+        | Message::Received { term, round, .. } = message
             && *term == state.durable.term
-            && *round >= poll.round
         {
-            poll.answered.insert(from);
+            if let Some(poll) = &mut state.volatile.poll
+                && *round >= poll.round
+            {
+                poll.answered.insert(from);
+            }
+            if let Some(handover) = &mut state.volatile.handover
+                && *round >= handover.round
+            {
+                handover.answered.insert(from);
+            }
         }
     }
 

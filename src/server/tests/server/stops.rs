@@ -1,0 +1,262 @@
+//! Clean stops: Raft's leader hands over, and `vsr` keeps its log, which must fit a message.
+
+use std::net::{TcpListener, UdpSocket};
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::thread;
+
+use quorate::server::Failure;
+use quorate::server::client::Client;
+use quorate::server::config::Config;
+
+use crate::cluster::{Cluster, PATIENCE, eventually, free_address};
+
+const STATUS: &str = "status --config c/n0.toml";
+
+fn stop(cluster: &mut Cluster, id: u64) {
+    cluster.signal(id, "TERM");
+    let mut process = cluster.nodes.remove(&id).unwrap();
+    let status = eventually("the node stops", || process.0.try_wait().unwrap());
+    assert!(status.success(), "{}", cluster.log(id));
+}
+
+fn restart_all(cluster: &mut Cluster) {
+    (0..3).for_each(|id| stop(cluster, id));
+    (0..3).for_each(|id| cluster.serve(id));
+}
+
+fn await_health(cluster: &Cluster) {
+    eventually("all nodes serve", || {
+        let output = cluster.command(STATUS).output().unwrap();
+        output.status.success().then_some(())
+    });
+}
+
+/// Waits until `status` fails with these words.
+fn await_obstacle(cluster: &Cluster, words: &str) {
+    eventually(words, || {
+        let output = cluster.command(STATUS).output().unwrap();
+        let has_words = String::from_utf8_lossy(&output.stderr).contains(words);
+        (has_words && !output.status.success()).then_some(())
+    });
+}
+
+/// Adds 1 to the counter at the node of `config`, and returns the sum.
+fn increment(config: &Config) -> Result<usize, Failure> {
+    let mut client = Client::connect(config, config.peer(config.node).unwrap(), PATIENCE)?;
+    let reply = client.request(&["CALL", "Increment", "n", "1"], PATIENCE)?;
+    let digits = reply.unwrap().replace(|c: char| !c.is_ascii_digit(), "");
+    Ok(digits.parse().unwrap())
+}
+
+/// Runs `faults` while a client of each node increments a counter. No reply may be lost or
+/// repeated, and no refused increment may count.
+fn under_load(cluster: &mut Cluster, faults: impl FnOnce(&mut Cluster)) {
+    struct Finish<'a>(&'a AtomicBool);
+    impl Drop for Finish<'_> {
+        fn drop(&mut self) {
+            self.0.store(true, Ordering::Relaxed);
+        }
+    }
+    let is_over = &AtomicBool::new(false);
+    let outcomes: Vec<_> = thread::scope(|scope| {
+        let clients = [0, 1, 2].map(|id| {
+            let config = cluster.config(id);
+            scope.spawn(move || {
+                let mut outcomes = Vec::new();
+                // The bound keeps the log of `vsr` from filling on a slow machine.
+                while !is_over.load(Ordering::Relaxed) && outcomes.len() < 10_000 {
+                    outcomes.push(increment(&config));
+                    thread::sleep(quorate::simulation::ms(10));
+                }
+                outcomes
+            })
+        });
+        let finish = Finish(is_over);
+        faults(cluster);
+        drop(finish);
+        let outcomes = clients.into_iter().map(|client| client.join().unwrap());
+        outcomes.flatten().collect()
+    });
+    let is_unknown = |outcome: &&Result<_, _>| matches!(outcome, Err(Failure::Unknown(_)));
+    let unknown = outcomes.iter().filter(is_unknown).count();
+    let mut sums: Vec<usize> = outcomes.into_iter().flatten().collect();
+    sums.sort_unstable();
+    let last = increment(&cluster.config(0)).unwrap();
+    sums.push(last);
+    assert!(sums.is_sorted_by(|one, next| one < next), "{sums:?}");
+    assert!(last <= sums.len() + unknown, "{unknown} unknown: {sums:?}");
+}
+
+#[test]
+fn vsr_serves_its_data_after_all_nodes_stop_cleanly_but_not_after_all_are_killed() {
+    let mut cluster = Cluster::start(3, "--protocol vsr");
+    for (id, sum) in (0..3).zip(1..) {
+        assert_eq!(increment(&cluster.config(id)), Ok(sum));
+        restart_all(&mut cluster);
+    }
+    restart_all(&mut cluster);
+    assert_eq!(increment(&cluster.config(0)), Ok(4));
+    await_health(&cluster);
+
+    // The log of the last clean stop lacks that increment, and must not come back.
+    (0..3).for_each(|id| cluster.kill(id));
+    for _ in 0..2 {
+        (0..3).for_each(|id| cluster.serve(id));
+        for id in 0..3 {
+            cluster.expect(STATUS, 1, &format!("n{id}: it lost its log"));
+        }
+        (0..3).for_each(|id| stop(&mut cluster, id));
+    }
+}
+
+#[test]
+fn vsr_recovers_a_node_that_was_stopped_during_its_recovery() {
+    let mut cluster = Cluster::start(3, "--protocol vsr");
+    assert_eq!(increment(&cluster.config(1)), Ok(1));
+    cluster.kill(0);
+    stop(&mut cluster, 1);
+    await_obstacle(&cluster, "a majority of the replicas runs");
+    cluster.serve(0);
+    cluster.expect(STATUS, 1, "n0: it lost its log");
+    stop(&mut cluster, 0);
+    stop(&mut cluster, 2);
+    (0..3).for_each(|id| cluster.serve(id));
+    assert_eq!(increment(&cluster.config(0)), Ok(2));
+    await_health(&cluster);
+}
+
+#[test]
+fn a_start_of_vsr_that_fails_on_a_busy_port_does_not_count() {
+    let mut cluster = Cluster::init(3, "--protocol vsr");
+    // First on an empty journal, and then after a clean stop.
+    for sum in 1..=2 {
+        for id in 0..3 {
+            let own = cluster.config(id).peer(id).unwrap().clone();
+            let serve = format!("serve --config c/n{id}.toml");
+            let busy = UdpSocket::bind(&own.address).unwrap();
+            cluster.expect(&serve, 1, "cannot listen");
+            drop(busy);
+            let busy = TcpListener::bind(&own.clients).unwrap();
+            cluster.expect(&serve, 1, "`clients`");
+            drop(busy);
+            let metrics = free_address();
+            let _busy = TcpListener::bind(&metrics).unwrap();
+            cluster.expect(&format!("{serve} --metrics {metrics}"), 1, "`--metrics`");
+            // Two sockets that do not listen yet can share a port, so this fails after the boot.
+            let shared = format!("{serve} --metrics {}", own.clients);
+            cluster.expect(&shared, 1, "cannot listen");
+        }
+        (0..3).for_each(|id| cluster.serve(id));
+        assert_eq!(increment(&cluster.config(1)), Ok(sum));
+        (0..3).for_each(|id| stop(&mut cluster, id));
+    }
+}
+
+#[test]
+fn vsr_loses_nothing_while_its_nodes_are_stopped_and_killed_under_load() {
+    let mut cluster = Cluster::start(3, "--protocol vsr");
+    under_load(&mut cluster, |cluster| {
+        for id in 0..3 {
+            stop(cluster, id);
+            cluster.serve(id);
+            cluster.kill((id + 1) % 3);
+            cluster.serve((id + 1) % 3);
+            restart_all(cluster);
+            await_health(cluster);
+        }
+    });
+}
+
+#[test]
+fn vsr_refuses_requests_while_its_log_still_fits_a_recovery_and_a_view_change() {
+    let mut cluster = Cluster::start(3, "--protocol vsr");
+    let value = "v".repeat(100_000);
+    let put = |key: u64| cluster.request(key % 3, &format!("CALL Put {key} {value}"));
+    let accepted = (0..60).take_while(|key| put(*key).is_ok()).count();
+    assert!((50..=52).contains(&accepted), "{accepted}");
+    let assert_full = |cluster: &Cluster| {
+        for id in 0..3 {
+            await_obstacle(cluster, &format!("n{id}: the log is full"));
+            let refusal = cluster.request(id, "CALL Get 0");
+            assert!(matches!(refusal, Err(Failure::Refused(text)) if text.contains("is full")));
+        }
+    };
+    assert_full(&cluster);
+    // A primary that is killed recovers only after a view change.
+    cluster.kill(0);
+    cluster.serve(0);
+    assert_full(&cluster);
+    restart_all(&mut cluster);
+    assert_full(&cluster);
+}
+
+fn leader(cluster: &Cluster) -> u64 {
+    eventually("a node leads", || {
+        let mut rows = cluster.status().into_iter();
+        rows.find(|row| row["role"] == "leader")?["node"].as_u64()
+    })
+}
+
+#[test]
+fn the_leader_of_raft_hands_over_to_a_live_voter() {
+    let mut cluster = Cluster::start(5, "");
+    // After their restart, the followers would wait for an hour before they campaign.
+    let first = leader(&cluster);
+    for id in 0..5 {
+        cluster.edit(id, |config| {
+            let timeouts = "timeouts = { election_ms = 3600000, quorum_check_ms = 3600000 }";
+            config.settings = timeouts.parse().unwrap();
+        });
+    }
+    let others = (0..5).filter(|id| *id != first);
+    others.clone().for_each(|id| cluster.kill(id));
+    others.clone().for_each(|id| cluster.serve(id));
+    assert_eq!(increment(&cluster.config(first)), Ok(1));
+    await_health(&cluster);
+
+    cluster.kill(others.max().unwrap());
+    let mut old = first;
+    for sum in 2..6 {
+        // A handover has a second, which a busy machine may miss. `first` then campaigns.
+        stop(&mut cluster, old);
+        let mut rows = cluster.status().into_iter();
+        if rows.any(|row| row["role"] == "leader") {
+            let new = leader(&cluster);
+            assert_eq!(increment(&cluster.config(new)), Ok(sum));
+            return;
+        }
+        cluster.edit(old, |config| config.settings.clear());
+        cluster.serve(old);
+        old = leader(&cluster);
+        assert_eq!(increment(&cluster.config(old)), Ok(sum));
+    }
+    panic!("no leader has handed over");
+}
+
+#[test]
+fn raft_gives_right_answers_while_its_leaders_are_stopped_under_load() {
+    let mut cluster = Cluster::start(3, "");
+    under_load(&mut cluster, |cluster| {
+        for _ in 0..4 {
+            let old = leader(cluster);
+            stop(cluster, old);
+            cluster.serve(old);
+            await_health(cluster);
+        }
+    });
+}
+
+#[test]
+fn raft_stops_without_a_successor_and_status_says_that_no_node_leads() {
+    let mut alone = Cluster::start(1, "");
+    assert_eq!(increment(&alone.config(0)), Ok(1));
+    stop(&mut alone, 0);
+
+    let mut cluster = Cluster::start(3, "");
+    let last = leader(&cluster);
+    let others = (0..3).filter(|id| *id != last);
+    others.for_each(|id| cluster.kill(id));
+    stop(&mut cluster, last);
+    cluster.serve(last);
+    cluster.expect(STATUS, 1, &format!("n{last}: it knows no leader"));
+}
