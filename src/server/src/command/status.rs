@@ -14,8 +14,8 @@ use crate::failure::Failure;
 use crate::node::Status;
 
 pub(super) const HELP: &str = "\
-The exit status is 1 if a node does not answer, does not hear another, or cannot serve its clients. \
-The standard error then says why.";
+The exit status is 1 if a node does not answer, does not hear another, or cannot serve its \
+clients. The standard error then says why.";
 
 /// The time for which a node that has accepted the connection may take to answer.
 const TIMEOUT: Duration = Duration::from_secs(10);

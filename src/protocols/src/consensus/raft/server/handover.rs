@@ -31,10 +31,12 @@ impl<A: Application> Server<A> {
         let search = state.volatile.handover;
         let mut next = None;
         self.run(state, out, |state, out| {
-            let leading = self.raft.leading(state);
-            let Some(mut leading) = leading.filter(|it| it.leader.transfer.is_none()) else {
+            let Some(mut leading) = self.raft.leading(state) else {
                 return;
             };
+            if leading.leader.transfer.is_some() {
+                return;
+            }
             let Some(Handover { answered, .. }) = search else {
                 leading.begin_round(out);
                 leading.heartbeat(out);
