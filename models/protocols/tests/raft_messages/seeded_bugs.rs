@@ -101,6 +101,7 @@ const UNJUDGED: &[&str] = &[
     "a learner that falls behind is refused",
     // Availability and the use of resources.
     "a healthy leader is not deposed",
+    "a leader that stops hands over to a live voter",
     "election timeouts grow with failed elections",
     "the log outlasts a snapshot transfer",
     "memory stays within its limits",

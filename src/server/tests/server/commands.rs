@@ -131,6 +131,7 @@ fn serve_names_the_setting_of_a_port_that_is_in_use() {
 
     cluster.edit(0, |config| config.peers[0].clients = busy.to_string());
     cluster.expect(serve, 1, "`clients`");
+    drop(tcp);
 
     let udp = UdpSocket::bind("127.0.0.1:0").unwrap();
     let busy = udp.local_addr().unwrap();

@@ -20,7 +20,8 @@ pub(super) const HANDS_OVER: Property = Property {
 pub(super) fn with_handover(model: Model) -> Model {
     probes::always(model, HANDS_OVER, |node| {
         let volatile = &node.state.volatile;
-        let is_free = matches!(&volatile.raft.role, Role::Leader(leader) if leader.transfer.is_none())
+        let role = &volatile.raft.role;
+        let is_free = matches!(role, Role::Leader(leader) if leader.transfer.is_none())
             && volatile.poll.is_none();
         let voters = volatile.raft.members.membership.voters;
         let others = voters.difference(node.machine().raft.me.into());
