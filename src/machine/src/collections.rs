@@ -50,6 +50,7 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use crate::NodeId;
 
 mod erased;
+mod head;
 mod map;
 mod seq;
 #[cfg(test)]

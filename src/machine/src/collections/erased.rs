@@ -10,6 +10,8 @@ use core::borrow::Borrow;
 use core::cmp::Ordering;
 use core::marker::PhantomData;
 
+use super::head::Head;
+
 /// The trait bounds that an element of a collection needs, because it is shared between versions of
 /// the collection and between threads. Every type that meets the bounds implements this trait.
 pub trait Element: Clone + Send + Sync + 'static {}
@@ -61,28 +63,21 @@ impl PartialEq for DynElement {
     }
 }
 
-/// A key of any type.
+/// A key of any type, as far as a search needs it.
 #[derive(Clone)]
-pub(super) struct DynKey(Arc<dyn Probe + Send + Sync>);
-
-/// A value that can be compared with the keys of a map: either a stored key, or the borrowed form
-/// of a key that is being looked up.
-pub(super) trait Probe {
-    /// Returns the key if it is a stored one, and `None` if it is being looked up.
-    fn key(&self) -> Option<&dyn Any>;
-    /// Compares this value with a stored key.
-    fn compare(&self, key: &dyn Any) -> Ordering;
+pub(super) struct DynKey {
+    head: Head,
+    /// A copy of the key, unless its head tells it from all others.
+    whole: Option<Arc<dyn Ordered>>,
 }
 
-struct Stored<K>(K);
+trait Ordered: Any + Send + Sync {
+    fn compare(&self, other: &dyn Any) -> Ordering;
+}
 
-impl<K: Element + Ord> Probe for Stored<K> {
-    fn key(&self) -> Option<&dyn Any> {
-        Some(&self.0)
-    }
-
-    fn compare(&self, key: &dyn Any) -> Ordering {
-        self.0.cmp(typed(key))
+impl<K: Element + Ord> Ordered for K {
+    fn compare(&self, other: &dyn Any) -> Ordering {
+        self.cmp(typed(other))
     }
 }
 
@@ -90,83 +85,22 @@ fn typed<K: Element>(key: &dyn Any) -> &K {
     key.downcast_ref().expect("the keys of a map have one type")
 }
 
-/// A key that is being looked up, in the borrowed form `Q` of the key type `K`.
-pub(super) struct Sought<'q, K, Q: ?Sized>(&'q Q, PhantomData<fn(K)>);
-
-impl<'q, K, Q: ?Sized> Sought<'q, K, Q> {
-    pub(super) const fn new(key: &'q Q) -> Self {
-        Self(key, PhantomData)
-    }
-}
-
-impl<K: Element + Borrow<Q>, Q: Ord + ?Sized> Probe for Sought<'_, K, Q> {
-    fn key(&self) -> Option<&dyn Any> {
-        None
-    }
-
-    fn compare(&self, key: &dyn Any) -> Ordering {
-        self.0.cmp(typed::<K>(key).borrow())
-    }
-}
-
-/// Equals the first key with which it is compared, so a search for it ends in the root of a tree.
-pub(super) struct AnyKey;
-
-impl Probe for AnyKey {
-    fn key(&self) -> Option<&dyn Any> {
-        None
-    }
-
-    fn compare(&self, _: &dyn Any) -> Ordering {
-        Ordering::Equal
-    }
-}
-
-impl Ord for dyn Probe + '_ {
-    fn cmp(&self, other: &Self) -> Ordering {
-        match (self.key(), other.key()) {
-            (_, Some(key)) => self.compare(key),
-            (Some(key), None) => other.compare(key).reverse(),
-            (None, None) => Ordering::Equal,
-        }
-    }
-}
-
-impl PartialOrd for dyn Probe + '_ {
-    fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
-        Some(self.cmp(other))
-    }
-}
-
-impl PartialEq for dyn Probe + '_ {
-    fn eq(&self, other: &Self) -> bool {
-        self.cmp(other) == Ordering::Equal
-    }
-}
-
-impl Eq for dyn Probe + '_ {}
-
 impl DynKey {
-    pub(super) fn new<K: Element + Ord>(key: K) -> Self {
-        Self(Arc::new(Stored(key)))
-    }
-
-    pub(super) fn get<K: Element>(&self) -> &K {
-        typed(self.0.key().expect("a key in a map"))
-    }
-}
-
-impl<'a> Borrow<dyn Probe + 'a> for DynKey {
-    fn borrow(&self) -> &(dyn Probe + 'a) {
-        &*self.0
+    pub(super) fn new<K: Element + Ord>(key: &K) -> Self {
+        let head = Sought::of(key).head;
+        let whole = (!head.is_whole()).then(|| Arc::new(key.clone()) as _);
+        Self { head, whole }
     }
 }
 
 impl Ord for DynKey {
+    #[inline]
     fn cmp(&self, other: &Self) -> Ordering {
-        let one: &dyn Probe = self.borrow();
-        let other: &dyn Probe = other.borrow();
-        one.cmp(other)
+        let by_wholes = || match (&self.whole, &other.whole) {
+            (Some(ours), Some(theirs)) => (**ours).compare(&**theirs),
+            (None, _) | (_, None) => Ordering::Equal,
+        };
+        self.head.cmp(&other.head).then_with(by_wholes)
     }
 }
 
@@ -183,3 +117,101 @@ impl PartialEq for DynKey {
 }
 
 impl Eq for DynKey {}
+
+/// A value that can be compared with the keys of a map: either a stored key, or the borrowed form
+/// of a key that is being looked up.
+pub(super) trait Probe {
+    /// Returns the key if it is a stored one, and `None` if it is being looked up.
+    fn stored(&self) -> Option<&DynKey> {
+        None
+    }
+
+    /// Compares this value with a stored key.
+    fn compare_with(&self, key: &DynKey) -> Ordering;
+}
+
+impl Probe for DynKey {
+    #[inline]
+    fn stored(&self) -> Option<&DynKey> {
+        Some(self)
+    }
+
+    fn compare_with(&self, key: &DynKey) -> Ordering {
+        self.cmp(key)
+    }
+}
+
+impl<'a> Borrow<dyn Probe + 'a> for DynKey {
+    #[inline]
+    fn borrow(&self) -> &(dyn Probe + 'a) {
+        self
+    }
+}
+
+/// A key that is being looked up, in the borrowed form `Q` of the key type `K`.
+pub(super) struct Sought<'q, K, Q: ?Sized> {
+    head: Head,
+    key: &'q Q,
+    stored: PhantomData<fn(K)>,
+}
+
+impl<'q, K: 'static, Q: ?Sized + 'static> Sought<'q, K, Q> {
+    /// Returns `None` if the key has [no head](Head::of) in this form.
+    pub(super) fn new(key: &'q Q) -> Option<Self> {
+        Some(Self {
+            head: Head::of::<K, Q>(key)?,
+            key,
+            stored: PhantomData,
+        })
+    }
+}
+
+impl<'q, Own: 'static> Sought<'q, Own, Own> {
+    pub(super) fn of(key: &'q Own) -> Self {
+        Self::new(key).expect("a key has a head in its own type")
+    }
+}
+
+impl<K: Element + Borrow<Q>, Q: Ord + ?Sized> Probe for Sought<'_, K, Q> {
+    fn compare_with(&self, key: &DynKey) -> Ordering {
+        match (self.head.cmp(&key.head), &key.whole) {
+            (Ordering::Equal, Some(whole)) => self.key.cmp(typed::<K>(&**whole).borrow()),
+            (by_heads, _) => by_heads,
+        }
+    }
+}
+
+/// Equals the first key with which it is compared, so a search for it ends in the root of a tree.
+pub(super) struct AnyKey;
+
+impl Probe for AnyKey {
+    fn compare_with(&self, _: &DynKey) -> Ordering {
+        Ordering::Equal
+    }
+}
+
+impl Ord for dyn Probe + '_ {
+    #[inline]
+    fn cmp(&self, other: &Self) -> Ordering {
+        // `im` puts the stored key first.
+        if let Some(key) = self.stored() {
+            return other.compare_with(key).reverse();
+        }
+        let stored = other.stored();
+        stored.map_or(Ordering::Equal, |key| self.compare_with(key))
+    }
+}
+
+impl PartialOrd for dyn Probe + '_ {
+    fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
+        Some(self.cmp(other))
+    }
+}
+
+impl PartialEq for dyn Probe + '_ {
+    fn eq(&self, other: &Self) -> bool {
+        self.cmp(other) == Ordering::Equal
+    }
+}
+
+impl Eq for dyn Probe + '_ {}

@@ -11,7 +11,7 @@ use core::ops::{Bound, Deref, RangeBounds};
 use core::slice;
 
 use super::erased::Element;
-use super::tree::{Tree, TreeCursor, typed};
+use super::tree::{Tree, TreeCursor, into_value, typed};
 use crate::derive_support::OldValue;
 use crate::encoding::{is_identical, is_shallow};
 use crate::{Durable, Value};
@@ -82,7 +82,7 @@ impl<K, V> Few<K, V> {
 enum SharedValue<K, V> {
     /// The entries, and the position of the value among them.
     Few(Few<K, V>, usize),
-    Many(Arc<V>),
+    Many(Arc<(K, V)>),
 }
 
 impl<K, V> Deref for SharedValue<K, V> {
@@ -91,7 +91,7 @@ impl<K, V> Deref for SharedValue<K, V> {
     fn deref(&self) -> &V {
         match self {
             Self::Few(entries, position) => &entries[*position].1,
-            Self::Many(value) => value,
+            Self::Many(entry) => &entry.1,
         }
     }
 }
@@ -118,14 +118,11 @@ impl<K, V> Map<K, V> {
 
 impl<K: Element + Ord, V: Element> Map<K, V> {
     /// The value at `key`.
-    pub fn get<Q: Ord + ?Sized>(&self, key: &Q) -> Option<&V>
+    pub fn get<Q: Ord + ?Sized + 'static>(&self, key: &Q) -> Option<&V>
     where
         K: Borrow<Q>,
     {
-        match &self.0 {
-            Entries::Few(entries) => search(entries, key).ok().map(|found| &entries[found].1),
-            Entries::Many(entries, _) => entries.get(key),
-        }
+        self.entry(key).map(|(_, value)| value)
     }
 
     /// The value at `key`, without a copy, in a form that outlives this version of the map. It
@@ -141,7 +138,7 @@ impl<K: Element + Ord, V: Element> Map<K, V> {
     }
 
     /// True if there is a value at `key`.
-    pub fn contains_key<Q: Ord + ?Sized>(&self, key: &Q) -> bool
+    pub fn contains_key<Q: Ord + ?Sized + 'static>(&self, key: &Q) -> bool
     where
         K: Borrow<Q>,
     {
@@ -267,12 +264,17 @@ impl<K: Element + Ord, V: Element> Map<K, V> {
         }
     }
 
-    fn entry(&self, key: &K) -> Option<(&K, &V)> {
-        let Entries::Few(entries) = &self.0 else {
-            return self.range(key..=key).next();
-        };
-        let (key, value) = &entries[search(entries, key).ok()?];
-        Some((key, value))
+    fn entry<Q: Ord + ?Sized + 'static>(&self, key: &Q) -> Option<(&K, &V)>
+    where
+        K: Borrow<Q>,
+    {
+        match &self.0 {
+            Entries::Few(entries) => {
+                let (key, value) = &entries[search(entries, key).ok()?];
+                Some((key, value))
+            }
+            Entries::Many(entries, _) => entries.get(key),
+        }
     }
 
     /// The entries whose keys are in `range`, by increasing key. Empty if the range ends before it
@@ -343,14 +345,25 @@ impl<K: Element + Ord, V: Element> Map<K, V> {
         *self = Self::new();
     }
 
-    /// Sets the value at `key`. Returns the previous one.
+    /// Sets the value at `key`. Unlike [`insert`](Self::insert), this never copies the previous
+    /// one.
+    pub fn set(&mut self, key: K, value: V) {
+        if let Entries::Many(entries, length) = &mut self.0 {
+            *length += usize::from(entries.insert(key, value).is_none());
+        } else {
+            self.insert(key, value);
+        }
+    }
+
+    /// Sets the value at `key`. Returns the previous one, which is a copy if an earlier version of
+    /// the map still has it.
     pub fn insert(&mut self, key: K, value: V) -> Option<V> {
         let entries = match &mut self.0 {
             Entries::Few(entries) => entries,
             Entries::Many(entries, length) => {
                 let old = entries.insert(key, value);
                 *length = entries.entries().len();
-                return old;
+                return old.map(into_value);
             }
         };
         match search(entries, &key) {
@@ -381,7 +394,7 @@ impl<K: Element + Ord, V: Element> Map<K, V> {
         };
         // Checked first, because `im` copies shared nodes even if the key is absent.
         entries.get(key)?;
-        let value = entries.remove(key);
+        let value = entries.remove(key).map(into_value);
         *length -= 1;
         if *length <= FEW {
             let mut few = Vec::with_capacity(FEW);
@@ -481,7 +494,7 @@ impl<K: Value, V: Value> Durable for Map<K, V> {
 
     fn apply(&mut self, change: Self::Change) {
         match change {
-            MapChange::Insert(key, value) => _ = self.insert(key, value),
+            MapChange::Insert(key, value) => self.set(key, value),
             MapChange::Remove(key) => _ = self.remove(&key),
             MapChange::Whole(OldValue(entries)) => {
                 self.clear();

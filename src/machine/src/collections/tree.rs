@@ -14,14 +14,20 @@ use super::erased::{AnyKey, DynElement, DynKey, Element, Probe, Sought};
 /// An entry as the tree stores it.
 type DynEntry<'a> = (&'a DynKey, &'a DynElement);
 
-/// A tree whose code is compiled once for all types of keys and values. In return, each comparison
-/// follows a pointer and makes a dynamic call.
+/// A tree whose code is compiled once for all types of keys and values. Each element is a key with
+/// its value, so that the copy of a node has only one count of references to raise for each.
 #[derive(Clone)]
 pub(super) struct Tree<K, V>(OrdMap<DynKey, DynElement>, PhantomData<fn() -> (K, V)>);
 
 /// Gives an entry its types back.
-pub(super) fn typed<K: Element + Ord, V: Element>((key, value): DynEntry<'_>) -> (&K, &V) {
-    (key.get(), value.get())
+pub(super) fn typed<K: Element, V: Element>((_, element): DynEntry<'_>) -> (&K, &V) {
+    let (key, value) = element.get::<(K, V)>();
+    (key, value)
+}
+
+/// The value of an entry that has left its tree. It is copied if another version still has it.
+pub(super) fn into_value<K, V: Clone>(entry: Arc<(K, V)>) -> V {
+    Arc::try_unwrap(entry).map_or_else(|shared| shared.1.clone(), |(_, value)| value)
 }
 
 impl<K: Element + Ord, V: Element> Tree<K, V> {
@@ -39,16 +45,19 @@ impl<K: Element + Ord, V: Element> Tree<K, V> {
         entry.map_or(0, |(key, _)| ptr::from_ref(key).addr())
     }
 
-    pub(super) fn get<Q: Ord + ?Sized>(&self, key: &Q) -> Option<&V>
+    pub(super) fn get<Q: Ord + ?Sized + 'static>(&self, key: &Q) -> Option<(&K, &V)>
     where
         K: Borrow<Q>,
     {
-        let key: &dyn Probe = &Sought::<K, Q>::new(key);
-        self.0.get(key).map(DynElement::get)
+        let entry = match Sought::<K, Q>::new(key) {
+            Some(sought) => self.0.get_key_value(&sought as &dyn Probe),
+            None => scan(&self.0, &|entry| typed::<K, V>(entry).0.borrow() == key),
+        };
+        entry.map(typed)
     }
 
-    pub(super) fn get_shared(&self, key: &K) -> Option<Arc<V>> {
-        let key: &dyn Probe = &Sought::<K, K>::new(key);
+    pub(super) fn get_shared(&self, key: &K) -> Option<Arc<(K, V)>> {
+        let key: &dyn Probe = &Sought::of(key);
         self.0.get(key).cloned().map(DynElement::into_shared)
     }
 
@@ -57,25 +66,36 @@ impl<K: Element + Ord, V: Element> Tree<K, V> {
         reason = "each caller would repeat the boxing"
     )]
     pub(super) fn range(&self, start: Bound<&K>, end: Bound<&K>) -> Box<TreeCursor<'_>> {
-        let [start, end] = [start, end].map(|bound| bound.map(Sought::<K, K>::new));
+        let [start, end] = [start, end].map(|bound| bound.map(Sought::of));
         let [start, end] = [&start, &end].map(|bound| bound.as_ref().map(|key| key as &dyn Probe));
         TreeCursor::within(&self.0, (start, end))
     }
 
     pub(super) fn get_mut(&mut self, key: &K) -> Option<&mut V> {
-        let key: &dyn Probe = &Sought::<K, K>::new(key);
-        self.0.get_mut(key).map(DynElement::get_mut)
+        let key: &dyn Probe = &Sought::of(key);
+        Some(&mut self.0.get_mut(key)?.get_mut::<(K, V)>().1)
     }
 
-    pub(super) fn insert(&mut self, key: K, value: V) -> Option<V> {
-        let old = self.0.insert(DynKey::new(key), DynElement::new(value));
-        old.map(DynElement::into_inner)
+    /// Returns the entry that this replaces.
+    pub(super) fn insert(&mut self, key: K, value: V) -> Option<Arc<(K, V)>> {
+        let old = self
+            .0
+            .insert(DynKey::new(&key), DynElement::new((key, value)));
+        old.map(DynElement::into_shared)
     }
 
-    pub(super) fn remove(&mut self, key: &K) -> Option<V> {
-        let key: &dyn Probe = &Sought::<K, K>::new(key);
-        self.0.remove(key).map(DynElement::into_inner)
+    pub(super) fn remove(&mut self, key: &K) -> Option<Arc<(K, V)>> {
+        let key: &dyn Probe = &Sought::of(key);
+        self.0.remove(key).map(DynElement::into_shared)
     }
+}
+
+/// Finds an entry without the help of the order.
+fn scan<'a>(
+    entries: &'a OrdMap<DynKey, DynElement>,
+    is_sought: &dyn Fn(DynEntry<'_>) -> bool,
+) -> Option<DynEntry<'a>> {
+    entries.iter().find(|entry| is_sought(*entry))
 }
 
 /// An iterator over a range of a tree. It is boxed, so that the far more frequent iterator over a
