@@ -10,6 +10,8 @@
 //! A macro sees only how a type is spelled. So it leaves it to the compiler to find out whether a
 //! field is `Durable` itself: see `quorate_machine::derive_support`.
 
+mod data;
+
 use proc_macro2::{Group, Span, TokenStream, TokenTree};
 use quote::{ToTokens as _, format_ident, quote, quote_spanned};
 use syn::punctuated::Punctuated;
@@ -42,6 +44,16 @@ const NAMING: [&str; 2] = ["rename", "alias"];
 pub fn derive_durable(input: proc_macro::TokenStream) -> proc_macro::TokenStream {
     syn::parse(input)
         .and_then(|input| expand(&input))
+        .unwrap_or_else(syn::Error::into_compile_error)
+        .into()
+}
+
+/// Implements the trait `Data` for a type of `state!`.
+#[doc(hidden)]
+#[proc_macro_derive(DataByFields, attributes(durable))]
+pub fn derive_data(input: proc_macro::TokenStream) -> proc_macro::TokenStream {
+    syn::parse(input)
+        .and_then(|input| data::expand(&input))
         .unwrap_or_else(syn::Error::into_compile_error)
         .into()
 }

@@ -5,34 +5,55 @@ use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
 use alloc::string::String;
 use alloc::vec::Vec;
 
-use crate::{Durable, Map, NodeId, NodeSet, Seq, Signed, Value};
+use crate::parts::Cut;
+use crate::{Durable, NodeId, NodeSet, Signed, Value};
 
 /// A [`Value`] that was declared in [`state!`](crate::state), or a standard type made of such
 /// values.
 ///
-/// The trait has no methods. Unlike `Value`, it is implemented for each type separately, so that a
-/// type without the nine required derives causes one compiler error instead of nine.
+/// The trait requires no methods. Unlike `Value`, it is implemented for each type separately, so
+/// that a type without the nine required derives causes one compiler error instead of nine.
 #[diagnostic::on_unimplemented(
     message = "declare `{Self}` inside `state! {{ .. }}`, or use a type with an order, such as \
         `u64` or `BTreeMap`",
     label = "states and messages are compared, hashed and encoded"
 )]
-pub trait Data: Value {}
+pub trait Data: Value {
+    /// A copy with those entries of its collections that belong to [one part](crate::parts).
+    #[doc(hidden)]
+    #[must_use]
+    fn slice(&self, _: &mut Cut<'_>) -> Self {
+        self.clone()
+    }
 
-/// Makes standard types [`Data`], and [`Durable`] if they have a default. A journal stores the
-/// whole value whenever any part of it has changed.
+    /// Adds the entries of a later part, and returns their number. Returns `None` if anything else
+    /// differs.
+    #[doc(hidden)]
+    fn absorb(&mut self, part: &Self) -> Option<u64> {
+        (self == part).then_some(0)
+    }
+}
+
+/// Makes standard types [`Durable`] if they have a default, and `Data` unless they can be
+/// [divided](crate::parts). A journal stores the whole value whenever any part of it has changed.
 macro_rules! data {
-    (@one $type:ty; $($part:ident)* $(=> $is_same:path)?) => {
-        #[diagnostic::do_not_recommend]
-        impl<$($part: Data),*> Data for $type {}
-
+    (@durable $type:ty; $($part:ident)* $(=> $is_same:path)?) => {
         #[diagnostic::do_not_recommend]
         impl<$($part: Data),*> Durable for $type where for<'any> Self: Default {
             crate::written_whole!($($is_same)?);
         }
     };
+    (@one $type:ty; $($part:ident)* $(=> $is_same:path)?) => {
+        #[diagnostic::do_not_recommend]
+        impl<$($part: Data),*> Data for $type {}
+
+        data! { @durable $type; $($part)* $(=> $is_same)? }
+    };
     (without parts: $($name:ident)*) => {
         $(data! { @one $name; => PartialEq::eq })*
+    };
+    (divided: $($name:ident<$($part:ident),+>)*) => {
+        $(data! { @durable $name<$($part),+>; $($part)+ })*
     };
     ($($name:ident<$($part:ident),+>)*) => {
         $(data! { @one $name<$($part),+>; $($part)+ })*
@@ -44,14 +65,9 @@ macro_rules! data {
 
 data! { without parts: bool char String NodeId NodeSet }
 data! { without parts: u8 u16 u32 u64 u128 usize i8 i16 i32 i64 i128 }
-data! { Box<T> Option<T> Result<T, E> Signed<T> }
-data! { Vec<T> VecDeque<T> BTreeSet<T> BTreeMap<K, V> }
+data! { Result<T, E> Signed<T> }
+data! { divided: Box<T> Option<T> Vec<T> VecDeque<T> BTreeSet<T> BTreeMap<K, V> }
 data! { () (A, B) (A, B, C) (A, B, C, D) }
-
-#[diagnostic::do_not_recommend]
-impl<T: Data> Data for Seq<T> {}
-#[diagnostic::do_not_recommend]
-impl<K: Data, V: Data> Data for Map<K, V> {}
 
 /// Declares structs and enums, and implements [`Data`] for them. Derives `Clone`, `Debug`,
 /// `PartialEq`, `Eq`, `PartialOrd`, `Ord`, `Hash`, `Serialize` and `Deserialize`. A type with a
@@ -71,13 +87,12 @@ impl<K: Data, V: Data> Data for Map<K, V> {}
 #[macro_export]
 macro_rules! state {
     () => {};
-    (@one $name:ident $item:item $($rest:tt)*) => {
+    (@one $item:item $($rest:tt)*) => {
         #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-        #[derive(serde::Serialize, serde::Deserialize, $crate::Durable)]
+        #[derive(serde::Serialize, serde::Deserialize, $crate::Durable, $crate::DataByFields)]
         #[durable(crate = $crate)]
         #[serde(crate = "serde")]
         $item
-        impl $crate::Data for $name {}
         $crate::state! { $($rest)* }
     };
     ($(#[$meta:meta])* $vis:vis $kind:ident $name:ident < $($rest:tt)*) => {
@@ -85,7 +100,6 @@ macro_rules! state {
             yourself");
     };
     ($(#[$meta:meta])* $vis:vis $kind:ident $name:ident $($rest:tt)*) => {
-        // The name is passed separately, because a macro cannot look inside a parsed `item`.
-        $crate::state! { @one $name $(#[$meta])* $vis $kind $name $($rest)* }
+        $crate::state! { @one $(#[$meta])* $vis $kind $name $($rest)* }
     };
 }

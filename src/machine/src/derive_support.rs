@@ -1,4 +1,4 @@
-//! The helpers of the code that `#[derive(Durable)]` generates. Users do not need this module.
+//! The helpers of the code that `state!` generates. Users do not need this module.
 //!
 //! A field that is [`Durable`] yields its own changes, and any other field is written whole. Rust
 //! has no bound for "any other", so [`Probe`] turns the question into a constant, and that constant
@@ -12,7 +12,8 @@ use core::marker::PhantomData;
 use serde::de::Error as _;
 use serde::{Deserialize, Deserializer, Serialize};
 
-use crate::Durable;
+use crate::parts::Cut;
+use crate::{Data, Durable};
 
 /// `Probe::<T>::IS_DURABLE` tells whether `T` is [`Durable`]. The compiler prefers the type's own
 /// constant, and takes that of [`NotDurable`] only if the bound is not met.
@@ -28,6 +29,29 @@ pub trait NotDurable {
 }
 
 impl<T> NotDurable for Probe<T> {}
+
+/// The methods of [`Data`], which the compiler prefers to those of [`NotData`] in the same way.
+impl<T: Data> Probe<T> {
+    pub fn slice(field: &T, cut: &mut Cut<'_>) -> T {
+        field.slice(cut)
+    }
+
+    pub fn absorb(field: &mut T, part: &T) -> Option<u64> {
+        field.absorb(part)
+    }
+}
+
+pub trait NotData<T: Clone + PartialEq> {
+    fn slice(field: &T, _: &mut Cut<'_>) -> T {
+        field.clone()
+    }
+
+    fn absorb(field: &mut T, part: &T) -> Option<u64> {
+        (field == part).then_some(0)
+    }
+}
+
+impl<T: Clone + PartialEq> NotData<T> for Probe<T> {}
 
 /// The items of [`Durable`], for a field of any type.
 pub trait Field<const IS_DURABLE: bool> {

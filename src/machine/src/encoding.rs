@@ -57,7 +57,8 @@ mod writer;
 
 pub use error::Undecodable;
 pub use spellings::Spellings;
-pub(crate) use writer::is_shallow;
+pub use writer::unshared_bytes;
+pub(crate) use writer::{is_shallow, length_in};
 
 /// The error for a value that its encoding does not give back.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -82,6 +83,46 @@ impl fmt::Display for Unencodable {
 }
 
 impl core::error::Error for Unencodable {}
+
+/// The checks that go with each encoding and decoding of a type's values. The bytes are the same.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Codec {
+    /// Those of [`encode`] and [`decode`], which take a second pass each.
+    Checked,
+    /// Only those that one pass can make: an unknown field or variant is still refused, and so is a
+    /// number that does not fit. Choose this only if tests show that every value of the type
+    /// survives its encoding, and no release will turn a list into a set or use `#[serde(other)]`.
+    Vouched,
+}
+
+impl Codec {
+    /// Encodes a value.
+    ///
+    /// # Errors
+    ///
+    /// If the value has no encoding, or fails a check.
+    pub fn encode<T: Value>(self, value: &T) -> Result<Vec<u8>, Unencodable> {
+        match self {
+            Self::Checked => encode(value),
+            Self::Vouched => write(value).map_err(|error| Unencodable {
+                type_name: type_name::<T>(),
+                error: Some(error.to_string()),
+            }),
+        }
+    }
+
+    /// Decodes a value.
+    ///
+    /// # Errors
+    ///
+    /// If the bytes are no value of this type, or fail a check.
+    pub fn decode<T: Value>(self, bytes: &[u8]) -> Result<T, Undecodable> {
+        match self {
+            Self::Checked => decode(bytes),
+            Self::Vouched => read(bytes, None),
+        }
+    }
+}
 
 /// Returns bytes from which [`decode`] makes an equal value. This decodes them, and so takes about
 /// three times as long as an encoding alone.

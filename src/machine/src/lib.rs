@@ -50,6 +50,7 @@ mod data;
 pub mod derive_support;
 pub mod encoding;
 mod origins;
+pub mod parts;
 pub mod protocol;
 mod quorum;
 pub mod signatures;
@@ -70,7 +71,10 @@ pub use collections::{
     Element, Map, MapChange, MapIter, NodeSet, NodeSetIter, Seq, SeqChange, SeqIter,
 };
 pub use data::Data;
+pub use encoding::Codec;
 pub use origins::{Origin, Origins};
+#[doc(hidden)]
+pub use quorate_machine_derive::DataByFields;
 pub use quorate_machine_derive::Durable;
 pub use quorum::{QuorumError, Quorums};
 pub use signatures::{Signature, Signed};
@@ -182,6 +186,13 @@ pub trait Durable: Value + Default {
         changes.into_iter().for_each(visit);
     }
 
+    /// True for a change that replaces so much that a journal had better write the whole state
+    /// anew, which it does [piece by piece](Durable::into_changes).
+    fn is_bulky(change: &Self::Change) -> bool {
+        let _ = change;
+        false
+    }
+
     /// Applies one change. This must not panic on any change, since a damaged disk may supply it.
     fn apply(&mut self, change: Self::Change);
 }
@@ -211,6 +222,9 @@ pub trait Machine: Clone + Debug + Eq + Hash + Send + Sync + 'static {
     type Durable: Durable;
     /// The state that is kept only in memory, and is lost in a crash.
     type Volatile: Value;
+
+    /// The checks with which a deployed node encodes its messages and durable changes.
+    const CODEC: Codec = Codec::Checked;
 
     /// Starts the node from its durable state, and returns its initial volatile state.
     ///

@@ -43,6 +43,9 @@ pub trait Protocol: Data {
     /// of a type needs no new version.
     const VERSION: u32 = 1;
 
+    /// The checks with which a deployed node encodes its messages and durable changes.
+    const CODEC: crate::Codec = crate::Codec::Checked;
+
     /// Whether the protocol uses [`Node::sign`]. If it does, a deployed node needs keys, and every
     /// [`Signed`] value in a message or a client request is verified before a handler sees it. A
     /// message with a wrong signature is dropped, and such a request is refused. So a handler that
@@ -378,6 +381,8 @@ impl<P: Protocol> Machine for Member<P> {
     type Event = Numbered<Answer<P::Reply>>;
     type Durable = P::Durable;
     type Volatile = P::Volatile;
+
+    const CODEC: crate::Codec = P::CODEC;
 
     fn boot(&self, durable: &mut P::Durable, out: &mut Outbox<Self>) -> P::Volatile {
         let mut volatile = P::Volatile::default();

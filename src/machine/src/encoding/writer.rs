@@ -34,10 +34,52 @@ pub(super) fn write_shallow<T: Serialize>(value: &T) -> Result<Vec<u8>, Error> {
     write_as::<T, true>(value)
 }
 
-/// True for the serializer of [`write_shallow`]. serde has no other way to ask a serializer.
+/// About the number of bytes that a clone of the value copies, as opposed to those that it shares
+/// in a `Map` or a `Seq`. This visits the same parts as the clone, and copies none.
+pub fn unshared_bytes<T: Serialize>(value: &T) -> usize {
+    let mut bytes = 0;
+    // postcard gives up at a flattened field, and the bytes before it must then do.
+    let _ = postcard::serialize_with_flavor(value, ShallowSize(&mut bytes));
+    bytes
+}
+
+struct ShallowSize<'a>(&'a mut usize);
+
+impl postcard::ser_flavors::Flavor for ShallowSize<'_> {
+    type Output = ();
+
+    fn try_push(&mut self, byte: u8) -> postcard::Result<()> {
+        self.try_extend(&[byte])
+    }
+
+    fn try_extend(&mut self, bytes: &[u8]) -> postcard::Result<()> {
+        *self.0 += bytes.len();
+        Ok(())
+    }
+
+    fn finalize(self) -> postcard::Result<()> {
+        Ok(())
+    }
+}
+
+/// True for the serializers of [`write_shallow`] and [`unshared_bytes`]. serde has no other way to
+/// ask a serializer.
 #[inline]
 pub(crate) fn is_shallow<S: Serializer>() -> bool {
     type_name::<S>() == type_name::<&mut Writer<true>>()
+        || type_name::<S>() == type_name::<&mut postcard::Serializer<ShallowSize<'_>>>()
+}
+
+/// The length of a value's encoding, as far as it has one. It is written to `scratch`.
+pub(crate) fn length_in<T: Serialize>(scratch: &mut Vec<u8>, value: &T) -> usize {
+    scratch.clear();
+    let mut writer = Writer::<false> {
+        bytes: ByteBuf::from_vec(core::mem::take(scratch)),
+        type_name: "",
+    };
+    let _ = writer.value(value);
+    *scratch = writer.bytes.into_vec();
+    scratch.len()
 }
 
 fn write_as<T: Serialize, const IS_SHALLOW: bool>(value: &T) -> Result<Vec<u8>, Error> {
