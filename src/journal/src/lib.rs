@@ -83,7 +83,7 @@ use std::fmt;
 use std::marker::PhantomData;
 
 use quorate_machine::encoding::{Spellings, Undecodable, encode};
-use quorate_machine::{Durable, NodeId};
+use quorate_machine::{Codec, Durable, NodeId};
 
 pub use directory::Directory;
 pub use error::{JournalError, Problem};
@@ -140,6 +140,7 @@ pub struct Statistics {
 pub struct Journal<D> {
     /// All that does not depend on `D`, and so is compiled only once.
     writer: Writer,
+    codec: Codec,
     state: PhantomData<fn(D) -> D>,
 }
 
@@ -168,6 +169,7 @@ impl<D: Durable> Journal<D> {
             };
         let journal = Self {
             writer: Writer::open(storage, identity, start, default, &mut apply)?,
+            codec: Codec::Checked,
             state: PhantomData,
         };
         Ok((journal, state))
@@ -183,9 +185,17 @@ impl<D: Durable> Journal<D> {
     /// If a change cannot be encoded, in which case nothing is written, or if the changes may not
     /// be durable. The node must then stop, and all later commits fail.
     pub fn commit(&mut self, changes: &[D::Change], state: &D) -> Result<(), JournalError> {
-        let mut encoded = changes.iter().map(encode);
+        let codec = self.codec;
+        let is_replaced = changes.iter().any(D::is_bulky) && self.writer.replace_all();
+        let changes = if is_replaced { &[] } else { changes };
+        let mut encoded = changes.iter().map(|change| codec.encode(change));
         self.writer
-            .commit(&mut encoded, &|| whole_state(state.clone()))
+            .commit(&mut encoded, &|| whole_state(state.clone(), codec))
+    }
+
+    /// Sets the checks with which changes are encoded, which are all of them at first.
+    pub fn set_codec(&mut self, codec: Codec) {
+        self.codec = codec;
     }
 
     /// Records that all commits so far are complete, for a node that stops cleanly. Recovery then
@@ -215,17 +225,18 @@ impl<D> fmt::Debug for Journal<D> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Journal")
             .field("path", &self.writer.path())
+            .field("codec", &self.codec)
             .field("statistics", &self.writer.statistics())
             .finish()
     }
 }
 
-fn whole_state<D: Durable>(state: D) -> WholeState {
+fn whole_state<D: Durable>(state: D, codec: Codec) -> WholeState {
     Box::new(move |write| {
         let mut written = write(encode(&D::default())?);
         state.into_changes(&mut |change| {
             if written.is_ok() {
-                let encoded = encode(&change);
+                let encoded = codec.encode(&change);
                 drop(change);
                 written = encoded.map_err(Problem::from).and_then(&mut *write);
             }

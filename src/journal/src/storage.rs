@@ -184,10 +184,10 @@ pub(crate) fn remove_before(storage: &mut dyn Storage, number: u64) -> io::Resul
 }
 
 pub(crate) fn write_zeros(file: &mut dyn Write, mut count: u64) -> io::Result<()> {
-    let zeros = [0; 4096];
+    static ZEROS: [u8; 1 << 16] = [0; 1 << 16];
     while count > 0 {
-        let some = usize::try_from(count).map_or(zeros.len(), |count| count.min(zeros.len()));
-        file.write_all(&zeros[..some])?;
+        let some = usize::try_from(count).map_or(ZEROS.len(), |count| count.min(ZEROS.len()));
+        file.write_all(&ZEROS[..some])?;
         count -= some as u64;
     }
     Ok(())

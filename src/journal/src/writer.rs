@@ -41,7 +41,8 @@ pub(crate) struct Writer {
     /// The number of the last record. The default value of a new journal is record 1.
     last_record: u64,
     record: RecordBuffer,
-    /// True if the journal has another default than this program, or other names for a map's keys.
+    /// True if the next commit writes the whole state anew, as it must if the journal has another
+    /// default than this program, or other names for a map's keys.
     is_outdated: bool,
     has_failed: bool,
     /// The length of the earlier segments that no snapshot covers.
@@ -165,6 +166,14 @@ impl Writer {
         Ok(())
     }
 
+    /// Lets the next commit write the whole state in place of its changes. Returns false if that
+    /// is impossible, because a snapshot is being written.
+    pub(crate) fn replace_all(&mut self) -> bool {
+        self.collect_snapshot();
+        self.is_outdated |= self.running.is_none();
+        self.is_outdated
+    }
+
     pub(crate) fn close(&mut self) -> Result<(), JournalError> {
         if self.has_failed {
             return Err(Problem::Failed.at(&self.path()));
@@ -207,6 +216,7 @@ impl Writer {
         self.record.clear();
         self.snapshot_bytes = self.prepare_snapshot(state)?.write()?;
         self.earlier_bytes = 0;
+        self.failed_at_bytes = 0;
         self.is_outdated = false;
         self.commits += 1;
         self.snapshots += 1;

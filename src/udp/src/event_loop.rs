@@ -11,7 +11,7 @@ use std::time::Duration;
 use std::{io, mem};
 
 use quorate_journal::{Journal, JournalError};
-use quorate_machine::encoding::{Unencodable, decode, encode};
+use quorate_machine::encoding::Unencodable;
 use quorate_machine::{Coins, Input, Machine, NodeId, Output, Sealed, State, Step, handle};
 
 use crate::callers::Callers;
@@ -127,6 +127,7 @@ impl<M: Machine> EventLoop<M> {
             timers: Deadlines::default(),
             own_messages: Vec::new(),
         };
+        node.journal.set_codec(M::CODEC);
         node.flush_and_send(sealed)?;
         // After an edit of the state's type, the journal's first commit stores the state anew.
         let durable = &node.state.durable;
@@ -219,7 +220,8 @@ impl<M: Machine> EventLoop<M> {
         let mut inputs = mem::take(&mut self.own_messages);
         let mut deliver = |from, bytes: &[u8]| {
             // A `Deserialize` that panics must not let a stray datagram stop the node.
-            let message = catch_panic(|| decode(bytes))?.map_err(|error| error.to_string())?;
+            let decoded = catch_panic(|| M::CODEC.decode(bytes))?;
+            let message = decoded.map_err(|error| error.to_string())?;
             inputs.push(Input::Message { from, message });
             Ok(())
         };
@@ -336,7 +338,7 @@ impl<M: Machine> EventLoop<M> {
         let mut encoded = Vec::new();
         for copies in messages.chunk_by(|(_, one), (_, next)| one == next) {
             let (_, message) = &copies[0];
-            encoded.push((copies, encode(message).map_err(Stop::Unencodable)?));
+            encoded.push((copies, M::CODEC.encode(message).map_err(Stop::Unencodable)?));
         }
         for (copies, bytes) in encoded {
             for (to, _) in copies {

@@ -142,3 +142,54 @@ fn a_long_commit_during_a_snapshot_is_kept_and_its_loss_is_refused() {
         .damage();
     disk.without(Segment(4)).damage();
 }
+
+/// A list of texts, whose only change is a whole new list.
+#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(serde::Serialize, serde::Deserialize)]
+struct Replaced(Vec<String>);
+
+impl Durable for Replaced {
+    type Change = (bool, Vec<String>);
+
+    fn changes_since(&self, _: &Self) -> Vec<Self::Change> {
+        vec![(true, self.0.clone())]
+    }
+
+    fn into_changes(self, visit: &mut dyn FnMut(Self::Change)) {
+        self.0.into_iter().for_each(|text| visit((false, vec![text])));
+    }
+
+    fn is_bulky((_, texts): &Self::Change) -> bool {
+        texts.len() > 1
+    }
+
+    fn apply(&mut self, (replaces, texts): Self::Change) {
+        if replaces {
+            self.0.clear();
+        }
+        self.0.extend(texts);
+    }
+}
+
+#[test]
+fn a_bulky_change_becomes_a_snapshot_and_is_atomic() {
+    let old = Replaced(vec!["old".into()]);
+    let new = Replaced(vec!["new".repeat(50_000); 4]);
+    for is_snapshot_running in [false, true] {
+        for operations in 0.. {
+            let disk = Disk::default();
+            let (mut journal, _) = disk.open::<Replaced>(Start::Bootstrap).unwrap();
+            journal.set_growth(if is_snapshot_running { 0 } else { u64::MAX });
+            journal.commit(&old.changes_since(&old), &old).unwrap();
+            disk.fail_after(operations);
+            let outcome = journal.commit(&new.changes_since(&old), &new);
+            let after = disk.after_power_loss(u8::MAX);
+            let (_, found) = after.open::<Replaced>(Start::Recover).unwrap();
+            assert!(found == new || outcome.is_err() && found == old);
+            if !disk.has_failed() {
+                assert_eq!(disk.names().contains(&Snapshot(2)), !is_snapshot_running);
+                break;
+            }
+        }
+    }
+}
