@@ -19,6 +19,8 @@ const REPEAT_INTERVAL: Duration = Duration::from_millis(50);
 /// The number of messages that are kept for repetition, and the length of each.
 const RECENT_MAX: usize = 8;
 const RECENT_BYTES_MAX: usize = 512;
+/// The packets that are sent with one system call. Together they must fit the longest datagram.
+const TRAIN_PACKETS: usize = 40;
 /// An empty receive buffer keeps no more memory than this.
 const IDLE_BUFFER_BYTES: usize = 256 << 10;
 
@@ -127,12 +129,16 @@ impl Session {
             self.connection.ping();
         }
         let mut packet = Vec::new();
-        while let Some(transmit) = self.connection.poll_transmit(now, 1, &mut packet) {
+        while let Some(transmit) = self
+            .connection
+            .poll_transmit(now, TRAIN_PACKETS, &mut packet)
+        {
             let route = Route {
                 remote: transmit.destination,
                 local: transmit.src_ip,
             };
-            socket.send(&packet[..transmit.size], route);
+            let each = transmit.segment_size.unwrap_or(transmit.size);
+            socket.send_many(&packet[..transmit.size], each, route);
             packet.clear();
         }
         let sent = self.connection.stats().frame_tx;

@@ -1,11 +1,12 @@
 //! A UDP socket that another thread can wake. The plain transport and QUIC both stand on it.
 
 #[cfg(target_os = "linux")]
-mod wildcard;
+mod linux;
 
 use std::collections::BTreeMap;
 use std::io::{self, ErrorKind};
 use std::net::{IpAddr, SocketAddr};
+use std::ops::Range;
 use std::sync::Arc;
 use std::task::{Wake, Waker};
 use std::time::Duration;
@@ -36,6 +37,15 @@ struct Unsent {
     count: u64,
 }
 
+/// Datagrams that were read with one system call. All but the last have the same length.
+#[derive(Debug)]
+struct Train {
+    /// The part of the socket's buffer that holds those which were not returned yet.
+    unread: Range<usize>,
+    datagram_bytes: usize,
+    route: Route,
+}
+
 /// A non-blocking UDP socket.
 #[derive(Debug)]
 pub struct Socket {
@@ -45,7 +55,10 @@ pub struct Socket {
     waker: Waker,
     /// `poll` reports only new datagrams, so it must not be awaited while old ones may be unread.
     is_drained: bool,
-    is_wildcard: bool,
+    #[cfg(target_os = "linux")]
+    sends_trains: bool,
+    buffer: Box<[u8]>,
+    train: Option<Train>,
     /// By the operating system's code of the error.
     unsent: BTreeMap<Option<i32>, Unsent>,
 }
@@ -72,22 +85,24 @@ impl Socket {
         let _ = socket2::SockRef::from(&socket).set_recv_buffer_size(BUFFER_BYTES);
         let _ = socket2::SockRef::from(&socket).set_send_buffer_size(BUFFER_BYTES);
         let mut socket = mio::net::UdpSocket::from_std(socket);
-        let is_wildcard = address.ip().is_unspecified();
         #[cfg(target_os = "linux")]
-        if is_wildcard {
-            wildcard::prepare(&socket)?;
+        if address.ip().is_unspecified() {
+            linux::report_local_addresses(&socket)?;
         }
         let poll = Poll::new()?;
         let registry = poll.registry();
         registry.register(&mut socket, Token(0), Interest::READABLE)?;
         let waker = Arc::new(PollWaker(mio::Waker::new(registry, Token(1))?));
         Ok(Self {
+            #[cfg(target_os = "linux")]
+            sends_trains: linux::enable_trains(&socket),
             inner: socket,
             poll,
             events: Events::with_capacity(2),
             waker: waker.into(),
             is_drained: false,
-            is_wildcard,
+            buffer: vec![0; 1 << 16].into(),
+            train: None,
             unsent: BTreeMap::new(),
         })
     }
@@ -96,15 +111,33 @@ impl Socket {
     /// which the next [`Socket::report`] names.
     pub fn send(&mut self, datagram: &[u8], route: Route) {
         let to = route.remote;
-        let sent = match route.local {
-            #[cfg(target_os = "linux")]
-            Some(local) => wildcard::send(&self.inner, datagram, local, to),
-            _ => self.inner.send_to(datagram, to),
-        };
+        #[cfg(target_os = "linux")]
+        let sent = linux::send(&self.inner, datagram, None, route);
+        #[cfg(not(target_os = "linux"))]
+        let sent = self.inner.send_to(datagram, to);
         if let Err(error) = sent {
             let entry = self.unsent.entry(error.raw_os_error());
             let count = 0;
             entry.or_insert(Unsent { to, error, count }).count += 1;
+        }
+    }
+
+    /// Sends `bytes` as at most 64 datagrams of `datagram_bytes`, of which the last may be shorter.
+    /// On Linux, this costs little more than one datagram.
+    pub fn send_many(&mut self, bytes: &[u8], datagram_bytes: usize, route: Route) {
+        #[cfg(target_os = "linux")]
+        if self.sends_trains
+            && datagram_bytes < bytes.len()
+            && let Ok(length) = u16::try_from(datagram_bytes)
+        {
+            match linux::send(&self.inner, bytes, Some(length), route) {
+                Ok(_) => return,
+                // Some devices and tunnels cannot divide a train.
+                Err(error) => self.sends_trains = error.raw_os_error() != Some(nix::libc::EIO),
+            }
+        }
+        for datagram in bytes.chunks(datagram_bytes.max(1)) {
+            self.send(datagram, route);
         }
     }
 
@@ -117,6 +150,7 @@ impl Socket {
     }
 
     /// Reads one datagram, and returns its length and its route. Returns `None` if there is none.
+    /// The end of a datagram that exceeds `buffer` is lost.
     ///
     /// # Errors
     ///
@@ -129,22 +163,35 @@ impl Socket {
             ErrorKind::ConnectionRefused,
             ErrorKind::ConnectionReset,
         ];
-        let received = self.read(buffer);
+        let received = self.train.take().map_or_else(|| self.read(), Ok);
         self.is_drained = matches!(&received, Err(error) if error.kind() == ErrorKind::WouldBlock);
-        match received {
-            Err(error) if passing.contains(&error.kind()) => Ok(None),
-            other => other.map(Some),
-        }
+        let mut train = match received {
+            Err(error) if passing.contains(&error.kind()) => return Ok(None),
+            other => other?,
+        };
+        let unread = &self.buffer[train.unread.clone()];
+        let length = unread.len().min(train.datagram_bytes).min(buffer.len());
+        buffer[..length].copy_from_slice(&unread[..length]);
+        let route = train.route;
+        train.unread.start += train.datagram_bytes;
+        self.train = Some(train).filter(|train| !train.unread.is_empty());
+        Ok(Some((length, route)))
     }
 
-    fn read(&self, buffer: &mut [u8]) -> io::Result<(usize, Route)> {
-        #[cfg(target_os = "linux")]
-        if self.is_wildcard {
-            return wildcard::receive(&self.inner, buffer);
-        }
-        let (length, remote) = self.inner.recv_from(buffer)?;
+    #[cfg(target_os = "linux")]
+    fn read(&mut self) -> io::Result<Train> {
+        linux::receive(&self.inner, &mut self.buffer)
+    }
+
+    #[cfg(not(target_os = "linux"))]
+    fn read(&mut self) -> io::Result<Train> {
+        let (length, remote) = self.inner.recv_from(&mut self.buffer)?;
         let local = None;
-        Ok((length, Route { remote, local }))
+        Ok(Train {
+            unread: 0..length,
+            datagram_bytes: length,
+            route: Route { remote, local },
+        })
     }
 
     /// See [`Transport::wait`](crate::Transport::wait).
@@ -165,5 +212,31 @@ impl Socket {
     /// See [`Transport::waker`](crate::Transport::waker).
     pub fn waker(&self) -> Waker {
         self.waker.clone()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn datagrams_that_are_sent_together_arrive_one_by_one() {
+        let bind = || Socket::bind(([127, 0, 0, 1], 0).into()).unwrap();
+        let (mut sender, mut receiver) = (bind(), bind());
+        let route = Route {
+            remote: receiver.inner.local_addr().unwrap(),
+            local: None,
+        };
+        sender.send_many(b"aaabbbcc", 3, route);
+        sender.send(b"", route);
+        sender.send_many(b"dd", 3, route);
+        let mut arrived = Vec::new();
+        while arrived.len() < 5 {
+            receiver.wait(None).unwrap();
+            let buffer = &mut [0; 9];
+            let received = receiver.receive(buffer).unwrap();
+            arrived.extend(received.map(|(length, _)| buffer[..length].to_vec()));
+        }
+        assert_eq!(arrived, ["aaa", "bbb", "cc", "", "dd"].map(str::as_bytes));
     }
 }
