@@ -20,6 +20,7 @@ mod links {
     pub(crate) mod client;
     pub(crate) mod cluster;
     pub(crate) mod grpc;
+    pub(crate) mod loads;
     pub(crate) mod namespace;
     pub(crate) mod network;
     pub(crate) mod scenarios;
@@ -30,14 +31,20 @@ use std::time::Duration;
 use std::{env, io};
 
 use links::cluster::{Kind, System};
+use links::loads::{self, LOADS};
 use links::scenarios;
 
 const USAGE: &str = "\
 Usage: cargo bench -p quorate-server --bench links -- [SCENARIO...] [SYSTEM...]
 
 Scenarios, all by default:
-  writes-64    the CPU time and the rate of small writes, with 64 clients
-  writes-1     the same with one client
+  writes-1     the CPU time and the rate of writes of 100 bytes, with one client
+  writes-64    the same with 64 clients
+  writes-8x64  the same with 8 connections, each with 64 writes in flight
+  writes-1x64  the same with one such connection
+  reads-64     the same for reads, with 64 clients
+  reads-1x64   the same with one connection that has 64 reads in flight
+  long-writes  the same for writes of 64 kB, with 16 clients
   compaction   the longest wait for a write while 100 MB are compacted
   catch-up     the time in which a node that lacks 100 MB catches up
   slow-flush   the time in which a killed leader is replaced, with flushes of 200 ms
@@ -47,14 +54,8 @@ Systems, by default the first two:
   quorate          the one that cargo has built
   --quorate PATH   another build of quorate; repeat this to measure several";
 
-const SCENARIOS: [&str; 6] = [
-    "writes-64",
-    "writes-1",
-    "compaction",
-    "catch-up",
-    "slow-flush",
-    "long-trip",
-];
+/// The scenarios besides the loads.
+const SCENARIOS: [&str; 4] = ["compaction", "catch-up", "slow-flush", "long-trip"];
 
 fn measure(name: &str, systems: &[System]) -> io::Result<()> {
     let each = |scenario: &dyn Fn(&System) -> io::Result<()>| systems.iter().try_for_each(scenario);
@@ -64,8 +65,6 @@ fn measure(name: &str, systems: &[System]) -> io::Result<()> {
         each(&|system| scenarios::failover(name, system, flush_delay, round_trip))
     };
     match name {
-        "writes-64" => scenarios::writes(name, systems, 64),
-        "writes-1" => scenarios::writes(name, systems, 1),
         "compaction" => each(&|system| scenarios::compaction(name, system)),
         "catch-up" => each(&|system| scenarios::catch_up(name, system)),
         "slow-flush" => failover(200, 0),
@@ -92,6 +91,7 @@ fn system(name: String) -> io::Result<System> {
 fn run() -> io::Result<bool> {
     let mut scenarios = Vec::new();
     let mut names = Vec::new();
+    let all = || LOADS.iter().map(|(name, _)| *name).chain(SCENARIOS);
     // Cargo adds `--bench`.
     let mut arguments = env::args().skip(1).filter(|word| word != "--bench");
     let usage = || io::Error::other(USAGE);
@@ -99,12 +99,12 @@ fn run() -> io::Result<bool> {
         match argument.as_str() {
             "etcd" | "quorate" => names.push(argument),
             "--quorate" => names.push(arguments.next().ok_or_else(usage)?),
-            name if SCENARIOS.contains(&name) => scenarios.push(argument),
+            name if all().any(|known| known == name) => scenarios.push(argument),
             _ => return Err(usage()),
         }
     }
     if scenarios.is_empty() {
-        scenarios = SCENARIOS.map(String::from).into();
+        scenarios = all().map(String::from).collect();
     }
     if names.is_empty() {
         names = vec!["etcd".into(), "quorate".into()];
@@ -114,11 +114,20 @@ fn run() -> io::Result<bool> {
     }
     let systems: Vec<System> = names.into_iter().map(system).collect::<Result<_, _>>()?;
     let mut is_complete = true;
-    for scenario in &scenarios {
-        if let Err(error) = measure(scenario, &systems) {
-            eprintln!("{scenario} failed: {error}");
+    let mut report = |name: &str, outcome: io::Result<()>| {
+        if let Err(error) = outcome {
+            eprintln!("{name} failed: {error}");
             is_complete = false;
         }
+    };
+    let is_chosen = |name: &str| scenarios.iter().any(|chosen| chosen == name);
+    let mut loads = LOADS.to_vec();
+    loads.retain(|(name, _)| is_chosen(name));
+    if !loads.is_empty() {
+        report("a load", loads::measure(&loads, &systems));
+    }
+    for name in SCENARIOS.into_iter().filter(|name| is_chosen(name)) {
+        report(name, measure(name, &systems));
     }
     Ok(is_complete)
 }

@@ -1,4 +1,4 @@
-//! The requests that the benchmark makes of either system: writes, and questions about a node.
+//! The requests that the benchmark makes of either system: reads, writes, and questions about a node.
 
 use std::io;
 use std::net::TcpStream;
@@ -37,23 +37,41 @@ impl Status {
     }
 }
 
-/// A connection for writes.
-pub(crate) enum Writer {
+/// The kind of a connection's requests.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Access {
+    Read,
+    Write,
+}
+
+/// A connection for one kind of [`Access`].
+pub(crate) enum Client {
     Etcd(Grpc),
     Quorate(Redis),
 }
 
-impl Writer {
-    /// Writes a value, and waits for the acknowledgement.
-    pub(crate) fn set(&mut self, key: &str, value: &str) -> io::Result<()> {
-        match self {
-            Self::Etcd(grpc) => {
-                // This is a `PutRequest` of etcd's rpc.proto.
-                let with_key = with_field(Vec::new(), 1, key.as_bytes())?;
-                let request = with_field(with_key, 2, value.as_bytes())?;
-                grpc.call(&request).map(drop)
+impl Client {
+    /// Begins a write of `value`, or else a linearizable read.
+    pub(crate) fn begin(&mut self, key: &str, value: Option<&str>) -> io::Result<()> {
+        match (self, value) {
+            (Self::Etcd(grpc), _) => {
+                // This is a `RangeRequest` or a `PutRequest` of etcd's rpc.proto.
+                let mut request = with_field(Vec::new(), 1, key.as_bytes())?;
+                if let Some(value) = value {
+                    request = with_field(request, 2, value.as_bytes())?;
+                }
+                grpc.begin(&request)
             }
-            Self::Quorate(redis) => redis.ask(&["SET", key, value]).map(drop),
+            (Self::Quorate(redis), Some(value)) => redis.begin(&["SET", key, value]),
+            (Self::Quorate(redis), None) => redis.begin(&["GET", key]),
+        }
+    }
+
+    /// Waits until one more request has succeeded.
+    pub(crate) fn finish(&mut self) -> io::Result<()> {
+        match self {
+            Self::Etcd(grpc) => grpc.finish().map(drop),
+            Self::Quorate(redis) => redis.finish().map(drop),
         }
     }
 }

@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 
 use tempfile::TempDir;
 
-use super::client::{Status, Writer};
+use super::client::{Access, Client, Status};
 use super::grpc::Grpc;
 use super::network::{NODES, Network};
 use crate::common::process::{Process, run};
@@ -137,11 +137,12 @@ impl<'a> Cluster<'a> {
         Ok(socket)
     }
 
-    pub(crate) fn writer(&self, id: usize) -> io::Result<Writer> {
+    pub(crate) fn client(&self, id: usize, access: Access) -> io::Result<Client> {
         let socket = self.connect(id, LIMIT)?;
-        Ok(match self.system.kind {
-            Kind::Etcd => Writer::Etcd(Grpc::new(socket, "KV/Put")),
-            Kind::Quorate => Writer::Quorate(Redis::new(socket)),
+        Ok(match (self.system.kind, access) {
+            (Kind::Etcd, Access::Read) => Client::Etcd(Grpc::new(socket, "KV/Range")),
+            (Kind::Etcd, Access::Write) => Client::Etcd(Grpc::new(socket, "KV/Put")),
+            (Kind::Quorate, _) => Client::Quorate(Redis::new(socket)),
         })
     }
 
@@ -174,9 +175,12 @@ impl<'a> Cluster<'a> {
     pub(crate) fn wait_for_leader(&mut self) -> io::Result<usize> {
         self.wait_for("a leader", |cluster| {
             (0..NODES).find(|&id| {
-                let write = |mut writer: Writer| writer.set("probe", "1");
+                let write = |mut client: Client| {
+                    client.begin("probe", Some("1"))?;
+                    client.finish()
+                };
                 cluster.status(id).is_ok_and(|status| status.is_leader)
-                    && cluster.writer(id).and_then(write).is_ok()
+                    && cluster.client(id, Access::Write).and_then(write).is_ok()
             })
         })
     }

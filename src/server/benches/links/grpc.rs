@@ -1,6 +1,7 @@
 //! A client of etcd: as much of HTTP/2 (RFC 9113), HPACK (RFC 7541) and protocol buffers as calls
 //! of gRPC with small responses need. It takes less of the shared processors than a library would.
 
+use std::collections::VecDeque;
 use std::io::{self, BufReader, Read, Write};
 use std::net::TcpStream;
 
@@ -19,12 +20,14 @@ const WINDOW: usize = 65_535;
 /// The longest frame that every server accepts, in bytes.
 const FRAME_MAX: usize = 16_384;
 
-/// A connection that calls one method, one call at a time.
+/// A connection that calls one method.
 pub(crate) struct Grpc {
     socket: BufReader<TcpStream>,
-    /// The stream of the present call, or else of the next one.
+    /// The stream of the call that is being sent, or else of the next one.
     stream: u32,
-    response: Option<Vec<u8>>,
+    responses: VecDeque<Vec<u8>>,
+    /// The calls that have ended, and that `finish` has yet to report.
+    ended: usize,
     headers: Vec<u8>,
     output: Vec<u8>,
     connection_window: usize,
@@ -49,7 +52,8 @@ impl Grpc {
         let mut grpc = Self {
             socket: BufReader::new(socket),
             stream: 1,
-            response: None,
+            responses: VecDeque::new(),
+            ended: 0,
             headers,
             output: b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n".into(),
             connection_window: WINDOW,
@@ -63,19 +67,35 @@ impl Grpc {
 
     /// Sends a request and returns the response, which must fit into one frame.
     pub(crate) fn call(&mut self, request: &[u8]) -> io::Result<Vec<u8>> {
+        self.begin(request)?;
+        self.finish()
+    }
+
+    /// Queues a request. It leaves once all frames that have arrived are read.
+    pub(crate) fn begin(&mut self, request: &[u8]) -> io::Result<()> {
         let headers = std::mem::replace(&mut self.headers, vec![0x83, 0x86, 0xc0, 0xbf, 0xbe]);
         self.queue([HEADERS, END_HEADERS], self.stream, &headers);
         self.stream_window = self.first_stream_window;
         let body = [&(request.len() as u64).to_be_bytes()[3..], request].concat();
         let mut unsent = &body[..];
         self.queue_within_windows(&mut unsent);
-        while !self.exchange()? {
-            // A frame from the server may have opened the window again.
+        while !unsent.is_empty() {
+            // A frame from the server may open the window again.
+            self.exchange()?;
             self.queue_within_windows(&mut unsent);
         }
         self.stream += 2;
+        Ok(())
+    }
+
+    /// Waits until some call ends, and returns a response.
+    pub(crate) fn finish(&mut self) -> io::Result<Vec<u8>> {
+        while self.ended == 0 {
+            self.exchange()?;
+        }
+        self.ended -= 1;
         // A call that fails ends without a response.
-        let response = self.response.take();
+        let response = self.responses.pop_front();
         response.ok_or_else(|| io::Error::other("the call failed"))
     }
 
@@ -114,11 +134,12 @@ impl Grpc {
         self.queue([SETTINGS, END], 0, &[]);
     }
 
-    /// Sends the queued frames, and then reads one frame and acts on it. Returns true if that
-    /// frame ends the call.
-    fn exchange(&mut self) -> io::Result<bool> {
-        self.socket.get_mut().write_all(&self.output)?;
-        self.output.clear();
+    /// Reads one frame and acts on it. Before it waits for one, it sends the queued frames.
+    fn exchange(&mut self) -> io::Result<()> {
+        if self.socket.buffer().is_empty() {
+            self.socket.get_mut().write_all(&self.output)?;
+            self.output.clear();
+        }
         let mut head = [0; 9];
         self.socket.read_exact(&mut head)?;
         let mut content = vec![0; big_endian(&head[..3])];
@@ -132,12 +153,13 @@ impl Grpc {
             PING if !is_end => self.queue([PING, END], 0, &content),
             WINDOW_UPDATE if stream == 0 => self.connection_window += big_endian(&content),
             WINDOW_UPDATE if is_current => self.stream_window += big_endian(&content),
-            RESET if is_current => return Err(io::ErrorKind::ConnectionReset.into()),
+            RESET if big_endian(&content) != 0 => return Err(io::ErrorKind::ConnectionReset.into()),
             // Five bytes of gRPC's own come before the message.
-            DATA if is_current => self.response = Some(content.split_off(5)),
+            DATA => self.responses.push_back(content.split_off(5)),
+            HEADERS if is_end => self.ended += 1,
             _ => {}
         }
-        Ok(kind == HEADERS && is_current && is_end)
+        Ok(())
     }
 }
 
