@@ -70,7 +70,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::values::timeouts::{Timeout, spread};
 use quorate_machine::protocol::Answer;
-use quorate_machine::{CallId, Machine, Map, NodeId, NodeSet, Outbox, Seq, State};
+use quorate_machine::{CallId, Codec, Machine, Map, NodeId, NodeSet, Outbox, Seq, State};
 
 pub mod client;
 
@@ -310,6 +310,8 @@ impl Machine for Batch {
     type Event = Event;
     type Durable = Durable;
     type Volatile = Volatile;
+
+    const CODEC: Codec = Codec::Vouched;
 
     fn boot(&self, durable: &mut Durable, _: &mut Outbox<Self>) -> Volatile {
         if self.me != self.server {

@@ -67,7 +67,7 @@ use serde::{Deserialize, Serialize};
 use crate::values::kv::{FromOperation, Operation};
 use crate::values::timeouts::{Timeout, spread};
 use quorate_machine::protocol::Answer;
-use quorate_machine::{CallId, Machine, Map, NodeId, NodeSet, Outbox, State};
+use quorate_machine::{CallId, Codec, Machine, Map, NodeId, NodeSet, Outbox, State};
 
 pub use crate::values::operation_id::OperationId as RequestId;
 
@@ -429,6 +429,8 @@ impl Machine for Cache {
     type Event = Event;
     type Durable = Durable;
     type Volatile = Volatile;
+
+    const CODEC: Codec = Codec::Vouched;
 
     fn boot(&self, durable: &mut Durable, _: &mut Outbox<Self>) -> Volatile {
         if self.caches.contains(self.me) {

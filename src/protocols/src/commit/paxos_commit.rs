@@ -79,7 +79,7 @@ use crate::commit::two_phase_commit::{
 };
 use crate::values::timeouts::spread;
 use quorate_machine::protocol::Answer;
-use quorate_machine::{CallId, Machine, Map, NodeId, NodeSet, Outbox, Quorums, State};
+use quorate_machine::{CallId, Codec, Machine, Map, NodeId, NodeSet, Outbox, Quorums, State};
 
 mod acceptor;
 mod client;
@@ -258,6 +258,8 @@ impl Machine for PaxosCommit {
     type Event = Event;
     type Durable = Durable;
     type Volatile = Volatile;
+
+    const CODEC: Codec = Codec::Vouched;
 
     fn boot(&self, durable: &mut Durable, out: &mut Outbox<Self>) -> Volatile {
         durable.incarnation = durable.incarnation.saturating_add(1);

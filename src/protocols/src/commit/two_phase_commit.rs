@@ -75,7 +75,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::values::timeouts::spread;
 use quorate_machine::protocol::Answer;
-use quorate_machine::{CallId, Machine, Map, NodeId, NodeSet, Outbox, State};
+use quorate_machine::{CallId, Codec, Machine, Map, NodeId, NodeSet, Outbox, State};
 
 mod branches;
 pub mod client;
@@ -309,6 +309,8 @@ impl Machine for Commit {
     type Event = Event;
     type Durable = Durable;
     type Volatile = Volatile;
+
+    const CODEC: Codec = Codec::Vouched;
 
     fn boot(&self, durable: &mut Durable, out: &mut Outbox<Self>) -> Volatile {
         durable.incarnation = durable.incarnation.saturating_add(1);

@@ -81,7 +81,7 @@ use core::time::Duration;
 
 use quorate_machine::encoding::encode_unchecked;
 use quorate_machine::protocol::{Node, Protocol};
-use quorate_machine::{CallId, Map, NodeId, NodeSet, Seq, state};
+use quorate_machine::{CallId, Codec, Map, NodeId, NodeSet, Seq, state};
 
 use crate::values::kv::{Operation, Reply};
 use crate::values::timeouts::spread;
@@ -292,6 +292,8 @@ impl Protocol for Vsr {
     type Timer = Timer;
     type Durable = Durable;
     type Volatile = Volatile;
+
+    const CODEC: Codec = Codec::Vouched;
 
     const VERSION: u32 = 2;
 

@@ -78,7 +78,7 @@ use crate::values::clock::{Dot, Stamp, Vector};
 use crate::values::kv::{FromOperation, IntoReply, Operation, Reply};
 use crate::values::timeouts::spread;
 use quorate_machine::protocol::Answer;
-use quorate_machine::{CallId, Machine, Map, NodeId, NodeSet, Outbox, Seq, State};
+use quorate_machine::{CallId, Codec, Machine, Map, NodeId, NodeSet, Outbox, Seq, State};
 
 pub mod client;
 mod durable;
@@ -385,6 +385,8 @@ impl Machine for Causal {
     type Event = Event;
     type Durable = Durable;
     type Volatile = Volatile;
+
+    const CODEC: Codec = Codec::Vouched;
 
     fn boot(&self, durable: &mut Durable, out: &mut Outbox<Self>) -> Volatile {
         self.update_timers(None, durable, out);

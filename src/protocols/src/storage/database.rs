@@ -104,7 +104,7 @@ use core::time::Duration;
 
 use crate::values::merkle::keyed::Shape;
 use crate::values::timeouts::{spread, spread_by_fraction};
-use quorate_machine::{CallId, Machine, NodeId, Outbox, State, protocol};
+use quorate_machine::{CallId, Codec, Machine, NodeId, Outbox, State, protocol};
 
 mod acceptor;
 mod anti_entropy;
@@ -230,6 +230,8 @@ impl Machine for Database {
     type Event = Event;
     type Durable = Durable;
     type Volatile = Volatile;
+
+    const CODEC: Codec = Codec::Vouched;
 
     fn boot(&self, durable: &mut Durable, out: &mut Outbox<Self>) -> Volatile {
         durable.incarnation = durable.incarnation.saturating_add(1);

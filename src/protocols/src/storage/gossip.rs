@@ -84,7 +84,7 @@ use crate::values::clock::{Exhausted, Version};
 use crate::values::group::Group;
 use crate::values::timeouts::{spread, spread_by_fraction};
 use quorate_machine::protocol::Answer;
-use quorate_machine::{CallId, Machine, Map, NodeId, Outbox, State};
+use quorate_machine::{CallId, Codec, Machine, Map, NodeId, Outbox, State};
 
 pub mod client;
 mod exchange;
@@ -197,6 +197,8 @@ impl Machine for Gossip {
     type Event = Event;
     type Durable = Durable;
     type Volatile = Volatile;
+
+    const CODEC: Codec = Codec::Vouched;
 
     fn boot(&self, durable: &mut Durable, out: &mut Outbox<Self>) -> Volatile {
         self.schedule_exchange(Timer::Gossip, &self.view(), None, out);

@@ -68,7 +68,7 @@ use crate::values::clock::Stamp;
 use crate::values::merkle::keyed::{KeyHasher, KeyedTree, Place, Shape};
 use crate::values::timeouts::spread;
 use quorate_machine::protocol::Answer;
-use quorate_machine::{CallId, Machine, Map, NodeId, NodeSet, Outbox, State};
+use quorate_machine::{CallId, Codec, Machine, Map, NodeId, NodeSet, Outbox, State};
 
 pub mod client;
 
@@ -263,6 +263,8 @@ impl<H: KeyHasher> Machine for Sync<H> {
     type Event = Event;
     type Durable = Durable;
     type Volatile = Volatile<H::Digest>;
+
+    const CODEC: Codec = Codec::Vouched;
 
     fn boot(&self, durable: &mut Durable, out: &mut Outbox<Self>) -> Self::Volatile {
         for peer in self.peers {

@@ -62,7 +62,7 @@ use serde::{Deserialize, Serialize};
 use crate::values::kv::{self, FromOperation, IntoReply, Reply};
 use crate::values::timeouts::spread;
 use quorate_machine::protocol::Answer;
-use quorate_machine::{CallId, Machine, Map, NodeId, NodeSet, Outbox, Quorums, State};
+use quorate_machine::{CallId, Codec, Machine, Map, NodeId, NodeSet, Outbox, Quorums, State};
 
 pub use crate::values::operation_id::OperationId as Operation;
 
@@ -375,6 +375,8 @@ impl Machine for Register {
     type Event = Event;
     type Durable = Durable;
     type Volatile = Volatile;
+
+    const CODEC: Codec = Codec::Vouched;
 
     fn boot(&self, durable: &mut Durable, _: &mut Outbox<Self>) -> Volatile {
         durable.incarnation = durable.incarnation.saturating_add(1);
