@@ -13,8 +13,9 @@ use quorate_machine::protocol::{Answer, Numbered};
 use quorate_machine::{CallId, Input, Machine, NodeId, NodeSet, Outbox, Output, State, handle};
 use quorate_protocols::consensus::raft::obsolete::{Rules, View};
 use quorate_protocols::consensus::raft::{
-    Application, Applied, Call, Durable, Elections, Encoded, Event, Flow, Instruction, Leadership,
-    Message, Raft, RequestId, Snapshots, StateMachine, Timer, UserApplication, Volatile,
+    Application, Applied, Call, Durable, Elections, Encoded, Event, Flow, FragmentPlace,
+    Instruction, Leadership, Message, Raft, RequestId, Snapshots, StateMachine, Store, Timer,
+    UserApplication, Volatile,
 };
 
 /// The name of the property that every state which a member reaches survives encoding and decoding
@@ -211,7 +212,10 @@ pub fn replicated<S: StateMachine>(name: &str, terms: u64) -> AnsweringModel<Rep
         .always(of_nodes(RESTORES), |nodes| {
             let mut stores = nodes.iter().filter_map(|node| Some(&view(node).1?.store));
             stores.all(|store| {
-                UserApplication::join(&UserApplication::split(store)).as_ref() == Some(store)
+                let mut copy = Store::before_pieces(store.sessions.forgotten());
+                let mut pieces = UserApplication::pieces(store, FragmentPlace::default());
+                let mut add = |(piece, _)| UserApplication::add(&mut copy, piece);
+                pieces.all(|next| next.is_some_and(&mut add)) && copy == *store
             })
         })
         .sometimes(TRANSFERS, |model| {

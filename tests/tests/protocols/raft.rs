@@ -4,6 +4,7 @@
 mod catching_up;
 mod client_requests;
 mod elections;
+mod large_states;
 mod members;
 mod operator_requests;
 mod sizes;

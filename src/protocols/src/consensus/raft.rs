@@ -118,7 +118,7 @@ use core::time::Duration;
 
 use crate::values::timeouts::spread;
 use quorate_machine::protocol::Answer;
-use quorate_machine::{CallId, Machine, NodeId, Outbox, State};
+use quorate_machine::{CallId, Codec, Machine, NodeId, Outbox, State};
 
 mod backoff;
 mod catch_up;
@@ -133,6 +133,7 @@ mod log;
 mod membership;
 mod message;
 pub mod obsolete;
+mod pieces;
 mod pre_vote;
 mod quorum_check;
 mod reading;
@@ -156,16 +157,19 @@ pub use lease::Lease;
 pub use log::{Command, Entry, Index, Log, Position, Term};
 pub use membership::{CurrentMembership, MemberChange, Membership};
 pub use message::{Message, Rest};
+pub use pieces::{Cursor, KeyPlace, Piece, Pieces};
 pub use reading::Read;
 pub use settings::{
     BATCH_BYTES_MAX, ELECTION_MIN_MS, Elections, FirstEntry, Flow, Leadership, MemberChanges,
     PENDING_MAX, Raft, Reads, Snapshots, Timeouts,
 };
-pub use snapshot::{Ahead, Chunk, Cursor, Piece, Receiving, Sending, Snapshot};
+pub use snapshot::{Ahead, Chunk, Receiving, Sending, Snapshot};
 pub use state_machine::{Encoded, Previous, StateMachine};
-pub use store::{AddPart, Application, KeyValues, Parts, Store};
+pub use store::{Application, KeyValues, Store};
 pub use transfer::{Outcome, Transfer};
-pub use user_application::{Applied, Guard, Instruction, Panicked, Unguarded, UserApplication};
+pub use user_application::{
+    Applied, Fragment, FragmentPlace, Guard, Instruction, Panicked, Unguarded, UserApplication,
+};
 pub use volatile::{Leader, Progress, Role, Volatile};
 
 use election::Campaign;
@@ -179,6 +183,8 @@ impl<A: Application> Machine for Raft<A> {
     type Event = Event<A>;
     type Durable = Durable<A>;
     type Volatile = Volatile<A>;
+
+    const CODEC: Codec = A::CODEC;
 
     /// §5.2: a node starts as a follower. Only its snapshot is known to be committed.
     fn boot(&self, durable: &mut Durable<A>, out: &mut Outbox<Self>) -> Volatile<A> {

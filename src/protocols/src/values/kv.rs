@@ -254,14 +254,19 @@ impl Operation {
             return batch::execute(operations, values);
         }
         let key = self.key();
-        let (value, reply) = self.apply(values.get(key));
+        let old = if let Self::Put { .. } = self {
+            // A put does not depend on the old value, which saves a search.
+            None
+        } else {
+            values.get(key)
+        };
+        if self.is_read() {
+            return Reply::Value(old.cloned());
+        }
+        let (value, reply) = self.apply(old);
         match value {
-            Some(value) => {
-                values.insert(key.clone(), value);
-            }
-            None => {
-                values.remove(key);
-            }
+            Some(value) => values.set(key.clone(), value),
+            None => _ = values.remove(key),
         }
         reply
     }

@@ -8,8 +8,8 @@ use quorate_machine::{Durable as _, NodeId, NodeSet, Value, state};
 use quorate_protocols::consensus::raft::server::{Call, Event, Request, Server};
 use quorate_protocols::consensus::raft::{
     Application, BATCH_BYTES_MAX, Chunk, Command, CurrentMembership, Durable, Encoded, Entry,
-    Index, Instruction, KeyValues, Membership, Message, Operation, Piece, Position, Refusal, Reply,
-    RequestId, Rest, StateMachine, Term, UserApplication,
+    Fragment, Index, Instruction, KeyValues, Membership, Message, Operation, Piece, Position,
+    Refusal, Reply, RequestId, Rest, StateMachine, Term, UserApplication,
 };
 use quorate_protocols::values::kv::{Digest, Presence, Record};
 use quorate_simulation::{Answer, Simulation, ms};
@@ -129,7 +129,10 @@ fn no_entry_or_piece_is_longer_than_its_reported_size() {
     assert_piece_is_bounded::<KeyValues>(&Piece::Session(u64::MAX, record));
     assert_piece_is_bounded::<UserApplication<Notes>>(&Piece::Value(
         u64::MAX,
-        [0xff; 1024].as_slice().into(),
+        Fragment {
+            bytes: [0xff; 70_000].as_slice().into(),
+            ends_frame: true,
+        },
     ));
 }
 
@@ -191,11 +194,11 @@ fn catch_up<A: Application>(operation: fn(u64, usize) -> A::Operation, length: u
         assert!((20_000..=DATAGRAM_BYTES).contains(&longest), "{longest}");
 
         let mut restored = Durable::<A>::default();
-        for change in state.durable.changes_since(&Durable::default()) {
+        state.durable.clone().into_changes(&mut |change| {
             let encoded = encode(&change).unwrap();
-            assert!(A::ADD_PART.is_none() || encoded.len() < 2 * DATAGRAM_BYTES);
+            assert!(encoded.len() < 2 * DATAGRAM_BYTES);
             restored.apply(decode(&encoded).unwrap());
-        }
+        });
         assert!(restored == state.durable);
     }
 }

@@ -13,6 +13,8 @@ use quorate_machine::NodeId;
 /// The size at which a [`Change::Pieces`] is full, in bytes. The journal holds each change in
 /// memory several times while it encodes or decodes it.
 const PIECES_BYTES: usize = 64 << 10;
+/// The size from which an installed snapshot is not written as one change, in bytes.
+const BULKY_BYTES: usize = 1 << 20;
 
 /// The state that survives a crash (Figure 2, persistent state).
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
@@ -39,8 +41,7 @@ pub struct Durable<A: Application = KeyValues> {
 pub enum Change<A: Application = KeyValues> {
     /// Term and vote. They change together, because a vote belongs to a term.
     Ballot(Term, Option<NodeId>),
-    /// A snapshot was installed. If the application has [`Application::ADD_PART`], the store is
-    /// empty here, and its content follows as [`Change::Pieces`].
+    /// A snapshot was installed. Its content may follow as [`Change::Pieces`].
     Snapshot(Snapshot<A>),
     /// These values and sessions belong to the snapshot.
     Pieces(Vec<Piece<A>>),
@@ -76,7 +77,22 @@ impl<A: Application> quorate_machine::Durable for Durable<A> {
 
     /// Copies one piece or entry at a time, so that the store is never in memory twice.
     fn into_changes(self, visit: &mut dyn FnMut(Change<A>)) {
-        self.visit_changes(&Self::default(), visit);
+        self.visit_changes(&Self::default(), &mut |change| {
+            if let Change::Snapshot(snapshot) = change {
+                in_pieces(&snapshot, visit);
+            } else {
+                visit(change);
+            }
+        });
+    }
+
+    fn is_bulky(change: &Change<A>) -> bool {
+        let Change::Snapshot(snapshot) = change else {
+            return false;
+        };
+        let start = Cursor::default();
+        let mut pieces = snapshot.store.pieces(&start).flatten();
+        pieces.any(|(_, after)| after.bytes > BULKY_BYTES)
     }
 
     fn apply(&mut self, change: Change<A>) {
@@ -86,7 +102,11 @@ impl<A: Application> quorate_machine::Durable for Durable<A> {
                 self.vote = vote;
             }
             Change::Snapshot(snapshot) => self.snapshot = snapshot,
-            Change::Pieces(pieces) => pieces.into_iter().for_each(|piece| self.add(piece)),
+            Change::Pieces(pieces) => {
+                for piece in pieces {
+                    A::add(&mut self.snapshot.store, piece);
+                }
+            }
             Change::SnapshotTaken {
                 position,
                 clients_max,
@@ -101,12 +121,15 @@ impl<A: Application> quorate_machine::Durable for Durable<A> {
 
 /// Visits the changes that install `snapshot`, none of which is much longer than its largest value.
 fn in_pieces<A: Application>(snapshot: &Snapshot<A>, visit: &mut dyn FnMut(Change<A>)) {
-    let mut store = Store::default();
-    store.sessions.forget(snapshot.store.sessions.forgotten());
+    let store = Store::before_pieces(snapshot.store.sessions.forgotten());
     visit(Change::Snapshot(Snapshot { store, ..*snapshot }));
     let mut pieces = Vec::new();
     let mut bytes = 0;
-    for piece in A::split(&snapshot.store).pieces(&Cursor::Start) {
+    for next in A::pieces(&snapshot.store, A::Place::default()) {
+        let Some((piece, _)) = next else {
+            // The journal fails to encode this too, and reports the reason.
+            return visit(Change::Snapshot(snapshot.clone()));
+        };
         bytes += A::piece_bytes(&piece);
         pieces.push(piece);
         if bytes >= PIECES_BYTES {
@@ -135,16 +158,7 @@ impl<A: Application> Durable<A> {
             && self.log.base().index <= old.position.index
             && self.log.contains(new.position);
         if is_another && !is_taken {
-            if A::ADD_PART.is_some() {
-                in_pieces(new, visit);
-            } else {
-                if old.position != Position::default() {
-                    // Recovery applies each change before it decodes the next one. This empty
-                    // snapshot makes it free the old store first, so that it never holds both.
-                    visit(Change::Snapshot(Snapshot::default()));
-                }
-                visit(Change::Snapshot(new.clone()));
-            }
+            visit(Change::Snapshot(new.clone()));
         }
         let mut before = older.log.clone();
         if self.log.base() != before.base() {
@@ -171,19 +185,6 @@ impl<A: Application> Durable<A> {
         }
         if self.committed != older.committed {
             visit(Change::Committed(self.committed));
-        }
-    }
-
-    /// Adds a piece to the store of the snapshot.
-    fn add(&mut self, piece: Piece<A>) {
-        let store = &mut self.snapshot.store;
-        match piece {
-            Piece::Value(key, part) => {
-                if let Some(add_part) = A::ADD_PART {
-                    add_part(&mut store.values, key, part);
-                }
-            }
-            Piece::Session(client, record) => store.sessions.insert(client, record),
         }
     }
 

@@ -27,7 +27,7 @@ use core::ops::Range;
 use core::time::Duration;
 
 use quorate_machine::protocol::{Answer, CallIds, Calls};
-use quorate_machine::{CallId, Machine, Map, NodeId, NodeSet, Outbox, Output, State};
+use quorate_machine::{CallId, Codec, Machine, Map, NodeId, NodeSet, Outbox, Output, State};
 use serde::{Deserialize, Serialize};
 
 use super::{
@@ -187,6 +187,9 @@ pub struct Volatile<A: Application = KeyValues> {
     pub read_indices: Map<CallId, Index>,
     /// The search for a successor, at a leader that is about to stop.
     pub handover: Option<Handover>,
+    /// The most bytes of a snapshot that a follower was seen to have, while the log was kept for it
+    /// beyond [`Server::kept_bytes_max`].
+    pub transferred_bytes: usize,
 }
 
 impl<A: Application> Machine for Server<A> {
@@ -196,6 +199,8 @@ impl<A: Application> Machine for Server<A> {
     type Event = Event<A>;
     type Durable = super::Durable<A>;
     type Volatile = Volatile<A>;
+
+    const CODEC: Codec = A::CODEC;
 
     fn boot(&self, durable: &mut Self::Durable, out: &mut Outbox<Self>) -> Volatile<A> {
         let mut inner = out.nested();
@@ -209,6 +214,7 @@ impl<A: Application> Machine for Server<A> {
             contradiction: None,
             read_indices: Map::new(),
             handover: None,
+            transferred_bytes: 0,
         };
         self.pass_on(&mut volatile, inner, out);
         volatile
@@ -586,18 +592,18 @@ impl<A: Application> Server<A> {
             request_id,
             operation,
             ..
-        } = call.clone()
+        } = call
         else {
             return None;
         };
-        let command = Command::Apply {
-            request_id,
-            operation,
+        let is_the_command = |entry: &Entry<A>| {
+            matches!(&entry.command, Command::Apply { request_id: id, operation: logged }
+                if id == request_id && logged == operation)
         };
         let mut index = state.volatile.raft.commit.next();
         let log = &state.durable.log;
         let is_inherited = |entry: &&Entry<A>| entry.term < state.durable.term;
-        while log.get(index).filter(is_inherited)?.command != command {
+        while !is_the_command(log.get(index).filter(is_inherited)?) {
             index = index.next();
         }
         Some(index)
@@ -742,8 +748,10 @@ impl<A: Application> Server<A> {
                 .values()
                 .any(|follower| follower.is_catching_up)
         {
-            let half = A::split(&snapshot.store).piece_bytes() / 2;
-            base = base.min(log.base_within(snapshot.position.index, half));
+            let transfers = leader.progress.values().flat_map(|it| &it.sending);
+            let bytes = &mut state.volatile.transferred_bytes;
+            *bytes = transfers.fold(*bytes, |most, sending| most.max(sending.cursor.bytes));
+            base = base.min(log.base_within(snapshot.position.index, *bytes / 2));
         }
         if let Some(base) = log.position(base.min(previous)) {
             log.compact(base);

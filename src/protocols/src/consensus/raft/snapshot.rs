@@ -1,7 +1,7 @@
 //! Log compaction and `InstallSnapshot` (§7; thesis chapter 5).
 //!
 //! A snapshot is sent in chunks of *pieces*. A piece is one value of the store, or one client's
-//! session (its last command and reply), in the order of their keys: see [`Application::split`].
+//! session (its last command and reply), in the order of their keys: see [`Application::pieces`].
 //!
 //! With pipelining, several chunks are in flight. The follower keeps chunks that arrive out of
 //! order, and reports how many pieces it has without a gap. Each heartbeat retransmits the first
@@ -14,60 +14,29 @@
 
 use alloc::boxed::Box;
 use alloc::vec::Vec;
-use core::ops::Bound;
 
 use serde::{Deserialize, Serialize};
 
 use super::{
-    AppendBody, Application, CurrentMembership, Event, Index, KeyValues, Leading, Message, Pace,
-    Parts, Position, Progress, Raft, Rest, Role, Snapshots, Store, Term, Volatile,
+    AppendBody, Application, CurrentMembership, Cursor, Event, Index, KeyValues, Leading, Message,
+    Pace, Piece, Position, Progress, Raft, Rest, Role, Snapshots, Store, Term, Volatile,
 };
-use crate::values::kv::Record;
-use quorate_machine::{NodeId, Outbox, State, Value};
+use quorate_machine::{NodeId, Outbox, State};
+
+/// The bytes of pieces that a leader passes over in one step, for a follower that has them from an
+/// earlier leader. To pass over a piece may take as long as to encode it.
+const SKIPPED_BYTES_MAX: usize = 1 << 20;
 
 /// The state that results from applying all entries up to a position.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(bound = "")]
-pub struct Snapshot<A: Application = KeyValues, V: Value = A> {
+pub struct Snapshot<A: Application = KeyValues> {
     /// The last entry that the snapshot includes.
     pub position: Position,
     /// The membership at that entry, or `None` if it is still the initial one.
     pub members: Option<CurrentMembership>,
     /// The store, with its sessions.
-    pub store: Store<A, V>,
-}
-
-/// The smallest unit in which a store is transferred: one value or one session.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-#[serde(bound = "")]
-pub enum Piece<A: Application = KeyValues> {
-    /// A key and its value.
-    Value(A::Key, A::Part),
-    /// A client and its last command.
-    Session(u64, Record<A::Reply>),
-}
-
-impl<A: Application> Piece<A> {
-    /// Returns the cursor that points just after this piece.
-    fn end(&self) -> Cursor<A> {
-        match self {
-            Self::Value(key, _) => Cursor::AfterValue(key.clone()),
-            Self::Session(client, _) => Cursor::AfterSession(*client),
-        }
-    }
-}
-
-/// The position of the next piece in a store.
-#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-#[serde(bound = "")]
-pub enum Cursor<A: Application = KeyValues> {
-    /// The first value.
-    #[default]
-    Start,
-    /// After the value of this key.
-    AfterValue(A::Key),
-    /// After the session of this client.
-    AfterSession(u64),
+    pub store: Store<A>,
 }
 
 /// An outgoing snapshot, for one follower.
@@ -76,12 +45,10 @@ pub enum Cursor<A: Application = KeyValues> {
 pub struct Sending<A: Application = KeyValues> {
     /// The snapshot being sent. The transfer keeps this snapshot even if the leader takes a later
     /// one.
-    pub snapshot: Snapshot<A, Parts<A>>,
-    /// The number of pieces that the follower has.
-    pub offset: u64,
-    /// The position of the next piece.
+    pub snapshot: Snapshot<A>,
+    /// The position of the first piece that the follower lacks.
     pub cursor: Cursor<A>,
-    /// The chunks in flight after the one that begins at `offset`.
+    /// The chunks in flight after the one that begins at `cursor`.
     pub ahead: Vec<Ahead<A>>,
     /// The number of heartbeats until the chunks in flight count as lost; 0 without a window.
     pub heartbeats_left: u32,
@@ -91,12 +58,10 @@ pub struct Sending<A: Application = KeyValues> {
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(bound = "")]
 pub struct Ahead<A: Application = KeyValues> {
-    /// The number of pieces before the chunk.
-    pub offset: u64,
     /// The position of its first piece.
-    pub cursor: Cursor<A>,
-    /// An upper bound of the encoded size of its pieces, in bytes.
-    pub bytes: usize,
+    pub start: Cursor<A>,
+    /// The position after its last piece.
+    pub end: Cursor<A>,
 }
 
 /// An incoming snapshot.
@@ -106,7 +71,7 @@ pub struct Receiving<A: Application = KeyValues> {
     /// The number of pieces received.
     pub offset: u64,
     /// The partial snapshot, built from the pieces received so far.
-    pub snapshot: Snapshot<A, Parts<A>>,
+    pub snapshot: Snapshot<A>,
     /// The chunks that arrived out of order, sorted by offset.
     pub early: Vec<Chunk<A>>,
 }
@@ -132,57 +97,6 @@ pub struct Chunk<A: Application = KeyValues> {
     pub round: u64,
 }
 
-impl<A: Application, V: Value> Snapshot<A, V> {
-    /// The same snapshot with its store in another form.
-    fn with<W: Value>(&self, store: Store<A, W>) -> Snapshot<A, W> {
-        Snapshot {
-            position: self.position,
-            members: self.members,
-            store,
-        }
-    }
-}
-
-impl<A: Application> Store<A, Parts<A>> {
-    /// An upper bound of the encoded size of all pieces, in bytes. It takes linear time.
-    pub(super) fn piece_bytes(&self) -> usize {
-        let pieces = self.pieces(&Cursor::Start);
-        pieces.map(|piece| A::piece_bytes(&piece)).sum()
-    }
-
-    /// The pieces from `cursor` on.
-    pub(super) fn pieces(&self, cursor: &Cursor<A>) -> impl Iterator<Item = Piece<A>> {
-        let values = match cursor {
-            Cursor::Start => Some((Bound::Unbounded, Bound::Unbounded)),
-            Cursor::AfterValue(key) => Some((Bound::Excluded(key.clone()), Bound::Unbounded)),
-            Cursor::AfterSession(_) => None,
-        };
-        let sessions = match cursor {
-            Cursor::Start | Cursor::AfterValue(_) => Bound::Unbounded,
-            Cursor::AfterSession(client) => Bound::Excluded(*client),
-        };
-        let values = values
-            .into_iter()
-            .flat_map(|range| self.values.range(range))
-            .map(|(key, value)| Piece::Value(key.clone(), value.clone()));
-        let sessions = self
-            .sessions
-            .range((sessions, Bound::Unbounded))
-            .map(|(client, last)| Piece::Session(*client, last.clone()));
-        values.chain(sessions)
-    }
-
-    /// Adds a piece.
-    fn put(&mut self, piece: Piece<A>) {
-        match piece {
-            Piece::Value(key, value) => {
-                self.values.insert(key, value);
-            }
-            Piece::Session(client, last) => self.sessions.insert(client, last),
-        }
-    }
-}
-
 impl<A: Application> Sending<A> {
     /// Returns a chunk without pieces. It serves as a heartbeat, and the follower answers it with
     /// the number of pieces that it has.
@@ -200,33 +114,35 @@ impl<A: Application> Sending<A> {
 
     /// The size of the chunks that were sent ahead, in bytes.
     fn bytes_ahead(&self) -> usize {
-        self.ahead.iter().map(|chunk| chunk.bytes).sum()
+        let bytes = |chunk: &Ahead<A>| chunk.end.bytes - chunk.start.bytes;
+        self.ahead.iter().map(bytes).sum()
     }
 
-    /// Moves the cursor to the piece at `offset`. Returns false if the snapshot has fewer than
-    /// `offset` pieces.
+    /// Moves the cursor to the piece at `offset`, or by [`SKIPPED_BYTES_MAX`] towards it. Returns
+    /// false if the snapshot has fewer than `offset` pieces.
     fn seek(&mut self, offset: u64) -> bool {
-        let (from, skipped) = match offset.checked_sub(self.offset) {
-            Some(skipped) => (&self.cursor, skipped),
-            None => (&Cursor::Start, offset),
-        };
-        let cursor = match skipped.checked_sub(1).map(usize::try_from) {
-            None => Some(from.clone()),
-            Some(Err(_)) => None,
-            Some(Ok(last)) => self
-                .snapshot
-                .store
-                .pieces(from)
-                .nth(last)
-                .map(|piece| piece.end()),
-        };
-        let Some(cursor) = cursor else {
-            return false;
-        };
-        let is_forward = offset > self.offset;
+        let is_forward = offset > self.cursor.offset;
+        let sent = self
+            .ahead
+            .iter()
+            .flat_map(|chunk| [&chunk.start, &chunk.end]);
+        let known = sent
+            .chain([&self.cursor])
+            .filter(|known| known.offset <= offset);
+        let from = known
+            .max_by_key(|known| known.offset)
+            .cloned()
+            .unwrap_or_default();
+        let mut cursor = from.clone();
+        let mut pieces = self.snapshot.store.pieces(&from);
+        while cursor.offset < offset && cursor.bytes - from.bytes < SKIPPED_BYTES_MAX {
+            let Some(Some((_, after))) = pieces.next() else {
+                return false;
+            };
+            cursor = after;
+        }
         self.ahead
-            .retain(|chunk| is_forward && chunk.offset > offset);
-        self.offset = offset;
+            .retain(|chunk| is_forward && chunk.start.offset > offset);
         self.cursor = cursor;
         true
     }
@@ -236,12 +152,6 @@ impl<A: Application> Chunk<A> {
     /// True if the chunk only asks how much of the snapshot the follower has.
     pub fn is_heartbeat(&self) -> bool {
         self.pieces.is_empty() && self.rest == Rest::More
-    }
-
-    /// The offset and the position of the next chunk, if there is one.
-    fn next(&self) -> Option<(u64, Cursor<A>)> {
-        let last = self.pieces.last().filter(|_| self.rest == Rest::More)?;
-        Some((self.offset + self.pieces.len() as u64, last.end()))
     }
 }
 
@@ -338,40 +248,43 @@ impl<A: Application> Raft<A> {
         }
     }
 
-    /// The chunk of a snapshot that begins at this offset and position.
+    /// The chunk of a snapshot that begins at `start`, with the position after it.
     fn chunk(
         &self,
-        snapshot: &Snapshot<A, Parts<A>>,
-        offset: u64,
-        cursor: &Cursor<A>,
+        snapshot: &Snapshot<A>,
+        start: &Cursor<A>,
         round: u64,
-    ) -> Chunk<A> {
+    ) -> (Chunk<A>, Cursor<A>) {
         let pieces_max = match self.snapshots {
             Snapshots::Never => 1,
             Snapshots::Every { pieces_max, .. } => pieces_max as usize,
         };
-        let mut bytes = 0;
         let mut pieces = Vec::new();
+        let mut end = start.clone();
         let mut rest = Rest::Nothing;
-        for piece in snapshot.store.pieces(cursor) {
-            bytes += A::piece_bytes(&piece);
-            if !pieces.is_empty()
-                && (bytes >= self.batch_bytes_max as usize || pieces.len() >= pieces_max)
-            {
+        for next in snapshot.store.pieces(start) {
+            let fits = |(_, after): &(_, Cursor<A>)| {
+                let bytes = after.bytes - start.bytes;
+                pieces.is_empty()
+                    || bytes < self.batch_bytes_max as usize && pieces.len() < pieces_max
+            };
+            let Some((piece, after)) = next.filter(fits) else {
                 rest = Rest::More;
                 break;
-            }
+            };
             pieces.push(piece);
+            end = after;
         }
-        Chunk {
+        let chunk = Chunk {
             position: snapshot.position,
             members: snapshot.members,
             forgotten: snapshot.store.sessions.forgotten(),
-            offset,
+            offset: start.offset,
             pieces,
             rest,
             round,
-        }
+        };
+        (chunk, end)
     }
 
     /// Returns the round to put into a chunk with pieces. With a window, this round never changes,
@@ -472,8 +385,7 @@ impl<A: Application> Raft<A> {
         // A repeated chunk, even the first, does not restart the transfer: snapshots at one
         // position are equal and have their pieces in the same order, whoever sends them.
         if volatile.receiving.as_deref().is_none_or(other) {
-            let mut store = Store::default();
-            store.sessions.forget(chunk.forgotten);
+            let store = Store::before_pieces(chunk.forgotten);
             volatile.receiving = Some(Box::new(Receiving {
                 offset: 0,
                 early: Vec::new(),
@@ -495,25 +407,20 @@ impl<A: Application> Raft<A> {
         for chunk in core::mem::take(early) {
             if chunk.offset == receiving.offset && rest == Rest::More {
                 receiving.offset = receiving.offset.saturating_add(chunk.pieces.len() as u64);
-                chunk
-                    .pieces
-                    .into_iter()
-                    .for_each(|piece| receiving.snapshot.store.put(piece));
+                let store = &mut receiving.snapshot.store;
+                if !chunk.pieces.into_iter().all(|piece| A::add(store, piece)) {
+                    // The transfer starts again.
+                    volatile.receiving = None;
+                    return Err(0);
+                }
                 rest = chunk.rest;
             } else if chunk.offset > receiving.offset && early.len() < self.flow.ahead() {
                 early.push(chunk);
             }
         }
         let offset = receiving.offset;
-        let whole = volatile
-            .receiving
-            .take_if(|_| rest == Rest::Nothing)
-            .ok_or(offset)?
-            .snapshot;
-        // If the pieces do not form a valid store, they are dropped and the transfer starts again.
-        A::join(&whole.store)
-            .map(|store| whole.with(store))
-            .ok_or(0)
+        let whole = volatile.receiving.take_if(|_| rest == Rest::Nothing);
+        Ok(whole.ok_or(offset)?.snapshot)
     }
 
     /// Figure 13, steps 7 and 8: replaces the log and the store by a snapshot. The caller ensures
@@ -558,9 +465,15 @@ impl<A: Application> Raft<A> {
         // The transfer continues from the follower's offset. That offset is lower than before if
         // the follower restarted, and may be higher if another leader sent it a part. While chunks
         // are streaming, a lower offset is most likely a late reply, and is ignored.
-        let is_news = offset > sending.offset || offset < sending.offset && *pace == Pace::Probing;
-        let is_sent = sending.ahead.iter().any(|chunk| chunk.offset == offset);
+        let known = sending.cursor.offset;
+        let is_news = offset > known || offset < known && *pace == Pace::Probing;
+        let is_sent = sending
+            .ahead
+            .iter()
+            .any(|chunk| chunk.start.offset == offset);
         let moves = this && is_news && sending.seek(offset);
+        // If the cursor has not got there yet, the answer to the next chunk moves it again.
+        let has_arrived = moves && sending.cursor.offset == offset;
         let is_stalled = this && !moves && self.has_window() && sending.heartbeats_left == 0;
         if is_stalled {
             sending.ahead.clear();
@@ -574,7 +487,7 @@ impl<A: Application> Raft<A> {
         if is_stalled || moves && !is_sent {
             leading.send_snapshot(from, out);
         }
-        if moves {
+        if has_arrived {
             leading.send_ahead(from, out);
         }
     }
@@ -610,14 +523,13 @@ impl<A: Application> Leading<'_, A> {
         let snapshot = self.snapshot;
         let sending = progress.sending.get_or_insert_with(|| {
             Box::new(Sending {
-                snapshot: snapshot.with(A::split(&snapshot.store)),
-                offset: 0,
-                cursor: Cursor::Start,
+                snapshot: snapshot.clone(),
+                cursor: Cursor::default(),
                 ahead: Vec::new(),
                 heartbeats_left: raft.heartbeats_until_resend(),
             })
         });
-        let chunk = raft.chunk(&sending.snapshot, sending.offset, &sending.cursor, round);
+        let (chunk, _) = raft.chunk(&sending.snapshot, &sending.cursor, round);
         let term = self.term;
         out.send(to, Message::InstallSnapshot { term, chunk });
     }
@@ -633,18 +545,15 @@ impl<A: Application> Leading<'_, A> {
             && sending.bytes_ahead() < raft.window_bytes_max as usize
         {
             progress.pace = Pace::Streaming;
-            let latest = match sending.ahead.last() {
-                Some(last) => raft.chunk(&sending.snapshot, last.offset, &last.cursor, round),
-                None => raft.chunk(&sending.snapshot, sending.offset, &sending.cursor, round),
+            let start = match sending.ahead.last() {
+                Some(last) => last.end.clone(),
+                None => raft.chunk(&sending.snapshot, &sending.cursor, round).1,
             };
-            let (offset, cursor) = latest.next()?;
-            let chunk = raft.chunk(&sending.snapshot, offset, &cursor, round);
-            let bytes = chunk.pieces.iter().map(A::piece_bytes).sum();
-            sending.ahead.push(Ahead {
-                offset,
-                cursor,
-                bytes,
-            });
+            let (chunk, end) = raft.chunk(&sending.snapshot, &start, round);
+            if chunk.pieces.is_empty() {
+                return None;
+            }
+            sending.ahead.push(Ahead { start, end });
             let term = self.term;
             out.send(to, Message::InstallSnapshot { term, chunk });
         }

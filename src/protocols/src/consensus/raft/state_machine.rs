@@ -27,15 +27,17 @@ use core::marker::PhantomData;
 
 use crate::values::bytes::Bytes;
 use quorate_machine::Data;
-use quorate_machine::encoding::{Undecodable, Unencodable, decode, encode};
+use quorate_machine::encoding::{Undecodable, Unencodable, decode, encode, unshared_bytes};
+use quorate_machine::parts::{Bookmark, Part, add_part, encode_part};
 use serde::{Deserialize, Serialize};
 
 /// A deterministic state machine that Raft can replicate. Its initial state is its `Default`.
 ///
 /// Commands change the state in place, so it may be made of ordinary collections. It is cloned once
-/// for each snapshot, and encoded as a whole for the journal and for a member that lags. The three
-/// types may use any of serde's attributes, but must be [decoded][encoding] as they were.
-/// They may hold hash tables, but `apply` must not depend on the order of their iteration.
+/// for each snapshot, which costs nothing for `Map` and `Seq`. The journal and a member that lags
+/// get it [in parts](quorate_machine::parts). The three types may use any of serde's attributes, but
+/// must be [decoded][encoding] as they were. They may hold hash tables, but `apply` must not depend
+/// on the order of their iteration.
 ///
 /// [encoding]: quorate_machine::encoding
 pub trait StateMachine: Data + Default {
@@ -329,6 +331,9 @@ pub(super) trait AnyState: Any + Debug + Send + Sync {
     /// Compares two commands. Returns `None` if one cannot be decoded.
     fn are_equal(&self, one: &[u8], other: &[u8]) -> Option<bool>;
     fn encode(&self) -> Result<Vec<u8>, Unencodable>;
+    fn encode_part(&self, from: &Bookmark, bytes: usize) -> Result<Part, Unencodable>;
+    fn add_part(&mut self, bytes: &[u8], entries: u64) -> Result<(), Undecodable>;
+    fn unshared_bytes(&self) -> usize;
     fn copy(&self) -> Arc<dyn AnyState>;
     fn compare(&self, other: &dyn AnyState) -> Ordering;
     fn hash_into(&self, hasher: &mut dyn Hasher);
@@ -353,6 +358,18 @@ impl<S: StateMachine> AnyState for S {
 
     fn encode(&self) -> Result<Vec<u8>, Unencodable> {
         encode(self)
+    }
+
+    fn encode_part(&self, from: &Bookmark, bytes: usize) -> Result<Part, Unencodable> {
+        encode_part(self, from, bytes)
+    }
+
+    fn add_part(&mut self, bytes: &[u8], entries: u64) -> Result<(), Undecodable> {
+        add_part(self, bytes, entries)
+    }
+
+    fn unshared_bytes(&self) -> usize {
+        unshared_bytes(self)
     }
 
     fn copy(&self) -> Arc<dyn AnyState> {

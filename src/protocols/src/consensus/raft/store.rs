@@ -4,16 +4,15 @@ use alloc::string::String;
 
 use serde::{Deserialize, Serialize};
 
-use super::{Command, Index, Piece};
+use super::{Command, Index, KeyPlace, Piece, Pieces, pieces};
 use crate::values::kv::{Digest, Operation, Record, Records, Reply, RequestId, Seen};
-use quorate_machine::{Map, Value};
+use quorate_machine::{Codec, Map, Value};
 
 /// A deterministic state machine, with everything that Raft needs to replicate it. Its initial
 /// state is its `Default`. Each step of a node clones and compares the state, so clones should
 /// share their memory.
 ///
-/// Implement this trait to send snapshots in parts, without encoding the whole state first.
-/// Otherwise the simpler [`StateMachine`](super::StateMachine) is enough.
+/// For a state machine of your own, the simpler [`StateMachine`](super::StateMachine) is enough.
 pub trait Application: Value + Default {
     /// A command in the log.
     type Operation: Value;
@@ -25,6 +24,8 @@ pub trait Application: Value + Default {
     type Key: Value;
     /// A part of a snapshot, which fits in a message.
     type Part: Value;
+    /// The place at which a piece of a snapshot begins. The default is that of the first.
+    type Place: Value + Default;
 
     /// The reply to a membership change, and to a request for a read index.
     const DONE: Self::Reply;
@@ -34,18 +35,18 @@ pub trait Application: Value + Default {
     /// The reply to a command that may have been executed, but whose record has been dropped: see
     /// [`Seen::Forgotten`].
     const FORGOTTEN: Self::Reply;
-    /// Adds one part of a snapshot to the state. With this function, the journal stores a snapshot
-    /// in many short changes. It is `None` if only all parts together form a state.
-    const ADD_PART: Option<AddPart<Self>> = None;
+    /// The checks with which messages and journal changes are encoded.
+    const CODEC: Codec = Codec::Checked;
 
     /// Executes a committed operation. Raft filters out retries, so they never reach this method.
     fn execute(&mut self, operation: &Self::Operation) -> Self::Reply;
     /// Answers a query.
     fn read(&self, query: &Self::Query) -> Self::Reply;
-    /// Splits a store into parts for a snapshot transfer. Equal stores must give equal parts.
-    fn split(store: &Store<Self>) -> Store<Self, Parts<Self>>;
-    /// Reverses [`Application::split`]. Returns `None` if the parts do not form a valid store.
-    fn join(parts: &Store<Self, Parts<Self>>) -> Option<Store<Self>>;
+    /// The pieces of a store from this place on. If equal stores can give different pieces, then
+    /// [`Application::add`] must notice a mixture, since a new leader continues a transfer.
+    fn pieces(store: &Store<Self>, from: Self::Place) -> impl Pieces<Self>;
+    /// Adds the next piece to a store. Returns false if it does not follow the earlier ones.
+    fn add(store: &mut Store<Self>, piece: Piece<Self>) -> bool;
     /// Returns a hash that distinguishes a retry from a different operation with the same request
     /// id. The hash must be the same on all platforms.
     fn digest(operation: &Self::Operation) -> Digest;
@@ -70,7 +71,7 @@ pub trait Application: Value + Default {
         }
     }
 
-    /// Returns false if a snapshot of the present state could not be read back. The member then
+    /// Returns false to put off a snapshot, as when it could not be read back. The member then
     /// keeps its log, and asks again after later commits.
     fn prepare_snapshot(&mut self) -> bool {
         true
@@ -89,12 +90,6 @@ pub trait Application: Value + Default {
     }
 }
 
-/// The state of an application, split into parts for a snapshot transfer.
-pub type Parts<A> = Map<<A as Application>::Key, <A as Application>::Part>;
-
-/// The type of [`Application::ADD_PART`].
-pub type AddPart<A> = fn(&mut A, <A as Application>::Key, <A as Application>::Part);
-
 /// The default application: a map of strings. Each entry is one part of a snapshot.
 pub type KeyValues = Map<String, String>;
 
@@ -104,11 +99,12 @@ impl Application for KeyValues {
     type Reply = Reply;
     type Key = String;
     type Part = String;
+    type Place = KeyPlace;
 
     const DONE: Reply = Reply::Done;
     const CONFLICT: Reply = Reply::Conflict;
     const FORGOTTEN: Reply = Reply::Forgotten;
-    const ADD_PART: Option<AddPart<Self>> = Some(|map, key, value| _ = map.insert(key, value));
+    const CODEC: Codec = Codec::Vouched;
 
     fn execute(&mut self, operation: &Operation) -> Reply {
         operation.execute(self)
@@ -118,12 +114,16 @@ impl Application for KeyValues {
         Reply::Value(self.get(key).cloned())
     }
 
-    fn split(store: &Store) -> Store {
-        store.clone()
+    fn pieces(store: &Store, from: KeyPlace) -> impl Pieces<Self> {
+        pieces::of_key_values(store, from)
     }
 
-    fn join(parts: &Store) -> Option<Store> {
-        Some(parts.clone())
+    fn add(store: &mut Store, piece: Piece) -> bool {
+        match piece {
+            Piece::Value(key, value) => store.values.set(key, value),
+            Piece::Session(client, last) => store.sessions.insert(client, last),
+        }
+        true
     }
 
     fn digest(operation: &Operation) -> Digest {
@@ -147,17 +147,17 @@ impl Application for KeyValues {
 /// The replicated state, which results from applying the committed entries.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(bound = "")]
-pub struct Store<A: Application = KeyValues, V: Value = A> {
-    /// The application, or its [`Parts`].
-    pub values: V,
+pub struct Store<A: Application = KeyValues> {
+    /// The application.
+    pub values: A,
     /// The last command of each client (§8; thesis §6.3), with its index.
     pub sessions: Records<u64, A::Reply>,
 }
 
-impl<A: Application, V: Value + Default> Default for Store<A, V> {
+impl<A: Application> Default for Store<A> {
     fn default() -> Self {
         Self {
-            values: V::default(),
+            values: A::default(),
             sessions: Records::default(),
         }
     }

@@ -1,5 +1,4 @@
-//! The application that executes a [`StateMachine`]. A snapshot of it is the whole state, encoded
-//! at once.
+//! The application that executes a [`StateMachine`].
 //!
 //! The state machine is a user's code, which may panic, and whose values may not survive their
 //! encoding. Each such failure stops as little as it can:
@@ -8,7 +7,7 @@
 //! |---|---|
 //! | the encoding of a command, or `read` | the command is refused, and never logged |
 //! | the encoding of a reply | the command has taken effect, and its client is told so |
-//! | the encoding of the state | no snapshot is taken, so the log is kept |
+//! | the encoding of the state | the journal keeps the commands, and for a small state so does the log |
 //! | `apply`, or the conversion of the state | the member stops: the state may be half changed |
 //! | the decoding of a logged command or of a snapshot | the member stops, and names what does not fit |
 //!
@@ -19,6 +18,8 @@
 //!
 //! A command is logged in one or more *forms*: one encoding for each version of the state machine
 //! that can express it.
+
+mod snapshots;
 
 use alloc::boxed::Box;
 use alloc::format;
@@ -35,17 +36,14 @@ use serde::ser::Error as _;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use super::state_machine::{AnyReply, AnyState, Loaded, load, oldest, upgrade};
-use super::{Application, Encoded, Parts, Piece, StateMachine, Store};
+use super::{Application, Encoded, Piece, Pieces, StateMachine, Store};
 use crate::values::bytes::Bytes;
 use crate::values::kv::{BATCH_REPLY_BYTES_MAX, Digest, Record};
-use crate::values::ring::murmur3;
-use quorate_machine::encoding::Unencodable;
+use quorate_machine::Codec;
+use quorate_machine::encoding::{Undecodable, Unencodable};
+pub use snapshots::{Fragment, FragmentPlace};
+use snapshots::{Incoming, Pace, SnapshotFault};
 
-/// The size of one part of an encoded state, in bytes.
-const PART_BYTES: usize = 1024;
-/// The number of commands after which a snapshot that has failed is tried again. Each attempt takes
-/// a pass over the state.
-const RETRY_COMMANDS: u32 = 10_000;
 /// The longest command that a session keeps beside its reply, in bytes.
 const KEPT_COMMAND_BYTES_MAX: usize = 1024;
 
@@ -100,20 +98,15 @@ pub struct UserApplication<S, G = Unguarded> {
     /// The reason why this member's last attempt at a snapshot failed, if it did. Never set in a
     /// snapshot.
     snapshot_fault: Option<SnapshotFault>,
+    pace: Local<Pace>,
+    /// What is known of the next pieces, while the state is being put together.
+    incoming: Option<Incoming>,
     types: PhantomData<(S, G)>,
 }
 
 /// Data of this process that is no part of the state. All values of this type count as equal.
 #[derive(Clone, Default)]
 struct Local<T>(T);
-
-#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
-struct SnapshotFault {
-    /// The text of the [`EncodingError`], which itself has no order, and so cannot be in a state.
-    reason: String,
-    /// The number of commands until the next attempt.
-    commands_left: u32,
-}
 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 enum Content {
@@ -240,21 +233,13 @@ impl<S: StateMachine, G: Guard> UserApplication<S, G> {
         Some(&self.snapshot_fault.as_ref()?.reason)
     }
 
-    /// The bytes of the state, which are known to be readable. Without a state they are empty.
-    fn encoded_state(&self) -> Result<Vec<u8>, EncodingError> {
-        self.state()
-            .map_or(Ok(Vec::new()), |state| Self::encoding(|| state.encode()))
-    }
-
     fn replied(version: u32, reply: &dyn AnyReply) -> Result<Applied<S>, EncodingError> {
         let bytes = Self::encoding(|| reply.to_bytes())?;
         let forms = [(version, Bytes::from(&bytes))];
         Ok(Applied::Reply(Encoded::new(forms.into())))
     }
 
-    fn encoding(
-        encode: impl FnOnce() -> Result<Vec<u8>, Unencodable>,
-    ) -> Result<Vec<u8>, EncodingError> {
+    fn encoding<T>(encode: impl FnOnce() -> Result<T, Unencodable>) -> Result<T, EncodingError> {
         let encoded = G::run(encode).map_err(EncodingError::Panicked)?;
         Ok(encoded?)
     }
@@ -308,30 +293,72 @@ impl<S: StateMachine, G: Guard> UserApplication<S, G> {
                 .map(|(_, bytes)| &**bytes);
             self.content = Self::content_of(version, || load::<S>(version, initial));
         }
-        if let Content::Live(Shared(state)) = &mut self.content {
-            let reply = G::run(|| {
-                if Arc::get_mut(state).is_none() {
-                    *state = state.copy();
-                }
-                let state = Arc::get_mut(state).expect("nobody shares a new copy");
-                state.apply(form)
-            });
-            self.content = match reply {
-                Ok(Ok(reply)) => {
-                    if let Some(fault) = &mut self.snapshot_fault {
-                        fault.commands_left = fault.commands_left.saturating_sub(1);
-                    }
-                    return Self::replied(version, &*reply).unwrap_or(Applied::ReplyLost);
-                }
-                Ok(Err(error)) => Content::Unknown {
-                    version,
-                    misfit: Some(format!("a command does not fit: {error}")),
-                },
-                Err(Panicked { message }) => Content::Panicked { version, message },
-            };
+        let Some(reply) = self.change("a command", |state| state.apply(form)) else {
+            // The member stops before this reply can leave it.
+            return Applied::OtherVersion(version);
+        };
+        if let Some(fault) = &mut self.snapshot_fault {
+            fault.commands_left = fault.commands_left.saturating_sub(1);
         }
-        // The member stops before this reply can leave it.
-        Applied::OtherVersion(version)
+        Self::replied(version, &*reply).unwrap_or(Applied::ReplyLost)
+    }
+
+    /// Changes the state by `what`. Returns `None` if there is no state, or no longer.
+    fn change<T>(
+        &mut self,
+        what: &str,
+        change: impl FnOnce(&mut dyn AnyState) -> Result<T, Undecodable>,
+    ) -> Option<T> {
+        let Content::Live(Shared(state)) = &mut self.content else {
+            return None;
+        };
+        let version = state.version();
+        let outcome = G::run(|| {
+            if Arc::get_mut(state).is_none() {
+                *state = state.copy();
+            }
+            change(Arc::get_mut(state).expect("nobody shares a new copy"))
+        });
+        self.content = match outcome {
+            Ok(Ok(result)) => return Some(result),
+            Ok(Err(error)) => Content::Unknown {
+                version,
+                misfit: Some(format!("{what} does not fit: {error}")),
+            },
+            Err(Panicked { message }) => Content::Panicked { version, message },
+        };
+        None
+    }
+
+    /// The content that was stored in this form.
+    fn restored(stored: &Stored) -> Content {
+        match *stored {
+            Stored::Empty(version) => Content::Empty { version },
+            Stored::Live(version, ref bytes) => {
+                Self::content_of(version, || load::<S>(version, Some(bytes)))
+            }
+            Stored::Unknown(version) => Content::Unknown {
+                version,
+                misfit: None,
+            },
+            Stored::Begun(ref stored, _) => Self::restored(stored),
+        }
+    }
+
+    /// The form in which the content is stored, if `encode` gives the bytes of a state.
+    fn stored<E>(
+        &self,
+        encode: impl FnOnce(&dyn AnyState) -> Result<Vec<u8>, E>,
+    ) -> Result<Stored, E> {
+        Ok(match &self.content {
+            Content::Empty { version } => Stored::Empty(*version),
+            Content::Live(Shared(state)) => {
+                Stored::Live(state.version(), Bytes::from(&encode(&**state)?))
+            }
+            Content::Unknown { version, .. } | Content::Panicked { version, .. } => {
+                Stored::Unknown(*version)
+            }
+        })
     }
 
     fn apply_batch(&mut self, commands: &[Encoded<S::Command>]) -> Applied<S> {
@@ -356,14 +383,11 @@ impl<S: StateMachine, G: Guard> UserApplication<S, G> {
             Content::Live(Shared(state)) if state.version() < to => {
                 self.content = Self::content_of(to, || upgrade::<S>(&**state, to).map(Ok));
                 self.snapshot_fault = None;
+                self.pace.0 = Pace::default();
             }
             Content::Live(_) | Content::Unknown { .. } | Content::Panicked { .. } => {}
         }
     }
-}
-
-fn concatenate<'a>(parts: impl Iterator<Item = &'a Bytes>) -> Vec<u8> {
-    parts.map(|part| &**part).collect::<Vec<_>>().concat()
 }
 
 impl<S: StateMachine, G: Guard> Application for UserApplication<S, G> {
@@ -371,14 +395,18 @@ impl<S: StateMachine, G: Guard> Application for UserApplication<S, G> {
     type Query = Instruction<S>;
     type Reply = Applied<S>;
     type Key = u64;
-    type Part = Bytes;
+    type Part = Fragment;
+    type Place = FragmentPlace;
 
     const DONE: Applied<S> = Applied::Done;
     const CONFLICT: Applied<S> = Applied::Conflict;
     const FORGOTTEN: Applied<S> = Applied::Forgotten;
+    /// The user's values are only bytes here, which were checked when they were made.
+    const CODEC: Codec = Codec::Vouched;
 
     fn execute(&mut self, instruction: &Instruction<S>) -> Applied<S> {
         self.source.0 = None;
+        self.pace.0.note_written(Self::operation_bytes(instruction));
         match instruction {
             Instruction::Command(command) => self.apply(command),
             Instruction::Upgrade(version) => {
@@ -397,31 +425,12 @@ impl<S: StateMachine, G: Guard> Application for UserApplication<S, G> {
         }
     }
 
-    /// Encodes the whole store and cuts the bytes into parts. The sessions are included, because a
-    /// reply that is stored in a session may be larger than a message.
-    fn split(store: &Store<Self>) -> Store<Self, Parts<Self>> {
-        // Only a store that `prepare_snapshot` has refused has no encoding. `join` refuses that.
-        let mut bytes = postcard::to_allocvec(store).unwrap_or_default();
-        // A new leader continues the transfer that the old one has begun. If the two run different
-        // releases, their bytes may differ, and the hash shows that. The transfer then restarts.
-        bytes.extend(murmur3(&bytes).0.to_le_bytes());
-        let values = (0..)
-            .zip(bytes.chunks(PART_BYTES).map(Bytes::from))
-            .collect();
-        Store {
-            values,
-            ..Store::default()
-        }
+    fn pieces(store: &Store<Self>, from: FragmentPlace) -> impl Pieces<Self> {
+        snapshots::pieces(store, from)
     }
 
-    fn join(parts: &Store<Self, Parts<Self>>) -> Option<Store<Self>> {
-        let bytes = concatenate(parts.values.values());
-        let (bytes, hash) = bytes.split_last_chunk()?;
-        if murmur3(bytes).0 != u64::from_le_bytes(*hash) {
-            return None;
-        }
-        let (store, rest) = postcard::take_from_bytes(bytes).ok()?;
-        rest.is_empty().then_some(store)
+    fn add(store: &mut Store<Self>, piece: Piece<Self>) -> bool {
+        snapshots::add(store, piece)
     }
 
     /// A command's digest is that of its latest form, without the version.
@@ -485,24 +494,14 @@ impl<S: StateMachine, G: Guard> Application for UserApplication<S, G> {
 
     fn piece_bytes(piece: &Piece<Self>) -> usize {
         match piece {
-            Piece::Value(_, part) => part.len() + 30,
-            // `split` puts the sessions into the parts.
+            Piece::Value(_, fragment) => fragment.bytes.len() + 60,
+            // The sessions are in the fragments.
             Piece::Session(..) => 0,
         }
     }
 
     fn prepare_snapshot(&mut self) -> bool {
-        if self
-            .snapshot_fault
-            .as_ref()
-            .is_none_or(|fault| fault.commands_left == 0)
-        {
-            self.snapshot_fault = self.encoded_state().err().map(|error| SnapshotFault {
-                reason: error.to_string(),
-                commands_left: RETRY_COMMANDS,
-            });
-        }
-        self.snapshot_fault.is_none()
+        self.is_ready_for_snapshot()
     }
 
     fn is_upgrade(instruction: &Instruction<S>) -> bool {
@@ -558,17 +557,21 @@ impl<S, G> Default for UserApplication<S, G> {
             content: Content::Empty { version: 0 },
             source: Local::default(),
             snapshot_fault: None,
+            pace: Local::default(),
+            incoming: None,
             types: PhantomData,
         }
     }
 }
 
 /// The encoding of a [`Content`].
-#[derive(Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 enum Stored {
     Empty(u32),
     Live(u32, Bytes),
     Unknown(u32),
+    /// The first parts of a state. Only the checker encodes such a one.
+    Begun(Box<Self>, Incoming),
 }
 
 impl<S: StateMachine, G: Guard> Serialize for UserApplication<S, G> {
@@ -576,16 +579,11 @@ impl<S: StateMachine, G: Guard> Serialize for UserApplication<S, G> {
         if let Some((version, bytes)) = &self.source.0 {
             return Stored::Live(*version, bytes.clone()).serialize(serializer);
         }
-        let stored = match &self.content {
-            Content::Empty { version } => Stored::Empty(*version),
-            Content::Live(Shared(state)) => {
-                let bytes = self.encoded_state().map_err(T::Error::custom)?;
-                Stored::Live(state.version(), Bytes::from(&bytes))
-            }
-            Content::Unknown { version, .. } | Content::Panicked { version, .. } => {
-                Stored::Unknown(*version)
-            }
-        };
+        let stored = self.stored(|state| Self::encoding(|| state.encode()));
+        let mut stored = stored.map_err(T::Error::custom)?;
+        if let Some(incoming) = &self.incoming {
+            stored = Stored::Begun(Box::new(stored), incoming.clone());
+        }
         stored.serialize(serializer)
     }
 }
@@ -596,23 +594,20 @@ impl<'de, S: StateMachine, G: Guard> Deserialize<'de> for UserApplication<S, G> 
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         // Only `decode` needs the source, which takes as much memory as the state.
         let is_by_name = deserializer.is_human_readable();
-        let mut source = None;
-        let content = match Stored::deserialize(deserializer)? {
-            Stored::Empty(version) => Content::Empty { version },
-            Stored::Live(version, bytes) => {
-                source = is_by_name.then(|| (version, bytes.clone()));
-                Self::content_of(version, || load::<S>(version, Some(&bytes)))
-            }
-            Stored::Unknown(version) => Content::Unknown {
-                version,
-                misfit: None,
-            },
-        };
-        Ok(Self {
-            content,
-            source: Local(source),
+        let stored = Stored::deserialize(deserializer)?;
+        let mut application = Self {
+            content: Self::restored(&stored),
             ..Self::default()
-        })
+        };
+        match stored {
+            Stored::Live(version, bytes) => {
+                application.pace.0.note_size(bytes.len());
+                application.source.0 = is_by_name.then_some((version, bytes));
+            }
+            Stored::Begun(_, incoming) => application.incoming = Some(incoming),
+            Stored::Empty(_) | Stored::Unknown(_) => {}
+        }
+        Ok(application)
     }
 }
 

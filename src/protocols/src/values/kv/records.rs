@@ -217,11 +217,15 @@ impl<C: Element + Ord, R: Element + Ord> Records<C, R> {
         if record.moment <= self.forgotten {
             return;
         }
-        self.by_moment.insert((record.moment, client.clone()), ());
-        if let Some(before) = self.of.insert(client.clone(), record.clone())
-            && before.moment != record.moment
-        {
-            self.by_moment.remove(&(before.moment, client));
+        let mut index = (record.moment, client);
+        self.by_moment.set(index.clone(), ());
+        let Some(last) = self.of.get_mut(&index.1) else {
+            return self.of.set(index.1, record);
+        };
+        let before = core::mem::replace(last, record);
+        if before.moment != index.0 {
+            index.0 = before.moment;
+            self.by_moment.remove(&index);
         }
     }
 

@@ -132,7 +132,7 @@ fn waits_for_window(server: &Server, progress: &Progress, last: Index) -> bool {
             let has_more = sending
                 .ahead
                 .last()
-                .is_some_and(|chunk| chunk.offset + 1 < pieces);
+                .is_some_and(|chunk| chunk.start.offset + 1 < pieces);
             (sending.ahead.len() + 1, has_more)
         }
     };
