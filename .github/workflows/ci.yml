@@ -31,5 +31,5 @@ jobs:
       # The Redis clients need a newer Node.js than Debian's.
       - uses: actions/setup-node@v4
         with:
-          node-version: 22
+          node-version: 26
       - run: .ci/run

@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Runs real Redis clients against three nodes of Raft, all with their defaults: run.sh PROGRAM
-# Needs Linux, Debian's redis-tools, pip, and Node.js 20 with npm.
+# Needs Linux, Debian's redis-tools, pip, and Node.js 26 with npm.
 # The test of redis-rs is src/server/tests/server/redis_rs.rs.
 set -euo pipefail
 quorate=$(realpath "$1")

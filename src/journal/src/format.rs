@@ -246,7 +246,7 @@ pub(crate) fn read_segment(
         last_record,
         end: offset,
         torn_bytes: written.saturating_sub(offset),
-        last_bytes: last.map(Record::into_stored).unwrap_or_default(),
+        last_bytes: last.map_or_default(Record::into_stored),
     })
 }
 

@@ -28,7 +28,7 @@ pub(crate) fn expand(input: &DeriveInput) -> syn::Result<TokenStream> {
         .collect();
     // With `inline`, no code is generated for the many types that are never divided.
     Ok(quote! {
-        #[allow(unused_qualifications)]
+        #[allow(unused_qualifications, clippy::needless_question_mark)]
         const _: () = {
             use #support::NotData as _;
             // The import would be unused if all fields were `Data`.

@@ -121,7 +121,7 @@ impl Node {
         Introduction {
             cluster: self.config.cluster,
             node: self.config.node,
-            roster: self.gossip.as_ref().map(Gossip::roster).unwrap_or_default(),
+            roster: self.gossip.as_ref().map_or_default(Gossip::roster),
         }
     }
 

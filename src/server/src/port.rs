@@ -120,7 +120,7 @@ impl Shared {
 
     async fn listen(self: Rc<Self>, listener: TcpListener) {
         let mut is_failing = false;
-        for id in 1.. {
+        for id in 1..=i64::MAX {
             match listener.accept().await {
                 Ok((stream, _)) => {
                     is_failing = false;

@@ -13,7 +13,6 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 use std::{io, thread};
 
-use postcard::ser_flavors::Size;
 use quorate_journal::Statistics;
 use quorate_machine::encoding::encode_unchecked;
 use quorate_machine::{Machine, NodeId};
@@ -43,7 +42,7 @@ pub(crate) type Measure<M> = fn(<M as Machine>::Durable) -> u64;
 /// The length of a value in a compact encoding, which has no names.
 pub(crate) fn bytes_of(value: &impl Serialize) -> u64 {
     // Counting needs no memory, but cannot handle all of serde's attributes.
-    let counted = postcard::serialize_with_flavor(value, Size::default());
+    let counted = postcard::serialized_size(value);
     counted.unwrap_or_else(|_| encode_unchecked(value).len()) as u64
 }
 

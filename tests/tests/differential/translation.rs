@@ -73,7 +73,7 @@ pub(crate) fn encoded(command: &Command) -> Vec<u8> {
     match command {
         Command::NoOp => Vec::new(),
         Command::Apply { .. } | Command::Members(_) => {
-            postcard::to_stdvec(command).expect("a command is encoded")
+            postcard::to_vec(command).expect("a command is encoded")
         }
     }
 }

@@ -61,7 +61,7 @@ pub(crate) fn in_name_of<T>(by: u64, value: T) -> Signed<T> {
 
 /// A datagram has 1,200 bytes, of which a frame takes less than a tenth.
 pub(crate) fn assert_fits(message: &impl serde::Serialize) {
-    let bytes = postcard::to_stdvec(message).expect("it can be encoded");
+    let bytes = postcard::to_vec(message).expect("it can be encoded");
     assert!(bytes.len() <= 1_100, "{} bytes", bytes.len());
 }
 

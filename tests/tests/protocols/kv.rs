@@ -121,7 +121,7 @@ proptest! {
             }
             prop_assert!(records.len() <= clients_max);
             prop_assert!(records.range(..).all(|(_, last)| records.forgotten() < last.moment));
-            let bytes = postcard::to_stdvec(&records).unwrap();
+            let bytes = postcard::to_vec(&records).unwrap();
             prop_assert_eq!(&postcard::from_bytes::<Records<u64>>(&bytes).unwrap(), &records);
         }
     }

@@ -34,7 +34,7 @@ mod tree;
 struct NamedKeys(NodeId);
 
 fn digest<T: Serialize>(value: &T) -> Digest {
-    let bytes = postcard::to_stdvec(value).expect("plain data has an encoding");
+    let bytes = postcard::to_vec(value).expect("plain data has an encoding");
     let mut digest = [0; 32];
     digest[..8].copy_from_slice(&fingerprint(&bytes).to_le_bytes());
     Digest(digest)

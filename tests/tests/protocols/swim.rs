@@ -325,7 +325,7 @@ fn a_ping_among_1000_members_fits_a_datagram_and_needs_three_timers() {
     for node in 800..1_000 {
         member.receive(node, message_about(node, at(Status::Suspect, u64::MAX)));
     }
-    let bytes = postcard::to_stdvec(&member.fire(probe(900)).sent()).expect("plain data");
+    let bytes = postcard::to_vec(&member.fire(probe(900)).sent()).expect("plain data");
     assert!(
         (800..=1_100).contains(&bytes.len()),
         "{} bytes",

@@ -144,8 +144,18 @@ fn a_long_commit_during_a_snapshot_is_kept_and_its_loss_is_refused() {
 }
 
 /// A list of texts, whose only change is a whole new list.
-#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
-#[derive(serde::Serialize, serde::Deserialize)]
+#[derive(
+    Clone,
+    Debug,
+    Default,
+    PartialEq,
+    Eq,
+    PartialOrd,
+    Ord,
+    Hash,
+    serde::Serialize,
+    serde::Deserialize,
+)]
 struct Replaced(Vec<String>);
 
 impl Durable for Replaced {
@@ -156,7 +166,9 @@ impl Durable for Replaced {
     }
 
     fn into_changes(self, visit: &mut dyn FnMut(Self::Change)) {
-        self.0.into_iter().for_each(|text| visit((false, vec![text])));
+        self.0
+            .into_iter()
+            .for_each(|text| visit((false, vec![text])));
     }
 
     fn is_bulky((_, texts): &Self::Change) -> bool {

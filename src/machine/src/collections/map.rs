@@ -988,7 +988,7 @@ mod tests {
             }
             let increasing = entries.windows(2).all(|pair| pair[0].0 < pair[1].0);
             // postcard encodes a map as a sequence of its entries.
-            let bytes = postcard::to_allocvec(&entries).unwrap();
+            let bytes = postcard::to_vec(&entries).unwrap();
             prop_assert_eq!(decode::<Map<u8, u8>>(&bytes).is_some(), increasing);
             let fields: Vec<String> = entries.iter().map(|(k, v)| format!("\"{k}\":{v}")).collect();
             let text = format!("{{{}}}", fields.join(","));

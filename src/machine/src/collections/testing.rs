@@ -54,7 +54,7 @@ pub(super) fn fed(value: &impl Hash) -> Vec<u8> {
 pub(super) fn assert_coherent<T: Value>(left: &T, right: &T) {
     let left_fed = fed(left);
     let right_fed = fed(right);
-    let bytes = |value| postcard::to_allocvec(value).unwrap();
+    let bytes = |value| postcard::to_vec(value).unwrap();
     assert_eq!(left == right, left.cmp(right).is_eq());
     assert_eq!(left.partial_cmp(right), Some(left.cmp(right)));
     assert_eq!(left == right, left_fed == right_fed);
@@ -72,8 +72,8 @@ pub(super) fn assert_encoded_as<T: Value, M: Serialize>(value: &T, model: &M) {
 }
 
 pub(super) fn assert_bytes_as<T: Value, M: Serialize>(value: &T, model: &M) {
-    let bytes = postcard::to_allocvec(value).unwrap();
-    assert_eq!(bytes, postcard::to_allocvec(model).unwrap());
+    let bytes = postcard::to_vec(value).unwrap();
+    assert_eq!(bytes, postcard::to_vec(model).unwrap());
     assert_eq!(postcard::from_bytes::<T>(&bytes).as_ref(), Ok(value));
 }
 
@@ -88,7 +88,7 @@ pub(super) fn assert_json_as<T: Value, M: Serialize>(value: &T, model: &M) {
 pub(super) fn decode<T: Value>(bytes: &[u8]) -> Option<T> {
     let (value, rest) = postcard::take_from_bytes::<T>(bytes).ok()?;
     let read = &bytes[..bytes.len() - rest.len()];
-    let canonical = postcard::to_allocvec(&value).unwrap();
+    let canonical = postcard::to_vec(&value).unwrap();
     assert!(canonical == read || canonical.len() < read.len());
     Some(value)
 }

@@ -39,7 +39,7 @@ pub fn serialize<T: Value, S: Serializer>(value: &T, to: S) -> Result<S::Ok, S::
     if to.is_human_readable() {
         return value.serialize(to);
     }
-    let is_plain = postcard::to_allocvec(value).is_ok_and(
+    let is_plain = postcard::to_vec(value).is_ok_and(
         |bytes| matches!(postcard::take_from_bytes::<T>(&bytes), Ok((back, [])) if back == *value),
     );
     let form = if is_plain {

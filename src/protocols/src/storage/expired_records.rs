@@ -314,7 +314,7 @@ mod tests {
                     expired.note(&key.to_string(), &before, &kept, 4);
                 }
             }
-            assert!(postcard::to_allocvec(&expired).unwrap().len() < 500);
+            assert!(postcard::to_vec(&expired).unwrap().len() < 500);
         }
     }
 }

@@ -129,7 +129,7 @@ impl quorate_machine::Data for Reply {}
 impl Digest {
     /// Hashes the encoding of a value, which is the same on all platforms.
     pub fn of(value: &impl Serialize) -> Self {
-        Self(murmur3(&postcard::to_allocvec(value).unwrap_or_default()).0)
+        Self(murmur3(&postcard::to_vec(value).unwrap_or_default()).0)
     }
 }
 

@@ -1220,7 +1220,7 @@ mod tests {
         #[test]
         fn a_ring_survives_its_encoding(layout in layout()) {
             let ring = layout.ring();
-            let bytes = postcard::to_allocvec(&ring).expect("bytes");
+            let bytes = postcard::to_vec(&ring).expect("bytes");
             prop_assert_eq!(postcard::from_bytes::<Ring>(&bytes).expect("a ring"), ring);
         }
     }

@@ -173,7 +173,7 @@ fn big_endian(bytes: &[u8]) -> usize {
 pub(crate) fn with_field(mut message: Vec<u8>, number: u8, content: &[u8]) -> io::Result<Vec<u8>> {
     message.push(number << 3 | 2);
     // Postcard, like protocol buffers, writes a length as a varint.
-    let mut message = postcard::to_extend(&content.len(), message).map_err(io::Error::other)?;
+    postcard::to_extend(&content.len(), &mut message).map_err(io::Error::other)?;
     message.extend(content);
     Ok(message)
 }

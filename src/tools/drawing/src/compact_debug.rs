@@ -164,7 +164,7 @@ pub(crate) fn exact(text: &str) -> String {
 pub(crate) fn path(field: &str) -> String {
     let mut words = String::new();
     let mut done = 0;
-    for brackets in outermost(field, b"[]").chunks_exact(2) {
+    for brackets in outermost(field, b"[]").as_chunks::<2>().0 {
         let (open, close) = (brackets[0], brackets[1]);
         words += &field[done..=open];
         words += &exact(&field[open + 1..close]);

@@ -302,10 +302,7 @@ impl Canvas<'_> {
     }
 
     fn tile(&mut self, tile: &Tile, is_new: bool, x: usize, width: usize) {
-        let colour = tile
-            .colour
-            .map(|colour| format!(" c{colour}"))
-            .unwrap_or_default();
+        let colour = tile.colour.map_or_default(|colour| format!(" c{colour}"));
         let settled = if tile.settled { " settled" } else { "" };
         let pale = if is_new { "" } else { " pale" };
         self.marks += &format!(

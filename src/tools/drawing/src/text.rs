@@ -190,7 +190,7 @@ fn add_step<'a>(page: &mut Page, run: &Counterexample, step: &'a Step, nodes: &m
     page.line(&format!("{:>2}  ", step.id), &step.text);
     let state = step.node.zip(step.result.as_ref());
     let before = state.and_then(|(node, result)| nodes.update(node, &result.state));
-    let name = step.node.map(|node| run.name_of(node)).unwrap_or_default();
+    let name = step.node.map_or_default(|node| run.name_of(node));
     for line in effects(step, &name, before) {
         page.line(DETAIL, &line);
     }
@@ -266,7 +266,7 @@ fn add_node(page: &mut Page, name: &str, node: &Node) {
         &format!("{name}{status}{}", state_view.unwrap_or_default()),
     );
     for (part, text) in node.parts() {
-        let fields = text.map(summary).unwrap_or_default();
+        let fields = text.map_or_default(summary);
         if !["", "()", "[]"].contains(&fields.as_str()) {
             page.line(DETAIL, &format!("{part}: {fields}"));
         }

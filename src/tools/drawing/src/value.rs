@@ -65,7 +65,7 @@ fn split<'a>(text: &'a str, separator: &str) -> Vec<&'a str> {
             start = at + separator.len();
         }
     }
-    parts.extend(Some(&text[start..]).filter(|_| !text.is_empty()));
+    parts.extend((!text.is_empty()).then_some(&text[start..]));
     parts
 }
 
@@ -395,7 +395,7 @@ impl Comparison {
         let last_kept = counterparts.iter().rposition(Option::is_some);
         for (at, (child, before)) in new.children.iter().zip(counterparts).enumerate() {
             let Some(before) = before else {
-                let index = Some(at).filter(|_| is_ordered && Some(at) < last_kept);
+                let index = (is_ordered && Some(at) < last_kept).then_some(at);
                 if !self.has_whole_collections {
                     self.add(field, Edit::Gained(Element::of(child, index)));
                 }

@@ -166,8 +166,7 @@ impl History {
         let text = self.workload.describe(request.key);
         let pipeline = request
             .pipeline
-            .map(|first| format!(", in the pipeline from #{first}"))
-            .unwrap_or_default();
+            .map_or_default(|first| format!(", in the pipeline from #{first}"));
         let node = request.node;
         format!("#{number} of client {client} at {node}{pipeline}: {text}")
     }

@@ -60,16 +60,17 @@ impl<M: Machine> Member<M> {
 
 /// The size of a value in a message or a journal.
 pub fn encoded_bytes(value: &impl Serialize) -> usize {
-    postcard::experimental::serialized_size(value).expect("plain data can be encoded")
+    postcard::serialized_size(value).expect("plain data can be encoded")
 }
 
 fn encoded(value: &impl Serialize) -> Vec<u8> {
-    postcard::to_stdvec(value).expect("plain data can be encoded")
+    postcard::to_vec(value).expect("plain data can be encoded")
 }
 
 /// The value as it is read back from a journal.
 fn reencoded<T: Serialize + DeserializeOwned>(value: &T) -> T {
-    let decoded = postcard::to_stdvec(value).and_then(|bytes| postcard::from_bytes(&bytes));
+    let bytes = postcard::to_vec(value).expect("plain data can be encoded");
+    let decoded = postcard::from_bytes(&bytes);
     decoded.unwrap_or_else(|error| panic!("the journal restores the disk: {error}"))
 }
 

@@ -136,7 +136,7 @@ impl Starts {
             opened => opened?,
         };
         let sign = |signer: &Ed25519| signer.sign(&statement(number));
-        let signature = signer.as_ref().map(sign).unwrap_or_default();
+        let signature = signer.as_ref().map_or_default(sign);
         let mut starts = Self {
             node: identity.node,
             journal,

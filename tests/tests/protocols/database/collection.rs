@@ -124,13 +124,13 @@ pub(super) fn finish(network: &mut Manual<Database>, node: u64, reaches: impl Fn
 
 #[test]
 fn a_collected_key_takes_no_room_on_any_disk_or_in_any_memory() {
-    let is_in = |bytes: postcard::Result<Vec<u8>>| {
+    let is_in = |bytes: Result<Vec<u8>, postcard::SerializerError<_, _>>| {
         String::from_utf8_lossy(&bytes.expect("it can be encoded")).contains(DELETED)
     };
     let assert_kept = |network: &Manual<Database>, is_kept: bool| {
         for state in network.states().take(3) {
-            assert_eq!(is_in(postcard::to_stdvec(&state.durable)), is_kept);
-            assert_eq!(is_in(postcard::to_stdvec(&state.volatile)), is_kept);
+            assert_eq!(is_in(postcard::to_vec(&state.durable)), is_kept);
+            assert_eq!(is_in(postcard::to_vec(&state.volatile)), is_kept);
         }
     };
     let mut network = members();

@@ -249,7 +249,7 @@ fn a_collection_of_long_keys_takes_fewer_of_them() {
         settings.anti_entropy = None;
     });
     cluster.interceptor = Some(Box::new(|_, _, message| {
-        assert!(postcard::to_stdvec(&message).unwrap().len() < 20_000);
+        assert!(postcard::to_vec(&message).unwrap().len() < 20_000);
         vec![message]
     }));
     cluster.run_for(41 * SECOND);

@@ -113,7 +113,7 @@ fn with_backlog(settings: &Gossip, has_gap: bool) -> Simulation<Gossip> {
 
 /// A message is lost with any of its datagrams, so a lossy network delivers hardly any long one.
 fn lose_long_batches(message: Message) -> Vec<Message> {
-    let is_long = postcard::to_stdvec(&message).unwrap().len() > 1_100;
+    let is_long = postcard::to_vec(&message).unwrap().len() > 1_100;
     if is_long && matches!(&message, Message::Delta(update, _) if update.cells.len() > 1) {
         return Vec::new();
     }

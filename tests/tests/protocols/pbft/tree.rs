@@ -139,7 +139,7 @@ impl Store {
 
 /// Encodes the changes from `old` to `new` as a journal does, decodes them, and applies them.
 fn replayed(mut old: Durable, new: &Durable) -> Durable {
-    let journal = postcard::to_allocvec(&new.changes_since(&old)).unwrap();
+    let journal = postcard::to_vec(&new.changes_since(&old)).unwrap();
     for change in postcard::from_bytes::<Vec<_>>(&journal).unwrap() {
         old.apply(change);
     }

@@ -185,7 +185,10 @@ fn a_transfer_encodes_little_at_a_time_and_outlasts_its_leader() {
         let events = cluster.run_for(ms(10));
         assert!(ENCODED.get() < 600, "{} texts", ENCODED.get());
         let raft = |node| &cluster.members[&node].state.volatile.raft;
-        if events.iter().any(|(_, event)| matches!(event, Event::Installed { .. })) {
+        if events
+            .iter()
+            .any(|(_, event)| matches!(event, Event::Installed { .. }))
+        {
             assert!(has_failed_over);
             let logs = &raft(LAGGARD).store.values.get().unwrap().logs;
             assert!(logs.values().all(|log| log.len() > 250));

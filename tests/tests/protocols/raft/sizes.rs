@@ -130,7 +130,7 @@ fn no_entry_or_piece_is_longer_than_its_reported_size() {
     assert_piece_is_bounded::<UserApplication<Notes>>(&Piece::Value(
         u64::MAX,
         Fragment {
-            bytes: [0xff; 70_000].as_slice().into(),
+            bytes: vec![0xff; 70_000].as_slice().into(),
             ends_frame: true,
         },
     ));

@@ -16,7 +16,7 @@ pub(super) fn draw(node: &Drawn<'_, Variant<Service>>) -> StateView {
     if node.id == node.machine.machine().server {
         return of_server(node.durable).of_kind("server");
     }
-    let state_view = node.volatile.map(of_caller).unwrap_or_default();
+    let state_view = node.volatile.map_or_default(of_caller);
     state_view.of_kind("caller")
 }
 

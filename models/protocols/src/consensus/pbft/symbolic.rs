@@ -57,7 +57,7 @@ impl Keys for Named {
 
 /// The signature that a node makes with [`Symbolic::Of`].
 pub(super) fn signature<T: Statement>(by: NodeId, statement: &T) -> Signature {
-    let encoding = postcard::to_stdvec(statement).expect("statements can be encoded");
+    let encoding = postcard::to_vec(statement).expect("statements can be encoded");
     Signature(fingerprint(&(by, T::KIND, encoding)).to_le_bytes().into())
 }
 
@@ -88,7 +88,7 @@ pub(super) fn enough() -> Proof {
 
 impl Keys for Symbolic {
     fn digest<T: Serialize>(&self, value: &T) -> Digest {
-        let mut encoding = postcard::to_stdvec(value).expect("statements can be encoded");
+        let mut encoding = postcard::to_vec(value).expect("statements can be encoded");
         let mut digest = [0; 32];
         if digest.len() <= encoding.len() {
             // Values this large occur only with `Symbolic::Of`, and in the long runs that check

@@ -97,9 +97,7 @@ fn draw(
 ) -> StateView {
     let snapshot = memory.snapshot.position.index;
     let is_ballot_written = (memory.term, memory.vote) == (disk.term, disk.vote);
-    let mut facts = volatile
-        .map(|volatile| role(&volatile.role))
-        .unwrap_or_default();
+    let mut facts = volatile.map_or_default(|volatile| role(&volatile.role));
     facts.extend([
         Some(format!("term {}", memory.term.0)),
         memory.vote.map(|vote| format!("voted {vote}")),

@@ -190,7 +190,7 @@ pub(super) fn have_newest(snapshot: &View<'_>, cluster: Cluster) -> bool {
         .max();
     replicas(snapshot, cluster).all(|durable| {
         let stamp = durable.table.cell(KEY).stamp();
-        Some(stamp.map(|stamp| stamp.time).unwrap_or_default()) == newest
+        Some(stamp.map_or_default(|stamp| stamp.time)) == newest
     })
 }
 

@@ -127,7 +127,7 @@ fn have_newest(snapshot: &State<'_, History>, scenario: Scenario) -> bool {
     let mut disks = snapshot.durable_states();
     disks.all(|(node, durable)| {
         let stamp = durable.database.table.cell(KEY).stamp();
-        let time = stamp.map(|stamp| stamp.time).unwrap_or_default();
+        let time = stamp.map_or_default(|stamp| stamp.time);
         !replicas.contains(node) || Some(time) == newest
     })
 }

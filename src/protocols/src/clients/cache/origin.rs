@@ -39,10 +39,7 @@ impl Cache {
         let mut puts = durable
             .executed
             .range((from, RequestId::default())..=(from, end));
-        let latest = puts
-            .next_back()
-            .map(|((_, latest), ())| *latest)
-            .unwrap_or_default();
+        let latest = puts.next_back().map_or_default(|((_, latest), ())| *latest);
         let earlier = (self.waiting_max as u64).saturating_sub(1);
         RequestId {
             number: latest.number.saturating_sub(earlier),

@@ -92,7 +92,7 @@ pub struct DeployedKeys(Arc<dyn Signer>);
 
 impl Keys for DeployedKeys {
     fn digest<T: Serialize>(&self, value: &T) -> Digest {
-        let bytes = postcard::to_allocvec(value).expect("the types of PBFT are plain data");
+        let bytes = postcard::to_vec(value).expect("the types of PBFT are plain data");
         Digest(Sha256.leaf(&bytes).0)
     }
 

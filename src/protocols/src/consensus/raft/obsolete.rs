@@ -89,7 +89,7 @@ impl Rules {
         from: NodeId,
         to: View<'_, A>,
     ) -> bool {
-        let now = to.0.map(|durable| durable.term).unwrap_or_default();
+        let now = to.0.map_or_default(|durable| durable.term);
         match message {
             Message::RequestPreVote { .. }
             | Message::Forward(_)

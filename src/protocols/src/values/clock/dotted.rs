@@ -219,7 +219,7 @@ mod tests {
     }
 
     fn decodes(versions: &[Version<u8>]) -> bool {
-        let bytes = postcard::to_allocvec(versions).expect("versions can be written");
+        let bytes = postcard::to_vec(versions).expect("versions can be written");
         postcard::from_bytes::<Siblings<u8>>(&bytes)
             .is_ok_and(|siblings| siblings.versions() == versions)
     }
@@ -329,7 +329,7 @@ mod tests {
                 both(&one, &both(&other, &third)),
                 both(&both(&one, &other), &third)
             );
-            let bytes = postcard::to_allocvec(&one).expect("siblings can be written");
+            let bytes = postcard::to_vec(&one).expect("siblings can be written");
             prop_assert_eq!(postcard::from_bytes(&bytes), Ok(one));
         }
     }

@@ -210,7 +210,7 @@ mod tests {
     fn a_vector_that_lists_a_zero_is_not_decoded() {
         let decode = |counts: &[(u64, u64)]| {
             let counts: BTreeMap<u64, u64> = counts.iter().copied().collect();
-            let bytes = postcard::to_allocvec(&counts).expect("counts can be written");
+            let bytes = postcard::to_vec(&counts).expect("counts can be written");
             postcard::from_bytes::<Vector>(&bytes).ok()
         };
         let expected = Vector::from_iter([(NodeId(0), 1), (NodeId(3), 2)]);
@@ -292,7 +292,7 @@ mod tests {
 
         #[test]
         fn a_vector_comes_back_from_its_bytes(own in counts()) {
-            let bytes = postcard::to_allocvec(&of(own)).expect("a vector can be written");
+            let bytes = postcard::to_vec(&of(own)).expect("a vector can be written");
             prop_assert_eq!(postcard::from_bytes::<Vector>(&bytes), Ok(of(own)));
         }
     }

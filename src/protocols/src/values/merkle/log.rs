@@ -223,7 +223,7 @@ mod tests {
                 .iter()
                 .map(|level| level.iter().copied().collect())
                 .collect();
-            let bytes = postcard::to_allocvec(&levels).expect("levels can be written");
+            let bytes = postcard::to_vec(&levels).expect("levels can be written");
             postcard::from_bytes::<Log<u8>>(&bytes).ok()
         };
         assert_eq!(decode(&[]), Some(Log::new()));
@@ -251,7 +251,7 @@ mod tests {
                 prop_assert_eq!(before.head(&Sha256, size), log.head(&Sha256, size));
             }
             prop_assert_eq!(log.is_empty(), entries.is_empty());
-            let bytes = postcard::to_allocvec(&log).expect("a log can be written");
+            let bytes = postcard::to_vec(&log).expect("a log can be written");
             prop_assert_eq!(postcard::from_bytes::<Log<Sha256Digest>>(&bytes), Ok(log));
         }
     }

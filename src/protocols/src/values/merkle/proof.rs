@@ -125,7 +125,7 @@ impl PathLength {
         // Above the highest bit in which `index` differs from the last index, the paths of both
         // entries run along the border. A 0 bit there is a level at which the border has no left
         // sibling, so nothing is hashed.
-        let inner = u64::BITS - (index ^ (size - 1)).leading_zeros();
+        let inner = (index ^ (size - 1)).bit_width();
         let border = index.checked_shr(inner).unwrap_or(0).count_ones();
         Self {
             inner: inner as usize,

@@ -609,7 +609,7 @@ impl<'w> Space<'w> {
             envelopes,
         } = self.parts(vector);
         let interner = &self.interner;
-        let mut envelopes = SmallVec::<[u32; 32]>::from_slice(envelopes);
+        let mut envelopes = SmallVec::<u32, 32>::from(envelopes);
         // The order in a vector depends on the path to the state, which a property must not see.
         interner.sort(&mut envelopes);
         Parts::new(

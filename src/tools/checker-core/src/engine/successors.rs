@@ -114,7 +114,7 @@ impl Successors {
         start: usize,
         vector: &StateVector,
     ) -> bool {
-        let mut more = SmallVec::<[u32; 16]>::new();
+        let mut more = SmallVec::<u32, 16>::new();
         for difference in &self.differences[start..self.len] {
             if self.moves.list[difference.made as usize].changes {
                 continue;

@@ -147,7 +147,7 @@ struct Team {
 }
 
 fn encode(value: &impl Serialize) -> Vec<u8> {
-    postcard::to_stdvec(value).expect("numbers and strings can be encoded")
+    postcard::to_vec(value).expect("numbers and strings can be encoded")
 }
 
 impl Team {

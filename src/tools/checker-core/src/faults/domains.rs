@@ -309,7 +309,7 @@ impl Bounds {
 
     fn samples(&self) -> Result<Samples, String> {
         let samples = self.listed.iter().map(|(&name, listed)| {
-            let first = listed.values.first().map(postcard::to_stdvec);
+            let first = listed.values.first().map(postcard::to_vec);
             let bytes = first
                 .and_then(Result::ok)
                 .ok_or_else(|| format!("`{}` has no value: give `.values(..)` one", short(name)))?;

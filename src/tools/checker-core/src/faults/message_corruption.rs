@@ -393,7 +393,7 @@ fn signed_message(tampering: &Tampering, sender: Sender, mut tree: Content) -> O
     for _ in 0..SIGNINGS_MAX {
         sort_maps(&mut tree);
         // A signature covers the message as its receiver decodes it, with each set in order.
-        let message = tampering.decode(&postcard::to_stdvec(&tree).ok()?)?;
+        let message = tampering.decode(&postcard::to_vec(&tree).ok()?)?;
         tree = tampering.tree(&message);
         if !sign_changes(&mut tree, sender) {
             return Some(message);

@@ -13,7 +13,7 @@ pub(crate) const SIGNATURE: usize = 2;
 
 /// Converts a tree back into a value.
 pub(crate) fn decode<T: Value>(value: &Content) -> Option<T> {
-    postcard::from_bytes(&postcard::to_stdvec(value).ok()?).ok()
+    postcard::from_bytes(&postcard::to_vec(value).ok()?).ok()
 }
 
 /// As [`decode`], but only if the tree is that of a `T`, and not merely of a type with like bytes.

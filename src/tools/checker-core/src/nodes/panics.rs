@@ -112,7 +112,7 @@ fn install_hook() {
         let print = std::panic::take_hook();
         std::panic::set_hook(Box::new(move |info| {
             if IS_CAUGHT.get() {
-                LOCATION.set(info.location().map(ToString::to_string).unwrap_or_default());
+                LOCATION.set(info.location().map_or_default(ToString::to_string));
             } else {
                 print(info);
             }

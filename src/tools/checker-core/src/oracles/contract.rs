@@ -129,7 +129,7 @@ fn encoded_by_name<T: Value>(value: &T) {
 }
 
 fn encoded<T: Serialize + DeserializeOwned + PartialEq + Debug>(value: &T) {
-    let bytes = postcard::to_stdvec(value).expect("plain data can be encoded");
+    let bytes = postcard::to_vec(value).expect("plain data can be encoded");
     let back = postcard::from_bytes::<T>(&bytes).expect("what was encoded can be decoded");
     assert_eq!(*value, back, "a value survives its encoding");
 }

@@ -116,8 +116,7 @@ impl DynModel {
     /// The settings in which some machine differs from that of the original, whose value is `old`.
     pub fn changed_settings(&self) -> Vec<Change> {
         self.comparable_original()
-            .map(|original| self.settings_changed_from(original))
-            .unwrap_or_default()
+            .map_or_default(|original| self.settings_changed_from(original))
     }
 
     /// The settings in which some machine differs from that of `other`, whose value is `old`.

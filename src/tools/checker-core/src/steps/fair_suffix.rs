@@ -77,7 +77,7 @@ use crate::values::value::{DynValue, Shared, fingerprint};
 pub(crate) const DELIVERIES_MAX: u32 = 10_000;
 
 /// Delays are capped at thirty days, so that their sums do not overflow.
-const DELAY_MAX: Duration = Duration::from_secs(30 * 24 * 60 * 60);
+const DELAY_MAX: Duration = Duration::from_hours(720);
 
 /// The conditions under which one fair suffix starts.
 #[derive(Clone, Copy)]
@@ -253,7 +253,7 @@ pub(crate) struct Attempt {
 
 /// The calls attempted during a fair suffix.
 #[derive(Default)]
-pub(crate) struct Attempts(smallvec::SmallVec<[Attempt; 8]>);
+pub(crate) struct Attempts(smallvec::SmallVec<Attempt, 8>);
 
 impl Attempts {
     /// Chooses a contact at which the client has not yet attempted its next call, and records the

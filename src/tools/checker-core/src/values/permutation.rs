@@ -79,7 +79,7 @@ impl Permutation {
     /// the compiled code of the models.
     fn encode(&self, mut content: Content) -> Option<Vec<u8>> {
         let changed = self.permute(&mut content);
-        changed.then(|| postcard::to_stdvec(&content).expect("a value has an encoding"))
+        changed.then(|| postcard::to_vec(&content).expect("a value has an encoding"))
     }
 
     /// Permutes every node in `content`. False if that changes nothing.

@@ -4,17 +4,18 @@
 //! The generic functions here are compiled once for each type of each protocol, so they leave all
 //! formatting to functions that are not generic.
 
-use std::fmt::Debug;
+use std::convert::Infallible;
+use std::fmt::{Debug, Display};
 use std::hash::BuildHasher as _;
 
 use foldhash::quality::FixedState;
 use quorate_machine::{Durable, Value};
 
 /// The bytes of a value in datagrams and journals.
-pub(crate) type Encoding = Result<Vec<u8>, postcard::Error>;
+pub(crate) type Encoding = Result<Vec<u8>, postcard::SerializerError<Infallible, Infallible>>;
 
 pub(crate) fn encoding(value: &impl serde::Serialize) -> Encoding {
-    postcard::to_stdvec(value)
+    postcard::to_vec(value)
 }
 
 /// Encodes and decodes a value. If the result differs from the original, the error says how.
@@ -32,11 +33,10 @@ pub(crate) fn round_trip<T: Value>(value: &T) -> Result<T, String> {
 
 /// Decodes a value, unless the bytes are invalid or some of them are left over.
 pub(crate) fn decode<T: Value>(bytes: &[u8]) -> Option<T> {
-    let (value, rest) = postcard::take_from_bytes(bytes).ok()?;
-    rest.is_empty().then_some(value)
+    postcard::from_bytes_exact(bytes).ok()
 }
 
-fn failed(value: &dyn Debug, how: &str, error: &postcard::Error) -> String {
+fn failed(value: &dyn Debug, how: &str, error: &dyn Display) -> String {
     format!("{value:?} {how} ({error})")
 }
 

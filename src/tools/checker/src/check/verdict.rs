@@ -132,7 +132,7 @@ impl Check {
             refines: Vec::new(),
             trace,
             counterexample,
-            path: violation.map(|(_, path)| path.clone()).unwrap_or_default(),
+            path: violation.map_or_default(|(_, path)| path.clone()),
             mismatch: mismatch.or_else(|| self.vacuity(model, &outcome)),
             coverage: outcome.coverage,
             unknown_receivers: outcome.unknown_receivers.into_iter().collect(),

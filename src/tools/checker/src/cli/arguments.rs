@@ -217,7 +217,7 @@ fn with_examples(parser: clap::Command, program: &str, registry: &[Suite]) -> cl
         return parser;
     };
     let check = first.bugs.first().or(first.models.first());
-    let check = quoted(&check.map(Check::name).unwrap_or_default());
+    let check = quoted(&check.map_or_default(Check::name));
     parser.mut_subcommands(|command| {
         let name = command.get_name().to_owned();
         let protocol = quoted(first.name);

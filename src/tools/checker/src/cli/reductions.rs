@@ -60,7 +60,7 @@ fn cells(counts: &Reductions) -> [String; 8] {
     [
         format!("{}{mark}", counts.model),
         number(counts.reduced),
-        counts.maximal.map(number).unwrap_or_default(),
+        counts.maximal.map_or_default(number),
         factor(counts.without_symmetry, own),
         factor(counts.with_obsolete, own),
         factor(counts.with_neither, own),

@@ -367,7 +367,7 @@ impl Simulate {
         }
         results.finish();
         if let Some((file, address)) = saved.zip(self.address()) {
-            explore::of_file(registry, &file, None, address)?;
+            let _ = explore::of_file(registry, &file, None, address)?;
         }
         outcome
     }
@@ -466,7 +466,7 @@ impl Simulate {
         };
         if let Some(path) = failure.path {
             let session = Session::new(protocol, path.model, &path.actions, path.violated);
-            serve(listen(address)?, &Catalogue::of_run(session))?;
+            let _ = serve(listen(address)?, &Catalogue::of_run(session))?;
         }
         Ok(())
     }

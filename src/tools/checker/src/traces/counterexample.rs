@@ -96,9 +96,7 @@ pub fn describe(
         requests: Vec::new(),
         narration: None,
         notation: narrations::notation(model.narrations),
-        history: history
-            .map(|ghost| format!("{ghost:?}"))
-            .unwrap_or_default(),
+        history: history.map_or_default(|ghost| format!("{ghost:?}")),
         is_cluster: model.has_members(),
         members: None,
         names: Vec::new(),

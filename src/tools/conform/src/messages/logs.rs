@@ -72,7 +72,7 @@ impl Logs {
         }
         if term == log {
             let leader = self.leaders.get(&log);
-            let base = leader.map(|leader| leader.base).unwrap_or_default();
+            let base = leader.map_or_default(|leader| leader.base);
             step!(steps, REFEREE.new_entry(log, base.term, index, base.index))?;
         } else {
             self.entry(steps, log, index);

@@ -290,7 +290,7 @@ impl Replay<'_> {
         let requests = self.leaders.requests_of(term, candidate);
         let request = requests.max_by_key(|request| request.last);
         let voter = self.voters[slot(node)];
-        let own = voter.kept.map(|kept| kept.entry).unwrap_or_default();
+        let own = voter.kept.map_or_default(|kept| kept.entry);
         let last = request.map_or(own, |request| request.last);
         let kept = self.release(node, last, heard.max(term.previous()))?;
         let grant = |steps: &mut Steps| step!(steps, node.grant(candidate, last.index, last.term));

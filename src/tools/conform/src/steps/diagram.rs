@@ -174,7 +174,7 @@ fn node(state: Option<&State>, reader: &Reader<'_>, system: &System) -> Node {
     let fields: Vec<String> = symbols
         .filter(|(_, symbol)| symbol.kind == Kind::Local)
         .map(|(id, symbol)| {
-            let rows = state.map(|state| state.rows(id)).unwrap_or_default();
+            let rows = state.map_or_default(|state| state.rows(id));
             format!("{}: {}", symbol.name, field(id, &rows, reader, system))
         })
         .collect();

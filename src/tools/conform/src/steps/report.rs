@@ -61,10 +61,7 @@ impl Finding<'_> {
             "INCONCLUSIVE"
         };
         let node = self.reader.node_name(self.step.node);
-        let note = self
-            .run_note
-            .map(|note| format!(" ({note})"))
-            .unwrap_or_default();
+        let note = self.run_note.map_or_default(|note| format!(" ({note})"));
         format!(
             "{verdict}: line {}, node {node}, in run {}{note}",
             self.line, self.run

@@ -158,7 +158,7 @@ impl Machine {
             | StepKind::Tick
             | StepKind::Network => Vec::new(),
         };
-        let input = step.input.as_deref().map(crate::name).unwrap_or_default();
+        let input = step.input.as_deref().map_or_default(crate::name);
         let variants: Vec<&str> = input.split(':').collect();
         let mut reached = Vec::new();
         let mut next = 0;

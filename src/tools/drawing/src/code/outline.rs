@@ -176,7 +176,7 @@ impl Visit<'_> for Outline {
     fn visit_item_impl(&mut self, item: &syn::ItemImpl) {
         if let Type::Path(own) = &*item.self_ty {
             self.impls.push(Impl {
-                trait_name: item.trait_.as_ref().map(|(_, path, _)| last_segment(path)),
+                trait_name: item.trait_.as_ref().map(|(path, _)| last_segment(path)),
                 type_name: last_segment(&own.path),
                 lines: lines(&item.brace_token.span.join()),
             });
@@ -214,7 +214,11 @@ impl Visit<'_> for Outline {
         for arm in &expression.arms {
             self.statements.push(lines(arm));
             let mut variants = Variants::default();
-            variants.visit_pat(&arm.pat);
+            if let Pat::Guard(guarded) = &arm.pat {
+                variants.visit_pat(&guarded.pat);
+            } else {
+                variants.visit_pat(&arm.pat);
+            }
             self.arms.push(Arm {
                 lines: lines(arm),
                 of_match,

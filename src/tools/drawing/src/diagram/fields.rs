@@ -57,7 +57,7 @@ impl Fields {
             .map(|clause| {
                 let new = if clause.verb == LOSES { gone } else { present };
                 let words = [
-                    Some(path(&clause.path)).filter(|_| !clause.path.is_empty()),
+                    (!clause.path.is_empty()).then(|| path(&clause.path)),
                     clause.old.as_deref().map(gone),
                     Some(clause.verb.to_owned()),
                     Some(new(&clause.new)),

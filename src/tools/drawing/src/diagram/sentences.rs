@@ -59,7 +59,7 @@ pub(super) fn values(run: &Counterexample) -> Vec<Values> {
 pub(super) fn label(step: &Step) -> String {
     let word = match step.kind {
         StepKind::Call | StepKind::Deliver | StepKind::Forge | StepKind::Timer => {
-            return step.input.as_deref().map(name).unwrap_or_default();
+            return step.input.as_deref().map_or_default(name);
         }
         StepKind::Notice => "notice",
         StepKind::Crash => "crash",

@@ -100,7 +100,7 @@ impl<'a> Fields<'a> {
     fn value(&self, path: &str, new: &Tree<'_>, old: Option<&Tree<'_>>) -> (String, usize) {
         let Some(old) = old.filter(|old| (old.head, old.tail) == (new.head, new.tail)) else {
             let (html, length) = self.value(path, new, Some(new));
-            let old = old.map(removed).unwrap_or_default();
+            let old = old.map_or_default(removed);
             return (format!("{old}<ins>{html}</ins>"), length);
         };
         let counterparts = new.counterparts(old);

@@ -229,7 +229,7 @@ fn state_view(pieces: &[Piece]) -> String {
         };
         let separator = if label.is_some() { " " } else { ", " };
         let [present, lost] = [present, lost].map(|words| words.join(separator));
-        let label = label.map(|label| format!("{label}: ")).unwrap_or_default();
+        let label = label.map_or_default(|label| format!("{label}: "));
         parts.push(format!("{label}{present}{joint}{lost}"));
     }
     parts.join(" | ")

@@ -154,8 +154,7 @@ impl<'a> Evaluator<'a> {
         let result = cells
             .pop_if(|_| symbol.is_function)
             .filter(|result| result != LEFT_OUT)
-            .map(|result| format!(" = {result}"))
-            .unwrap_or_default();
+            .map_or_default(|result| format!(" = {result}"));
         format!("{}({}){result}", symbol.name, cells.join(", "))
     }
 

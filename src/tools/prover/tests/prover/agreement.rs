@@ -51,8 +51,8 @@ fn goals(tree: &Tree) -> Vec<(Goal, String, String)> {
             goals.push((goal, format!("a{action}"), name.clone()));
         }
     }
-    for action in 0..tree.actions.len() {
-        for lemma in 0..tree.actions[action].lemmas.len() {
+    for (action, declared) in tree.actions.iter().enumerate() {
+        for lemma in 0..declared.lemmas.len() {
             let goal = Goal::Lemma { action, lemma };
             goals.push((goal, format!("a{action}"), format!("l{lemma}")));
         }

@@ -128,7 +128,7 @@ impl Past {
         let me = machine.machine().me;
         let state = self.states.get(index(me));
         let beginning = Beginning {
-            durable: state.map(|state| state.durable.clone()).unwrap_or_default(),
+            durable: state.map_or_default(|state| state.durable.clone()),
             delayed: self.delayed_from(me),
         };
         machine.bounded(words, beginning)

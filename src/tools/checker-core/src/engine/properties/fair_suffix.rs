@@ -24,7 +24,7 @@
 use std::time::Duration;
 
 use quorate_machine::{NodeId, NodeSet};
-use smallvec::{SmallVec, smallvec};
+use smallvec::SmallVec;
 
 use crate::engine::space::interner::{Barrier, NodeStatus};
 use crate::engine::space::symmetry::Symmetry;
@@ -432,7 +432,7 @@ impl<'w> FairSuffixes<'w> {
         if start.searched.has_failed(start.vector[count]) {
             return false;
         }
-        let mut image: SmallVec<[u32; 32]> = each_part(count, start.vector)
+        let mut image: SmallVec<u32, 32> = each_part(count, start.vector)
             .map(|(kind, part)| suffix_space.import(start, kind, part))
             .collect();
         let space = &mut suffix_space.space;
@@ -460,7 +460,7 @@ impl<'w> FairSuffixes<'w> {
             let arriving = arriving_in_order(interner.model, plan, *failed, running, in_flight)
                 .into_iter()
                 .filter_map(|envelope| interner.number_envelope(envelope));
-            let arriving: SmallVec<[u32; 32]> = arriving.collect();
+            let arriving: SmallVec<u32, 32> = arriving.collect();
             space.register(Origin::Initial);
             // These messages are older than those that the restarted nodes have just sent.
             self.schedule.inherited = arriving.len();
@@ -545,7 +545,7 @@ impl<'w> FairSuffixes<'w> {
         let count = start.searched.node_count;
         suffix_space.start.resize(count + 1, 0);
         suffix_space.start[count] = suffix_space.import(start, ENVIRONMENT, start.vector[count]);
-        let mut arrivals: SmallVec<[_; 8]> = smallvec![0..0; count];
+        let mut arrivals: SmallVec<_, 8> = std::iter::repeat_n(0..0, count).collect();
         for (place, [first, end]) in self.bounds.iter().enumerate() {
             let node = suffix_space.import(start, NODE, start.vector[place]);
             let place = suffix_space.space.interner.place(node);
@@ -561,7 +561,7 @@ impl<'w> FairSuffixes<'w> {
         let hashes = failures
             .iter()
             .map(|failed| self.schedule.hash_without(space, *failed));
-        let hashes: SmallVec<[_; 16]> = hashes.inspect(|hash| self.good.prefetch(*hash)).collect();
+        let hashes: SmallVec<_, 16> = hashes.inspect(|hash| self.good.prefetch(*hash)).collect();
         self.schedule.begin(space, NodeSet::EMPTY);
         // Messages are sorted by receiver first, and replies queue behind all of them. So applying
         // the arrivals node by node gives the order of the reference schedule.

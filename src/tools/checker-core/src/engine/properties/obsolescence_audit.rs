@@ -28,7 +28,7 @@ use crate::values::value::Shared;
 
 /// A bit set of message numbers.
 #[derive(Clone, Default)]
-struct Messages(SmallVec<[u64; 2]>);
+struct Messages(SmallVec<u64, 2>);
 
 impl Messages {
     /// Adds a message. True if it is new.

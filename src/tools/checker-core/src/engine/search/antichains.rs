@@ -397,7 +397,7 @@ impl Comparer {
         &self,
         shared: &Antichains,
         known: &[u32],
-        smaller: &mut SmallVec<[u32; 8]>,
+        smaller: &mut SmallVec<u32, 8>,
     ) -> Option<Standing> {
         let own_words = self.dense.iter().filter(|bits| **bits != 0).count();
         for number in known.iter().rev() {
@@ -431,7 +431,7 @@ impl Comparer {
         }
         self.fill(images.numbers(state, 0));
         let used = (0..).zip(&self.dense).filter(|(_, bits)| **bits != 0);
-        let words: SmallVec<[Word; 16]> = used.map(|(index, &bits)| Word { index, bits }).collect();
+        let words: SmallVec<Word, 16> = used.map(|(index, &bits)| Word { index, bits }).collect();
         self.dense.fill(0);
         let number = short(shared.sets.push(words[..].into()));
         assert!(number < CHAIN, "fewer than 2^31 sets of messages");

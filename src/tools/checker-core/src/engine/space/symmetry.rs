@@ -39,7 +39,7 @@ const LANES: usize = 4;
 const IDENTITY: u32 = 0;
 
 /// Ranges of [`Symmetry::order`] in which all members have the same signature.
-type Ties = SmallVec<[(usize, usize); 4]>;
+type Ties = SmallVec<(usize, usize), 4>;
 
 /// Memo of permutations and of the images of parts.
 #[derive(Default)]

@@ -45,8 +45,8 @@ fn newest<'a>(queued: impl IntoIterator<Item = &'a Queued>, queue: u32) -> Optio
 /// The messages that a transition removes from a state, and those that it then adds.
 #[derive(Default)]
 struct Change {
-    removed: SmallVec<[u32; 16]>,
-    added: SmallVec<[u32; 16]>,
+    removed: SmallVec<u32, 16>,
+    added: SmallVec<u32, 16>,
 }
 
 impl Space<'_> {
@@ -55,7 +55,7 @@ impl Space<'_> {
     #[inline(never)]
     pub(crate) fn make_queued_moves(&mut self, vector: &StateVector, sink: &mut Successors) {
         let (core, envelopes) = vector.split_at(self.node_count + 1);
-        let mut queued = SmallVec::<[Queued; 32]>::new();
+        let mut queued = SmallVec::<Queued, 32>::new();
         for &envelope in envelopes {
             if !self.is_to_byzantine(envelope) {
                 queued.push(Queued {
@@ -204,7 +204,7 @@ impl Space<'_> {
     ) -> bool {
         let capacity = self.rules.link_capacity.unwrap_or(u32::MAX);
         let is_ordered = self.rules.network.is_ordered();
-        let mut extended = SmallVec::<[Queued; 16]>::new();
+        let mut extended = SmallVec::<Queued, 16>::new();
         let remaining = || queued.iter().filter(|message| message.remains(received));
         for at in 0..self.sent(step).len() {
             let envelope = self.sent(step)[at];

@@ -363,7 +363,7 @@ impl Checkpoint {
             // A breadth-first search needs the keys of all earlier levels. With subsumption each
             // checkpoint is complete, so the earlier levels are listed with zero workers.
             let last = self.manifest(COMMITTED)?.filter(|_| !self.subsumes);
-            let mut workers = last.map(|last| last.workers).unwrap_or_default();
+            let mut workers = last.map_or_default(|last| last.workers);
             let depth = tally.depth;
             workers.resize(depth, 0);
             workers.push(count);

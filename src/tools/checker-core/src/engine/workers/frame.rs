@@ -8,7 +8,7 @@ use serde::de::DeserializeOwned;
 use crate::values::value::fingerprint;
 
 pub(crate) fn write(to: &mut dyn Write, value: &impl Serialize) -> io::Result<()> {
-    let bytes = postcard::to_stdvec(value).map_err(io::Error::other)?;
+    let bytes = postcard::to_vec(value).map_err(io::Error::other)?;
     let head = [bytes.len() as u64, fingerprint(&bytes)].map(u64::to_le_bytes);
     to.write_all(&[head.as_flattened(), &bytes].concat())
 }

@@ -79,7 +79,7 @@ impl<M: Machine, G: Ghost<M>> ClusterModel<M, G> {
         };
         let pairs = Pairs {
             of_node: Box::new(move |node| {
-                erased(node.typed::<M>().durable().map(on_disk).unwrap_or_default())
+                erased(node.typed::<M>().durable().map_or_default(on_disk))
             }),
             of_message: Box::new(move |sent| erased(in_message(sent.message.typed()))),
         };

@@ -193,7 +193,7 @@ pub(crate) fn effects(model: &DynModel, last: &ModelState, action: &Action) -> S
     let before = action.node().and_then(print);
     let name = match action.node() {
         Some(_) if model.has_members() => "the cluster".to_owned(),
-        node => node.map(|node| node.to_string()).unwrap_or_default(),
+        node => node.map_or_default(|node| node.to_string()),
     };
     text::effects(&of_action(model, last, action), &name, before.as_ref()).join("\n")
 }

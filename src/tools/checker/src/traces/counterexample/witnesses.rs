@@ -87,7 +87,7 @@ impl Past {
             };
             observe(node, Observation::Call(client, call.clone()));
         }
-        let outcomes = action.map(Action::outcomes).unwrap_or_default();
+        let outcomes = action.map_or_default(Action::outcomes);
         if let Some(effect) = model.effect_of(before, node, &input, outcomes) {
             for event in &effect.events {
                 observe(node, Observation::Event(event.clone()));
@@ -193,7 +193,7 @@ impl Inquiry<'_> {
                     node: observed.node.0,
                     step: Some(observed.step.clone()),
                     kind: WitnessKind::Event,
-                    subject: call.map(|call| format!("{call:?}")).unwrap_or_default(),
+                    subject: call.map_or_default(|call| format!("{call:?}")),
                     value: format!("{event:?}"),
                 });
             }
