@@ -36,8 +36,8 @@ use core::fmt;
 use serde::{Deserialize, Serialize};
 
 use super::{
-    Application, Command, Durable, Entry, Event, Index, Leading, MemberChanges, Message, Progress,
-    Raft, Refusal, Role, Term, Volatile,
+    Application, Command, Durable, Event, Index, Leading, MemberChanges, Message, Progress, Raft,
+    Refusal, Role, Term, Volatile,
 };
 use quorate_machine::{CallId, NodeId, NodeSet, Outbox, State};
 
@@ -157,11 +157,13 @@ impl<A: Application> Raft<A> {
         state.volatile.members = self.members_at(&state.durable, state.durable.log.last().index);
     }
 
-    /// Switches to the membership in `entry`, if it has one. A follower has just appended that
-    /// entry, and a membership takes effect as soon as it is in the log (§6).
-    pub(super) fn adopt_received_membership(state: &mut State<Self>, entry: &Entry<A>) {
-        if let Command::Members(membership) = entry.command {
-            let index = state.durable.log.last().index;
+    /// Switches to the membership in the last entry, if it has one. A follower has just appended
+    /// that entry, and a membership takes effect as soon as it is in the log (§6).
+    pub(super) fn adopt_received_membership(state: &mut State<Self>) {
+        let index = state.durable.log.last().index;
+        if let Some(entry) = state.durable.log.get(index)
+            && let Command::Members(membership) = entry.command
+        {
             state.volatile.members = CurrentMembership { index, membership };
         }
     }

@@ -243,9 +243,10 @@ impl<A: Application> Raft<A> {
         }
 
         // 4. Append any new entries that are not already in the log.
-        for entry in missing {
-            state.durable.log.push(entry.clone());
-            Self::adopt_received_membership(state, entry);
+        let shared = sent.entries.len() - missing.len();
+        for entry in sent.entries.drain(shared..) {
+            state.durable.log.push(entry);
+            Self::adopt_received_membership(state);
         }
 
         // 5. If leaderCommit > commitIndex, set commitIndex to min(leaderCommit, index of the last

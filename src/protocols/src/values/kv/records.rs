@@ -9,6 +9,10 @@ use serde::{Deserialize, Serialize};
 use super::{Digest, Operation, Reply, RequestId};
 use quorate_machine::{Element, Map, MapIter};
 
+/// The number of records up to which the oldest is searched for. To keep an index costs more than
+/// to execute a command, and a store with so few clients seldom has to expire one.
+const UNINDEXED_MAX: usize = 256;
+
 /// The last command of each recent client: its digest, its reply, and when it was executed. The
 /// records of the clients that have been idle longest expire, which bounds the size.
 ///
@@ -31,7 +35,8 @@ use quorate_machine::{Element, Map, MapIter};
 ))]
 pub struct Records<C: Element + Ord, R: Element + Ord = Reply> {
     of: Map<C, Record<R>>,
-    /// An index of the records in `of`, sorted by moment, which finds the oldest record.
+    /// An index of the records in `of`, sorted by moment, which finds the oldest record. It is
+    /// empty unless there are more than [`UNINDEXED_MAX`].
     by_moment: Map<(u64, C), ()>,
     forgotten: u64,
 }
@@ -205,11 +210,19 @@ impl<C: Element + Ord, R: Element + Ord> Records<C, R> {
     pub fn record(&mut self, client: C, record: Record<R>, clients_max: usize) {
         self.insert(client, record);
         while self.len() > clients_max
-            && let Some(((oldest, _), ())) = self.by_moment.first()
+            && let Some((oldest, _)) = self.oldest()
         {
-            let oldest = *oldest;
             self.forget(oldest);
         }
+    }
+
+    /// The moment and the client of the oldest record.
+    fn oldest(&self) -> Option<(u64, C)> {
+        if let Some((entry, ())) = self.by_moment.first() {
+            return Some(entry.clone());
+        }
+        let (client, record) = self.of.iter().min_by_key(|(_, record)| record.moment)?;
+        Some((record.moment, client.clone()))
     }
 
     /// Inserts a record unless its moment has expired.
@@ -217,28 +230,31 @@ impl<C: Element + Ord, R: Element + Ord> Records<C, R> {
         if record.moment <= self.forgotten {
             return;
         }
-        let mut index = (record.moment, client);
-        self.by_moment.set(index.clone(), ());
-        let Some(last) = self.of.get_mut(&index.1) else {
-            return self.of.set(index.1, record);
-        };
-        let before = core::mem::replace(last, record);
-        if before.moment != index.0 {
-            index.0 = before.moment;
-            self.by_moment.remove(&index);
+        if !self.by_moment.is_empty() {
+            if let Some(before) = self.of.get(&client) {
+                self.by_moment.remove(&(before.moment, client.clone()));
+            }
+            self.by_moment.set((record.moment, client.clone()), ());
+        }
+        self.of.set(client, record);
+        if self.by_moment.is_empty() && self.len() > UNINDEXED_MAX {
+            let entry = |(client, record): (&C, &Record<R>)| ((record.moment, client.clone()), ());
+            self.by_moment = self.of.iter().map(entry).collect();
         }
     }
 
     /// Expires all records up to this moment.
     pub fn forget(&mut self, moment: u64) {
-        self.forgotten = self.forgotten.max(moment);
-        while let Some(((at, client), ())) = self.by_moment.first()
-            && *at <= moment
-        {
-            let at = *at;
-            let client = client.clone();
-            self.by_moment.remove(&(at, client.clone()));
-            self.of.remove(&client);
+        if moment <= self.forgotten {
+            return;
+        }
+        self.forgotten = moment;
+        while let Some(oldest) = self.oldest().filter(|(at, _)| *at <= moment) {
+            self.of.remove(&oldest.1);
+            self.by_moment.remove(&oldest);
+        }
+        if self.len() <= UNINDEXED_MAX {
+            self.by_moment.clear();
         }
     }
 }
@@ -273,6 +289,20 @@ mod tests {
             digest: Digest(0),
             reply: Reply::Done,
             moment,
+        }
+    }
+
+    #[test]
+    fn equal_records_are_equal_on_both_sides_of_the_limit_of_the_index() {
+        let limit = UNINDEXED_MAX as u64;
+        for clients_max in UNINDEXED_MAX - 1..=UNINDEXED_MAX + 1 {
+            let mut records: Records<u64> = Records::default();
+            for moment in 1..=limit + 20 {
+                records.record(moment % (limit + 9), record(1, moment), clients_max);
+            }
+            assert_eq!(records.len(), clients_max);
+            assert_eq!(records.forgotten(), limit + 20 - clients_max as u64);
+            assert_eq!(Records::from(Kept::from(records.clone())), records);
         }
     }
 
