@@ -36,6 +36,7 @@ use timeouts::Tunable;
 
 mod database;
 mod gossip;
+mod groups;
 mod key_value;
 mod pbft;
 mod quorum_register;

@@ -1,5 +1,7 @@
 //! The commands of a connection as a protocol gets them, and the state that keeps them in order.
 
+use std::sync::Arc;
+
 use bytes::Bytes;
 use quorate_machine::protocol::Calls;
 use quorate_udp::{CallError, Handle};
@@ -85,7 +87,13 @@ pub(crate) struct Session {
     client: quorate_udp::Session,
     is_in_doubt: bool,
     batch_max: usize,
+    /// The session of several connections in which this one has sent its last writes, unless their
+    /// outcome is known.
+    pub(crate) group: Option<SharedSession>,
 }
+
+/// A session that is locked while its request is under way.
+pub(crate) type SharedSession = Arc<tokio::sync::Mutex<Session>>;
 
 impl Default for Session {
     fn default() -> Self {
@@ -93,6 +101,7 @@ impl Default for Session {
             client: quorate_udp::Session::default(),
             is_in_doubt: false,
             batch_max: BATCH_COMMANDS_MAX,
+            group: None,
         }
     }
 }
@@ -118,7 +127,7 @@ impl Session {
 
     /// True if an earlier request may still take effect.
     pub(crate) fn is_in_doubt(&self) -> bool {
-        self.is_in_doubt
+        self.is_in_doubt || self.group.is_some()
     }
 
     /// Parses the first command, and those later ones that can share a batch with it. A later one

@@ -242,8 +242,7 @@ impl Operation {
     /// Length of key and values, in bytes. For a batch, it includes the encoding around them.
     pub fn bytes(&self) -> usize {
         if let Self::Batch(operations) = self {
-            let bytes = |operation: &Self| batch::OPERATION_BYTES + operation.bytes();
-            return operations.iter().map(bytes).sum();
+            return Self::batch_bytes(operations);
         }
         self.key().len() + self.values().map(String::len).sum::<usize>()
     }

@@ -11,6 +11,7 @@ use quorate_protocols::values::kv::Operation;
 use quorate_protocols::values::timeouts::Timeout;
 use quorate_udp::{Deployment, Handle};
 
+use super::groups::Groups;
 use super::key_value;
 use super::timeouts::{Settings, Tunable};
 use crate::failure::Failure;
@@ -28,7 +29,11 @@ pub(super) fn service() -> Service {
             timeouts,
             ..Pbft::deployed(me, members, signer)
         });
-        let mut served = Served::batched(deployment.version(BATCHES_VERSION), execute);
+        let groups = Groups::new(OPERATION_BYTES_MAX);
+        let mut served = Served::batched(
+            deployment.version(BATCHES_VERSION),
+            async move |node, session, commands| execute(node, &groups, session, commands).await,
+        );
         // The checkpoints share their memory with these values, and still hold deleted ones.
         served.measure = |durable| bytes_of(&durable.service.values);
         served.trusts_peers = false;
@@ -36,7 +41,12 @@ pub(super) fn service() -> Service {
     })
 }
 
-async fn execute(node: &Handle<Replica>, session: &mut Session, commands: &[Command]) -> Replies {
+async fn execute(
+    node: &Handle<Replica>,
+    groups: &Groups,
+    session: &mut Session,
+    commands: &[Command],
+) -> Replies {
     let call = async |session: &mut Session, operation: Operation| {
         // The replica would only refuse it, and so advise the client to try again.
         if operation.bytes() > OPERATION_BYTES_MAX {
@@ -46,7 +56,7 @@ async fn execute(node: &Handle<Replica>, session: &mut Session, commands: &[Comm
         }
         Ok(session.call(node, operation).await?)
     };
-    key_value::execute(session, commands, OPERATION_BYTES_MAX, call).await
+    groups.execute(session, commands, call).await
 }
 
 fn fields(state: &State<Replica>) -> Fields {

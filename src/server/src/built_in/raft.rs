@@ -13,12 +13,13 @@ use quorate_protocols::values::kv::{Operation, Reply};
 use quorate_udp::Handle;
 use tokio::sync::OnceCell;
 
+use super::groups::{self, Groups};
 use super::key_value;
 use crate::failure::Failure;
 use crate::pipeline::{Command, Replies, Session};
 use crate::quota::bytes_of;
 use crate::raft::{self, Settings};
-use crate::service::{KeyReply, Served, Service};
+use crate::service::{KeyCommand, KeyReply, Served, Service};
 
 /// The limit on a batch of several commands, in bytes.
 const BATCH_BYTES_MAX: usize = 256 << 10;
@@ -28,9 +29,12 @@ const SHARED_BYTES_MIN: usize = 4 << 10;
 pub(super) fn service() -> Service {
     Service::with_settings("raft", 1..=64, |name, settings: Settings, _| {
         let reads = Reads::default();
+        let groups = Groups::new(BATCH_BYTES_MAX);
         let mut served = Served::batched(
             settings.deployment(name)?,
-            async move |node, session, commands| execute(node, &reads, session, commands).await,
+            async move |node, session, commands| {
+                execute(node, &reads, &groups, session, commands).await
+            },
         )
         .adding_data_if(key_value::adds_data);
         served.measure = |durable| bytes_of(&raft::latest_values(durable));
@@ -41,20 +45,30 @@ pub(super) fn service() -> Service {
 async fn execute(
     node: &Handle<Server>,
     reads: &Reads,
+    groups: &Groups,
     session: &mut Session,
     commands: &[Command],
 ) -> Replies {
-    let operations = commands
+    let get = |command: &Command| match command {
+        Command::Key(KeyCommand::Set(..)) => None,
+        Command::Key(_) | Command::Call(_) => key_value::operation(command).ok(),
+    };
+    let gets: Vec<_> = commands
         .iter()
-        .map_while(|command| key_value::operation(command).ok());
-    let gets: Vec<_> = operations.take_while(Operation::is_read).collect();
+        .map_while(get)
+        .take_while(Operation::is_read)
+        .collect();
+    let call = async |session: &mut Session, operation| {
+        Ok(session.call(node, Request::Command(operation)).await?)
+    };
     if gets.is_empty() {
-        let call = async |session: &mut Session, operation| {
-            Ok(session.call(node, Request::Command(operation)).await?)
-        };
-        return key_value::execute(session, commands, BATCH_BYTES_MAX, call).await;
+        return groups.execute(session, commands, call).await;
     }
-    let values = match raft::settle(node, session, Operation::Batch([].into())).await {
+    let settle = async {
+        groups::settle(session, call).await?;
+        raft::settle(node, session, Operation::Batch([].into())).await
+    };
+    let values = match settle.await {
         Ok(()) => reads.current_values(node).await,
         Err(failure) => Err(failure),
     };

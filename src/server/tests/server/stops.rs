@@ -66,7 +66,7 @@ fn under_load(cluster: &mut Cluster, faults: impl FnOnce(&mut Cluster)) {
                 // The bound keeps the log of `vsr` from filling on a slow machine.
                 while !is_over.load(Ordering::Relaxed) && outcomes.len() < 10_000 {
                     outcomes.push(increment(&config));
-                    thread::sleep(quorate::simulation::ms(10));
+                    thread::sleep(std::time::Duration::from_millis(10));
                 }
                 outcomes
             })

@@ -12,13 +12,19 @@ use quorate_machine::Map;
 pub const BATCH_REPLY_BYTES_MAX: usize = 4096;
 
 /// An upper bound on the encoded size of an operation, without its key and values.
-pub(super) const OPERATION_BYTES: usize = 50;
+const OPERATION_BYTES: usize = 50;
 /// The same for a reply, without its value.
 pub(super) const REPLY_BYTES: usize = 12;
 /// The length of the longest `i64` in decimal.
 const SUM_BYTES: usize = 20;
 
 impl Operation {
+    /// The [size](Operation::bytes) of a batch of these operations.
+    pub fn batch_bytes(operations: &[Self]) -> usize {
+        let bytes = |operation: &Self| OPERATION_BYTES + operation.bytes();
+        operations.iter().map(bytes).sum()
+    }
+
     /// Joins this operation and the first of the `later` ones into a batch of at most
     /// [`bytes_max`](Operation::bytes), and returns it with their number. If no later one fits,
     /// this operation stays as it is.
