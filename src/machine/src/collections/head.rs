@@ -45,6 +45,14 @@ impl Head {
         Self(first, second, third)
     }
 
+    fn of_pair(number: u64, text: &[u8]) -> Self {
+        let mut bytes = [0; BYTES + 1];
+        let length = text.len().min(bytes.len() - 8);
+        bytes[..8].copy_from_slice(&number.to_be_bytes());
+        bytes[8..8 + length].copy_from_slice(&text[..length]);
+        Self::of_bytes(&bytes[..8 + length])
+    }
+
     fn of_signed(key: i64) -> Self {
         Self(key.abs_diff(i64::MIN), 0, 0)
     }
@@ -66,6 +74,7 @@ fn reader(id: TypeId) -> Option<&'static dyn Any> {
         String => |key| Head::of_bytes(key.as_bytes());
         str => |key| Head::of_bytes(key.as_bytes());
         (u64, u64) => |key| Head(key.0, key.1, 0);
+        (u64, String) => |key| Head::of_pair(key.0, key.1.as_bytes());
         u32 => |key| Head((*key).into(), 0, 0);
         usize => |key| Head(*key as u64, 0, 0);
         u128 => |key| Head::of_bytes(&key.to_be_bytes());
@@ -151,6 +160,9 @@ mod tests {
             }
             assert_as_standard::<String, String>(&keys);
             assert_as_standard::<String, str>(&keys);
+            let pair = |key: &String| (key.len() as u64 % 2, key.replacen("aaaaaaaa", "", 1));
+            let pairs: Vec<_> = keys.iter().map(pair).collect();
+            assert_as_standard::<(u64, String), (u64, String)>(&pairs);
             assert_as_standard::<Arc<str>, str>(&convert(&keys));
             assert_as_standard::<Box<str>, str>(&convert(&keys));
             assert_as_standard::<Vec<u8>, [u8]>(&convert(&keys));

@@ -88,6 +88,11 @@ impl Place {
         })
     }
 
+    /// The place as a key of a type that a `Map` finds quickly. Siblings are neighbours.
+    fn key(self) -> (u64, u64) {
+        (self.depth.into(), self.prefix)
+    }
+
     /// The first and the last position that this place covers.
     fn positions(self, shape: Shape) -> (u64, u64) {
         let bits = u32::from(self.depth) * u32::from(shape.fan_bits);
@@ -155,7 +160,8 @@ impl Shape {
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(bound = "")]
 pub struct KeyedTree<D: Value> {
-    nodes: Map<Place, Subtree<D>>,
+    /// By the [key](Place::key) of their place.
+    nodes: Map<(u64, u64), Subtree<D>>,
     /// Digests by position and key.
     leaves: Map<(u64, String), D>,
 }
@@ -214,7 +220,7 @@ impl<D: Value> KeyedTree<D> {
         digest: D,
     ) {
         let position = hasher.position(key);
-        self.leaves.insert((position, key.into()), digest);
+        self.leaves.set((position, key.into()), digest);
         self.refresh(hasher, shape, position);
     }
 
@@ -228,7 +234,7 @@ impl<D: Value> KeyedTree<D> {
 
     /// Returns the digest of the subtree at `place`.
     pub fn digest<H: KeyHasher<Digest = D>>(&self, hasher: &H, shape: Shape, place: Place) -> D {
-        if let Some(node) = self.nodes.get(&place) {
+        if let Some(node) = self.nodes.get(&place.key()) {
             return node.digest.clone();
         }
         // Places below a bucket have no stored digest. They hold few keys, so compute it.
@@ -242,15 +248,22 @@ impl<D: Value> KeyedTree<D> {
         shape: Shape,
         place: Place,
     ) -> Vec<D> {
+        if !self.branches(shape, place) {
+            let digest = |child| self.digest(hasher, shape, child);
+            return place.children(shape).map(digest).collect();
+        }
+        digests(hasher, self.subtrees(shape, place)).collect()
+    }
+
+    /// The children of a branching place, with `None` for each that has no keys.
+    fn subtrees(&self, shape: Shape, place: Place) -> impl Iterator<Item = Option<&Subtree<D>>> {
         let children = place.children(shape);
-        children
-            .map(|child| self.digest(hasher, shape, child))
-            .collect()
+        children.map(|child| self.nodes.get(&child.key()))
     }
 
     /// True if the place has children, because its keys do not fit in one bucket.
     pub fn branches(&self, shape: Shape, place: Place) -> bool {
-        let node = self.nodes.get(&place);
+        let node = self.nodes.get(&place.key());
         place.depth < shape.depth_max()
             && node.is_some_and(|node| node.count > u64::from(shape.bucket_max))
     }
@@ -300,31 +313,37 @@ impl<D: Value> KeyedTree<D> {
             return self.join(hasher, shape, place);
         }
         if count == 0 {
-            self.nodes.remove(&place);
+            self.nodes.remove(&place.key());
             return;
         }
         let count = self.at(shape, place).count();
         let digest = self.of_bucket(hasher, shape, place);
         let count = u64::try_from(count).unwrap_or(u64::MAX);
-        self.nodes.insert(place, Subtree { count, digest });
+        self.nodes.set(place.key(), Subtree { count, digest });
     }
 
     /// Recomputes a branching place from its children, or turns it back into a bucket if few keys
     /// are left.
     fn join<H: KeyHasher<Digest = D>>(&mut self, hasher: &H, shape: Shape, place: Place) {
-        let below = place
-            .children(shape)
-            .filter_map(|child| self.nodes.get(&child));
-        let count = below.map(|node| node.count).sum();
+        let subtrees: Vec<_> = self.subtrees(shape, place).collect();
+        let count = subtrees.iter().flatten().map(|node| node.count).sum();
         if count <= u64::from(shape.bucket_max) {
             for child in place.children(shape) {
-                self.nodes.remove(&child);
+                self.nodes.remove(&child.key());
             }
             return self.build(hasher, shape, place);
         }
-        let digest = joined(hasher, self.children(hasher, shape, place));
-        self.nodes.insert(place, Subtree { count, digest });
+        let digest = joined(hasher, digests(hasher, subtrees));
+        self.nodes.set(place.key(), Subtree { count, digest });
     }
+}
+
+fn digests<'a, H: Hasher>(
+    hasher: &H,
+    subtrees: impl IntoIterator<Item = Option<&'a Subtree<H::Digest>>>,
+) -> impl Iterator<Item = H::Digest> {
+    let subtrees = subtrees.into_iter();
+    subtrees.map(|node| node.map_or_else(|| hasher.empty(), |node| node.digest.clone()))
 }
 
 /// Combines a list of digests into one. An empty list gives the digest of the empty tree, and a
