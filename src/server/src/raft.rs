@@ -24,6 +24,10 @@ const COMMAND_BYTES_MAX: u32 = 4 << 20;
 /// all that the client ports of several nodes admit.
 const PENDING_MAX: usize = 4096;
 
+/// The bytes in flight to a follower. They fit the receive window of QUIC, which needs no room for
+/// them in the kernel's buffers.
+const WINDOW_BYTES_MAX: u32 = 7 << 20;
+
 /// The table `[settings]` of Raft, and of a state machine on it.
 #[derive(Clone, Debug, Deserialize)]
 #[serde(default, deny_unknown_fields)]
@@ -82,6 +86,7 @@ impl Settings {
         let mut server = Server::deployed(me, members, self.snapshot_entries, self.lease_drift_ms);
         server.command_bytes_max = COMMAND_BYTES_MAX;
         server.raft.pending_max = PENDING_MAX;
+        server.raft.window_bytes_max = WINDOW_BYTES_MAX;
         let mut timeouts = server.raft.timeouts.by_name();
         timeouts.extend(server.timeouts.by_name());
         set_timeouts(timeouts, &self.timeouts)?;
