@@ -104,10 +104,11 @@ impl Gossip {
             return;
         }
         shared.next_round = Instant::now() + INTERVAL;
-        let empty = Roster::default();
         for id in shared.present.keys() {
-            let reported = shared.reported.get(id).unwrap_or(&empty);
-            if *id != shared.config.node && !reported.has_same_hints(&shared.roster) {
+            // Even an empty roster is news, since the peer cannot know that this node has lost one.
+            let reported = shared.reported.get(id);
+            let agrees = reported.is_some_and(|reported| reported.has_same_hints(&shared.roster));
+            if *id != shared.config.node && !agrees {
                 send(NodeId(*id), &shared.message(false));
             }
         }

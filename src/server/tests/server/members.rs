@@ -155,9 +155,13 @@ fn no_damage_to_the_list_of_members_expels_one() {
     let added = &file["roster"]["added"];
     let mut wrong_key = added.clone();
     wrong_key["3"]["key"] = SecretKey::generate().unwrap().public().to_string().into();
-    for (added, retired) in [(added, 3), (added, 2), (added, 0), (&wrong_key, 1)] {
-        let earlier = json!({ "added": added, "retired": [retired] });
-        fs::write(&path, earlier.to_string()).unwrap();
+    let earlier = [(added, 3), (added, 2), (added, 0), (&wrong_key, 1)]
+        .map(|(added, retired)| Some(json!({ "added": added, "retired": [retired] })));
+    for content in earlier.into_iter().chain([None]) {
+        match content {
+            Some(content) => fs::write(&path, content.to_string()).unwrap(),
+            None => fs::remove_file(&path).unwrap(),
+        }
         cluster.serve(0);
         await_health(&cluster);
         eventually("the file is repaired", || {
