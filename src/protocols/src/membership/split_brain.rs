@@ -83,6 +83,7 @@
 //! other. Two nodes may differ by one stage in whether a member counts, so a side stays active only
 //! if it would do so in both cases.
 
+use alloc::string::String;
 use core::ops::Range;
 use core::time::Duration;
 
@@ -447,6 +448,15 @@ impl Machine for SplitBrain {
             Timer::Overdue(_) => (stale_ms.saturating_add(longest_limit_ms), 1),
         };
         Duration::from_millis(from)..Duration::from_millis(from.saturating_add(width))
+    }
+
+    fn obstacle(&self, state: &State<Self>) -> Option<String> {
+        let is_aside = state.volatile.status == Status::Aside && state.durable.counts(self.me);
+        is_aside.then(|| {
+            "it has stepped aside. It serves again some seconds after the members have stopped \
+             restarting, and all reach each other"
+                .into()
+        })
     }
 
     fn holds(&self, state: &State<Self>) -> bool {

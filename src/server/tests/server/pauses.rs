@@ -56,3 +56,10 @@ fn a_leader_of_raft_does_not_read_under_a_lease_that_ended_in_a_pause() {
     let read = ask_on_waking(&cluster, leader, "GET k");
     assert_ne!(read.ok().flatten().as_deref(), Some("old"));
 }
+
+#[test]
+fn status_fails_for_a_node_of_split_brain_that_has_stepped_aside() {
+    let mut cluster = Cluster::init(3, "--protocol split_brain");
+    cluster.serve(0);
+    cluster.expect("status --config c/n0.toml", 1, "n0: it has stepped aside");
+}
