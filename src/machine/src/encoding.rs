@@ -33,7 +33,7 @@
 //!
 //! Unless a type was edited or has a hash table, [`encode`] and [`decode`] each take one pass to
 //! write and one to read. Any other bytes, also hostile ones, take one more pass and a sort for
-//! each level of their nesting.
+//! each level of their nesting. quorate's own protocols save the second pass: see [`Codec`].
 
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;
