@@ -86,6 +86,14 @@ impl<T: Element> Seq<T> {
         self.0.pop_front().map(DynElement::into_inner)
     }
 
+    /// Drops the first `count` elements. Unlike [`pop_front`](Self::pop_front), this copies none
+    /// that an earlier version still has.
+    pub fn drop_front(&mut self, count: usize) {
+        for _ in 0..count.min(self.len()) {
+            self.0.pop_front();
+        }
+    }
+
     /// Removes the last element.
     pub fn pop_back(&mut self) -> Option<T> {
         self.0.pop_back().map(DynElement::into_inner)
@@ -158,11 +166,7 @@ impl<T: Value> Durable for Seq<T> {
             SeqChange::Push(element) => self.push(element),
             SeqChange::Truncate(len) => self.truncate(len),
             SeqChange::Whole(OldValue(elements)) => *self = *elements,
-            SeqChange::PopFront(count) => {
-                for _ in 0..count.min(self.len()) {
-                    self.0.pop_front();
-                }
-            }
+            SeqChange::PopFront(count) => self.drop_front(count),
         }
     }
 }

@@ -213,9 +213,19 @@ impl<A: Application> Log<A> {
 
     /// The latest membership among the entries up to `index`.
     pub fn members_at(&self, index: Index) -> Option<CurrentMembership> {
+        self.members_between(self.base.index, index)
+    }
+
+    /// The latest membership among the entries after `previous`, up to `index`.
+    pub(super) fn members_between(
+        &self,
+        previous: Index,
+        index: Index,
+    ) -> Option<CurrentMembership> {
+        let start = self.offset(previous.next()).unwrap_or_default();
         let end = self.offset(index.next()).unwrap_or_default();
         let last = end.min(self.entries.len());
-        (0..last).rev().find_map(|offset| {
+        (start..last).rev().find_map(|offset| {
             let index = Index(self.base.index.0 + 1 + offset as u64);
             match &self.entries.get(offset)?.command {
                 Command::Members(membership) => Some(CurrentMembership {
@@ -244,18 +254,10 @@ impl<A: Application> Log<A> {
     pub fn compact(&mut self, position: Position) {
         if !self.contains(position) {
             self.entries = Seq::default();
-            self.base = position;
+        } else if let Some(count) = self.offset(position.index.next()) {
+            self.entries.drop_front(count);
         }
-        while self.base.index < position.index {
-            let Some(first) = self.entries.pop_front() else {
-                return;
-            };
-            let index = self.base.index.next();
-            self.base = Position {
-                term: first.term,
-                index,
-            };
-        }
+        self.base = position;
     }
 
     /// Returns the lowest index to which the log can be compacted so that the remaining entries up

@@ -251,7 +251,7 @@ impl<A: Application> Machine for Server<A> {
             let refusal = Refusal::Busy;
             return out.emit(Event::Refused { call_id, refusal });
         }
-        state.volatile.pending.insert(call_id, (call, false));
+        state.volatile.pending.set(call_id, (call, false));
         out.set_timer(Timer::GiveUp(call_id));
         self.forward(state, call_id, 0, out);
     }

@@ -225,7 +225,7 @@ impl<A: Application> Raft<A> {
         let Some(position) = log.position(commit) else {
             return;
         };
-        let changed = log.members_at(commit);
+        let changed = log.members_between(state.durable.snapshot.position.index, commit);
         state.durable.snapshot = Snapshot {
             position,
             members: changed.or(state.durable.snapshot.members),
