@@ -4,6 +4,7 @@
 //! generated Cargo package could not share those libraries: it would be a workspace of its own,
 //! with other features and other hashes, and would compile the checker again.
 
+use std::collections::BTreeSet;
 use std::ffi::OsString;
 use std::fs::File;
 use std::path::{Path, PathBuf};
@@ -193,23 +194,24 @@ fn libraries() -> Result<Vec<OsString>, Error> {
         let artifacts = messages
             .iter()
             .filter(|message| message["target"]["name"] == name);
-        let files = artifacts
-            .filter_map(|artifact| artifact["filenames"].as_array())
-            .flatten();
-        let library = files
-            .filter_map(|file| file.as_str().map(Path::new))
+        let library = artifacts
+            .flat_map(files)
             .find(|file| {
                 file.extension()
                     .is_some_and(|extension| extension == "rlib")
             })
             .ok_or(Error::NoLibrary(name))?;
         arguments.push(joined(&format!("--extern={name}="), library));
-        // The libraries that this one depends on are in the same folder.
-        arguments.extend(
-            library
-                .parent()
-                .map(|directory| joined("-Ldependency=", directory)),
-        );
     }
+    // Cargo gives each library that these depend on a folder of its own.
+    let all = messages.iter().flat_map(files);
+    let folders: BTreeSet<_> = all.filter_map(Path::parent).collect();
+    arguments.extend(folders.iter().map(|folder| joined("-Ldependency=", folder)));
     Ok(arguments)
+}
+
+/// The files that one of Cargo's messages reports as built.
+fn files(message: &Value) -> impl Iterator<Item = &Path> {
+    let names = message["filenames"].as_array().into_iter().flatten();
+    names.filter_map(|name| name.as_str().map(Path::new))
 }
