@@ -26,10 +26,10 @@
 //!
 //! # Representations
 //!
-//! An `im::OrdMap` copies kilobytes for each new version, however small the map is, which doubled the
-//! memory of a whole search. A sorted vector of three entries copies 48 bytes. So a [`Map`] of at
-//! most 16 entries, as in all models, is a sorted vector that is copied on write. A larger map is
-//! an `im::OrdMap`, which lets a deployed store take a snapshot without copying. A [`Seq`] is an
+//! An `im::OrdMap` copies kilobytes for each new version, however small the map is, which doubled
+//! the memory of a whole search. A sorted vector of three entries copies 48 bytes. So a [`Map`] of
+//! at most 16 entries, as in all models, is a sorted vector that is copied on write. A larger map
+//! is an `im::OrdMap`, which lets a deployed store take a snapshot without copying. A [`Seq`] is an
 //! `im::Vector`: it keeps a few elements inline, and versions of a long log share all but one
 //! chunk. A [`NodeSet`] is a 64-bit mask.
 //!

@@ -100,8 +100,8 @@ pub fn add_part<T: Data>(value: &mut T, bytes: &[u8], entries: u64) -> Result<()
         return Ok(());
     }
     Err(Undecodable::custom(
-        "a large value was stored in parts, which do not fit together: two keys have become one, or \
-         a type that can be divided has changed places with one that cannot",
+        "a large value was stored in parts, which do not fit together: two keys have become one, \
+         or a type that can be divided has changed places with one that cannot",
     ))
 }
 

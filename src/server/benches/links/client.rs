@@ -1,4 +1,4 @@
-//! The requests that the benchmark makes of either system: reads, writes, and questions about a node.
+//! The benchmark's requests to either system: reads, writes, and questions about a node.
 
 use std::io;
 use std::net::TcpStream;

@@ -1,4 +1,4 @@
-//! What Linux adds to a datagram: its local address, and trains.
+//! The local address of a datagram, and trains of datagrams, on Linux.
 //!
 //! A socket that listens on all addresses otherwise sends from the first address of the route, and
 //! a peer that has called another one does not recognise the answer.

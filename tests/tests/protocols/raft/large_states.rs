@@ -194,7 +194,10 @@ fn a_transfer_encodes_little_at_a_time_and_outlasts_its_leader() {
             assert!(logs.values().all(|log| log.len() > 250));
             return;
         }
-        let received = raft(LAGGARD).receiving.as_ref().map_or(0, |it| it.offset);
+        let received = raft(LAGGARD)
+            .receiving
+            .as_ref()
+            .map_or(0, |receiving| receiving.offset);
         if !has_failed_over && received > 600 {
             let leads = |node: &NodeId| matches!(raft(*node).role, Role::Leader(_));
             let leader = (0..4).map(NodeId).find(leads).unwrap();

@@ -158,6 +158,11 @@ impl<A: Application> Durable<A> {
             && self.log.base().index <= old.position.index
             && self.log.contains(new.position);
         if is_another && !is_taken {
+            if old.position != Position::default() {
+                // Recovery applies each change before it decodes the next one. This empty snapshot
+                // makes it free the old store first, so that it never holds both.
+                visit(Change::Snapshot(Snapshot::default()));
+            }
             visit(Change::Snapshot(new.clone()));
         }
         let mut before = older.log.clone();

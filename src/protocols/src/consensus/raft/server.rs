@@ -748,7 +748,10 @@ impl<A: Application> Server<A> {
                 .values()
                 .any(|follower| follower.is_catching_up)
         {
-            let transfers = leader.progress.values().flat_map(|it| &it.sending);
+            let transfers = leader
+                .progress
+                .values()
+                .flat_map(|follower| &follower.sending);
             let bytes = &mut state.volatile.transferred_bytes;
             *bytes = transfers.fold(*bytes, |most, sending| most.max(sending.cursor.bytes));
             base = base.min(log.base_within(snapshot.position.index, *bytes / 2));

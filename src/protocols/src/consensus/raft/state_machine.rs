@@ -35,9 +35,9 @@ use serde::{Deserialize, Serialize};
 ///
 /// Commands change the state in place, so it may be made of ordinary collections. It is cloned once
 /// for each snapshot, which costs nothing for `Map` and `Seq`. The journal and a member that lags
-/// get it [in parts](quorate_machine::parts). The three types may use any of serde's attributes, but
-/// must be [decoded][encoding] as they were. They may hold hash tables, but `apply` must not depend
-/// on the order of their iteration.
+/// get it [in parts](quorate_machine::parts). The three types may use any of serde's attributes,
+/// but must be [decoded][encoding] as they were. They may hold hash tables, but `apply` must not
+/// depend on the order of their iteration.
 ///
 /// [encoding]: quorate_machine::encoding
 pub trait StateMachine: Data + Default {

@@ -99,7 +99,7 @@ pub struct UserApplication<S, G = Unguarded> {
     /// snapshot.
     snapshot_fault: Option<SnapshotFault>,
     pace: Local<Pace>,
-    /// What is known of the next pieces, while the state is being put together.
+    /// The progress of the pieces, while the state is being put together from them.
     incoming: Option<Incoming>,
     types: PhantomData<(S, G)>,
 }

@@ -44,7 +44,7 @@ pub(super) struct SnapshotFault {
     pub(super) commands_left: u32,
 }
 
-/// What a member knows of the cost of its snapshots.
+/// A member's knowledge of the cost of its snapshots.
 #[derive(Clone, Default)]
 pub(super) struct Pace {
     is_large: bool,
