@@ -30,8 +30,8 @@ start_cluster() {
     for id in 0 1 2; do
         if ((${#password[@]} > 0)); then
             # As an editor on Windows saves it: with a byte order mark and CRLF.
-            printf '\xef\xbb\xbf%s\r\n' "${password[0]}" >"$1/password"
-            sed -i '1i password_file = "password"' "$1/n$id.toml"
+            printf '\xef\xbb\xbf%s\r\n' "${password[0]}" >"$1/n$id.password"
+            sed -i "1i password_file = \"n$id.password\"" "$1/n$id.toml"
         fi
         "$quorate" serve --config "$1/n$id.toml" --log warn >/dev/null &
         nodes+=($!)
