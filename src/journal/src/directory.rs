@@ -144,22 +144,33 @@ impl Directory {
 impl OpenFile {
     /// Fails if `path` is another file, or if an older copy was written over this one.
     fn check(&self, path: &Path) -> io::Result<()> {
-        check_same(&self.file, path)?;
-        let Some((offset, word)) = self.flushed else {
-            return Ok(());
-        };
-        let mut found = [0; WORD_BYTES];
-        #[cfg(unix)]
-        let read = self.file.read_exact_at(&mut found, offset);
-        #[cfg(not(unix))]
-        let read = (&self.file)
-            .seek(SeekFrom::Start(offset))
-            .and_then(|_| io::Read::read_exact(&mut &self.file, &mut found));
-        match read {
-            Ok(()) if found == word => Ok(()),
-            Err(error) if error.kind() != ErrorKind::UnexpectedEof => Err(error),
-            Ok(()) | Err(_) => Err(replaced(path)),
+        match self.written.filter(|_| self.written != self.flushed) {
+            // No other file has this word yet. To ask for the file's metadata would cost the next
+            // flush another write, because Linux then updates the time of modification each time.
+            Some(word) => match File::open(path) {
+                Ok(file) => check_word(&file, word, path)?,
+                Err(_) => check_same(&self.file, path)?,
+            },
+            None => check_same(&self.file, path)?,
         }
+        self.flushed
+            .map_or(Ok(()), |word| check_word(&self.file, word, path))
+    }
+}
+
+/// Fails unless the file at `path` has this word at its offset.
+fn check_word(file: &File, (offset, word): (u64, [u8; WORD_BYTES]), path: &Path) -> io::Result<()> {
+    let mut found = [0; WORD_BYTES];
+    #[cfg(unix)]
+    let read = file.read_exact_at(&mut found, offset);
+    #[cfg(not(unix))]
+    let read = { file }
+        .seek(SeekFrom::Start(offset))
+        .and_then(|_| io::Read::read_exact(&mut { file }, &mut found));
+    match read {
+        Ok(()) if found == word => Ok(()),
+        Err(error) if error.kind() != ErrorKind::UnexpectedEof => Err(error),
+        Ok(()) | Err(_) => Err(replaced(path)),
     }
 }
 
