@@ -260,6 +260,10 @@ impl Storage for Directory {
         file.sync_all()
     }
 
+    fn check(&self) -> io::Result<()> {
+        self.check_in_place()
+    }
+
     fn create(&mut self, name: FileName, fill: Fill<'_>) -> io::Result<()> {
         // A directory that has taken the place of this one must be left unchanged.
         self.check_in_place()?;

@@ -193,6 +193,15 @@ impl<D: Durable> Journal<D> {
             .commit(&mut encoded, &|| whole_state(state.clone(), codec))
     }
 
+    /// Checks that the journal's files are still in their place, as each flush does.
+    ///
+    /// # Errors
+    ///
+    /// If they were moved, removed or replaced. The node must then stop.
+    pub fn check(&self) -> Result<(), JournalError> {
+        self.writer.check()
+    }
+
     /// Sets the checks with which changes are encoded, which are all of them at first.
     pub fn set_codec(&mut self, codec: Codec) {
         self.codec = codec;

@@ -136,6 +136,15 @@ pub trait Storage: Send + Sync {
     /// If there is no room, or the zeros may not be durable.
     fn grow(&mut self, name: FileName, from: u64, to: u64) -> io::Result<()>;
 
+    /// Checks that the next start would find the files. By default nothing can move them.
+    ///
+    /// # Errors
+    ///
+    /// If they were moved, removed or replaced.
+    fn check(&self) -> io::Result<()> {
+        Ok(())
+    }
+
     /// Durably creates a file with the bytes that `fill` writes. It replaces any file of that
     /// name. After a crash the file is complete, or as it was before.
     ///

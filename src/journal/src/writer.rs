@@ -174,6 +174,11 @@ impl Writer {
         self.is_outdated
     }
 
+    pub(crate) fn check(&self) -> Result<(), JournalError> {
+        let checked = self.storage.check();
+        checked.map_err(|error| Problem::Unwritable(error).at(&self.path()))
+    }
+
     pub(crate) fn close(&mut self) -> Result<(), JournalError> {
         if self.has_failed {
             return Err(Problem::Failed.at(&self.path()));

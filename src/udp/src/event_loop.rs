@@ -24,6 +24,9 @@ use crate::network::{Network, Statistics, Transport};
 const OWN_MESSAGES_MAX: usize = 4096;
 /// A check of the invariant that takes no longer than this is made in every turn.
 const CHEAP_CHECK: Duration = Duration::from_micros(20);
+/// The time between two checks that the journal is in its place. A machine that seldom writes would
+/// otherwise learn only at its stop that it can save nothing.
+const JOURNAL_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// The time for which a machine may [prepare a clean stop](Machine::stop_timer).
 const STOP_PATIENCE: Duration = Duration::from_secs(1);
 
@@ -87,6 +90,7 @@ pub struct EventLoop<M: Machine> {
     timers: Deadlines<M::Timer>,
     own_messages: Vec<Input<M>>,
     last_check: Check<M::Durable>,
+    next_journal_check: Duration,
 }
 
 /// A check of the invariant that has passed.
@@ -126,6 +130,7 @@ impl<M: Machine> EventLoop<M> {
             random,
             timers: Deadlines::default(),
             own_messages: Vec::new(),
+            next_journal_check: Duration::ZERO,
         };
         node.journal.set_codec(M::CODEC);
         node.flush_and_send(sealed)?;
@@ -188,6 +193,10 @@ impl<M: Machine> EventLoop<M> {
             let now = self.clock.now();
             if self.timers.earliest().is_none_or(|at| now < at) {
                 self.inspect();
+            }
+            if self.next_journal_check <= now {
+                self.next_journal_check = now + JOURNAL_CHECK_INTERVAL;
+                self.journal.check().map_err(disk_failed)?;
             }
             if let Some(batch) = self.step_all(inputs, now) {
                 self.check_invariant()?;

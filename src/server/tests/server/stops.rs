@@ -260,3 +260,14 @@ fn raft_stops_without_a_successor_and_status_says_that_no_node_leads() {
     cluster.serve(last);
     cluster.expect(STATUS, 1, &format!("n{last}: it knows no leader"));
 }
+
+/// A replica writes nothing while it runs, so no flush would notice.
+#[test]
+fn a_replica_of_vsr_stops_when_its_directory_is_moved() {
+    let cluster = Cluster::start(3, "--protocol vsr");
+    eventually("n2 serves", || cluster.request(2, "CALL Put x a").ok());
+    std::fs::rename(cluster.path("n2"), cluster.path("elsewhere")).unwrap();
+    eventually("n2 has ended", || cluster.request(2, "NODE").err());
+    let value = eventually("n0 serves", || cluster.request(0, "CALL Get x").ok());
+    assert!(format!("{value:?}").contains("Value"), "{value:?}");
+}
