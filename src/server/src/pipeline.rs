@@ -125,6 +125,18 @@ impl Session {
         outcome
     }
 
+    /// Makes sure that no earlier request of this session takes effect from now on. Any later one
+    /// does that, so `call_nothing` makes one that changes no state.
+    pub(crate) async fn settle<T, E>(
+        &mut self,
+        call_nothing: impl AsyncFnOnce(&mut Self) -> Result<T, E>,
+    ) -> Result<(), Failure> {
+        if self.is_in_doubt() {
+            call_nothing(self).await.map_err(|_| CallError::Refused)?;
+        }
+        Ok(())
+    }
+
     /// True if an earlier request may still take effect.
     pub(crate) fn is_in_doubt(&self) -> bool {
         self.is_in_doubt || self.group.is_some()

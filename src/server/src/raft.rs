@@ -129,11 +129,9 @@ pub(crate) async fn settle<A: Application>(
     session: &mut Session,
     nothing: A::Operation,
 ) -> Result<(), Failure> {
-    if session.is_in_doubt() {
-        let settled = session.call(node, Request::Command(nothing)).await;
-        settled.map_err(|_| CallError::Refused)?;
-    }
-    Ok(())
+    let request = Request::Command(nothing);
+    let call_nothing = async |session: &mut Session| session.call(node, request).await;
+    session.settle(call_nothing).await
 }
 
 /// The application after all entries of the log. The snapshot and the log themselves still hold

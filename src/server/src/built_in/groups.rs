@@ -169,11 +169,9 @@ pub(super) async fn settle(
     call: impl AsyncFn(&mut Session, Operation) -> Outcome,
 ) -> Result<(), Failure> {
     if let Some(group) = &session.group {
-        let mut sender = group.lock().await;
-        if sender.is_in_doubt() {
-            let settled = call(&mut sender, Operation::Batch([].into())).await;
-            settled.map_err(|_| CallError::Refused)?;
-        }
+        let call_nothing =
+            async |sender: &mut Session| call(sender, Operation::Batch([].into())).await;
+        group.lock().await.settle(call_nothing).await?;
     }
     session.group = None;
     Ok(())
