@@ -78,7 +78,8 @@ struct Link {
     replaces: Option<u64>,
     /// True once the peer has stored this start's token.
     is_accepted: bool,
-    /// True while the peer has shown a token that this node has not stored.
+    /// True if the peer's last greeting did not follow from the token that is stored for it, so its
+    /// directory may be an older copy. Its messages are dropped meanwhile.
     is_doubted: bool,
     /// True if the transport has taken the last greeting.
     has_address: bool,
