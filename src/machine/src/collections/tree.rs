@@ -3,6 +3,7 @@
 use alloc::boxed::Box;
 use alloc::sync::Arc;
 use core::borrow::Borrow;
+use core::iter::Peekable;
 use core::marker::PhantomData;
 use core::ops::Bound;
 use core::ptr;
@@ -103,7 +104,7 @@ fn scan<'a>(
 pub(super) struct TreeCursor<'a> {
     entries: &'a OrdMap<DynKey, DynElement>,
     /// Used for iterating forwards only.
-    forwards: im::ordmap::Iter<'a, DynKey, DynElement>,
+    forwards: Peekable<im::ordmap::Iter<'a, DynKey, DynElement>>,
     /// The lower bound of the keys that have not been returned yet.
     start: Bound<&'a DynKey>,
     /// The greatest entry that has not been returned yet, or `None` at the end of the iteration.
@@ -120,13 +121,19 @@ impl<'a> TreeCursor<'a> {
         bounds: (Bound<&(dyn Probe + 'q)>, Bound<&(dyn Probe + 'q)>),
     ) -> Box<Self> {
         let range = || entries.range::<_, dyn Probe>(bounds);
-        let first = range().next();
+        let mut forwards = range().peekable();
+        let first = forwards.peek().copied();
+        // Each range costs two searches and two allocations.
+        let last = first.and_then(|_| match bounds.1 {
+            Bound::Unbounded => entries.get_max().map(|(key, value)| (key, value)),
+            Bound::Included(_) | Bound::Excluded(_) => range().next_back(),
+        });
         Box::new(Self {
             entries,
-            forwards: range(),
+            forwards,
             // The caller's bounds may not live as long as the iterator; the map's keys do.
             start: first.map_or(Bound::Unbounded, |(key, _)| Bound::Included(key)),
-            last: first.and_then(|_| range().next_back()),
+            last,
         })
     }
 

@@ -88,7 +88,16 @@ impl Place {
         })
     }
 
-    /// The place as a key of a type that a `Map` finds quickly. Siblings are neighbours.
+    /// The parent of the place, with the number of this child. The root has none.
+    fn parent(self, shape: Shape) -> Option<(Self, usize)> {
+        let parent = Self {
+            depth: self.depth.checked_sub(1)?,
+            prefix: self.prefix >> shape.fan_bits,
+        };
+        Some((parent, usize::try_from(self.prefix % shape.fan()).ok()?))
+    }
+
+    /// The place as a key of a type that a `Map` finds quickly.
     fn key(self) -> (u64, u64) {
         (self.depth.into(), self.prefix)
     }
@@ -160,8 +169,9 @@ impl Shape {
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(bound = "")]
 pub struct KeyedTree<D: Value> {
-    /// By the [key](Place::key) of their place.
-    nodes: Map<(u64, u64), Subtree<D>>,
+    root: Option<Subtree<D>>,
+    /// The children of each branching place, by its [key](Place::key). One without keys is `None`.
+    branches: Map<(u64, u64), Vec<Option<Subtree<D>>>>,
     /// Digests by position and key.
     leaves: Map<(u64, String), D>,
 }
@@ -177,7 +187,8 @@ struct Subtree<D: Value> {
 impl<D: Value> Default for KeyedTree<D> {
     fn default() -> Self {
         Self {
-            nodes: Map::default(),
+            root: None,
+            branches: Map::default(),
             leaves: Map::default(),
         }
     }
@@ -194,10 +205,10 @@ impl<D: Value> KeyedTree<D> {
             .into_iter()
             .map(|(key, digest)| ((hasher.position(&key), key), digest));
         let mut tree = Self {
-            nodes: Map::default(),
             leaves: leaves.collect(),
+            ..Self::default()
         };
-        tree.build(hasher, shape, Place::ROOT);
+        tree.root = tree.build(hasher, shape, Place::ROOT);
         tree
     }
 
@@ -221,24 +232,29 @@ impl<D: Value> KeyedTree<D> {
     ) {
         let position = hasher.position(key);
         self.leaves.set((position, key.into()), digest);
-        self.refresh(hasher, shape, position);
+        self.root = self.refresh(hasher, shape, Place::ROOT, position);
     }
 
     /// Removes a key.
     pub fn remove<H: KeyHasher<Digest = D>>(&mut self, hasher: &H, shape: Shape, key: &str) {
         let position = hasher.position(key);
         if self.leaves.remove(&(position, key.into())).is_some() {
-            self.refresh(hasher, shape, position);
+            self.root = self.refresh(hasher, shape, Place::ROOT, position);
         }
     }
 
     /// Returns the digest of the subtree at `place`.
     pub fn digest<H: KeyHasher<Digest = D>>(&self, hasher: &H, shape: Shape, place: Place) -> D {
-        if let Some(node) = self.nodes.get(&place.key()) {
-            return node.digest.clone();
+        let stored = match place.parent(shape) {
+            None => Some(&self.root),
+            Some((parent, child)) => self.branches.get(&parent.key()).map(|all| &all[child]),
+        };
+        if let Some(subtree) = stored {
+            return digest_of(hasher, subtree.as_ref());
         }
         // Places below a bucket have no stored digest. They hold few keys, so compute it.
-        self.of_bucket(hasher, shape, place)
+        let digests = self.at(shape, place).map(|(_, digest)| digest.clone());
+        joined(hasher, digests)
     }
 
     /// Digests of the children of the place, in order.
@@ -248,24 +264,16 @@ impl<D: Value> KeyedTree<D> {
         shape: Shape,
         place: Place,
     ) -> Vec<D> {
-        if !self.branches(shape, place) {
-            let digest = |child| self.digest(hasher, shape, child);
-            return place.children(shape).map(digest).collect();
+        if let Some(children) = self.branches.get(&place.key()) {
+            return digests(hasher, children).collect();
         }
-        digests(hasher, self.subtrees(shape, place)).collect()
-    }
-
-    /// The children of a branching place, with `None` for each that has no keys.
-    fn subtrees(&self, shape: Shape, place: Place) -> impl Iterator<Item = Option<&Subtree<D>>> {
-        let children = place.children(shape);
-        children.map(|child| self.nodes.get(&child.key()))
+        let digest = |child| self.digest(hasher, shape, child);
+        place.children(shape).map(digest).collect()
     }
 
     /// True if the place has children, because its keys do not fit in one bucket.
     pub fn branches(&self, shape: Shape, place: Place) -> bool {
-        let node = self.nodes.get(&place.key());
-        place.depth < shape.depth_max()
-            && node.is_some_and(|node| node.count > u64::from(shape.bucket_max))
+        place.depth < shape.depth_max() && self.branches.contains_key(&place.key())
     }
 
     /// The keys in the subtree at `place`, in the order of their positions.
@@ -282,68 +290,78 @@ impl<D: Value> KeyedTree<D> {
             .map(|((_, key), digest)| (key, digest))
     }
 
-    fn of_bucket<H: KeyHasher<Digest = D>>(&self, hasher: &H, shape: Shape, place: Place) -> D {
-        let digests = self.at(shape, place).map(|(_, digest)| digest.clone());
-        joined(hasher, digests)
-    }
-
-    /// Recomputes all digests that depend on this position.
-    fn refresh<H: KeyHasher<Digest = D>>(&mut self, hasher: &H, shape: Shape, position: u64) {
-        let mut path = Vec::new();
-        let mut place = Place::ROOT;
-        while self.branches(shape, place) {
-            path.push(place);
-            place = place.towards(position, shape);
-        }
-        self.build(hasher, shape, place);
-        for place in path.into_iter().rev() {
-            self.join(hasher, shape, place);
-        }
-    }
-
-    /// Recomputes the digests of the subtree at `place`.
-    fn build<H: KeyHasher<Digest = D>>(&mut self, hasher: &H, shape: Shape, place: Place) {
-        let few = usize::try_from(shape.bucket_max).unwrap_or(usize::MAX);
-        let keys = self.at(shape, place).take(few.saturating_add(1));
-        let count = keys.count();
-        if count > few && place.depth < shape.depth_max() {
-            for child in place.children(shape) {
-                self.build(hasher, shape, child);
+    /// Recomputes the digests at and below `place` that depend on this position.
+    fn refresh<H: KeyHasher<Digest = D>>(
+        &mut self,
+        hasher: &H,
+        shape: Shape,
+        place: Place,
+        position: u64,
+    ) -> Option<Subtree<D>> {
+        if self.branches(shape, place) {
+            let child = place.towards(position, shape);
+            let subtree = self.refresh(hasher, shape, child, position);
+            let (_, number) = child.parent(shape)?;
+            let children = self.branches.get_mut(&place.key())?;
+            children[number] = subtree;
+            let whole = Subtree::join(hasher, children);
+            if whole.count > u64::from(shape.bucket_max) {
+                return Some(whole);
             }
-            return self.join(hasher, shape, place);
+            // So few keys are left that the place becomes a bucket again.
+            self.branches.remove(&place.key());
         }
-        if count == 0 {
-            self.nodes.remove(&place.key());
-            return;
-        }
-        let count = self.at(shape, place).count();
-        let digest = self.of_bucket(hasher, shape, place);
-        let count = u64::try_from(count).unwrap_or(u64::MAX);
-        self.nodes.set(place.key(), Subtree { count, digest });
+        self.build(hasher, shape, place)
     }
 
-    /// Recomputes a branching place from its children, or turns it back into a bucket if few keys
-    /// are left.
-    fn join<H: KeyHasher<Digest = D>>(&mut self, hasher: &H, shape: Shape, place: Place) {
-        let subtrees: Vec<_> = self.subtrees(shape, place).collect();
-        let count = subtrees.iter().flatten().map(|node| node.count).sum();
-        if count <= u64::from(shape.bucket_max) {
-            for child in place.children(shape) {
-                self.nodes.remove(&child.key());
-            }
-            return self.build(hasher, shape, place);
+    /// Computes the subtree at a place that has no stored children, and stores any that it needs.
+    fn build<H: KeyHasher<Digest = D>>(
+        &mut self,
+        hasher: &H,
+        shape: Shape,
+        place: Place,
+    ) -> Option<Subtree<D>> {
+        let few = if place.depth < shape.depth_max() {
+            usize::try_from(shape.bucket_max).unwrap_or(usize::MAX)
+        } else {
+            usize::MAX
+        };
+        let first = self.at(shape, place).take(few.saturating_add(1));
+        let leaves: Vec<D> = first.map(|(_, digest)| digest.clone()).collect();
+        if leaves.len() <= few {
+            return (!leaves.is_empty()).then(|| Subtree {
+                count: leaves.len() as u64,
+                digest: joined(hasher, leaves),
+            });
         }
-        let digest = joined(hasher, digests(hasher, subtrees));
-        self.nodes.set(place.key(), Subtree { count, digest });
+        let build = |child| self.build(hasher, shape, child);
+        let children: Vec<_> = place.children(shape).map(build).collect();
+        let whole = Subtree::join(hasher, &children);
+        self.branches.set(place.key(), children);
+        Some(whole)
     }
 }
 
-fn digests<'a, H: Hasher>(
+impl<D: Value> Subtree<D> {
+    fn join<H: Hasher<Digest = D>>(hasher: &H, children: &[Option<Self>]) -> Self {
+        Self {
+            count: children.iter().flatten().map(|child| child.count).sum(),
+            digest: joined(hasher, digests(hasher, children)),
+        }
+    }
+}
+
+fn digest_of<H: Hasher>(hasher: &H, subtree: Option<&Subtree<H::Digest>>) -> H::Digest {
+    subtree.map_or_else(|| hasher.empty(), |subtree| subtree.digest.clone())
+}
+
+fn digests<H: Hasher>(
     hasher: &H,
-    subtrees: impl IntoIterator<Item = Option<&'a Subtree<H::Digest>>>,
+    subtrees: &[Option<Subtree<H::Digest>>],
 ) -> impl Iterator<Item = H::Digest> {
-    let subtrees = subtrees.into_iter();
-    subtrees.map(|node| node.map_or_else(|| hasher.empty(), |node| node.digest.clone()))
+    subtrees
+        .iter()
+        .map(|subtree| digest_of(hasher, subtree.as_ref()))
 }
 
 /// Combines a list of digests into one. An empty list gives the digest of the empty tree, and a
