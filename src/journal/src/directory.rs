@@ -12,6 +12,7 @@ use std::os::unix::fs::{FileExt as _, MetadataExt as _};
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::thread::{self, JoinHandle};
+use std::time::{Duration, SystemTime};
 
 use crate::format::WORD_BYTES;
 #[cfg(all(test, unix))]
@@ -22,6 +23,15 @@ use crate::{FileName, Fill, JournalError, Problem, ReadSeek, Start, Storage};
 /// The number of bytes after which a snapshot is flushed while it is written, so that a commit
 /// need not wait for a flush of the whole file.
 const UNFLUSHED_BYTES_MAX: usize = 1 << 22;
+
+/// The number of a removed file's bytes that are freed at a time.
+const FREED_BYTES_MAX: u64 = 1 << 22;
+/// The length of a write from which a segment grows by a hole in place of zeros. To overwrite zeros
+/// saves a flush of the file's metadata, which costs less than to write this many bytes twice.
+const LONG_WRITE_BYTES: usize = 32 << 10;
+/// The age from which a directory's time of change differs from that of any further change. Some
+/// file systems count whole seconds.
+const SETTLED: Duration = Duration::from_secs(2);
 
 /// A locked directory, whose files only their owner can access.
 ///
@@ -58,6 +68,31 @@ struct OpenFile {
     written: Option<(u64, [u8; WORD_BYTES])>,
     /// The last word before the latest flush. An older copy of the file lacks it.
     flushed: Option<(u64, [u8; WORD_BYTES])>,
+    /// True if the last write had at least [`LONG_WRITE_BYTES`].
+    has_long_writes: bool,
+    /// The directory at an earlier flush, when all its files were in place.
+    listing: Option<Listing>,
+}
+
+/// The identity of a directory, and the time at which a file last entered or left it.
+#[derive(Debug, PartialEq, Eq)]
+struct Listing(FileIdentity, SystemTime);
+
+impl Listing {
+    /// Returns `None` if a further change might not show.
+    fn of(directory: &Path) -> Option<Self> {
+        let metadata = fs::metadata(directory).ok()?;
+        // Unlike the time of modification, this one cannot be set back by a tool that restores.
+        #[cfg(unix)]
+        let changed = SystemTime::UNIX_EPOCH
+            + Duration::new(
+                metadata.ctime().try_into().ok()?,
+                metadata.ctime_nsec().try_into().ok()?,
+            );
+        #[cfg(not(unix))]
+        let changed = metadata.modified().ok()?;
+        (changed.elapsed().ok()? >= SETTLED).then(|| Self(identity(&metadata), changed))
+    }
 }
 
 impl Directory {
@@ -104,6 +139,8 @@ impl Directory {
                 file: OpenOptions::new().read(true).write(true).open(path)?,
                 written: None,
                 flushed: None,
+                has_long_writes: false,
+                listing: None,
             });
         }
         Ok(self.file.as_mut().ok_or(ErrorKind::NotFound)?)
@@ -153,6 +190,11 @@ impl OpenFile {
             },
             None => check_same(&self.file, path)?,
         }
+        self.check_content(path)
+    }
+
+    /// Fails if an older copy was written over this file.
+    fn check_content(&self, path: &Path) -> io::Result<()> {
         self.flushed
             .map_or(Ok(()), |word| check_word(&self.file, word, path))
     }
@@ -232,6 +274,7 @@ impl Storage for Directory {
     fn write(&mut self, name: FileName, offset: u64, bytes: &[u8]) -> io::Result<()> {
         let open = self.open(name)?;
         let word_offset = offset + bytes.len().saturating_sub(WORD_BYTES) as u64;
+        open.has_long_writes = bytes.len() >= LONG_WRITE_BYTES;
         open.written = bytes.last_chunk().map(|word| (word_offset, *word));
         open.flushed
             .take_if(|(start, _)| offset < *start + WORD_BYTES as u64);
@@ -247,16 +290,30 @@ impl Storage for Directory {
 
     fn sync(&mut self, name: FileName) -> io::Result<()> {
         self.file(name)?.sync_data()?;
-        self.check_in_place()?;
+        let listing = Listing::of(&self.shared.root);
+        let path = self.path(name);
         let open = self.open(name)?;
+        // This takes two system calls in place of seven.
+        if listing.is_some() && listing == open.listing {
+            open.check_content(&path)?;
+        } else {
+            self.check_in_place()?;
+        }
+        let open = self.open(name)?;
+        open.listing = listing;
         open.flushed = open.written;
         Ok(())
     }
 
     fn grow(&mut self, name: FileName, from: u64, to: u64) -> io::Result<()> {
-        let file = self.file(name)?;
-        file.seek(SeekFrom::Start(from))?;
-        write_zeros(file, to.saturating_sub(from))?;
+        let open = self.open(name)?;
+        let file = &mut open.file;
+        if open.has_long_writes {
+            file.set_len(to)?;
+        } else {
+            file.seek(SeekFrom::Start(from))?;
+            write_zeros(file, to.saturating_sub(from))?;
+        }
         file.sync_all()
     }
 
@@ -297,20 +354,48 @@ impl Storage for Directory {
 
     fn remove(&mut self, name: FileName) -> io::Result<()> {
         self.required().remove(&name);
-        match fs::remove_file(self.path(name)) {
-            Err(error) if error.kind() != ErrorKind::NotFound => Err(error),
-            Ok(()) | Err(_) => Ok(()),
+        let path = self.path(name);
+        let file = OpenOptions::new().write(true).open(&path);
+        match fs::remove_file(path) {
+            Err(error) if error.kind() != ErrorKind::NotFound => return Err(error),
+            Ok(()) | Err(_) => {}
+        }
+        // After an error, closing the file frees the rest.
+        let _ = file.and_then(|file| free_gradually(&file));
+        Ok(())
+    }
+}
+
+/// Frees the blocks of a removed file. If a file system discards all those of a large one at once,
+/// every flush on that disk waits for it.
+fn free_gradually(file: &File) -> io::Result<()> {
+    #[cfg(unix)]
+    // A backup may have a hard link to the file.
+    if file.metadata()?.nlink() == 0 {
+        let mut length = file.metadata()?.len();
+        while length > FREED_BYTES_MAX {
+            length -= FREED_BYTES_MAX;
+            file.set_len(length)?;
         }
     }
+    Ok(())
+}
+
+#[cfg(unix)]
+type FileIdentity = (u64, u64);
+#[cfg(not(unix))]
+type FileIdentity = Option<SystemTime>;
+
+fn identity(metadata: &Metadata) -> FileIdentity {
+    #[cfg(unix)]
+    return (metadata.dev(), metadata.ino());
+    #[cfg(not(unix))]
+    return metadata.created().ok();
 }
 
 /// Fails unless `path` leads to `file`, whose number no other file can get while it is open.
 fn check_same(file: &File, path: &Path) -> io::Result<()> {
-    #[cfg(unix)]
-    let identity = |metadata: Metadata| (metadata.dev(), metadata.ino());
-    #[cfg(not(unix))]
-    let identity = |metadata: Metadata| metadata.created().ok();
-    if identity(metadata(path)?) == identity(file.metadata()?) {
+    if identity(&metadata(path)?) == identity(&file.metadata()?) {
         Ok(())
     } else {
         Err(replaced(path))
@@ -425,8 +510,6 @@ fn private() -> OpenOptions {
 /// The calls that reach the system, which [`crate::observed`] checks as they are made.
 #[cfg(all(test, unix))]
 mod tests {
-    use std::time::Duration;
-
     use quorate_machine::{Durable as _, NodeId, Seq};
 
     use super::*;
@@ -445,9 +528,9 @@ mod tests {
         let path = temporary.path().join("cluster/node");
         // Each of these gains a subdirectory.
         path.ancestors().skip(1).take(2).for_each(mark_unflushed);
-        // Commits that fit, that grow the segment, and that begin a new one.
+        // Commits that fit, that grow the segment by zeros or by a hole, and that begin a new one.
         let runs = [
-            (Start::Bootstrap, u64::MAX, vec![1, 100_000, 1]),
+            (Start::Bootstrap, u64::MAX, vec![1, 100_000, 200_000, 1]),
             (Start::Recover, 0, vec![1, 1]),
             (Start::Recover, u64::MAX, vec![9 << 20, 1]),
         ];

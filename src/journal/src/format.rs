@@ -23,7 +23,8 @@
 //! other values are changes. A snapshot ends with a record that has no values.
 //!
 //! Numbers are little-endian. A segment is filled with zeros ahead of its last record, because
-//! overwriting a file flushes several times faster than growing it.
+//! overwriting a file flushes several times faster than growing it. After long records the zeros
+//! are a hole in the file, since to write them would halve the disk's throughput.
 //!
 //! # Torn or damaged
 //!

@@ -109,21 +109,46 @@ fn nothing_is_committed_once_the_files_are_no_longer_in_place() {
         |path, _| fs::remove_file(path.join("journal.2")).unwrap(),
         |path, _| fs::remove_file(path.join("snapshot.2")).unwrap(),
     ];
+    let mut cases = Vec::new();
     for (index, mishap) in mishaps.iter().enumerate() {
         // The commit fits into the segment, grows it, or begins a new one.
         for length in [1, 100_000, 9 << 20] {
-            let directory = TempDir::new().unwrap();
-            let path = compacted(&directory);
-            let older = path.with_extension("older");
-            let mut node = Node::new(open(&path, Start::Recover));
-            copy(&path, &older);
-            node.add(2);
-            mishap(&path, &older);
-            let Err(error) = node.try_add(length) else {
-                panic!("{length} bytes were committed after mishap {index}");
-            };
-            assert!(error.to_string().contains("or replaced"), "{error}");
+            for is_settled in [false, true] {
+                let directory = TempDir::new().unwrap();
+                let path = compacted(&directory);
+                let node = Node::new(open(&path, Start::Recover));
+                copy(&path, &path.with_extension("older"));
+                cases.push((directory, path, node, index, mishap, length, is_settled));
+            }
         }
+    }
+    // A flush checks less if the directory has long been unchanged.
+    thread::sleep(Duration::from_millis(2100));
+    for (_directory, path, mut node, index, mishap, length, is_settled) in cases {
+        if !is_settled {
+            fs::write(path.join("notes.txt"), "other").unwrap();
+        }
+        node.add(2);
+        mishap(&path, &path.with_extension("older"));
+        let Err(error) = node.try_add(length) else {
+            panic!("{length} bytes were committed after mishap {index}");
+        };
+        assert!(error.to_string().contains("or replaced"), "{error}");
+    }
+}
+
+#[test]
+fn long_and_short_commits_in_turns_are_recovered() {
+    let directory = TempDir::new().unwrap();
+    let path = directory.path();
+    let mut node = Node::new(open(path, Start::Bootstrap));
+    for length in [70_000, 70_000, 5, 900_000, 900_000, 5, 5, 40_000] {
+        node.add(length);
+        let Node { journal, notes } = node;
+        drop(journal);
+        node = Node::new(open(path, Start::Recover));
+        assert!(node.notes == notes);
+        node.add(length);
     }
 }
 
@@ -241,4 +266,21 @@ fn a_protocol_may_have_a_name_longer_than_the_header_holds() {
     for start in [Start::Bootstrap, Start::Recover] {
         Journal::<Notes>::open(disk.share(), &identity, start).unwrap();
     }
+}
+
+#[cfg(unix)]
+#[test]
+fn a_hard_link_keeps_a_file_that_a_snapshot_replaces() {
+    let directory = TempDir::new().unwrap();
+    let path = directory.path().join("node");
+    let link = directory.path().join("link");
+    let mut node = Node::new(open(&path, Start::Bootstrap));
+    node.journal.set_growth(u64::MAX);
+    node.add(6 << 20);
+    fs::hard_link(path.join("journal.1"), &link).unwrap();
+    node.journal.set_growth(0);
+    node.add(1);
+    drop(node);
+    assert_eq!(names(&path), ["journal.2", "lock", "snapshot.2"]);
+    assert!(fs::metadata(link).unwrap().len() > 6 << 20);
 }
