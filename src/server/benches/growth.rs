@@ -32,6 +32,7 @@ Options:
   --fill-seconds N   the longest time for reaching one size [default: 120]
   --writes N         the writes to measure at each size [default: five times the first size]
   --seconds N        the longest time for those writes [default: 15]
+  --value-bytes N    the length of the values [default: 100]
   --quorate PATH     the program to measure [default: the one that cargo has built]
 Protocols, all by default:";
 
@@ -61,6 +62,7 @@ impl Options {
             writing_max: Duration::from_secs(15),
             quorate: None,
         };
+        let mut value_bytes = None;
         while let Some(argument) = arguments.next() {
             if let Some(store) = STORES.iter().find(|store| store.name == argument) {
                 options.stores.push(*store);
@@ -75,12 +77,16 @@ impl Options {
                 "--fill-seconds" => options.filling_max = seconds(&value)?,
                 "--writes" => options.write_count = Some(count(&value)?),
                 "--seconds" => options.writing_max = seconds(&value)?,
+                "--value-bytes" => value_bytes = Some(count(&value)? as usize),
                 "--quorate" => options.quorate = Some(value),
                 _ => return None,
             }
         }
         if options.stores.is_empty() {
             options.stores = STORES.to_vec();
+        }
+        for store in &mut options.stores {
+            store.value_bytes = value_bytes.unwrap_or(store.value_bytes);
         }
         Some(options)
     }

@@ -9,24 +9,24 @@
 //! values of 10 kB. Then a follower is down while a third of them are written again, and catches up
 //! from a snapshot. The benchmark needs Linux.
 
-use std::error::Error;
-use std::net::{SocketAddr, UdpSocket};
+mod embedded;
+
 use std::ops::Range;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 use std::{env, fs, thread};
 
-use quorate_machine::{Map, NodeId, NodeSet, state};
+use embedded::Outcome;
+use quorate_machine::{Map, NodeId, state};
 use quorate_protocols::consensus::raft::{Role, StateMachine};
 use quorate_quic::Quic;
 use quorate_server::raft::Settings;
 use quorate_server::state_machine::{Replicated, call, deployment};
-use quorate_udp::{Handle, Keys, Options, SecretKey};
+use quorate_udp::Handle;
 
 const VALUE_BYTES: usize = 10_000;
 const CLIENTS: usize = 8;
 
-type Outcome<T = ()> = Result<T, Box<dyn Error + Send + Sync>>;
 type Node = Handle<Replicated<Values>>;
 
 state! {
@@ -49,21 +49,7 @@ fn main() -> Outcome {
     let keys = megabytes * 1_000_000 / VALUE_BYTES;
 
     let folder = tempfile::tempdir()?;
-    let sockets = [(); 3].map(|()| UdpSocket::bind("127.0.0.1:0"));
-    let addresses = sockets.map(|socket| socket?.local_addr());
-    let addresses: Vec<SocketAddr> = addresses.into_iter().collect::<Result<_, _>>()?;
-    let secrets = [(); 3].map(|()| SecretKey::generate());
-    let secrets: Vec<SecretKey> = secrets.into_iter().collect::<Result<_, _>>()?;
-    let ids = || NodeSet::first(3).iter().zip(&secrets);
-    let options = ids().map(|(id, secret)| {
-        let mut options = Options::new(id, addresses.clone(), folder.path().join(id.to_string()));
-        options.keys = Some(Keys {
-            secret: secret.clone(),
-            public: ids().map(|(id, secret)| (id, secret.public())).collect(),
-        });
-        options
-    });
-    let options: Vec<_> = options.collect();
+    let options = embedded::options(3, folder.path())?;
     let deployment = deployment::<Values>("values", Settings::default())?;
     let mut nodes = Vec::new();
     for options in &options {

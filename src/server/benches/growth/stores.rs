@@ -23,6 +23,8 @@ pub(crate) struct Store {
     pub(crate) sizes: [u32; 2],
     /// The most clients that the protocol can serve at once.
     pub(crate) clients_max: usize,
+    /// The length of the values.
+    pub(crate) value_bytes: usize,
 }
 
 const SET: &str = "SET KEY VALUE";
@@ -83,6 +85,7 @@ impl Store {
             write,
             sizes: [1_000, 100_000],
             clients_max: usize::MAX,
+            value_bytes: 100,
         }
     }
 
@@ -91,10 +94,10 @@ impl Store {
         [OWN, OWN_STATE].contains(&self.name)
     }
 
-    /// Writes a value of 100 bytes to the key with this number.
+    /// Writes a value to the key with this number.
     pub(crate) fn write(&self, redis: &mut Redis, number: u32) -> io::Result<()> {
         let with_key = self.write.replace("KEY", &key(number));
-        let command = with_key.replace("VALUE", &value(100));
+        let command = with_key.replace("VALUE", &value(self.value_bytes));
         redis.ask(&command.split(' ').collect::<Vec<_>>()).map(drop)
     }
 }
