@@ -41,7 +41,8 @@
 //! When the segments have outgrown the snapshot, a new segment begins, and the state before it is
 //! written as the next snapshot, in the background. Meanwhile, commits continue in the new segment.
 //! Once the snapshot is durable, all older files are removed: `snapshot.3` replaces all files
-//! before `journal.3`.
+//! before `journal.3`. So the files stay below about six times the size of a snapshot, plus a few
+//! MiB. No snapshot is begun while the state [needs](Durable::needs_journal) the segments.
 //!
 //! A crash may tear the last record, which was never acknowledged. Recovery cuts that record off.
 //! Any other fault may have destroyed acknowledged changes, so the journal is refused and left as
@@ -186,11 +187,13 @@ impl<D: Durable> Journal<D> {
     /// be durable. The node must then stop, and all later commits fail.
     pub fn commit(&mut self, changes: &[D::Change], state: &D) -> Result<(), JournalError> {
         let codec = self.codec;
-        let is_replaced = changes.iter().any(D::is_bulky) && self.writer.replace_all();
+        let can_compact = !state.needs_journal();
+        let is_replaced =
+            can_compact && changes.iter().any(D::is_bulky) && self.writer.replace_all();
         let changes = if is_replaced { &[] } else { changes };
         let mut encoded = changes.iter().map(|change| codec.encode(change));
-        self.writer
-            .commit(&mut encoded, &|| whole_state(state.clone(), codec))
+        let whole = || can_compact.then(|| whole_state(state.clone(), codec));
+        self.writer.commit(&mut encoded, &whole)
     }
 
     /// Checks that the journal's files are still in their place, as each flush does.

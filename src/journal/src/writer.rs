@@ -15,7 +15,7 @@ use crate::{FileName, Fill, Identity, JournalError, Problem, Start, Statistics, 
 /// The default of [`Journal::set_growth`](crate::Journal::set_growth).
 const GROWTH_BYTES: u64 = 1 << 20;
 /// The longest record that is appended to a segment, in bytes. A longer one begins a new segment,
-/// which costs two more flushes but needs no zeros to be written first.
+/// which costs two more flushes, but never needs zeros to be written first.
 const APPENDED_BYTES_MAX: usize = 8 << 20;
 /// The least and the greatest number of zero bytes that are written ahead of the last record.
 /// Writing more at once would delay a commit.
@@ -150,10 +150,12 @@ impl Writer {
     /// Commits `changes`, unless an earlier commit has failed. Retrying would be unsafe: a failed
     /// flush may mark the pages as clean, so that the next flush succeeds without writing them
     /// (Rebello et al., *Can Applications Recover from fsync Failures?*, USENIX ATC 2020).
+    ///
+    /// `state` returns `None` while no snapshot can take the place of the segments.
     pub(crate) fn commit(
         &mut self,
         changes: Changes<'_>,
-        state: &dyn Fn() -> WholeState,
+        state: &dyn Fn() -> Option<WholeState>,
     ) -> Result<(), JournalError> {
         if self.has_failed {
             return Err(Problem::Failed.at(&self.path()));
@@ -193,13 +195,15 @@ impl Writer {
     fn try_commit(
         &mut self,
         changes: Changes<'_>,
-        state: &dyn Fn() -> WholeState,
+        state: &dyn Fn() -> Option<WholeState>,
     ) -> Result<(), Problem> {
         for change in changes {
             self.record.push(&change?)?;
         }
-        if self.is_outdated {
-            return self.rewrite(state());
+        if self.is_outdated
+            && let Some(state) = state()
+        {
+            return self.rewrite(state);
         }
         if self.record.is_empty() {
             return Ok(());
@@ -207,8 +211,10 @@ impl Writer {
         self.write_record().map_err(Problem::Unwritable)?;
         self.commits += 1;
         self.collect_snapshot();
-        if self.is_snapshot_due() {
-            let snapshot = self.prepare_snapshot(state())?;
+        if self.is_snapshot_due()
+            && let Some(state) = state()
+        {
+            let snapshot = self.prepare_snapshot(state)?;
             self.spawn(snapshot);
         }
         Ok(())

@@ -193,6 +193,12 @@ pub trait Durable: Value + Default {
         false
     }
 
+    /// True while later changes may rely on earlier ones whose content this value no longer has,
+    /// such as the first pieces of an incoming snapshot. A journal is not compacted meanwhile.
+    fn needs_journal(&self) -> bool {
+        false
+    }
+
     /// Applies one change. This must not panic on any change, since a damaged disk may supply it.
     fn apply(&mut self, change: Self::Change);
 }

@@ -8,11 +8,13 @@ use std::ops::Range;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 use std::time::Duration;
-use std::{io, mem};
+use std::{io, mem, thread};
 
 use quorate_journal::{Journal, JournalError};
 use quorate_machine::encoding::Unencodable;
-use quorate_machine::{Coins, Input, Machine, NodeId, Output, Sealed, State, Step, handle};
+use quorate_machine::{
+    Coins, Durable as _, Input, Machine, NodeId, Output, Sealed, State, Step, handle,
+};
 
 use crate::callers::Callers;
 use crate::clock::Clock;
@@ -306,11 +308,16 @@ impl<M: Machine> EventLoop<M> {
         let took = self.clock.now().saturating_sub(began);
         // A single slow check may only mean that the thread was descheduled.
         let cost = took.min(self.last_check.took).saturating_sub(CHEAP_CHECK);
-        self.last_check = Check {
+        let check = Check {
             durable: self.state.durable.clone(),
             took,
             next_at: began + cost * 100,
         };
+        let older = mem::replace(&mut self.last_check, check).durable;
+        // A state that has arrived in pieces replaces one that takes long to free.
+        if older.needs_journal() && !self.state.durable.needs_journal() {
+            let _ = thread::Builder::new().spawn(move || drop(older));
+        }
         Ok(())
     }
 

@@ -223,6 +223,7 @@ fn any_move() -> impl Strategy<Value = Move<Raft>> {
         Just(Timer::Quorum),
         Just(Timer::Transfer),
         number().prop_map(Timer::Lease),
+        (number(), number()).prop_map(|(attempt, pieces)| Timer::Spooled { attempt, pieces }),
     ];
     prop_oneof![
         3 => call().prop_map(|call| Move::Input(Input::Call(call))),

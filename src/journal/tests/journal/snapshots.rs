@@ -175,6 +175,10 @@ impl Durable for Replaced {
         texts.len() > 1
     }
 
+    fn needs_journal(&self) -> bool {
+        self.0.last().is_some_and(|text| text == "unfinished")
+    }
+
     fn apply(&mut self, (replaces, texts): Self::Change) {
         if replaces {
             self.0.clear();
@@ -204,4 +208,19 @@ fn a_bulky_change_becomes_a_snapshot_and_is_atomic() {
             }
         }
     }
+}
+
+#[test]
+fn no_snapshot_replaces_the_segments_that_a_state_needs() {
+    let disk = Disk::default();
+    let (mut journal, old) = disk.open::<Replaced>(Start::Bootstrap).unwrap();
+    journal.set_growth(0);
+    let bulky = Replaced(vec!["one".into(), "unfinished".into()]);
+    journal.commit(&bulky.changes_since(&old), &bulky).unwrap();
+    assert_eq!((disk.waiting_jobs(), disk.names()), (0, vec![Segment(1)]));
+    let finished = Replaced(vec!["two".into()]);
+    journal
+        .commit(&finished.changes_since(&bulky), &finished)
+        .unwrap();
+    assert_eq!(disk.waiting_jobs(), 1);
 }

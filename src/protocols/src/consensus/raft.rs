@@ -104,7 +104,7 @@
 //! | `backoff.rs` | election timeouts that grow after failed elections |
 //! | `conflict_hints.rs` | skipping a whole term after a conflict (§5.3) |
 //! | `flow_control.rs` | pipelining and flow control (thesis §10.2.2) |
-//! | `snapshot.rs` | log compaction and `InstallSnapshot` (§7) |
+//! | `snapshot.rs`, `spool.rs` | log compaction and `InstallSnapshot` (§7) |
 //! | `membership.rs`, `catch_up.rs` | membership changes (§6), and learners (thesis §4.2.1) |
 //! | `reading.rs`, `lease.rs` | reads without a log entry (thesis §6.4) |
 //! | `transfer.rs` | leadership transfer (thesis §3.10) |
@@ -129,6 +129,7 @@ mod election;
 mod flow_control;
 mod interface;
 mod lease;
+mod local;
 mod log;
 mod membership;
 mod message;
@@ -141,6 +142,7 @@ mod replication;
 pub mod server;
 mod settings;
 mod snapshot;
+mod spool;
 mod state_machine;
 mod store;
 mod transfer;
@@ -164,6 +166,7 @@ pub use settings::{
     PENDING_MAX, Raft, Reads, Snapshots, Timeouts,
 };
 pub use snapshot::{Ahead, Chunk, Receiving, Sending, Snapshot};
+pub use spool::Spool;
 pub use state_machine::{Encoded, Previous, StateMachine};
 pub use store::{Application, KeyValues, Store};
 pub use transfer::{Outcome, Transfer};
@@ -189,6 +192,7 @@ impl<A: Application> Machine for Raft<A> {
     /// §5.2: a node starts as a follower. Only its snapshot is known to be committed.
     fn boot(&self, durable: &mut Durable<A>, out: &mut Outbox<Self>) -> Volatile<A> {
         out.set_timer(Timer::Election);
+        durable.spool.clear();
         let snapshot = &durable.snapshot;
         Volatile {
             role: Role::Follower { leader: None },
@@ -291,6 +295,7 @@ impl<A: Application> Machine for Raft<A> {
             Timer::Quorum => self.on_quorum_check(state, out),
             Timer::Transfer => self.on_transfer_timeout(state, out),
             Timer::Lease(round) => self.on_lease_timeout(state, round, out),
+            Timer::Spooled { attempt, pieces } => state.durable.spool.on_written(attempt, pieces),
         }
     }
 
@@ -317,6 +322,7 @@ impl<A: Application> Machine for Raft<A> {
             }
             Timer::Heartbeat => up_to_a_part_more(timeouts.heartbeat_ms, 3),
             Timer::Quorum => up_to_a_part_more(timeouts.quorum_check_ms, 30),
+            Timer::Spooled { .. } => Duration::ZERO..Duration::from_nanos(1),
         }
     }
 
@@ -327,6 +333,7 @@ impl<A: Application> Machine for Raft<A> {
             snapshot,
             log,
             committed: _,
+            spool: _,
         } = &state.durable;
         let last = log.last();
         let members = &state.volatile.members.membership;

@@ -1,14 +1,17 @@
 //! A state machine that is far larger than a message or a step.
 
-use std::cell::Cell;
-use std::collections::BTreeMap;
+use std::cell::{Cell, RefCell};
+use std::collections::{BTreeMap, VecDeque};
+use std::rc::Rc;
 
-use quorate_machine::encoding::{decode, encode};
-use quorate_machine::{Data, Durable as _, Map, NodeId, Seq, state};
-use quorate_protocols::consensus::raft::server::{Call, Event, Server};
+use quorate_machine::encoding::{Unencodable, decode, encode};
+use quorate_machine::{
+    Data, Durable as _, Input, Map, NodeId, Output, Seq, Step, boot, state, step,
+};
+use quorate_protocols::consensus::raft::server::{Call, Event, Message, Server, Timer};
 use quorate_protocols::consensus::raft::{
-    Application, Change, Durable, Encoded, FragmentPlace, Instruction, RequestId, Role, Snapshot,
-    StateMachine, Store, UserApplication,
+    self, Application, Change, Durable, Encoded, FragmentPlace, Instruction, RequestId, Role,
+    Snapshot, StateMachine, Store, UserApplication,
 };
 use quorate_simulation::{Simulation, ms};
 use serde::{Deserialize, Serialize, Serializer};
@@ -155,12 +158,13 @@ fn the_pieces_of_two_different_encodings_are_not_mixed() {
     assert!(!UserApplication::add(&mut copy, other[1].clone()));
 }
 
-/// The second leader must pass over megabytes that the follower has from the first.
-#[test]
-fn a_transfer_encodes_little_at_a_time_and_outlasts_its_leader() {
-    const LAGGARD: NodeId = NodeId(4);
-    const COUNT: u64 = 600;
-    type Member = Server<UserApplication<Topics>>;
+type Member = Server<UserApplication<Topics>>;
+type Disk = Durable<UserApplication<Topics>>;
+
+const LAGGARD: NodeId = NodeId(4);
+
+/// Five nodes, of which one has just restarted, and lacks `count` texts.
+fn cluster_with_laggard(count: u64) -> Simulation<Member> {
     let mut cluster = Simulation::of(5, |me, all| {
         let mut member = Member::deployed(me, all, 50, None);
         member.raft.window_bytes_max = 200_000;
@@ -169,7 +173,7 @@ fn a_transfer_encodes_little_at_a_time_and_outlasts_its_leader() {
     cluster.rules.oracle = None;
     cluster.crash(LAGGARD);
     cluster.run_for(ms(1000));
-    for number in 0..COUNT {
+    for number in 0..count {
         cluster.submit(NodeId(0), |call_id| Call::Command {
             call_id,
             request_id: RequestId::new(1, number + 1),
@@ -179,6 +183,13 @@ fn a_transfer_encodes_little_at_a_time_and_outlasts_its_leader() {
     }
     cluster.speed.round_trip = ms(20);
     cluster.restart(LAGGARD);
+    cluster
+}
+
+/// The second leader must pass over megabytes that the follower has from the first.
+#[test]
+fn a_transfer_encodes_little_at_a_time_and_outlasts_its_leader() {
+    let mut cluster = cluster_with_laggard(600);
     let mut has_failed_over = false;
     for _ in 0..1000 {
         ENCODED.set(0);
@@ -206,4 +217,73 @@ fn a_transfer_encodes_little_at_a_time_and_outlasts_its_leader() {
         }
     }
     panic!("the follower has no snapshot");
+}
+
+/// Steps the laggard with the chunks that it gets, and keeps its journal as the adapter does.
+#[test]
+fn an_incoming_snapshot_is_journaled_as_it_arrives() {
+    let mut cluster = cluster_with_laggard(200);
+    let laggard = cluster.members[&LAGGARD].machine.clone();
+    let chunks = Rc::new(RefCell::new(Vec::new()));
+    let seen = Rc::clone(&chunks);
+    cluster.lose(move |from, to, message| {
+        if to == LAGGARD && matches!(message, Message::InstallSnapshot { .. }) {
+            let message = message.clone();
+            seen.borrow_mut().push(Input::Message { from, message });
+        }
+        false
+    });
+    cluster.run_for(ms(3000));
+    let chunks = chunks.take();
+
+    for (compacts, restarts) in [(false, false), (true, false), (false, true), (true, true)] {
+        let mut journal = Disk::default();
+        let mut commit = |Step { state, sealed }: Step<Member>| {
+            let written = sealed.persist(|changes| {
+                assert!(!changes.iter().any(Disk::is_bulky));
+                let bytes = encode(&changes.to_vec())?;
+                assert!(bytes.len() < 1_200_000);
+                let changes: Vec<_> = decode(&bytes).unwrap();
+                changes.into_iter().for_each(|change| journal.apply(change));
+                Ok::<_, Unencodable>(())
+            });
+            if compacts && !state.durable.needs_journal() {
+                journal = Disk::default();
+                state
+                    .durable
+                    .clone()
+                    .into_changes(&mut |change| journal.apply(change));
+            }
+            assert!(journal == state.durable);
+            let timers = written
+                .unwrap()
+                .into_iter()
+                .filter_map(|output| match output {
+                    Output::SetTimer(timer @ Timer::Raft(raft::Timer::Spooled { .. })) => {
+                        Some(timer)
+                    }
+                    Output::SetTimer(_)
+                    | Output::CancelTimer(_)
+                    | Output::Send { .. }
+                    | Output::Event(_) => None,
+                });
+            (state, timers.collect::<Vec<_>>(), journal.clone())
+        };
+        let first_attempt = &chunks[..if restarts { chunks.len() / 2 } else { 0 }];
+        let mut disk = Disk::default();
+        for chunks in [first_attempt, &chunks] {
+            let (mut state, ..) = commit(boot(&laggard, disk.clone()));
+            let mut inputs: VecDeque<_> = chunks.iter().cloned().collect();
+            while let Some(input) = inputs.pop_front() {
+                let (next, timers, recovered) = commit(step(&laggard, state, input));
+                state = next;
+                disk = recovered;
+                timers
+                    .into_iter()
+                    .for_each(|timer| inputs.push_front(Input::Timer(timer)));
+            }
+        }
+        let logs = &disk.snapshot.store.values.get().unwrap().logs;
+        assert!(logs.values().all(|log| log.len() > 70));
+    }
 }

@@ -250,6 +250,7 @@ impl<M: HasRaft> Abstraction for RaftAbstraction<M> {
             snapshot,
             log,
             committed: _,
+            spool: _,
         } = state.durable;
         view.local("term", term.0);
         vote.iter()

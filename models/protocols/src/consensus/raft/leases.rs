@@ -95,7 +95,7 @@ impl<M: HasTimers> Timing<M> for Timeouts {
                     most: Some(before),
                 })
             }
-            Timer::Heartbeat | Timer::Quorum | Timer::Transfer => None,
+            Timer::Heartbeat | Timer::Quorum | Timer::Transfer | Timer::Spooled { .. } => None,
         }
     }
 

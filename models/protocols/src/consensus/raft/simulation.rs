@@ -76,6 +76,7 @@ impl SystemUnderTest for SimulatedRaft {
             kept_max: rng.any_of(&[0, 0, 0, 20]),
             pieces_max: 3,
         };
+        raft.small_snapshot_bytes = 400;
         raft.clients_max = rng.any_of(&[4, 12]);
         raft.batch_entries_max = rng.any_of(&[1, 2, 4]);
         raft.batch_bytes_max = 700;

@@ -37,7 +37,7 @@ pub(super) fn of_timed_member(
                     let has_promised = timed.volatile.promised;
                     has_promised.then(|| format!("promise:{}", left.least))
                 }
-                Timer::Heartbeat | Timer::Quorum | Timer::Transfer => None,
+                Timer::Heartbeat | Timer::Quorum | Timer::Transfer | Timer::Spooled { .. } => None,
             })
     });
     let state_view = of_member(durable, timed.map(|timed| &timed.volatile));

@@ -6,14 +6,14 @@ use core::mem::take;
 use serde::{Deserialize, Serialize};
 
 use super::{
-    Application, Cursor, Entry, Index, KeyValues, Log, Piece, Position, Snapshot, Store, Term,
+    Application, Cursor, Entry, Index, KeyValues, Log, Piece, Position, Snapshot, Spool, Term,
 };
 use quorate_machine::NodeId;
 
 /// The size at which a [`Change::Pieces`] is full, in bytes. The journal holds each change in
 /// memory several times while it encodes or decodes it.
 const PIECES_BYTES: usize = 64 << 10;
-/// The size from which an installed snapshot is not written as one change, in bytes.
+/// The size from which a snapshot is not written as one change, in bytes.
 const BULKY_BYTES: usize = 1 << 20;
 
 /// The state that survives a crash (Figure 2, persistent state).
@@ -33,6 +33,9 @@ pub struct Durable<A: Application = KeyValues> {
     /// [server](super::server::Server::commit_interval) keeps it, to notice after a restart that
     /// the other members have lost entries.
     pub committed: Index,
+    /// The part of an incoming snapshot that is on its way to the journal.
+    #[serde(skip)]
+    pub spool: Spool<A>,
 }
 
 /// A change of the persistent state.
@@ -62,6 +65,19 @@ pub enum Change<A: Application = KeyValues> {
     Appended(Entry<A>),
     /// The log up to this index is known to be committed.
     Committed(Index),
+    /// A large snapshot has begun to arrive.
+    SpoolBegun {
+        /// The number of the transfer.
+        attempt: u64,
+        /// The snapshot without its values and sessions.
+        snapshot: Snapshot<A>,
+    },
+    /// These values and sessions belong to the arriving snapshot.
+    Spooled(Vec<Piece<A>>),
+    /// The arriving snapshot is complete, and was installed.
+    SpoolInstalled,
+    /// The transfer is over, whether it was complete or not.
+    SpoolDropped,
 }
 
 /// A journal that is derived field by field would store the content of each snapshot. This one
@@ -95,6 +111,10 @@ impl<A: Application> quorate_machine::Durable for Durable<A> {
         pieces.any(|(_, after)| after.bytes > BULKY_BYTES)
     }
 
+    fn needs_journal(&self) -> bool {
+        self.spool.is_partly_written()
+    }
+
     fn apply(&mut self, change: Change<A>) {
         match change {
             Change::Ballot(term, vote) => {
@@ -115,30 +135,50 @@ impl<A: Application> quorate_machine::Durable for Durable<A> {
             Change::Truncated(index) => self.log.truncate(index),
             Change::Appended(entry) => self.log.push(entry),
             Change::Committed(index) => self.committed = index,
+            Change::SpoolBegun { attempt, snapshot } => self.spool.recover(attempt, snapshot),
+            Change::Spooled(pieces) => self.spool.recover_pieces(pieces),
+            Change::SpoolInstalled => {
+                if let Some(snapshot) = self.spool.recover_installation() {
+                    self.snapshot = snapshot;
+                }
+            }
+            Change::SpoolDropped => self.spool.clear(),
         }
     }
 }
 
 /// Visits the changes that install `snapshot`, none of which is much longer than its largest value.
 fn in_pieces<A: Application>(snapshot: &Snapshot<A>, visit: &mut dyn FnMut(Change<A>)) {
-    let store = Store::before_pieces(snapshot.store.sessions.forgotten());
-    visit(Change::Snapshot(Snapshot { store, ..*snapshot }));
-    let mut pieces = Vec::new();
+    visit(Change::Snapshot(snapshot.without_pieces()));
+    let mut is_encodable = true;
+    let pieces = A::pieces(&snapshot.store, A::Place::default()).map_while(|next| {
+        is_encodable = next.is_some();
+        next.map(|(piece, _)| piece)
+    });
+    in_groups(pieces, |pieces| visit(Change::Pieces(pieces)));
+    if !is_encodable {
+        // The journal fails to encode this too, and reports the reason.
+        visit(Change::Snapshot(snapshot.clone()));
+    }
+}
+
+/// Visits the pieces in groups of about [`PIECES_BYTES`].
+pub(super) fn in_groups<A: Application>(
+    pieces: impl Iterator<Item = Piece<A>>,
+    mut visit: impl FnMut(Vec<Piece<A>>),
+) {
+    let mut group = Vec::new();
     let mut bytes = 0;
-    for next in A::pieces(&snapshot.store, A::Place::default()) {
-        let Some((piece, _)) = next else {
-            // The journal fails to encode this too, and reports the reason.
-            return visit(Change::Snapshot(snapshot.clone()));
-        };
+    for piece in pieces {
         bytes += A::piece_bytes(&piece);
-        pieces.push(piece);
+        group.push(piece);
         if bytes >= PIECES_BYTES {
-            visit(Change::Pieces(take(&mut pieces)));
+            visit(take(&mut group));
             bytes = 0;
         }
     }
-    if !pieces.is_empty() {
-        visit(Change::Pieces(pieces));
+    if !group.is_empty() {
+        visit(group);
     }
 }
 
@@ -149,7 +189,8 @@ impl<A: Application> Durable<A> {
             visit(Change::Ballot(self.term, self.vote));
         }
         let new = &self.snapshot;
-        let old = &older.snapshot;
+        let installed = self.spool.visit_changes(&older.spool, visit);
+        let old = installed.unwrap_or(&older.snapshot);
         let is_another = new != old;
         // If the log has all entries between the two snapshots, recovery can rebuild the new
         // snapshot from the old one, so the journal need not store its content.

@@ -126,6 +126,13 @@ pub enum Timer {
     /// Replaces [`Timer::Election`] after failed elections. The field is the number of times that
     /// the election timeout is doubled.
     LongElection(u8),
+    /// Frees the pieces of an incoming snapshot that the journal has got. It fires at once.
+    Spooled {
+        /// The number of the transfer.
+        attempt: u64,
+        /// The number of its pieces that the [spool](super::Spool) had when the timer was set.
+        pieces: u64,
+    },
 }
 
 /// The answers to client requests, each with the `call_id` of its request, and events for

@@ -52,6 +52,10 @@ pub struct Raft<A: Application = KeyValues> {
     pub window_bytes_max: u32,
     /// The policy for taking snapshots and compacting the log.
     pub snapshots: Snapshots,
+    /// The size, in bytes, up to which a follower writes a snapshot in the step that installs it.
+    /// A larger one is [written as it arrives](super::Spool). A model must not reach this size,
+    /// because the checker does not keep what is no part of the state.
+    pub small_snapshot_bytes: usize,
     /// The store keeps the sessions of at least this many clients. The value must be the same at
     /// all members, since it determines the content of the replicated state.
     pub clients_max: u32,
@@ -98,6 +102,7 @@ impl<A: Application> Raft<A> {
                 kept_max: snapshot_entries.saturating_mul(4).max(300_000),
                 pieces_max: 256,
             },
+            small_snapshot_bytes: 1 << 20,
             clients_max: CLIENTS_MAX,
             pending_max: PENDING_MAX,
             changes: MemberChanges::OneByOne,

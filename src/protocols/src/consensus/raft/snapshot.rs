@@ -19,7 +19,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{
     AppendBody, Application, CurrentMembership, Cursor, Event, Index, KeyValues, Leading, Message,
-    Pace, Piece, Position, Progress, Raft, Rest, Role, Snapshots, Store, Term, Volatile,
+    Pace, Piece, Position, Progress, Raft, Rest, Role, Snapshots, Store, Term,
 };
 use quorate_machine::{NodeId, Outbox, State};
 
@@ -95,6 +95,14 @@ pub struct Chunk<A: Application = KeyValues> {
     pub rest: Rest,
     /// The number of the leader's current round of heartbeats, as in [`Message::AppendEntries`].
     pub round: u64,
+}
+
+impl<A: Application> Snapshot<A> {
+    /// The snapshot to which the pieces of this one can be added.
+    pub(super) fn without_pieces(&self) -> Self {
+        let store = Store::before_pieces(self.store.sessions.forgotten());
+        Self { store, ..*self }
+    }
 }
 
 impl<A: Application> Sending<A> {
@@ -346,7 +354,7 @@ impl<A: Application> Raft<A> {
         }
 
         // 2, 3. Begin a new snapshot if necessary, and add the chunk to it.
-        match self.receive(&mut state.volatile, chunk) {
+        match self.receive(state, chunk) {
             // 4. Reply, and wait for more chunks.
             Err(offset) => {
                 let received = Message::Received {
@@ -363,17 +371,26 @@ impl<A: Application> Raft<A> {
                 out.send(from, appended);
             }
         }
+        if let Some(timer) = state.durable.spool.timer() {
+            out.set_timer(timer);
+        }
     }
 
     /// Drops an incomplete snapshot once this node has committed all that the snapshot includes.
     pub(super) fn drop_overtaken_snapshot(state: &mut State<Self>, committed: Index) {
         let receiving = &mut state.volatile.receiving;
-        receiving.take_if(|receiving| receiving.snapshot.position.index <= committed);
+        let overtaken =
+            receiving.take_if(|receiving| receiving.snapshot.position.index <= committed);
+        if overtaken.is_some() {
+            state.durable.spool.clear();
+        }
     }
 
     /// Adds a chunk to the incoming snapshot. Returns the snapshot if it is now complete, and
     /// otherwise the number of pieces received without a gap.
-    fn receive(&self, volatile: &mut Volatile<A>, chunk: Chunk<A>) -> Result<Snapshot<A>, u64> {
+    fn receive(&self, state: &mut State<Self>, chunk: Chunk<A>) -> Result<Snapshot<A>, u64> {
+        let volatile = &mut state.volatile;
+        let spool = &mut state.durable.spool;
         let other = |receiving: &Receiving<A>| receiving.snapshot.position != chunk.position;
         if chunk.is_heartbeat() {
             let same = volatile
@@ -385,15 +402,16 @@ impl<A: Application> Raft<A> {
         // A repeated chunk, even the first, does not restart the transfer: snapshots at one
         // position are equal and have their pieces in the same order, whoever sends them.
         if volatile.receiving.as_deref().is_none_or(other) {
-            let store = Store::before_pieces(chunk.forgotten);
+            let snapshot = Snapshot {
+                position: chunk.position,
+                members: chunk.members,
+                store: Store::before_pieces(chunk.forgotten),
+            };
+            spool.begin(snapshot.clone());
             volatile.receiving = Some(Box::new(Receiving {
                 offset: 0,
                 early: Vec::new(),
-                snapshot: Snapshot {
-                    position: chunk.position,
-                    members: chunk.members,
-                    store,
-                },
+                snapshot,
             }));
         }
         let Some(receiving) = &mut volatile.receiving else {
@@ -407,10 +425,12 @@ impl<A: Application> Raft<A> {
         for chunk in core::mem::take(early) {
             if chunk.offset == receiving.offset && rest == Rest::More {
                 receiving.offset = receiving.offset.saturating_add(chunk.pieces.len() as u64);
+                spool.add(&chunk.pieces, self.small_snapshot_bytes);
                 let store = &mut receiving.snapshot.store;
                 if !chunk.pieces.into_iter().all(|piece| A::add(store, piece)) {
                     // The transfer starts again.
                     volatile.receiving = None;
+                    spool.clear();
                     return Err(0);
                 }
                 rest = chunk.rest;
@@ -430,6 +450,7 @@ impl<A: Application> Raft<A> {
         state.durable.log.compact(position);
         state.volatile.commit = position.index;
         state.volatile.store = snapshot.store.clone();
+        state.durable.spool.install(&snapshot);
         state.durable.snapshot = snapshot;
         self.reload_members(state);
         out.emit(Event::Installed { position });

@@ -35,6 +35,7 @@ use core::marker::PhantomData;
 use serde::ser::Error as _;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
+use super::local::Local;
 use super::state_machine::{AnyReply, AnyState, Loaded, load, oldest, upgrade};
 use super::{Application, Encoded, Piece, Pieces, StateMachine, Store};
 use crate::values::bytes::Bytes;
@@ -103,10 +104,6 @@ pub struct UserApplication<S, G = Unguarded> {
     incoming: Option<Incoming>,
     types: PhantomData<(S, G)>,
 }
-
-/// Data of this process that is no part of the state. All values of this type count as equal.
-#[derive(Clone, Default)]
-struct Local<T>(T);
 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 enum Content {
@@ -666,30 +663,6 @@ impl Hash for Shared {
     fn hash<H: Hasher>(&self, hasher: &mut H) {
         self.0.hash_into(hasher);
     }
-}
-
-impl<T> Ord for Local<T> {
-    fn cmp(&self, _: &Self) -> Ordering {
-        Ordering::Equal
-    }
-}
-
-impl<T> PartialOrd for Local<T> {
-    fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
-        Some(self.cmp(other))
-    }
-}
-
-impl<T> PartialEq for Local<T> {
-    fn eq(&self, _: &Self) -> bool {
-        true
-    }
-}
-
-impl<T> Eq for Local<T> {}
-
-impl<T> Hash for Local<T> {
-    fn hash<H: Hasher>(&self, _: &mut H) {}
 }
 
 /// A user's state in a snapshot, which the journal stores through `encode` and `decode`.

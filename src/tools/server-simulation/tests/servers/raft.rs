@@ -93,6 +93,18 @@ fn three_nodes_survive_every_kind_of_fault() {
 }
 
 #[test]
+fn snapshots_that_are_written_as_they_arrive_survive_faults() {
+    let with_tiny_chunks = |me, members| {
+        let mut server = Server::deployed(me, members, 2, None);
+        server.raft.batch_bytes_max = 100;
+        server.raft.small_snapshot_bytes = 0;
+        server.raft.window_bytes_max = 150;
+        server
+    };
+    assert_passes(&raft(3, with_tiny_chunks, mixed), 40);
+}
+
+#[test]
 fn five_nodes_with_leases_survive_faults() {
     let with_leases = |me, members| Server::deployed(me, members, 8, Some(10));
     assert_passes(&raft(5, with_leases, mixed), 10);

@@ -121,7 +121,8 @@ impl LeaseHistory {
             | Timer::LongElection(_)
             | Timer::Heartbeat
             | Timer::Quorum
-            | Timer::Transfer => {}
+            | Timer::Transfer
+            | Timer::Spooled { .. } => {}
         }
     }
 
