@@ -61,6 +61,7 @@ fn machine(me: NodeId, settings: Settings) -> Raft {
         window_bytes_max: NO_WINDOW,
         timeouts: Timeouts::DEFAULT,
         election_doublings_max: 0,
+        small_snapshot_bytes: usize::MAX,
         clients_max: u32::MAX,
         pending_max: usize::MAX,
         flow: settings.flow,

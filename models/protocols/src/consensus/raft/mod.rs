@@ -169,6 +169,7 @@ impl Cluster {
             flow: self.flow,
             snapshots: self.snapshots,
             changes: self.changes,
+            small_snapshot_bytes: usize::MAX,
             clients_max: self.clients_max,
             pending_max: PENDING_MAX,
         }
