@@ -184,9 +184,9 @@ impl<A: Application> Spool<A> {
     }
 }
 
-/// Equal states print alike.
+/// Equal states print alike, and a trace leaves out a field that is `()`.
 impl<A: Application> fmt::Debug for Spool<A> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("Spool")
+        f.write_str("()")
     }
 }
