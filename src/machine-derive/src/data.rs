@@ -6,11 +6,15 @@ use syn::DeriveInput;
 
 use crate::{ENCODING, path_of_framework, separate_fields, serde_attributes};
 
+/// serde's attributes with which decoding leaves a field at its default.
+const SKIPPING: [&str; 2] = ["skip", "skip_deserializing"];
+
 pub(crate) fn expand(input: &DeriveInput) -> syn::Result<TokenStream> {
     let machine = path_of_framework(&input.attrs)?;
     let name = &input.ident;
     let Some(fields) = separate_fields(input) else {
-        return Ok(quote!(impl #machine::Data for #name {}));
+        let copy = copy_skipped_fields(input);
+        return Ok(quote!(impl #machine::Data for #name { #copy }));
     };
     let support = quote!(#machine::derive_support);
     let members: Vec<_> = fields.members().collect();
@@ -49,5 +53,24 @@ pub(crate) fn expand(input: &DeriveInput) -> syn::Result<TokenStream> {
                 }
             }
         };
+    })
+}
+
+/// The method `copy_skipped_fields`, if a struct has such fields.
+fn copy_skipped_fields(input: &DeriveInput) -> Option<TokenStream> {
+    let syn::Data::Struct(data) = &input.data else {
+        return None;
+    };
+    let fields = data.fields.iter().zip(data.fields.members());
+    let skipped: Vec<_> = fields
+        .filter(|(field, _)| !serde_attributes(&field.attrs, &SKIPPING).is_empty())
+        .map(|(_, member)| member)
+        .collect();
+    (!skipped.is_empty()).then(|| {
+        quote! {
+            fn copy_skipped_fields(&mut self, from: &Self) {
+                #(self.#skipped = ::core::clone::Clone::clone(from).#skipped;)*
+            }
+        }
     })
 }

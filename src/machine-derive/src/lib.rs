@@ -38,8 +38,8 @@ const NAMING: [&str; 2] = ["rename", "alias"];
 /// Implements the trait `Durable`, field by field. `state!` does this for each type that it
 /// declares, so only a type with its own derives needs this macro.
 ///
-/// The names `serde` and `quorate_machine` must be in scope. If the framework has another path,
-/// give it as in `#[durable(crate = quorate::machine)]`.
+/// The name `quorate_machine` must be in scope. If the framework has another path, give it as in
+/// `#[durable(crate = quorate::machine)]`.
 #[proc_macro_derive(Durable, attributes(durable))]
 pub fn derive_durable(input: proc_macro::TokenStream) -> proc_macro::TokenStream {
     syn::parse(input)
@@ -122,12 +122,13 @@ fn expand(input: &DeriveInput) -> syn::Result<TokenStream> {
         #[allow(non_camel_case_types, private_interfaces, unused_qualifications)]
         const _: () = {
             use #machine::derive_support::NotDurable as _;
+            use #machine::derive_support::alias::__quorate_serde;
             // The import would be unused if all fields were durable.
             let _ = #machine::derive_support::Probe::<fn()>::IS_DURABLE;
 
             #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-            #[derive(serde::Serialize, serde::Deserialize)]
-            #[serde(crate = "serde", bound = "", rename = "Change")]
+            #[derive(#machine::derive_support::Serialize, #machine::derive_support::Deserialize)]
+            #[serde(crate = "__quorate_serde", bound = "", rename = "Change")]
             pub enum __Change #parameters #bounds {
                 #(#variants,)*
                 #[serde(rename = "(whole)")]

@@ -32,6 +32,10 @@ pub trait Data: Value {
     fn absorb(&mut self, part: &Self) -> Option<u64> {
         (self == part).then_some(0)
     }
+
+    /// Copies the fields of a struct that decoding leaves at their defaults.
+    #[doc(hidden)]
+    fn copy_skipped_fields(&mut self, _: &Self) {}
 }
 
 /// Makes standard types [`Durable`] if they have a default, and `Data` unless they can be
@@ -71,8 +75,7 @@ data! { () (A, B) (A, B, C) (A, B, C, D) }
 
 /// Declares structs and enums, and implements [`Data`] for them. Derives `Clone`, `Debug`,
 /// `PartialEq`, `Eq`, `PartialOrd`, `Ord`, `Hash`, `Serialize` and `Deserialize`. A type with a
-/// default also becomes [`Durable`]. The name `serde` must be in scope; quorate's preludes import
-/// it.
+/// default also becomes [`Durable`].
 ///
 /// ```
 /// # use quorate_machine::Seq;
@@ -88,10 +91,15 @@ data! { () (A, B) (A, B, C) (A, B, C, D) }
 macro_rules! state {
     () => {};
     (@one $item:item $($rest:tt)*) => {
+        // serde takes its path as a text, in which `$crate` cannot stand. Unlike a plain import,
+        // a glob may be repeated.
+        #[allow(unused_imports)]
+        use $crate::derive_support::alias::*;
         #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-        #[derive(serde::Serialize, serde::Deserialize, $crate::Durable, $crate::DataByFields)]
+        #[derive($crate::derive_support::Serialize, $crate::derive_support::Deserialize)]
+        #[derive($crate::Durable, $crate::DataByFields)]
         #[durable(crate = $crate)]
-        #[serde(crate = "serde")]
+        #[serde(crate = "__quorate_serde")]
         $item
         $crate::state! { $($rest)* }
     };

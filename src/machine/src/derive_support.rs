@@ -9,11 +9,17 @@ pub use alloc::vec::Vec;
 use core::fmt::{self, Debug};
 use core::marker::PhantomData;
 
+use serde::Deserializer;
 use serde::de::Error as _;
-use serde::{Deserialize, Deserializer, Serialize};
+pub use serde::{Deserialize, Serialize};
 
 use crate::parts::Cut;
 use crate::{Data, Durable};
+
+/// serde, under a name that no user has.
+pub mod alias {
+    pub use serde as __quorate_serde;
+}
 
 /// `Probe::<T>::IS_DURABLE` tells whether `T` is [`Durable`]. The compiler prefers the type's own
 /// constant, and takes that of [`NotDurable`] only if the bound is not met.

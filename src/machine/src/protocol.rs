@@ -1,8 +1,11 @@
 //! A shorter way to write a [`Machine`], for protocols whose clients make requests and wait for
 //! replies.
 
+mod status;
+
 use alloc::string::String;
 use alloc::sync::Arc;
+use alloc::vec::Vec;
 use core::fmt::{self, Debug};
 use core::hash::{Hash, Hasher};
 use core::mem::take;
@@ -13,6 +16,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::signatures::{self, Signature, Signed, Signer};
 use crate::{CallId, Data, Durable, Machine, NodeId, NodeSet, Outbox, State};
+pub use status::StatusValue;
 
 /// A protocol that answers client requests. `self` holds the protocol's settings, which are the
 /// same at every node.
@@ -108,6 +112,18 @@ pub trait Protocol: Data {
     fn obstacle(&self, durable: &Self::Durable, volatile: &Self::Volatile) -> Option<String> {
         let _ = (durable, volatile);
         None
+    }
+
+    /// Returns the fields that the node `id` adds to the server's `status` and to its metrics. The
+    /// names are in snake case. This runs on the node's thread, so it should be quick.
+    fn status(
+        &self,
+        id: NodeId,
+        durable: &Self::Durable,
+        volatile: &Self::Volatile,
+    ) -> Vec<(&'static str, StatusValue)> {
+        let _ = (id, durable, volatile);
+        Vec::new()
     }
 
     /// Names the timer whose handler prepares a clean stop, as [`Machine::stop_timer`] does.
@@ -475,6 +491,13 @@ pub trait Calls: Machine {
     fn is_retryable(&self, call: &Self::Call) -> bool {
         let _ = call;
         false
+    }
+
+    /// The size of a request, in bytes. A deployed node lets further requests wait while those in
+    /// progress have 16 MiB. By default, only their number counts.
+    fn request_bytes(request: &Self::Request) -> usize {
+        let _ = request;
+        0
     }
 }
 

@@ -23,6 +23,7 @@ pub use crate::states::state::parts::Parts;
 
 // Single runs, for simulations and the playground.
 pub use crate::engine::run_statistics::Sample;
+pub use crate::runs::deployed::{DeployedRun, Finding};
 pub use crate::runs::playground::Switches;
 pub use crate::runs::run::{Outputs, Run, Shrunk, shrink};
 pub use crate::runs::scaling::Scaling;

@@ -30,7 +30,7 @@ pub use counterexample::{
     StepKind, Updated, Witness, WitnessKind, WrongReply,
 };
 pub use state_view::{StateView, Tile};
-pub use value::{Change, Edit, Element, Field, changes, differing_fields, fields};
+pub use value::{Change, Edit, Element, Field, are_alike, changes, differing_fields, fields};
 
 /// Escapes text for the content of an element of HTML or SVG.
 fn escape(text: &str) -> String {

@@ -86,7 +86,30 @@ fn elements(inner: &str, may_have_keys: bool) -> Vec<&str> {
     merged.collect()
 }
 
+/// True if two texts differ at most in that some struct has more fields in one than in the other.
+pub fn are_alike(one: &str, other: &str) -> bool {
+    one == other || Tree::parse("", one).is_like(&Tree::parse("", other))
+}
+
 impl<'a> Tree<'a> {
+    fn is_like(&self, other: &Self) -> bool {
+        if self.children.len() > other.children.len() {
+            return other.is_like(self);
+        }
+        let is_pair = |one: &Self, other: &Self| one.key == other.key && one.is_like(other);
+        let mut others = other.children.iter();
+        let may_differ = self.is_struct() && other.is_struct();
+        // The tail begins with the closing bracket, if there is one.
+        let rests = [self, other].map(|tree| tree.tail.trim_start().get(1..).unwrap_or_default());
+        self.head == other.head
+            && (may_differ || self.children.len() == other.children.len())
+            && self
+                .children
+                .iter()
+                .all(|one| others.any(|other| is_pair(one, other)))
+            && are_alike(rests[0], rests[1])
+    }
+
     pub(crate) fn parse(key: &'a str, text: &'a str) -> Self {
         let mut tree = Self {
             key,
@@ -497,6 +520,19 @@ pub(crate) fn is_in_name(letter: char) -> bool {
 
 #[cfg(test)]
 mod tests {
+    #[test]
+    fn texts_are_alike_if_only_a_struct_has_further_fields() {
+        let old = "n1 gets Put { at: 0, all: [Entry { value: \"a\" }] } [call 1]";
+        let like = |from, to| are_alike(old, &old.replace(from, to));
+        assert!(like("\"a\"", "\"a\", key: None"));
+        assert!(like("at: 0, ", ""));
+        assert!(!like("at: 0", "at: 1, key: None"));
+        assert!(!like("at: 0", "to: 0"));
+        assert!(!like("}]", "}, Entry { value: \"b\" }]"));
+        assert!(!like("call 1", "call 2"));
+        assert!(!like("n1", "n2"));
+    }
+
     use super::*;
 
     fn words(old: &str, new: &str) -> String {

@@ -186,6 +186,9 @@ pub struct Options {
 pub struct Progress {
     /// Distinct states so far.
     pub unique: usize,
+    /// The states that were found and are yet to be expanded. quorate's own search counts them when
+    /// a level begins.
+    pub waiting: usize,
     /// The number of distinct states that were restored from a checkpoint.
     pub resumed: usize,
     /// The level that is being expanded, where the initial state is level 1. In a depth-first

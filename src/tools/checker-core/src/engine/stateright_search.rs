@@ -415,6 +415,7 @@ impl Walk {
         let ending = watcher.ask(Report {
             progress: Progress {
                 unique: tally.unique,
+                waiting: tally.unique.saturating_sub(self.visited),
                 depth: self.depth.max(depth),
                 elapsed,
                 ..Progress::default()

@@ -375,6 +375,7 @@ impl Worker<'_, '_> {
                 let unique = all.unique.max(before + status.found);
                 let progress = Progress {
                     unique,
+                    waiting: all.waiting,
                     resumed,
                     depth: all.depth + 1,
                     megabytes_elsewhere: team.processes.as_ref().map(|_| status.megabytes),

@@ -12,6 +12,8 @@ pub(crate) mod faults;
 // The properties that must hold.
 pub(crate) mod safety;
 
+pub(crate) mod steps;
+
 pub(crate) mod refinement;
 
 mod liveness;

@@ -205,6 +205,15 @@ impl<C: Value, R: Value> CallHistory<C, R> {
     /// Records that a client calls `node`. Ids count from 1.
     fn record_call(&mut self, node: NodeId, id: CallId, call: C) {
         let operation = operation_id(id);
+        self.open.push((id, Some(node)));
+        self.open.sort_unstable();
+        if self
+            .history
+            .record(Event::Called(operation, call.clone()))
+            .is_ok()
+        {
+            return;
+        }
         let before = std::mem::take(&mut self.history);
         // A call is retried under the same id. An earlier attempt that was refused is removed from
         // the history. One whose outcome is unknown may yet take effect, so it stays under another
@@ -225,8 +234,6 @@ impl<C: Value, R: Value> CallHistory<C, R> {
                 .record(event)
                 .expect("each call has an id of its own");
         }
-        self.open.push((id, Some(node)));
-        self.open.sort_unstable();
     }
 
     /// Records that `node` answers the call with this id.

@@ -20,6 +20,7 @@ use crate::models::ClusterModel;
 use crate::models::builder::bounds::{Assumption, LateTimers};
 use crate::models::builder::reductions::{Obsolete, Steps};
 use crate::models::builder::refinement::Conformance;
+use crate::models::builder::steps::StepProperty;
 use crate::models::mode::Mode;
 use crate::models::prefix::DynStep;
 use crate::models::random_calls::RandomCalls;
@@ -99,6 +100,8 @@ pub struct DynModel {
     pub(crate) ghost: DynGhost,
     pub(crate) properties: Vec<DynProperty>,
     pub(crate) property_names: PropertyNames,
+    /// The conditions of those properties that [`ClusterModel::each_step`] has added.
+    pub(super) step_properties: Vec<StepProperty>,
     pub(crate) liveness: Liveness,
     /// The [`HistoryCheck`](crate::calls::HistoryCheck), if there is one.
     pub(crate) specification: Option<Arc<dyn Any + Send + Sync>>,
@@ -263,6 +266,7 @@ impl DynModel {
                 built_in: vec![NO_PANIC.name, INVARIANTS.name],
                 ever_added: Vec::new(),
             },
+            step_properties: Vec::new(),
             liveness: Liveness::default(),
             specification: None,
             conformance: None,
@@ -291,7 +295,7 @@ impl DynModel {
     pub(super) fn forbid_failure(
         &mut self,
         property: Property,
-        is_forbidden: fn(&FailureKind) -> bool,
+        is_forbidden: impl Fn(&FailureKind) -> bool + Send + Sync + 'static,
     ) {
         let condition = move |parts: &Parts<'_>| {
             let failure = parts.environment.failure.as_ref();
@@ -321,7 +325,7 @@ impl DynModel {
             let kept = self.safety_in_fair_suffixes();
             let mut copy = Box::new(self.clone());
             copy.machines = machines.iter().map(unbounded).collect();
-            copy.properties = self.refinement_in_fair_suffixes();
+            copy.properties = self.steps_in_fair_suffixes();
             copy.prefix.steps.clear();
             copy.reductions.obsolete = None;
             copy.liveness.assumption = copy.assumption.take().filter(|_| !kept.is_empty());
@@ -346,11 +350,12 @@ impl DynModel {
         kept
     }
 
-    /// The property of refinement, if the steps of fair suffixes must keep it.
-    fn refinement_in_fair_suffixes(&self) -> Vec<DynProperty> {
+    /// Refinement and the other properties of steps, if fair suffixes must keep them.
+    fn steps_in_fair_suffixes(&self) -> Vec<DynProperty> {
         let mut kept = self.properties.clone();
         kept.retain(|property| {
-            property.name == REFINES && !self.only_within_bounds.contains(&REFINES.name)
+            (property.name == REFINES || self.is_of_steps(property.name))
+                && !self.only_within_bounds.contains(&property.name)
         });
         kept.retain(|_| self.withholds_steps());
         kept

@@ -257,6 +257,12 @@ impl DynNode {
         Self(Arc::new(Hashed::new(node)))
     }
 
+    /// As [`DynNode::new`], for a node that is only read, and never compared or stored.
+    pub(crate) fn unhashed<M: Machine>(value: NodeState<M>) -> Self {
+        let fingerprint = 0;
+        Self(Arc::new(Hashed { fingerprint, value }))
+    }
+
     /// Downcasts the node. Returns `None` unless its machine has the type `M`.
     pub fn get<M: Machine>(&self) -> Option<&NodeState<M>> {
         let node: Option<&Hashed<NodeState<M>>> = (&*self.0 as &dyn Any).downcast_ref();
@@ -393,8 +399,8 @@ impl Debug for DynNode {
     }
 }
 
-/// A panic, a violated local invariant, or a step that the specification does not allow, at one
-/// node. A failure ends the run: no action is possible afterwards.
+/// A panic, a violated local invariant, or a step that is not allowed, at one node. A failure ends
+/// the run: no action is possible afterwards.
 #[derive(Clone, Debug)]
 pub struct Failure {
     /// The node that failed.
@@ -430,6 +436,9 @@ pub enum FailureKind {
     Invariant,
     /// The step does not [refine](crate::refinement) the specification, for this reason.
     Refinement(String),
+    /// The step violates the [property of steps](crate::model::ClusterModel::each_step) with this
+    /// name.
+    Step(&'static str),
 }
 
 /// The fault model of disks.

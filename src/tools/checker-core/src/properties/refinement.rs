@@ -20,6 +20,7 @@ use crate::error::CheckError;
 #[cfg(doc)]
 use crate::models::ClusterModel;
 use crate::nodes::clocks::{Timed, TimedEvent, Timing};
+use crate::nodes::node::NodeState;
 use crate::nodes::variant::Variant;
 use crate::properties::property::Property;
 
@@ -35,6 +36,16 @@ pub struct StateRef<'a, M: Machine> {
     pub durable: &'a M::Durable,
     /// The state in memory, or `None` if the node is down.
     pub volatile: Option<&'a M::Volatile>,
+}
+
+impl<'a, M: Machine> StateRef<'a, M> {
+    /// Returns `None` for a Byzantine node.
+    pub(crate) fn of(node: &'a NodeState<M>) -> Option<Self> {
+        Some(Self {
+            durable: node.durable()?,
+            volatile: node.up().map(|state| &state.volatile),
+        })
+    }
 }
 
 /// One step of one node. A node that was down before the step boots in it. Timers are left out,

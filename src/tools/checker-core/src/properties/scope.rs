@@ -8,7 +8,7 @@
 //! |---|---|
 //! | `"name"` | a [`Snapshot`] of the whole state |
 //! | [`observed("name")`](observed) | the ghost (history variable), the clients and the remaining faults: [`Observed`] |
-//! | [`of_nodes("name")`](of_nodes) | the state of each node |
+//! | [`of_nodes("name")`](of_nodes) | the state of each node, with the methods of [`NodeStates`](crate::state::NodeStates) |
 //! | [`of_clients("name")`](of_clients) | the progress of each client |
 //!
 //! A [`Property`] can stand wherever a name does, and gives the property its meaning too.
@@ -60,8 +60,7 @@ pub fn observed(property: impl Into<Property>) -> OfObserved {
 /// # fn example<P: Protocol<Volatile = bool>>(model: ModelOf<P>) -> ModelOf<P> {
 /// // The volatile state says whether the node holds the lock.
 /// model.always(of_nodes("mutual exclusion"), |nodes| {
-///     let running = nodes.iter().filter_map(|node| node.up());
-///     running.filter(|state| state.volatile).count() <= 1
+///     nodes.running().filter(|(_, state)| state.volatile).count() <= 1
 /// })
 /// # }
 /// ```

@@ -119,6 +119,17 @@ impl Hash for Adversary {
 }
 
 impl Adversary {
+    /// An adversary that has no faults left.
+    pub(crate) const RETIRED: Self = Self {
+        crashes: 0,
+        partitions: 0,
+        partition: None,
+        resets: 0,
+        unstarted: 0,
+        new_calls: 0,
+        has_lifted_bounds: false,
+    };
+
     /// Ends all faults.
     pub(crate) fn retire(&mut self) {
         self.crashes = 0;
@@ -329,7 +340,7 @@ impl<'a, M: Machine, G: Ghost<M>> Snapshot<'a, M, G> {
 
     /// The states of the nodes that run.
     pub fn running(&self) -> impl Iterator<Item = (NodeId, &'a State<M>)> + use<'a, M, G> {
-        let nodes = (0..).map(NodeId).zip(&self.parts.nodes);
+        let nodes = (0..).map(NodeId).zip(self.parts.nodes_for_running());
         nodes.filter_map(|(id, node)| Some((id, node.typed().up()?)))
     }
 
@@ -350,6 +361,28 @@ impl<'a, M: Machine, G: Ghost<M>> Snapshot<'a, M, G> {
     /// Copies the state, for example to continue from it in another model.
     pub fn to_state(&self) -> ModelState {
         self.parts.to_state()
+    }
+}
+
+/// The methods of [`Snapshot`] for the nodes that [`of_nodes`](crate::scope::of_nodes) passes.
+pub trait NodeStates<M: Machine> {
+    /// The states of the nodes that run.
+    fn running(&self) -> impl Iterator<Item = (NodeId, &State<M>)>;
+
+    /// The durable state of each node, whether the node is running or has crashed. Byzantine nodes
+    /// have none.
+    fn durable_states(&self) -> impl Iterator<Item = (NodeId, &M::Durable)>;
+}
+
+impl<M: Machine> NodeStates<M> for [&NodeState<M>] {
+    fn running(&self) -> impl Iterator<Item = (NodeId, &State<M>)> {
+        let nodes = (0..).map(NodeId).zip(self);
+        nodes.filter_map(|(id, node)| Some((id, node.up()?)))
+    }
+
+    fn durable_states(&self) -> impl Iterator<Item = (NodeId, &M::Durable)> {
+        let nodes = (0..).map(NodeId).zip(self);
+        nodes.filter_map(|(id, node)| Some((id, node.durable()?)))
     }
 }
 

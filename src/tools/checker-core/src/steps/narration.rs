@@ -94,6 +94,7 @@ pub fn failure(Failure { node, kind, .. }: &Failure) -> String {
         FailureKind::Panic(words) => format!("{node} panics: {words}"),
         FailureKind::Invariant => format!("{node} violates its local invariant"),
         FailureKind::Refinement(words) => format!("{node} leaves the specification: {words}"),
+        FailureKind::Step(name) => format!("this step of {node} violates {name:?}"),
     }
 }
 

@@ -129,12 +129,13 @@ impl<'a> Display<'a> {
         // A search without reductions can exceed the expected number. Then no total is shown.
         let total = self.total.filter(|total| progress.unique <= *total);
         let states = thousands(progress.unique);
+        let waiting = thousands(progress.waiting);
         let depth = progress.depth;
         let memory = match progress.megabytes_elsewhere {
             Some(elsewhere) => format!("{} MB in all processes", resident_megabytes() + elsewhere),
             None => format!("{} MB", resident_megabytes()),
         };
-        let figures = format!("{states} states, depth {depth}, {memory}");
+        let figures = format!("{states} states, {waiting} waiting, depth {depth}, {memory}");
         if self.bar.is_hidden() {
             self.due = now + now.min(PAUSE_MAX);
             let share = total.map(|total| format!(", {}%", progress.unique * 100 / total.max(1)));

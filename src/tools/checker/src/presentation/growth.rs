@@ -36,7 +36,7 @@ pub(crate) struct Growth {
     /// The fields of nodes that seem to grow without bound, such as `durable.term`. If there are
     /// none, the kinds of messages whose number grows.
     fields: Vec<String>,
-    /// The kind of input that makes them grow most often.
+    /// The kind of input that makes them grow.
     input: Repeated,
 }
 
@@ -79,18 +79,18 @@ impl fmt::Display for Growth {
             ),
             Repeated::Message(name) => (
                 named("message", name) + " arrives",
-                "Ignore repeated messages",
+                "Ignore repeated messages, or limit the search with `.within(..)`",
             ),
             Repeated::Notice => (
                 "a node gets the notice of a broken connection".to_owned(),
                 "While a partition lasts or a node is down, each resend may break the \
-                 connection again. Leave the state the same after each",
+                 connection again. Leave the state the same after each, or limit the search with \
+                 `.within(..)`",
             ),
         };
         write!(
             f,
-            "`{}` only grows, as {input} again and again. {advice}, or limit the search with \
-             `.within(..)`.",
+            "`{}` only grows, as {input} again and again. {advice}.",
             self.fields.join("`, `")
         )
     }
@@ -110,13 +110,7 @@ fn walk(model: &DynModel, seed: u64) -> Option<Growth> {
     let mut growing: Option<Sizes> = None;
     let mut last_steps = Vec::new();
     for step in 1..=SAMPLES * STEPS {
-        let mut actions = model.actions(&state);
-        rng.shuffle(&mut actions);
-        actions.sort_by_cached_key(|action| reluctance(seed, action.plain()));
-        let mut successors = actions
-            .iter()
-            .filter_map(|action| Some((action, model.apply(&state, action)?)));
-        let (action, next) = successors.find(|(_, next)| model.is_within_boundary(next))?;
+        let (action, next) = next_step(model, &state, seed, &mut rng, |_| true)?;
         let before = std::mem::replace(&mut state, next);
         if step > (SAMPLES - 1) * STEPS
             && let Some(input) = Repeated::of(action.plain())
@@ -135,8 +129,60 @@ fn walk(model: &DynModel, seed: u64) -> Option<Growth> {
         }
     }
     let fields = innermost(&growing?);
-    let input = cause(&fields, last_steps)?;
+    let times = enlargements(&fields, last_steps);
+    let (most, _) = times.iter().max_by_key(|(_, times)| **times)?;
+    // A message may only spread what a timer has raised, or answer what a timer has sent.
+    let is_timer = |input: &Repeated| matches!(input, Repeated::Timer(_));
+    let grows_without = |is_withheld: &dyn Fn(&Repeated) -> bool| {
+        keeps_growing(model, state.clone(), seed, &fields, is_withheld)
+    };
+    let timers = times.iter().filter(|(input, _)| is_timer(input));
+    let timer = (!is_timer(most) && !grows_without(&is_timer)).then(|| {
+        timers.max_by_key(|(timer, times)| (**times, !grows_without(&|input| input == *timer)))
+    });
+    let input = timer.flatten().map_or(most, |(timer, _)| timer).clone();
     Some(Growth { fields, input })
+}
+
+/// Takes a random step of the walk with this seed, among those that are allowed.
+fn next_step(
+    model: &DynModel,
+    state: &ModelState,
+    seed: u64,
+    rng: &mut Rng,
+    is_allowed: impl Fn(&Action) -> bool,
+) -> Option<(Action, ModelState)> {
+    let mut actions = model.actions(state);
+    actions.retain(is_allowed);
+    rng.shuffle(&mut actions);
+    actions.sort_by_cached_key(|action| reluctance(seed, action.plain()));
+    let mut successors = actions.into_iter().filter_map(|action| {
+        let next = model.apply(state, &action)?;
+        Some((action, next))
+    });
+    successors.find(|(_, next)| model.is_within_boundary(next))
+}
+
+/// Continues a walk without some inputs. Returns true if the `fields` still grow once the messages
+/// that were under way have had time to arrive.
+fn keeps_growing(
+    model: &DynModel,
+    mut state: ModelState,
+    seed: u64,
+    fields: &[String],
+    is_withheld: &dyn Fn(&Repeated) -> bool,
+) -> bool {
+    let mut rng = Rng::with_seed(seed);
+    let is_allowed =
+        |action: &Action| !Repeated::of(action.plain()).is_some_and(|input| is_withheld(&input));
+    let mut size_after = |steps| {
+        for _ in 0..steps {
+            state = next_step(model, &state, seed, &mut rng, is_allowed)?.1;
+        }
+        Some(size_of(fields, &state))
+    };
+    let settled = size_after(3 * STEPS);
+    settled.is_some() && settled < size_after(STEPS)
 }
 
 /// Ranks an action in the walk with this seed. A walk takes one of those that rank lowest.
@@ -174,22 +220,23 @@ fn innermost(sizes: &Sizes) -> Vec<String> {
     if fields.is_empty() { messages } else { fields }
 }
 
-/// The kind of input whose steps enlarge the `fields` most often. Each step comes with the states
-/// before and after it.
-fn cause(fields: &[String], steps: Vec<(Repeated, [ModelState; 2])>) -> Option<Repeated> {
-    if fields.is_empty() {
-        return None;
+/// For each kind of input, the number of its steps that enlarge the `fields`. Each step comes with
+/// the states before and after it.
+fn enlargements(
+    fields: &[String],
+    steps: Vec<(Repeated, [ModelState; 2])>,
+) -> BTreeMap<Repeated, usize> {
+    let mut times = BTreeMap::new();
+    for (input, [before, after]) in steps.into_iter().filter(|_| !fields.is_empty()) {
+        let enlarges = size_of(fields, &before) < size_of(fields, &after);
+        *times.entry(input).or_default() += usize::from(enlarges);
     }
-    let size = |state: ModelState| -> u128 {
-        let sizes = sizes(&state);
-        fields.iter().filter_map(|field| sizes.get(field)).sum()
-    };
-    let mut times: BTreeMap<Repeated, usize> = BTreeMap::new();
-    for (input, [before, after]) in steps {
-        *times.entry(input).or_default() += usize::from(size(before) < size(after));
-    }
-    let most = times.into_iter().max_by_key(|(_, times)| *times);
-    most.map(|(input, _)| input)
+    times
+}
+
+fn size_of(fields: &[String], state: &ModelState) -> u128 {
+    let sizes = sizes(state);
+    fields.iter().filter_map(|field| sizes.get(field)).sum()
 }
 
 fn sizes(state: &ModelState) -> Sizes {
@@ -373,6 +420,49 @@ mod tests {
         fn on_message(&self, node: &mut Node<Self>, _: NodeId, _: Message) {
             self.on_start(node);
         }
+    }
+
+    state! {
+        /// n0 raises an epoch at one timer, and announces it at another. The others adopt it.
+        struct Epochs;
+        enum Tick { Announce, Raise }
+    }
+
+    impl Protocol for Epochs {
+        type Call = ();
+        type Reply = ();
+        type Message = u32;
+        type Timer = Tick;
+        type Durable = u32;
+        type Volatile = ();
+
+        fn on_start(&self, node: &mut Node<Self>) {
+            if node.id == N0 {
+                node.set_timer(Tick::Announce);
+                node.set_timer(Tick::Raise);
+            }
+        }
+
+        fn on_call(&self, _: &mut Node<Self>, _: CallId, (): ()) {}
+
+        fn on_message(&self, node: &mut Node<Self>, _: NodeId, epoch: u32) {
+            node.durable = node.durable.max(epoch);
+        }
+
+        fn on_timer(&self, node: &mut Node<Self>, tick: Tick) {
+            node.durable += u32::from(tick == Tick::Raise);
+            node.broadcast(node.durable);
+            node.set_timer(tick);
+        }
+    }
+
+    #[test]
+    fn a_timer_is_blamed_for_what_messages_only_spread() {
+        let warning = growth(&ClusterModel::of("epochs", 5, Epochs))
+            .unwrap()
+            .to_string();
+        assert!(warning.contains("the timer `Raise` fires"), "{warning}");
+        assert!(warning.ends_with("`.timers_fire_if(..)`."), "{warning}");
     }
 
     #[test]

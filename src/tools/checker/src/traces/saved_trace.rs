@@ -11,6 +11,7 @@
 use std::fmt;
 
 use quorate_checker_core::tooling::{DynModel, DynProperty, guarded, sentence_in};
+use quorate_drawing::are_alike;
 use quorate_drawing::text::{self, with_single_spaces};
 use similar::{Algorithm, capture_diff_slices, diff_ratio};
 
@@ -35,7 +36,7 @@ pub struct Replayed {
     pub path: Vec<Action>,
     /// The description of `path` on the present code.
     pub run: Counterexample,
-    /// The number of the first step that prints differently than in the saved trace.
+    /// The number of the first step that has another effect than in the saved trace.
     pub first_change: Option<usize>,
 }
 
@@ -196,7 +197,9 @@ fn replay_in(
         },
         None => Ending::Passes,
     };
-    let first_change = taken.iter().zip(&steps).position(|(new, old)| new != old);
+    let first_change = taken.iter().zip(&steps).position(|(new, old)| {
+        new.len() != old.len() || new.iter().zip(old).any(|(new, old)| !are_alike(new, old))
+    });
     Replayed {
         ending,
         path,
@@ -205,8 +208,9 @@ fn replay_in(
     }
 }
 
-/// Takes the actions with exactly the sentences of `steps`, until one is not possible or a safety
-/// property is violated. Returns those actions, and the name of that property.
+/// Takes the actions with the sentences of `steps`, apart from fields that a struct has gained or
+/// lost, until one is not possible or a safety property is violated. Returns those actions, and the
+/// name of that property.
 fn follow_exactly(model: &DynModel, steps: &[Vec<String>]) -> (Vec<Action>, Option<&'static str>) {
     let mut state = model.initial();
     let mut path = Vec::new();
@@ -219,8 +223,11 @@ fn follow_exactly(model: &DynModel, steps: &[Vec<String>]) -> (Vec<Action>, Opti
             return (path, Some(violated.name));
         }
         let wanted = steps.get(path.len()).and_then(|lines| lines.first());
-        let is_wanted = |action: &Action| Some(&sentence(model, &state, action)) == wanted;
-        let Some(action) = model.actions(&state).into_iter().find(is_wanted) else {
+        let alike = model.actions(&state).into_iter().filter_map(|action| {
+            let sentence = sentence(model, &state, &action);
+            are_alike(&sentence, wanted?).then(|| (Some(&sentence) != wanted, action))
+        });
+        let Some((_, action)) = alike.min_by_key(|(differs, _)| *differs) else {
             return (path, None);
         };
         // A node whose bug is fixed may ignore the input, which leaves the state as it is.

@@ -126,11 +126,18 @@ impl Argument for NodeId {
     }
 }
 
-impl Argument for u64 {
-    fn value(self) -> Value {
-        self.into()
-    }
+macro_rules! numbers {
+    ($($type:ty)*) => {$(
+        impl Argument for $type {
+            fn value(self) -> Value {
+                Value::try_from(self).expect("a specification has no negative numbers")
+            }
+        }
+    )*};
 }
+
+// A literal without a suffix is an `i32`.
+numbers!(u8 u16 u32 u64 usize i32);
 
 /// The name of a value of an enumeration, or any text in a sort without an order.
 impl Argument for &str {

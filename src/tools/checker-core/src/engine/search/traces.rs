@@ -103,6 +103,7 @@ impl Search<'_> {
         while self.tally.decided[property].is_none() {
             let progress = Progress {
                 unique: self.tally.unique,
+                waiting: self.tally.waiting,
                 depth: self.tally.depth + 1,
                 elapsed: started.elapsed(),
                 ..Progress::default()

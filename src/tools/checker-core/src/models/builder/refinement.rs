@@ -13,7 +13,7 @@ use quorate_machine::{Machine, NodeId, NodeSet};
 use crate::error::CheckError;
 use crate::models::{ClusterModel, DynModel};
 use crate::nodes::input::{NodeInput, Outcomes};
-use crate::nodes::node::{Detail, DynNode, Effect, Failure, FailureKind, NodeState};
+use crate::nodes::node::{Detail, DynNode, Effect, Failure, FailureKind};
 use crate::nodes::panics::quietly;
 #[cfg(doc)]
 use crate::properties::refinement::Part;
@@ -129,11 +129,7 @@ impl<W: Contains<M>, M: Machine> Typed<W, M> {
 }
 
 fn state_of<W: Contains<M>, M: Machine>(node: &DynNode) -> Option<StateRef<'_, M>> {
-    let node: &NodeState<W> = node.typed();
-    Some(W::state(StateRef {
-        durable: node.durable()?,
-        volatile: node.up().map(|state| &state.volatile),
-    }))
+    StateRef::of(node.typed::<W>()).map(W::state)
 }
 
 impl<W: Contains<M>, M: Machine> DynOracle for Typed<W, M> {
@@ -342,6 +338,9 @@ impl DynModel {
                 // A fair suffix is a single run, so its steps have no alternatives.
                 effect.choices.clear();
             }
+        }
+        if effect.failure.is_none() {
+            effect.failure = self.failure_of_step(node, before, &effect.after);
         }
         let oracle = self.oracle();
         if let Some(oracle) = oracle.filter(|_| is_checked(before, &effect)) {

@@ -10,7 +10,9 @@ use crate::values::value::Shared;
 /// A borrowed view of a state, whose parts may be stored separately. It records which parts a
 /// condition reads.
 pub struct Parts<'a> {
-    pub(super) nodes: Vec<&'a DynNode>,
+    nodes: Vec<&'a DynNode>,
+    /// True if a condition has read any node.
+    pub(crate) was_any_read: Cell<bool>,
     /// True if a condition has called `nodes`, which also shows the nodes that are down. Reading
     /// only the running nodes does not set this flag.
     pub(crate) were_all_read: Cell<bool>,
@@ -30,6 +32,7 @@ impl<'a> Parts<'a> {
             nodes: nodes.into_iter().collect(),
             messages: messages.into_iter().collect(),
             were_read: Cell::new(false),
+            was_any_read: Cell::new(false),
             were_all_read: Cell::new(false),
             environment,
         }
@@ -37,6 +40,12 @@ impl<'a> Parts<'a> {
 
     pub(crate) fn nodes(&self) -> &[&'a DynNode] {
         self.were_all_read.set(true);
+        self.nodes_for_running()
+    }
+
+    /// The nodes, for a caller that looks only at those that run.
+    pub(super) fn nodes_for_running(&self) -> &[&'a DynNode] {
+        self.was_any_read.set(true);
         &self.nodes
     }
 
