@@ -1,72 +1,32 @@
 //! The event loop's side of the application's handle: the client requests in progress, their
 //! retries, and the subscribers to events. A *turn* is one iteration of the loop.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
+use std::iter::from_fn;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::mpsc::Receiver;
 use std::time::Duration;
 
 use quorate_machine::protocol::{Answer, CallIds};
 use quorate_machine::{CallId, Machine, State};
 
+use crate::call_error::CallError;
 use crate::deadlines::Deadlines;
-use crate::network::Statistics;
+use crate::queue::{Call, Inspection, Observer, QUEUE_MAX, Queue, Respond};
 
-/// The limit on the handle's queue, on client requests in progress, and on the unread events of a
-/// subscriber.
-pub(crate) const QUEUE_MAX: usize = 4096;
+/// No further client request begins while those in progress have this
+/// [size](quorate_machine::protocol::Calls::request_bytes).
+const IN_PROGRESS_BYTES_MAX: usize = 16 << 20;
 /// Further requests wait for the next turn, so that callers cannot starve timers and messages.
 const REQUESTS_PER_TURN_MAX: usize = 256;
+/// Inspections have no timeout, and a caller may need one before each request. So a burst of them
+/// must pass much sooner than its requests.
+const INSPECTIONS_PER_TURN_MAX: usize = 8 * REQUESTS_PER_TURN_MAX;
 /// The pause before a client request is tried again.
 const RETRY_PAUSE: Duration = Duration::from_millis(20);
 
-/// The reason why a client request has no reply. Except after [`CallError::Unknown`], it has no
-/// effect.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum CallError {
-    /// The protocol refused the request, as a node may do that is not the leader.
-    #[error("the node refused the call: try again, or try another node")]
-    Refused,
-    /// The protocol gave up, the request timed out, or the node stopped meanwhile.
-    #[error("the outcome is unknown: the call may have taken effect, or may do so later")]
-    Unknown,
-    /// 4,096 client requests are waiting already.
-    #[error("the node has too many calls: try again later")]
-    Busy,
-    /// The node no longer runs. [`Handle::join`](crate::Handle::join) returns the reason.
-    #[error("the node has stopped")]
-    Stopped,
-}
-
-/// Gets the event that answers a client request, or `None` for a request that the machine never
-/// answers.
-pub(crate) type Respond<E> = Box<dyn FnOnce(Result<Option<E>, CallError>) + Send>;
-
-/// Looks at the state of a node.
-pub(crate) type Inspection<M> = Box<dyn FnOnce(&M, &State<M>, Statistics) + Send>;
-
-/// A request from the handle to the loop.
-pub(crate) enum Request<M: Machine> {
-    Call {
-        build: Box<dyn FnOnce(&M, &State<M>, CallIds) -> M::Call + Send>,
-        is_retryable: fn(&M, &M::Call) -> bool,
-        respond: Respond<M::Event>,
-    },
-    Inspect(Inspection<M>),
-    Subscribe(flume::Sender<M::Event>),
-}
-
-/// The flags by which the handle signals the loop.
-#[derive(Default)]
-pub(crate) struct Signals {
-    pub(crate) wants_stop: AtomicBool,
-    /// True if the loop was woken and has yet to look at its queue, which saves waking it again.
-    pub(crate) is_woken: AtomicBool,
-}
-
 struct InProgress<M: Machine> {
     ids: CallIds,
+    bytes: usize,
     respond: Respond<M::Event>,
     /// The start of the latest attempt.
     tried_at: Duration,
@@ -79,12 +39,15 @@ struct InProgress<M: Machine> {
 }
 
 pub(crate) struct Callers<M: Machine> {
-    requests: Receiver<Request<M>>,
-    signals: Arc<Signals>,
+    queue: Arc<Queue<M>>,
+    /// For the client requests that wait for room: each time at which some were first seen, with
+    /// the number that follows theirs.
+    arrivals: VecDeque<(Duration, u64)>,
     has_more_requests: bool,
     timeout: Duration,
     random: fastrand::Rng,
     in_progress: BTreeMap<CallId, InProgress<M>>,
+    in_progress_bytes: usize,
     /// When each client request in progress is retried or, while an attempt is under way, expires.
     deadlines: Deadlines<CallId>,
     /// The last ids of the clients without a request in progress. Protocols remember a bounded
@@ -95,41 +58,64 @@ pub(crate) struct Callers<M: Machine> {
     awaiting_flush: Vec<Respond<M::Event>>,
     inspections: Vec<Inspection<M>>,
     subscribers: Vec<flume::Sender<M::Event>>,
+    observers: Vec<Observer<M>>,
+}
+
+impl<M: Machine> Drop for Callers<M> {
+    fn drop(&mut self) {
+        self.queue.close();
+        for look in self.inspections.drain(..) {
+            look(Err(CallError::Stopped));
+        }
+    }
 }
 
 impl<M: Machine> Callers<M> {
-    pub(crate) fn new(
-        requests: Receiver<Request<M>>,
-        signals: Arc<Signals>,
-        timeout: Duration,
-        seed: u64,
-    ) -> Self {
+    pub(crate) fn new(queue: Arc<Queue<M>>, timeout: Duration, seed: u64) -> Self {
         Self {
-            requests,
-            signals,
+            queue,
+            arrivals: VecDeque::new(),
             has_more_requests: false,
             timeout,
             random: fastrand::Rng::with_seed(seed),
             in_progress: BTreeMap::new(),
+            in_progress_bytes: 0,
             deadlines: Deadlines::default(),
             idle_clients: Vec::new(),
             awaiting_flush: Vec::new(),
             inspections: Vec::new(),
             subscribers: Vec::new(),
+            observers: Vec::new(),
         }
     }
 
     pub(crate) fn wants_stop(&self) -> bool {
-        self.signals.wants_stop.load(Ordering::SeqCst)
+        self.queue.lock().wants_stop
     }
 
     pub(crate) fn next_deadline(&self) -> Option<Duration> {
-        let at_once = self.has_more_requests.then_some(Duration::ZERO);
-        at_once.or(self.deadlines.earliest())
+        let waits_since = self.arrivals.front().map(|(at, _)| *at);
+        let at_once = self.has_more_requests || waits_since.is_some() && self.has_room(0, 0);
+        let deadlines = [
+            at_once.then_some(Duration::ZERO),
+            waits_since.map(|at| self.end_of_wait(at)),
+            self.deadlines.earliest(),
+        ];
+        deadlines.into_iter().flatten().min()
     }
 
-    /// Empties the handle's queue, and returns the new and the repeated client requests for the
-    /// machine.
+    /// True if another client request may begin, after `count` further ones with `bytes`.
+    fn has_room(&self, count: usize, bytes: usize) -> bool {
+        self.in_progress.len() + count < QUEUE_MAX
+            && self.in_progress_bytes + bytes < IN_PROGRESS_BYTES_MAX
+    }
+
+    /// A request that began any later would most likely end with an unknown outcome.
+    fn end_of_wait(&self, arrived_at: Duration) -> Duration {
+        arrived_at.saturating_add(self.timeout / 4 * 3)
+    }
+
+    /// Returns the new and the repeated client requests for the machine.
     pub(crate) fn take_calls(
         &mut self,
         machine: &M,
@@ -147,40 +133,69 @@ impl<M: Machine> Callers<M> {
             }
         }
 
-        self.signals.is_woken.swap(false, Ordering::SeqCst);
-        let requests: Vec<_> = self
-            .requests
-            .try_iter()
-            .take(REQUESTS_PER_TURN_MAX)
-            .collect();
-        self.has_more_requests = requests.len() == REQUESTS_PER_TURN_MAX;
-        for request in requests {
-            match request {
-                Request::Inspect(look) => self.inspections.push(look),
-                Request::Subscribe(subscriber) => self.subscribers.push(subscriber),
-                Request::Call { respond, .. } if self.in_progress.len() >= QUEUE_MAX => {
-                    respond(Err(CallError::Busy));
-                }
-                Request::Call {
-                    build,
-                    is_retryable,
-                    respond,
-                } => {
-                    let ids = self.next_ids();
-                    let call = build(machine, state, ids);
-                    let in_progress = InProgress {
-                        ids,
-                        respond,
-                        tried_at: now,
-                        expires_at: now.saturating_add(self.timeout),
-                        retry: is_retryable(machine, &call).then(|| call.clone()),
-                        is_uncertain: false,
-                    };
-                    self.begin(M::call_id(&call), in_progress);
-                    calls.push(call);
-                }
+        for (arrived_at, call) in self.take_from_queue(state, now) {
+            if arrived_at < now && self.end_of_wait(arrived_at) <= now {
+                (call.respond)(Err(CallError::Busy));
+                continue;
             }
+            let ids = self.next_ids();
+            let built = (call.build)(machine, state, ids);
+            let in_progress = InProgress {
+                ids,
+                bytes: call.bytes,
+                respond: call.respond,
+                tried_at: now,
+                expires_at: arrived_at.saturating_add(self.timeout),
+                retry: (call.is_retryable)(machine, &built).then(|| built.clone()),
+                is_uncertain: false,
+            };
+            self.begin(M::call_id(&built), in_progress);
+            calls.push(built);
         }
+        calls
+    }
+
+    /// Takes what the handle has queued. Returns the client requests that have room or have waited
+    /// too long, each with the time of its arrival.
+    fn take_from_queue(&mut self, state: &State<M>, now: Duration) -> Vec<(Duration, Call<M>)> {
+        let queue = Arc::clone(&self.queue);
+        let mut requests = queue.lock();
+        requests.is_woken = false;
+        self.subscribers.append(&mut requests.subscribers);
+        let mut observers = std::mem::take(&mut requests.observers);
+        let inspections = from_fn(|| Some(requests.inspections.pop_first()?.1));
+        self.inspections
+            .extend(inspections.take(INSPECTIONS_PER_TURN_MAX));
+        self.has_more_requests = !requests.inspections.is_empty();
+
+        if self
+            .arrivals
+            .back()
+            .is_none_or(|(_, end)| *end < requests.next_number)
+        {
+            self.arrivals.push_back((now, requests.next_number));
+        }
+        let mut calls = Vec::new();
+        let mut bytes = 0;
+        while let Some(&(arrived_at, end)) = self.arrivals.front() {
+            let Some(first) = requests
+                .calls
+                .first_entry()
+                .filter(|first| *first.key() < end)
+            else {
+                self.arrivals.pop_front();
+                continue;
+            };
+            let has_room = calls.len() < REQUESTS_PER_TURN_MAX && self.has_room(calls.len(), bytes);
+            if !has_room && (arrived_at == now || now < self.end_of_wait(arrived_at)) {
+                break;
+            }
+            bytes += first.get().bytes;
+            calls.push((arrived_at, first.remove()));
+        }
+        drop(requests);
+        observers.retain_mut(|observe| observe(state));
+        self.observers.append(&mut observers);
         calls
     }
 
@@ -205,6 +220,7 @@ impl<M: Machine> Callers<M> {
             // progress.
             self.finish(id, Err(CallError::Unknown));
             self.deadlines.set(id, call.expires_at);
+            self.in_progress_bytes += call.bytes;
             self.in_progress.insert(id, call);
         } else {
             self.idle_clients.push(call.ids);
@@ -212,8 +228,10 @@ impl<M: Machine> Callers<M> {
         }
     }
 
-    /// Passes on the events of a turn whose changes are durable.
-    pub(crate) fn publish(&mut self, events: Vec<M::Event>, now: Duration) {
+    /// Passes on the state and the events of a turn whose changes are durable.
+    pub(crate) fn publish(&mut self, state: &State<M>, events: Vec<M::Event>, now: Duration) {
+        // Whoever has a reply must find its effect in what was observed.
+        self.observers.retain_mut(|observe| observe(state));
         for event in events {
             // A subscriber that lags is disconnected, so that it never sees a silent gap.
             self.subscribers
@@ -254,6 +272,7 @@ impl<M: Machine> Callers<M> {
     fn finish(&mut self, id: CallId, outcome: Result<Option<M::Event>, CallError>) {
         if let Some(call) = self.in_progress.remove(&id) {
             self.deadlines.cancel(&id);
+            self.in_progress_bytes -= call.bytes;
             self.idle_clients.push(call.ids);
             (call.respond)(outcome);
         }

@@ -31,6 +31,10 @@ impl<K: Clone + Ord> Deadlines<K> {
         }
     }
 
+    pub(crate) fn keys(&self) -> impl Iterator<Item = &K> {
+        self.by_key.keys()
+    }
+
     pub(crate) fn earliest(&self) -> Option<Duration> {
         self.by_time.first().map(|(at, _)| *at)
     }

@@ -1,15 +1,18 @@
 //! Builds a node's machine, and starts it on a socket and a journal.
 
 use std::io;
+use std::path::PathBuf;
 use std::sync::Arc;
 
-use quorate_journal::{Directory, Identity, Journal, JournalError, Start};
+use quorate_journal::{Directory, Identity, Journal, JournalError, Problem, Start};
 use quorate_machine::encoding::encode_unchecked;
 use quorate_machine::protocol::{Member, Protocol};
 use quorate_machine::{Machine, NodeId, NodeSet};
 use serde::Serialize;
+use serde_json::Value;
 
 use crate::clock;
+use crate::description::Description;
 use crate::event_loop::{EventLoop, Io, Stop, catch_panic};
 use crate::handle::Handle;
 use crate::keys::{Ed25519, random_bytes};
@@ -31,6 +34,10 @@ pub struct Deployment<M> {
     name: String,
     version: u32,
     parameters: Vec<u8>,
+    /// The parameters as an error shows them.
+    shown_parameters: Value,
+    /// True if the name is that of an existing cluster, and so says nothing about the protocol.
+    has_adopted_name: bool,
     signs: bool,
     build: Arc<Build<M>>,
 }
@@ -47,6 +54,18 @@ pub enum StartError {
     /// The journal cannot be used. It was not changed.
     #[error(transparent)]
     Journal(#[from] JournalError),
+    /// The journal was written with other [parameters](Deployment::parameters) or founders. It was
+    /// not changed.
+    #[error(
+        "the journal in {} was written with other members or parameters: {differences}",
+        path.display()
+    )]
+    OtherParameters {
+        /// The journal's directory.
+        path: PathBuf,
+        /// Each parameter that differs, with both values and the remedy.
+        differences: String,
+    },
     /// The operating system gives no thread, or no random numbers.
     #[error("cannot start: {0}")]
     System(#[from] io::Error),
@@ -59,11 +78,17 @@ impl<P: Protocol> Deployment<Member<P>> {
     /// Deploys a [`Protocol`] with the settings that [`Protocol::deployed`] returns. Those are the
     /// [parameters](Self::parameters), apart from any that have `#[serde(skip)]`.
     pub fn protocol(name: &str, protocol: &P) -> Self {
-        let protocol = protocol.deployed();
+        Self::exact_protocol(name, protocol.deployed())
+    }
+
+    /// Like [`Deployment::protocol`], but with the settings that `protocol` has.
+    pub fn exact_protocol(name: &str, protocol: P) -> Self {
         Self {
             name: name.into(),
             version: P::VERSION,
             parameters: encode_unchecked(&protocol),
+            shown_parameters: serde_json::to_value(&protocol).unwrap_or_default(),
+            has_adopted_name: false,
             signs: P::SIGNS,
             build: Arc::new(move |id, members, signer, bytes_max| {
                 if !members.contains(id) {
@@ -115,6 +140,8 @@ impl<M: Machine> Deployment<M> {
             name: name.into(),
             version: 1,
             parameters: Vec::new(),
+            shown_parameters: Value::Null,
+            has_adopted_name: false,
             signs,
             build,
         }
@@ -125,6 +152,25 @@ impl<M: Machine> Deployment<M> {
     #[must_use]
     pub fn parameters(mut self, parameters: &impl Serialize) -> Self {
         self.parameters = encode_unchecked(parameters);
+        self.shown_parameters = serde_json::to_value(parameters).unwrap_or_default();
+        self
+    }
+
+    /// Names the [parameters](Self::parameters) for errors, if they are a tuple.
+    #[must_use]
+    pub fn parameter_names(mut self, names: &[&str]) -> Self {
+        if let Value::Array(values) = self.shown_parameters {
+            self.shown_parameters = names.iter().copied().zip(values).collect();
+        }
+        self
+    }
+
+    /// Deploys the protocol under the name that an existing cluster has. A node then refuses a
+    /// journal that is known to have been written by another type of machine.
+    #[must_use]
+    pub fn adopting_name(mut self, name: &str) -> Self {
+        self.has_adopted_name |= self.name != name;
+        self.name = name.into();
         self
     }
 
@@ -269,6 +315,21 @@ impl<M: Machine> Deployment<M> {
         start: Start,
     ) -> Result<(Journal<M::Durable>, M::Durable), StartError> {
         let directory = Box::new(Directory::lock(&options.data, start)?);
-        Ok(Journal::open(directory, &self.identity(options), start)?)
+        let description = Description::new::<M>(options.founders, self.shown_parameters.clone());
+        let stored = Description::load(&options.data).filter(|_| self.has_adopted_name);
+        if let Some(other) = stored.filter(|stored| stored.machine != description.machine) {
+            let problem = Problem::OtherProtocol(format!("{} ({})", self.name, other.machine));
+            let path = options.data.clone();
+            return Err(JournalError { path, problem }.into());
+        }
+        match Journal::open(directory, &self.identity(options), start) {
+            Err(error) if matches!(error.problem, Problem::OtherParameters) => {
+                Err(StartError::OtherParameters {
+                    path: options.data.clone(),
+                    differences: description.differences(&options.data),
+                })
+            }
+            opened => Ok(opened.inspect(|_| description.store(&options.data))?),
+        }
     }
 }

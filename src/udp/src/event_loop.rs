@@ -227,6 +227,11 @@ impl<M: Machine> EventLoop<M> {
         &self.state
     }
 
+    /// The timers that are set, in their own order.
+    pub fn timers(&self) -> impl Iterator<Item = &M::Timer> {
+        self.timers.keys()
+    }
+
     fn take_inputs(&mut self) -> Result<Vec<Input<M>>, Stop> {
         let mut inputs = mem::take(&mut self.own_messages);
         let mut deliver = |from, bytes: &[u8]| {
@@ -255,7 +260,7 @@ impl<M: Machine> EventLoop<M> {
                 journal: self.journal.statistics(),
                 ..self.network.statistics()
             };
-            look(&self.machine, &self.state, statistics);
+            look(Ok((&self.machine, &self.state, statistics)));
         }
     }
 
@@ -362,7 +367,7 @@ impl<M: Machine> EventLoop<M> {
             }
         }
         self.network.flush();
-        self.callers.publish(events, now);
+        self.callers.publish(&self.state, events, now);
         Ok(())
     }
 }

@@ -1,22 +1,22 @@
 //! The application's end of a running node: client requests, events and shutdown.
 
 use std::hash::{BuildHasher as _, RandomState};
-use std::io;
 use std::pin::Pin;
-use std::sync::atomic::Ordering;
-use std::sync::mpsc::{SyncSender, TrySendError, sync_channel};
-use std::sync::{Arc, OnceLock};
+use std::sync::{Arc, MutexGuard, OnceLock};
 use std::task::Waker;
 use std::thread::{self, JoinHandle};
 use std::time::Duration;
+use std::{fmt, io};
 
 use quorate_machine::protocol::{Answer, CallIds, Calls};
 use quorate_machine::{Machine, NodeId, State};
 
-use crate::callers::{CallError, Callers, QUEUE_MAX, Request, Signals};
+use crate::call_error::CallError;
+use crate::callers::Callers;
 use crate::event_loop::{EventLoop, Stop};
 use crate::network::Statistics;
 use crate::options::Options;
+use crate::queue::{Call, Inspection, QUEUE_MAX, Queue, Requests, Withdraw};
 
 /// The stack of the node's thread, in bytes: as much as a main thread has on Linux.
 const STACK_BYTES: usize = 8 << 20;
@@ -24,13 +24,15 @@ const STACK_BYTES: usize = 8 << 20;
 /// outcome.
 const GRACE: Duration = Duration::from_secs(1);
 
+/// The loop's end of a [`Pending`].
+type Outcome<T> = flume::Sender<Result<T, CallError>>;
+
 /// A running node. Share it between threads or tasks by reference or in an [`Arc`]. Dropping it
 /// stops the node, and waits for that.
 pub struct Handle<M: Machine> {
     node: NodeId,
     call_timeout: Duration,
-    requests: SyncSender<Request<M>>,
-    signals: Arc<Signals>,
+    queue: Arc<Queue<M>>,
     waker: Waker,
     failure: Arc<OnceLock<Stop>>,
     /// Carries nothing, and is disconnected once the node has closed its socket and its journal.
@@ -39,12 +41,35 @@ pub struct Handle<M: Machine> {
 }
 
 /// The outcome of a request that is under way: [`wait`](Self::wait) for it, or `.await` it on any
-/// executor. Dropping it does not undo the request.
+/// executor. Dropping it does not undo the request. But a request that waits behind 4,096 others
+/// is dropped with it.
 #[must_use = "only the outcome shows whether the request took effect"]
-#[derive(Debug)]
 pub struct Pending<T> {
     outcome: flume::Receiver<Result<T, CallError>>,
     timeout: Duration,
+    place: Place,
+}
+
+/// The place of a request in the queue.
+struct Place {
+    queue: Arc<dyn Withdraw>,
+    number: u64,
+    /// True if the request stays in the queue only for as long as its caller waits.
+    is_excess: bool,
+}
+
+impl Drop for Place {
+    fn drop(&mut self) {
+        if self.is_excess {
+            self.queue.withdraw(self.number);
+        }
+    }
+}
+
+impl<T> fmt::Debug for Pending<T> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Pending").finish_non_exhaustive()
+    }
 }
 
 /// A client with an id of its own, whose requests are numbered: see [`Handle::call_in`]. A protocol
@@ -67,14 +92,12 @@ impl Default for Session {
 
 impl<M: Machine> Handle<M> {
     pub(crate) fn new(options: &Options, waker: Waker, seed: u64) -> (Self, Callers<M>) {
-        let (requests, received) = sync_channel(QUEUE_MAX);
-        let signals = Arc::<Signals>::default();
-        let callers = Callers::new(received, Arc::clone(&signals), options.call_timeout, seed);
+        let queue = Arc::<Queue<M>>::default();
+        let callers = Callers::new(Arc::clone(&queue), options.call_timeout, seed);
         let handle = Self {
             node: options.node,
             call_timeout: options.call_timeout,
-            requests,
-            signals,
+            queue,
             waker,
             failure: Arc::default(),
             running: flume::bounded(0).1,
@@ -106,7 +129,13 @@ impl<M: Machine> Handle<M> {
         self.node
     }
 
-    /// Makes a client request, which takes effect at most once.
+    /// The [time](Options::call_timeout) after which a client request is given up.
+    pub fn call_timeout(&self) -> Duration {
+        self.call_timeout
+    }
+
+    /// Makes a client request, which takes effect at most once. If the node is busy, the request
+    /// waits for its turn.
     ///
     /// If the protocol [recognises retries](Calls::is_retryable), as Raft does, the node chooses a
     /// request id and repeats the request until there is a reply, or no time is left of
@@ -147,7 +176,8 @@ impl<M: Machine> Handle<M> {
     where
         M: Calls<Request: Send, Reply: Send>,
     {
-        self.request(|sender| Request::Call {
+        self.enqueue_call(|sender| Call {
+            bytes: M::request_bytes(&request),
             build: Box::new(|machine: &M, state, ids| machine.call(state, choose(ids), request)),
             is_retryable: M::is_retryable,
             respond: Box::new(move |outcome| {
@@ -171,7 +201,8 @@ impl<M: Machine> Handle<M> {
         &self,
         build: impl FnOnce(&State<M>, CallIds) -> M::Call + Send + 'static,
     ) -> Pending<Option<M::Event>> {
-        self.request(|sender| Request::Call {
+        self.enqueue_call(|sender| Call {
+            bytes: 0,
             build: Box::new(|_, state, ids| build(state, ids)),
             is_retryable: |_, _| false,
             respond: Box::new(move |outcome| drop(sender.send(outcome))),
@@ -185,20 +216,29 @@ impl<M: Machine> Handle<M> {
         &self,
         look: impl FnOnce(&State<M>, Statistics) -> T + Send + 'static,
     ) -> Pending<T> {
-        self.request(|sender| {
-            Request::Inspect(Box::new(move |_, state, statistics| {
-                drop(sender.send(Ok(look(state, statistics))));
-            }))
-        })
+        self.enqueue_inspection(|_, state, statistics| look(state, statistics))
     }
 
     /// The [reason](Machine::obstacle) why this node cannot serve, if its machine knows one.
     pub fn obstacle(&self) -> Pending<Option<String>> {
-        self.request(|sender| {
-            Request::Inspect(Box::new(move |machine: &M, state, _| {
-                drop(sender.send(Ok(machine.obstacle(state))));
-            }))
-        })
+        self.enqueue_inspection(|machine, state, _| machine.obstacle(state))
+    }
+
+    /// Runs `look` on the node's thread: in the next turn, and after each step from then on, until
+    /// it returns false or the node stops. It sees each state once that is durable, and before any
+    /// reply that depends on it is given. It must be quick.
+    ///
+    /// # Errors
+    ///
+    /// [`CallError::Stopped`].
+    pub fn observe(
+        &self,
+        look: impl FnMut(&State<M>) -> bool + Send + 'static,
+    ) -> Result<(), CallError> {
+        let mut requests = self.open_queue()?;
+        requests.observers.push(Box::new(look));
+        self.wake(requests);
+        Ok(())
     }
 
     /// Subscribes to the machine's events from now on. Each arrives once the state that it depends
@@ -206,10 +246,13 @@ impl<M: Machine> Handle<M> {
     ///
     /// # Errors
     ///
-    /// [`CallError::Busy`] or [`CallError::Stopped`].
+    /// [`CallError::Stopped`].
     pub fn events(&self) -> Result<flume::Receiver<M::Event>, CallError> {
         let (sender, events) = flume::bounded(QUEUE_MAX);
-        self.send(Request::Subscribe(sender)).map(|()| events)
+        let mut requests = self.open_queue()?;
+        requests.subscribers.push(sender);
+        self.wake(requests);
+        Ok(events)
     }
 
     /// Stops the node, and waits as [`Handle::join`] does. Further client requests fail with
@@ -220,9 +263,23 @@ impl<M: Machine> Handle<M> {
     ///
     /// If the node had stopped by itself.
     pub fn shutdown(&self) -> Result<(), Stop> {
-        self.signals.wants_stop.store(true, Ordering::SeqCst);
-        self.waker.wake_by_ref();
+        self.begin_shutdown();
         self.join()
+    }
+
+    /// Like [`Handle::shutdown`], on any async executor.
+    ///
+    /// # Errors
+    ///
+    /// If the node had stopped by itself.
+    pub async fn shutdown_async(&self) -> Result<(), Stop> {
+        self.begin_shutdown();
+        self.join_async().await
+    }
+
+    fn begin_shutdown(&self) {
+        self.queue.lock().wants_stop = true;
+        self.waker.wake_by_ref();
     }
 
     /// Blocks until the node has stopped, and has freed its address and its journal.
@@ -245,33 +302,71 @@ impl<M: Machine> Handle<M> {
         self.join()
     }
 
-    fn request<T>(
-        &self,
-        build: impl FnOnce(flume::Sender<Result<T, CallError>>) -> Request<M>,
-    ) -> Pending<T> {
+    fn enqueue_call<T>(&self, build: impl FnOnce(Outcome<T>) -> Call<M>) -> Pending<T> {
         let (sender, outcome) = flume::bounded(1);
-        if let Err(error) = self.send(build(sender.clone())) {
-            drop(sender.send(Err(error)));
+        let call = build(sender);
+        let mut requests = self.queue.lock();
+        let number = requests.number();
+        if requests.wants_stop || requests.is_closed {
+            drop(requests);
+            (call.respond)(Err(CallError::Stopped));
+            return self.pending(outcome, number, false);
         }
-        let timeout = self.call_timeout.saturating_add(GRACE);
-        Pending { outcome, timeout }
+        requests.calls.insert(number, call);
+        let is_excess = requests.is_overfull();
+        self.wake(requests);
+        self.pending(outcome, number, is_excess)
     }
 
-    fn send(&self, request: Request<M>) -> Result<(), CallError> {
-        let is_call = matches!(request, Request::Call { .. });
-        if is_call && self.signals.wants_stop.load(Ordering::SeqCst) {
-            return Err(CallError::Stopped);
+    fn enqueue_inspection<T: Send + 'static>(
+        &self,
+        look: impl FnOnce(&M, &State<M>, Statistics) -> T + Send + 'static,
+    ) -> Pending<T> {
+        let (sender, outcome) = flume::bounded(1);
+        let mut requests = self.queue.lock();
+        let number = requests.number();
+        if requests.is_closed {
+            drop(sender.send(Err(CallError::Stopped)));
+            return self.pending(outcome, number, false);
         }
-        self.requests
-            .try_send(request)
-            .map_err(|error| match error {
-                TrySendError::Full(_) => CallError::Busy,
-                TrySendError::Disconnected(_) => CallError::Stopped,
-            })?;
-        if !self.signals.is_woken.swap(true, Ordering::SeqCst) {
+        let inspection: Inspection<M> = Box::new(move |seen| {
+            let seen = seen.map(|(machine, state, statistics)| look(machine, state, statistics));
+            drop(sender.send(seen));
+        });
+        requests.inspections.insert(number, inspection);
+        let is_excess = requests.is_overfull();
+        self.wake(requests);
+        self.pending(outcome, number, is_excess)
+    }
+
+    fn pending<T>(
+        &self,
+        outcome: flume::Receiver<Result<T, CallError>>,
+        number: u64,
+        is_excess: bool,
+    ) -> Pending<T> {
+        Pending {
+            outcome,
+            timeout: self.call_timeout.saturating_add(GRACE),
+            place: Place {
+                queue: Arc::clone(&self.queue) as _,
+                number,
+                is_excess,
+            },
+        }
+    }
+
+    fn open_queue(&self) -> Result<MutexGuard<'_, Requests<M>>, CallError> {
+        let requests = Some(self.queue.lock()).filter(|requests| !requests.is_closed);
+        requests.ok_or(CallError::Stopped)
+    }
+
+    fn wake(&self, mut requests: MutexGuard<'_, Requests<M>>) {
+        let was_woken = std::mem::replace(&mut requests.is_woken, true);
+        drop(requests);
+        if !was_woken {
             self.waker.wake_by_ref();
         }
-        Ok(())
     }
 }
 
@@ -291,7 +386,14 @@ impl<T> Pending<T> {
     /// See [`CallError`].
     pub fn wait(self) -> Result<T, CallError> {
         let outcome = self.outcome.recv_timeout(self.timeout);
-        outcome.unwrap_or(Err(CallError::Unknown))
+        outcome.unwrap_or_else(|_| {
+            let has_not_begun = self.place.queue.withdraw(self.place.number);
+            Err(if has_not_begun {
+                CallError::Busy
+            } else {
+                CallError::Unknown
+            })
+        })
     }
 
     /// Takes the outcome if there is one, without blocking.
@@ -309,7 +411,11 @@ impl<T: Send + 'static> IntoFuture for Pending<T> {
     type IntoFuture = Pin<Box<dyn Future<Output = Self::Output> + Send>>;
 
     fn into_future(self) -> Self::IntoFuture {
-        let outcome = self.outcome.into_recv_async();
-        Box::pin(async { outcome.await.unwrap_or(Err(CallError::Unknown)) })
+        let Self { outcome, place, .. } = self;
+        Box::pin(async move {
+            let outcome = outcome.into_recv_async().await;
+            drop(place);
+            outcome.unwrap_or(Err(CallError::Unknown))
+        })
     }
 }

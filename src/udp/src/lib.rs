@@ -58,6 +58,8 @@
 //! - **Values keep their meaning** across edits of their types, or are refused: messages and
 //!   changes are [encoded by name](quorate_machine::encoding).
 //! - **Bad datagrams are counted and dropped**, and all queues are bounded.
+//! - **A request waits for room**, in its order, and is [refused](CallError::Busy) only when its
+//!   time runs out.
 //! - **An unknown outcome is never reported as a failure.**
 //!
 //! # Limits
@@ -69,20 +71,23 @@
 //!
 //! A node logs through [`tracing`], and touches neither signals nor the standard output.
 
+mod call_error;
 mod callers;
 mod clock;
 mod deadlines;
 mod deployment;
+mod description;
 mod event_loop;
 mod handle;
 mod keys;
 mod names;
 mod network;
 mod options;
+mod queue;
 mod socket;
 mod udp;
 
-pub use callers::CallError;
+pub use call_error::CallError;
 pub use clock::Clock;
 pub use deployment::{Deployment, StartError};
 pub use event_loop::{EventLoop, Io, Stop};

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use quorate_machine::protocol::Answer::{self, Refused, Reply, Unknown};
-use quorate_udp::CallError;
+use quorate_udp::{CallError, Pending};
 
 use crate::harness::Harness;
 use crate::ms;
@@ -116,22 +116,39 @@ fn request_ids_never_repeat_and_their_clients_are_few() {
     assert_eq!(clients.len(), 6, "three for each start");
 }
 
-#[test]
-fn queued_calls_and_calls_in_progress_are_bounded() {
-    let mut harness = Harness::new();
-    harness.turn();
-    let _unanswered: Vec<_> = (0..4096).map(|_| harness.handle.call(Vec::new())).collect();
-    assert_eq!(
-        harness.handle.call(vec![reply()]).wait(),
-        Err(CallError::Busy)
-    );
-
+/// Fills the node with requests that it never answers.
+fn fill(harness: &mut Harness) -> Vec<Pending<()>> {
+    let unanswered = (0..4096).map(|_| harness.handle.call(Vec::new())).collect();
     while harness.node.state().volatile.calls.len() < 4096 {
         harness.turn();
     }
-    assert_eq!(outcome(&mut harness, &[Reply(())]), Err(CallError::Busy));
-    harness.turn_after(ms(5000));
+    unanswered
+}
+
+#[test]
+fn a_call_waits_for_room_within_its_timeout() {
+    let mut harness = Harness::new();
+    let _unanswered = fill(&mut harness);
+    let early = harness.handle.call(vec![reply()]);
+    harness.turn();
+    harness.turn_after(ms(3000));
+    assert_eq!(early.try_wait(), None);
     assert_eq!(outcome(&mut harness, &[Reply(())]), Ok(()));
+    assert_eq!(early.try_wait(), Some(Err(CallError::Busy)));
+    assert_eq!(harness.node.state().volatile.calls.len(), 4097);
+}
+
+#[test]
+fn a_long_queue_keeps_only_the_calls_that_are_awaited() {
+    let mut harness = Harness::new();
+    let call = || harness.handle.call(vec![reply()]);
+    (0..10_000).for_each(|_| drop(call()));
+    let awaited: Vec<_> = (0..1000).map(|_| call()).collect();
+    for _ in 0..100 {
+        harness.turn();
+    }
+    assert!(awaited.iter().all(|call| call.try_wait() == Some(Ok(()))));
+    assert_eq!(harness.node.state().volatile.calls.len(), 4096 + 1000);
 }
 
 #[test]

@@ -15,7 +15,7 @@ use crate::scripted_machine::{
     Action, Call, Event, Message, PAUSES, SEEN, Seen, encoded, now, pass, see, send,
 };
 
-/// The limit on queued client requests, and on those in progress.
+/// The limit on client requests in progress.
 const QUEUE_MAX: usize = 4096;
 /// The names of the timers, which are also their shortest delays.
 const TIMERS: [u64; 5] = [1, 10, 35, 100, 700];
@@ -25,7 +25,7 @@ struct Request {
     pending: Pending<()>,
     /// The first attempt, once the machine has seen it.
     call: Option<Call>,
-    /// The earliest and the latest time at which the request may time out, once it was attempted.
+    /// The earliest and the latest time at which the request may time out, once a turn has seen it.
     expires: (Duration, Duration),
     attempts: usize,
     answers: Vec<Answer<()>>,
@@ -190,6 +190,11 @@ impl Run {
         SEEN.take();
         let began = now();
         let events = self.harness.turn();
+        for request in self.requests.values_mut() {
+            if request.expires.0 == Duration::MAX {
+                request.expires = (began + self.timeout, now() + self.timeout);
+            }
+        }
         let (mut taken_at, mut flushes) = (began, 0);
         for (at, seen) in SEEN.take() {
             match seen {
@@ -197,7 +202,7 @@ impl Run {
                 Seen::Timer(timer) => self.on_timer(at, timer),
                 Seen::Call(call) => {
                     self.assert_no_timer_is_overdue(taken_at);
-                    self.on_call(began, at, call);
+                    self.on_call(at, call);
                 }
                 Seen::Message(from, message) => {
                     self.assert_no_timer_is_overdue(taken_at);
@@ -260,7 +265,7 @@ impl Run {
         }
     }
 
-    fn on_call(&mut self, began: Duration, at: Duration, call: Call) {
+    fn on_call(&mut self, at: Duration, call: Call) {
         let (Some(id), Some(&Action::Tag(tag))) = (call.id, call.actions.last()) else {
             panic!("nobody has made {call:?}");
         };
@@ -274,7 +279,6 @@ impl Run {
             assert_eq!(self.clients[&client].1, tag, "a client has one request");
         } else {
             request.call = Some(call.clone());
-            request.expires = (began + self.timeout, at + self.timeout);
             assert_eq!(self.ids.insert(id, tag), None, "an id is used once");
             let last = self.clients.insert(client, (serial, tag));
             let expected = last.map_or(1, |(serial, _)| serial + 1);
@@ -314,7 +318,7 @@ impl Run {
     }
 
     fn check_outcomes(&mut self, began: Duration) {
-        let open = self.requests.len();
+        let last_quarter = self.timeout / 4;
         self.requests.retain(|_, request| {
             let answers = &request.answers;
             let (earliest, latest) = request.expires;
@@ -329,7 +333,7 @@ impl Run {
                     request.attempts > 0 && *answers == vec![Refused; request.attempts]
                 }
                 Err(CallError::Unknown) => answers.contains(&Unknown) || earliest <= now(),
-                Err(CallError::Busy) => request.attempts == 0 && open > QUEUE_MAX,
+                Err(CallError::Busy) => request.attempts == 0 && earliest <= now() + last_quarter,
                 Err(CallError::Stopped) => false,
             };
             assert!(is_right, "{outcome:?} after the answers {answers:?}");
@@ -347,7 +351,11 @@ impl Run {
             Due::NotBefore(latest) | Due::Between(_, latest) => *latest,
         });
         let requests = self.requests.values();
-        let requests = requests.map(|open| open.call.as_ref().map_or(now, |_| open.expires.1));
+        let has_room = requests.clone().filter(|open| open.attempts > 0).count() < QUEUE_MAX;
+        let requests = requests.map(|open| match open.call {
+            None if has_room => now,
+            None | Some(_) => open.expires.1,
+        });
         let own_message = self.undelivered[0].front().map(|_| now);
         if let Some(owed) = timers.chain(requests).chain(own_message).min() {
             let next = self.harness.node.next_turn();
@@ -402,7 +410,7 @@ fn the_loop_keeps_its_guarantees_in_random_runs() {
         }
         run.drain();
         if seed == 0 {
-            // More requests than the queue holds, and then more than may be in progress.
+            // More requests than may be in progress.
             for count in [QUEUE_MAX + 10, 10] {
                 (0..count).for_each(|_| run.request(Vec::new()));
                 (0..20).for_each(|_| run.turn());

@@ -1,5 +1,7 @@
 //! The journals, options and keys with which a node starts, and those that it refuses.
 
+use std::collections::BTreeMap;
+use std::fs;
 use std::net::UdpSocket;
 use std::sync::{Arc, Mutex};
 
@@ -49,14 +51,35 @@ fn a_node_starts_only_from_its_own_journal() {
         refusal(|edited| edited.cluster = 1),
         Problem::OtherCluster(_)
     ));
-    assert!(matches!(
-        refusal(|edited| edited.founders = 1),
-        Problem::OtherParameters
-    ));
-    let other_settings = deployment().parameters(&5).start(options, Udp::bind);
-    assert!(matches!(problem(other_settings), Problem::OtherParameters));
     let other_name = Deployment::machine("other", |_, _| ScriptedMachine).start(options, Udp::bind);
     assert!(matches!(problem(other_name), Problem::OtherProtocol(_)));
+}
+
+#[test]
+fn a_changed_parameter_is_named_with_both_values() {
+    let folder = TempDir::new().unwrap();
+    let mut options = cluster(2, folder.path()).remove(0);
+    let with =
+        |fields: &[(&str, u8)]| deployment().parameters(&BTreeMap::from_iter(fields.to_vec()));
+    let refusal = |fields: &[(&str, u8)], options: &Options| {
+        let error = with(fields).start(options, Udp::bind).err().unwrap();
+        assert!(matches!(error, StartError::OtherParameters { .. }));
+        error.to_string()
+    };
+    with(&[("quorum", 2)]).bootstrap(&options).unwrap();
+    assert!(refusal(&[("quorum", 1)], &options).contains("`quorum` was 2 and is 1, so set it"));
+    assert!(refusal(&[], &options).contains("`quorum` was 2 and is gone"));
+    let added = refusal(&[("quorum", 2), ("bug", 0)], &options);
+    assert!(added.contains("`bug` did not exist and is 0") && !added.contains("`quorum`"));
+    options.founders = 1;
+    assert!(refusal(&[("quorum", 2)], &options).contains("`founders` was 2 and is 1"));
+
+    // A directory of an earlier release gets the file at its next start.
+    options.founders = 2;
+    fs::remove_file(options.data.join("deployment.json")).unwrap();
+    assert!(refusal(&[("quorum", 1)], &options).contains(r#"{"quorum":1}. Set them"#));
+    drop(with(&[("quorum", 2)]).start(&options, Udp::bind).unwrap());
+    assert!(refusal(&[("quorum", 1)], &options).contains("was 2 and is 1"));
 }
 
 #[test]
