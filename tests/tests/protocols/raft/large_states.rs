@@ -97,6 +97,17 @@ fn a_snapshot_of_a_large_state_encodes_none_of_it() {
 }
 
 #[test]
+fn the_snapshot_that_finds_a_state_large_encodes_no_more_of_a_larger_one() {
+    let [small, large] = [100, 1000].map(|count| {
+        let mut application = store_of::<Topics>(0..count).values;
+        ENCODED.take();
+        assert!(application.prepare_snapshot());
+        ENCODED.take()
+    });
+    assert!(0 < small && large <= small, "{small} and {large}");
+}
+
+#[test]
 fn a_state_that_a_snapshot_copies_is_copied_in_proportion_to_the_commands() {
     let mut application = store_of::<Table>(0..100).values;
     let mut snapshots = 0;

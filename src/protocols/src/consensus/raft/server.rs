@@ -399,6 +399,13 @@ impl<A: Application> Calls for Server<A> {
         }
     }
 
+    fn request_bytes(request: &Request<A>) -> usize {
+        match request {
+            Request::Command(operation) => A::operation_bytes(operation),
+            Request::Read(_) | Request::ReadIndex => 0,
+        }
+    }
+
     fn answer(event: Event<A>) -> Answer<A::Reply> {
         Raft::answer(event)
     }
@@ -446,11 +453,7 @@ impl<A: Application> Server<A> {
     }
 
     fn leader(&self, state: &State<Self>) -> Option<NodeId> {
-        match state.volatile.raft.role {
-            Role::Leader(_) => Some(self.raft.me),
-            Role::Follower { leader } => leader,
-            Role::PreCandidate { .. } | Role::Candidate { .. } => None,
-        }
+        state.volatile.raft.role.leader(self.raft.me)
     }
 
     /// Returns the index of a committed entry for which a current leader's message names another.

@@ -257,12 +257,23 @@ impl<T> Encoded<T> {
         reply::<S>(*version, bytes)
     }
 
-    /// The encoding for one version, called a *form*.
+    /// Decodes a command. Returns `None` if another release has made it, and it does not fit.
+    pub fn decoded<S: StateMachine<Command = T>>(&self) -> Option<T>
+    where
+        T: Data,
+    {
+        match self.form(S::VERSION) {
+            Some(bytes) => decode(bytes).ok(),
+            None => self.latest(),
+        }
+    }
+
     /// True if this version of the state machine can express the value.
     pub fn has_form(&self, version: u32) -> bool {
         self.form(version).is_some()
     }
 
+    /// The encoding for one version, called a *form*.
     pub(super) fn form(&self, version: u32) -> Option<&[u8]> {
         let (_, bytes) = self.forms.iter().find(|(of, _)| *of == version)?;
         Some(bytes)

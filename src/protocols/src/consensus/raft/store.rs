@@ -71,6 +71,12 @@ pub trait Application: Value + Default {
         }
     }
 
+    /// Learns that the entry at `index` is applied. There is a `reply` if its operation was
+    /// executed, and none for a retry or for an entry without an operation.
+    fn note_applied(&mut self, index: Index, reply: Option<&Self::Reply>) {
+        let _ = (index, reply);
+    }
+
     /// Returns false to put off a snapshot, as when it could not be read back. The member then
     /// keeps its log, and asks again after later commits.
     fn prepare_snapshot(&mut self) -> bool {
@@ -173,7 +179,10 @@ impl<A: Application> Store<A> {
         clients_max: u32,
     ) -> Option<A::Reply> {
         match command {
-            Command::NoOp | Command::Members(_) => None,
+            Command::NoOp | Command::Members(_) => {
+                self.values.note_applied(index, None);
+                None
+            }
             Command::Apply {
                 request_id,
                 operation,
@@ -191,9 +200,11 @@ impl<A: Application> Store<A> {
     ) -> A::Reply {
         let digest = A::digest(operation);
         if let Some(reply) = self.reply_if_known(request_id, operation, || digest, index.0) {
+            self.values.note_applied(index, None);
             return reply;
         }
         let reply = self.values.execute(operation);
+        self.values.note_applied(index, Some(&reply));
         let record = Record {
             serial: request_id.serial,
             digest,

@@ -19,6 +19,7 @@
 //! A command is logged in one or more *forms*: one encoding for each version of the state machine
 //! that can express it.
 
+mod effects;
 mod snapshots;
 
 use alloc::boxed::Box;
@@ -37,9 +38,10 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use super::local::Local;
 use super::state_machine::{AnyReply, AnyState, Loaded, load, oldest, upgrade};
-use super::{Application, Encoded, Piece, Pieces, StateMachine, Store};
+use super::{Application, Encoded, Index, Piece, Pieces, StateMachine, Store};
 use crate::values::bytes::Bytes;
 use crate::values::kv::{BATCH_REPLY_BYTES_MAX, Digest, Record};
+pub use effects::Effects;
 use quorate_machine::Codec;
 use quorate_machine::encoding::{Undecodable, Unencodable};
 pub use snapshots::{Fragment, FragmentPlace};
@@ -100,6 +102,7 @@ pub struct UserApplication<S, G = Unguarded> {
     /// snapshot.
     snapshot_fault: Option<SnapshotFault>,
     pace: Local<Pace>,
+    effects: Local<Effects>,
     /// The progress of the pieces, while the state is being put together from them.
     incoming: Option<Incoming>,
     types: PhantomData<(S, G)>,
@@ -180,6 +183,16 @@ impl<S: StateMachine, G: Guard> UserApplication<S, G> {
     /// The state, unless no command was executed yet or the state has another version.
     pub fn get(&self) -> Option<&S> {
         (self.state()? as &dyn Any).downcast_ref()
+    }
+
+    /// True until a command has changed the state, which is then the default of `S`.
+    pub fn is_initial(&self) -> bool {
+        matches!(self.content, Content::Empty { .. })
+    }
+
+    /// Tells which commands of the applied entries have taken effect.
+    pub fn effects(&self) -> &Effects {
+        &self.effects.0
     }
 
     /// The version in which this member would execute the next command.
@@ -497,6 +510,10 @@ impl<S: StateMachine, G: Guard> Application for UserApplication<S, G> {
         }
     }
 
+    fn note_applied(&mut self, index: Index, reply: Option<&Applied<S>>) {
+        self.effects.0.note(index, reply);
+    }
+
     fn prepare_snapshot(&mut self) -> bool {
         self.is_ready_for_snapshot()
     }
@@ -555,6 +572,7 @@ impl<S, G> Default for UserApplication<S, G> {
             source: Local::default(),
             snapshot_fault: None,
             pace: Local::default(),
+            effects: Local::default(),
             incoming: None,
             types: PhantomData,
         }

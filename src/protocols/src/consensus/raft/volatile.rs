@@ -185,3 +185,14 @@ impl<A: Application> Leading<'_, A> {
         self.members.membership.everyone_but(self.raft.me)
     }
 }
+
+impl<A: Application> Role<A> {
+    /// The leader, as far as the node `me` knows in this role.
+    pub fn leader(&self, me: NodeId) -> Option<NodeId> {
+        match self {
+            Self::Leader(_) => Some(me),
+            Self::Follower { leader } => *leader,
+            Self::PreCandidate { .. } | Self::Candidate { .. } => None,
+        }
+    }
+}

@@ -28,9 +28,6 @@ use crate::values::ring::murmur3;
 const FRAME_BYTES: usize = 128 << 10;
 /// The longest fragment, in bytes. Four of them fill a chunk.
 const FRAGMENT_BYTES: usize = 15_000;
-/// The size up to which the node's own thread reads a state back before each snapshot, in bytes.
-/// A larger one is read back only when it is written or sent.
-const SMALL_BYTES_MAX: usize = 1 << 20;
 /// The most bytes that the clone for a snapshot may copy, for each byte of commands until the next.
 const COPIED_PER_WRITTEN_MAX: usize = 4;
 /// The number of commands after which a snapshot that has failed is tried again.
@@ -47,6 +44,8 @@ pub(super) struct SnapshotFault {
 /// A member's knowledge of the cost of its snapshots.
 #[derive(Clone, Default)]
 pub(super) struct Pace {
+    /// True if the state exceeds one frame. The node's own thread reads a smaller state back before
+    /// each snapshot. A large one is read back only when it is written or sent.
     is_large: bool,
     /// The bytes of commands that must yet be executed, to pay for the clone of the last snapshot.
     debt: usize,
@@ -54,7 +53,7 @@ pub(super) struct Pace {
 
 impl Pace {
     pub(super) fn note_size(&mut self, bytes: usize) {
-        self.is_large = bytes > SMALL_BYTES_MAX;
+        self.is_large = bytes > FRAME_BYTES;
     }
 
     pub(super) fn note_written(&mut self, bytes: usize) {
@@ -85,16 +84,11 @@ impl<S: StateMachine, G: Guard> UserApplication<S, G> {
         self.snapshot_fault.is_none()
     }
 
-    /// Checks that each part of a state survives its encoding, and returns their size.
+    /// Checks that the first part of a state survives its encoding. Returns the size of the state,
+    /// or `usize::MAX` if it has further parts.
     fn read_back(state: &dyn AnyState) -> Result<usize, EncodingError> {
-        let mut bytes = 0;
-        let mut next = Some(Bookmark::default());
-        while let Some(from) = next {
-            let part = Self::part(state, &from)?;
-            bytes += part.bytes.len();
-            next = part.next;
-        }
-        Ok(bytes)
+        let part = Self::part(state, &Bookmark::default())?;
+        Ok(part.next.map_or(part.bytes.len(), |_| usize::MAX))
     }
 
     fn part(state: &dyn AnyState, from: &Bookmark) -> Result<Part, EncodingError> {
