@@ -143,8 +143,8 @@ fn papers() -> Vec<Service> {
                 |paxos::Call::Propose(value), chosen| chosen != value,
             )
         }),
-        Service::protocol("raft_paper", 1..=64, raft_paper::Raft::default()),
-        Service::protocol("pbft_paper", 4..=64, pbft_paper::Pbft::default()),
+        paper::<raft_paper::Raft>("raft_paper", 1),
+        paper::<pbft_paper::Pbft>("pbft_paper", 4),
         cap("cap_store", Cap::CONSISTENT),
         cap("cap_available", Cap::AVAILABLE),
         Service::new("epidemics_paper", 2..=64, |name| {
@@ -158,6 +158,13 @@ fn papers() -> Vec<Service> {
                 .adding_data_if(|call| !matches!(call, Get(_) | Delete(_)))
         }),
     ]
+}
+
+/// A protocol as its paper has it, without settings.
+fn paper<P: Protocol + Default>(name: &str, nodes_min: usize) -> Service {
+    Service::new(name, nodes_min..=64, |name| {
+        Served::protocol(name, P::default().deployed())
+    })
 }
 
 fn cap(name: &str, protocol: Cap) -> Service {

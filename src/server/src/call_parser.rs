@@ -96,7 +96,7 @@ impl<'a> Words<'a> {
 }
 
 /// Parses a table of settings, and refuses the keys that `T` does not have.
-pub(crate) fn parse_table<T: DeserializeOwned>(table: &toml::Table) -> Result<T, String> {
+pub(crate) fn parse_table<T: DeserializeOwned>(table: &impl serde::Serialize) -> Result<T, String> {
     serde_json::to_value(table)
         .map_err(Error::custom)
         .and_then(|table| Parser::new([Item::Json(table)].into(), None).parse())

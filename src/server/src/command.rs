@@ -143,7 +143,8 @@ fn configure(services: &[Service], config: &Config) -> Result<Arc<dyn Startable>
     let Config {
         protocol, founders, ..
     } = config;
-    let Some(service) = services.iter().find(|service| service.name() == protocol) else {
+    let serves = |service: &&Service| service.name() == protocol || service.has_any_name;
+    let Some(service) = services.iter().find(serves) else {
         let names = services
             .iter()
             .map(Service::name)
@@ -158,7 +159,7 @@ fn configure(services: &[Service], config: &Config) -> Result<Arc<dyn Startable>
         let mistake = format!("{protocol} needs {least} to {most} nodes, not {founders}");
         return Err(Failure::Invalid(mistake));
     }
-    (service.configure)(&config.settings, *founders)
+    (service.configure)(protocol, &config.settings, *founders)
         .map_err(|error| Failure::invalid(format!("the settings of {protocol}: {error}")))
 }
 
@@ -186,7 +187,11 @@ impl Cluster {
 
     /// The present nodes, beginning with the config's own.
     fn peers(&self) -> Vec<Peer> {
-        let mut peers: Vec<_> = self.roster.peers(&self.config).into_values().collect();
+        let mut peers: Vec<_> = self
+            .roster
+            .peers(&self.config.peers)
+            .into_values()
+            .collect();
         peers.sort_by_key(|peer| peer.id != self.config.node);
         peers
     }

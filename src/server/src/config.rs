@@ -3,6 +3,7 @@
 //! A node has three things of its own: this file, its secret key, and the directory of its journal.
 //! Relative paths begin at the directory of the config file, so the three can move together.
 
+use std::fmt::Display;
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, Write as _};
 use std::net::SocketAddr;
@@ -10,7 +11,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use quorate_machine::NodeId;
-use quorate_udp::{Keys, Options};
+use quorate_udp::{Keys, Options, PublicKey};
 use serde::{Deserialize, Serialize};
 
 pub(crate) const CONNECTIONS_MAX: u32 = 1024;
@@ -83,10 +84,22 @@ pub struct Peer {
     pub id: u64,
     /// The UDP address at which other nodes reach it, as `HOST:PORT`.
     pub address: String,
-    /// The TCP address of its client port, as `HOST:PORT`.
+    /// The TCP address of its client port, as `HOST:PORT`. It is empty if the node has none.
     pub clients: String,
     /// Its public key, in hexadecimal.
     pub key: String,
+}
+
+impl Peer {
+    /// A node that is embedded in a program, and so has no client port.
+    pub(crate) fn without_clients(id: NodeId, address: &dyn Display, key: PublicKey) -> Self {
+        Self {
+            id: id.0,
+            address: address.to_string(),
+            clients: String::new(),
+            key: key.to_string(),
+        }
+    }
 }
 
 /// The reason why a config file, or something that it names, cannot be used.

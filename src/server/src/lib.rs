@@ -10,7 +10,8 @@
 //! ```
 //!
 //! A program describes each of its protocols as a [`Service`], and passes them to
-//! [`command::main`]. [`config`] describes a node's files.
+//! [`command::main`]. [`config`] describes a node's files. A [`RaftNode`] is a node inside your own
+//! program, without a client port.
 //!
 //! The book's page "The client port" (`src/book/operations/clients.md`) lists the commands that
 //! clients can send, and the limits. The first word of an error tells whether the command took
@@ -23,6 +24,7 @@ pub mod client;
 pub mod command;
 pub mod config;
 mod failure;
+mod members;
 mod metrics;
 mod network;
 mod node;
@@ -30,6 +32,8 @@ mod pipeline;
 mod port;
 mod quota;
 pub mod raft;
+mod raft_error;
+mod raft_node;
 pub mod resp;
 mod roster;
 pub mod service;
@@ -37,4 +41,6 @@ pub mod state_machine;
 
 pub use call_parser::Words;
 pub use failure::Failure;
+pub use raft_error::{MemberError, RaftError};
+pub use raft_node::{Commands, OpenError, RaftNode, Role, Status};
 pub use service::{Served, Service};

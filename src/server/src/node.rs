@@ -1,25 +1,20 @@
 //! A running node of any protocol, and the commands by which an operator inspects and changes it.
 
-mod members;
-
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use quorate_journal::Problem;
 use quorate_machine::{NodeId, NodeSet};
-use quorate_quic::Quic;
-use quorate_udp::{Options, StartError, Statistics, Transport as _};
+use quorate_udp::{StartError, Statistics};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
 use crate::config::Config;
 use crate::failure::Failure;
-use crate::network::{Network, Probe};
-use crate::quota::Quota;
+use crate::members::{JoinError, MemberStep, Members};
+use crate::network::{Probe, Site};
 use crate::roster::Roster;
-use crate::roster::gossip::Gossip;
 use crate::service::{Fields, Json, Running, Startable};
-pub(crate) use members::MemberStep;
 
 /// The time for which `CHECK` waits for the peers and for an obstacle to go, as after a start.
 const CHECK_TIMEOUT: Duration = Duration::from_secs(3);
@@ -28,7 +23,8 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(25);
 pub(crate) struct Node {
     pub(crate) config: Config,
     pub(crate) running: Box<dyn Running>,
-    gossip: Option<Gossip>,
+    /// There are none if the protocol's members are fixed.
+    members: Option<Arc<Members>>,
     probe: Arc<Probe>,
 }
 
@@ -61,51 +57,32 @@ pub(crate) struct Status {
 
 impl Node {
     pub(crate) fn start(config: Config, service: Arc<dyn Startable>) -> Result<Self, Failure> {
-        let roster = Roster::load(&config.data)?;
-        let mut present = config.clone();
-        present
-            .peers
-            .retain(|peer| peer.id == config.node || !roster.retired.contains(&peer.id));
-        let has_membership = service.has_membership();
-        let quota = Quota::new(&Config {
-            peers: roster.peers(&config).into_values().collect(),
-            ..config.clone()
-        });
-        let mut shared = None;
-        let mut bind = |options: &Options, fingerprint| {
-            let quic = Quic::bind(options, fingerprint)?;
-            let gossip = has_membership
-                .then(|| Gossip::new(&config, roster.clone(), quic.peers(), &present.peers));
-            let probe = Arc::new(Probe::new(quic.waker()));
-            shared = Some((gossip.clone(), Arc::clone(&probe)));
-            Ok(Network {
-                quic,
-                gossip,
-                probe,
-                quota: Arc::clone(&quota),
-            })
-        };
-        let running = service
-            .start(&present.options()?, &mut bind, &quota)
-            .map_err(explain_start)?;
-        let (gossip, probe) = shared.expect("a running node has a transport");
-        let node = Self {
+        let mut site = Site::of_config(&config, service.has_membership())?;
+        let options = site.without_retired(config.options()?);
+        let running = service.start(&options, &mut site).map_err(explain_start)?;
+        let (probe, links) = site.into_links();
+        let members = running.raft().zip(links);
+        let members = members.map(|(raft, links)| Members::start(options.node, raft, links));
+        let members = members.transpose().map_err(|error| match error {
+            JoinError::Removed(_) | JoinError::Roster(_) => Failure::invalid(error),
+            JoinError::System(_) => Failure::Failed(error.to_string()),
+        })?;
+        Ok(Self {
             config,
             running,
-            gossip,
+            members,
             probe,
-        };
-        if let Some(gossip) = &node.gossip {
-            gossip.store()?;
-            // If this fails, the node has stopped, and `serve` reports why.
-            let id = node.config.node;
-            if node.follow_log().is_ok() && gossip.roster().retired.contains(&id) {
-                return Err(Failure::invalid(format!(
-                    "n{id} was removed from the cluster"
-                )));
-            }
-        }
-        Ok(node)
+        })
+    }
+
+    /// Makes one attempt, since the command `member` reports each obstacle and tries again.
+    fn take_step(&self, step: &MemberStep) -> Result<bool, Failure> {
+        let fixed = || Failure::invalid("this protocol has no members to add or remove");
+        Ok(self
+            .members
+            .as_ref()
+            .ok_or_else(fixed)?
+            .take(step, |_| false)?)
     }
 
     pub(crate) fn execute(&self, command: OperatorCommand) -> Result<Json, Failure> {
@@ -113,7 +90,7 @@ impl Node {
             OperatorCommand::Node => Json::of(&self.introduction()),
             OperatorCommand::Status => Json::of(&self.status()?),
             OperatorCommand::Check => Json::of(&self.check()),
-            OperatorCommand::Member(step) => Json::of(&self.take_step(step)?),
+            OperatorCommand::Member(step) => Json::of(&self.take_step(&step)?),
         })
     }
 
@@ -121,7 +98,10 @@ impl Node {
         Introduction {
             cluster: self.config.cluster,
             node: self.config.node,
-            roster: self.gossip.as_ref().map_or_default(Gossip::roster),
+            roster: self
+                .members
+                .as_ref()
+                .map_or_default(|members| members.gossip.roster()),
         }
     }
 
@@ -144,7 +124,7 @@ impl Node {
     /// Waits until the node has heard each peer and has no obstacle, and returns the peers that it
     /// has not heard in time.
     fn check(&self) -> Vec<u64> {
-        let peers = self.introduction().roster.peers(&self.config);
+        let peers = self.introduction().roster.peers(&self.config.peers);
         let others = peers.into_keys().filter(|id| *id != self.config.node);
         let mut unheard: NodeSet = others.map(NodeId).collect();
         let deadline = Instant::now() + CHECK_TIMEOUT;

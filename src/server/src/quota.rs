@@ -19,8 +19,6 @@ use quorate_machine::{Machine, NodeId};
 use quorate_udp::{CallError, Handle, Received, Transport};
 use serde::Serialize;
 
-use crate::config::Config;
-
 /// The time between two looks at the journal's counters.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// The pause after a measurement, as a multiple of the time that it took.
@@ -62,13 +60,16 @@ struct Notices {
 }
 
 impl Quota {
-    pub(crate) fn new(config: &Config) -> Arc<Self> {
-        let me = NodeId(config.node);
-        let nodes = config.peers.iter().map(|peer| NodeId(peer.id));
+    /// `nodes` may include this one.
+    pub(crate) fn new(
+        me: NodeId,
+        nodes: impl Iterator<Item = NodeId>,
+        bytes_max: u64,
+    ) -> Arc<Self> {
         Arc::new(Self {
             me,
             peers: nodes.filter(|node| *node != me).collect(),
-            bytes_max: config.stored_bytes_max,
+            bytes_max,
             bytes: AtomicU64::new(0),
             notices: Mutex::default(),
         })

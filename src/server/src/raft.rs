@@ -5,20 +5,22 @@ use std::collections::BTreeMap;
 use quorate_machine::{NodeId, NodeSet, State};
 use quorate_protocols::consensus::raft::server::{Call, Event, Request, Server};
 use quorate_protocols::consensus::raft::{
-    Application, Durable, MemberChange, Membership, Refusal, Role,
+    Application, Durable, MemberChange, Outcome, Refusal, Role,
 };
 use quorate_protocols::values::timeouts::Timeout;
-use quorate_udp::{CallError, Deployment, Handle};
+use quorate_udp::{Deployment, Handle};
 use serde::Deserialize;
 use serde_json::json;
 
 use crate::failure::Failure;
+use crate::members::Raft;
 use crate::pipeline::{BATCHES_VERSION, Session};
+use crate::raft_error::{MemberError, RaftError};
 use crate::roster::Logged;
-use crate::service::{BadSettings, Fields, MembershipOf, Served};
+use crate::service::{BadSettings, Fields, Served};
 
 /// The longest command. It fits a message of QUIC, and exceeds a request on the client port.
-const COMMAND_BYTES_MAX: u32 = 4 << 20;
+pub(crate) const COMMAND_BYTES_MAX: u32 = 4 << 20;
 
 /// The requests in progress at a leader. It drops further forwarded ones, so this leaves room for
 /// all that the client ports of several nodes admit.
@@ -70,7 +72,9 @@ impl Settings {
         .version(BATCHES_VERSION);
         // A lease is safe only if every voter waits as long as the leader believes.
         Ok(match lease {
-            Some(lease) => deployment.parameters(&lease),
+            Some(lease) => deployment
+                .parameters(&lease)
+                .parameter_names(&["lease_drift_ms", "timeouts.election_ms"]),
             None => deployment,
         })
     }
@@ -157,86 +161,92 @@ pub(crate) fn status<A: Application>(state: &State<Server<A>>) -> Fields {
         Role::PreCandidate { .. } | Role::Candidate { .. } => "candidate",
     };
     let ids = |nodes: NodeSet| nodes.iter().map(|node| node.0).collect();
-    vec![
+    let mut fields = vec![
         ("role", json!(role)),
         ("term", json!(state.durable.term.0)),
         ("commit", json!(raft.commit.0)),
         ("snapshot", json!(state.durable.snapshot.position.index.0)),
         ("voters", ids(raft.members.membership.voters)),
         ("learners", ids(raft.members.membership.learners)),
-    ]
+    ];
+    if raft.receiving.is_some() {
+        fields.push(("receiving", json!("a snapshot")));
+    }
+    fields
 }
 
 /// Adds `member add` and `member remove`.
 pub(crate) fn with_membership<A: Application>(mut served: Served<Server<A>>) -> Served<Server<A>> {
-    served.membership = Some(MembershipOf {
-        read: |node| {
-            leaders_members(node)?;
-            // A deposed leader may not know it yet. A linearizable read finds that out.
-            node.call(Request::ReadIndex).wait()?;
-            leaders_members(node)
-        },
-        logged: |state| {
+    served.as_raft = Some(|node| node);
+    served
+}
+
+impl<A: Application> Raft for Handle<Server<A>> {
+    fn leader(&self) -> Result<Option<NodeId>, RaftError> {
+        let me = self.id();
+        let leader = self.inspect(move |state, _| state.volatile.raft.role.leader(me));
+        leader.wait().map_err(RaftError::of_inspection)
+    }
+
+    fn logged(&self) -> Result<Logged, RaftError> {
+        let logged = self.inspect(|state, _| {
             let raft = &state.volatile.raft;
             Logged {
                 members: raft.members.membership,
                 commit: (raft.members.index <= raft.commit).then_some(raft.commit.0),
             }
-        },
-        change: change_members,
-    });
-    served
-}
+        });
+        logged.wait().map_err(RaftError::of_inspection)
+    }
 
-fn leaders_members<A: Application>(node: &Handle<Server<A>>) -> Result<Membership, Failure> {
-    let members = node.inspect(|state, _| {
-        let raft = &state.volatile.raft;
-        if !matches!(raft.role, Role::Leader(_)) {
-            Err(Refusal::NotLeader)
-        } else if raft.members.index > raft.commit {
-            Err(Refusal::ChangeUnderWay)
-        } else {
-            Ok(raft.members.membership)
+    fn catch_up(&self) -> Result<(), RaftError> {
+        let outcome = self.call(Request::ReadIndex).wait();
+        outcome.map(drop).map_err(RaftError::of_read)
+    }
+
+    fn change(&self, change: MemberChange) -> Result<(), RaftError> {
+        let call = self.call_with(move |_, ids| Call::Members {
+            call_id: ids.call,
+            change,
+        });
+        match call.wait()? {
+            Some(Event::Replied { .. }) => Ok(()),
+            Some(Event::Refused { refusal, .. }) => Err(explain(refusal)),
+            _ => Err(RaftError::Unknown),
         }
-    });
-    members.wait()?.map_err(explain)
-}
+    }
 
-fn change_members<A: Application>(
-    node: &Handle<Server<A>>,
-    change: MemberChange,
-) -> Result<(), Failure> {
-    let call = node.call_with(move |_, ids| Call::Members {
-        call_id: ids.call,
-        change,
-    });
-    match call.wait()? {
-        Some(Event::Replied { .. }) => Ok(()),
-        Some(Event::Refused { refusal, .. }) => Err(explain(refusal)),
-        _ => Err(CallError::Unknown.into()),
+    fn transfer(&self, to: NodeId) -> Result<(), RaftError> {
+        let call = self.call_with(move |_, ids| Call::Transfer {
+            call_id: ids.call,
+            to,
+        });
+        match call.wait()? {
+            Some(Event::Transferred { outcome, .. }) => match outcome {
+                Outcome::Yielded => Ok(()),
+                Outcome::TimedOut => Err(MemberError::NotTakenOver(to).into()),
+            },
+            Some(Event::Refused { refusal, .. }) => Err(explain(refusal)),
+            _ => Err(RaftError::Unknown),
+        }
     }
 }
 
-/// The text with which a node refuses a membership change because it does not lead.
-pub(crate) const NOT_LEADER: &str = "this node is not the leader";
-
-fn explain(refusal: Refusal) -> Failure {
-    Failure::Refused(match refusal {
-        Refusal::NotLeader => NOT_LEADER.into(),
-        Refusal::Busy => "the leader has too many calls".into(),
-        Refusal::TransferUnderWay => "the leader is handing over its leadership".into(),
-        Refusal::ChangeUnderWay => "the previous membership change is not committed yet".into(),
-        Refusal::NoCommitInTerm => "the new leader has not committed an entry yet".into(),
-        Refusal::NoQuorumAfterChange { voters, silent } => format!(
-            "the voters would be {voters}, of which {silent} did not answer, so the cluster would \
-             stop: start those nodes, or remove them first"
-        ),
-        Refusal::LearnerBehind { learner, .. } => {
-            format!("{learner} has not caught up: see that it runs and can reach the leader")
+fn explain(refusal: Refusal) -> RaftError {
+    match refusal {
+        Refusal::NotLeader => RaftError::NotLeader { leader: None },
+        Refusal::Busy => RaftError::Busy,
+        Refusal::TooLong { bytes_max } => RaftError::TooLong { bytes_max },
+        Refusal::NoQuorumAfterChange { voters, silent } => {
+            MemberError::NoQuorum { voters, silent }.into()
         }
-        Refusal::TooLong { bytes_max } => format!("a command has at most {bytes_max} bytes"),
-        Refusal::Invalid | Refusal::FixedMembers | Refusal::NoReads => {
-            "the change does not fit the present members".into()
-        }
-    })
+        Refusal::LearnerBehind { learner, .. } => MemberError::LearnerBehind(learner).into(),
+        // A step was valid when the leader checked it, so another change has come between.
+        Refusal::TransferUnderWay
+        | Refusal::ChangeUnderWay
+        | Refusal::NoCommitInTerm
+        | Refusal::Invalid
+        | Refusal::FixedMembers
+        | Refusal::NoReads => MemberError::ChangeUnderWay.into(),
+    }
 }

@@ -19,13 +19,13 @@
 pub(crate) mod gossip;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use quorate_machine::NodeId;
 use quorate_protocols::consensus::raft::Membership;
 use serde::{Deserialize, Serialize};
 
-use crate::config::{self, Config, ConfigError, Peer};
+use crate::config::{self, ConfigError, Peer};
 
 /// The name of the roster's file in the data directory.
 const FILE: &str = "members.json";
@@ -41,6 +41,15 @@ pub(crate) struct Roster {
     pub(crate) added_by: BTreeMap<u64, u64>,
     /// The ids that are never used again, by this node's own log.
     pub(crate) retired: BTreeSet<u64>,
+}
+
+/// A cluster as a node's config file or options describe it.
+#[derive(Clone)]
+pub(crate) struct Configured {
+    pub(crate) node: u64,
+    pub(crate) founders: u64,
+    pub(crate) data: PathBuf,
+    pub(crate) peers: Vec<Peer>,
 }
 
 /// The members by one node's log.
@@ -95,9 +104,9 @@ impl Roster {
     }
 
     /// The present nodes, by id. An entry in the config file overrides that in the roster.
-    pub(crate) fn peers(&self, config: &Config) -> BTreeMap<u64, Peer> {
+    pub(crate) fn peers(&self, configured: &[Peer]) -> BTreeMap<u64, Peer> {
         let mut peers = self.added.clone();
-        peers.extend(config.peers.iter().map(|peer| (peer.id, peer.clone())));
+        peers.extend(configured.iter().map(|peer| (peer.id, peer.clone())));
         peers.retain(|id, _| *id < 64 && !self.retired.contains(id));
         peers
     }

@@ -1,15 +1,15 @@
 //! The interface by which a protocol is served, whether it is built in or a user's.
 
+mod own_protocol;
+
 use std::fmt::Debug;
 use std::future::ready;
-use std::io;
 use std::ops::RangeInclusive;
 use std::pin::Pin;
 use std::sync::Arc;
 
-use quorate_machine::protocol::{Answer, Calls, Protocol};
-use quorate_machine::{Machine, State};
-use quorate_protocols::consensus::raft::{MemberChange, Membership};
+use quorate_machine::protocol::{Answer, Calls};
+use quorate_machine::{Machine, NodeId, State};
 use quorate_udp::{CallError, Deployment, Handle, Options, StartError, Statistics, Stop};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
@@ -17,28 +17,30 @@ use serde_json::Value;
 
 pub use crate::call_parser::Words;
 pub use crate::failure::Failure;
-use crate::network::Network;
+use crate::members::Raft;
+use crate::network::Site;
 use crate::pipeline::{BATCH_COMMANDS_MAX, Command, Replies, Session};
 pub use crate::pipeline::{KeyCommand, KeyReply};
 use crate::quota::{Measure, Quota, bytes_of};
-use crate::roster::Logged;
 
 /// A protocol under its name, as the commands `init` and `serve` know it.
 ///
-/// [`Service::protocol`] serves any [`Protocol`]. [`Service::new`] and [`Service::with_settings`]
+/// [`Service::protocol`] serves any `Protocol`. [`Service::new`] and [`Service::with_settings`]
 /// take a [`Served`], which can also offer Redis's commands and status fields.
 #[derive(Clone)]
 pub struct Service {
     name: String,
     sizes: RangeInclusive<usize>,
     pub(crate) has_failover: bool,
+    pub(crate) has_any_name: bool,
     /// The settings that `init` writes unless they are given.
     pub(crate) initial_settings: toml::Table,
     pub(crate) configure: Arc<Configure>,
 }
 
+/// Gets the name of the cluster's protocol, its settings and its number of founders.
 type Configure =
-    dyn Fn(&toml::Table, usize) -> Result<Arc<dyn Startable>, BadSettings> + Send + Sync;
+    dyn Fn(&str, &toml::Table, usize) -> Result<Arc<dyn Startable>, BadSettings> + Send + Sync;
 
 /// The reason why the table `[settings]` of a config file does not suit the protocol.
 #[derive(Clone, Debug, thiserror::Error)]
@@ -46,17 +48,6 @@ type Configure =
 pub struct BadSettings(pub String);
 
 impl Service {
-    /// Serves a [`Protocol`] in clusters of these sizes. `CALL` takes its requests.
-    pub fn protocol<P: Protocol>(name: &str, sizes: RangeInclusive<usize>, protocol: P) -> Self {
-        Self::new(name, sizes, move |name| {
-            let served = Served::calls(Deployment::protocol(name, &protocol));
-            Served {
-                trusts_peers: !P::SIGNS,
-                ..served.adding_data_if(P::adds_data)
-            }
-        })
-    }
-
     /// Serves a machine that has no settings. `serve` gets `name`, for its [`Deployment`].
     pub fn new<M: Machine>(
         name: &str,
@@ -79,17 +70,42 @@ impl Service {
         sizes: RangeInclusive<usize>,
         serve: impl Fn(&str, S, usize) -> Result<Served<M>, BadSettings> + Send + Sync + 'static,
     ) -> Self {
+        Self::with_table(name, sizes, move |name, table, founders| {
+            let settings = crate::call_parser::parse_table(table).map_err(BadSettings)?;
+            serve(name, settings, founders)
+        })
+    }
+
+    fn with_table<M: Machine>(
+        name: &str,
+        sizes: RangeInclusive<usize>,
+        serve: impl Fn(&str, &toml::Table, usize) -> Result<Served<M>, BadSettings>
+        + Send
+        + Sync
+        + 'static,
+    ) -> Self {
         let own_name = name.to_owned();
         Self {
             name: name.into(),
             sizes,
             has_failover: true,
+            has_any_name: false,
             initial_settings: toml::Table::new(),
-            configure: Arc::new(move |table, founders| {
-                let settings = crate::call_parser::parse_table(table).map_err(BadSettings)?;
-                Ok(Arc::new(serve(&own_name, settings, founders)?))
+            configure: Arc::new(move |name, table, founders| {
+                let mut served = serve(&own_name, table, founders)?;
+                if name != own_name {
+                    served.deployment = served.deployment.adopting_name(name);
+                }
+                Ok(Arc::new(served))
             }),
         }
+    }
+
+    /// Also serves a cluster that was created while this service had another name.
+    #[must_use]
+    pub fn under_any_name(mut self) -> Self {
+        self.has_any_name = true;
+        self
     }
 
     /// Keeps the command `call` from trying other nodes. This is for a protocol whose requests mean
@@ -129,8 +145,9 @@ pub struct Served<M: Machine> {
     execute: Execute<M>,
     /// The number of commands that `execute` can take at once.
     commands_max: usize,
-    status: fn(&State<M>) -> Fields,
-    pub(crate) membership: Option<MembershipOf<M>>,
+    status: Status<M>,
+    /// Gives access to the members, if the machine is Raft.
+    pub(crate) as_raft: Option<fn(Arc<Handle<M>>) -> Arc<dyn Raft>>,
     pub(crate) measure: Measure<M>,
     /// Tells whether the request in the words of `CALL` may add data.
     pub(crate) adds_data: AddsData<M>,
@@ -139,6 +156,7 @@ pub struct Served<M: Machine> {
 }
 
 pub(crate) type Task<'a, T = Replies> = Pin<Box<dyn Future<Output = T> + 'a>>;
+type Status<M> = Arc<dyn Fn(NodeId, &State<M>) -> Fields + Send + Sync>;
 type AddsData<M> = Box<
     dyn for<'a> Fn(&'a Handle<M>, &'a [String]) -> Task<'a, Result<bool, Failure>> + Send + Sync,
 >;
@@ -153,14 +171,6 @@ fn boxed<M: Machine>(
         let execute = Arc::clone(&execute);
         Box::pin(async move { execute(node, session, commands).await })
     })
-}
-
-/// The functions that read and change the members of a machine.
-pub(crate) struct MembershipOf<M: Machine> {
-    /// Returns the committed membership, if this node is the leader.
-    pub(crate) read: fn(&Handle<M>) -> Result<Membership, Failure>,
-    pub(crate) logged: fn(&State<M>) -> Logged,
-    pub(crate) change: fn(&Handle<M>, MemberChange) -> Result<(), Failure>,
 }
 
 /// A protocol's own fields of `status`, in snake case. They are also exported as metrics, and the
@@ -197,8 +207,8 @@ impl<M: Machine> Served<M> {
             deployment,
             execute: boxed(execute),
             commands_max: BATCH_COMMANDS_MAX,
-            status: |_| Fields::new(),
-            membership: None,
+            status: Arc::new(|_, _| Fields::new()),
+            as_raft: None,
             measure: |durable| bytes_of(&durable),
             adds_data: Box::new(|_, _| Box::pin(ready(Ok(true)))),
             trusts_peers: true,
@@ -280,7 +290,7 @@ impl<M: Machine> Served<M> {
     /// Adds fields to `status`. `fields` runs on the node's thread, so it should be quick.
     #[must_use]
     pub fn status(mut self, fields: fn(&State<M>) -> Fields) -> Self {
-        self.status = fields;
+        self.status = Arc::new(move |_, state| fields(state));
         self
     }
 }
@@ -333,9 +343,6 @@ impl Json {
     }
 }
 
-/// Makes a node's transport, given the cluster's fingerprint.
-pub(crate) type Bind<'a> = &'a mut dyn FnMut(&Options, u32) -> io::Result<Network>;
-
 /// A [`Served`] of any machine. This trait and the next are all that is compiled for each machine.
 pub(crate) trait Startable: Send + Sync {
     fn has_membership(&self) -> bool;
@@ -343,8 +350,7 @@ pub(crate) trait Startable: Send + Sync {
     fn start(
         self: Arc<Self>,
         options: &Options,
-        bind: Bind<'_>,
-        quota: &Arc<Quota>,
+        site: &mut Site,
     ) -> Result<Box<dyn Running>, StartError>;
 }
 
@@ -356,16 +362,14 @@ pub(crate) trait Running: Send + Sync {
     fn execute<'a>(&'a self, session: &'a mut Session, commands: &'a [Command]) -> Task<'a>;
     fn status(&self) -> Result<(Fields, Statistics), CallError>;
     fn obstacle(&self) -> Result<Option<String>, CallError>;
-    fn members(&self) -> Result<Membership, Failure>;
-    fn logged_members(&self) -> Result<Logged, Failure>;
-    fn change_members(&self, change: MemberChange) -> Result<(), Failure>;
+    fn raft(&self) -> Option<Arc<dyn Raft>>;
     fn join(&self) -> Result<(), Stop>;
     fn shutdown(&self) -> Result<(), Stop>;
 }
 
 impl<M: Machine> Startable for Served<M> {
     fn has_membership(&self) -> bool {
-        self.membership.is_some()
+        self.as_raft.is_some()
     }
 
     fn bootstrap(&self, options: &Options) -> Result<(), StartError> {
@@ -375,15 +379,15 @@ impl<M: Machine> Startable for Served<M> {
     fn start(
         self: Arc<Self>,
         options: &Options,
-        bind: Bind<'_>,
-        quota: &Arc<Quota>,
+        site: &mut Site,
     ) -> Result<Box<dyn Running>, StartError> {
+        let bind = |options: &Options, fingerprint| site.bind(options, fingerprint);
         let handle = Arc::new(self.deployment.start(options, bind)?);
-        quota.watch(&handle, self.measure)?;
+        site.quota.watch(&handle, self.measure)?;
         Ok(Box::new(Started {
             served: self,
             handle,
-            quota: Arc::clone(quota),
+            quota: Arc::clone(&site.quota),
         }))
     }
 }
@@ -424,10 +428,6 @@ impl<M: Machine> Started<M> {
     }
 }
 
-fn fixed_members() -> Failure {
-    Failure::invalid("this protocol has no members to add or remove")
-}
-
 impl<M: Machine> Running for Started<M> {
     fn commands_max(&self) -> usize {
         self.served.commands_max
@@ -441,10 +441,11 @@ impl<M: Machine> Running for Started<M> {
     }
 
     fn status(&self) -> Result<(Fields, Statistics), CallError> {
-        let fields = self.served.status;
+        let fields = Arc::clone(&self.served.status);
+        let id = self.handle.id();
         let (mut fields, statistics) = self
             .handle
-            .inspect(move |state, statistics| (fields(state), statistics))
+            .inspect(move |state, statistics| (fields(id, state), statistics))
             .wait()?;
         fields.push(("stored_bytes", self.quota.bytes().into()));
         Ok((fields, statistics))
@@ -455,20 +456,8 @@ impl<M: Machine> Running for Started<M> {
         Ok(obstacle.or_else(|| self.quota.refusal(self.served.trusts_peers)))
     }
 
-    fn members(&self) -> Result<Membership, Failure> {
-        let membership = self.served.membership.as_ref().ok_or_else(fixed_members)?;
-        (membership.read)(&self.handle)
-    }
-
-    fn logged_members(&self) -> Result<Logged, Failure> {
-        let membership = self.served.membership.as_ref().ok_or_else(fixed_members)?;
-        let logged = membership.logged;
-        Ok(self.handle.inspect(move |state, _| logged(state)).wait()?)
-    }
-
-    fn change_members(&self, change: MemberChange) -> Result<(), Failure> {
-        let membership = self.served.membership.as_ref().ok_or_else(fixed_members)?;
-        (membership.change)(&self.handle, change)
+    fn raft(&self) -> Option<Arc<dyn Raft>> {
+        Some(self.served.as_raft?(Arc::clone(&self.handle)))
     }
 
     fn join(&self) -> Result<(), Stop> {

@@ -1,7 +1,8 @@
 //! Deploys a [`StateMachine`] of your own on Raft, in the server or inside your program.
 //!
-//! [`service`] gives it all commands of `raft`. To embed it, start a [`deployment`] as the adapter
-//! describes, and pass the handle to [`call`].
+//! [`service`] gives it all commands of `raft`. To embed it, start a
+//! [`RaftNode`](crate::RaftNode). For a transport of your own, start a [`deployment`] as the
+//! adapter describes, and pass the handle to [`call`].
 //!
 //! # Upgrades
 //!
@@ -15,7 +16,7 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use quorate_machine::State;
 use quorate_protocols::consensus::raft::server::{Request, Server};
 use quorate_protocols::consensus::raft::{
-    Applied, Encoded, Guard, Instruction, Panicked, StateMachine, UserApplication,
+    Application as _, Applied, Encoded, Guard, Instruction, Panicked, StateMachine, UserApplication,
 };
 use quorate_udp::{CallError, Deployment, Handle, Pending};
 use serde_json::json;
@@ -23,13 +24,14 @@ use serde_json::json;
 use crate::failure::Failure;
 use crate::pipeline::{Command, Replies, Session, parse};
 use crate::quota::bytes_of;
-use crate::raft::{self, Settings};
+use crate::raft::{self, COMMAND_BYTES_MAX, Settings};
+use crate::raft_error::RaftError;
 use crate::service::{BadSettings, Fields, Json, Served, Service};
 
 /// One node of a cluster that replicates `S`.
 pub type Replicated<S> = Server<UserApplication<S, Catching>>;
 
-type Requested<S> = Request<UserApplication<S, Catching>>;
+type Requested<S, G = Catching> = Request<UserApplication<S, G>>;
 
 /// The guard that turns a panic of the state machine into an error.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -49,7 +51,7 @@ impl Guard for Catching {
 /// Serves `S` under `name`. `CALL` takes its commands, and the words `@upgrade VERSION`.
 pub fn service<S: StateMachine>(name: &str) -> Service {
     Service::with_settings(name, 1..=64, |name, settings: Settings, _| {
-        let mut served = Served::batched(deployment::<S>(name, settings)?, execute);
+        let mut served = Served::batched(deployment::<S>(name, settings)?, execute_commands);
         served.adds_data = Box::new(|node, words| Box::pin(adds_data(node, words)));
         served.measure = |durable| {
             let application = raft::latest_values(durable);
@@ -84,10 +86,9 @@ pub fn call<S: StateMachine>(
     node: &Handle<Replicated<S>>,
     command: &S::Command,
 ) -> Result<S::Reply, Failure> {
-    let (request, _) = prepare(node, encode::<S>(command)?, Vec::new())
-        .wait()
-        .map_err(not_begun)??;
-    reply(node.call(request).wait()?)
+    let prepared = prepare(node, encode::<S>(command)?, Vec::new());
+    let (request, _) = prepared.wait().map_err(RaftError::of_inspection)??;
+    Ok(reply(node.call(request).wait()?)?)
 }
 
 /// Like [`call`], on any async executor.
@@ -99,10 +100,25 @@ pub async fn call_async<S: StateMachine>(
     node: &Handle<Replicated<S>>,
     command: &S::Command,
 ) -> Result<S::Reply, Failure> {
-    let (request, _) = prepare(node, encode::<S>(command)?, Vec::new())
-        .await
-        .map_err(not_begun)??;
-    reply(node.call(request).await?)
+    Ok(execute(node, command).await?)
+}
+
+/// Like [`call_async`], with a typed error, and for any [`Guard`].
+///
+/// # Errors
+///
+/// See [`RaftError`].
+pub async fn execute<S: StateMachine, G: Guard>(
+    node: &Handle<Server<UserApplication<S, G>>>,
+    command: &S::Command,
+) -> Result<S::Reply, RaftError> {
+    let prepared = prepare(node, Encoded::command::<S>(command)?, Vec::new());
+    let (request, _) = prepared.await.map_err(RaftError::of_inspection)??;
+    let failed = match request {
+        Request::Command(_) => RaftError::from,
+        Request::Read(_) | Request::ReadIndex => RaftError::of_read,
+    };
+    reply(node.call(request).await.map_err(failed)?)
 }
 
 /// Converts the cluster's state to `version`, unless it has that or a later one. Blocks until the
@@ -112,19 +128,23 @@ pub async fn call_async<S: StateMachine>(
 ///
 /// If this program lacks the version, or as for [`call`]. An upgrade can safely be repeated.
 pub fn upgrade<S: StateMachine>(node: &Handle<Replicated<S>>, version: u32) -> Result<(), Failure> {
-    upgraded(node.call(upgrade_request(version)?).wait()?)
+    Ok(upgraded(node.call(upgrade_request(version)?).wait()?)?)
 }
 
-fn upgrade_request<S: StateMachine>(version: u32) -> Result<Requested<S>, Failure> {
-    let versions = UserApplication::<S>::oldest_version()..=S::VERSION;
-    if !versions.contains(&version) {
-        let mistake = format!("this node's program has the versions {versions:?}, not {version}");
-        return Err(Failure::Invalid(mistake));
+pub(crate) fn upgrade_request<S: StateMachine>(version: u32) -> Result<Requested<S>, RaftError> {
+    let oldest = UserApplication::<S>::oldest_version();
+    let latest = S::VERSION;
+    if !(oldest..=latest).contains(&version) {
+        return Err(RaftError::NoSuchVersion {
+            version,
+            oldest,
+            latest,
+        });
     }
     Ok(Request::Command(Instruction::Upgrade(version)))
 }
 
-fn upgraded<S: StateMachine>(applied: Applied<S>) -> Result<(), Failure> {
+pub(crate) fn upgraded<S: StateMachine>(applied: Applied<S>) -> Result<(), RaftError> {
     if applied == Applied::Done {
         return Ok(());
     }
@@ -148,12 +168,12 @@ async fn adds_data<S: StateMachine>(
         return Ok(false);
     }
     let prepared = prepare(node, encode::<S>(&command)?, Vec::new());
-    let (request, _) = prepared.await.map_err(not_begun)??;
+    let (request, _) = prepared.await.map_err(RaftError::of_inspection)??;
     Ok(!matches!(request, Request::Read(_)))
 }
 
 /// Executes the first commands of a connection.
-async fn execute<S: StateMachine>(
+async fn execute_commands<S: StateMachine>(
     node: &Handle<Replicated<S>>,
     session: &mut Session,
     commands: &[Command],
@@ -187,7 +207,9 @@ async fn execute_batch<S: StateMachine>(
         Command::Call(words) => encode::<S>(&parse(words)?),
         Command::Key(_) => Err(Command::no_keys()),
     })?;
-    let (request, count) = prepare(node, first, later).await.map_err(not_begun)??;
+    let (request, count) = prepare(node, first, later)
+        .await
+        .map_err(RaftError::of_inspection)??;
     if let Request::Read(_) = request {
         raft::settle(node, session, Instruction::Batch(Vec::new())).await?;
     }
@@ -209,19 +231,20 @@ fn encode<S: StateMachine>(command: &S::Command) -> Result<Encoded<S::Command>, 
 /// Makes the request for `first` and, unless that is a read, for the `later` commands up to the
 /// next read. Returns it with the number of its commands. Only the node's state can tell what is a
 /// read.
-fn prepare<S: StateMachine>(
-    node: &Handle<Replicated<S>>,
+fn prepare<S: StateMachine, G: Guard>(
+    node: &Handle<Server<UserApplication<S, G>>>,
     mut first: Encoded<S::Command>,
     later: Vec<Encoded<S::Command>>,
-) -> Pending<Result<(Requested<S>, usize), Failure>> {
+) -> Pending<Result<(Requested<S, G>, usize), RaftError>> {
     node.inspect(move |state, _| {
         let application = &state.volatile.raft.store.values;
         if !application.admits(&mut first) {
-            return Err(lacks_command(application.current_version()));
+            let version = application.current_version();
+            return Err(RaftError::OtherVersion { version });
         }
         match application.try_read(&first) {
             // In the log it would reach `apply`, where the same panic would stop every node.
-            Some(Applied::ReadFailed(reason)) => return Err(Failure::Invalid(reason)),
+            Some(Applied::ReadFailed(reason)) => return Err(RaftError::ReadFailed(reason)),
             Some(_) => return Ok((Request::Read(Instruction::Command(first)), 1)),
             None => {}
         }
@@ -235,33 +258,25 @@ fn prepare<S: StateMachine>(
             1 => Instruction::Command(batch.remove(0)),
             _ => Instruction::Batch(batch),
         };
+        if UserApplication::<S, G>::operation_bytes(&instruction) > COMMAND_BYTES_MAX as usize {
+            return Err(RaftError::TooLong {
+                bytes_max: COMMAND_BYTES_MAX,
+            });
+        }
         Ok((Request::Command(instruction), count))
     })
 }
 
-fn not_begun(_: CallError) -> Failure {
-    Failure::Refused("the node is overloaded or has stopped".into())
-}
-
-fn lacks_command(version: u32) -> Failure {
-    Failure::Refused(format!(
-        "the state has version {version}, which lacks this command: run the new program at all \
-         nodes, and upgrade the state"
-    ))
-}
-
-fn reply<S: StateMachine>(applied: Applied<S>) -> Result<S::Reply, Failure> {
-    // The command did take effect, so this must not look like a failure.
-    let lost = || Failure::Unknown("the command was executed, but its reply cannot be read".into());
+fn reply<S: StateMachine>(applied: Applied<S>) -> Result<S::Reply, RaftError> {
     match applied {
-        Applied::Reply(encoded) => encoded.reply::<S>().ok_or_else(lost),
+        Applied::Reply(encoded) => encoded.reply::<S>().ok_or(RaftError::ReplyLost),
         Applied::Kept(_, kept) => reply(*kept),
-        Applied::OtherVersion(version) => Err(lacks_command(version)),
-        Applied::NotARead => Err(Failure::Refused("this node lags behind the leader".into())),
-        Applied::ReadFailed(reason) => Err(Failure::Invalid(reason)),
-        Applied::ReplyLost => Err(lost()),
+        Applied::OtherVersion(version) => Err(RaftError::OtherVersion { version }),
+        Applied::NotARead => Err(RaftError::NotARead),
+        Applied::ReadFailed(reason) => Err(RaftError::ReadFailed(reason)),
+        Applied::ReplyLost => Err(RaftError::ReplyLost),
         Applied::Done | Applied::Conflict | Applied::Forgotten | Applied::Batch(_) => {
-            Err(CallError::Unknown.into())
+            Err(RaftError::Unknown)
         }
     }
 }

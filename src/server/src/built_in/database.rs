@@ -124,7 +124,12 @@ fn deployment(
                 Writes::Agreed => machine.with_agreement(),
             }
         })?;
-    Ok(deployment.parameters(&parameters))
+    Ok(deployment.parameters(&parameters).parameter_names(&[
+        "writes",
+        "replication_factor",
+        "spares",
+        "racks",
+    ]))
 }
 
 /// The nodes of each rack, with the racks in the order of their first nodes.

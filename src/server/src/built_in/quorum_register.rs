@@ -35,7 +35,8 @@ pub(super) fn service() -> Service {
                 .map_err(|error| BadSettings(error.to_string()))?;
             let register = move |me, _| Register::new(me, quorums);
             let deployment = settings.timeouts.deploy(name, founders, register)?;
-            let served = fallible(deployment.parameters(&(read, write))).keys(execute);
+            let deployment = deployment.parameters(&(read, write));
+            let served = fallible(deployment.parameter_names(&["read", "write"])).keys(execute);
             Ok(served.adding_data_if(
                 |request| matches!(request, Request::Put { value, .. } if !value.is_empty()),
             ))

@@ -12,14 +12,14 @@ use super::init::{self, MOVE_ADVICE};
 use super::{Cluster, ConfigFile, RETRY_PAUSE, configure, node_id, print, program, seconds};
 use crate::config::{self, Config, Peer, resolve};
 use crate::failure::Failure;
-use crate::node::MemberStep;
-use crate::raft::NOT_LEADER;
+use crate::members::MemberStep;
+use crate::raft_error::NO_LEADER;
 use crate::service::{Service, Startable};
 
 pub(super) const HELP: &str = "\
 To replace a node that has lost its disk, remove it, and then add a new one, which may have the \
 same address. An id is never used again, and ids end at 63. If a command is interrupted or times \
-out, repeat it. It must be able to reach the leader's client port.";
+out, repeat it. It must be able to reach the client port of some member.";
 
 /// The time for which a leader may take over one step.
 const STEP_TIMEOUT: Duration = Duration::from_secs(20);
@@ -162,7 +162,7 @@ impl Change {
     /// Chooses an id and a key, and stores them, so that a repeated command uses the same.
     fn draft(&self, host: &String, clients: Option<&String>) -> Result<Peer, Failure> {
         let Cluster { config, roster } = &self.cluster;
-        let peers = roster.peers(config);
+        let peers = roster.peers(&config.peers);
         let is_free = |id: &u64| {
             let has_file = |ending| self.directory.join(format!("n{id}{ending}")).exists();
             !peers.contains_key(id)
@@ -190,7 +190,7 @@ impl Change {
 
     fn config_for(&self, new: &Peer) -> Config {
         let Cluster { config, roster } = &self.cluster;
-        let mut peers = roster.peers(config);
+        let mut peers = roster.peers(&config.peers);
         peers.insert(new.id, new.clone());
         let directory = std::path::absolute(self.directory.join(".")).unwrap_or_default();
         let relative = |path: &PathBuf| path.strip_prefix(&directory).unwrap_or(path).into();
@@ -236,7 +236,7 @@ impl Change {
         Ok(id)
     }
 
-    /// Offers a step to all nodes, again and again, until the leader takes it. Returns true if the
+    /// Offers a step to all nodes, again and again, until one has it taken. Returns true if the
     /// step had been taken before.
     fn take(&mut self, step: &MemberStep) -> Result<bool, Failure> {
         let json = serde_json::to_string(step).expect("a step has an encoding");
@@ -254,7 +254,7 @@ impl Change {
                     }
                 };
                 match client.request_json(&["MEMBER", "@json", &json], STEP_TIMEOUT) {
-                    Err(Failure::Refused(text)) if text == NOT_LEADER => {}
+                    Err(Failure::Refused(text)) if text == NO_LEADER => {}
                     Err(Failure::Refused(text)) => reason = Some(text),
                     Err(Failure::Unknown(text)) => {
                         is_uncertain = true;

@@ -22,7 +22,7 @@ use crate::node::Node;
 use crate::port::Port;
 use crate::service::Service;
 
-/// The time between two looks at the status and the members.
+/// The time between two looks at the status.
 const WATCH_INTERVAL: Duration = Duration::from_millis(500);
 /// The time in which the client port writes the node's last replies, before the process ends.
 const LAST_REPLIES: Duration = Duration::from_millis(50);
@@ -166,13 +166,10 @@ fn start_log(level: LevelFilter) -> WorkerGuard {
     guard
 }
 
-/// Logs the changes of the protocol's status, such as a new role. A brief one may be missed. Also
-/// revokes the members that the log has removed.
+/// Logs the changes of the protocol's status, such as a new role. A brief one may be missed.
 fn watch(node: &Node) {
     let mut before = Vec::new();
     loop {
-        // After a failure, the next round tries again.
-        let _ = node.follow_log();
         if let Ok(status) = node.status() {
             let mut fields = status.protocol;
             fields.retain(|(_, value)| !value.is_number());

@@ -8,8 +8,8 @@ use quorate_machine::{NodeId, NodeSet};
 use quorate_quic::Peers;
 use serde::{Deserialize, Serialize};
 
-use super::{Logged, Roster};
-use crate::config::{Config, ConfigError, Peer};
+use super::{Configured, Logged, Roster};
+use crate::config::{ConfigError, Peer};
 
 /// The start of a gossip message. A message of Raft begins with the encoding of its variant.
 const PREFIX: &[u8] = b"\xff\xffquorate roster\xff\xff";
@@ -21,7 +21,7 @@ const INTERVAL: Duration = Duration::from_millis(500);
 pub(crate) struct Gossip(Arc<Mutex<Shared>>);
 
 struct Shared {
-    config: Config,
+    config: Configured,
     /// This node's roster, which is on its disk.
     roster: Roster,
     /// The latest roster that each peer has reported.
@@ -47,15 +47,19 @@ impl Message {
 }
 
 impl Gossip {
-    /// `transport` knows the nodes in `present` so far.
-    pub(crate) fn new(config: &Config, roster: Roster, transport: Peers, present: &[Peer]) -> Self {
+    /// `transport` knows the configured nodes so far, except for the retired ones.
+    pub(crate) fn new(config: Configured, roster: Roster, transport: Peers) -> Self {
+        let known = config
+            .peers
+            .iter()
+            .filter(|peer| !roster.retired.contains(&peer.id));
         let mut shared = Shared {
-            config: config.clone(),
+            present: known.map(|peer| (peer.id, peer.clone())).collect(),
+            config,
             roster,
             reported: BTreeMap::new(),
             next_round: Instant::now(),
             transport,
-            present: present.iter().map(|peer| (peer.id, peer.clone())).collect(),
         };
         shared.update_transport();
         Self(Arc::new(Mutex::new(shared)))
@@ -63,6 +67,15 @@ impl Gossip {
 
     pub(crate) fn roster(&self) -> Roster {
         self.lock().roster.clone()
+    }
+
+    /// The present nodes, by id.
+    pub(crate) fn peers(&self) -> BTreeMap<u64, Peer> {
+        self.lock().present.clone()
+    }
+
+    pub(crate) fn founders(&self) -> u64 {
+        self.lock().config.founders
     }
 
     /// Stores the roster in the present format.
@@ -83,7 +96,7 @@ impl Gossip {
     pub(crate) fn follow(&self, logged: Logged) -> Result<(), ConfigError> {
         let mut shared = self.lock();
         let mut roster = shared.roster.clone();
-        roster.follow(shared.config.founders as u64, logged);
+        roster.follow(shared.config.founders, logged);
         shared.adopt(roster)
     }
 
@@ -158,7 +171,7 @@ impl Shared {
     }
 
     fn update_transport(&mut self) {
-        let wanted = self.roster.peers(&self.config);
+        let wanted = self.roster.peers(&self.config.peers);
         for id in self.present.keys().filter(|id| !wanted.contains_key(id)) {
             tracing::info!("n{id} is retired");
             self.transport.remove(NodeId(*id));

@@ -15,6 +15,7 @@ mod pauses;
 mod peers;
 mod pipelines;
 mod quota;
+mod raft_node;
 mod redis_rs;
 mod saved_files;
 mod stops;

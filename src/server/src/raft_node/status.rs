@@ -1,0 +1,77 @@
+//! The status of a node of Raft, and the watch on its changes.
+
+use std::io;
+
+use quorate_machine::{NodeId, NodeSet, State};
+use quorate_protocols::consensus::raft::server::Server;
+use quorate_protocols::consensus::raft::{self, Application};
+use quorate_udp::{Handle, StartError};
+use tokio::sync::watch;
+
+/// A node's view of itself and of its cluster.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Status {
+    /// The node's role.
+    pub role: Role,
+    /// The leader that the node knows of, which may be itself.
+    pub leader: Option<NodeId>,
+    /// The latest term that the node has seen.
+    pub term: u64,
+    /// The index of the last entry that the node has applied. After a start it is that of the
+    /// node's snapshot, until a leader tells it what is committed.
+    pub applied: u64,
+    /// The members that vote, by the latest change in the node's log.
+    pub voters: NodeSet,
+    /// The members that get the log without a vote.
+    pub learners: NodeSet,
+}
+
+/// The role of a node of Raft.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Role {
+    /// The node leads, unless it has yet to hear of a later term.
+    Leader,
+    /// The node takes entries from a leader, or waits for one. A learner has this role too.
+    Follower,
+    /// The node asks for votes.
+    Candidate,
+}
+
+impl Status {
+    fn of<A: Application>(me: NodeId, state: &State<Server<A>>) -> Self {
+        let raft = &state.volatile.raft;
+        Self {
+            role: match raft.role {
+                raft::Role::Leader(_) => Role::Leader,
+                raft::Role::Follower { .. } => Role::Follower,
+                raft::Role::PreCandidate { .. } | raft::Role::Candidate { .. } => Role::Candidate,
+            },
+            leader: raft.role.leader(me),
+            term: state.durable.term.0,
+            applied: raft.commit.0,
+            voters: raft.members.membership.voters,
+            learners: raft.members.membership.learners,
+        }
+    }
+}
+
+/// The status of a node from now on. The channel closes when the node stops.
+pub(super) fn watch<A: Application>(
+    node: &Handle<Server<A>>,
+) -> Result<watch::Receiver<Status>, StartError> {
+    let me = node.id();
+    let stopped = |error| match node.shutdown() {
+        Err(stop) => StartError::Stopped(stop),
+        Ok(()) => io::Error::other(error).into(),
+    };
+    let first = node.inspect(move |state, _| Status::of(me, state));
+    let (sender, receiver) = watch::channel(first.wait().map_err(stopped)?);
+    let publish = move |state: &State<Server<A>>| {
+        let new = Status::of(me, state);
+        sender.send_if_modified(|status| std::mem::replace(status, new) != new);
+        true
+    };
+    node.observe(publish).map_err(stopped)?;
+    Ok(receiver)
+}
