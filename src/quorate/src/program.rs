@@ -13,8 +13,9 @@ use quorate_prover::Specification;
 use {
     crate::fault_tests,
     quorate_checker::calls::Answers,
+    quorate_machine::Machine,
     quorate_server::Service,
-    quorate_server_simulation::{Simulation, Workload},
+    quorate_server_simulation::{SeenNode, Simulation, Workload},
     quorate_udp::Deployment,
 };
 #[cfg(feature = "protocols")]
@@ -42,8 +43,11 @@ pub trait Main: Sized {
     /// With the feature `deploy`, [further commands](DEPLOY_COMMANDS) run the model's protocol on a
     /// cluster with at least as many members as the model has nodes. Without the feature, those
     /// commands say how to turn it on. The fault tests, `simulate-cluster` and `nemesis`, have as
-    /// many nodes as the model. Each of the model's clients repeats its script there, and the
-    /// replies must fit the model's `linearizable`.
+    /// many nodes as the model. Each of the model's clients repeats its script there. The
+    /// replies must fit the model's `linearizable`, and its `always` properties must hold.
+    ///
+    /// A new cluster is named after the model, and keeps its name if the model gets another. The
+    /// fields of the protocol's struct are its settings.
     ///
     /// `serve` and `nemesis` refuse to run unless some model has the default
     /// [network](quorate_checker::Network), because the real network guarantees no more than that
@@ -87,6 +91,7 @@ impl<P: Protocol> Main for ModelOf<P> {
             deploy(
                 self,
                 others,
+                std::convert::identity,
                 |name| Service::protocol(name, sizes, protocol()),
                 |name, nodes, workload| {
                     Simulation::new(Deployment::protocol(name, &protocol()), nodes, workload)
@@ -107,6 +112,7 @@ impl<S: StateMachine> Main for AnsweringModel<Replica<S>> {
             deploy(
                 self,
                 others,
+                fault_tests::as_replica::<S>,
                 quorate_server::state_machine::service::<S>,
                 fault_tests::simulate_state_machine::<S>,
             )
@@ -174,9 +180,10 @@ fn parser(suites: &[Suite]) -> clap::Command {
 /// Runs the checker's command line, with the server's commands and the fault tests. `service` and
 /// `simulation` get the model's name, and the latter also its number of nodes.
 #[cfg(feature = "deploy")]
-fn deploy<M: Answers>(
+fn deploy<M: Answers, D: Machine>(
     model: AnsweringModel<M>,
     others: impl IntoIterator<Item = Check>,
+    as_modelled: fn(SeenNode<D>) -> SeenNode<M>,
     service: impl FnOnce(&str) -> Service,
     simulation: impl FnOnce(&str, usize, Workload<M::Request>) -> Simulation,
 ) -> ExitCode {
@@ -187,10 +194,10 @@ fn deploy<M: Answers>(
         return command::fail(&Failure::Invalid(mistake.into()));
     }
     let nodes = model.len();
-    let workload = fault_tests::workload(&model);
+    let workload = fault_tests::workload(&model, as_modelled);
     let suites = [Suite::new(model.into(), others)];
     let name = suites[0].name;
-    let services = [service(name)];
+    let services = [service(name).under_any_name()];
     let parser = fault_command::add_commands(command::add_commands(parser(&suites), &services));
     let matches = cli::parse(parser.clone());
     if matches!(matches.subcommand_name(), Some("serve" | "nemesis"))

@@ -16,6 +16,7 @@ use serde::Serialize;
 use signal_hook::consts::{SIGHUP, SIGINT, SIGTERM};
 
 use crate::nemesis::{Nemesis, NemesisError};
+use crate::properties::Coverage;
 use crate::simulation::{Simulation, SimulationError};
 use crate::totals::Totals;
 use crate::violation::Violation;
@@ -66,7 +67,7 @@ pub fn run<C: Clone + Debug + Eq + Hash + Serialize + Send + Sync + 'static>(
         let mistake = format!("`{name}` needs client requests: add some with `.client([..])`");
         return Some(fail(&Failure::Invalid(mistake)));
     }
-    let is_checked = workload.is_checked();
+    let checks = workload.clone();
     let outcome = match Command::from_arg_matches(matches).unwrap_or_else(|error| error.exit()) {
         Command::SimulateCluster {
             seeds,
@@ -83,7 +84,10 @@ pub fn run<C: Clone + Debug + Eq + Hash + Serialize + Send + Sync + 'static>(
             run_nemesis(Nemesis::new(program, nodes, workload, words), time)
         }
     };
-    Some(outcome.map_or_else(|status| status, |totals| pass(&totals, is_checked)))
+    Some(outcome.map_or_else(
+        |status| status,
+        |totals| pass(&totals, checks.is_checked(), &checks.coverage()),
+    ))
 }
 
 fn simulate(
@@ -138,13 +142,28 @@ fn run_nemesis(nemesis: Nemesis, time: Duration) -> Result<Totals, ExitCode> {
     })
 }
 
-fn pass(totals: &Totals, is_checked: bool) -> ExitCode {
-    let replies = if is_checked {
-        "the replies are linearizable"
-    } else {
-        "the replies were not checked, because the model has no `.linearizable(..)`"
+/// Prints the verdict on runs without a violation, which is no pass if they checked nothing.
+fn pass(totals: &Totals, is_linearizable: bool, coverage: &Coverage) -> ExitCode {
+    let mut text = totals.to_string();
+    for name in &coverage.checked {
+        text += &format!("Checked: {name:?}\n");
+    }
+    for name in &coverage.unchecked {
+        text += &format!("Not checked by this command: {name:?}\n");
+    }
+    let shown = match (is_linearizable, coverage.checked.is_empty()) {
+        (true, true) => "the replies are linearizable",
+        (true, false) => "the replies are linearizable, and the checked properties hold",
+        (false, false) => "the checked properties hold",
+        (false, true) => {
+            print(format_args!(
+                "{text}Nothing was checked. Give the model `.linearizable(..)`, or an \
+                 `.always(..)` that reads no messages. For the nemesis, it must read no nodes either."
+            ));
+            return verdict(None);
+        }
     };
-    print(format_args!("{totals}PASS (random runs): {replies}"));
+    print(format_args!("{text}PASS (random runs): {shown}"));
     ExitCode::SUCCESS
 }
 

@@ -1,5 +1,7 @@
 //! The record of a run's requests and faults, and the judgement of its replies.
 
+mod watching;
+
 use std::fmt::{self, Display};
 use std::ops::Range;
 use std::sync::Arc;
@@ -12,6 +14,7 @@ use quorate_machine::protocol::Answer;
 use crate::totals::{Count, Totals};
 use crate::violation::Violation;
 use crate::workload::{DynWorkload, RequestKey};
+use watching::Watching;
 
 /// The number of events that are printed with a violation.
 const EXCERPT_EVENTS: usize = 40;
@@ -22,8 +25,9 @@ pub struct History {
     workload: Arc<dyn DynWorkload>,
     events: Vec<(Duration, Event)>,
     requests: Vec<Request>,
-    /// The number of events up to the reply that no order explains, if there is one.
+    /// The number of events up to the violation, if there is one.
     violated_after: Option<usize>,
+    watching: Option<Watching>,
 }
 
 enum Event {
@@ -47,6 +51,7 @@ struct Request {
 impl History {
     pub(crate) fn new(workload: Arc<dyn DynWorkload>) -> Self {
         Self {
+            watching: workload.watch().map(Watching::new),
             workload,
             events: Vec::new(),
             requests: Vec::new(),
@@ -126,6 +131,7 @@ impl History {
     /// request with an unknown outcome may take effect at any time after its call, or never, but
     /// not after a later request of its pipeline.
     pub(crate) fn check(&mut self) -> Result<(), Violation> {
+        self.watch_the_rest()?;
         let operations: Vec<_> = (0..)
             .zip(&self.requests)
             .filter_map(|(id, request)| {

@@ -5,14 +5,15 @@
 //! - The [`Nemesis`] runs the server's processes, with real sockets and files, and kills, pauses
 //!   and partitions them.
 //!
-//! Both check that the replies are linearizable, and count what has happened, so that a run without
-//! faults or replies is no pass. Neither knows any protocol. A user's program has them as the
-//! [commands](command) `simulate-cluster` and `nemesis`.
+//! Both check that the replies are linearizable and that the workload's [`Properties`] hold. They
+//! count what has happened, so that a run without faults or replies is no pass. Neither knows any
+//! protocol. A user's program has them as the [commands](command) `simulate-cluster` and `nemesis`.
 
 pub mod command;
 mod history;
 mod nemesis;
 mod partition;
+mod properties;
 mod simulation;
 mod totals;
 mod violation;
@@ -20,7 +21,8 @@ mod workload;
 
 pub use history::History;
 pub use nemesis::{Nemesis, NemesisError};
+pub use properties::{Attempt, Coverage, Properties, SeenNode, Watch};
 pub use simulation::{Cluster, Simulation, SimulationError};
 pub use totals::{Count, Totals};
 pub use violation::Violation;
-pub use workload::{Workload, reply_text};
+pub use workload::{Workload, reply_of, reply_text};

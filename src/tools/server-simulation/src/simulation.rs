@@ -32,6 +32,7 @@ use process::{Call, Process, ProcessOf};
 /// operation of the disk, or between two messages. It passes if all of this holds:
 ///
 /// - The replies fit the workload's model, and no refused request has had an effect.
+/// - The workload's [properties](crate::Properties) are true.
 /// - Each restart accepts the journal, and recovers the state of the node's last turn. It may be
 ///   that of the turn before only if the last turn was interrupted, and nothing of it had left.
 /// - No node stops, unless its disk has reported an error.

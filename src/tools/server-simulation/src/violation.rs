@@ -14,6 +14,14 @@ pub enum Violation {
         /// Requests that contradict each other, each with its times and its reply.
         conflict: Vec<String>,
     },
+    /// One of the workload's [properties](crate::Properties) is false.
+    #[error("{name:?} is violated{}", panic.as_ref().map_or_default(|text| format!(": {text}")))]
+    Property {
+        /// The property's name.
+        name: &'static str,
+        /// The message, if the property has panicked.
+        panic: Option<String>,
+    },
     /// The search for an order gave up, so the history may be right or wrong.
     #[error("the search for a linearization reached {0}")]
     Undecided(Limit),

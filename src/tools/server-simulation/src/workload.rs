@@ -1,12 +1,18 @@
 //! The requests that clients make, and the sequential model that their replies must fit.
 
+use std::any::Any;
 use std::fmt::Debug;
 use std::hash::Hash;
 use std::sync::Arc;
 
 use quorate_linearizability::{Limits, Operation, Report, check_function};
 use quorate_machine::NodeSet;
+use quorate_machine::protocol::Answer;
 use serde::Serialize;
+use serde::de::DeserializeOwned;
+
+use crate::properties::{Attempt, Coverage, Properties, Watch};
+use crate::violation::Violation;
 
 /// The memory for the search of one history. There is no limit on time, so that a verdict does not
 /// depend on the machine.
@@ -26,6 +32,7 @@ type Check<C> = dyn Fn(&[Operation<'_, C, String>], Limits) -> Report + Send + S
 pub struct Workload<C> {
     clients: Vec<(NodeSet, Arc<dyn Fn(RequestKey) -> C + Send + Sync>)>,
     check: Option<Arc<Check<C>>>,
+    properties: Option<Arc<dyn Properties<C>>>,
 }
 
 /// Determines a request, so that a history need not know the type of requests.
@@ -43,6 +50,7 @@ impl<C> Default for Workload<C> {
         Self {
             clients: Vec::new(),
             check: None,
+            properties: None,
         }
     }
 }
@@ -96,6 +104,19 @@ impl<C: Clone + Debug + Eq + Hash + Send + Sync + 'static> Workload<C> {
         self
     }
 
+    /// Requires `properties` to hold too.
+    #[must_use]
+    pub fn keeping(mut self, properties: impl Properties<C> + 'static) -> Self {
+        self.properties = Some(Arc::new(properties));
+        self
+    }
+
+    /// The [properties](Self::keeping) that the runs so far could judge, and the others.
+    pub fn coverage(&self) -> Coverage {
+        let properties = self.properties.as_ref();
+        properties.map_or_default(|properties| properties.coverage())
+    }
+
     pub(crate) fn request(&self, key: RequestKey) -> C {
         self.clients[key.client].1(key)
     }
@@ -108,12 +129,35 @@ pub fn reply_text(reply: &(impl Serialize + Debug)) -> String {
         .unwrap_or_else(|_| serde_json::Value::from(format!("{reply:?}")).to_string())
 }
 
+/// The reply that has this [`reply_text`]. Returns `None` if JSON cannot represent it.
+pub fn reply_of<R: DeserializeOwned>(text: &str) -> Option<R> {
+    serde_json::from_str(text).ok()
+}
+
+/// A watch that gets its requests by their keys.
+struct Keyed<C>(Workload<C>, Box<dyn Watch<C>>);
+
+impl<C: Clone + Debug + Eq + Hash + Send + Sync + 'static> Watch<RequestKey> for Keyed<C> {
+    fn on_call(&mut self, attempt: Attempt, key: RequestKey) {
+        self.1.on_call(attempt, self.0.request(key));
+    }
+
+    fn on_answer(&mut self, attempt: Attempt, answer: &Answer<String>) {
+        self.1.on_answer(attempt, answer);
+    }
+
+    fn check(&mut self, nodes: Option<Vec<Box<dyn Any>>>) -> Result<(), Violation> {
+        self.1.check(nodes)
+    }
+}
+
 /// A [`Workload`] with any type of requests.
 pub(crate) trait DynWorkload: Send + Sync {
     /// The contacts of each client.
     fn contacts(&self) -> Vec<NodeSet>;
     fn describe(&self, key: RequestKey) -> String;
     fn is_checked(&self) -> bool;
+    fn watch(&self) -> Option<Box<dyn Watch<RequestKey>>>;
     fn check(&self, history: &[Operation<'_, RequestKey, String>]) -> Report;
 }
 
@@ -128,6 +172,11 @@ impl<C: Clone + Debug + Eq + Hash + Send + Sync + 'static> DynWorkload for Workl
 
     fn is_checked(&self) -> bool {
         self.check.is_some()
+    }
+
+    fn watch(&self) -> Option<Box<dyn Watch<RequestKey>>> {
+        let watch = self.properties.as_ref()?.watch()?;
+        Some(Box::new(Keyed(self.clone(), watch)))
     }
 
     fn check(&self, history: &[Operation<'_, RequestKey, String>]) -> Report {

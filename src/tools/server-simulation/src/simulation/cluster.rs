@@ -168,7 +168,7 @@ impl Cluster {
     ///
     /// # Errors
     ///
-    /// If a node stops by itself, or recovers a wrong state.
+    /// If a node stops by itself or recovers a wrong state, or if a property is violated.
     pub fn run_for(&mut self, time: Duration) -> Result<(), Violation> {
         let end = self.now + time;
         loop {
@@ -186,10 +186,17 @@ impl Cluster {
             {
                 self.now = next.key().0;
                 let event = next.remove();
+                let is_visible = !matches!(event, Event::Deliver { .. });
                 self.handle(event)?;
+                if is_visible && self.history.is_watch_due() {
+                    self.watch()?;
+                }
             } else if let Some((at, id)) = turn {
                 self.now = at;
                 self.work(id)?;
+                if self.history.is_watch_due() {
+                    self.watch()?;
+                }
             } else {
                 self.now = end;
                 return Ok(());
@@ -227,9 +234,16 @@ impl Cluster {
     ///
     /// # Errors
     ///
-    /// If the history is not linearizable, or too hard to decide.
+    /// If the history is not linearizable or too hard to decide, or violates a property.
     pub fn check_history(&mut self) -> Result<(), Violation> {
+        self.watch()?;
         self.history.check()
+    }
+
+    /// Evaluates the workload's properties.
+    fn watch(&mut self) -> Result<(), Violation> {
+        let nodes = self.nodes.iter().map(|node| node.process.seen());
+        self.history.watch(nodes.collect())
     }
 
     pub(super) fn ids(&self) -> NodeSet {

@@ -12,6 +12,7 @@ use quorate_machine::{Machine, NodeId};
 use quorate_udp::{Deployment, EventLoop, Handle, Io, Keys, Options, SecretKey, StartError, Stop};
 
 use super::host::{Request, SharedHost};
+use crate::properties::SeenNode;
 use crate::violation::Violation;
 use crate::workload::RequestKey;
 
@@ -26,6 +27,8 @@ pub(super) trait Process {
     /// Makes a request, if the node is running.
     fn call(&self, key: RequestKey) -> Option<Request>;
     fn state(&self) -> Option<&dyn Any>;
+    /// A [`SeenNode`].
+    fn seen(&self) -> Box<dyn Any>;
 }
 
 pub(super) type Call<M> = dyn Fn(Arc<Handle<M>>, RequestKey) -> Request + Send + Sync;
@@ -179,6 +182,16 @@ impl<M: Machine> Process for ProcessOf<M> {
 
     fn state(&self) -> Option<&dyn Any> {
         Some(self.running.as_ref()?.1.state())
+    }
+
+    fn seen(&self) -> Box<dyn Any> {
+        let running = self.running.as_ref().map(|(_, event_loop)| {
+            let timers = event_loop.timers().cloned().collect();
+            (event_loop.state().volatile.clone(), timers)
+        });
+        // A turn that may be undone has had no effect on anyone yet.
+        let durable = self.recoverable.first().cloned().unwrap_or_default();
+        Box::new(SeenNode::<M> { durable, running })
     }
 }
 
