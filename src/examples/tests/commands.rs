@@ -14,7 +14,6 @@ use std::time::Duration;
 
 use quorate::machine::protocol::{Member, Node, Protocol};
 use quorate::machine::{CallId, NodeId, Signed, signatures, state};
-use quorate::prelude::serde;
 use quorate::program::DEPLOY_COMMANDS;
 use quorate::quic::Quic;
 use quorate::server::config::Config;
@@ -361,6 +360,69 @@ fn simulated_clusters_pass_and_catch_a_node_that_sends_before_it_flushes() {
         );
         program.expect("simulate-cluster --seeds 0", 1, "INCONCLUSIVE");
     }
+}
+
+#[test]
+fn the_fault_tests_say_which_properties_they_check() {
+    let lock = Shell::new(LOCK);
+    let on_disk = "\"each token is on a disk\"";
+    lock.expect(
+        "simulate-cluster --seeds 5",
+        0,
+        &format!("Checked: {on_disk} Not checked"),
+    );
+    lock.expect(
+        "nemesis --minutes 0.05",
+        0,
+        &format!("Not checked by this command: {on_disk}"),
+    );
+}
+
+#[test]
+fn the_fields_of_a_protocol_are_settings_that_cannot_change() {
+    let lock = Shell::new(LOCK);
+    lock.expect("init try --set lease=1", 2, "lease_ms");
+    lock.expect("init try --set expires=false", 2, "lease_ms");
+    lock.expect("init try --set lease_ms=soon", 2, "soon");
+    lock.expect(
+        &format!("init try --set lease_ms=50 {}", init_flags(3)),
+        0,
+        "",
+    );
+    let members = [0, 1, 2].map(|id| lock.serve(id));
+    // The second token needs the first lease to expire, so the skipped field has kept its value.
+    lock.call_patiently("Acquire", "");
+    lock.expect("status --json --config try/n0.toml", 0, r#""tokens": 0"#);
+    drop(members);
+
+    let file = lock.1.path().join("try/n0.toml");
+    let config = fs::read_to_string(&file).unwrap();
+    fs::write(&file, config.replace("lease_ms = 50", "")).unwrap();
+    let difference = "`lease_ms` was 50 and is 500, so set it back";
+    lock.expect("serve --config try/n0.toml", 1, difference);
+}
+
+#[test]
+fn a_cluster_keeps_the_name_of_an_earlier_model() {
+    let chain = Shell::new(CHAIN);
+    chain.init(3);
+    let file = chain.1.path().join("try/n0.toml");
+    let config = fs::read_to_string(&file).unwrap();
+    fs::write(&file, config.replace("\"chain\"", "\"earlier\"")).unwrap();
+    let options = Config::read(&file).unwrap().options().unwrap();
+    fs::remove_dir_all(&options.data).unwrap();
+    Deployment::protocol("earlier", &Attacker)
+        .bootstrap(&options)
+        .unwrap();
+    chain.expect(
+        "serve --config try/n0.toml",
+        1,
+        "another protocol, earlier (Member<Attacker>)",
+    );
+    // The directories of commit 42eea52e lack this file.
+    fs::remove_file(options.data.join("deployment.json")).unwrap();
+    drop(chain.serve(0));
+    drop(chain.serve(0));
 }
 
 #[test]

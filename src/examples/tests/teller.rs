@@ -1,5 +1,6 @@
 //! The embedded bank on its second day: restarts, a new release and an upgrade.
 
+use std::fs;
 use std::io::{BufRead as _, BufReader, Write as _};
 use std::process::{Child, Command, Stdio};
 use std::sync::Arc;
@@ -30,6 +31,14 @@ impl Cluster {
         // Snapshots are then taken and sent all the time.
         let flags = addresses::init_flags(3);
         cluster.operate(&format!("init try --set snapshot_entries=50 {flags}"));
+        for id in 0..3 {
+            // No deposit may time out on a slow machine.
+            let file = cluster.folder.path().join(format!("try/n{id}.toml"));
+            let config = fs::read_to_string(&file).unwrap();
+            let patient = config.replace("call_timeout_ms = 3000", "call_timeout_ms = 60000");
+            assert_ne!(patient, config);
+            fs::write(file, patient).unwrap();
+        }
         cluster
     }
 

@@ -3,7 +3,7 @@
 use quorate::prelude::*;
 
 state! {
-    struct Lock { expires: bool }
+    struct Lock { lease_ms: u64, #[serde(skip)] expires: bool }
     enum Call { Acquire }
     enum Message { Acquire(CallId), Granted(CallId, usize) }
     enum Timer { Retry(CallId), Expire }
@@ -59,17 +59,42 @@ impl Protocol for Lock {
     }
 
     fn delay(&self, timer: &Timer) -> Range<Duration> {
-        let ms = if *timer == Timer::Expire { 500 } else { 100 };
+        let ms = match timer {
+            Timer::Expire => self.lease_ms,
+            Timer::Retry(_) => 100,
+        };
         Duration::from_millis(ms)..Duration::from_millis(ms + 10)
+    }
+
+    fn status(
+        &self,
+        _: NodeId,
+        durable: &Durable,
+        _: &Self::Volatile,
+    ) -> Vec<(&'static str, StatusValue)> {
+        vec![
+            ("tokens", durable.granted.len().into()),
+            ("is_held", durable.is_held.into()),
+        ]
     }
 }
 
 fn model(name: &str, expires: bool) -> ModelOf<Lock> {
-    ClusterModel::of(name, 3, Lock { expires })
+    let lease_ms = 500;
+    ClusterModel::of(name, 3, Lock { lease_ms, expires })
         .client_at(NodeId(1), [Call::Acquire, Call::Acquire])
         .client([Call::Acquire, Call::Acquire])
         .crashes(0..3, 1)
         .linearizable(|token: &mut usize, _| std::mem::replace(token, *token + 1))
+        .always("each token is on a disk", |model| {
+            let granted = model.durable_states().map(|(_, disk)| disk.granted.len());
+            let count: usize = granted.sum();
+            let operations = model.ghost.operations();
+            operations.iter().all(|one| one.reply < Some(&count))
+        })
+        .each_step("no token is forgotten", |before, after| {
+            before.durable.granted.len() <= after.durable.granted.len()
+        })
 }
 
 fn main() -> ExitCode {

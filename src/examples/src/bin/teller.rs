@@ -4,11 +4,10 @@
 mod accounts;
 mod limited_bank;
 
-use std::{env, error::Error, path::Path, process::ExitCode, time::Duration};
+use std::{env, error::Error, path::Path, process::ExitCode};
 
 use quorate::prelude::StateMachine;
-use quorate::quic::Quic;
-use quorate::server::{Words, command, config::Config, raft::Settings, state_machine};
+use quorate::server::{RaftNode, Words, command, state_machine};
 use tokio::io::{AsyncBufReadExt as _, BufReader, stdin};
 
 fn main() -> ExitCode {
@@ -32,31 +31,23 @@ fn main() -> ExitCode {
 /// Runs a node until the input ends. Its peers are those in the config file, which `init` wrote.
 #[tokio::main]
 async fn run<S: StateMachine>(file: &Path) -> Result<(), Box<dyn Error>> {
-    // The config file has the addresses and the public keys, and names the file of the secret key.
-    let config = Config::read(file)?;
-    let mut options = config.options()?;
-    options.call_timeout = Duration::from_secs(60);
-    let settings: Settings = config.settings.try_into()?;
-    let bank = state_machine::deployment::<S>("bank", settings)?.start(&options, Quic::bind)?;
-
+    let bank = RaftNode::<S>::open(file)?;
     let mut lines = BufReader::new(stdin()).lines();
     loop {
         let line = tokio::select! {
-            stopped = bank.join_async() => return Ok(stopped?),
+            stopped = bank.stopped() => return Ok(stopped?),
             line = lines.next_line() => line?,
         };
         let Some(line) = line else {
-            return Ok(bank.shutdown()?);
+            return Ok(bank.shutdown().await?);
         };
         let words: Vec<&str> = line.split_whitespace().collect();
-        let outcome = match Words::new(&words).parse() {
-            // The command takes effect at most once, however often the leader changes meanwhile.
-            Ok(command) => state_machine::call_async(&bank, &command).await,
-            Err(mistake) => Err(mistake),
-        };
-        match outcome {
-            Ok(reply) => println!("{reply:?}"),
-            Err(failure) => println!("{failure}"),
+        match Words::new(&words).parse() {
+            Ok(command) => match bank.call(&command).await {
+                Ok(reply) => println!("{reply:?}"),
+                Err(error) => println!("{error}"),
+            },
+            Err(mistake) => println!("{mistake}"),
         }
     }
 }
