@@ -402,6 +402,26 @@ fn the_fields_of_a_protocol_are_settings_that_cannot_change() {
     lock.expect("serve --config try/n0.toml", 1, difference);
 }
 
+state! {
+    /// Another protocol, whose journal would fit the chain.
+    struct Twin;
+    #[derive(Default)]
+    struct Stored { version: u64, value: Option<String> }
+}
+
+impl Protocol for Twin {
+    type Call = ();
+    type Reply = ();
+    type Message = ();
+    type Timer = ();
+    type Durable = Stored;
+    type Volatile = ();
+
+    fn on_call(&self, _: &mut Node<Self>, _: CallId, (): ()) {}
+
+    fn on_message(&self, _: &mut Node<Self>, _: NodeId, (): ()) {}
+}
+
 #[test]
 fn a_cluster_keeps_the_name_of_an_earlier_model() {
     let chain = Shell::new(CHAIN);
@@ -411,13 +431,13 @@ fn a_cluster_keeps_the_name_of_an_earlier_model() {
     fs::write(&file, config.replace("\"chain\"", "\"earlier\"")).unwrap();
     let options = Config::read(&file).unwrap().options().unwrap();
     fs::remove_dir_all(&options.data).unwrap();
-    Deployment::protocol("earlier", &Attacker)
+    Deployment::protocol("earlier", &Twin)
         .bootstrap(&options)
         .unwrap();
     chain.expect(
         "serve --config try/n0.toml",
         1,
-        "another protocol, earlier (Member<Attacker>)",
+        "another protocol, earlier (Member<Twin>)",
     );
     // The directories of commit 42eea52e lack this file.
     fs::remove_file(options.data.join("deployment.json")).unwrap();

@@ -158,7 +158,8 @@ fn pass(totals: &Totals, is_linearizable: bool, coverage: &Coverage) -> ExitCode
         (false, true) => {
             print(format_args!(
                 "{text}Nothing was checked. Give the model `.linearizable(..)`, or an \
-                 `.always(..)` that reads no messages. For the nemesis, it must read no nodes either."
+                 `.always(..)` that reads no messages. For the nemesis, it must read no nodes \
+                 either."
             ));
             return verdict(None);
         }
