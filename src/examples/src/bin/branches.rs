@@ -63,12 +63,12 @@ async fn main() -> Result<()> {
     }
 
     let total = |bank: &Bank| bank.accounts.values().sum::<u64>();
-    println!("a linearizable read sees {}", others[0].read(total).await?);
+    println!("a linearizable read sees {}", node.read(total).await?);
     println!("a local read sees {}", node.read_local(total).await?);
 
     let (index, bank) = node.state().await?;
     let mut commands = node.follow(index + 1);
-    others[1].call(&Command::Deposit(2, 7)).await??;
+    others[0].call(&Command::Deposit(2, 7)).await??;
     let (_, next) = commands.next().await?;
     println!("after a total of {} comes {next:?}", total(&bank));
 
