@@ -666,15 +666,7 @@ impl<'w> Interner<'w> {
         Environment {
             clients: clients.into(),
             ghost: self.model.ghost.clone(),
-            adversary: Adversary {
-                crashes: 0,
-                partitions: 0,
-                partition: None,
-                resets: 0,
-                unstarted: 0,
-                new_calls: 0,
-                has_lifted_bounds: false,
-            },
+            adversary: Adversary::RETIRED,
             failure: None,
         }
     }
