@@ -125,7 +125,7 @@ pub enum MemberError {
     NoQuorum {
         /// The voters after the change.
         voters: NodeSet,
-        /// Those of them that did not answer the leader.
+        /// The voters after the change that did not answer the leader.
         silent: NodeSet,
     },
     /// The node that is to lead did not take over in time.

@@ -21,7 +21,7 @@ pub(crate) const QUEUE_MAX: usize = 4096;
 /// answers.
 pub(crate) type Respond<E> = Box<dyn FnOnce(Result<Option<E>, CallError>) + Send>;
 
-/// Looks at the state of a node, or learns why it cannot.
+/// The closure of a call of `Handle::inspect`. It gets an error if the node stops before it runs.
 pub(crate) type Inspection<M> =
     Box<dyn FnOnce(Result<(&M, &State<M>, Statistics), CallError>) + Send>;
 

@@ -17,7 +17,8 @@ const IRREGULAR_MAX: usize = 65_536;
 pub struct Effects {
     /// The first entry that is covered.
     first: Option<Index>,
-    /// For each entry that is not one command which took effect: which of its commands did.
+    /// By index, a flag for each command of an entry, which is true if the command took effect. The
+    /// usual entry has one command that did, and is left out. An empty list means that none did.
     irregular: Map<u64, Vec<bool>>,
 }
 
