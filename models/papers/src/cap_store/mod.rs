@@ -326,8 +326,6 @@ pub fn protocol() -> Suite {
         lying_disks(),
     ];
     Suite {
-        name: "cap_store",
-        summary: "the CAP store: consistent or available, and never both during a partition",
         models: vec![
             Check::holds(cp),
             Check::holds(cp_two_gets),
@@ -358,6 +356,10 @@ pub fn protocol() -> Suite {
             }),
             SoundnessCheck::obsolete("obsolete in the available mode", ap_two_nodes),
         ],
+        ..Suite::named(
+            "cap_store",
+            "the CAP store: consistent or available, and never both during a partition",
+        )
     }
     .narrated(include_str!("narrations.md"))
 }

@@ -183,9 +183,6 @@ fn partitions() -> Sites {
 /// The models and seeded bugs of the epidemic algorithms.
 pub fn protocol() -> Suite {
     Suite {
-        name: "epidemics_paper",
-        summary: "epidemics as in the paper: rumor mongering, backed up by anti-entropy, with \
-            death certificates",
         models: vec![
             Check::holds(rumors),
             Check::holds(push),
@@ -201,7 +198,11 @@ pub fn protocol() -> Suite {
             Check::holds_by_subsumption(three_sites),
         ],
         bugs: seeded_bugs(),
-        soundness_checks: Vec::new(),
+        ..Suite::named(
+            "epidemics_paper",
+            "epidemics as in the paper: rumor mongering, backed up by anti-entropy, with \
+            death certificates",
+        )
     }
     .narrated(include_str!("narrations.md"))
 }

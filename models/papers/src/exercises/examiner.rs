@@ -134,11 +134,8 @@ fn search(model: &DynModel) -> Result<Finding, CheckError> {
 /// A registry of one protocol with one check, which commands therefore need not name.
 fn alone(suite: &Suite, check: Check) -> [Suite; 1] {
     [Suite {
-        name: suite.name,
-        summary: suite.summary,
         models: vec![check],
-        bugs: Vec::new(),
-        soundness_checks: Vec::new(),
+        ..Suite::named(suite.name, suite.summary)
     }]
 }
 

@@ -344,11 +344,11 @@ pub fn protocol() -> Suite {
         }))
     });
     Suite {
-        name: "matrix",
-        summary: "the CAP matrix: what a store lacks, by the nodes that gets and puts need",
-        models: Vec::new(),
         bugs: bugs.collect(),
-        soundness_checks: Vec::new(),
+        ..Suite::named(
+            "matrix",
+            "the CAP matrix: what a store lacks, by the nodes that gets and puts need",
+        )
     }
     .narrated(include_str!("narrations.md"))
 }

@@ -144,13 +144,15 @@ fn permanent_partitions() -> ModelOf<Paxos> {
 /// Paxos as in the paper, with its models and seeded bugs.
 pub fn protocol() -> Suite {
     Suite {
-        name: "paxos_paper",
-        summary: "Paxos as in \"Paxos Made Simple\": the choice of one value, in one file",
         models: models(),
         bugs: bugs(),
         soundness_checks: vec![SoundnessCheck::obsolete("obsolete after a crash", || {
             ONE_PROPOSER.model("one-proposer")
         })],
+        ..Suite::named(
+            "paxos_paper",
+            "Paxos as in \"Paxos Made Simple\": the choice of one value, in one file",
+        )
     }
     .narrated(include_str!("narrations.md"))
 }

@@ -69,11 +69,12 @@ const REPLIES: TransitionKind = kind!(deliver Message::Reply, Reply);
 /// PBFT as in the paper, with its models and seeded bugs.
 pub fn protocol() -> Suite {
     Suite {
-        name: "pbft_paper",
-        summary: "PBFT as in the paper of 1999: the normal case and the view change, in one file",
         models: models(),
         bugs: bugs().into_iter().chain(certificate_bugs()).collect(),
-        soundness_checks: Vec::new(),
+        ..Suite::named(
+            "pbft_paper",
+            "PBFT as in the paper of 1999: the normal case and the view change, in one file",
+        )
     }
     .narrated(include_str!("narrations.md"))
 }

@@ -263,8 +263,6 @@ fn old_entries() -> ModelOf<Raft> {
 
 pub fn protocol() -> Suite {
     Suite {
-        name: "raft_paper",
-        summary: "Raft as in its paper: Figure 2 in one file, without extensions",
         models: models(),
         bugs: [election_bugs(), log_bugs(), client_bugs()]
             .into_iter()
@@ -284,6 +282,10 @@ pub fn protocol() -> Suite {
             }),
             SoundnessCheck::symmetric("servers are symmetric", || ONE_CALL.model("one-call")),
         ],
+        ..Suite::named(
+            "raft_paper",
+            "Raft as in its paper: Figure 2 in one file, without extensions",
+        )
     }
     .narrated(include_str!("narrations.md"))
 }

@@ -357,8 +357,6 @@ pub fn protocol() -> Suite {
         limits(),
     ];
     Suite {
-        name: "strong_store",
-        summary: "the strong store: two phases, a majority, and terms that fence off old leaders",
         models: models().into_iter().chain(deep_models()).collect(),
         bugs: bugs.into_iter().flatten().collect(),
         // These check that the reductions of the search are sound.
@@ -374,6 +372,10 @@ pub fn protocol() -> Suite {
                 TWO_TERMS.leaderless("", &[&[put("A")]])
             }),
         ],
+        ..Suite::named(
+            "strong_store",
+            "the strong store: two phases, a majority, and terms that fence off old leaders",
+        )
     }
     .narrated(include_str!("narrations.md"))
 }

@@ -35,28 +35,22 @@ fn small() -> Suite {
 /// below two thirds, but not below half.
 fn medium() -> Suite {
     Suite {
-        name: "medium",
-        summary: "two-phase commit with nine resource managers",
         models: vec![Check::holds(|| two_phase(9)).pinned(Counts::States {
             states: 10_340_352,
             transitions: 77_616_642,
         })],
-        bugs: Vec::new(),
-        soundness_checks: Vec::new(),
+        ..Suite::named("medium", "two-phase commit with nine resource managers")
     }
 }
 
 /// A model whose memory is nearly all visited states. The model has 6^10 + 4^10 + 2^10 states.
 fn large() -> Suite {
     Suite {
-        name: "large",
-        summary: "two-phase commit with ten resource managers",
         models: vec![Check::holds(|| two_phase(10)).pinned(Counts::States {
             states: 61_515_776,
             transitions: 512_802_818,
         })],
-        bugs: Vec::new(),
-        soundness_checks: Vec::new(),
+        ..Suite::named("large", "two-phase commit with ten resource managers")
     }
 }
 

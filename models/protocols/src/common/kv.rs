@@ -11,8 +11,11 @@ use std::ops::Range;
 use quorate_machine::{CallId, Value};
 use quorate_protocols::values::kv::{Operation, Presence, Records, Reply};
 
+use quorate_checker::calls::LINEARIZABLE;
 use quorate_checker::histories::{self, Effect, History, OperationId, Specification};
 use quorate_checker::model::Draw;
+use quorate_checker::property::Violations;
+use quorate_checker::require;
 
 pub const RETRIED: &str = "a retried command returns";
 pub const CONFLICT: &str = "a conflicting request id is refused";
@@ -195,7 +198,7 @@ impl Specification for OneStore {
 }
 
 /// The requests of clients to a store, and its replies. A retry has the id of the first request.
-#[derive(Clone, PartialEq, Eq, Hash)]
+#[derive(Clone, Default, PartialEq, Eq, Hash)]
 pub struct ClientHistory {
     history: History<Operation, Reply>,
     /// The operations that were retried. If one attempt had no effect, another attempt may still
@@ -203,25 +206,14 @@ pub struct ClientHistory {
     retried: BTreeSet<OperationId>,
     /// A client got [`Reply::Forgotten`].
     pub forgotten: bool,
-    /// True if the replies so far could have come from a single store that executes each command
-    /// once.
-    pub linearizable: bool,
-}
-
-impl Default for ClientHistory {
-    fn default() -> Self {
-        Self {
-            history: History::default(),
-            retried: BTreeSet::new(),
-            forgotten: false,
-            linearizable: true,
-        }
-    }
+    /// Has [`LINEARIZABLE`], unless the replies so far could have come from a single store that
+    /// executes each command once.
+    violations: Violations,
 }
 
 impl fmt::Debug for ClientHistory {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let word = if self.linearizable { "" } else { "not " };
+        let word = if self.is_linearizable() { "" } else { "not " };
         write!(f, "clients saw {:?} ({word}linearizable)", self.history)
     }
 }
@@ -245,7 +237,12 @@ impl ClientHistory {
             // A retry must get the first reply again.
             let operations = self.history.operations();
             let first = operations.iter().find(|operation| operation.id == id);
-            self.linearizable &= first.is_some_and(|first| first.reply == Some(reply));
+            let first = first.and_then(|first| first.reply);
+            let is_same = require!(
+                first == Some(reply),
+                "The operation {id} gets the reply {reply:?}, and its earlier one is {first:?}."
+            );
+            self.violations.check(LINEARIZABLE, is_same);
         }
         self.check();
     }
@@ -269,7 +266,14 @@ impl ClientHistory {
     }
 
     fn check(&mut self) {
-        self.linearizable &= histories::linearizable(&OneStore, &self.history).is_ok();
+        let order = histories::linearizable(&OneStore, &self.history);
+        let result = order.map(drop).map_err(Into::into);
+        self.violations.check(LINEARIZABLE, result);
+    }
+
+    /// The condition of [`LINEARIZABLE`]. The evidence of a violation was given when it happened.
+    pub fn is_linearizable(&self) -> bool {
+        !self.violations.of(LINEARIZABLE)
     }
 
     /// True if there are no client requests.

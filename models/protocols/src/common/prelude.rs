@@ -6,10 +6,14 @@ pub use std::ops::Range;
 pub use std::time::Duration;
 
 pub use quorate_checker::action::Partition;
-pub use quorate_checker::check::{Check, SoundnessCheck, Suite};
+pub use quorate_checker::check::{
+    After, Before, Bounds, BoundsOf, Bug, Check, Handling, SoundnessCheck, Suite, nodes,
+};
+pub use quorate_checker::explanation::Evidence;
 pub use quorate_checker::ghost::Ghost;
 pub use quorate_checker::model::{ClusterModel, DiskModel, TransitionKind, kind};
 pub use quorate_checker::property::{Property, Violations};
+pub use quorate_checker::require;
 pub use quorate_checker::scope::{observed, of_clients, of_nodes};
 pub use quorate_checker::state::{Envelope, NodeState, Snapshot, nobody_waits};
 pub use quorate_checker::variant::{Make, Mutation, Variant};

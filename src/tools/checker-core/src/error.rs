@@ -5,9 +5,6 @@ use std::time::Duration;
 
 use thiserror::Error;
 
-#[cfg(doc)]
-use crate::engine::hosts::Hosts;
-
 /// The reason why a check has no verdict. Each message says what to change.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 #[non_exhaustive]
@@ -281,7 +278,7 @@ impl Rule {
 const AGAIN: &str = "Start all processes again: with --checkpoint DIR, the same commands resume.";
 
 /// The reason why processes cannot search together. The `process` field of a variant holds the
-/// [name](Hosts::name) of the process concerned.
+/// number and the address of the process concerned.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 #[expect(missing_docs, reason = "the messages explain the fields")]
 pub enum NetworkError {

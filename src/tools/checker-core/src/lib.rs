@@ -43,7 +43,7 @@ pub use nodes::{bounds, clocks, variant};
 #[doc(inline)]
 pub use oracles::{brute_force, contract};
 #[doc(inline)]
-pub use properties::{causality, explanation, property, refinement, scope};
+pub use properties::{explanation, property, refinement, scope};
 pub use quorate_linearizability as histories;
 #[doc(inline)]
 pub use reductions::{fusion, obsolete_messages, subsumption, symmetry};

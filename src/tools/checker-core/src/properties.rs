@@ -2,7 +2,6 @@
 //!
 //! Begin with `property.rs`.
 
-pub mod causality;
 pub mod explanation;
 pub(crate) mod for_stateright;
 pub mod property;

@@ -32,7 +32,7 @@ pub use crate::runs::scaling::Scaling;
 pub use crate::nodes::clocks::recording::Happening;
 pub use crate::nodes::origins::origins;
 pub use crate::nodes::variant_switches::as_correct;
-pub use crate::properties::explanation::collection::explanations;
+pub use crate::properties::explanation::collection::{given_evidence, recorded_evidence};
 pub use crate::states::transition_kind::expression_for;
 pub use crate::steps::correct_step_comparison::Conduct;
 pub use crate::steps::fair_suffix::log::{Cause, Log, Taken};

@@ -1,5 +1,5 @@
 //! A [`Check`] pairs a model or a seeded bug with its expected result. A [`Suite`] holds the checks
-//! of one protocol. Running a check gives a [`Report`].
+//! of one protocol, which a [`Table`] declares row by row. Running a check gives a [`Report`].
 //!
 //! A count is *pinned* if the check
 //! [records](Check::pinned) it, so that any other count fails the check.
@@ -10,6 +10,8 @@
 
 mod assertions;
 mod audit;
+mod bounds;
+mod bug;
 mod counts;
 mod random_runs;
 mod reduction_savings;
@@ -18,10 +20,12 @@ mod search;
 mod soundness;
 mod specification;
 mod suite;
+mod table;
 mod trace_search;
 mod vacuity;
 mod verdict;
 
+use std::any::Any;
 use std::fmt;
 use std::panic::Location;
 use std::sync::Arc;
@@ -30,6 +34,8 @@ use quorate_checker_core::tooling::DynModel;
 use serde::Serialize;
 
 pub use crate::check::assertions::Assertions;
+pub use crate::check::bounds::{Bounds, BoundsOf, nodes};
+pub use crate::check::bug::{After, Before, Booted, Bug, Handling};
 pub use crate::check::counts::Counts;
 pub use crate::check::random_runs::{FailingRun, Runs, Sampling};
 pub use crate::check::reduction_savings::{Count, Reductions};
@@ -37,6 +43,7 @@ pub use crate::check::report::{Engine, Report};
 pub use crate::check::search::Settings;
 pub use crate::check::soundness::SoundnessCheck;
 pub use crate::check::suite::{KinderNetwork, Suite};
+pub use crate::check::table::{Breaks, Holds, MakeModel, Row, Sound, Table};
 pub(crate) use crate::check::trace_search::Violation;
 use crate::engine::{Outcome, Subsumed};
 use crate::property::Property;
@@ -125,6 +132,8 @@ pub enum Depth {
 /// A model and its expected result. The model is built when it is needed.
 pub struct Check {
     make: Box<dyn Fn() -> DynModel + Send + Sync>,
+    /// The name of the model, if it is known without building the model.
+    name: Option<&'static str>,
     /// True if the model is always searched by subsumption.
     subsumes: bool,
     /// True if the playground opens with this model.
@@ -136,6 +145,10 @@ pub struct Check {
     /// The place in the source that declares a seeded bug. A function that declares bugs for its
     /// callers passes their place on with `#[track_caller]`.
     pub(crate) declared_at: Option<&'static Location<'static>>,
+    /// The argument of [`Bug::changes`].
+    function: Option<&'static str>,
+    /// The [`Bug`], if a table has declared one.
+    bug: Option<Arc<dyn Any + Send + Sync>>,
     /// The expected result.
     pub expected: Expected,
     /// Whether the check runs by default, or only with `--deep`.
@@ -227,7 +240,6 @@ impl Check {
 
     /// Creates a check. The closure is boxed, so that this function is compiled once for each type
     /// of model instead of once for each check.
-    #[inline(never)] // The models have over a thousand callers, which would each get a copy.
     fn new<W: Into<DynModel> + 'static>(
         expected: Expected,
         make: Box<dyn Fn() -> W + Send + Sync>,
@@ -239,11 +251,14 @@ impl Check {
         };
         Self {
             make: Box::new(make),
+            name: None,
             subsumes: false,
             is_for_playground: false,
             misfit: None,
             narrations: "",
             declared_at: None,
+            function: None,
+            bug: None,
             expected,
             depth: Depth::Default,
         }
@@ -280,7 +295,8 @@ impl Check {
 
     /// The name, unique within a protocol.
     pub fn name(&self) -> String {
-        self.model().name().to_owned()
+        self.name
+            .map_or_else(|| self.model().name().to_owned(), str::to_owned)
     }
 
     /// A description in a sentence.

@@ -106,9 +106,9 @@ pub mod tooling;
 pub use cli::main;
 #[doc(inline)]
 pub use quorate_checker_core::{
-    Network, action, bounds, brute_force, calls, causality, clocks, contract, engine, error,
-    explanation, fair_suffix, fusion, ghost, histories, model, obsolete_messages, plain_model,
-    prefix, property, refinement, scope, state, state_view, subsumption, symmetry, value, variant,
+    Network, action, bounds, brute_force, calls, clocks, contract, engine, error, explanation,
+    fair_suffix, fusion, ghost, histories, model, obsolete_messages, plain_model, prefix, property,
+    refinement, require, scope, state, state_view, subsumption, symmetry, value, variant,
 };
 /// The forms in which a [counterexample] is shown: a diagram and a list of steps, as text and as
 /// HTML.

@@ -1,19 +1,20 @@
 //! The Rust code behind the steps of a run: the handler of each input, the lines that send its
 //! outputs, and the code of a seeded bug beside the correct code.
 //!
-//! The lines of the outputs are recorded while the step runs. The rest is found by reading the
-//! source, and so is a good guess, on which no verdict rests.
+//! The lines of the outputs are recorded while the step runs, and a bug declares its own line and
+//! the function that it changes. A handler is found by the arms of the `match` for its input.
 
 mod bugs;
 mod handlers;
 mod outline;
 mod sources;
 
-use std::collections::{BTreeSet, HashMap};
+use std::collections::HashMap;
 
 use serde::Serialize;
 
 use crate::counterexample::{Counterexample, Place, Step};
+pub use bugs::Function;
 use handlers::Machine;
 use outline::Lines;
 pub use sources::Sources;
@@ -46,26 +47,28 @@ pub(crate) struct Quote {
 #[serde(rename_all = "snake_case")]
 enum Role {
     Bug,
-    /// The declaration of a seeded bug, which is all the code that a wrong setting has.
-    Setup,
     Correct,
-    /// The function that most likely acts on a wrong setting, or on a disk that has lied.
-    Suspect,
     Handler,
     Sender,
 }
 
 impl Code {
     /// Finds the code of each step of `run`. `bug` is the place that declares its seeded bug, if it
-    /// has one. Files that `sources` cannot read or parse are left out.
-    pub fn of(run: &Counterexample, sources: &Sources, bug: Option<&Place>) -> Self {
+    /// has one, and `changed` the function that the bug changes. Files that `sources` cannot read
+    /// or parse are left out.
+    pub fn of(
+        run: &Counterexample,
+        sources: &Sources,
+        bug: Option<&Place>,
+        changed: Option<&Function>,
+    ) -> Self {
         let run = run.drawn();
         let places = run.all_steps().flat_map(|step| &step.sources);
         let machine = Machine::around(places, sources);
         let is_marked = |step: &Step| step.correct.is_some();
         let has_marks = run.all_steps().any(is_marked);
-        let bug = bug.and_then(|place| bugs::seeded_at(place, sources));
-        let no_words = BTreeSet::new();
+        let bug = bug.and_then(|place| bugs::declared_at(place, sources));
+        let changed = changed.and_then(|function| function.quote(sources));
         let mut code = Self::default();
         // Heartbeats make most steps of a long run alike.
         let mut handlers = HashMap::new();
@@ -74,19 +77,8 @@ impl Code {
             let shows_bug = is_marked(step) || !has_marks && run.opening() == Some(at);
             let mut quoted = Vec::new();
             if let Some(bug) = bug.as_ref().filter(|_| shows_bug) {
-                quoted.extend(bug.changes.iter().map(|change| (Role::Bug, change.clone())));
-                quoted.push((Role::Setup, bug.check.clone()));
-            }
-            if is_marked(step) {
-                let (words, own) = bug
-                    .as_ref()
-                    .map_or((&no_words, &[][..]), |bug| (&bug.words, &bug.changes));
-                let role = if own.is_empty() {
-                    Role::Suspect
-                } else {
-                    Role::Correct
-                };
-                quoted.extend(machine.nearest_to(words, step, own).map(|one| (role, one)));
+                quoted.extend(bug.iter().map(|part| (Role::Bug, part.clone())));
+                quoted.extend(changed.clone().map(|function| (Role::Correct, function)));
             }
             let input = (step.kind, step.input.as_deref().map(crate::name));
             let own_handlers = handlers

@@ -197,11 +197,12 @@ fn buggy(bug: Bug, clients: usize) -> Model {
 /// Back-off, its models and its seeded bugs.
 pub fn protocol() -> Suite {
     Suite {
-        name: "backoff",
-        summary: "exponential back-off with jitter: clients that collided retry at random times",
         models: models(),
         bugs: [bugs(), weakened()].into_iter().flatten().collect(),
-        soundness_checks: Vec::new(),
+        ..Suite::named(
+            "backoff",
+            "exponential back-off with jitter: clients that collided retry at random times",
+        )
     }
     .narrated(include_str!("narrations.md"))
 }

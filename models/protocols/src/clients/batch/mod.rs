@@ -252,8 +252,6 @@ fn buggy(bug: Bug, room: u32, scripts: Scripts) -> Model {
 /// Batching, its models and its seeded bugs.
 pub fn protocol() -> Suite {
     Suite {
-        name: "batch",
-        summary: "batching: no item is appended twice, and each batcher's items keep their order",
         models: [models(), deployed::models()]
             .into_iter()
             .flatten()
@@ -268,6 +266,10 @@ pub fn protocol() -> Suite {
                 correct("", 1, 9, ONE).crashes(NodeSet::first(2), 1)
             }),
         ],
+        ..Suite::named(
+            "batch",
+            "batching: no item is appended twice, and each batcher's items keep their order",
+        )
     }
 }
 

@@ -330,8 +330,6 @@ fn buggy(bug: Bug, scripts: Scripts) -> Model {
 /// The cache, its models and its seeded bugs.
 pub fn protocol() -> Suite {
     Suite {
-        name: "cache",
-        summary: "a read-through cache: values of known age, and stale ones only if allowed",
         models: [models(), deployed::models()]
             .into_iter()
             .flatten()
@@ -346,6 +344,10 @@ pub fn protocol() -> Suite {
                 correct("", 1, PUT_ALONE).crashes(NodeSet::first(2), 1)
             }),
         ],
+        ..Suite::named(
+            "cache",
+            "a read-through cache: values of known age, and stale ones only if allowed",
+        )
     }
     .narrated(include_str!("narrations.md"))
 }

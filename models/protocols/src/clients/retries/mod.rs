@@ -432,14 +432,16 @@ fn buggy(bug: Bug, setup: Setup, scripts: Scripts) -> Model {
 /// The service, its models and its seeded bugs.
 pub fn protocol() -> Suite {
     Suite {
-        name: "retries",
-        summary: "at-most-once execution, and callers with retries, circuit breaker and bulkhead",
         models: models(),
         bugs: [server_bugs(), caller_bugs(), weakened()]
             .into_iter()
             .flatten()
             .collect(),
         soundness_checks: soundness_checks(),
+        ..Suite::named(
+            "retries",
+            "at-most-once execution, and callers with retries, circuit breaker and bulkhead",
+        )
     }
     .narrated(include_str!("narrations.md"))
 }

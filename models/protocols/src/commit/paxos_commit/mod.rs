@@ -101,14 +101,16 @@ pub fn protocol() -> Suite {
         weakened(),
     ];
     Suite {
-        name: "paxos_commit",
-        summary: "Paxos Commit: nodes never disagree, and no single crash blocks them",
         models: [models(), permanent_partitions(), large_models()]
             .into_iter()
             .flatten()
             .collect(),
         bugs: bugs.into_iter().flatten().collect(),
         soundness_checks: soundness_checks(),
+        ..Suite::named(
+            "paxos_commit",
+            "Paxos Commit: nodes never disagree, and no single crash blocks them",
+        )
     }
     .narrated(include_str!("narrations.md"))
 }

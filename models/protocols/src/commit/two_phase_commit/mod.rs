@@ -443,8 +443,6 @@ fn crash_stop(name: &str) -> Model {
 /// Two-phase commit, its models and its seeded bugs.
 pub fn protocol() -> Suite {
     Suite {
-        name: "two_phase_commit",
-        summary: "two-phase commit: nodes never disagree, but a dead coordinator blocks them",
         models: models(),
         bugs: [
             vote_bugs(),
@@ -456,6 +454,10 @@ pub fn protocol() -> Suite {
         .flatten()
         .collect(),
         soundness_checks: soundness_checks(),
+        ..Suite::named(
+            "two_phase_commit",
+            "two-phase commit: nodes never disagree, but a dead coordinator blocks them",
+        )
     }
     .narrated(include_str!("narrations.md"))
 }

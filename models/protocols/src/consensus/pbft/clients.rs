@@ -129,7 +129,9 @@ pub(super) fn clients(name: &str, cluster: &Cluster, scripts: &[Script]) -> Mode
             |_, _| true,
             move |envelope, to| obsolete.holds(envelope, to),
         )
-        .always(observed(LINEARIZABLE), |seen| seen.ghost.0.linearizable)
+        .always(observed(LINEARIZABLE), |seen| {
+            seen.ghost.0.is_linearizable()
+        })
         .refines(
             refinement::<Symbolic>()
                 .and(super::reads::refinement().and(super::replies::refinement())),

@@ -521,14 +521,16 @@ pub fn protocol() -> Suite {
         large_models(),
     ];
     Suite {
-        name: "pbft",
-        summary: "Practical Byzantine fault tolerance: a replicated store with Byzantine replicas",
         models: models.into_iter().flatten().collect(),
         bugs: violations::checks()
             .into_iter()
             .chain(deployed::bugs())
             .collect(),
         soundness_checks: soundness_checks(),
+        ..Suite::named(
+            "pbft",
+            "Practical Byzantine fault tolerance: a replicated store with Byzantine replicas",
+        )
     }
     .narrated(include_str!("narrations.md"))
 }

@@ -340,7 +340,7 @@ impl Setup {
             .refines(refinement::<Server>(Voters::Changing))
             .fair_suffix_machines(self.unbounded(make))
             .always(observed(LINEARIZABLE), |seen| {
-                seen.ghost.clients.calls.linearizable
+                seen.ghost.clients.calls.is_linearizable()
             })
             .always(observed(history::ANSWERS), |seen| {
                 !seen.ghost.has_wrong_answer
@@ -368,7 +368,7 @@ impl Setup {
             .refines(refinement::<Server>(Voters::Changing))
             .fair_suffix_machines(with_clocks(setup.unbounded(CORRECT)))
             .always(observed(LINEARIZABLE), |seen| {
-                seen.ghost.clients.calls.linearizable
+                seen.ghost.clients.calls.is_linearizable()
             });
         setup.with_properties(
             leases::with_leases(model),

@@ -301,7 +301,7 @@ fn leased(name: &str, bounds: Bounds, make: Make<'_, Raft>) -> Model {
             .client_at(follower, calls(0, &[Put("A")]))
             .client_at(NodeSet::from_iter([LEADER]), calls(1, &[Get]))
             .always(observed(LINEARIZABLE), |seen| {
-                seen.ghost.clients.calls.linearizable
+                seen.ghost.clients.calls.is_linearizable()
             })
             .sometimes(observed(READ_BY_LEASE), |seen| seen.ghost.has_read);
     }

@@ -344,7 +344,9 @@ fn serving(
     make: Make<'_, Raft>,
 ) -> Model<ClientHistory> {
     let model = model::<ClientHistory>(name, cluster, clients, make)
-        .always(observed(LINEARIZABLE), |seen| seen.ghost.calls.linearizable);
+        .always(observed(LINEARIZABLE), |seen| {
+            seen.ghost.calls.is_linearizable()
+        });
     if cluster.reads == Reads::ReadIndex && cluster.changes == MemberChanges::Never {
         model.refines(refinement::<Raft>(Voters::Fixed).and(reads::refinement()))
     } else {
@@ -418,8 +420,6 @@ fn is_new_reply(event: &Event) -> bool {
 /// Raft, its models and its seeded bugs.
 pub fn protocol() -> Suite {
     Suite {
-        name: "raft",
-        summary: "Raft: a replicated log, and the key-value store that it makes",
         models: [
             core_models(),
             option_models(),
@@ -463,6 +463,10 @@ pub fn protocol() -> Suite {
         .into_iter()
         .flatten()
         .collect(),
+        ..Suite::named(
+            "raft",
+            "Raft: a replicated log, and the key-value store that it makes",
+        )
     }
     .narrated(include_str!("narrations.md"))
 }

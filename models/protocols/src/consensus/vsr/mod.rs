@@ -228,9 +228,6 @@ pub fn protocol() -> Suite {
         }
     };
     Suite {
-        name: "vsr",
-        summary: "Viewstamped Replication: a replicated log in memory, with two errors of the \
-            paper corrected",
         models: vec![
             holds("normal", normal),
             holds("view-change", one_view),
@@ -524,6 +521,11 @@ pub fn protocol() -> Suite {
                 .model("view-change")
             }),
         ],
+        ..Suite::named(
+            "vsr",
+            "Viewstamped Replication: a replicated log in memory, with two errors of the \
+            paper corrected",
+        )
     }
     .narrated(include_str!("narrations.md"))
 }

@@ -173,11 +173,12 @@ fn buggy(bug: Bug, setting: Setting) -> Model {
 /// Failure detectors, their models and their seeded bugs.
 pub fn protocol() -> Suite {
     Suite {
-        name: "failure_detector",
-        summary: "failure detectors: heartbeats, and timeouts that adapt",
         models: models(),
         bugs: bugs(),
-        soundness_checks: Vec::new(),
+        ..Suite::named(
+            "failure_detector",
+            "failure detectors: heartbeats, and timeouts that adapt",
+        )
     }
     .narrated(include_str!("narrations.md"))
 }

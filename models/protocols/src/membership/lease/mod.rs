@@ -368,14 +368,15 @@ fn permanent_partitions(name: &str, make: Make<'_, Lease>) -> Model {
 /// Leases, their models and their seeded bugs.
 pub fn protocol() -> Suite {
     Suite {
-        name: "lease",
-        summary: "leases and fencing: one holder while clocks are good, always one per token",
         models: models(),
         bugs: [safety_bugs(), liveness_bugs(), weakened()]
             .into_iter()
             .flatten()
             .collect(),
-        soundness_checks: Vec::new(),
+        ..Suite::named(
+            "lease",
+            "leases and fencing: one holder while clocks are good, always one per token",
+        )
     }
     .narrated(include_str!("narrations.md"))
 }

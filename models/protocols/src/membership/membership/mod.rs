@@ -403,11 +403,12 @@ fn recovering(name: &str, bounds: Bounds, make: Make<'_, Membership>) -> Model {
 /// The composition of SWIM and the singleton service, its models and its seeded bugs.
 pub fn protocol() -> Suite {
     Suite {
-        name: "membership",
-        summary: "membership: SWIM detects failures, and one of the live workers runs the service",
         models: models().into_iter().chain(deployed::models()).collect(),
         bugs: bugs().into_iter().chain(deployed::bugs()).collect(),
-        soundness_checks: Vec::new(),
+        ..Suite::named(
+            "membership",
+            "membership: SWIM detects failures, and one of the live workers runs the service",
+        )
     }
     .narrated(include_str!("narrations.md"))
 }

@@ -303,11 +303,12 @@ fn permanent_partitions(name: &str, make: Make<'_, Singleton>) -> Model {
 /// The singleton service, its models and its seeded bugs.
 pub fn protocol() -> Suite {
     Suite {
-        name: "singleton",
-        summary: "a singleton service: one writer per epoch, whatever its detectors believe",
         models: models(),
         bugs: bugs(),
-        soundness_checks: Vec::new(),
+        ..Suite::named(
+            "singleton",
+            "a singleton service: one writer per epoch, whatever its detectors believe",
+        )
     }
     .narrated(include_str!("narrations.md"))
 }

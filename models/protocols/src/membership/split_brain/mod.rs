@@ -331,12 +331,13 @@ pub fn protocol() -> Suite {
         bugs_of_age(),
     ];
     Suite {
-        name: "split_brain",
-        summary: "split-brain prevention: each node decides alone which side of a partition stays \
-            active",
         models: models.into_iter().flatten().collect(),
         bugs: bugs.into_iter().flatten().collect(),
-        soundness_checks: Vec::new(),
+        ..Suite::named(
+            "split_brain",
+            "split-brain prevention: each node decides alone which side of a partition stays \
+            active",
+        )
     }
     .narrated(include_str!("narrations.md"))
 }

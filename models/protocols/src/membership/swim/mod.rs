@@ -258,8 +258,6 @@ fn with_calls(model: Model) -> Model {
 /// SWIM, its models and its seeded bugs.
 pub fn protocol() -> Suite {
     Suite {
-        name: "swim",
-        summary: "SWIM: membership and failure detection, by each member for itself",
         models: [
             models_of_three(),
             models_of_two(),
@@ -274,6 +272,10 @@ pub fn protocol() -> Suite {
             .flatten()
             .collect(),
         soundness_checks: soundness_checks(),
+        ..Suite::named(
+            "swim",
+            "SWIM: membership and failure detection, by each member for itself",
+        )
     }
     .narrated(include_str!("narrations.md"))
 }

@@ -1,6 +1,6 @@
 //! The happened-before relation of updates, their deliveries, and the sessions of clients.
 
-use quorate_checker::causality::{Operation, convergent};
+use super::consistency::{Operation, convergent};
 use quorate_checker::symmetry::Permutation;
 use quorate_protocols::storage::causal::{Call, Event, Update};
 use quorate_protocols::values::clock::{Dot, Relation};

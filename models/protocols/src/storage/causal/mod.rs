@@ -15,6 +15,7 @@ use quorate_protocols::values::clock::Vector;
 
 mod abstraction;
 mod bugs;
+pub mod consistency;
 mod deployed;
 mod history;
 mod member;
@@ -242,11 +243,13 @@ pub fn protocol() -> Suite {
         deployed::bugs(),
     ];
     Suite {
-        name: "causal",
-        summary: "the causal store: no node applies a write before its causes, or blocks another",
         models: models.into_iter().flatten().collect(),
         bugs: bugs.into_iter().flatten().collect(),
         soundness_checks: soundness_checks(),
+        ..Suite::named(
+            "causal",
+            "the causal store: no node applies a write before its causes, or blocks another",
+        )
     }
     .narrated(include_str!("narrations.md"))
 }

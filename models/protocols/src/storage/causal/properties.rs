@@ -1,6 +1,6 @@
 //! The properties of the causal store.
 
-use quorate_checker::causality::Operation;
+use super::consistency::Operation;
 use quorate_protocols::storage::causal;
 use quorate_protocols::values::clock::{Dot, Vector};
 

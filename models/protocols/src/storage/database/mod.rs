@@ -500,11 +500,13 @@ pub fn protocol() -> Suite {
         request_ids::soundness_checks(),
     ];
     Suite {
-        name: "database",
-        summary: "Dynamo and Cassandra: quorums, repair, hints, tombstones, transactions",
         models: models.into_iter().flatten().collect(),
         bugs: bugs.into_iter().flatten().collect(),
         soundness_checks: soundness_checks.into_iter().flatten().collect(),
+        ..Suite::named(
+            "database",
+            "Dynamo and Cassandra: quorums, repair, hints, tombstones, transactions",
+        )
     }
     .narrated(include_str!("narrations.md"))
 }

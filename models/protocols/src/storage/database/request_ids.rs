@@ -198,7 +198,9 @@ fn model(
     serving(scripts.fold(model, ClusterModel::client), cluster, new_call)
         .contacts(contacts)
         .refines(refinement::<Database>())
-        .always(observed(LINEARIZABLE), |seen| seen.ghost.calls.linearizable)
+        .always(observed(LINEARIZABLE), |seen| {
+            seen.ghost.calls.is_linearizable()
+        })
         .always(observed(ONCE), |seen| seen.ghost.is_once)
         .always(of_nodes(ONE_MOMENT), commands_have_one_moment)
         .always(of_nodes(GONE_STAYS), nothing_superseded_is_accepted)

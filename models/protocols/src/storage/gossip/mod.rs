@@ -305,14 +305,16 @@ fn partial(model: Model) -> Model {
 /// Gossip, its models and its seeded bugs.
 pub fn protocol() -> Suite {
     Suite {
-        name: "gossip",
-        summary: "gossip: every node answers at once, and all converge",
         models: models().into_iter().chain(deployed::models()).collect(),
         bugs: [bugs(), deployed::bugs(), weakened()]
             .into_iter()
             .flatten()
             .collect(),
         soundness_checks: soundness_checks(),
+        ..Suite::named(
+            "gossip",
+            "gossip: every node answers at once, and all converge",
+        )
     }
     .narrated(include_str!("narrations.md"))
 }

@@ -267,11 +267,12 @@ fn buggy(bug: Bug, clients: &[Script]) -> Model {
 /// Data synchronization, its models and its seeded bugs.
 pub fn protocol() -> Suite {
     Suite {
-        name: "merkle_sync",
-        summary: "data synchronization: replicas find their differences by a tree of digests",
         models: models(),
         bugs: bugs(),
-        soundness_checks: Vec::new(),
+        ..Suite::named(
+            "merkle_sync",
+            "data synchronization: replicas find their differences by a tree of digests",
+        )
     }
     .narrated(include_str!("narrations.md"))
 }

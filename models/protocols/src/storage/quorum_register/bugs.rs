@@ -1,220 +1,207 @@
-//! Seeded bugs of the register.
+//! The seeded bugs of the register. Each is a mistake, and the property that it must break.
 
-#![expect(
-    clippy::wildcard_enum_match_arm,
-    reason = "each seeded bug changes one thing and leaves the rest alone"
-)]
-
-use quorate_checker::variant::Mutation;
-use quorate_machine::{Input, Machine as _, NodeId, Outbox, Output, State};
 use quorate_protocols::storage::quorum_register::{
-    Durable, Event, Goal, Message, Operation, Phase, Register, Tag, Timer, Version, Volatile,
+    Event, Goal, Message, Operation, Phase, Register, Tag, Timer, Version,
 };
 
-/// A seeded bug.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Bug {
-    /// A replica stores the version that arrives last, whatever its tag.
-    StoreUnconditionally,
-    /// A put does not query the newest tag.
-    NoQueryPhase,
-    /// A coordinator does not store the version that it writes, so its next write may get the same
-    /// tag.
-    CoordinatorSkipsStore,
-    /// Operation ids repeat after a restart.
-    IncarnationForgotten,
-    /// An answer without a value does not count.
-    IgnoresEmptyReplies,
-    /// Members that have not answered when the retry timer fires count as if they had.
-    MajorityOfTheReachable,
-    /// Every late answer makes a client request return again.
-    AnswerTwice,
-    /// Lost messages are not sent again.
-    NoRetries,
-    /// A coordinator asks only the next replica.
-    AsksOneQuorum,
-    /// An operation stays pending after its client request has returned.
-    AnsweredOperationKept,
+use super::properties::{ONE_VALUE, model};
+use super::{get, obsolete, on_fair_runs, put, quorums, without_write_back};
+use crate::common::prelude::*;
+use crate::common::properties::{CALLS_RETURN, FAIR_RUNS, LINEARIZABLE, REGULAR, RETURN_ONCE};
+
+pub(super) fn add(suite: &mut Suite) {
+    of_safety(suite);
+    of_liveness(suite);
+    of_assumptions(suite);
 }
 
-impl Mutation<Register> for Bug {
-    fn boot(
-        &self,
-        correct: &dyn Fn(&mut Durable, &mut Outbox<Register>) -> Volatile,
-        durable: &mut Durable,
-        out: &mut Outbox<Register>,
-    ) -> Volatile {
-        let volatile = correct(durable, out);
-        if *self == Self::IncarnationForgotten {
-            durable.incarnation = 1;
-        }
-        volatile
-    }
-
-    fn modify_input(
-        &self,
-        correct: &Register,
-        state: &mut State<Register>,
-        input: Input<Register>,
-        out: &mut Outbox<Register>,
-    ) -> Option<Input<Register>> {
-        match (self, input) {
-            (Self::NoRetries, Input::Timer(_)) => None,
-            (Self::MajorityOfTheReachable, Input::Timer(Timer::Retry(number))) => {
-                self.assume_agreement(correct, state, number, out);
-                None
+fn of_safety(suite: &mut Suite) {
+    let mut table = suite.table(model);
+    table
+        .bug(
+            "unconditional-store",
+            "a replica stores the version that arrives last, whatever its tag",
+        )
+        .changes("on_store")
+        .on_message(|node, _, message| {
+            if let Message::Store { key, version, .. } = message {
+                node.state
+                    .durable
+                    .versions
+                    .insert(key.clone(), version.clone());
             }
-            (_, Input::Message { from, message }) => {
-                modify_message(*self, state, (from, message), out)
-            }
-            (_, input) => Some(input),
-        }
-    }
-
-    fn modify_output(
-        &self,
-        correct: &Register,
-        before: &State<Register>,
-        state: &mut State<Register>,
-        mut outputs: Vec<Output<Register>>,
-    ) -> Vec<Output<Register>> {
-        if *self == Self::AnsweredOperationKept {
-            state.volatile.pending.merge_left(&before.volatile.pending);
-        }
-        if *self == Self::AsksOneQuorum {
-            let next = NodeId((correct.me.0 + 1) % correct.quorums.members().len() as u64);
-            outputs.retain(|output| match output {
-                Output::Send {
-                    to,
-                    message: Message::Query { .. } | Message::Store { .. },
-                } => *to == next,
-                _ => true,
-            });
-        }
-        if *self == Self::CoordinatorSkipsStore {
-            skip_own_store(correct, before, state);
-        }
-        let called = before.volatile.next;
-        let Some(pending) = state.volatile.pending.get_mut(&called) else {
-            return outputs;
-        };
-        match (&mut pending.phase, self) {
-            (Phase::Query { answered, .. }, Self::IgnoresEmptyReplies)
-                if pending.version.tag == Tag::default() =>
+        })
+        .breaks(LINEARIZABLE, nodes(3).client([put("A"), put("B"), get()]))
+        .with(obsolete::dropped_except_stores);
+    table
+        .bug("no-query-phase", "a put chooses its tag without a query")
+        .changes("on_call")
+        .on_call(|node, call| {
+            let number = node.state.volatile.next;
+            let mut outputs = node.run(Input::Call(call.clone()));
+            if node
+                .state
+                .volatile
+                .pending
+                .get(&number)
+                .is_some_and(|new| new.goal != Goal::Get)
             {
-                answered.remove(correct.me);
-            }
-            (Phase::Query { .. }, Self::NoQueryPhase) if pending.goal != Goal::Get => {
-                // Discard the query, and continue as if all members had answered it.
                 outputs.retain(|output| matches!(output, Output::SetTimer(_)));
-                let mut out = Outbox::default();
-                self.assume_agreement(correct, state, called, &mut out);
-                outputs.extend(out.drain());
+                outputs.extend(assume_agreement(node, number));
             }
-            (Phase::Query { .. } | Phase::Store { .. }, _) => {}
-        }
-        outputs
-    }
-}
-
-impl Bug {
-    /// Completes the current phase of an operation, as if every member had answered.
-    fn assume_agreement(
-        self,
-        correct: &Register,
-        state: &mut State<Register>,
-        number: u64,
-        out: &mut Outbox<Register>,
-    ) {
-        let operation = Operation {
-            incarnation: state.durable.incarnation,
-            number,
-        };
-        let Some(pending) = state.volatile.pending.get(&number) else {
-            return;
-        };
-        let agreement = match pending.phase {
-            Phase::Query { .. } => Message::Answer {
-                operation,
-                version: Version::default(),
-            },
-            Phase::Store { .. } => Message::Stored { operation },
-        };
-        let storing = is_storing(state, number);
-        for other in correct.quorums.members() {
-            if is_storing(state, number) == storing && state.volatile.pending.contains_key(&number)
-            {
-                let before = state.clone();
-                let mut inner = Outbox::default();
-                correct.on_message(state, other, agreement.clone(), &mut inner);
-                let outputs = inner.drain().collect();
-                for output in self.modify_output(correct, &before, state, outputs) {
-                    out.push(output);
+            node.output(outputs);
+            Handling::Ignore
+        })
+        .breaks(LINEARIZABLE, nodes(3).client([put("A"), put("B"), get()]))
+        .with(obsolete::dropped);
+    table
+        .bug(
+            "coordinator-skips-store",
+            "a coordinator does not store the version that it writes",
+        )
+        .changes("end_query")
+        .after_step(|node| {
+            for (number, old) in &node.before.volatile.pending {
+                if let Phase::Query { .. } = old.phase
+                    && old.goal != Goal::Get
+                    && let Some(new) = node.state.volatile.pending.get_mut(number)
+                    && let Phase::Store { stored } = &mut new.phase
+                {
+                    stored.remove(node.machine.me);
+                    node.state.durable = node.before.durable.clone();
                 }
             }
-        }
-    }
+        })
+        .breaks(ONE_VALUE, nodes(3).client([put("A")]).client([put("B")]))
+        .with(obsolete::dropped);
+    table
+        .bug(
+            "answered-twice",
+            "a call is answered again by every late reply",
+        )
+        .changes("on_answer")
+        .on_message(|node, _, message| {
+            if let Message::Answer { version, .. } = message
+                && node.state.volatile.pending.is_empty()
+            {
+                let value = version.value.clone();
+                node.out.emit(Event::Got { call_id: 0, value });
+            }
+        })
+        .breaks(RETURN_ONCE, nodes(2).client([get()]));
+    let restarting = nodes(3).crashes(1).client([put("A"), get()]);
+    table
+        .bug(
+            "incarnation-forgotten",
+            "operation ids repeat after a restart",
+        )
+        .changes("boot")
+        .after_boot(|node| node.durable.incarnation = 1)
+        .breaks(LINEARIZABLE, restarting.client([get()]));
+    table
+        .bug(
+            "majority-of-the-reachable",
+            "a majority of the replicas that answer in time is enough",
+        )
+        .changes("on_timer")
+        .on_timer(|node, Timer::Retry(number)| {
+            let outputs = assume_agreement(node, *number);
+            node.output(outputs);
+            Handling::Ignore
+        })
+        .breaks(LINEARIZABLE, nodes(3).client([put("A"), get()]));
 }
 
-/// Applies the bug to an incoming message. Returns the input, possibly altered, that the correct
-/// machine should handle, or `None` if the bug has consumed the message.
-fn modify_message(
-    bug: Bug,
-    state: &mut State<Register>,
-    (from, message): (NodeId, Message),
-    out: &mut Outbox<Register>,
-) -> Option<Input<Register>> {
-    match (bug, &message) {
-        (
-            Bug::StoreUnconditionally,
-            Message::Store {
-                operation,
-                key,
-                version,
-            },
-        ) => {
-            state.durable.versions.insert(key.clone(), version.clone());
-            out.send(
-                from,
-                Message::Stored {
-                    operation: *operation,
-                },
-            );
-            return None;
-        }
-        (Bug::IgnoresEmptyReplies, Message::Answer { version, .. }) if version.value.is_none() => {
-            return None;
-        }
-        (Bug::AnswerTwice, Message::Answer { version, .. })
-            if state.volatile.pending.is_empty() =>
-        {
-            out.emit(Event::Got {
-                call_id: 0,
-                value: version.value.clone(),
-            });
-            return None;
-        }
-        _ => {}
-    }
-    Some(Input::Message { from, message })
+fn of_liveness(suite: &mut Suite) {
+    let mut table = suite.table(model);
+    table
+        .bug(
+            "ignores-empty-replies",
+            "an answer without a value does not count",
+        )
+        .changes("on_answer")
+        .on_message(|_, _, message| {
+            Handling::ignore_if(
+                matches!(message, Message::Answer { version, .. } if version.value.is_none()),
+            )
+        })
+        // The coordinator's own answer is no message.
+        .after_step(|node| {
+            if let Some(new) = node
+                .state
+                .volatile
+                .pending
+                .get_mut(&node.before.volatile.next)
+                && let Phase::Query { answered, .. } = &mut new.phase
+                && new.version.tag == Tag::default()
+            {
+                answered.remove(node.machine.me);
+            }
+        })
+        .breaks(CALLS_RETURN, nodes(3).client([get()]));
+    table
+        .again("ignores-empty-replies")
+        .named(
+            "get-of-no-value-starves",
+            "a get of a key without a value waits forever, though every message arrives",
+        )
+        .breaks(FAIR_RUNS, nodes(3).client([get()]))
+        .with(on_fair_runs);
+    table
+        .bug("no-retries", "lost messages are not sent again")
+        .changes("on_timer")
+        .on_timer(|_, _| Handling::Ignore)
+        .breaks(CALLS_RETURN, nodes(3).client([put("A")]));
 }
 
-/// Undoes the coordinator's own store, for each put that has just entered its store phase.
-fn skip_own_store(correct: &Register, before: &State<Register>, state: &mut State<Register>) {
-    let numbers: Vec<u64> = state.volatile.pending.keys().copied().collect();
-    for number in numbers {
-        if !is_storing(before, number)
-            && let Some(pending) = state.volatile.pending.get_mut(&number)
-            && pending.goal != Goal::Get
-            && let Phase::Store { stored } = &mut pending.phase
-        {
-            stored.remove(correct.me);
-            state.durable = before.durable.clone();
-        }
-    }
+/// The correct code fails too, if a setting is wrong or an assumption is false.
+fn of_assumptions(suite: &mut Suite) {
+    let mut table = suite.table(model);
+    let writer = || nodes(3).client([put("A")]);
+    table
+        .bug(
+            "no-write-back",
+            "gets do not write back the value that they return",
+        )
+        .changes("end_query")
+        .set(without_write_back)
+        .breaks(LINEARIZABLE, writer().client([get(), get()]))
+        .with(obsolete::dropped);
+    table
+        .bug(
+            "disjoint-quorums",
+            "quorums need not intersect: R = 1, W = 2, N = 3",
+        )
+        .changes("on_answer")
+        .set(quorums(1, 2))
+        .breaks(REGULAR, nodes(3).client([put("A"), get()]));
+    let lost = "a disk loses writes that it acknowledged";
+    table
+        .bug("lying-disk", lost)
+        .breaks(LINEARIZABLE, writer().client([get()]).crashes(1))
+        .with(|model| model.disk(DiskModel::Lying).outside_specification(lost));
 }
 
-fn is_storing(state: &State<Register>, number: u64) -> bool {
-    let pending = state.volatile.pending.get(&number);
-    pending.is_some_and(|pending| matches!(pending.phase, Phase::Store { .. }))
+/// Ends the current phase of an operation, as if the members had answered.
+fn assume_agreement(node: &mut Before<'_, Register>, number: u64) -> Vec<Output<Register>> {
+    let incarnation = node.state.durable.incarnation;
+    let operation = Operation {
+        incarnation,
+        number,
+    };
+    let agreement = |state: &State<Register>| {
+        let version = Version::default();
+        Some(match state.volatile.pending.get(&number)?.phase {
+            Phase::Query { .. } => Message::Answer { operation, version },
+            Phase::Store { .. } => Message::Stored { operation },
+        })
+    };
+    let first = agreement(node.state);
+    let mut outputs = Vec::new();
+    for from in node.machine.quorums.members() {
+        if let Some(message) = agreement(node.state).filter(|now| Some(now) == first.as_ref()) {
+            outputs.extend(node.run(Input::Message { from, message }));
+        }
+    }
+    outputs
 }

@@ -1,93 +1,65 @@
-//! Models of the register with the settings of `quorate serve`: majorities, and atomic reads.
+//! The further guarantees of the register with the settings of `quorate serve`.
 
-use quorate_protocols::storage::quorum_register::{Call, Reads, Register, Timer};
+use quorate_protocols::storage::quorum_register::client::Request;
+use quorate_protocols::storage::quorum_register::{Message, Register};
 
-use super::obsolete::{obsolete_at_receiver, obsolete_at_sender};
-use super::script::Op::{Get, Put};
-use super::script::Script;
-use super::{Bug, Cluster, FAIR_RUNS, Model, UNFINISHED_PUT, has_unfinished_put, model};
+use super::properties::{self, Model, OVERLAP, PUT_IS_SEEN_EARLY, crashing_in_a_put, put_call};
+use super::{get, obsolete, on_fair_runs, put, reduced};
+use crate::common::bugs::sent_only_by_timers;
 use crate::common::prelude::*;
-use crate::common::probes::{self, PROMPT};
+use crate::common::probes::PROMPT;
+use crate::common::properties::SERVES_WHILE_PARTITION;
 
-const UNDER_PARTITIONS: Property = Property {
-    name: "serves while a partition lasts",
-    meaning: "While a partition lasts, each node that reaches a majority completes its operations \
-        and serves a new put.",
-    // This holds under every partition that isolates one node or cuts one link.
-};
 const FREED: Property = Property {
     name: "pending operations are freed",
     meaning: "Once faults have ended, no operation stays pending, even if a minority stays down.",
 };
 
-/// A model with all properties but [`FAIR_RUNS`] and those of [`with_permanent_partitions`].
-fn deployed(replicas: usize, clients: &[Script], make: Make<'_, Register>) -> Model {
-    let all = NodeSet::first(replicas);
-    let cluster = Cluster {
-        replicas,
-        coordinators: 0,
-        read: all.majority(),
-        write: all.majority(),
-        reads: Reads::Atomic,
-    };
-    model("", cluster, clients, make).recovers_with(
+fn model(bounds: &Bounds<Register, Request>) -> Model {
+    properties::model(bounds).recovers_with(
         PROMPT,
         0,
         |state| nobody_waits(state.clients),
         |suffix| {
-            suffix
-                .when(|state| nobody_waits(state.clients))
-                .without_history()
-                .without_messages()
+            let idle = suffix.when(|state| nobody_waits(state.clients));
+            idle.without_history().without_messages()
         },
     )
 }
 
-fn correct(replicas: usize, clients: &[Script]) -> Model {
-    deployed(replicas, clients, &Variant::correct)
-        .drop_obsolete(obsolete_at_sender, obsolete_at_receiver)
-}
-
-/// True if none of these nodes has a pending operation.
-fn are_idle(state: &Snapshot<'_, Variant<Register>, super::History>, nodes: NodeSet) -> bool {
-    let mut running = state.running();
-    running.all(|(id, node)| !nodes.contains(id) || node.volatile.pending.is_empty())
-}
-
-/// Adds [`UNDER_PARTITIONS`] and [`FREED`].
-fn with_permanent_partitions(model: Model) -> Model {
-    let all = NodeSet::first(model.len());
-    let bound = Duration::from_secs(1);
+/// Adds the properties for failures that never end.
+fn with_lasting_faults(model: Model) -> Model {
+    let (all, second) = (NodeSet::first(model.len()), Duration::from_secs(1));
+    let is_idle = |node: &State<Variant<Register>>| node.volatile.pending.is_empty();
     model
         .tolerates_partitions(
-            UNDER_PARTITIONS,
-            bound,
+            SERVES_WHILE_PARTITION.means(
+                "While a partition lasts, each node that reaches a majority completes its \
+                 operations and serves a new put.",
+            ),
+            second,
             Partition::partial(all),
-            move |state, partition| are_idle(state, partition.with_majority(all)),
+            move |state, partition| {
+                let able = partition.with_majority(all);
+                state
+                    .running()
+                    .all(|(id, node)| !able.contains(id) || is_idle(node))
+            },
             |suffix, partition| {
                 let able = partition.with_majority(all);
-                let put = Call::Put {
-                    call_id: 1000,
-                    key: "x".into(),
-                    value: "new".into(),
-                };
-                // The put is made at each node in `able`. The put is never refused, so a node
-                // without a pending operation has completed it.
+                // The put is never refused, so an idle node has completed it.
                 suffix
                     .without_history()
-                    .then_reaches(able, put, move |nodes| {
-                        let mut nodes = all.iter().zip(nodes).filter(|(id, _)| able.contains(*id));
-                        nodes.all(|(_, node)| {
-                            node.up()
-                                .is_some_and(|state| state.volatile.pending.is_empty())
-                        })
+                    .then_reaches(able, put_call(1000, "new"), move |nodes| {
+                        let mut nodes = all.iter().zip(nodes);
+                        nodes.all(|(id, node)| !able.contains(id) || node.up().is_some_and(is_idle))
                     })
             },
         )
         .recovers_with(
             FREED,
-            bound,
-            move |state| are_idle(state, all),
+            second,
+            move |state| state.running().all(|(_, node)| is_idle(node)),
             |suffix| {
                 suffix
                     .without_history()
@@ -96,60 +68,60 @@ fn with_permanent_partitions(model: Model) -> Model {
         )
 }
 
-pub(super) fn models() -> Vec<Check> {
-    vec![
-        Check::holds(|| {
-            correct(3, &[&[Put("A")], &[Get]])
-                .eventually(of_clients(FAIR_RUNS), nobody_waits)
-                .named("deployed-crash")
-                .describe(
-                    "deployed settings: 3 replicas, n0 may crash; one client puts, another gets",
-                )
-                .crashes(0..1, 1)
-                .never(kind!(fire Timer::Retry))
-                .sometimes(UNFINISHED_PUT, has_unfinished_put)
-        }),
-        Check::holds(|| {
-            with_permanent_partitions(correct(3, &[&[Put("A")], &[Get]]))
-                .named("deployed-permanent-partitions")
-                .describe(
-                    "deployed settings: 3 replicas; a put and a get at n0 or n1; then any \
-                     partition lasts",
-                )
-                .contacts(NodeSet::first(2))
-                .never(kind!(fire Timer::Retry))
-        }),
-        Check::holds(|| {
-            correct(1, &[&[Get, Put("A"), Get], &[Put("B"), Get]])
-                .named("deployed-alone")
-                .describe("deployed settings: 1 replica, 1 crash; two clients put and get")
-                .crashes(0..1, 1)
-                // Every client request returns in the step that receives it.
-                .except("operations overlap")
-                .except("a get sees a put that has not returned")
-        }),
-    ]
-}
+pub(super) fn add(suite: &mut Suite) {
+    let mut table = suite.table(model).about("deployed settings");
+    let writer = |count| nodes(count).client([put("A")]);
+    table
+        .holds(
+            "deployed-crash",
+            writer(3).client([get()]).crashes_of(0..1, 1),
+        )
+        .with(|model| crashing_in_a_put(on_fair_runs(reduced(model))));
+    table
+        .holds("deployed-permanent-partitions", writer(3).client([get()]))
+        .about("calls at n0 or n1; then any partition lasts")
+        .with(|model| with_lasting_faults(reduced(model)).contacts(NodeSet::first(2)));
+    let alone = nodes(1).crashes(1).client([get(), put("A"), get()]);
+    table
+        .holds("deployed-alone", alone.client([put("B"), get()]))
+        // Every call returns in the step that receives it.
+        .with(|model| {
+            obsolete::dropped(model)
+                .except(OVERLAP)
+                .except(PUT_IS_SEEN_EARLY)
+        });
 
-pub(super) fn bugs() -> Vec<Check> {
-    vec![
-        Check::violates(PROMPT, || {
-            let bug = probes::Bug::SentOnlyByTimers;
-            bug.label(deployed(2, &[&[Put("A")]], &with(bug)))
-        }),
-        Check::violates(UNDER_PARTITIONS, || {
-            let bug = Bug::AsksOneQuorum;
-            with_permanent_partitions(deployed(3, &[&[Put("A")]], &with(bug)))
-                .only(&[UNDER_PARTITIONS.name])
-                .named(&name_of(bug))
-                .describe("a coordinator asks only the next replica, with which it has a quorum")
-        }),
-        Check::violates(FREED, || {
-            let bug = Bug::AnsweredOperationKept;
-            with_permanent_partitions(deployed(3, &[&[Put("A")]], &with(bug)))
-                .only(&[FREED.name])
-                .named(&name_of(bug))
-                .describe("an operation stays pending after its call has returned")
-        }),
-    ]
+    table
+        .seed(sent_only_by_timers())
+        .changes("on_call")
+        .breaks(PROMPT, writer(2));
+    table
+        .bug(
+            "asks-one-quorum",
+            "a coordinator asks only the next replica, with which it has a quorum",
+        )
+        .changes("send_requests")
+        .after_step(|node| {
+            let next = NodeId((node.machine.me.0 + 1) % 3);
+            let asks = |message: &Message| {
+                matches!(message, Message::Query { .. } | Message::Store { .. })
+            };
+            node.outputs.retain(|output| {
+                !matches!(output, Output::Send { to, message } if asks(message) && *to != next)
+            });
+        })
+        .breaks(SERVES_WHILE_PARTITION, writer(3))
+        .with(|model| with_lasting_faults(model).only(&[SERVES_WHILE_PARTITION.name]));
+    table
+        .bug(
+            "answered-operation-kept",
+            "an operation stays pending after its call has returned",
+        )
+        .changes("end_store")
+        .after_step(|node| {
+            let pending = &mut node.state.volatile.pending;
+            pending.merge_left(&node.before.volatile.pending);
+        })
+        .breaks(FREED, writer(3))
+        .with(|model| with_lasting_faults(model).only(&[FREED.name]));
 }

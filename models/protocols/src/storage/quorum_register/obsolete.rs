@@ -2,7 +2,20 @@
 
 use quorate_protocols::storage::quorum_register::{Message, Operation, Phase, Register};
 
+use super::properties::Model;
 use crate::common::prelude::*;
+
+/// A reduction: the search forgets each message that can no longer affect its sender or receiver.
+pub(super) fn dropped(model: Model) -> Model {
+    model.drop_obsolete(obsolete_at_sender, obsolete_at_receiver)
+}
+
+/// As [`dropped`], for replicas that store every version that they receive.
+pub(super) fn dropped_except_stores(model: Model) -> Model {
+    model.drop_obsolete(obsolete_at_sender, |sent, to| {
+        !matches!(sent.message, Message::Store { .. }) && obsolete_at_receiver(sent, to)
+    })
+}
 
 /// True if the coordinator waits for the member's answer to a query.
 fn awaits_answer(
@@ -30,7 +43,7 @@ fn phase(node: &NodeState<Variant<Register>>, operation: Operation) -> Option<Ph
 
 /// True if the sender does not need the message to arrive. This assumes that operation ids are
 /// unique, which requires that disks keep what they have acknowledged.
-pub(super) fn obsolete_at_sender(
+fn obsolete_at_sender(
     envelope: &Envelope<'_, Message>,
     from: &NodeState<Variant<Register>>,
 ) -> bool {
@@ -42,7 +55,7 @@ pub(super) fn obsolete_at_sender(
 }
 
 /// True if the message does not change the receiver, which at most answers it.
-pub(super) fn obsolete_at_receiver(
+fn obsolete_at_receiver(
     envelope: &Envelope<'_, Message>,
     to: &NodeState<Variant<Register>>,
 ) -> bool {
@@ -54,12 +67,4 @@ pub(super) fn obsolete_at_receiver(
             .durable()
             .is_none_or(|durable| version.tag <= durable.version(key).tag),
     }
-}
-
-/// Like [`obsolete_at_receiver`], for a replica that stores every version that it receives.
-pub(super) fn obsolete_at_receiver_except_stores(
-    envelope: &Envelope<'_, Message>,
-    to: &NodeState<Variant<Register>>,
-) -> bool {
-    !matches!(envelope.message, Message::Store { .. }) && obsolete_at_receiver(envelope, to)
 }

@@ -487,8 +487,6 @@ pub fn protocol() -> Suite {
         deployed::bugs(),
     ];
     Suite {
-        name: "rebalance",
-        summary: "ring changes: a node joins or leaves the database, which keeps its guarantees",
         models: [
             models::models(),
             transactions::models(),
@@ -505,6 +503,10 @@ pub fn protocol() -> Suite {
             log::soundness_check(),
             deployed::soundness_check(),
         ],
+        ..Suite::named(
+            "rebalance",
+            "ring changes: a node joins or leaves the database, which keeps its guarantees",
+        )
     }
     .narrated(include_str!("narrations.md"))
 }

@@ -333,11 +333,12 @@ pub fn protocol() -> Suite {
         siblings_bugs(),
     ];
     Suite {
-        name: "clock",
-        summary: "logical clocks: Lamport clocks, vector clocks, hybrid clocks and dotted versions",
         models: models.into_iter().flatten().collect(),
         bugs: bugs.into_iter().flatten().collect(),
-        soundness_checks: Vec::new(),
+        ..Suite::named(
+            "clock",
+            "logical clocks: Lamport clocks, vector clocks, hybrid clocks and dotted versions",
+        )
     }
     .narrated(include_str!("narrations.md"))
 }

@@ -348,11 +348,12 @@ fn comparing(name: &str, descent: Descent) -> ClusterModel<Replica, Compared> {
 pub fn protocol() -> Suite {
     let bugs = [follower_bugs(), reader_bugs(), comparison_bugs()];
     Suite {
-        name: "merkle",
-        summary: "Merkle trees: a log that only grows, and proofs for those who know its root",
         models: models(),
         bugs: bugs.into_iter().flatten().collect(),
-        soundness_checks: Vec::new(),
+        ..Suite::named(
+            "merkle",
+            "Merkle trees: a log that only grows, and proofs for those who know its root",
+        )
     }
     .narrated(include_str!("narrations.md"))
 }

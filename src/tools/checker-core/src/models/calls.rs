@@ -5,18 +5,16 @@
 //! unknown outcome. A client's *script* is its list of calls, and its *contacts* are the nodes that
 //! it may call.
 
-use std::collections::BTreeMap;
-use std::fmt;
-use std::hash::Hash;
 use std::sync::Arc;
 use std::time::Duration;
 
-use quorate_linearizability::{Event, History, Limits, Operation, OperationId, Report};
+use quorate_linearizability::{Limits, Operation, Report};
 use quorate_machine::encoding::encode;
 use quorate_machine::protocol::{Answer, Member, Numbered, Protocol};
 use quorate_machine::{CallId, Machine, NodeId, NodeSet, Value};
 
 use crate::models::ClusterModel;
+pub use crate::models::call_history::{CallHistory, HistoryOf, OfCalls};
 use crate::models::dyn_model::NamedEncoding;
 use crate::nodes::node::{DynMachine, downcast_machines, erase_machines};
 use crate::nodes::variant::Variant;
@@ -112,161 +110,6 @@ pub type HistoryCheck<C, R> =
 /// The ghost (history variable) of [`ClusterModel::of`].
 pub type Calls<P> = CallHistory<<P as Protocol>::Call, <P as Protocol>::Reply>;
 
-/// All calls of type `C`, and their answers with replies of type `R`, in their order.
-#[derive(Clone, PartialEq, Eq, Hash)]
-pub struct CallHistory<C, R> {
-    history: History<C, Answer<R>>,
-    /// The unanswered calls, sorted by id, each with the node that was called. The node is `None`
-    /// if it has crashed since the call.
-    open: Vec<(CallId, Option<NodeId>)>,
-    has_stray_answer: bool,
-    callers: Callers,
-}
-
-/// The origin of each call, if a model has asked for it.
-#[derive(Clone, PartialEq, Eq, Hash)]
-enum Callers {
-    Unrecorded,
-    Clients(BTreeMap<OperationId, usize>),
-    Nodes(BTreeMap<OperationId, NodeId>),
-}
-
-impl<C, R> Default for CallHistory<C, R> {
-    fn default() -> Self {
-        Self {
-            history: History::default(),
-            open: Vec::new(),
-            has_stray_answer: false,
-            callers: Callers::Unrecorded,
-        }
-    }
-}
-
-impl<C: Value, R: Value> CallHistory<C, R> {
-    /// The calls that were not refused, with their replies so far. A call whose outcome is unknown
-    /// stays without a reply: it may take effect at any later time, or never.
-    pub fn operations(&self) -> Vec<Operation<'_, C, R>> {
-        let all = self.history.operations().into_iter();
-        let accepted = all.filter_map(|one| {
-            let reply = match one.reply {
-                Some(Answer::Refused) => return None,
-                Some(Answer::Reply(reply)) => Some(reply),
-                Some(Answer::Unknown) | None => None,
-            };
-            Some(Operation::new(
-                one.id,
-                (one.called_at, one.call),
-                one.returned_at.zip(reply),
-            ))
-        });
-        accepted.collect()
-    }
-
-    /// Records from now on which client makes each call. Pass this to [`ClusterModel::with_ghost`],
-    /// for a property about the calls of one client. The id of a call does not tell its client,
-    /// once a simulation generates or repeats calls. A playground has further clients, whose
-    /// indices follow those of the scripts.
-    pub fn record_clients(&mut self) {
-        self.callers = Callers::Clients(BTreeMap::new());
-    }
-
-    /// As [`CallHistory::record_clients`], but records the node that is called, and not the client.
-    pub fn record_nodes(&mut self) {
-        self.callers = Callers::Nodes(BTreeMap::new());
-    }
-
-    /// The index of the client that has made an operation, if that [was recorded][record].
-    ///
-    /// [record]: CallHistory::record_clients
-    pub fn client_of(&self, operation: OperationId) -> Option<usize> {
-        match &self.callers {
-            Callers::Clients(clients) => clients.get(&operation).copied(),
-            Callers::Unrecorded | Callers::Nodes(_) => None,
-        }
-    }
-
-    /// The node at which an operation was called, if that [was recorded][record].
-    ///
-    /// [record]: CallHistory::record_nodes
-    pub fn node_of(&self, operation: OperationId) -> Option<NodeId> {
-        match &self.callers {
-            Callers::Nodes(nodes) => nodes.get(&operation).copied(),
-            Callers::Unrecorded | Callers::Clients(_) => None,
-        }
-    }
-
-    /// True if the call with this id has had a reply.
-    pub fn has_reply(&self, id: CallId) -> bool {
-        let mut events = self.history.events().iter();
-        let id = operation_id(id);
-        events.any(|event| matches!(event, Event::Returned(of, Answer::Reply(_)) if *of == id))
-    }
-
-    /// Records that a client calls `node`. Ids count from 1.
-    fn record_call(&mut self, node: NodeId, id: CallId, call: C) {
-        let operation = operation_id(id);
-        self.open.push((id, Some(node)));
-        self.open.sort_unstable();
-        if self
-            .history
-            .record(Event::Called(operation, call.clone()))
-            .is_ok()
-        {
-            return;
-        }
-        let before = std::mem::take(&mut self.history);
-        // A call is retried under the same id. An earlier attempt that was refused is removed from
-        // the history. One whose outcome is unknown may yet take effect, so it stays under another
-        // id. Only the new client of `tolerates` retries such a call, and no scripted call follows
-        // it, so any id that is free now stays free.
-        let is_unknown = before
-            .events()
-            .contains(&Event::Returned(operation, Answer::Unknown));
-        let is_free = |id: &OperationId| before.events().iter().all(|event| event.id() != *id);
-        let spare = is_unknown.then(|| (0..u32::MAX).map(OperationId).find(is_free));
-        let others = before.events().iter().filter_map(|event| match event {
-            _ if event.id() != operation => Some(event.clone()),
-            Event::Called(_, call) => Some(Event::Called(spare??, call.clone())),
-            Event::Returned(_, answer) => Some(Event::Returned(spare??, answer.clone())),
-        });
-        for event in others.chain([Event::Called(operation, call)]) {
-            self.history
-                .record(event)
-                .expect("each call has an id of its own");
-        }
-    }
-
-    /// Records that `node` answers the call with this id.
-    fn record_answer(&mut self, node: NodeId, id: CallId, answer: Answer<R>) {
-        if let Ok(at) = self.open.binary_search(&(id, Some(node))) {
-            self.open.remove(at);
-            let returned = self.history.returned(operation_id(id), answer);
-            returned.expect("an open call has not returned");
-        } else {
-            // An answer to a call whose node has crashed is ignored, since no client waits for it.
-            // Any other unexpected answer violates `RETURNS_ONCE`.
-            self.has_stray_answer |= !self.open.contains(&(id, None));
-        }
-    }
-
-    /// Records that `node` crashes, so that nobody waits for its answers any longer.
-    fn record_crash(&mut self, node: NodeId) {
-        for (_, called) in &mut self.open {
-            called.take_if(|called| *called == node);
-        }
-    }
-}
-
-impl<C: fmt::Debug, R: fmt::Debug> fmt::Debug for CallHistory<C, R> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.history.fmt(f)
-    }
-}
-
-fn operation_id(id: CallId) -> OperationId {
-    OperationId(u32::try_from(id.saturating_sub(1)).unwrap_or(u32::MAX))
-}
-
 impl<M: Answers> Ghost<Variant<M>> for CallHistory<M::Request, M::Reply> {
     const HAS_REPLY: Option<fn(&Self, CallId) -> bool> = Some(Self::has_reply);
 
@@ -279,12 +122,7 @@ impl<M: Answers> Ghost<Variant<M>> for CallHistory<M::Request, M::Reply> {
     }
 
     fn on_call(&mut self, client: usize, node: NodeId, Numbered(id, call): &Numbered<M::Request>) {
-        match &mut self.callers {
-            Callers::Unrecorded => {}
-            Callers::Clients(clients) => _ = clients.insert(operation_id(*id), client),
-            Callers::Nodes(nodes) => _ = nodes.insert(operation_id(*id), node),
-        }
-        self.record_call(node, *id, call.clone());
+        self.record_call(client, node, *id, call.clone());
     }
 
     fn on_event(&mut self, node: NodeId, Numbered(id, answer): &Numbered<Answer<M::Reply>>) {
@@ -296,25 +134,7 @@ impl<M: Answers> Ghost<Variant<M>> for CallHistory<M::Request, M::Reply> {
     }
 
     fn permuted(&self, permutation: &Permutation) -> Self {
-        let mut calls = self.clone();
-        for (_, called) in &mut calls.open {
-            *called = called.map(|node| permutation.node(node));
-        }
-        if let Callers::Nodes(nodes) = &mut calls.callers {
-            for node in nodes.values_mut() {
-                *node = permutation.node(*node);
-            }
-        }
-        // A reply may name a node, such as the leader. The calls come from fixed scripts.
-        calls.history = History::default();
-        for mut event in self.history.events().iter().cloned() {
-            if let Event::Returned(_, Answer::Reply(reply)) = &mut event {
-                *reply = permutation.value(reply);
-            }
-            let recorded = calls.history.record(event);
-            recorded.expect("the events were recorded in this order before");
-        }
-        calls
+        self.with_nodes_permuted(permutation)
     }
 }
 
@@ -385,7 +205,7 @@ impl<M: Answers> AnsweringModel<M> {
     #[must_use]
     pub fn expects_answers(self) -> Self {
         self.always(observed(RETURNS_ONCE), |model| {
-            !model.ghost.has_stray_answer
+            model.ghost.require_single_answers()
         })
         .returns_within(PATIENCE)
         .with(|model| {

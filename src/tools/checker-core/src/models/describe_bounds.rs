@@ -87,6 +87,18 @@ impl DynModel {
         summary
     }
 
+    /// The nodes and their faults in a few words, such as "3 nodes, 1 crash".
+    pub fn size_in_words(&self) -> String {
+        if let Some(cluster) = &self.bounds.simulated {
+            return cluster.clone();
+        }
+        let mut words = vec![counted(self.len(), "node", "nodes")];
+        words.extend(self.summarize_faults().0);
+        let steps = self.prefix.steps.len();
+        words.extend((steps > 0).then(|| counted(steps, "fixed step", "fixed steps")));
+        words.join(", ")
+    }
+
     /// The short form of [`Self::describe_size`] and [`Self::describe_faults`].
     fn summarize_size_and_faults(&self) -> BoundsSummary {
         let (faults, mut other) = self.summarize_faults();

@@ -417,6 +417,19 @@ impl DynModel {
         &self.summary
     }
 
+    /// Gives the model this name and this description.
+    #[must_use]
+    pub fn titled(mut self, name: &str, summary: String) -> Self {
+        name.clone_into(&mut self.changing().name);
+        self.summary = summary;
+        self
+    }
+
+    /// The settings, the bounds and the seeded bugs of each machine, as `Debug` prints them.
+    pub fn settings(&self) -> impl Iterator<Item = String> {
+        self.machines.iter().map(|machine| machine.settings())
+    }
+
     /// True if the nodes run a `Protocol`, and not a bare `Machine`.
     pub(crate) fn is_of_protocol(&self) -> bool {
         self.named_encoding.is_some()

@@ -1,19 +1,22 @@
 //! The property that the history of the clients' calls is linearizable.
 //!
-//! `calls.rs` records that history, and the crate `quorate-linearizability` searches for an order.
+//! `call_history.rs` records that history, and the crate `quorate-linearizability` searches for an order.
 
 use std::hash::Hash;
 use std::sync::Arc;
 
-use quorate_linearizability::{Limits, Verdict, check_function};
+use quorate_linearizability::{Limits, check_function};
+use quorate_machine::Machine;
 
-use crate::models::calls::{AnsweringModel, Answers, HistoryCheck, LINEARIZABLE, REPLIES};
-use crate::properties::explanation::explain;
+use crate::models::ClusterModel;
+use crate::models::calls::{HistoryCheck, LINEARIZABLE, OfCalls, REPLIES};
+use crate::properties::explanation::Evidence;
 use crate::properties::scope::observed;
+use crate::states::ghost::Ghost;
 use crate::values::value::DynValue;
 
 /// # Linearizability
-impl<M: Answers> AnsweringModel<M> {
+impl<M: Machine, G: Ghost<M> + OfCalls> ClusterModel<M, G> {
     /// Requires the history to be linearizable: the replies must be those of a single object that
     /// starts as `S::default()` and executes each call with `apply`, at some instant between the
     /// call and its return (Herlihy and Wing, TOPLAS 12(3), 1990).
@@ -37,21 +40,20 @@ impl<M: Answers> AnsweringModel<M> {
     #[must_use]
     pub fn linearizable<S: Clone + Default + Eq + Hash>(
         self,
-        apply: impl Fn(&mut S, M::Request) -> M::Reply + Send + Sync + 'static,
+        apply: impl Fn(&mut S, G::Call) -> G::Reply + Send + Sync + 'static,
     ) -> Self {
-        let check: HistoryCheck<M::Request, M::Reply> =
-            Arc::new(move |operations, form, limits| {
-                let apply = |object: &mut S, call: &M::Request| form(apply(object, call.clone()));
-                check_function(S::default(), apply, |_| (), operations, limits)
-            });
+        let check: HistoryCheck<G::Call, G::Reply> = Arc::new(move |operations, form, limits| {
+            let apply = |object: &mut S, call: &G::Call| form(apply(object, call.clone()));
+            check_function(S::default(), apply, |_| (), operations, limits)
+        });
         self.with(|model| model.specification = Some(Arc::new(Arc::clone(&check))))
             .except(REPLIES)
             .sometimes(observed(REPLIES), |model| {
-                let operations = model.ghost.operations();
+                let operations = model.ghost.calls().operations();
                 operations.iter().any(|one| one.reply.is_some())
             })
             .always(observed(LINEARIZABLE), move |model| {
-                let operations = model.ghost.operations();
+                let operations = model.ghost.calls().operations();
                 let replies: Vec<_> = operations
                     .iter()
                     .map(|one| one.reply.cloned().map(DynValue::new))
@@ -61,11 +63,16 @@ impl<M: Answers> AnsweringModel<M> {
                     .zip(&replies)
                     .map(|(one, reply)| one.with(one.call, reply.as_ref()))
                     .collect();
-                let verdict = check(&erased, DynValue::new, Limits::default()).verdict();
-                if matches!(verdict, Verdict::Unknown(_)) {
-                    explain(|| "The history is too hard to decide, so it may be correct.".into());
+                let report = check(&erased, DynValue::new, Limits::default());
+                if let Some(violation) = report.violations.first() {
+                    let calls = violation.conflict.iter().copied().map(G::id_of);
+                    let sentence = "No order of the calls explains these replies.";
+                    return Err(Evidence::from(sentence.to_owned()).with_calls(calls));
                 }
-                verdict == Verdict::Valid
+                crate::require!(
+                    report.undecided.is_none(),
+                    "The history is too hard to decide, so it may be correct."
+                )
             })
     }
 }

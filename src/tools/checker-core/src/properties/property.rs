@@ -55,6 +55,14 @@ pub struct Property {
     pub meaning: &'static str,
 }
 
+impl Property {
+    /// The same property, in words that say more exactly what one protocol guarantees.
+    #[must_use]
+    pub const fn means(self, meaning: &'static str) -> Self {
+        Self { meaning, ..self }
+    }
+}
+
 impl From<&'static str> for Property {
     fn from(name: &'static str) -> Self {
         Self { name, meaning: "" }

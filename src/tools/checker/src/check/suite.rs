@@ -1,6 +1,9 @@
 //! A [`Suite`]: the checks of one protocol.
 
+use std::panic::Location;
+
 use quorate_checker_core::tooling::DynModel;
+use quorate_drawing::code::Function;
 
 use crate::Network;
 use crate::check::{Check, Expected, SoundnessCheck};
@@ -12,6 +15,10 @@ pub struct Suite {
     pub name: &'static str,
     /// A description in a sentence. May be empty.
     pub summary: &'static str,
+    /// The place that declares the suite.
+    pub declared_at: &'static Location<'static>,
+    /// The file of the protocol's machine: see [`Suite::source`].
+    pub source: &'static str,
     /// Models in which every property holds.
     pub models: Vec<Check>,
     /// The checks that expect a violation: seeded bugs, and models in which an assumption of the
@@ -22,6 +29,34 @@ pub struct Suite {
 }
 
 impl Suite {
+    /// Creates a suite without checks. Add them by a [table](Suite::table).
+    #[track_caller]
+    pub fn named(name: &'static str, summary: &'static str) -> Self {
+        let declared_at = Location::caller();
+        Self {
+            name,
+            summary,
+            declared_at,
+            source: declared_at.file(),
+            models: Vec::new(),
+            bugs: Vec::new(),
+            soundness_checks: Vec::new(),
+        }
+    }
+
+    /// Names the file of the protocol's machine, from the root of the workspace. The functions that
+    /// seeded bugs [change](crate::check::Bug::changes) are in that module or below it. Default:
+    /// the file that declares the suite.
+    #[must_use]
+    pub fn source(self, source: &'static str) -> Self {
+        Self { source, ..self }
+    }
+
+    /// The correct function that a seeded bug of this suite changes, if the bug names one.
+    pub fn function_changed_by(&self, bug: &Check) -> Option<Function> {
+        Some(Function::at(self.source, bug.function?))
+    }
+
     /// Creates a suite that takes its name from the model `first`. `others` are further models and
     /// seeded bugs. Without any, the suite also takes the summary of `first`.
     pub fn new(first: DynModel, others: impl IntoIterator<Item = Check>) -> Self {
@@ -39,15 +74,14 @@ impl Suite {
         let (bugs, models) =
             all.partition(|check| matches!(check.expected, Expected::Violates { .. }));
         Self {
-            name,
-            summary,
             models,
             bugs,
-            soundness_checks: Vec::new(),
+            ..Self::named(name, summary)
         }
     }
 
-    /// Adds *narrations*, hand-written explanations, to the counterexamples of the seeded bugs.
+    /// Adds *narrations*, hand-written explanations, to the counterexamples of the seeded bugs
+    /// that the suite has so far.
     ///
     /// `narrations` is Markdown. The text before its first section explains how
     /// the protocol prints its values. Each section narrates one seeded bug. A remark quotes the

@@ -6,6 +6,7 @@ use std::process::Command;
 use std::{fs, io};
 
 use quorate_drawing::Place;
+use quorate_drawing::code::Function;
 use schemars::JsonSchema;
 use schemars::generate::SchemaSettings;
 use serde::Serialize;
@@ -53,6 +54,10 @@ pub(crate) struct Listed {
     name: &'static str,
     /// A description in one sentence.
     summary: &'static str,
+    /// The place in the source that declares the checks.
+    declared_at: Place,
+    /// The source file of the protocol's machine.
+    source: &'static str,
     /// The models in which every property is expected to hold.
     models: Vec<ListedModel>,
     /// The seeded bugs.
@@ -96,22 +101,26 @@ struct ListedModel {
     expected: Expected,
     /// For a seeded bug, the place in the source that declares it.
     declared_at: Option<Place>,
+    /// For a seeded bug, the correct function that it changes, if it names one.
+    changes: Option<Function>,
 }
 
 impl Listed {
     pub(crate) fn new(protocol: &Suite) -> Self {
-        let list = |checks: &[Check]| checks.iter().map(ListedModel::new).collect();
+        let listed = |check| ListedModel::new(protocol, check);
         Self {
             name: protocol.name,
             summary: protocol.summary,
-            models: list(&protocol.models),
-            bugs: list(&protocol.bugs),
+            declared_at: protocol.declared_at.into(),
+            source: protocol.source,
+            models: protocol.models.iter().map(listed).collect(),
+            bugs: protocol.bugs.iter().map(listed).collect(),
         }
     }
 }
 
 impl ListedModel {
-    fn new(check: &Check) -> Self {
+    fn new(protocol: &Suite, check: &Check) -> Self {
         let model = check.model();
         let print = |calls: &Vec<_>| calls.iter().map(|call| format!("{call:?}")).collect();
         let properties = model.properties().iter();
@@ -132,6 +141,7 @@ impl ListedModel {
             deep: check.depth == Depth::Deep,
             expected: check.expected,
             declared_at: check.declared_at.map(Place::from),
+            changes: protocol.function_changed_by(check),
             name: model.name().to_owned(),
             summary: model.summary().to_owned(),
         }

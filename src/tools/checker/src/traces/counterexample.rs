@@ -12,11 +12,14 @@ mod folding;
 mod hidden_bug;
 mod member_steps;
 mod narrations;
+mod past;
 mod requests;
 mod step;
 mod witnesses;
 
-use quorate_checker_core::tooling::{Cause, DynModel, DynProperty, Log, failure};
+use quorate_checker_core::tooling::{
+    Cause, DynModel, DynProperty, Log, failure, recorded_evidence,
+};
 pub use quorate_drawing::Counterexample;
 use quorate_drawing::{FairSuffix, PropertyKind, Step};
 
@@ -24,10 +27,11 @@ use crate::action::Action;
 use crate::property::Kind;
 use crate::state::ModelState;
 use crate::traces::counterexample::findings::End;
+pub use crate::traces::counterexample::findings::NO_EVIDENCE;
 pub(crate) use crate::traces::counterexample::member_steps::network_step;
+use crate::traces::counterexample::past::Past;
 use crate::traces::counterexample::step::{Describer, blocked};
 pub(crate) use crate::traces::counterexample::step::{describe_step, effects, envelope};
-use crate::traces::counterexample::witnesses::Past;
 use crate::traces::members::MemberRun;
 use crate::traces::origin::{Source, command};
 
@@ -49,10 +53,14 @@ pub fn describe(
     let mut past = Past::default();
     let prefix = follow(&mut describer, &mut past, &mut state, "p", &model.begin().1);
     let initial = state.clone();
-    let steps = follow(&mut describer, &mut past, &mut state, "", path);
+    let name = property.map_or("", |property| property.name);
+    let ((steps, log), recorded) = recorded_evidence(name, || {
+        let steps = follow(&mut describer, &mut past, &mut state, "", path);
+        let log = property.and_then(|property| model.log_fair_suffix(&state, property));
+        (steps, log)
+    });
     let is_eventually = property.is_some_and(|property| property.kind == Kind::Eventually);
     let cycle = is_eventually.then(|| cycle(model, initial, path)).flatten();
-    let log = property.and_then(|property| model.log_fair_suffix(&state, property));
     let last = log.as_ref().map_or(&state, |log| &log.last);
     if let Some(log) = &log {
         record(model.for_fair_suffixes(), log, &mut past);
@@ -62,6 +70,7 @@ pub fn describe(
         past: &past,
         suffix: log.as_ref(),
         cycle,
+        recorded,
     };
     let found = property.map(|property| findings::of(model, property, &end));
     let (mut findings, witnesses) = found.unwrap_or_default();

@@ -1,213 +1,107 @@
-//! Finds the code of a seeded bug.
-//!
-//! A *seeded bug* is a deliberate mistake in a protocol. Its *check* is the expression, such as
-//! `Check::violates(..)`, that declares which property the bug must violate.
+//! Quotes a seeded bug (a deliberate mistake in a protocol), and the function that it changes.
 
-use std::collections::BTreeSet;
-use std::path::Path;
-use std::sync::Arc;
+use std::path::PathBuf;
 
-use super::outline::{Definition, Lines, Name, Outline, Qualifier};
-use super::sources::{File, Quoted, Sources};
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+use super::outline::Outline;
+use super::sources::{Quoted, Sources};
 use crate::counterexample::Place;
 
-/// The code of a seeded bug.
-pub(super) struct Bug {
-    pub(super) check: Quoted,
-    /// The functions in which the buggy machine differs from the correct one.
-    pub(super) changes: Vec<Quoted>,
-    /// The names in the lines of those functions that are the bug's own, or else in the check.
-    pub(super) words: BTreeSet<String>,
+/// A function in a source file.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct Function {
+    /// The path of the file, as the compiler was given it.
+    pub file: String,
+    /// The type whose method the function is, if the file has several functions of this name.
+    pub owner: Option<String>,
+    /// The name of the function.
+    pub name: String,
 }
 
-/// The seeded bug whose check is at this place.
-pub(super) fn seeded_at(place: &Place, sources: &Sources) -> Option<Bug> {
-    let home = sources.file(place.file.as_ref())?;
-    let check = home.check_around(place.index())?;
-    let files = files_with_bugs(&home.path, sources);
-    let all: Vec<&str> = files.iter().flat_map(|file| file.bugs()).collect();
-    let bugs_in = |lines: &Lines| {
-        let names = home.outline.names_in(lines).iter();
-        names
-            .map(|name| name.text.as_str())
-            .filter(|name| all.contains(name))
-    };
-    let mut own: Vec<&str> = bugs_in(&check).collect();
-    if own.is_empty() {
-        // A variable or a function that the check uses may name the bug.
-        let used = home.outline.names_in(&check).iter();
-        let definitions = used.filter_map(|name| home.definition(&name.text, check.start));
-        own.extend(definitions.flat_map(|definition| bugs_in(&definition.lines)));
-    }
-    // Two enums of a protocol may have variants with the same name. So if the file of the check
-    // defines the bug, only that file is searched.
-    let is_at_home = home.bugs().any(|bug| own.contains(&bug));
-    let mut words = BTreeSet::new();
-    let mut changes: Vec<Quoted> = files
-        .iter()
-        .filter(|file| !is_at_home || file.path == home.path)
-        .flat_map(|file| file.changes(&own, &all, &mut words))
-        .collect();
-    changes.sort_by_key(|change| change.marked.is_empty());
-    if changes.is_empty() {
-        words.extend(home.words_in(&check));
-    }
-    Some(Bug {
-        check: home.quote(&check, &[], &[]),
-        changes,
-        words,
-    })
-}
-
-/// The files that may have the code of the bugs which are declared in the file `home`: those of its
-/// protocol's folder, and those of its package that have a bug for any machine.
-fn files_with_bugs(home: &Path, sources: &Sources) -> Vec<Arc<File>> {
-    let has = |path: &Path, marks: &[&str]| {
-        let text = sources.text(path).unwrap_or_default();
-        marks.iter().any(|mark| text.contains(mark))
-    };
-    let mut folders = home.ancestors().skip(1);
-    let is_of_suite = |folder: &&Path| has(&folder.join("mod.rs"), &["Suite {"]);
-    let own = folders.clone().find(is_of_suite).or(home.parent());
-    let package = folders.find(|folder| folder.ends_with("src")).or(own);
-    let mut paths = package.map_or_else(Vec::new, |folder| sources.below(folder));
-    paths.retain(|path| {
-        if own.is_some_and(|folder| path.starts_with(folder)) {
-            path.ends_with("bugs.rs") || has(path, &["Bug", "Mutation", "Correct"])
-        } else {
-            has(path, &["Mutation<M> for"])
+impl Function {
+    /// The function with this `path`, such as `log::Log::append`, which begins in the module of the
+    /// file `source`.
+    pub fn at(source: &str, path: &str) -> Self {
+        let mut segments: Vec<&str> = path.split("::").collect();
+        let name = segments.pop().unwrap_or_default().to_owned();
+        let owner = segments.pop_if(|last| last.starts_with(char::is_uppercase));
+        let mut file = PathBuf::from(source);
+        // The submodules of a crate's root, and those of a `mod.rs`, stand beside it.
+        let is_root = ["lib.rs", "main.rs", "mod.rs"].map(|name| file.ends_with(name));
+        if is_root.contains(&true) && !segments.is_empty() {
+            file.pop();
         }
-    });
-    paths.iter().filter_map(|path| sources.file(path)).collect()
-}
-
-/// True if `name` is called in a way that may refer to a function of the same file.
-fn is_local_call(name: &Name) -> bool {
-    name.is_called
-        && match &name.qualifier {
-            Qualifier::None => true,
-            Qualifier::Path(parent) => parent == "Self",
-            Qualifier::Receiver(receiver) => receiver == "self",
-        }
-}
-
-impl File {
-    fn words_in(&self, lines: &Lines) -> impl Iterator<Item = String> {
-        let names = self.outline.names_in(lines).iter();
-        names.map(|name| name.text.clone())
-    }
-
-    /// The element of a list that has this line, or else the statement that has it.
-    fn check_around(&self, line: usize) -> Option<Lines> {
-        Outline::innermost(&self.outline.elements, line)
-            .or_else(|| Outline::innermost(&self.outline.statements, line))
-    }
-
-    /// The local variable or the function to which a name refers at this line.
-    fn definition(&self, name: &str, line: usize) -> Option<&Definition> {
-        let functions = &self.outline.functions;
-        let around = functions
-            .iter()
-            .find(|function| function.lines.contains(&line))?;
-        let earlier = around.lines.start..line;
-        let variables = self.outline.variables.iter();
-        variables
-            .filter(|variable| earlier.contains(&variable.lines.start))
-            .chain(functions)
-            .find(|definition| definition.name == name)
-    }
-
-    /// The names of seeded bugs: the variants of the enums that are called `Bug`, stand in a file
-    /// `bugs.rs` or have a variant `Correct`, and all that implements `Mutation`.
-    fn bugs(&self) -> impl Iterator<Item = &str> {
-        let outline = &self.outline;
-        let is_mutation = |name: &String| {
-            let mut impls = outline.impls.iter();
-            impls.any(|block| {
-                block.type_name == *name && block.trait_name.as_deref() == Some("Mutation")
-            })
-        };
-        let enums = outline.enums.iter().filter(move |definition| {
-            definition.name == "Bug"
-                || self.path.ends_with("bugs.rs")
-                || is_mutation(&definition.name)
-                || definition.variants.iter().any(|name| name == "Correct")
-        });
-        let structs = outline
-            .unit_structs
-            .iter()
-            .filter(move |name| is_mutation(name));
-        let names = enums
-            .flat_map(|definition| &definition.variants)
-            .chain(structs);
-        names.map(String::as_str).filter(|name| *name != "Correct")
-    }
-
-    /// The innermost statements and match arms of a function that mention one of these bugs.
-    fn cases(&self, function: &Lines, bugs: &[&str]) -> Vec<Lines> {
-        let is_bug = |name: &&Name| {
-            matches!(name.qualifier, Qualifier::Path(_)) && bugs.contains(&name.text.as_str())
-        };
-        let mentions = self.outline.names_in(function).iter().filter(is_bug);
-        let statements = &self.outline.statements;
-        let cases = mentions.filter_map(|name| Outline::innermost(statements, name.line));
-        cases.collect()
-    }
-
-    /// Excerpts of the functions that mention one of the `own` bugs, with the branches of other
-    /// bugs hidden. The helper functions that the bug's branches call are included. The names in
-    /// those branches and helpers are added to `words`.
-    fn changes(&self, own: &[&str], all: &[&str], words: &mut BTreeSet<String>) -> Vec<Quoted> {
-        let outline = &self.outline;
-        let lists_checks = |function: &Definition| {
-            let is_in_signature = |name| {
-                let first = function.lines.start;
-                outline.mentions(&(first..first + 1), name)
-            };
-            is_in_signature("Check")
-                || outline.mentions(&function.lines, "violates")
-                || outline.mentions(&function.lines, "SoundnessCheck")
-        };
-        let functions: Vec<_> = outline
-            .functions
-            .iter()
-            .filter(|function| !lists_checks(function))
-            .map(|function| (function, self.cases(&function.lines, own)))
-            .collect();
-        let called: Vec<&String> = functions
-            .iter()
-            .flat_map(|(_, own_cases)| own_cases)
-            .flat_map(|case| outline.names_in(case))
-            .filter(|name| is_local_call(name))
-            .map(|name| &name.text)
-            .collect();
-        let excerpts = functions.iter().filter_map(|(function, own_cases)| {
-            let Definition { name, lines } = function;
-            let block = outline
-                .impls
-                .iter()
-                .find(|block| block.lines.contains(&lines.start));
-            let is_called =
-                block.is_none_or(|block| block.trait_name.is_none()) && called.contains(&name);
-            let is_method_of_bug =
-                block.is_some_and(|block| own.contains(&block.type_name.as_str()));
-            if own_cases.is_empty() {
-                return (is_called || is_method_of_bug).then(|| {
-                    words.extend(self.words_in(lines));
-                    self.quote(lines, &[], &[])
-                });
+        file.set_extension("");
+        for module in segments {
+            match module {
+                "super" => _ = file.pop(),
+                module => file.push(module),
             }
-            words.extend(own_cases.iter().flat_map(|case| self.words_in(case)));
-            let mut others = self.cases(lines, all);
-            // Do not hide a `let` or a statement with an `else` branch: that code also runs when
-            // the other bug is absent.
-            others.retain(|other| {
-                !outline.begins_with(other, "let")
-                    && !outline.mentions(other, "else")
-                    && !own_cases.iter().any(|case| other.contains(&case.start))
-            });
-            Some(self.quote(lines, own_cases, &others))
+        }
+        Self {
+            file: file.with_extension("rs").to_string_lossy().into_owned(),
+            owner: owner.map(str::to_owned),
+            name,
+        }
+    }
+
+    /// True if the file has exactly one such function.
+    pub fn exists(&self, sources: &Sources) -> bool {
+        self.quote(sources).is_some()
+    }
+
+    pub(super) fn quote(&self, sources: &Sources) -> Option<Quoted> {
+        let file = sources.file(self.file.as_ref())?;
+        let mut functions = file.outline.functions.iter().filter(|function| {
+            function.name == self.name && (self.owner.is_none() || function.owner == self.owner)
         });
-        excerpts.collect()
+        let only = functions.next().filter(|_| functions.next().is_none())?;
+        Some(file.quote(&only.lines, &[], &[]))
+    }
+}
+
+/// The statement, or the element of a list, that declares a bug at `place`. After it come the free
+/// functions of the same file that the bug's own code names, before its property and its bounds.
+pub(super) fn declared_at(place: &Place, sources: &Sources) -> Option<Vec<Quoted>> {
+    let file = sources.file(place.file.as_ref())?;
+    let outline = &file.outline;
+    let lines = Outline::innermost(&outline.elements, place.index())
+        .or_else(|| Outline::innermost(&outline.statements, place.index()))?;
+    let names = outline.names_in(&lines);
+    let ends = |name: &_| matches!(name, "breaks" | "violates");
+    let own = names.split(|name| ends(name.text.as_str())).next()?;
+    let helpers = outline.functions.iter().filter(|function| {
+        let mut plain = own.iter().filter(|name| !name.is_qualified);
+        function.owner.is_none()
+            && !function.lines.contains(&lines.start)
+            && plain.any(|name| name.text == function.name)
+    });
+    let all = [&lines].into_iter().chain(helpers.map(|one| &one.lines));
+    Some(all.map(|lines| file.quote(lines, &[], &[])).collect())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_path_begins_at_the_module_of_the_source() {
+        for (source, path, file, owner) in [
+            ("src/raft.rs", "f", "src/raft.rs", None),
+            ("src/raft.rs", "Raft::f", "src/raft.rs", Some("Raft")),
+            ("src/raft.rs", "log::Log::f", "src/raft/log.rs", Some("Log")),
+            ("src/raft.rs", "super::kv::f", "src/kv.rs", None),
+            ("src/main.rs", "f", "src/main.rs", None),
+            ("src/main.rs", "lock::f", "src/lock.rs", None),
+        ] {
+            let expected = Function {
+                file: file.to_owned(),
+                owner: owner.map(str::to_owned),
+                name: "f".to_owned(),
+            };
+            assert_eq!(Function::at(source, path), expected);
+        }
     }
 }

@@ -3,17 +3,13 @@
 //! A step begins in `on_message`, `on_timer`, `on_call` or `boot`. From there this module follows
 //! the calls by their names, except in the arms of a `match` that are for other inputs.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use super::outline::{Arm, Definition, Lines};
 use super::sources::{File, Quoted, Sources};
-use crate::counterexample::{Outcome, Place, Step, StepKind};
-use crate::value::{changes, is_in_name};
-
-/// Added to the size of each function, so that no getter wins by having one name.
-const SIZE_MIN: f64 = 8.0;
+use crate::counterexample::{Place, Step, StepKind};
 
 /// The source files of a machine.
 pub(super) struct Machine(Vec<Arc<File>>);
@@ -33,13 +29,6 @@ impl Reached<'_> {
         let mut quoted = self.file.quote(&self.function.lines, &[], &self.others);
         quoted.focus = self.arms.last().map_or(quoted.focus, |arm| arm.lines.start);
         quoted
-    }
-
-    /// The identifiers of the function, each with its line, except in the arms for other inputs.
-    fn names(&self) -> impl Iterator<Item = (&str, usize)> {
-        let all = self.file.outline.names_in(&self.function.lines).iter();
-        all.filter(|name| self.others.iter().all(|arm| !arm.contains(&name.line)))
-            .map(|name| (name.text.as_str(), name.line))
     }
 }
 
@@ -78,63 +67,6 @@ impl Machine {
             reached.iter().find(is_called).unwrap_or(dispatcher).quote()
         });
         handlers.collect()
-    }
-
-    /// Of the functions that may run in the step, the one that shares most of the `words` of a
-    /// seeded bug, and above all the names of what the bug changes in this step. A word counts the
-    /// more, the fewer functions have it. The bug's `own` functions are left out.
-    pub(super) fn nearest_to(
-        &self,
-        words: &BTreeSet<String>,
-        step: &Step,
-        own: &[Quoted],
-    ) -> Option<Quoted> {
-        let mut uses: BTreeMap<&str, f64> = BTreeMap::new();
-        for (file, function) in self.functions() {
-            let names = file.outline.names_in(&function.lines).iter();
-            let distinct: BTreeSet<&str> = names.map(|name| name.text.as_str()).collect();
-            for word in distinct {
-                *uses.entry(word).or_default() += 1.0;
-            }
-        }
-        let weight = |word: &str| uses.get(word).map_or(0.0, |uses| uses.sqrt().recip());
-        let changed = changed_names(step);
-        let shared = |word: &str| {
-            let times = u8::from(words.contains(word)) + 2 * u8::from(changed.contains(word));
-            f64::from(times) * weight(word)
-        };
-        let likeness = |one: &Reached<'_>| {
-            let names: BTreeSet<&str> = one.names().map(|(word, _)| word).collect();
-            let size: f64 = names.iter().map(|word| weight(word)).sum();
-            names.iter().map(|word| shared(word)).sum::<f64>() / (size + SIZE_MIN).powf(0.25)
-        };
-        let mut reached = self.reached(step);
-        if reached.is_empty() {
-            let all = self.functions().map(|(file, function)| Reached {
-                file,
-                function,
-                arms: Vec::new(),
-                others: Vec::new(),
-            });
-            reached.extend(all);
-        }
-        reached.retain(|one| {
-            !own.iter()
-                .any(|bug| bug.is_of(one.file, &one.function.lines))
-        });
-        let scored = reached.iter().map(|one| (likeness(one), one));
-        let (_, nearest) = scored.max_by(|(one, _), (other, _)| one.total_cmp(other))?;
-
-        let mut of_lines: BTreeMap<usize, f64> = BTreeMap::new();
-        for (word, line) in nearest.names() {
-            *of_lines.entry(line).or_default() += shared(word);
-        }
-        let (focus, _) = of_lines
-            .into_iter()
-            .max_by(|(_, one), (_, other)| one.total_cmp(other))?;
-        let mut quoted = nearest.quote();
-        quoted.focus = focus;
-        Some(quoted)
     }
 
     fn functions(&self) -> impl Iterator<Item = (&File, &Definition)> {
@@ -183,30 +115,6 @@ impl Machine {
         }
         reached
     }
-}
-
-/// The names of the fields, the messages and the events in which a step differs from a correct one.
-fn changed_names(step: &Step) -> BTreeSet<String> {
-    let Some((actual, correct)) = step.result.as_ref().zip(step.correct.as_ref()) else {
-        return BTreeSet::new();
-    };
-    let outputs = |outcome: &Outcome| -> BTreeSet<String> {
-        let messages = outcome.sent.iter().map(|sent| &sent.message);
-        messages.chain(&outcome.events).cloned().collect()
-    };
-    let (made, due) = (outputs(actual), outputs(correct));
-    let of_outputs = made
-        .symmetric_difference(&due)
-        .map(|text| crate::name(text));
-    let of_fields = changes(&actual.state, &correct.state).into_iter();
-    let paths = of_outputs.chain(of_fields.map(|change| change.field));
-    let innermost = paths.filter_map(|path| {
-        let mut names = path.rsplit(|letter| !is_in_name(letter));
-        names
-            .find(|name| name.starts_with(char::is_alphabetic))
-            .map(str::to_owned)
-    });
-    innermost.collect()
 }
 
 /// The arms of a function for the innermost of these nested `variants`, and the arms that match

@@ -15,17 +15,15 @@ pub(crate) type Lines = Range<usize>;
 /// the order of the source.
 #[derive(Debug, Default)]
 pub(super) struct Outline {
-    pub(super) enums: Vec<Enum>,
-    pub(super) unit_structs: Vec<String>,
-    pub(super) impls: Vec<Impl>,
     pub(super) functions: Vec<Definition>,
-    pub(super) variables: Vec<Definition>,
     /// The lines of each statement, each match arm, and each field of a struct expression.
     pub(super) statements: Vec<Lines>,
     /// The elements of arrays, and the arguments of macros such as `vec!`.
     pub(super) elements: Vec<Lines>,
     pub(super) arms: Vec<Arm>,
     pub(super) names: Vec<Name>,
+    /// During the visit, the type whose `impl` block is being read.
+    owner: Option<String>,
 }
 
 /// An arm of a `match`.
@@ -40,23 +38,12 @@ pub(super) struct Arm {
     pub(super) only_call: Option<String>,
 }
 
-#[derive(Debug)]
-pub(super) struct Enum {
-    pub(super) name: String,
-    pub(super) variants: Vec<String>,
-}
-
-#[derive(Debug)]
-pub(super) struct Impl {
-    pub(super) trait_name: Option<String>,
-    pub(super) type_name: String,
-    pub(super) lines: Lines,
-}
-
-/// The name and the lines of a function (without its attributes) or of a `let` statement.
+/// The name and the lines of a function (without its attributes).
 #[derive(Debug)]
 pub(super) struct Definition {
     pub(super) name: String,
+    /// The type whose method it is.
+    pub(super) owner: Option<String>,
     pub(super) lines: Lines,
 }
 
@@ -65,20 +52,10 @@ pub(super) struct Definition {
 pub(super) struct Name {
     pub(super) text: String,
     pub(super) line: usize,
-    pub(super) qualifier: Qualifier,
+    /// True if `::` or `.` precedes it.
+    pub(super) is_qualified: bool,
     /// True if parentheses follow.
     pub(super) is_called: bool,
-}
-
-/// The path segment or the receiver before a [`Name`]. The string is empty if something other than
-/// an identifier precedes the `::` or the `.`, as in `f().name`.
-#[derive(Debug)]
-pub(super) enum Qualifier {
-    None,
-    /// `parent::name`
-    Path(String),
-    /// `receiver.name`
-    Receiver(String),
 }
 
 impl Outline {
@@ -111,16 +88,6 @@ impl Outline {
         around.max_by_key(|lines| (lines.start, lines.end)).cloned()
     }
 
-    pub(super) fn mentions(&self, lines: &Lines, name: &str) -> bool {
-        self.names_in(lines).iter().any(|found| found.text == name)
-    }
-
-    pub(super) fn begins_with(&self, lines: &Lines, name: &str) -> bool {
-        self.names_in(lines)
-            .first()
-            .is_some_and(|first| first.text == name)
-    }
-
     fn add_tokens(&mut self, tokens: TokenStream) {
         let tokens: Vec<TokenTree> = tokens.into_iter().collect();
         for (at, token) in tokens.iter().enumerate() {
@@ -130,7 +97,7 @@ impl Outline {
                 TokenTree::Ident(name) => self.names.push(Name {
                     text: name.to_string(),
                     line,
-                    qualifier: qualifier(&tokens[..at]),
+                    is_qualified: is_qualified(&tokens[..at]),
                     is_called: matches!(
                         tokens.get(at + 1),
                         Some(TokenTree::Group(next)) if next.delimiter() == Delimiter::Parenthesis
@@ -144,6 +111,7 @@ impl Outline {
     fn add_function(&mut self, signature: &syn::Signature, body: &syn::Block) {
         self.functions.push(Definition {
             name: signature.ident.to_string(),
+            owner: self.owner.clone(),
             lines: lines(signature).start..body.brace_token.span.close().end().line,
         });
     }
@@ -156,32 +124,13 @@ impl Visit<'_> for Outline {
         }
     }
 
-    fn visit_item_enum(&mut self, item: &syn::ItemEnum) {
-        let variants = item
-            .variants
-            .iter()
-            .map(|variant| variant.ident.to_string());
-        self.enums.push(Enum {
-            name: item.ident.to_string(),
-            variants: variants.collect(),
-        });
-    }
-
-    fn visit_item_struct(&mut self, item: &syn::ItemStruct) {
-        if item.fields.is_empty() {
-            self.unit_structs.push(item.ident.to_string());
-        }
-    }
-
     fn visit_item_impl(&mut self, item: &syn::ItemImpl) {
+        let outer = self.owner.take();
         if let Type::Path(own) = &*item.self_ty {
-            self.impls.push(Impl {
-                trait_name: item.trait_.as_ref().map(|(path, _)| last_segment(path)),
-                type_name: last_segment(&own.path),
-                lines: lines(&item.brace_token.span.join()),
-            });
+            self.owner = Some(last_segment(&own.path));
         }
         visit::visit_item_impl(self, item);
+        self.owner = outer;
     }
 
     fn visit_item_fn(&mut self, item: &syn::ItemFn) {
@@ -192,16 +141,6 @@ impl Visit<'_> for Outline {
     fn visit_impl_item_fn(&mut self, item: &syn::ImplItemFn) {
         self.add_function(&item.sig, &item.block);
         visit::visit_impl_item_fn(self, item);
-    }
-
-    fn visit_local(&mut self, local: &syn::Local) {
-        if let Pat::Ident(pattern) = &local.pat {
-            self.variables.push(Definition {
-                name: pattern.ident.to_string(),
-                lines: lines(local),
-            });
-        }
-        visit::visit_local(self, local);
     }
 
     fn visit_stmt(&mut self, statement: &syn::Stmt) {
@@ -290,18 +229,9 @@ fn only_call(body: &Expr) -> Option<String> {
     }
 }
 
-fn qualifier(before: &[TokenTree]) -> Qualifier {
-    let is = |token: &TokenTree, sign| match token {
-        TokenTree::Punct(punct) => punct.as_char() == sign,
-        TokenTree::Group(_) | TokenTree::Ident(_) | TokenTree::Literal(_) => false,
-    };
-    let name = |token: &TokenTree| match token {
-        TokenTree::Ident(name) => name.to_string(),
-        TokenTree::Group(_) | TokenTree::Punct(_) | TokenTree::Literal(_) => String::new(),
-    };
-    match before {
-        [.., parent, one, two] if is(one, ':') && is(two, ':') => Qualifier::Path(name(parent)),
-        [.., receiver, dot] if is(dot, '.') => Qualifier::Receiver(name(receiver)),
-        _ => Qualifier::None,
-    }
+fn is_qualified(before: &[TokenTree]) -> bool {
+    let is =
+        |token: &TokenTree, sign| matches!(token, TokenTree::Punct(it) if it.as_char() == sign);
+    matches!(before, [.., dot] if is(dot, '.'))
+        || matches!(before, [.., one, two] if is(one, ':') && is(two, ':'))
 }

@@ -52,10 +52,6 @@ impl Quoted {
     pub(super) fn is_of_same_function(&self, other: &Self) -> bool {
         self.excerpt.path == other.excerpt.path && self.whole == other.whole
     }
-
-    pub(super) fn is_of(&self, file: &File, lines: &Lines) -> bool {
-        Path::new(&self.excerpt.path) == file.path && self.whole == *lines
-    }
 }
 
 impl Sources {

@@ -4,9 +4,7 @@
 // The heading of each role of a piece of code: see code.rs.
 const CODE_HEADINGS = {
   bug: "The bug",
-  setup: "The bug's model",
-  correct: "The nearest correct code",
-  suspect: "The code that the mistake most likely concerns",
+  correct: "The correct code",
   handler: "Handles the input",
   sender: "Sends the marked outputs",
 };
@@ -56,7 +54,7 @@ class Panes {
 
   // The bug stands to the left of the correct code, and a handler to the left of what it calls.
   showCode({ quotes, id, node }) {
-    const bugs = quotes.filter(({ role }) => role === "bug" || role === "setup");
+    const bugs = quotes.filter(({ role }) => role === "bug");
     const left = bugs.length > 0 ? bugs : quotes.slice(0, 1);
     const sides = [left, quotes.filter(quote => !left.includes(quote))].filter(side => side.length > 0);
     const columns = sides.map(side => element("div", { tabIndex: 0 }, ...side.map(quote => this.listing(quote))));

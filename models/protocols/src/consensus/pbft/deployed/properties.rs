@@ -27,7 +27,7 @@ pub(super) fn with_deployed_safety(model: Model, replica: &Replica) -> Model {
     let replica = replica.clone();
     with_safety(model, replica.watermarks.window)
         .always(observed(LINEARIZABLE), |seen| {
-            seen.ghost.clients.0.linearizable
+            seen.ghost.clients.0.is_linearizable()
         })
         .always(of_nodes(STABLE), move |nodes| is_supported(nodes, honest))
         .always(of_nodes(MEMORY), move |nodes| {

@@ -9,6 +9,7 @@ use quorate_machine::{Machine, Value};
 
 use crate::models::ClusterModel;
 use crate::models::dyn_model::{DynModel, INVARIANTS, NO_PANIC};
+use crate::properties::explanation::Holds;
 use crate::properties::property::dyn_property::NamedCondition;
 use crate::properties::property::{Condition, DynProperty, Kind, Pairs, Property};
 use crate::properties::scope::Name;
@@ -17,7 +18,9 @@ use crate::values::value::DynValue;
 
 /// # Safety
 impl<M: Machine, G: Ghost<M>> ClusterModel<M, G> {
-    /// Adds a safety property: `condition` must be true in every reachable state.
+    /// Adds a safety property: `condition` must be true in every reachable state. It returns a
+    /// `bool`, or the result of [`require!`](crate::require), which tells the reader of a
+    /// counterexample what is wrong.
     ///
     /// With a plain name, the condition gets a [`Snapshot`](crate::state::Snapshot) of the whole
     /// state. Reading its messages rules out a [search by subsumption](crate::subsumption).
@@ -35,12 +38,13 @@ impl<M: Machine, G: Ghost<M>> ClusterModel<M, G> {
     /// # }
     /// ```
     #[must_use]
-    pub fn always<N: Name<M, G>>(
+    pub fn always<N: Name<M, G>, H: Holds>(
         self,
         name: N,
-        condition: impl Fn(&N::View<'_>) -> bool + Send + Sync + 'static,
+        condition: impl Fn(&N::View<'_>) -> H + Send + Sync + 'static,
     ) -> Self {
-        self.property(Kind::Always, name.with_condition(condition))
+        let named = name.with_condition(move |view| condition(view).holds());
+        self.property(Kind::Always, named)
     }
 
     /// Adds the safety property that no key has two different values across all disks and messages,

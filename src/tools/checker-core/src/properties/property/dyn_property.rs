@@ -15,6 +15,7 @@ use quorate_machine::{Machine, NodeId, NodeSet};
 use crate::nodes::input::DynEnvelope;
 use crate::nodes::node::{DynNode, NodeState};
 use crate::nodes::watchdog::{Code, Running};
+use crate::properties::explanation::{Evidence, Holds as _};
 #[cfg(doc)]
 use crate::properties::property::FairSuffix;
 use crate::properties::property::{Kind, Property, Within};
@@ -49,6 +50,29 @@ pub struct Pairs {
     pub(crate) of_message: Box<dyn Fn(&DynEnvelope) -> Vec<[DynValue; 2]> + Send + Sync>,
 }
 
+impl Pairs {
+    fn require_one_value(&self, parts: &Parts<'_>) -> Result<(), Evidence> {
+        let on_disks = (0..).map(NodeId).zip(parts.nodes());
+        let on_disks = on_disks.map(|(id, node)| (("on the disk of", id), (self.of_node)(node)));
+        let sent = parts.messages().iter();
+        let sent = sent.map(|sent| (("in a message from", sent.from), (self.of_message)(sent)));
+        let mut known = BTreeMap::new();
+        for ((place, node), pairs) in on_disks.chain(sent) {
+            for [key, value] in pairs {
+                let entry = known.entry(key.clone());
+                let (first, first_place, first_node) =
+                    entry.or_insert((value.clone(), place, node));
+                crate::require!(
+                    *first == value,
+                    "{key:?} has the value {first:?} {first_place} {first_node}, and {value:?} \
+                     {place} {node}."
+                )?;
+            }
+        }
+        Ok(())
+    }
+}
+
 /// A condition on a state.
 #[derive(Clone)]
 pub enum Condition {
@@ -71,16 +95,7 @@ impl Condition {
         let _running = Running::new(Code::Property);
         match self {
             Self::Clients(condition) => condition(&parts.environment.clients),
-            Self::OneValue(pairs) => {
-                let kept = parts.nodes().iter().flat_map(|node| (pairs.of_node)(node));
-                let sent = parts
-                    .messages()
-                    .iter()
-                    .flat_map(|sent| (pairs.of_message)(sent));
-                let mut known = BTreeMap::new();
-                kept.chain(sent)
-                    .all(|[key, value]| *known.entry(key).or_insert(value.clone()) == value)
-            }
+            Self::OneValue(pairs) => pairs.require_one_value(parts).holds(),
             Self::Of(_, condition) => condition(parts),
         }
     }

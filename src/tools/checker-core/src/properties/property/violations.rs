@@ -2,6 +2,7 @@
 
 use std::fmt;
 
+use crate::properties::explanation::{Evidence, record};
 use crate::properties::property::Property;
 
 /// The names of the properties violated so far, for ghosts that check each event as they record it.
@@ -9,6 +10,16 @@ use crate::properties::property::Property;
 pub struct Violations(Vec<&'static str>);
 
 impl Violations {
+    /// Records `property` as violated if `result` is an error. The evidence is no part of the
+    /// state. A trace gets it by taking the step again.
+    pub fn check(&mut self, property: impl Into<Property>, result: Result<(), Evidence>) {
+        if let Err(evidence) = result {
+            let property = property.into();
+            record(property.name, evidence);
+            self.note(true, property);
+        }
+    }
+
     /// Records `property` as violated if `violated` is true.
     pub fn note(&mut self, violated: bool, property: impl Into<Property>) {
         let property = property.into();

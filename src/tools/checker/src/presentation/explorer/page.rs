@@ -131,12 +131,19 @@ impl<'a> Page<'a> {
             let run = self.session.run(link).ok_or(PlayError::UnknownAddress)?;
             (run, json!({ "from": null, "moves": [], "notes": [] }))
         };
-        let check = self.origin.map(|(_, check)| check);
-        let declared_at = check.and_then(|check| check.declared_at);
+        let declared_at = self.origin.and_then(|(_, check)| check.declared_at);
+        let changed = self
+            .origin
+            .and_then(|(suite, check)| suite.function_changed_by(check));
         // A run that is played by hand has the bug's code only at the steps that it changes.
         let is_marked = run.all_steps().any(|step| step.correct.is_some());
         let bug = declared_at.filter(|_| is_marked || !address.is_played());
-        let code = code::Code::of(&run, sources, bug.map(Place::from).as_ref());
+        let code = code::Code::of(
+            &run,
+            sources,
+            bug.map(Place::from).as_ref(),
+            changed.as_ref(),
+        );
         answer["html"] = html::page(&run, &code).into();
         answer["path"] = link.into();
         answer["depths"] = self.session.depths(link).into();

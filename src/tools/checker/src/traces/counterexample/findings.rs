@@ -2,12 +2,18 @@
 //!
 //! A *fair suffix* is the fair run, once faults end, that checks a `recovers` property.
 
-use quorate_checker_core::tooling::{DynModel, DynProperty, Log, explanations, quietly};
+use quorate_checker_core::tooling::{DynModel, DynProperty, Log, given_evidence, quietly};
 use quorate_drawing::Witness;
 
+use crate::explanation::Evidence;
 use crate::property::Kind;
 use crate::state::ModelState;
-use crate::traces::counterexample::witnesses::{self, Past};
+use crate::traces::counterexample::past::Past;
+use crate::traces::counterexample::witnesses;
+
+/// The finding of a safety property whose condition returns a plain `bool`.
+pub const NO_EVIDENCE: &str =
+    "The property does not say why it is false: let it return `require!(..)`.";
 
 /// The end of a counterexample.
 pub(super) struct End<'a> {
@@ -17,6 +23,8 @@ pub(super) struct End<'a> {
     pub(super) suffix: Option<&'a Log>,
     /// The step with which a cycle begins.
     pub(super) cycle: Option<usize>,
+    /// The evidence with which the history variable has recorded the violation, if it has.
+    pub(super) recorded: Option<Evidence>,
 }
 
 /// Sentences about the end of a counterexample to `property`, and the values that make it false.
@@ -27,15 +35,7 @@ pub(super) fn of(
 ) -> (Vec<String>, Vec<Witness>) {
     let sentence = match (property.kind, end.cycle) {
         (Kind::Sometimes, _) => return (Vec::new(), Vec::new()),
-        (Kind::Always, _) => {
-            let own = explanations(|| {
-                let _ = quietly(&mut || property.condition.holds_in(end.state));
-            });
-            if !own.is_empty() {
-                return (own, Vec::new());
-            }
-            return (own, witnesses::of(model, property, end.past, end.state));
-        }
+        (Kind::Always, _) => return of_safety(model, property, end),
         // The end of the fair suffix names the failure.
         _ if end.suffix.is_some_and(|log| log.failure.is_some()) => {
             return (Vec::new(), Vec::new());
@@ -54,5 +54,31 @@ pub(super) fn of(
     (
         Vec::from_iter(sentence),
         witnesses::unanswered(model, end.state),
+    )
+}
+
+fn of_safety(
+    model: &DynModel,
+    property: &DynProperty,
+    end: &End<'_>,
+) -> (Vec<String>, Vec<Witness>) {
+    let condition = &property.condition;
+    let mut holds = None;
+    let mut evidence = given_evidence(|| {
+        holds = quietly(&mut || condition.holds_in(end.state)).ok();
+    });
+    // The step in which a node fails says why itself.
+    if holds != Some(false) || evidence.is_empty() && end.state.environment.failure.is_some() {
+        return (Vec::new(), Vec::new());
+    }
+    evidence.extend(end.recorded.clone());
+    if evidence.is_empty() {
+        let facts = witnesses::without_evidence(model, condition, end.past, end.state);
+        return (vec![NO_EVIDENCE.to_owned()], facts);
+    }
+    let calls: Vec<_> = evidence.iter().flat_map(|one| one.calls.clone()).collect();
+    (
+        evidence.into_iter().map(|one| one.sentence).collect(),
+        witnesses::of_evidence(condition, &calls, end.past, end.state),
     )
 }

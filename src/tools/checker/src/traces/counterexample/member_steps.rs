@@ -8,9 +8,9 @@ use quorate_drawing::{Counterexample, Fold, Step, StepKind, Witness, WitnessKind
 use crate::state::ModelState;
 use crate::traces::counterexample::findings::{self, End};
 use crate::traces::counterexample::folding::updated;
+use crate::traces::counterexample::past::Past;
 use crate::traces::counterexample::requests;
 use crate::traces::counterexample::step::{Describer, envelope};
-use crate::traces::counterexample::witnesses::Past;
 use crate::traces::members::{MemberRun, MemberStep, Move};
 
 /// The run that diagrams show in place of the run of the `cluster`.
@@ -184,6 +184,7 @@ fn witnesses(cluster: &Counterexample, members: &MemberRun, past: &Past) -> Vec<
         past,
         suffix: None,
         cycle: None,
+        recorded: None,
     };
     findings::of(model, property, &end).1
 }

@@ -10,8 +10,8 @@ use quorate_machine::CallId;
 
 use crate::property::Kind;
 use crate::state::ModelState;
+use crate::traces::counterexample::past::{Observation, Past};
 use crate::traces::counterexample::step::answer_kind;
-use crate::traces::counterexample::witnesses::{Observation, Past};
 
 /// The requests of a `run`, which ends in the state `last`, where it violates `property`.
 pub(super) fn of(
@@ -78,8 +78,7 @@ fn wrong_reply(
     let first = model.booted().environment.ghost;
     let holds_after = |count: usize| {
         let mut state = last.clone();
-        let later = (count..past.observed.len()).collect();
-        state.environment.ghost = past.history(&first, &later)?;
+        state.environment.ghost = past.history(&first, count)?;
         quietly(&mut || property.condition.holds_in(&state)).ok()
     };
     let counts: Vec<usize> = (0..=past.observed.len()).collect();

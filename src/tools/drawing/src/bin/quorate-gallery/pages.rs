@@ -5,13 +5,13 @@ use std::path::Path;
 use minijinja::value::Serde;
 use minijinja::{Environment, context};
 use pulldown_cmark::{BrokenLink, Event, Options, Parser, Tag, TagEnd};
-use quorate_drawing::code::{Code, Sources};
+use quorate_drawing::code::{Code, Function, Sources};
 use quorate_drawing::{Counterexample, Place, html};
 use serde::Deserialize as _;
 use serde_json::{Value, json};
 
 use crate::data::{is_in_name, items, read, text, write};
-use crate::documentation::Documentation;
+use crate::documentation;
 use crate::error::{RenderError, Result};
 
 macro_rules! files {
@@ -36,8 +36,6 @@ pub(crate) fn render(out: &Path, repository: Option<&Path>) -> Result<usize> {
     let notes = ours("notes.toml")?;
     let bugs = ours("real_bugs.toml")?["bugs"].take();
     let sources = repository.map_or_else(Sources::nearby, |root| Sources::within([root.into()]));
-    let documentation =
-        repository.map_or_else(Documentation::default, |_| Documentation::read(&sources));
     let resolvers = repository
         .map(|_| read(&out.join("resolvers.json")))
         .transpose()?;
@@ -59,7 +57,10 @@ pub(crate) fn render(out: &Path, repository: Option<&Path>) -> Result<usize> {
     let mut ids = Vec::new();
     for listed in items(&read(&out.join("list.json"))?) {
         let (mut protocol, traces) = load(out, listed, &bugs)?;
-        if let Some((title, introduction)) = documentation.of(text(&listed["name"])) {
+        let (suite, machine) = (&listed["declared_at"]["file"], &listed["source"]);
+        let documented =
+            repository.and_then(|_| documentation::of(text(suite), text(machine), &sources));
+        if let Some((title, introduction)) = documented {
             protocol["title"] = title.into();
             protocol["documentation"] = introduction.into();
         }
@@ -73,7 +74,8 @@ pub(crate) fn render(out: &Path, repository: Option<&Path>) -> Result<usize> {
                 .iter()
                 .find(|bug| bug["name"] == entry["name"]);
             let declared_at = bug.and_then(|bug| Place::deserialize(&bug["declared_at"]).ok());
-            let code = Code::of(&run, &sources, declared_at.as_ref());
+            let changed = bug.and_then(|bug| Function::deserialize(&bug["changes"]).ok());
+            let code = Code::of(&run, &sources, declared_at.as_ref(), changed.as_ref());
             let context = context! {
                 protocol => shared.clone(),
                 place,

@@ -1,7 +1,7 @@
 //! Causal consistency of session histories.
 //!
 //! A session is the sequence of operations of one client, with their results. Sessions have no
-//! common clock: unlike in [`crate::histories`], real-time order between them does not count. There
+//! common clock: unlike in [`quorate_checker::histories`], real-time order between them does not count. There
 //! are two criteria:
 //!
 //! - [`causal`]: weak causal consistency (`CC`). Operations have a causal order that extends the
