@@ -1,5 +1,5 @@
 //! Computes the happened-before relation from the causes of events, without any clock, and checks
-//! the events' timestamps against it.
+//! the events' timestamps against it. No client makes a request, so no history of calls applies.
 
 use quorate_protocols::values::clock::Relation;
 
@@ -27,11 +27,17 @@ struct Stamped<S> {
     stamp: S,
 }
 
+impl<S: fmt::Debug> fmt::Display for Stamped<S> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{:?} ({:?})", self.event, self.stamp)
+    }
+}
+
 impl<R: Rules> fmt::Debug for History<R> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         for (place, one) in self.events.iter().enumerate() {
             let separator = if place == 0 { "" } else { "; " };
-            write!(f, "{separator}{:?} ({:?})", one.event, one.stamp)?;
+            write!(f, "{separator}{one}")?;
             if !one.before.is_empty() {
                 write!(f, " after {:?}", one.before)?;
             }
@@ -92,36 +98,95 @@ impl<R: Rules> History<R> {
         }
         before.sort_unstable();
         before.dedup();
-        let causes = before.iter().filter_map(|cause| self.stamped(*cause));
-        let is_counted = R::is_counted(stamp, &mut causes.map(|cause| &cause.stamp));
-        self.violations.note(!is_counted, COUNTED);
-        let compare = |one, other| self.rules.compare(one, other);
-        let mut is_strong = compare(stamp, stamp) == Relation::Equal;
-        for other in &self.events {
-            let is_cause = before.contains(&other.event);
-            let relations = (compare(&other.stamp, stamp), compare(stamp, &other.stamp));
-            is_strong &= relations
-                == if is_cause {
-                    (Relation::Before, Relation::After)
-                } else {
-                    (Relation::Concurrent, Relation::Concurrent)
-                };
-            let violations = &mut self.violations;
-            violations.note(is_cause && relations.0 != Relation::Before, CLOCK_CONDITION);
-            violations.note(other.stamp == *stamp, UNIQUE);
-        }
-        self.violations.note(!is_strong, STRONG_CLOCK_CONDITION);
-        let stamped = Stamped {
+        let stamp = stamp.clone();
+        let new = Stamped {
             event,
             before,
-            stamp: stamp.clone(),
+            stamp,
         };
-        let place = self.events.partition_point(|other| *other < stamped);
-        self.events.insert(place, stamped);
+        self.check(COUNTED, &new, Self::counted);
+        self.check(CLOCK_CONDITION, &new, Self::after_its_causes);
+        self.check(UNIQUE, &new, Self::unique);
+        self.check(STRONG_CLOCK_CONDITION, &new, Self::ordered_as_events);
+        let place = self.events.partition_point(|other| *other < new);
+        self.events.insert(place, new);
+    }
+
+    /// Skips a property that is violated already. Most clocks lack some of the properties, and
+    /// would otherwise put together evidence at nearly every event.
+    fn check(
+        &mut self,
+        property: Property,
+        new: &Stamped<R::Stamp>,
+        condition: fn(&Self, &Stamped<R::Stamp>) -> Result<(), Evidence>,
+    ) {
+        if !self.violations.of(property) {
+            self.violations.check(property, condition(self, new));
+        }
+    }
+
+    fn causes(&self, of: &Stamped<R::Stamp>) -> impl Iterator<Item = &Stamped<R::Stamp>> {
+        self.events
+            .iter()
+            .filter(|one| of.before.contains(&one.event))
+    }
+
+    fn counted(&self, new: &Stamped<R::Stamp>) -> Result<(), Evidence> {
+        let mut causes = self.causes(new).map(|cause| &cause.stamp);
+        R::check_counter(new.event, &new.stamp, &mut causes)
+    }
+
+    fn after_its_causes(&self, new: &Stamped<R::Stamp>) -> Result<(), Evidence> {
+        self.causes(new).try_for_each(|cause| {
+            require!(
+                self.rules.compare(&cause.stamp, &new.stamp) == Relation::Before,
+                "{cause} happened before {new}, but its timestamp is not smaller."
+            )
+        })
+    }
+
+    fn unique(&self, new: &Stamped<R::Stamp>) -> Result<(), Evidence> {
+        self.events.iter().try_for_each(|old| {
+            require!(
+                old.stamp != new.stamp,
+                "{old} and {new} have the same timestamp."
+            )
+        })
+    }
+
+    fn ordered_as_events(&self, new: &Stamped<R::Stamp>) -> Result<(), Evidence> {
+        let expect = |one: &Stamped<R::Stamp>, relation, other: &Stamped<R::Stamp>| {
+            let found = self.rules.compare(&one.stamp, &other.stamp);
+            require!(
+                found == relation,
+                "The events {one} and {other} are {}, but their timestamps say that they are {}.",
+                in_words(relation),
+                in_words(found)
+            )
+        };
+        expect(new, Relation::Equal, new)?;
+        self.events.iter().try_for_each(|old| {
+            let (forward, backward) = if new.before.contains(&old.event) {
+                (Relation::Before, Relation::After)
+            } else {
+                (Relation::Concurrent, Relation::Concurrent)
+            };
+            expect(old, forward, new)?;
+            expect(new, backward, old)
+        })
     }
 }
 
-impl<R: Rules> Ghost<Process<R>> for History<R> {
+fn in_words(relation: Relation) -> &'static str {
+    match relation {
+        Relation::Equal => "the same",
+        Relation::Before => "cause and effect",
+        Relation::After => "effect and cause",
+        Relation::Concurrent => "concurrent",
+    }
+}
+
+impl<R: Rules> Ghost<Variant<Process<R>>> for History<R> {
     fn on_event(&mut self, _: NodeId, event: &Event<R::Stamp>) {
         match event {
             Event::Stamped {

@@ -7,54 +7,10 @@
 //! for two clients that have read the same versions. So the search covers every order of reads and
 //! writes.
 
-use quorate_machine::{Never, Value};
+use quorate_machine::Never;
 use quorate_protocols::values::clock::{Dot, Siblings, Vector};
 
 use crate::common::prelude::*;
-
-/// The versions of a key at a replica, and the rules for them.
-pub(super) trait Versioning:
-    Clone + fmt::Debug + Eq + std::hash::Hash + Send + Sync + 'static
-{
-    type Versions: Value + Default;
-
-    /// Adds the write of a client that has read `context`.
-    fn write(&self, versions: &mut Self::Versions, me: NodeId, context: &Vector, write: Write);
-
-    /// Merges the versions of another replica.
-    fn merge(&self, versions: &mut Self::Versions, other: &Self::Versions);
-
-    /// The context that a read returns: a version vector of the writes that the client has then
-    /// seen.
-    fn context(&self, versions: &Self::Versions) -> Vector;
-
-    /// The values of a read.
-    fn values(versions: &Self::Versions) -> Vec<Write>;
-}
-
-/// The rules of [`Siblings`].
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub(super) struct Dotted;
-
-impl Versioning for Dotted {
-    type Versions = Siblings<Write>;
-
-    fn write(&self, versions: &mut Siblings<Write>, me: NodeId, context: &Vector, write: Write) {
-        let _: Result<Dot, _> = versions.write(me, context, write);
-    }
-
-    fn merge(&self, versions: &mut Siblings<Write>, other: &Siblings<Write>) {
-        versions.merge(other);
-    }
-
-    fn context(&self, versions: &Siblings<Write>) -> Vector {
-        versions.context()
-    }
-
-    fn values(versions: &Siblings<Write>) -> Vec<Write> {
-        versions.values().copied().collect()
-    }
-}
 
 /// The `number`-th write that `node` accepted, counted from 1. Replicas treat it as an opaque
 /// value.
@@ -112,22 +68,24 @@ impl Known {
 
 /// A replica. It accepts a bounded number of writes, so that all runs can be searched.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub(super) struct Replica<V> {
+pub(super) struct Replica {
     pub(super) me: NodeId,
     pub(super) nodes: NodeSet,
     pub(super) writes_max: u64,
-    pub(super) versioning: V,
 }
 
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-pub(super) enum Message<V> {
+pub(super) enum Message {
     /// The versions of a replica.
-    State { versions: V, known: Known },
+    State {
+        versions: Siblings<Write>,
+        known: Known,
+    },
     /// A write by a client that had read versions with this context.
     Put { context: Vector, known: Known },
 }
 
-impl<V: fmt::Debug> fmt::Debug for Message<V> {
+impl fmt::Debug for Message {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::State { versions, .. } => write!(f, "State({versions:?})"),
@@ -138,34 +96,24 @@ impl<V: fmt::Debug> fmt::Debug for Message<V> {
     }
 }
 
-#[derive(
-    Clone,
-    Debug,
-    Default,
-    PartialEq,
-    Eq,
-    PartialOrd,
-    Ord,
-    Hash,
-    Serialize,
-    Deserialize,
-    quorate_machine::Durable,
-)]
-pub(super) struct Durable<V> {
-    pub(super) versions: V,
-    pub(super) known: Known,
+quorate_machine::state! {
+    #[derive(Default)]
+    pub(super) struct Durable {
+        pub(super) versions: Siblings<Write>,
+        pub(super) known: Known,
+    }
 }
 
-impl<V: Versioning> Machine for Replica<V> {
+impl Machine for Replica {
     type Call = ();
-    type Message = Message<V::Versions>;
+    type Message = Message;
     type Timer = Never;
     type Event = ();
-    type Durable = Durable<V::Versions>;
+    type Durable = Durable;
     /// The number of accepted writes.
     type Volatile = u64;
 
-    fn boot(&self, durable: &mut Durable<V::Versions>, out: &mut Outbox<Self>) -> u64 {
+    fn boot(&self, durable: &mut Durable, out: &mut Outbox<Self>) -> u64 {
         self.send(durable, out);
         let writes = durable.known.0.iter();
         writes.filter(|(write, _)| write.node == self.me).count() as u64
@@ -177,13 +125,13 @@ impl<V: Versioning> Machine for Replica<V> {
         &self,
         state: &mut State<Self>,
         _: NodeId,
-        message: Message<V::Versions>,
+        message: Message,
         out: &mut Outbox<Self>,
     ) {
         let durable = &mut state.durable;
         match message {
             Message::State { versions, known } => {
-                self.versioning.merge(&mut durable.versions, &versions);
+                durable.versions.merge(&versions);
                 durable.known.merge(&known);
             }
             Message::Put { context, known } => {
@@ -195,8 +143,7 @@ impl<V: Versioning> Machine for Replica<V> {
                     node: self.me,
                     number: state.volatile,
                 };
-                let versions = &mut durable.versions;
-                self.versioning.write(versions, self.me, &context, write);
+                let _: Result<Dot, _> = durable.versions.write(self.me, &context, write);
                 durable.known.add(write, &known);
             }
         }
@@ -212,11 +159,11 @@ impl<V: Versioning> Machine for Replica<V> {
     }
 }
 
-impl<V: Versioning> Replica<V> {
+impl Replica {
     /// Sends the versions to the other replicas. Also sends every replica the write of a client
     /// that has read these versions.
-    fn send(&self, durable: &Durable<V::Versions>, out: &mut Outbox<Self>) {
-        let context = self.versioning.context(&durable.versions);
+    fn send(&self, durable: &Durable, out: &mut Outbox<Self>) {
+        let context = durable.versions.context();
         let Durable { versions, known } = durable.clone();
         let write = Message::Put {
             context,
@@ -226,18 +173,4 @@ impl<V: Versioning> Replica<V> {
         let others = self.nodes.iter().filter(|node| *node != self.me);
         out.broadcast(others, &Message::State { versions, known });
     }
-}
-
-/// True if every known write that no other overwrites is among the versions.
-pub(super) fn nothing_is_lost<V: Versioning>(durable: &Durable<V::Versions>) -> bool {
-    let values = V::values(&durable.versions);
-    durable.known.current().all(|write| values.contains(&write))
-}
-
-/// True if every version is a known write that no other write overwrites.
-pub(super) fn nothing_is_kept<V: Versioning>(durable: &Durable<V::Versions>) -> bool {
-    let current: Vec<Write> = durable.known.current().collect();
-    V::values(&durable.versions)
-        .iter()
-        .all(|write| current.contains(write))
 }

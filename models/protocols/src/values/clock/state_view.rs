@@ -4,7 +4,7 @@ use crate::common::state_view::list;
 use quorate_checker::state_view::{Drawn, StateView, Tile};
 use quorate_protocols::values::clock::{Hybrid, Lamport, Vector};
 
-use super::siblings::{Replica, Versioning, Write};
+use super::siblings::{Replica, Write};
 use super::timestamping::{Process, Rules};
 use super::tla_abstraction::Abstraction;
 use crate::common::prelude::*;
@@ -35,9 +35,9 @@ impl DrawnClock for Hybrid {
 }
 
 pub(super) fn of_process<R: Rules<Clock: DrawnClock>>(
-    process: &Drawn<'_, Process<R>>,
+    process: &Drawn<'_, Variant<Process<R>>>,
 ) -> StateView {
-    let nodes = NodeSet::first(process.machine.bounds.nodes);
+    let nodes = process.machine.machine().nodes;
     StateView::new(process.durable.clock.caption(nodes, process.durable.now))
 }
 
@@ -55,15 +55,15 @@ pub(super) fn of_abstraction(node: &Drawn<'_, Abstraction>) -> StateView {
 
 /// A replica is drawn with its siblings and the context that a read returns. Two more rows compare
 /// the siblings with the writes that have reached the replica.
-pub(super) fn of_replica<V: Versioning>(replica: &Drawn<'_, Replica<V>>) -> StateView {
-    let Replica {
-        nodes, versioning, ..
-    } = replica.machine;
-    let kept = V::values(&replica.durable.versions);
+pub(super) fn of_replica(replica: &Drawn<'_, Variant<Replica>>) -> StateView {
+    let kept: Vec<Write> = replica.durable.versions.values().copied().collect();
     let current: Vec<Write> = replica.durable.known.current().collect();
-    let context = versioning.context(&replica.durable.versions);
-    let state_view = StateView::new(format!("context {}", counts(&context, *nodes)))
-        .row("siblings", kept.iter().map(write));
+    let context = counts(
+        &replica.durable.versions.context(),
+        replica.machine.machine().nodes,
+    );
+    let state_view =
+        StateView::new(format!("context {context}")).row("siblings", kept.iter().map(write));
     let lost = current.iter().filter(|version| !kept.contains(version));
     let overwritten = kept.iter().filter(|version| !current.contains(version));
     state_view

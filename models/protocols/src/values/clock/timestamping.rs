@@ -7,7 +7,7 @@ use crate::common::prelude::*;
 
 /// The use of a logical clock: its rules for events, and the order of its timestamps.
 pub(super) trait Rules:
-    Clone + fmt::Debug + Eq + std::hash::Hash + Send + Sync + 'static
+    Clone + fmt::Debug + Default + Eq + std::hash::Hash + Send + Sync + 'static
 {
     type Clock: Value + Default;
     type Stamp: Value;
@@ -33,15 +33,19 @@ pub(super) trait Rules:
         }
     }
 
-    /// True if the counter in `stamp` is no larger than the timestamps of the event's `causes`
-    /// justify. Only hybrid clocks have such a counter, so the default is true.
-    fn is_counted(stamp: &Self::Stamp, causes: &mut dyn Iterator<Item = &Self::Stamp>) -> bool {
-        let _ = (stamp, causes);
-        true
+    /// Requires that the timestamps of the `causes` of `event` justify the counter in its `stamp`.
+    /// Only hybrid clocks have such a counter, so the default requires nothing.
+    fn check_counter(
+        event: EventId,
+        stamp: &Self::Stamp,
+        causes: &mut dyn Iterator<Item = &Self::Stamp>,
+    ) -> Result<(), Evidence> {
+        let _ = (event, stamp, causes);
+        Ok(())
     }
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub(super) struct LamportRules;
 
 impl Rules for LamportRules {
@@ -57,8 +61,11 @@ impl Rules for LamportRules {
     }
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub(super) struct VectorRules;
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
+pub(super) struct VectorRules {
+    /// A seeded bug. No handler compares vectors, so no closure around one can make this mistake.
+    pub(super) equal_is_concurrent: bool,
+}
 
 impl Rules for VectorRules {
     type Clock = Vector;
@@ -75,6 +82,9 @@ impl Rules for VectorRules {
     }
 
     fn compare(&self, one: &Vector, other: &Vector) -> Relation {
+        if self.equal_is_concurrent && one == other {
+            return Relation::Concurrent;
+        }
         one.compare(other)
     }
 }
@@ -82,8 +92,15 @@ impl Rules for VectorRules {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(super) struct HybridRules {
     /// The maximum amount by which a message's timestamp may be ahead of the receiver's physical
-    /// clock.
+    /// clock. By default there is no limit.
     pub(super) drift_max: u64,
+}
+
+impl Default for HybridRules {
+    fn default() -> Self {
+        let drift_max = u64::MAX;
+        Self { drift_max }
+    }
 }
 
 impl Rules for HybridRules {
@@ -107,32 +124,33 @@ impl Rules for HybridRules {
     /// Checks Corollary 3 of the paper on hybrid clocks (Kulkarni et al.): if the counter is k,
     /// then a chain of k events with the same physical part led to this event. At physical time 0,
     /// the initial value of the clocks counts as one of those events.
-    fn is_counted(stamp: &HybridTime, causes: &mut dyn Iterator<Item = &HybridTime>) -> bool {
-        let initial = usize::from(stamp.physical == 0);
-        let sharing = causes.filter(|cause| cause.physical == stamp.physical);
-        stamp.counter as usize <= initial + sharing.count()
+    fn check_counter(
+        event: EventId,
+        stamp: &HybridTime,
+        causes: &mut dyn Iterator<Item = &HybridTime>,
+    ) -> Result<(), Evidence> {
+        let HybridTime { physical, counter } = *stamp;
+        let sharing = causes.filter(|cause| cause.physical == physical);
+        let counter_max = usize::from(physical == 0) + sharing.count();
+        require!(
+            counter as usize <= counter_max,
+            "{event:?} has the timestamp {stamp:?}, but its causes with the physical part \
+             {physical} justify a counter of at most {counter_max}."
+        )
     }
-}
-
-/// The size of a model.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub(super) struct Bounds {
-    pub(super) nodes: usize,
-    /// The maximum number of events at each node, including receipts.
-    pub(super) events_max: u64,
-    /// The last value of the physical clocks, which start at 0.
-    pub(super) now_max: u64,
-    /// A physical clock may be set back to 0 whenever it shows its highest value so far.
-    pub(super) is_set_back: bool,
-    /// The logical clock survives a restart.
-    pub(super) keeps_clock: bool,
 }
 
 /// A process that timestamps its events.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(super) struct Process<R> {
     pub(super) me: NodeId,
-    pub(super) bounds: Bounds,
+    pub(super) nodes: NodeSet,
+    /// The maximum number of events at each node, including receipts.
+    pub(super) events_max: u64,
+    /// The last value of the physical clocks, which start at 0.
+    pub(super) physical_time_max: u64,
+    /// A physical clock may be set back to 0 whenever it shows its highest value so far.
+    pub(super) is_set_back: bool,
     pub(super) rules: R,
 }
 
@@ -213,9 +231,6 @@ impl<R: Rules> Machine for Process<R> {
     type Volatile = ();
 
     fn boot(&self, durable: &mut Durable<R::Clock>, out: &mut Outbox<Self>) {
-        if !self.bounds.keeps_clock {
-            durable.clock = R::Clock::default();
-        }
         self.set_timers(durable, out);
     }
 
@@ -229,7 +244,7 @@ impl<R: Rules> Machine for Process<R> {
         out: &mut Outbox<Self>,
     ) {
         let durable = &mut state.durable;
-        if durable.events >= self.bounds.events_max {
+        if durable.events >= self.events_max {
             return;
         }
         let rules = &self.rules;
@@ -248,9 +263,7 @@ impl<R: Rules> Machine for Process<R> {
                 let stamp = self.rules.tick(&mut durable.clock, self.me, durable.now);
                 if let Some(stamp) = stamp {
                     let sent = self.on_event(durable, None, stamp.clone(), out);
-                    let others = NodeSet::first(self.bounds.nodes)
-                        .iter()
-                        .filter(|node| *node != self.me);
+                    let others = self.nodes.difference(self.me.into());
                     out.broadcast(others, &Message { sent, stamp });
                 }
             }
@@ -295,12 +308,6 @@ impl<R: Rules> Process<R> {
 
     /// Sets the timers of the steps that are within the bounds.
     fn set_timers(&self, durable: &Durable<R::Clock>, out: &mut Outbox<Self>) {
-        let Bounds {
-            events_max,
-            now_max,
-            is_set_back,
-            ..
-        } = self.bounds;
         let Durable {
             events,
             now,
@@ -308,9 +315,9 @@ impl<R: Rules> Process<R> {
             ..
         } = *durable;
         for (step, is_possible) in [
-            (Step::Send, events < events_max),
-            (Step::Advance, now < now_max),
-            (Step::SetBack, is_set_back && 0 < now && now == latest),
+            (Step::Send, events < self.events_max),
+            (Step::Advance, now < self.physical_time_max),
+            (Step::SetBack, self.is_set_back && 0 < now && now == latest),
         ] {
             if is_possible {
                 out.set_timer(step);

@@ -10,11 +10,12 @@
 
 use quorate_protocols::values::clock::{Hybrid, HybridTime};
 
+use super::CLOCK_CONDITION;
 use crate::common::prelude::*;
 
 /// A machine that simulates all processes. The fields' comments give the specification's names for
 /// them in parentheses.
-#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub(super) struct Abstraction {
     /// The number of processes (N).
     pub(super) processes: u64,
@@ -136,13 +137,21 @@ impl Abstraction {
     }
 }
 
-/// The history variable (ghost): true if every event so far had a later timestamp than its causes.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub(super) struct AreOrdered(pub(super) bool);
+/// The history variable (ghost). Each event names its causes, so this keeps only the verdict, and
+/// adds no states to those that TLC counts.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
+pub(super) struct Verdict(pub(super) Violations);
 
-impl Ghost<Abstraction> for AreOrdered {
+impl Ghost<Abstraction> for Verdict {
     fn on_event(&mut self, _: NodeId, event: &Event) {
-        let mut causes = [Some(event.last), event.received].into_iter().flatten();
-        self.0 &= causes.all(|cause| cause < event.time);
+        let Event { process, time, .. } = *event;
+        for cause in [Some(event.last), event.received].into_iter().flatten() {
+            let is_later = require!(
+                cause < time,
+                "An event of {process} has the timestamp {time:?}, but one of its causes has \
+                 {cause:?}."
+            );
+            self.0.check(CLOCK_CONDITION, is_later);
+        }
     }
 }
