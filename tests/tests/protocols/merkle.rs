@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use quorate_machine::{Input, NodeId, NodeSet};
-use quorate_models::values::merkle::follower::{self, Follower, FollowerRules, Role};
+use quorate_models::values::merkle::follower::{self, Follower, Role};
 use quorate_models::values::merkle::specification::{self, included_root, list, lists, roots};
 use quorate_models::values::merkle::symbolic_hash::{SymbolicHash, Term, joined};
 use quorate_protocols::values::merkle::{
@@ -421,7 +421,6 @@ proptest! {
         } else {
             Role::Client { peers: NodeSet::first(4) }
         };
-        let rules = FollowerRules::Correct;
-        contract::check(&Follower { role, rules }, moves);
+        contract::check(&Follower { role }, moves);
     }
 }

@@ -1,251 +1,312 @@
-//! The rules of clients and the construction of a log's tree, each either correct or with one
-//! seeded bug. The checks in `mod.rs` describe each bug.
+//! The seeded bugs of followers, readers and replicas. Each is a mistake, and the property that it
+//! must break.
 //!
 //! A *head* is the size and the root hash of a list of entries, signed by the log.
 
-#![expect(
-    clippy::wildcard_enum_match_arm,
-    reason = "each seeded bug changes one thing and leaves the rest alone"
-)]
+use quorate_protocols::values::merkle::{Consistency, Head};
 
-use quorate_protocols::values::merkle::keyed::Place;
-use quorate_protocols::values::merkle::{Consistency, Hasher, Head};
+use super::follower::{self, Follower, LOG, Relation, Role, empty_head, extends};
+use super::properties::{self, under_partitions};
+use super::reader::{self, Reader};
+use super::specification::{included_root, roots};
+use super::symbolic_hash::{Proven, SymbolicHash, Term};
+use super::tree::Tree;
+use super::{
+    AGREEMENT, APPEND_ONLY, CATCHES_UP, COMPARISONS_END, EXACT, FORK_FOUND, IN_PLACE,
+    NEVER_ACCUSED, ONE_FORM, ONE_LIST, UNDER_PARTITIONS, appending, comparing_while_writing,
+    comparison, forging,
+};
+use crate::common::prelude::*;
 
-use super::specification::{included_root, path, root, roots};
-use super::symbolic_hash::{Proven, SymbolicHash, Term, joined};
-
-/// The rules of a client that follows a log.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub enum FollowerRules {
-    Correct,
-    SizeFromTheProof,
-    AcceptsReversedProof,
-    OlderRootUnchecked,
-    NewerRootUnchecked,
-    EqualNeedsAProof,
-    HeadForgotten,
-    LargerIsNewer,
-    ComparesOnlySizes,
-    NewerIsAFork,
-    NoGossip,
+pub(super) fn add(suite: &mut Suite) {
+    of_consistency_proofs(suite);
+    of_followers(suite);
+    of_readers(suite);
+    of_comparisons(suite);
 }
 
-/// The relation between the lists of two heads.
-pub(super) enum Relation {
-    /// The heads belong to the same list.
-    Agree,
-    /// The heads belong to different lists, and the log signed both heads.
-    Forked,
-    /// The sizes differ, so only a consistency proof can tell.
-    Unknown,
-}
-
-impl FollowerRules {
-    /// True if these rules accept `proof` as showing that the list of `older` is a prefix of the
-    /// list of `newer`. `claimed` is the older size for which the log says that it made the proof.
-    pub(super) fn extends(
-        self,
-        older: &Head<Term>,
-        newer: &Head<Term>,
-        claimed: u64,
-        proof: &Consistency<Term>,
-    ) -> bool {
-        let verifies = |older: &Head<Term>, newer| {
-            claimed == older.size && proof.verify(&SymbolicHash, older, newer).is_ok()
-        };
-        let led_to = || {
+fn of_consistency_proofs(suite: &mut Suite) {
+    let mut table = suite.table(properties::forking);
+    let fork = || nodes(3).limit(forging(2));
+    table
+        .bug(
+            "size-from-the-proof",
+            "the answer says for which size its proof is, and for 0 needs none",
+        )
+        .changes("proof::Consistency::verify")
+        .on_message(extends_if(|older, newer, claimed, proof| {
+            claimed == 0 || extends(older, newer, claimed, proof)
+        }))
+        .breaks(APPEND_ONLY, fork());
+    table
+        .bug(
+            "accepts-reversed-proof",
+            "a client accepts the proof that the new head precedes its own",
+        )
+        .changes("proof::Consistency::verify")
+        .on_message(extends_if(|older, newer, claimed, proof| {
+            extends(older, newer, claimed, proof) || extends(newer, older, claimed, proof)
+        }))
+        .breaks(APPEND_ONLY, fork());
+    table
+        .bug(
+            "older-root-unchecked",
+            "a client does not check that the proof begins with its own root",
+        )
+        .changes("proof::Consistency::verify")
+        .on_message(extends_if(|older, newer, claimed, proof| {
             let roots = roots(&SymbolicHash, older, newer.size, &proof.0);
-            roots.filter(|_| claimed == older.size)
-        };
-        match self {
-            Self::SizeFromTheProof => claimed == 0 || verifies(older, newer),
-            Self::AcceptsReversedProof => verifies(older, newer) || verifies(newer, older),
-            Self::OlderRootUnchecked => led_to().is_some_and(|(_, new)| new == newer.root),
-            Self::NewerRootUnchecked => led_to().is_some_and(|(old, _)| old == older.root),
-            _ => verifies(older, newer),
-        }
-    }
-
-    /// Compares the head of a client with that of another.
-    pub(super) fn compare(self, mine: &Head<Term>, theirs: &Head<Term>) -> Relation {
-        let correct = if mine.size != theirs.size {
-            Relation::Unknown
-        } else if mine.root == theirs.root {
-            Relation::Agree
-        } else {
-            Relation::Forked
-        };
-        match (self, correct) {
-            (Self::LargerIsNewer, Relation::Unknown)
-            | (Self::ComparesOnlySizes, Relation::Forked) => Relation::Agree,
-            (Self::NewerIsAFork, Relation::Unknown) => Relation::Forked,
-            (Self::EqualNeedsAProof, Relation::Agree) => Relation::Unknown,
-            (_, correct) => correct,
-        }
-    }
+            claimed == older.size && roots.is_some_and(|(_, new)| new == newer.root)
+        }))
+        .breaks(APPEND_ONLY, nodes(2).limit(forging(4)));
+    table
+        .bug(
+            "newer-root-unchecked",
+            "a client does not check that the proof leads to the new root",
+        )
+        .changes("proof::Consistency::verify")
+        .on_message(extends_if(|older, newer, claimed, proof| {
+            let roots = roots(&SymbolicHash, older, newer.size, &proof.0);
+            claimed == older.size && roots.is_some_and(|(old, _)| old == older.root)
+        }))
+        .breaks(APPEND_ONLY, fork());
 }
 
-/// The tree of a log, and the verification of its proofs.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub(super) enum Tree {
-    Correct,
-    SidesFromThePath,
-    SizeFromThePath,
-    IgnoresTrailingDigests,
-    DuplicatesLastNode,
-    NoDomainSeparation,
-    JoinedFields,
-    /// The bugs `SidesFromThePath`, `DuplicatesLastNode` and `NoDomainSeparation` together.
-    AllThree,
-}
-
-/// [`SymbolicHash`], or a hash function without domain separation, for which an inner node hashes
-/// like the entry whose bytes are its two digests.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-struct TreeHash {
-    nodes_like_entries: bool,
-}
-
-impl Hasher for TreeHash {
-    type Digest = Term;
-
-    fn empty(&self) -> Term {
-        SymbolicHash.empty()
-    }
-
-    fn leaf(&self, bytes: &[u8]) -> Term {
-        SymbolicHash.leaf(bytes)
-    }
-
-    fn node(&self, left: &Term, right: &Term) -> Term {
-        if self.nodes_like_entries {
-            self.leaf(joined(left, right).as_bytes())
-        } else {
-            SymbolicHash.node(left, right)
-        }
-    }
-}
-
-impl Tree {
-    fn hasher(self) -> TreeHash {
-        TreeHash {
-            nodes_like_entries: matches!(self, Self::NoDomainSeparation | Self::AllThree),
-        }
-    }
-
-    fn encode(self, entry: &str) -> Vec<u8> {
-        match self {
-            Self::JoinedFields => entry.replace('|', ":").into(),
-            _ => entry.into(),
-        }
-    }
-
-    /// The levels of the tree, from the leaves up, for the seeded bugs that pair a last node
-    /// without a sibling with itself. Returns `None` for all other kinds of tree.
-    fn levels_with_last_twice(self, entries: &[Vec<u8>]) -> Option<Vec<Vec<Term>>> {
-        if !matches!(self, Self::DuplicatesLastNode | Self::AllThree) {
-            return None;
-        }
-        let hasher = self.hasher();
-        let mut level: Vec<Term> = entries.iter().map(|entry| hasher.leaf(entry)).collect();
-        let mut levels = vec![level.clone()];
-        while level.len() > 1 {
-            let pairs = level.chunks(2);
-            let above = pairs.map(|pair| hasher.node(&pair[0], pair.last().unwrap_or(&pair[0])));
-            level = above.collect();
-            levels.push(level.clone());
-        }
-        Some(levels)
-    }
-
-    pub(super) fn root(self, entries: &[String]) -> Term {
-        let encoded: Vec<_> = entries.iter().map(|entry| self.encode(entry)).collect();
-        match self.levels_with_last_twice(&encoded) {
-            Some(levels) => levels.concat().pop().unwrap_or_default(),
-            None => root(&self.hasher(), &encoded),
-        }
-    }
-
-    pub(super) fn head(self, entries: &[String]) -> Head<Term> {
-        Head {
-            size: entries.len() as u64,
-            root: self.root(entries),
-        }
-    }
-
-    /// The inclusion proof of the entry at `index`.
-    pub(super) fn path(self, index: usize, entries: &[String]) -> Vec<Term> {
-        let encoded: Vec<_> = entries.iter().map(|entry| self.encode(entry)).collect();
-        let Some(levels) = self.levels_with_last_twice(&encoded) else {
-            return path(&self.hasher(), index, &encoded);
-        };
-        let below = levels.iter().take(levels.len() - 1).enumerate();
-        let siblings = below.map(|(height, level)| {
-            let own = index >> height;
-            level.get(own ^ 1).unwrap_or(&level[own]).clone()
-        });
-        siblings.collect()
-    }
-
-    /// True if the proof shows that the entry is at `index`.
-    pub(super) fn includes(self, index: u64, proven: &Proven) -> bool {
-        let hasher = self.hasher();
-        let entry = self.encode(&proven.entry);
-        let Proven { head, path, .. } = proven;
-        let leads_to_root = |size, path: &[Term]| {
-            included_root(&hasher, &entry, index, size, path).as_ref() == Some(&head.root)
-        };
-        match self {
-            // In this tree every path is as long as the tree is high, so the bits of the index say
-            // on which side each digest is.
-            Self::DuplicatesLastNode => sided_root(hasher, &entry, index, &path.0) == head.root,
-            Self::SidesFromThePath | Self::AllThree => {
-                sided_root(hasher, &entry, proven.index, &path.0) == head.root
+/// These mistakes are in the use of heads, and in no function of the library.
+fn of_followers(suite: &mut Suite) {
+    let mut table = suite.table(properties::forking);
+    let fork = || nodes(3).limit(forging(2));
+    table
+        .bug(
+            "larger-is-newer",
+            "of the heads of two clients the larger is taken for the newer, without proof",
+        )
+        .on_message(mistakes(Relation::Unknown, Relation::Agree))
+        .breaks(APPEND_ONLY, fork());
+    table
+        .bug(
+            "compares-only-sizes",
+            "clients with heads of one size agree, whatever the roots",
+        )
+        .on_message(mistakes(Relation::Forked, Relation::Agree))
+        .breaks(AGREEMENT, fork());
+    table
+        .bug("no-gossip", "clients do not compare their heads")
+        .set(|follower| {
+            if let Role::Client { peers } = &mut follower.role {
+                *peers = NodeSet::EMPTY;
             }
-            Self::SizeFromThePath => leads_to_root(proven.size, &path.0),
-            Self::IgnoresTrailingDigests => {
-                (0..=path.0.len()).any(|needed| leads_to_root(head.size, &path.0[..needed]))
+        })
+        .breaks(FORK_FOUND, fork());
+
+    let mut table = suite.table(properties::honest);
+    let short = || nodes(3).set(appending(&["a", "b"]));
+    table
+        .bug(
+            "head-forgotten",
+            "a client forgets its head in a crash, and accepts any as its first",
+        )
+        .before_boot(|disk| disk.head = empty_head())
+        .breaks(APPEND_ONLY, short().crashes_of(1..3, 1));
+    table
+        .bug(
+            "newer-is-a-fork",
+            "two heads with different roots are taken for a fork, whatever their sizes",
+        )
+        .on_message(mistakes(Relation::Unknown, Relation::Forked))
+        .breaks(NEVER_ACCUSED, short());
+    table
+        .bug(
+            "equal-needs-a-proof",
+            "clients with equal heads wait for a proof, which the log never sends",
+        )
+        .on_message(mistakes(Relation::Agree, Relation::Unknown))
+        .breaks(CATCHES_UP, short());
+    table
+        .again("equal-needs-a-proof")
+        .named(
+            "equal-needs-a-proof-under-a-partition",
+            "a client that hears the log waits for a proof that two equal heads agree",
+        )
+        .breaks(UNDER_PARTITIONS, short())
+        // `except` removes a property from the model.
+        .with(|model| under_partitions(model).except(CATCHES_UP));
+
+    let mut table = suite.table(properties::accused);
+    let long = nodes(3).set(appending(&["a", "b", "a"]));
+    table
+        .bug(
+            "unsigned-heads",
+            "heads are not signed, and a Byzantine client forges some",
+        )
+        .breaks(NEVER_ACCUSED, long.limit(forging(3)))
+        .with(|model| model.outside_specification("a client can sign in the name of the log"));
+}
+
+fn of_readers(suite: &mut Suite) {
+    let mut table = suite.table(properties::reading);
+    let up_to = |size| nodes(2).limit(forging(size));
+    table
+        .bug(
+            "sides-from-the-path",
+            "a path gives the side of each digest, and is bound to no index",
+        )
+        .changes("proof::Inclusion::verify")
+        .on_message(includes_if(|tree, _, proven| {
+            tree.leads_to_root(proven.index, proven)
+        }))
+        .breaks(IN_PLACE, up_to(2));
+    table
+        .bug("size-from-the-path", "a path gives the size of its list")
+        .changes("proof::Inclusion::verify")
+        .on_message(includes_if(|tree, index, proven| {
+            let mut claimed = proven.clone();
+            claimed.head.size = proven.size;
+            tree.includes(index, &claimed)
+        }))
+        .breaks(IN_PLACE, up_to(3));
+    table
+        .bug(
+            "any-size",
+            "the log signs heads of another size than that of the list under their root",
+        )
+        .breaks(IN_PLACE, up_to(3).limit(|log| log.signs_any_size = true))
+        .with(|model| model.outside_specification("a head is that of no list"));
+    table
+        .bug(
+            "three-bugs-together",
+            "the bugs of sides-from-the-path, duplicates-last-node and no-domain-separation \
+             together",
+        )
+        .changes("proof::Inclusion::verify")
+        .on_message(includes_if(|tree, _, proven| {
+            tree.leads_to_root(proven.index, proven)
+        }))
+        .set(|reader| reader.tree.duplicates_last_node = true)
+        .set(|reader| reader.tree.hashes_nodes_like_entries = true)
+        .breaks(IN_PLACE, up_to(2));
+    let ambiguous = up_to(1).limit(|log| log.letters = &["a|b:c", "a:b|c"]);
+    table
+        .bug(
+            "joined-fields",
+            "the fields of an entry are joined by colons, which fields may contain",
+        )
+        .set(|reader| reader.tree.joins_fields = true)
+        .breaks(IN_PLACE, ambiguous);
+    table
+        .bug(
+            "ignores-trailing-digests",
+            "digests at the end of a path are ignored if the root is reached before",
+        )
+        .changes("proof::Inclusion::verify")
+        .on_message(includes_if(|tree, index, proven| {
+            let (entry, head) = (tree.encode(&proven.entry), &proven.head);
+            (0..=proven.path.0.len()).any(|needed| {
+                let root = included_root(&tree, &entry, index, head.size, &proven.path.0[..needed]);
+                root.as_ref() == Some(&head.root)
+            })
+        }))
+        .breaks(ONE_FORM, up_to(2));
+    table
+        .bug(
+            "duplicates-last-node",
+            "a last node without a sibling is paired with itself, as in Bitcoin",
+        )
+        .changes("log::Log::root")
+        .set(|reader| reader.tree.duplicates_last_node = true)
+        .breaks(ONE_LIST, up_to(4).limit(|log| log.letters = &["a"]));
+    table
+        .bug(
+            "no-domain-separation",
+            "inner nodes are hashed like entries",
+        )
+        .changes("sha256::node")
+        .set(|reader| reader.tree.hashes_nodes_like_entries = true)
+        .breaks(ONE_LIST, up_to(2));
+}
+
+fn of_comparisons(suite: &mut Suite) {
+    let mut table = suite.table(properties::comparing);
+    table
+        .bug(
+            "follows-one-child",
+            "of two children whose digests differ, a replica follows only the first",
+        )
+        .changes("keyed::difference::KeyedTree::difference")
+        .after_step(|node| {
+            // A question has two places for each one that differs on the level above.
+            if let Some((_, places)) = &mut node.state.volatile.asked {
+                places.truncate(2);
             }
-            _ => path.verify(&hasher, &entry, index, head).is_ok(),
-        }
+            for output in node.outputs.iter_mut() {
+                if let Output::Send { message, .. } = output
+                    && let comparison::Message::Ask { places, .. } = message
+                {
+                    places.truncate(2);
+                } else if let Output::Event(comparison::Event::Differ { leaves, .. }) = output {
+                    leaves.truncate(1);
+                }
+            }
+        })
+        .breaks(EXACT, comparing_while_writing());
+    table
+        .bug(
+            "asks-once",
+            "a replica never repeats a question that was lost",
+        )
+        .after_step(|node| {
+            node.outputs
+                .retain(|output| !matches!(output, Output::SetTimer(_)));
+        })
+        .breaks(COMPARISONS_END, comparing_while_writing());
+}
+
+/// A follower verifies consistency proofs by `rule`, in place of [`extends`].
+fn extends_if(
+    rule: fn(&Head<Term>, &Head<Term>, u64, &Consistency<Term>) -> bool,
+) -> impl Fn(&mut Before<'_, Follower>, NodeId, &mut follower::Message) -> Handling {
+    move |node, from, message| {
+        let (LOG, follower::Message::Answer { older, head, proof }) = (from, message) else {
+            return Handling::Pass;
+        };
+        let is_proven = |first: &_, last: &_| rule(first, last, *older, proof);
+        follower::on_answer(&mut node.state.durable, head.clone(), is_proven, node.out);
+        Handling::Ignore
     }
 }
 
-/// Computes the root from an entry and its inclusion path. If bit `i` of `sides` is set, the path's
-/// digest `i` is the left sibling; otherwise it is the right sibling.
-fn sided_root(hasher: TreeHash, entry: &[u8], sides: u64, path: &[Term]) -> Term {
-    let levels = path.iter().enumerate();
-    levels.fold(hasher.leaf(entry), |root, (level, digest)| {
-        if sides >> level & 1 == 1 {
-            hasher.node(digest, &root)
-        } else {
-            hasher.node(&root, digest)
+/// A follower whose head has the relation `actual` to that of a peer acts as if it were `assumed`.
+fn mistakes(
+    actual: Relation,
+    assumed: Relation,
+) -> impl Fn(&mut Before<'_, Follower>, NodeId, &mut follower::Message) -> Handling {
+    move |node, from, message| {
+        if let follower::Message::Gossip(theirs) = message
+            && from != LOG
+            && follower::compare(&node.state.durable.head, theirs) == actual
+        {
+            follower::on_gossip(&mut node.state.durable, theirs.clone(), assumed, node.out);
+            return Handling::Ignore;
         }
-    })
-}
-
-/// The rule by which a replica descends its tree in a comparison.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub(super) enum Descent {
-    /// Follows every place (position of a subtree) whose digests differ.
-    Correct,
-    /// Follows only the first such place of each level, as a binary search would.
-    FollowsOneChild,
-    /// Sends each question once, and waits for ever if the question or its answer is lost.
-    AsksOnce,
-}
-
-impl Descent {
-    /// Those of the places that differ below which the comparison goes on.
-    pub(super) fn followed(self, mut differing: Vec<Place>) -> Vec<Place> {
-        if self == Self::FollowsOneChild {
-            differing.truncate(1);
-        }
-        differing
+        Handling::Pass
     }
+}
 
-    /// True if a question is repeated until it has an answer.
-    pub(super) fn repeats_questions(self) -> bool {
-        self != Self::AsksOnce
+/// A reader verifies inclusion proofs by `rule`, in place of [`Tree::includes`].
+fn includes_if(
+    rule: fn(Tree, u64, &Proven) -> bool,
+) -> impl Fn(&mut Before<'_, Reader>, NodeId, &mut reader::Message) -> Handling {
+    move |node, _, message| {
+        let reader::Message::Entry(proven) = message else {
+            return Handling::Pass;
+        };
+        if let Some(reader::Timer::ReadEntry(index)) = node.state.volatile.request
+            && rule(node.machine.tree, index, proven)
+        {
+            let answer = reader::Event::Entry(index, proven.clone());
+            node.machine
+                .accept(answer, &mut node.state.volatile, node.out);
+        }
+        Handling::Ignore
     }
 }

@@ -6,11 +6,11 @@ use quorate_checker::model::Byzantine;
 use quorate_protocols::values::merkle::{Head, Inclusion};
 
 use super::LETTERS;
-use super::bugs::Tree;
 use super::follower::{self, Follower, empty_head};
 use super::reader::{self, Reader};
 use super::specification::lists;
 use super::symbolic_hash::{Proven, Term, joined};
+use super::tree::Tree;
 use crate::common::prelude::*;
 
 /// A Byzantine log. It sends the head of any list of at most `size_max` entries, claims any older
@@ -44,7 +44,7 @@ impl ForkingLog {
     }
 }
 
-impl Byzantine<Follower> for ForkingLog {
+impl Byzantine<Variant<Follower>> for ForkingLog {
     fn forge(
         &self,
         _: NodeId,
@@ -61,7 +61,7 @@ pub(super) struct Accuser {
     pub(super) forged_max: usize,
 }
 
-impl Byzantine<Follower> for Accuser {
+impl Byzantine<Variant<Follower>> for Accuser {
     fn forge(
         &self,
         _: NodeId,
@@ -74,7 +74,7 @@ impl Byzantine<Follower> for Accuser {
         });
         let mut heads: BTreeSet<Head<Term>> = signed.chain([empty_head()]).collect();
         let forged = lists(&LETTERS, self.forged_max);
-        heads.extend(forged.iter().map(|list| Tree::Correct.head(list)));
+        heads.extend(forged.iter().map(|list| Tree::default().head(list)));
         let messages = heads.into_iter().map(follower::Message::Gossip);
         messages.map(|message| (NodeId(1), message)).collect()
     }
@@ -116,7 +116,7 @@ impl LyingLog {
     }
 }
 
-impl Byzantine<Reader> for LyingLog {
+impl Byzantine<Variant<Reader>> for LyingLog {
     fn forge(
         &self,
         _: NodeId,

@@ -10,7 +10,6 @@ use quorate_machine::protocol::Answer;
 use quorate_protocols::values::merkle::Hasher;
 use quorate_protocols::values::merkle::keyed::{KeyHasher, KeyedTree, Place, Shape};
 
-use super::bugs::Descent;
 use super::symbolic_hash::{SymbolicHash, Term};
 use crate::common::prelude::*;
 
@@ -36,7 +35,6 @@ pub(super) struct Replica {
     pub(super) peer: NodeId,
     /// The letter in each leaf, until a client sets another.
     pub(super) first_letters: &'static str,
-    pub(super) descent: Descent,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
@@ -118,9 +116,7 @@ impl Replica {
     fn ask(&self, volatile: &Volatile, out: &mut Outbox<Self>) {
         if let Some((call_id, places)) = volatile.asked.clone() {
             out.send(self.peer, Message::Ask { call_id, places });
-            if self.descent.repeats_questions() {
-                out.set_timer(AskAgain);
-            }
+            out.set_timer(AskAgain);
         }
     }
 
@@ -138,7 +134,6 @@ impl Replica {
             state.volatile.differs.insert(place, differs);
             differing.extend(differs.then_some(place));
         }
-        let differing = self.descent.followed(differing);
         if differing.iter().all(|place| place.depth == DEPTH) {
             let leaves = differing
                 .iter()

@@ -7,8 +7,6 @@
 
 use quorate_protocols::values::merkle::{Consistency, Head, Log};
 
-pub use super::bugs::FollowerRules;
-use super::bugs::Relation;
 use super::symbolic_hash::{SymbolicHash, Term};
 use crate::common::prelude::*;
 
@@ -19,8 +17,6 @@ pub(super) const LOG: NodeId = NodeId(0);
 pub struct Follower {
     /// The role of the node.
     pub role: Role,
-    /// The rules of clients.
-    pub rules: FollowerRules,
 }
 
 /// The role of a node.
@@ -154,12 +150,7 @@ impl Machine for Follower {
                 }
                 out.set_timer(Timer::Publish);
             }
-            Role::Client { .. } => {
-                if self.rules == FollowerRules::HeadForgotten {
-                    durable.head = empty_head();
-                }
-                out.set_timer(Timer::Gossip);
-            }
+            Role::Client { .. } => out.set_timer(Timer::Gossip),
         }
     }
 
@@ -179,12 +170,14 @@ impl Machine for Follower {
         match message {
             Message::Answer { older, head, proof } => {
                 if from == LOG {
-                    self.on_answer(durable, older, head, &proof, out);
+                    let is_proven = |first: &_, last: &_| extends(first, last, older, &proof);
+                    on_answer(durable, head, is_proven, out);
                 }
             }
             Message::Gossip(head) => {
                 if peers.contains(from) {
-                    self.on_gossip(durable, head, out);
+                    let relation = compare(&durable.head, &head);
+                    on_gossip(durable, head, relation, out);
                 }
             }
         }
@@ -227,57 +220,90 @@ impl Machine for Follower {
     }
 }
 
-impl Follower {
-    fn on_answer(
-        &self,
-        durable: &mut Durable,
-        older: u64,
-        head: Head<Term>,
-        proof: &Consistency<Term>,
-        out: &mut Outbox<Self>,
-    ) {
-        let mine = durable.head.clone();
-        match durable.trust.clone() {
-            Trust::Accused => {}
-            Trust::Trusted => {
-                if is_fork(&mine, &head) {
-                    accuse(durable, mine, head, out);
-                } else if mine.size == 0
-                    || (mine != head && self.rules.extends(&mine, &head, older, proof))
-                {
-                    // A client's first head is accepted without a proof, since there is no older
-                    // head to check it against.
-                    accept(durable, head, out);
-                }
+/// Handles a head from the log. `is_proven` says whether the proof that came with it shows that the
+/// list of one head is a prefix of the list of another.
+pub(super) fn on_answer(
+    durable: &mut Durable,
+    head: Head<Term>,
+    is_proven: impl Fn(&Head<Term>, &Head<Term>) -> bool,
+    out: &mut Outbox<Follower>,
+) {
+    let mine = durable.head.clone();
+    match durable.trust.clone() {
+        Trust::Accused => {}
+        Trust::Trusted => {
+            if is_fork(&mine, &head) {
+                accuse(durable, mine, head, out);
+            } else if mine.size == 0 || (mine != head && is_proven(&mine, &head)) {
+                // A client's first head is accepted without a proof, since there is no older
+                // head to check it against.
+                accept(durable, head, out);
             }
-            Trust::Unproven(theirs) => {
-                let (first, last) = if mine.size < theirs.size {
-                    (&mine, &theirs)
-                } else {
-                    (&theirs, &mine)
-                };
-                if is_fork(&mine, &head) {
-                    accuse(durable, mine, head, out);
-                } else if is_fork(&theirs, &head) {
-                    accuse(durable, theirs, head, out);
-                } else if head == *last && self.rules.extends(first, last, older, proof) {
-                    agree(durable, theirs, out);
-                }
+        }
+        Trust::Unproven(theirs) => {
+            let (first, last) = if mine.size < theirs.size {
+                (&mine, &theirs)
+            } else {
+                (&theirs, &mine)
+            };
+            if is_fork(&mine, &head) {
+                accuse(durable, mine, head, out);
+            } else if is_fork(&theirs, &head) {
+                accuse(durable, theirs, head, out);
+            } else if head == *last && is_proven(first, last) {
+                agree(durable, theirs, out);
             }
         }
     }
+}
 
-    /// Compares the head of another client with this client's own. The head is ignored while an
-    /// earlier comparison still awaits its proof.
-    fn on_gossip(&self, durable: &mut Durable, theirs: Head<Term>, out: &mut Outbox<Self>) {
-        if durable.trust != Trust::Trusted || durable.head.size == 0 || theirs.size == 0 {
-            return;
-        }
-        match self.rules.compare(&durable.head, &theirs) {
-            Relation::Agree => agree(durable, theirs, out),
-            Relation::Forked => accuse(durable, durable.head.clone(), theirs, out),
-            Relation::Unknown => durable.trust = Trust::Unproven(theirs),
-        }
+/// Handles the head of another client, which has `relation` to this client's own. The head is
+/// ignored while an earlier comparison still awaits its proof.
+pub(super) fn on_gossip(
+    durable: &mut Durable,
+    theirs: Head<Term>,
+    relation: Relation,
+    out: &mut Outbox<Follower>,
+) {
+    if durable.trust != Trust::Trusted || durable.head.size == 0 || theirs.size == 0 {
+        return;
+    }
+    match relation {
+        Relation::Agree => agree(durable, theirs, out),
+        Relation::Forked => accuse(durable, durable.head.clone(), theirs, out),
+        Relation::Unknown => durable.trust = Trust::Unproven(theirs),
+    }
+}
+
+/// True if `proof` shows that the list of `older` is a prefix of the list of `newer`. `claimed` is
+/// the older size for which the log says that it made the proof.
+pub(super) fn extends(
+    older: &Head<Term>,
+    newer: &Head<Term>,
+    claimed: u64,
+    proof: &Consistency<Term>,
+) -> bool {
+    claimed == older.size && proof.verify(&SymbolicHash, older, newer).is_ok()
+}
+
+/// The relation between the lists of two heads.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Relation {
+    /// The heads belong to the same list.
+    Agree,
+    /// The heads belong to different lists, and the log signed both heads.
+    Forked,
+    /// The sizes differ, so only a consistency proof can tell.
+    Unknown,
+}
+
+pub(super) fn compare(mine: &Head<Term>, theirs: &Head<Term>) -> Relation {
+    if mine.size != theirs.size {
+        Relation::Unknown
+    } else if mine.root == theirs.root {
+        Relation::Agree
+    } else {
+        Relation::Forked
     }
 }
 

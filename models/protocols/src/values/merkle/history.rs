@@ -1,26 +1,45 @@
 //! The history variables (ghosts) that record what the clients of a log accepted and what
-//! replicas found by comparing their trees, and check it.
+//! replicas found by comparing their trees, and check it. Followers and readers get no client
+//! requests, and a comparison is not atomic, so no history of calls can judge them.
 
 use quorate_protocols::values::merkle::Head;
 
-use super::bugs::Tree;
 use super::comparison::{self, LEAVES, Replica};
 use super::follower::{self, Follower};
 use super::reader::{self, Reader};
 use super::specification::{is_prefix, lists};
-use super::symbolic_hash::Term;
-use super::{AGREEMENT, APPEND_ONLY, EXACT, IN_PLACE, ONE_FORM, ONE_LIST};
+use super::symbolic_hash::{Proven, Term};
+use super::tree::Tree;
+use super::{AGREEMENT, APPEND_ONLY, EXACT, IN_PLACE, NEVER_ACCUSED, ONE_FORM, ONE_LIST};
 use crate::common::prelude::*;
 
 /// The heads that clients accepted and compared.
 #[derive(Clone, Default, PartialEq, Eq, Hash)]
 pub(super) struct Followed {
+    log: Conduct,
     last: Map<NodeId, Head<Term>>,
     pub(super) has_accepted_twice: bool,
     /// Two clients with different heads found them consistent.
     pub(super) has_agreed_by_proof: bool,
     pub(super) has_accused: bool,
     pub(super) violations: Violations,
+}
+
+#[derive(Clone, Copy, Default, PartialEq, Eq, Hash)]
+enum Conduct {
+    /// The log only appends, so an accusation is a violation.
+    Honest,
+    #[default]
+    Byzantine,
+}
+
+impl Followed {
+    pub(super) fn of_honest_log() -> Self {
+        Self {
+            log: Conduct::Honest,
+            ..Self::default()
+        }
+    }
 }
 
 impl fmt::Debug for Followed {
@@ -38,23 +57,40 @@ impl fmt::Debug for Followed {
     }
 }
 
-impl Ghost<Follower> for Followed {
+impl Ghost<Variant<Follower>> for Followed {
     fn on_event(&mut self, node: NodeId, event: &follower::Event) {
         match event {
             follower::Event::Accepted(head) => {
                 if let Some(older) = self.last.insert(node, head.clone()) {
-                    self.violations.note(!is_prefix(&older, head), APPEND_ONLY);
+                    let extends = require!(
+                        is_prefix(&older, head),
+                        "{node} accepts the head {head:?}, whose list does not extend that of its \
+                         last head, {older:?}."
+                    );
+                    self.violations.check(APPEND_ONLY, extends);
                     self.has_accepted_twice = true;
                 }
             }
             follower::Event::Agreed(theirs) => {
                 if let Some(mine) = self.last.get(&node) {
-                    let is_one_list = is_prefix(mine, theirs) || is_prefix(theirs, mine);
-                    self.violations.note(!is_one_list, AGREEMENT);
+                    let is_one_list = require!(
+                        is_prefix(mine, theirs) || is_prefix(theirs, mine),
+                        "{node} finds its head {mine:?} consistent with {theirs:?}, but neither \
+                         list is a prefix of the other."
+                    );
+                    self.violations.check(AGREEMENT, is_one_list);
                     self.has_agreed_by_proof |= mine != theirs;
                 }
             }
-            follower::Event::Accused(..) => self.has_accused = true,
+            follower::Event::Accused(one, other) => {
+                let is_just = require!(
+                    self.log == Conduct::Byzantine,
+                    "{node} takes the heads {one:?} and {other:?} for a fork, but the log has \
+                     only appended."
+                );
+                self.violations.check(NEVER_ACCUSED, is_just);
+                self.has_accused = true;
+            }
         }
     }
 }
@@ -78,8 +114,8 @@ impl fmt::Debug for Read {
     }
 }
 
-impl Ghost<Reader> for Read {
-    fn on_event(&mut self, _: NodeId, event: &reader::Event) {
+impl Ghost<Variant<Reader>> for Read {
+    fn on_event(&mut self, node: NodeId, event: &reader::Event) {
         match event {
             reader::Event::Entry(index, proven) => {
                 self.has_read_entry = true;
@@ -88,15 +124,34 @@ impl Ghost<Reader> for Read {
                     .find(|entries| self.tree.root(entries) == proven.head.root)
                     .unwrap_or_default();
                 let index = usize::try_from(*index).unwrap_or(usize::MAX);
-                let is_there = list.get(index) == Some(&proven.entry);
-                self.violations.note(!is_there, IN_PLACE);
-                let has_form = !is_there || self.tree.path(index, &list) == proven.path.0;
-                self.violations.note(!has_form, ONE_FORM);
+                let Proven {
+                    entry, path, head, ..
+                } = proven;
+                let is_there = list.get(index) == Some(entry);
+                let in_place = require!(
+                    is_there,
+                    "{node} accepts {entry:?} at index {index}, but the list of the head \
+                     {head:?} is {list:?}."
+                );
+                self.violations.check(IN_PLACE, in_place);
+                if is_there {
+                    let computed = self.tree.path(index, &list);
+                    let has_form = require!(
+                        computed == path.0,
+                        "{node} accepts the path {path:?} for index {index} of {list:?}, but the \
+                         log computes {computed:?}."
+                    );
+                    self.violations.check(ONE_FORM, has_form);
+                }
             }
             reader::Event::List(root, entries) => {
-                let known = self.lists.insert(root.clone(), entries.clone());
-                let has_two = known.is_some_and(|known| known != *entries);
-                self.violations.note(has_two, ONE_LIST);
+                if let Some(known) = self.lists.insert(root.clone(), entries.clone()) {
+                    let is_same = require!(
+                        known == *entries,
+                        "{node} accepts both {known:?} and {entries:?} under the root {root:?}."
+                    );
+                    self.violations.check(ONE_LIST, is_same);
+                }
             }
         }
     }
@@ -143,7 +198,7 @@ impl fmt::Debug for Compared {
     }
 }
 
-impl Ghost<Replica> for Compared {
+impl Ghost<Variant<Replica>> for Compared {
     fn on_call(&mut self, _: usize, node: NodeId, call: &comparison::Call) {
         match *call {
             comparison::Call::Set { leaf, value, .. } => {
@@ -158,13 +213,22 @@ impl Ghost<Replica> for Compared {
         }
     }
 
-    fn on_event(&mut self, _: NodeId, event: &comparison::Event) {
+    fn on_event(&mut self, node: NodeId, event: &comparison::Event) {
         match event {
             comparison::Event::Differ { call_id, leaves } => {
                 let written = self.open.remove(call_id).unwrap_or_default();
                 let mut unwritten = (0..LEAVES).filter(|leaf| !written.contains(leaf));
-                let is_wrong = unwritten.any(|leaf| leaves.contains(&leaf) != self.differs(leaf));
-                self.violations.note(is_wrong, EXACT);
+                let is_exact = unwritten.try_for_each(|leaf| {
+                    let differs = self.differs(leaf);
+                    require!(
+                        leaves.contains(&leaf) == differs,
+                        "{node} reports that the leaves {leaves:?} differ, but the replicas {} \
+                         in leaf {leaf}, which nobody wrote meanwhile.",
+                        if differs { "also differ" } else { "agree" }
+                    )
+                });
+                let is_exact = is_exact.map_err(|evidence| evidence.with_calls([*call_id]));
+                self.violations.check(EXACT, is_exact);
                 self.most_found = self.most_found.max(leaves.len());
             }
             comparison::Event::Busy { call_id } => {

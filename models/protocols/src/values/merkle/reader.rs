@@ -3,8 +3,8 @@
 
 use quorate_protocols::values::merkle::Head;
 
-use super::bugs::Tree;
 use super::symbolic_hash::{Proven, Term};
+use super::tree::Tree;
 use crate::common::prelude::*;
 
 /// A client that makes a bounded number of requests.
@@ -76,18 +76,15 @@ impl Machine for Reader {
             (Some(Timer::ReadEntry(index)), Message::Entry(proven))
                 if self.tree.includes(*index, &proven) =>
             {
-                out.emit(Event::Entry(*index, proven));
+                self.accept(Event::Entry(*index, proven), volatile, out);
             }
             (Some(Timer::ReadList), Message::List(head, entries))
                 if self.tree.head(&entries) == head =>
             {
-                out.emit(Event::List(head.root, entries));
+                self.accept(Event::List(head.root, entries), volatile, out);
             }
-            (None | Some(_), Message::Entry(_) | Message::List(..)) => return,
+            (None | Some(_), Message::Entry(_) | Message::List(..)) => {}
         }
-        volatile.reads += 1;
-        volatile.request = None;
-        self.set_timers(volatile, out);
     }
 
     fn on_timer(&self, state: &mut State<Self>, timer: Timer, out: &mut Outbox<Self>) {
@@ -101,6 +98,14 @@ impl Machine for Reader {
 }
 
 impl Reader {
+    /// Ends the request in progress with an answer.
+    pub(super) fn accept(&self, answer: Event, volatile: &mut Volatile, out: &mut Outbox<Self>) {
+        out.emit(answer);
+        volatile.reads += 1;
+        volatile.request = None;
+        self.set_timers(volatile, out);
+    }
+
     /// Sets a timer for each possible request if the client may make another one, and cancels these
     /// timers otherwise. So at most one request is in progress.
     fn set_timers(&self, volatile: &Volatile, out: &mut Outbox<Self>) {

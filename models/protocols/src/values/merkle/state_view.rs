@@ -3,6 +3,7 @@
 
 use crate::common::state_view::{GREEN, RED, short};
 use quorate_checker::state_view::{Drawn, StateView, Tile};
+use quorate_checker::variant::Variant;
 use quorate_protocols::values::merkle::Head;
 use quorate_protocols::values::merkle::keyed::Place;
 
@@ -11,8 +12,8 @@ use super::follower::{Follower, Role, Trust};
 use super::reader::{Reader, Timer};
 use super::symbolic_hash::Term;
 
-pub(super) fn of_follower(node: &Drawn<'_, Follower>) -> StateView {
-    let kind = match node.machine.role {
+pub(super) fn of_follower(node: &Drawn<'_, Variant<Follower>>) -> StateView {
+    let kind = match node.machine.machine().role {
         Role::Log { .. } => "log",
         Role::Client { .. } => "client",
     };
@@ -28,7 +29,7 @@ pub(super) fn of_follower(node: &Drawn<'_, Follower>) -> StateView {
 }
 
 /// A reader keeps no answer, so it is drawn with its request and the number of accepted answers.
-pub(super) fn of_reader(node: &Drawn<'_, Reader>) -> StateView {
+pub(super) fn of_reader(node: &Drawn<'_, Variant<Reader>>) -> StateView {
     let mut facts = Vec::new();
     if let Some(memory) = node.volatile {
         facts.extend(memory.request.as_ref().map(|request| match request {
@@ -43,9 +44,9 @@ pub(super) fn of_reader(node: &Drawn<'_, Reader>) -> StateView {
 /// The whole tree of a replica, with a row for each level. The subtrees that its latest comparison
 /// has visited are red if the replicas differ there, so the red ones lead to the leaves that
 /// differ.
-pub(super) fn of_replica(node: &Drawn<'_, Replica>) -> StateView {
+pub(super) fn of_replica(node: &Drawn<'_, Variant<Replica>>) -> StateView {
     let tile = |place: Place| {
-        let digest = node.machine.digest(node.durable, place);
+        let digest = node.machine.machine().digest(node.durable, place);
         let letters = String::from_utf8_lossy(&digest.entries().concat()).into_owned();
         let text = if place.depth == DEPTH {
             letters
