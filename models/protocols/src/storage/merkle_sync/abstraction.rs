@@ -4,15 +4,13 @@
 //! The trees only decide which entries are sent, so the specification knows nothing of them.
 
 use quorate_checker::refinement::{StateRef, Step};
-use quorate_protocols::storage::merkle_sync::{Call, Entry, Event, Message, Sync};
+use quorate_protocols::storage::merkle_sync::{Call, Entry, Event, Message};
 use quorate_protocols::values::clock::Stamp;
 use quorate_prover::{Abstraction, Refinement, Trusted, Value, View, encoded, hashed, pair};
 use quorate_specs::EPIDEMICS as SPECIFICATION;
 
-use super::symbolic_hash::SymbolicHash;
+use super::Replica;
 use crate::common::prelude::*;
-
-type Replica = Sync<SymbolicHash>;
 
 /// The check that each step of a replica refines the specification.
 pub(super) fn refinement() -> Refinement<Entries> {

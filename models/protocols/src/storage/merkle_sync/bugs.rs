@@ -1,105 +1,129 @@
-//! Seeded bugs of data synchronization.
+//! The seeded bugs of data synchronization. Each is a mistake, and the property that it must break.
 
-#![expect(
-    clippy::wildcard_enum_match_arm,
-    reason = "each seeded bug changes one thing and leaves the rest alone"
-)]
+use quorate_checker::refinement::REFINES;
+use quorate_protocols::storage::merkle_sync::{Event, Message};
 
-use quorate_protocols::storage::merkle_sync::{Durable, Event, Message, Sync, Volatile};
-use quorate_protocols::values::merkle::keyed::Place;
-
-use super::symbolic_hash::SymbolicHash;
+use super::history::NO_RESURRECTION;
+use super::properties::{
+    CONVERGED, ONE_MAP, STAYS, UNDER_PARTITIONS, model, with_lasting_partitions,
+};
+use super::{Encoding, SymbolicHash, delete, put, ring};
 use crate::common::prelude::*;
 
-type Replica = Sync<SymbolicHash>;
-
-/// A seeded bug. The checks in `mod.rs` describe each one.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Bug {
-    SkipOtherShapes,
-    NoTieBreak,
-    ArrivalWins,
-    NoTombstones,
-    ClockNotPersisted,
-    PushesOwnEntriesOnly,
+pub(super) fn add(suite: &mut Suite) {
+    of_comparisons(suite);
+    of_storage(suite);
 }
 
-impl Mutation<Replica> for Bug {
-    fn boot(
-        &self,
-        correct: &dyn Fn(&mut Durable, &mut Outbox<Replica>) -> Volatile<String>,
-        durable: &mut Durable,
-        out: &mut Outbox<Replica>,
-    ) -> Volatile<String> {
-        if *self == Self::ClockNotPersisted {
-            durable.time = 0;
-        }
-        correct(durable, out)
-    }
-
-    fn modify_input(
-        &self,
-        correct: &Replica,
-        state: &mut State<Replica>,
-        input: Input<Replica>,
-        _: &mut Outbox<Replica>,
-    ) -> Option<Input<Replica>> {
-        match input {
-            Input::Message { from, message } => {
-                let message = self.modify_message(correct, state, (from, message))?;
-                Some(Input::Message { from, message })
-            }
-            input => Some(input),
-        }
-    }
-
-    fn modify_output(
-        &self,
-        correct: &Replica,
-        _: &State<Replica>,
-        state: &mut State<Replica>,
-        outputs: Vec<Output<Replica>>,
-    ) -> Vec<Output<Replica>> {
-        // These two events, and nothing else, are the outputs of a client's write at this replica.
-        if let [
-            Output::Event(Event::Stored { key, entry }),
-            Output::Event(Event::Done { .. }),
-        ] = outputs.as_slice()
-            && *self == Self::NoTombstones
-            && entry.value.is_none()
-        {
-            state.durable.entries.remove(key);
-            let tree = &mut state.volatile.tree;
-            tree.remove(&correct.hasher, correct.shape, key);
-        }
-        outputs
-    }
+fn of_comparisons(suite: &mut Suite) {
+    let mut table = suite.table(model);
+    let writers = |one, other| nodes(2).client([one]).client([other]);
+    table
+        .bug(
+            "pushes-own-entries-only",
+            "an entry is taken only from its writer, so none gets around a cut link",
+        )
+        .changes("on_message")
+        .on_message(|_, from, message| {
+            Handling::ignore_if(
+                matches!(message, Message::Push { entry, .. } if entry.version.node != from),
+            )
+        })
+        .breaks(UNDER_PARTITIONS, ring())
+        .with(with_lasting_partitions);
+    table
+        .bug(
+            "skips-other-shapes",
+            "a replica ignores a place at which only one of the two trees branches",
+        )
+        .changes("on_children")
+        .on_message(|node, _, message| {
+            let branches = |place| node.state.volatile.tree.branches(node.machine.shape, place);
+            Handling::ignore_if(match message {
+                Message::Offer { place, .. } => branches(*place),
+                Message::Children { place, .. } => !branches(*place),
+                Message::Compare { .. } | Message::Pull { .. } | Message::Push { .. } => false,
+            })
+        })
+        .breaks(CONVERGED, writers(put("a", "x"), put("b", "y")));
+    table
+        .bug(
+            "fields-joined",
+            "digests are taken of the fields of an entry joined by colons",
+        )
+        .changes("encoded")
+        .set(|replica| replica.hasher = SymbolicHash(Encoding::Joined))
+        .breaks(ONE_MAP, writers(put("a", "b:c"), put("a:b", "c")));
+    table
+        .bug("no-writer", "digests leave out the writer of an entry")
+        .changes("encoded")
+        .set(|replica| replica.hasher = SymbolicHash(Encoding::NoWriter))
+        .breaks(ONE_MAP, writers(put("a", "x"), put("a", "x")));
+    table
+        .bug(
+            "no-tie-break",
+            "of two entries of one time each replica keeps its own",
+        )
+        .changes("on_message")
+        .on_message(|node, _, message| {
+            let Message::Push { key, entry } = message else {
+                return Handling::Pass;
+            };
+            let known = node.state.durable.entries.get(key);
+            Handling::ignore_if(known.is_some_and(|known| known.version.time >= entry.version.time))
+        })
+        .breaks(CONVERGED, writers(put("a", "x"), put("a", "y")));
 }
 
-impl Bug {
-    fn modify_message(
-        self,
-        correct: &Replica,
-        state: &mut State<Replica>,
-        (from, message): (NodeId, Message<String>),
-    ) -> Option<Message<String>> {
-        let branches = |place: &Place| state.volatile.tree.branches(correct.shape, *place);
-        match (self, &message) {
-            (Self::SkipOtherShapes, Message::Offer { place, .. }) if branches(place) => None,
-            (Self::SkipOtherShapes, Message::Children { place, .. }) if !branches(place) => None,
-            (Self::PushesOwnEntriesOnly, Message::Push { entry, .. }) => {
-                (entry.version.node == from).then_some(message)
+fn of_storage(suite: &mut Suite) {
+    let mut table = suite.table(model);
+    let twice = || nodes(2).client([put("a", "x"), put("a", "y")]);
+    table
+        .bug(
+            "arrival-wins",
+            "an entry that arrives replaces the present one, older or newer",
+        )
+        .changes("on_message")
+        .on_message(|node, _, message| {
+            if let Message::Push { key, .. } = message {
+                node.state.durable.entries.remove(key);
             }
-            (Self::NoTieBreak, Message::Push { key, entry }) => {
-                let known = state.durable.entries.get(key);
-                let is_newer = known.is_none_or(|known| known.version.time < entry.version.time);
-                is_newer.then_some(message)
+        })
+        .breaks(REFINES, twice());
+    table
+        .bug(
+            "no-tombstones",
+            "a deletion removes the entry and leaves no tombstone",
+        )
+        .changes("on_call")
+        .after_step(|node| {
+            // These two events, and nothing else, are the outputs of a client's write.
+            if let [
+                Output::Event(Event::Stored { key, entry }),
+                Output::Event(Event::Done { .. }),
+            ] = node.outputs.as_slice()
+                && entry.value.is_none()
+            {
+                node.state.durable.entries.remove(key);
+                let tree = &mut node.state.volatile.tree;
+                tree.remove(&node.machine.hasher, node.machine.shape, key);
             }
-            (Self::ArrivalWins, Message::Push { key, .. }) => {
-                state.durable.entries.remove(key);
-                Some(message)
-            }
-            _ => Some(message),
-        }
-    }
+        })
+        .breaks(
+            NO_RESURRECTION,
+            nodes(2).client([put("a", "x"), delete("a")]),
+        );
+    table
+        .bug(
+            "clock-not-persisted",
+            "the clock begins anew after a restart",
+        )
+        .changes("boot")
+        .before_boot(|disk| disk.time = 0)
+        .breaks(REFINES, twice().crashes(1));
+    let lost = "a disk loses acknowledged writes";
+    table
+        .bug("lying-disk", "a disk forgets a write that it acknowledged")
+        .breaks(STAYS, nodes(2).crashes(1).client([put("a", "x")]))
+        .with(|model| model.disk(DiskModel::Lying).outside_specification(lost));
 }

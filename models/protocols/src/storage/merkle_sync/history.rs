@@ -1,10 +1,16 @@
 //! The entries that replicas have reported as stored.
+//!
+//! A history of calls would not do: the properties are about the entries that come from peers too.
 
 use quorate_protocols::storage::merkle_sync::{Call, Entry, Event};
 use quorate_protocols::values::clock::Stamp;
 
-use super::NO_RESURRECTION;
 use crate::common::prelude::*;
+
+pub(super) const NO_RESURRECTION: Property = Property {
+    name: "no resurrection",
+    meaning: "A deleted key does not return unless it is written again.",
+};
 
 /// The history variable: the versions that each replica stored.
 #[derive(Clone, PartialEq, Eq, Hash, Default)]
@@ -45,9 +51,14 @@ impl History {
     fn on_stored(&mut self, node: NodeId, key: &str, Entry { version, value }: &Entry) {
         let here = (node, key.to_owned());
         self.stored.insert(here.clone(), *version);
-        let deleted = self.deleted.get(&here).copied();
-        let returned = value.is_some() && deleted > Some(*version);
-        self.violations.note(returned, NO_RESURRECTION);
+        if let (Some(value), Some(deleted)) = (value, self.deleted.get(&here)) {
+            let is_newer = require!(
+                deleted <= version,
+                "{node} stores {value:?} of {version:?} under the key {key:?}, which it has \
+                 deleted at the later version {deleted:?}."
+            );
+            self.violations.check(NO_RESURRECTION, is_newer);
+        }
         if value.is_none() {
             self.deleted.insert(here, *version);
         }

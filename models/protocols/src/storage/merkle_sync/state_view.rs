@@ -2,12 +2,13 @@
 
 use quorate_checker::state_view::{Drawn, StateView, Tile};
 use quorate_checker::value::fingerprint;
+use quorate_checker::variant::Variant;
 use quorate_protocols::values::merkle::keyed::Place;
 
 use super::Replica;
 use crate::storage::state_view::{captioned, written};
 
-pub(super) fn draw(node: &Drawn<'_, Replica>) -> StateView {
+pub(super) fn draw(node: &Drawn<'_, Variant<Replica>>) -> StateView {
     let sync = node.machine.machine();
     let stored = node.durable.entries.iter().map(|(key, entry)| {
         let tile = written(key, entry.value.as_deref());
