@@ -1,8 +1,8 @@
 //! Causal consistency of session histories.
 //!
 //! A session is the sequence of operations of one client, with their results. Sessions have no
-//! common clock: unlike in [`quorate_checker::histories`], real-time order between them does not count. There
-//! are two criteria:
+//! common clock: unlike in [`quorate_checker::histories`], real-time order between them does
+//! not count. There are two criteria:
 //!
 //! - [`causal`]: weak causal consistency (`CC`). Operations have a causal order that extends the
 //!   session order. For each get, the operations that causally precede it (its *causes*) can be

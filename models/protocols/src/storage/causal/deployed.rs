@@ -3,31 +3,24 @@
 //! together.
 
 use quorate_checker::prefix::{N0, N1, client_calls, deliver, pattern};
-use quorate_protocols::storage::causal::{Call, Causal, HELD_MAX, Timer};
+use quorate_protocols::storage::causal::client::Request;
+use quorate_protocols::storage::causal::{Call, Causal, Message, Timer};
 
-use super::bugs::Bug;
-use super::obsolete::{obsolete_at_receiver, obsolete_at_sender};
+use super::history::{MONOTONIC_WRITES, READ_YOUR_WRITES};
 use super::properties::{
-    everything_is_everywhere, under_partitions, with_broadcast_properties, with_conflicts,
-    with_crashed_origin, with_premise, with_session_properties,
+    self, FREED, HELD_BACK, Tokens, WAITS, everything_is_everywhere, with_broadcast_properties,
+    with_conflicts, with_crashed_origin, with_lasting_partitions, with_premise,
+    with_session_properties,
 };
-use super::script::Op::{Get, Put};
-use super::script::Script;
-use super::{
-    Cluster, FREED, MONOTONIC_WRITES, Model, READ_YOUR_WRITES, RESENT, SERVES, TWO_TOKENS, model,
-};
+use super::{Model, get, obsolete, put, symmetric, without_resending};
+use crate::common::bugs::sent_only_by_timers;
 use crate::common::prelude::*;
-use crate::common::probes::{self, PROMPT};
+use crate::common::probes::PROMPT;
+use crate::common::properties::SERVES_WHILE_PARTITION;
 
-/// A model with all properties but those of [`under_partitions`].
-fn deployed(nodes: usize, clients: &[Script], make: Make<'_, Causal>) -> Model {
-    let cluster = Cluster {
-        nodes,
-        ..TWO_TOKENS
-    };
-    let as_deployed = |causal: Causal| make(Causal::new(causal.me, causal.members));
-    let model = with_broadcast_properties(model("", cluster, clients, &as_deployed), HELD_MAX);
-    with_session_properties(model)
+fn model(bounds: &Bounds<Causal, Request>) -> Model {
+    let model = properties::model(bounds, Causal::new, Tokens::Carried);
+    with_session_properties(with_broadcast_properties(model))
         .fires_only_in_fair_suffix("inquiries about members that lag", |timer| {
             *timer == Timer::Inquire
         })
@@ -36,105 +29,80 @@ fn deployed(nodes: usize, clients: &[Script], make: Make<'_, Causal>) -> Model {
         })
 }
 
-/// A model of the correct machine, in which any node may crash once.
-fn correct(nodes: usize, clients: &[Script]) -> Model {
-    deployed(nodes, clients, &Variant::correct)
-        .drop_obsolete(obsolete_at_sender, obsolete_at_receiver)
-        .crashes(NodeSet::first(nodes), 1)
+pub(super) fn add(suite: &mut Suite) {
+    models(suite);
+    bugs(suite);
 }
 
-/// Lets the `Inquire` timer fire during the search, and not only once faults end. Also drops the
-/// properties that need a second client request.
-fn inquiring(model: Model) -> Model {
-    model
-        .fires_all_timers()
-        .except("an update is held back")
-        .except("a call waits for what its session has seen")
-}
-
-pub(super) fn models() -> Vec<Check> {
-    vec![
-        Check::holds_by_subsumption(|| {
-            let model = deployed(3, &[&[Put("x", "A")], &[Put("y", "B")]], &Variant::correct)
-                .drop_obsolete(obsolete_at_sender, obsolete_at_receiver)
-                .except("a call waits for what its session has seen")
+fn models(suite: &mut Suite) {
+    let mut table = suite
+        .table(|bounds| obsolete::dropped(model(bounds)))
+        .about("deployed settings");
+    let writer = || nodes(3).client([put("x", "A")]);
+    table
+        .holds("deployed-partition", writer().client([put("y", "B")]))
+        .about("the second put depends on the first; then any partition lasts")
+        .with(|model| {
+            let steps = [
+                client_calls(0, N0),
+                deliver(N0, N1, pattern!(_)),
+                client_calls(1, N1),
+            ];
+            with_lasting_partitions(model)
+                .except(WAITS)
                 .never(kind!(call Call::Put))
                 .begins_after(
                     "n0 makes a put, and n1 delivers it and makes another",
-                    &[
-                        client_calls(0, N0),
-                        deliver(N0, N1, pattern!(_)),
-                        client_calls(1, N1),
-                    ],
-                );
-            under_partitions(model).named("deployed-partition").describe(
-                "deployed settings: three nodes; a put and one that depends on it spread, and a \
-                 partition lasts",
-            )
-        }),
-        Check::holds_by_subsumption(|| {
-            under_partitions(inquiring(correct(3, &[&[Put("x", "A")]])).contacts(NodeSet::first(1)))
-                .named("deployed-inquiries")
-                .describe(
-                    "deployed settings: three nodes, one crash; a client puts, the nodes pass on \
-                     each other's acknowledgements, and a partition lasts",
+                    &steps,
                 )
-        }),
-        Check::holds(|| {
-            let model = with_premise(
-                correct(3, &[&[Put("x", "A"), Put("y", "B")]]),
-                MONOTONIC_WRITES,
-            )
-            .named("deployed-crash")
-            .describe("deployed settings: three nodes, one crash; a client puts twice")
-            .symmetric(NodeSet::first(3));
-            with_crashed_origin(model)
-        }),
-        Check::holds(|| {
-            let model = correct(2, &[&[Put("x", "A"), Get("x")], &[Put("x", "B")]]);
-            with_conflicts(with_premise(model, READ_YOUR_WRITES))
-                .named("deployed-conflicts")
-                .describe(
-                    "deployed settings: two nodes, one crash; a client puts and gets, another puts \
-                     to the same key",
-                )
-                .never(RESENT)
-        }),
-        Check::holds(|| {
-            with_premise(
-                correct(1, &[&[Get("x"), Put("x", "A"), Get("x")], &[Put("x", "B")]]),
-                READ_YOUR_WRITES,
-            )
-            .named("deployed-alone")
-            .describe("deployed settings: one node, one crash; two clients put, one of them gets")
-            .except("an update is held back")
-            .except("a call waits for what its session has seen")
-        }),
-    ]
+        })
+        .by_subsumption();
+    table
+        .holds("deployed-inquiries", writer().crashes(1))
+        .about("calls at n0; nodes pass on each other's acknowledgements; then any partition lasts")
+        .with(|model| with_lasting_partitions(model.fires_all_timers().contacts(N0.into())))
+        // These need a second client request.
+        .with(|model| model.except(HELD_BACK).except(WAITS))
+        .by_subsumption();
+    let series = nodes(3).client([put("x", "A"), put("y", "B")]);
+    table
+        .holds("deployed-crash", series.crashes(1))
+        .with(with_premise(MONOTONIC_WRITES))
+        .with(|model| with_crashed_origin(symmetric(model)));
+    let reader = nodes(2).crashes(1).client([put("x", "A"), get("x")]);
+    table
+        .holds("deployed-conflicts", reader.client([put("x", "B")]))
+        .with(with_premise(READ_YOUR_WRITES))
+        .with(|model| without_resending(with_conflicts(model)));
+    let alone = nodes(1).client([get("x"), put("x", "A"), get("x")]);
+    table
+        .holds("deployed-alone", alone.client([put("x", "B")]).crashes(1))
+        .with(with_premise(READ_YOUR_WRITES))
+        .with(|model| model.except(HELD_BACK).except(WAITS));
 }
 
-pub(super) fn bugs() -> Vec<Check> {
-    vec![
-        Check::violates(PROMPT, || {
-            let bug = probes::Bug::SentOnlyByTimers;
-            bug.label(deployed(2, &[&[Put("x", "A")]], &with(bug)))
-        }),
-        Check::violates(FREED, || {
-            let bug = Bug::DirectAcknowledgementsOnly;
-            under_partitions(deployed(3, &[&[Put("x", "A")]], &with(bug)))
-                .named(&name_of(bug))
-                .describe(
-                    "no node passes on an acknowledgement, so the logs at a cut link never shrink",
-                )
-        }),
-        Check::violates(SERVES, || {
-            under_partitions(deployed(
-                3,
-                &[&[Put("x", "A")]],
-                &with(Bug::ResendsOnlyOwnUpdates),
-            ))
-            .named("resends-only-own-updates-under-a-partition")
-            .describe("no node carries the updates of another around a cut link")
-        }),
-    ]
+fn bugs(suite: &mut Suite) {
+    let mut table = suite.table(model);
+    let writer = |count| nodes(count).client([put("x", "A")]);
+    table
+        .seed(sent_only_by_timers())
+        .changes("answer")
+        .breaks(PROMPT, writer(2));
+    table
+        .bug(
+            "direct-acknowledgements-only",
+            "no node passes on an acknowledgement, so the logs at a cut link never shrink",
+        )
+        .changes("stability::on_inquire")
+        .on_message(|_, _, message| Handling::ignore_if(matches!(message, Message::Inquire { .. })))
+        .breaks(FREED, writer(3))
+        .with(with_lasting_partitions);
+    table
+        .again("resends-only-own-updates")
+        .named(
+            "resends-only-own-updates-under-a-partition",
+            "no node carries the updates of another around a cut link",
+        )
+        .breaks(SERVES_WHILE_PARTITION, writer(3))
+        .with(with_lasting_partitions);
 }

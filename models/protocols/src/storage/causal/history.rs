@@ -1,16 +1,49 @@
 //! The happened-before relation of updates, their deliveries, and the sessions of clients.
+//!
+//! A history of calls would not do: it has neither the deliveries nor the causes of an update.
 
-use super::consistency::{Operation, convergent};
 use quorate_checker::symmetry::Permutation;
 use quorate_protocols::storage::causal::{Call, Event, Update};
 use quorate_protocols::values::clock::{Dot, Relation};
 
+use super::consistency::{Operation, Pattern, Place, convergent};
 use super::member::Member;
-use super::{
-    CAUSAL_DELIVERY, CONVERGENT, MONOTONIC_READS, MONOTONIC_WRITES, NO_CREATION, NO_DUPLICATION,
-    READ_YOUR_WRITES, WRITES_FOLLOW_READS,
-};
 use crate::common::prelude::*;
+
+pub(super) const NO_DUPLICATION: Property = Property {
+    name: "no duplication",
+    meaning: "No node delivers an update twice.",
+};
+pub(super) const NO_CREATION: Property = Property {
+    name: "no creation",
+    meaning: "Every delivered update was sent, and no two updates have the same dot (origin and \
+        counter).",
+};
+pub(super) const CAUSAL_DELIVERY: Property = Property {
+    name: "causal delivery",
+    meaning: "No node delivers an update before its causes.",
+};
+pub(super) const READ_YOUR_WRITES: Property = Property {
+    name: "read your writes",
+    meaning: "A get sees all earlier puts of its session.",
+};
+pub(super) const MONOTONIC_READS: Property = Property {
+    name: "monotonic reads",
+    meaning: "A get sees all puts that earlier gets of its session saw.",
+};
+pub(super) const MONOTONIC_WRITES: Property = Property {
+    name: "monotonic writes",
+    meaning: "A node delivers a put after the earlier puts of its session.",
+};
+pub(super) const WRITES_FOLLOW_READS: Property = Property {
+    name: "writes follow reads",
+    meaning: "A node delivers a put after the puts that its session had read.",
+};
+pub(super) const CONVERGENT: Property = Property {
+    name: "causal convergence",
+    meaning: "The histories of clients are causally consistent, with one order of concurrent \
+        puts.",
+};
 
 type Dots = BTreeSet<Dot>;
 
@@ -142,10 +175,6 @@ impl Ghost<Member> for History {
 }
 
 impl History {
-    fn require(&mut self, property: Property, holds: bool) {
-        self.violations.note(!holds, property);
-    }
-
     fn delivered(&self, node: NodeId) -> Dots {
         self.delivered.get(&node).cloned().unwrap_or_default()
     }
@@ -169,7 +198,12 @@ impl History {
     fn on_sent(&mut self, node: NodeId, update: &Update) {
         let dot = update.version.dot();
         let delivered = self.delivered(node);
-        self.require(NO_CREATION, !self.sent.contains_key(&dot));
+        let is_new = require!(
+            !self.sent.contains_key(&dot),
+            "{node} names the update {update:?} like the earlier update {}.",
+            self.named(dot)
+        );
+        self.violations.check(NO_CREATION, is_new);
         let known = delivered.iter().filter_map(|dot| self.sent.get(dot));
         let mut past: Dots = known.flat_map(|sent| sent.past.iter().copied()).collect();
         past.extend(&delivered);
@@ -185,7 +219,7 @@ impl History {
             puts,
             gets,
         };
-        self.check_session_order(&sent, &delivered);
+        self.check_session_order(node, &sent, &delivered);
         self.sent.insert(dot, sent);
         self.delivered
             .entry_or_insert_with(node, Dots::new)
@@ -194,28 +228,52 @@ impl History {
 
     /// Checks the session guarantees of Terry et al.: a server delivers a write only after the
     /// writes that its session made or read before, and orders it after them.
-    fn check_session_order(&mut self, sent: &Sent, delivered: &Dots) {
-        let is_earlier = |dot: &Dot| {
-            let earlier = self.sent.get(dot);
-            earlier.is_some_and(|other| other.update.version.rank() < sent.update.version.rank())
+    fn check_session_order(&mut self, node: NodeId, sent: &Sent, delivered: &Dots) {
+        let update = &sent.update;
+        let follows = |dots: &Dots, verb: &str| {
+            dots.iter().try_for_each(|dot| {
+                require!(
+                    delivered.contains(dot),
+                    "{node} delivers {update:?} before {}, which the same client had {verb}.",
+                    self.named(*dot)
+                )?;
+                let earlier = self.sent.get(dot).map(|other| other.update.version.rank());
+                require!(
+                    earlier.is_some_and(|earlier| earlier < update.version.rank()),
+                    "{update:?} does not rank above {}, which the same client had {verb}.",
+                    self.named(*dot)
+                )
+            })
         };
-        let holds = |dots: &Dots| dots.is_subset(delivered) && dots.iter().all(is_earlier);
-        let puts = holds(&sent.puts);
-        let gets = holds(&sent.gets);
-        self.require(MONOTONIC_WRITES, puts);
-        self.require(WRITES_FOLLOW_READS, gets);
+        let (puts, gets) = (follows(&sent.puts, "put"), follows(&sent.gets, "read"));
+        self.violations.check(MONOTONIC_WRITES, puts);
+        self.violations.check(WRITES_FOLLOW_READS, gets);
     }
 
     fn on_delivered(&mut self, node: NodeId, update: &Update) {
         let dot = update.version.dot();
         let delivered = self.delivered(node);
-        self.require(NO_DUPLICATION, !delivered.contains(&dot));
+        let is_new = require!(
+            !delivered.contains(&dot),
+            "{node} delivers {update:?} again."
+        );
+        self.violations.check(NO_DUPLICATION, is_new);
         let sent = self.sent.get(&dot).cloned();
-        let was_sent = sent.as_ref().is_some_and(|sent| sent.update == *update);
-        self.require(NO_CREATION, was_sent);
+        let was_sent = require!(
+            sent.as_ref().is_some_and(|sent| sent.update == *update),
+            "{node} delivers {update:?}, which no node has sent."
+        );
+        self.violations.check(NO_CREATION, was_sent);
         if let Some(sent) = sent {
-            self.require(CAUSAL_DELIVERY, sent.past.is_subset(&delivered));
-            self.check_session_order(&sent, &delivered);
+            let has_causes = sent.past.iter().try_for_each(|cause| {
+                require!(
+                    delivered.contains(cause),
+                    "{node} delivers {update:?} before its cause {}.",
+                    self.named(*cause)
+                )
+            });
+            self.violations.check(CAUSAL_DELIVERY, has_causes);
+            self.check_session_order(node, &sent, &delivered);
         }
         self.delivered
             .entry_or_insert_with(node, Dots::new)
@@ -247,19 +305,66 @@ impl History {
                 });
             }
             Call::Get { key, .. } => {
-                let has_puts = session.puts.is_subset(&delivered);
-                let has_gets = session.gets.is_subset(&delivered);
+                let missed_put = session.puts.difference(&delivered).next().copied();
+                let missed_get = session.gets.difference(&delivered).next().copied();
                 session
                     .gets
                     .extend(got.and_then(|value| put_of(&key, value)));
                 let value = got.cloned();
                 session.operations.push(Operation::Get { key, value });
-                self.require(READ_YOUR_WRITES, has_puts);
-                self.require(MONOTONIC_READS, has_gets);
+                for (property, missed, verb) in [
+                    (READ_YOUR_WRITES, missed_put, "put"),
+                    (MONOTONIC_READS, missed_get, "read"),
+                ] {
+                    let Some(missed) = missed else { continue };
+                    let evidence = Evidence::from(format!(
+                        "{node} answers a get without {}, which the same client has {verb}.",
+                        self.named(missed)
+                    ));
+                    self.violations
+                        .check(property, Err(evidence.with_calls([call_id])));
+                }
             }
         }
         let histories: Vec<_> = self.sessions.values().map(Session::history).collect();
-        self.require(CONVERGENT, convergent(&histories).is_ok());
+        let result = convergent(&histories).map_err(|pattern| self.evidence(pattern, &histories));
+        self.violations
+            .check(CONVERGENT, result.map_err(|why| why.with_calls([call_id])));
+    }
+
+    /// An update as a trace prints it.
+    fn named(&self, dot: Dot) -> String {
+        let sent = self.sent.get(&dot);
+        sent.map_or_else(|| format!("{dot:?}"), |sent| format!("{:?}", sent.update))
+    }
+
+    /// Describes a bad pattern in the `histories` of the sessions.
+    fn evidence(&self, pattern: Pattern, histories: &[Vec<Operation<String, String>>]) -> Evidence {
+        let clients: Vec<_> = self.sessions.keys().collect();
+        let name = |Place { session, operation }| {
+            let words = match &histories[session][operation] {
+                Operation::Put { key, value, .. } => format!("put of {key} = {value:?}"),
+                Operation::Get { key, value } => format!("get of {key} (which returns {value:?})"),
+            };
+            format!("client {}'s {words}", clients[session])
+        };
+        let (subject, fault) = match pattern {
+            Pattern::Ambiguous(one, other) => (one, format!("cannot be told from {}", name(other))),
+            Pattern::ThinAir(get) => (get, "reads a value that nobody has put".into()),
+            Pattern::CyclicCauses(one) => (one, "is among its own causes".into()),
+            Pattern::PutBeforeNothing { put, get } => {
+                (get, format!("misses its cause, {}", name(put)))
+            }
+            Pattern::Overwritten { newer, get, .. } => (
+                get,
+                format!(
+                    "reads a value that its cause, {}, has overwritten",
+                    name(newer)
+                ),
+            ),
+            Pattern::CyclicConflicts(one) => (one, "fits no order of the concurrent puts".into()),
+        };
+        format!("In the history, {} {fault}.", name(subject)).into()
     }
 
     /// True if the node could deliver this update: it has delivered all causes, but not the update

@@ -1,4 +1,4 @@
-//! The model of the causal store, [`quorate_protocols::storage::causal`].
+//! Models, properties and seeded bugs of [`quorate_protocols::storage::causal`].
 //!
 //! There are two kinds of models. In the first, clients only put, and the broadcast among the nodes
 //! is checked. In the second, clients carry their tokens from node to node, and the guarantees of
@@ -8,9 +8,8 @@
 //! has delivered the update's causes, and keeps it in a log until all members have it. A client's
 //! *token* is the vector clock of the updates that the client has seen.
 
-use quorate_checker::model::Draw;
-use quorate_checker::refinement::REFINES;
-use quorate_protocols::storage::causal::{Call, Causal, Timer};
+use quorate_protocols::storage::causal::client::Request;
+use quorate_protocols::storage::causal::{Causal, Timer};
 use quorate_protocols::values::clock::Vector;
 
 mod abstraction;
@@ -21,549 +20,160 @@ mod history;
 mod member;
 mod obsolete;
 mod properties;
-mod script;
 mod simulation;
 pub(crate) mod state_view;
 
 pub use abstraction::SPECIFICATION;
+pub use member::Member;
 pub use simulation::SimulatedCausal;
 
-use abstraction::refinement;
-use bugs::Bug;
-use history::History;
-pub use member::Member;
-use obsolete::{obsolete_at_receiver, obsolete_at_sender};
-use properties::{
-    with_answers, with_broadcast_properties, with_conflicts, with_crashed_origin, with_premise,
-    with_series, with_session_properties, with_survivors,
-};
-
 use crate::common::prelude::*;
-use script::Op::{Get, Put};
-use script::{Op, Script};
-
-pub const NO_DUPLICATION: Property = Property {
-    name: "no duplication",
-    meaning: "No node delivers an update twice.",
+use history::{History, MONOTONIC_READS, READ_YOUR_WRITES, WRITES_FOLLOW_READS};
+use properties::{
+    Tokens, broadcasts, sessions, with_answers, with_conflicts, with_crashed_origin, with_premise,
+    with_series,
 };
-pub const NO_CREATION: Property = Property {
-    name: "no creation",
-    meaning: "Every delivered update was sent, and no two updates have the same dot (origin and \
-        counter).",
-};
-pub const CAUSAL_DELIVERY: Property = Property {
-    name: "causal delivery",
-    meaning: "No node delivers an update before its causes.",
-};
-pub const BOUNDED: Property = Property {
-    name: "bounded hold-back queue",
-    meaning: "The hold-back queue is bounded, and holds no update that was already delivered.",
-};
-pub const NO_NEEDLESS_DELAY: Property = Property {
-    name: "no needless delay",
-    meaning: "No node holds back an update whose causes it has delivered.",
-};
-pub const FORGOTTEN: Property = Property {
-    name: "only stable updates are truncated",
-    meaning: "A log forgets only updates that all members have delivered.",
-};
-pub const DELIVERY: Property = Property {
-    name: "everything is delivered everywhere",
-    meaning: "Once faults end, all nodes deliver all updates, and then all logs are empty.",
-};
-pub const SURVIVORS: Property = Property {
-    name: "survivors deliver the same updates",
-    meaning: "Once faults end, the nodes that are up deliver the same updates, even if another \
-        stays down.",
-};
-pub const CALLS_RETURN: Property = Property {
-    name: "calls return",
-    meaning: "Once faults end, no call waits.",
-};
-pub const READ_YOUR_WRITES: Property = Property {
-    name: "read your writes",
-    meaning: "A get sees all earlier puts of its session.",
-};
-pub const MONOTONIC_READS: Property = Property {
-    name: "monotonic reads",
-    meaning: "A get sees all puts that earlier gets of its session saw.",
-};
-pub const MONOTONIC_WRITES: Property = Property {
-    name: "monotonic writes",
-    meaning: "A node delivers a put after the earlier puts of its session.",
-};
-pub const WRITES_FOLLOW_READS: Property = Property {
-    name: "writes follow reads",
-    meaning: "A node delivers a put after the puts that its session had read.",
-};
-pub const CONVERGENT: Property = Property {
-    name: "causal convergence",
-    meaning: "The histories of clients are causally consistent, with one order of concurrent \
-        puts.",
-};
-const SERVES: Property = Property {
-    name: "serves while a partition lasts",
-    meaning: "While a partition lasts, members that a path still connects deliver the same \
-        updates, and a new one.",
-};
-const FREED: Property = Property {
-    name: "logs are freed",
-    meaning: "While a partition lasts, all logs still become empty.",
-    // This requires that a path of working links joins any two members.
-};
-
-const LYING_DISK: &str = "a disk loses acknowledged writes";
 
 type Model = ClusterModel<Member, History>;
 
-#[derive(Clone, Copy)]
-struct Cluster {
-    nodes: usize,
-    /// The limit of the hold-back queues.
-    held_max: usize,
-    has_tokens: bool,
-}
-
-const TWO: Cluster = Cluster {
-    nodes: 2,
-    held_max: 4,
-    has_tokens: false,
-};
-const THREE: Cluster = Cluster { nodes: 3, ..TWO };
-/// Clusters whose clients carry tokens.
-const TWO_TOKENS: Cluster = Cluster {
-    has_tokens: true,
-    ..TWO
-};
-const THREE_TOKENS: Cluster = Cluster {
-    has_tokens: true,
-    ..THREE
-};
-
-impl Cluster {
-    fn all(self) -> NodeSet {
-        NodeSet::first(self.nodes)
-    }
-}
-
-/// The requests of each client. Tokens are added when the requests are made.
-fn scripts(clients: &[Script]) -> Vec<Vec<Call>> {
-    let mut call_ids = 0..;
-    let mut call = |op: &Op| {
-        let token = Vector::new();
-        let call_id = call_ids.next().unwrap_or_default();
-        match *op {
-            Get(key) => Call::Get {
-                call_id,
-                token,
-                key: key.to_owned(),
-            },
-            Put(key, value) => Call::Put {
-                call_id,
-                token,
-                key: key.to_owned(),
-                value: value.to_owned(),
-            },
-        }
-    };
-    let script = |ops: &Script| ops.iter().map(&mut call).collect();
-    clients.iter().map(script).collect()
-}
-
-/// A random client request without a token, on one of up to two keys.
-fn any_call(draw: &mut Draw) -> Call {
-    let call_id = draw.id;
-    let token = Vector::new();
-    let keys = &["x", "y"][..=draw.shape.any_index(2)];
-    let key = draw.rng.any_of(keys).to_owned();
-    if draw.rng.one_in(3) {
-        return Call::Get {
-            call_id,
-            token,
-            key,
-        };
-    }
-    Call::Put {
-        call_id,
-        token,
-        key,
-        value: call_id.to_string(),
-    }
-}
-
-/// A model with two properties: refinement, and [`SURVIVORS`].
-fn model(name: &str, cluster: Cluster, clients: &[Script], make: Make<'_, Causal>) -> Model {
-    let scripts = scripts(clients);
-    let sessions: Vec<Vec<u64>> = scripts
-        .iter()
-        .filter(|_| cluster.has_tokens)
-        .map(|script| script.iter().map(Call::call_id).collect())
-        .collect();
-    let members = cluster.all();
-    let member = |me| Member {
-        store: make(Causal {
-            held_max: cluster.held_max,
-            has_inquiries: false,
-            ..Causal::new(me, members)
-        }),
-        sessions: sessions.clone(),
-    };
-    let machines = members.iter().map(member).collect();
-    let model = ClusterModel::new(name, machines, History::default()).state_view(state_view::draw);
-    with_survivors(scripts.into_iter().fold(model, Model::client)).refines(refinement::<Member>())
-}
-
-fn broadcasts(name: &str, cluster: Cluster, clients: &[Script], make: Make<'_, Causal>) -> Model {
-    with_broadcast_properties(model(name, cluster, clients, make), cluster.held_max)
-        .random_calls(any_call)
-}
-
-fn sessions(name: &str, cluster: Cluster, clients: &[Script], make: Make<'_, Causal>) -> Model {
-    with_session_properties(model(name, cluster, clients, make))
-}
-
-fn correct(name: &str, cluster: Cluster, clients: &[Script]) -> Model {
-    broadcasts(name, cluster, clients, &Variant::correct)
-        .drop_obsolete(obsolete_at_sender, obsolete_at_receiver)
-}
-
-/// A model of the correct machine with the session properties. Obsolete messages are dropped.
-fn correct_sessions(name: &str, cluster: Cluster, clients: &[Script]) -> Model {
-    sessions(name, cluster, clients, &Variant::correct)
-        .drop_obsolete(obsolete_at_sender, obsolete_at_receiver)
-}
-
-/// The causal store, its models and its seeded bugs.
+/// The causal store, with its models and seeded bugs.
 pub fn protocol() -> Suite {
-    let models = [broadcast_models(), session_models(), deployed::models()];
-    let bugs = [
-        broadcast_bugs(),
-        session_bugs(),
-        weakened(),
-        deployed::bugs(),
-    ];
-    Suite {
-        models: models.into_iter().flatten().collect(),
-        bugs: bugs.into_iter().flatten().collect(),
-        soundness_checks: soundness_checks(),
-        ..Suite::named(
-            "causal",
-            "the causal store: no node applies a write before its causes, or blocks another",
+    let summary = "the causal store: no node applies a write before its causes, or blocks another";
+    let mut suite = Suite::named("causal", summary).source("src/protocols/src/storage/causal.rs");
+    broadcast_models(&mut suite);
+    session_models(&mut suite);
+    bugs::add(&mut suite);
+    deployed::add(&mut suite);
+    reductions(&mut suite);
+    suite.narrated(include_str!("narrations.md"))
+}
+
+/// A put without a token. A [`Member`] adds the token of the session.
+fn put(key: &str, value: &str) -> Request {
+    let (key, value, token) = (key.into(), value.into(), Vector::new());
+    Request::Put { key, value, token }
+}
+
+fn get(key: &str) -> Request {
+    let (key, token) = (key.into(), Vector::new());
+    Request::Get { key, token }
+}
+
+fn symmetric(model: Model) -> Model {
+    let all = NodeSet::first(model.len());
+    model.symmetric(all)
+}
+
+/// With two nodes, resending changes no state: each node resends only its own updates, and those
+/// messages are already in the network.
+fn without_resending(model: Model) -> Model {
+    model.never(kind!(fire Timer::Push))
+}
+
+fn lying_disk(model: Model) -> Model {
+    let model = model.disk(DiskModel::Lying);
+    model.outside_specification("a disk loses acknowledged writes")
+}
+
+fn broadcast_models(suite: &mut Suite) {
+    let mut table = suite.table(|bounds| obsolete::dropped(broadcasts(bounds)));
+    let writers = || nodes(3).client([put("x", "A")]).client([put("y", "B")]);
+
+    let twice = nodes(2).client([put("x", "A"), put("x", "B")]);
+    let conflict = twice.client([put("x", "C")]);
+    table
+        .holds("two-nodes", conflict.partitions(Partition::all(2), 1))
+        .with(|model| without_resending(with_conflicts(model)));
+    let at_n0 = nodes(3).client_at(NodeId(0), [put("x", "A")]);
+    table
+        .holds(
+            "dependent-puts",
+            at_n0.client_at(NodeId(1), [put("y", "B")]),
         )
-    }
-    .narrated(include_str!("narrations.md"))
+        .about("the puts are made at n0 and n1, and each may depend on the other")
+        .with(with_answers);
+    table
+        .holds("answers", writers().client([put("z", "C")]))
+        .with(|model| symmetric(with_answers(model)))
+        .by_subsumption()
+        .deep();
+    let series = nodes(3).client([put("x", "A"), put("y", "B")]);
+    table
+        .holds("series-and-answers", series.client([put("z", "C")]))
+        .with(|model| symmetric(with_series(with_answers(model))))
+        .by_subsumption()
+        .deep();
+    table
+        .holds("crash", writers().crashes(1))
+        .with(|model| with_crashed_origin(symmetric(with_answers(model))));
+    let thrice = nodes(2).client([put("x", "A"), put("x", "B"), put("x", "C")]);
+    table
+        .holds(
+            "one-held",
+            thrice.set(|causal: &mut Causal| causal.held_max = 1),
+        )
+        .with(|model| without_resending(with_series(model)));
 }
 
-/// The step that resends updates. With two nodes it changes nothing: each node resends only its own
-/// updates, and those messages are already in the network.
-const RESENT: TransitionKind = kind!(fire Timer::Push);
+fn session_models(suite: &mut Suite) {
+    let mut table = suite
+        .table(|bounds| obsolete::dropped(sessions(bounds, Tokens::Carried)))
+        .about("sessions");
+    let writer = || nodes(3).client([put("x", "A")]);
 
-fn broadcast_models() -> Vec<Check> {
-    let mut all = plain_broadcasts();
-    all.extend(broadcasts_with_faults_or_limits());
-    all
+    let reader = nodes(3).client([put("x", "A"), get("x")]);
+    table
+        .holds("put-and-get", reader.client([put("x", "B")]))
+        .with(with_premise(READ_YOUR_WRITES))
+        .by_subsumption();
+    table
+        .holds("get-and-get", writer().client([get("x"), get("x")]))
+        .with(with_premise(MONOTONIC_READS))
+        .with(symmetric);
+    table
+        .holds("get-and-put", writer().client([get("x"), put("y", "B")]))
+        .with(with_premise(WRITES_FOLLOW_READS))
+        .with(symmetric);
 }
 
-fn plain_broadcasts() -> Vec<Check> {
-    vec![
-        Check::holds(|| {
-            with_conflicts(correct(
-                "two-nodes",
-                TWO,
-                &[&[Put("x", "A"), Put("x", "B")], &[Put("x", "C")]],
-            ))
-            .describe("two nodes, one partition; one client puts twice to a key, another once")
-            .partitions(Partition::all(2), 1)
-            // `never`: this kind of step is expected never to change the state.
-            .never(RESENT)
-        }),
-        Check::holds(|| {
-            let mut model = correct("dependent-puts", THREE, &[]);
-            let puts = scripts(&[&[Put("x", "A")], &[Put("y", "B")]]);
-            for (node, calls) in THREE.all().iter().zip(puts) {
-                model = model.client_at(node, calls);
-            }
-            with_answers(model)
-                .describe("three nodes; n0 and n1 each get a put, which may depend on the other")
-        }),
-        Check::holds_by_subsumption(|| {
-            with_answers(correct(
-                "answers",
-                THREE,
-                &[&[Put("x", "A")], &[Put("y", "B")], &[Put("z", "C")]],
-            ))
-            .describe("three nodes; three clients put, each to a key of its own")
-            .symmetric(THREE.all())
-        })
-        .deep(),
-        Check::holds_by_subsumption(|| {
-            let model = correct(
-                "series-and-answers",
-                THREE,
-                &[&[Put("x", "A"), Put("y", "B")], &[Put("z", "C")]],
-            );
-            with_series(with_answers(model))
-                .describe("three nodes; one client puts twice, another once")
-                .symmetric(THREE.all())
-        })
-        .deep(),
-    ]
-}
+/// Checks that the reductions are sound, and that the wrong ones are refuted.
+fn reductions(suite: &mut Suite) {
+    let (obsolete, symmetry) = (SoundnessCheck::obsolete, SoundnessCheck::symmetric);
+    let writer = |count| nodes(count).client([put("x", "A")]);
+    let writers = || writer(2).client([put("y", "B")]);
 
-fn broadcasts_with_faults_or_limits() -> Vec<Check> {
-    vec![
-        Check::holds(|| {
-            let model = with_answers(correct(
-                "crash",
-                THREE,
-                &[&[Put("x", "A")], &[Put("y", "B")]],
-            ))
-            .describe("three nodes, one crash of any; two clients put")
-            .crashes(THREE.all(), 1)
-            .symmetric(THREE.all());
-            with_crashed_origin(model)
-        }),
-        Check::holds(|| {
-            let cluster = Cluster { held_max: 1, ..TWO };
-            with_series(correct(
-                "one-held",
-                cluster,
-                &[&[Put("x", "A"), Put("x", "B"), Put("x", "C")]],
-            ))
-            .describe("two nodes that hold back at most one update; one client puts three times")
-            .never(RESENT)
-        }),
-    ]
-}
+    let mut table = suite.table(|bounds| obsolete::dropped(broadcasts(bounds)));
+    table.sound(obsolete, "obsolete put", writer(3));
+    let series = nodes(2).client([put("x", "A"), put("x", "B")]);
+    table.sound(obsolete, "obsolete series", series.client([put("x", "C")]));
+    table.sound(obsolete, "obsolete with a crash", writers().crashes(1));
+    let partitioned = writers().partitions(Partition::all(2), 1);
+    table.sound(obsolete, "obsolete with a partition", partitioned);
+    table
+        .sound(obsolete, "obsolete with a lying disk", writer(2).crashes(1))
+        .with(lying_disk)
+        .refuted();
+    table
+        .sound(symmetry, "symmetric nodes", writer(3))
+        .with(symmetric);
+    table
+        .sound(
+            symmetry,
+            "symmetric nodes with a crash",
+            writers().crashes(1),
+        )
+        .with(symmetric);
+    // Node ids order concurrent puts to one key.
+    let conflict = writer(2).client([put("x", "B")]);
+    table
+        .sound(symmetry, "symmetric writers of one key", conflict)
+        .with(symmetric)
+        .refuted();
 
-fn session_models() -> Vec<Check> {
-    vec![
-        Check::holds_by_subsumption(|| {
-            let model = correct_sessions(
-                "put-and-get",
-                THREE_TOKENS,
-                &[&[Put("x", "A"), Get("x")], &[Put("x", "B")]],
-            );
-            with_premise(model, READ_YOUR_WRITES)
-                .describe("three nodes; a client puts and gets, another puts to the same key")
-        }),
-        Check::holds(|| {
-            let model = correct_sessions(
-                "get-and-get",
-                THREE_TOKENS,
-                &[&[Put("x", "A")], &[Get("x"), Get("x")]],
-            );
-            with_premise(model, MONOTONIC_READS)
-                .describe("three nodes; a client puts, another gets twice")
-                .symmetric(THREE.all())
-        }),
-        Check::holds(|| {
-            let model = correct_sessions(
-                "get-and-put",
-                THREE_TOKENS,
-                &[&[Put("x", "A")], &[Get("x"), Put("y", "B")]],
-            );
-            with_premise(model, WRITES_FOLLOW_READS)
-                .describe("three nodes; a client puts, another gets the value and puts")
-                .symmetric(THREE.all())
-        }),
-    ]
-}
-
-/// A model with a seeded bug. It keeps obsolete messages, since the reduction is justified only for
-/// the correct machine.
-fn buggy(bug: Bug, cluster: Cluster, clients: &[Script]) -> Model {
-    broadcasts(&name_of(bug), cluster, clients, &with(bug))
-}
-
-fn broadcast_bugs() -> Vec<Check> {
-    vec![
-        Check::violates(NO_NEEDLESS_DELAY, || {
-            buggy(Bug::MergedFirst, TWO, &[&[Put("x", "A")]]).describe(
-                "the stamp of an update is merged before the check whether it is the next",
-            )
-        }),
-        Check::violates(NO_NEEDLESS_DELAY, || {
-            buggy(
-                Bug::ReceiptTicks,
-                TWO,
-                &[&[Put("x", "A")], &[Put("x", "B")]],
-            )
-            .describe("a receipt counts in the clock that numbers the node's own updates")
-        }),
-        Check::violates(NO_DUPLICATION, || {
-            buggy(
-                Bug::BatchByOneClock,
-                TWO,
-                &[&[Put("x", "A"), Put("x", "B")]],
-            )
-            .describe("all held updates are checked against one clock and then delivered together")
-        }),
-        Check::violates(BOUNDED, || {
-            buggy(Bug::DuplicatesHeld, TWO, &[&[Put("x", "A")]])
-                .describe("an update that was delivered and arrives again is held back forever")
-        }),
-        Check::violates(REFINES, || {
-            let clients: &[Script] = &[&[Put("x", "A")], &[Put("y", "B")]];
-            buggy(Bug::LaterMembersDropped, THREE, clients)
-                .describe("stamps leave out the counts of n2, which joined later")
-        }),
-        Check::violates(REFINES, || {
-            buggy(Bug::ArrivalWins, TWO, &[&[Put("x", "A")], &[Put("x", "B")]])
-                .describe("the last update of a key to arrive wins")
-        }),
-        Check::violates(DELIVERY, || {
-            buggy(Bug::SentOnce, TWO, &[&[Put("x", "A")]]).describe("updates are sent once")
-        }),
-        Check::violates(CAUSAL_DELIVERY, || {
-            buggy(
-                Bug::StampNotSent,
-                THREE,
-                &[&[Put("x", "A")], &[Put("y", "B")]],
-            )
-            .describe("a receiver reads only the number of an update, and not its causes")
-        }),
-        Check::violates(CAUSAL_DELIVERY, || {
-            buggy(
-                Bug::DeliversPastGaps,
-                TWO,
-                &[&[Put("x", "A"), Put("x", "B")]],
-            )
-            .describe("any later update of a node is delivered, not only the next")
-        }),
-        Check::violates(NO_DUPLICATION, || {
-            buggy(Bug::SelfDelivery, TWO, &[&[Put("x", "A")]]).describe(
-                "a node sends its updates to itself too, as first written by Raynal et al., 1991",
-            )
-        }),
-        Check::violates(FORGOTTEN, || {
-            buggy(Bug::TruncatesAtTwoAcks, THREE, &[&[Put("x", "A")]])
-                .describe("a log forgets an update that two nodes have delivered")
-        }),
-        Check::violates(SURVIVORS, || {
-            buggy(Bug::ResendsOnlyOwnUpdates, THREE, &[&[Put("x", "A")]])
-                .describe("a node resends only its own updates, and never those of a crashed node")
-        }),
-    ]
-}
-
-fn session_bugs() -> Vec<Check> {
-    let buggy =
-        |bug: Bug, clients: &[Script]| sessions(&name_of(bug), TWO_TOKENS, clients, &with(bug));
-    vec![
-        Check::violates(CALLS_RETURN, move || {
-            buggy(Bug::WaitForever, &[&[Put("x", "A"), Get("x")]])
-                .named("waits-for-ever")
-                .describe("a call waits without a timeout for an update that a disk has lost")
-                .crashes(TWO.all(), 1)
-                .disk(DiskModel::Lying)
-                .outside_specification(LYING_DISK)
-        }),
-        Check::violates(CALLS_RETURN, move || {
-            buggy(Bug::EqualIsConcurrent, &[&[Put("x", "A"), Get("x")]])
-                .describe("a call waits at a node whose clock equals its token")
-        }),
-        Check::violates(CONVERGENT, move || {
-            buggy(
-                Bug::RankByOwnCount,
-                &[&[Put("x", "A"), Put("x", "B"), Get("x")]],
-            )
-            .describe("of two versions the one with the larger count of its own node wins")
-        }),
-    ]
-}
-
-/// Models in which the correct machine fails, because one of its assumptions does not hold.
-fn weakened() -> Vec<Check> {
-    let no_token = |name: &str, clients: &[Script]| sessions(name, TWO, clients, &Variant::correct);
-    vec![
-        Check::violates(READ_YOUR_WRITES, move || {
-            no_token("no-token-put-and-get", &[&[Put("x", "A"), Get("x")]])
-                .describe("a client puts, and gets at another node without its token")
-        }),
-        Check::violates(MONOTONIC_READS, move || {
-            no_token(
-                "no-token-get-and-get",
-                &[&[Put("x", "A")], &[Get("x"), Get("x")]],
-            )
-            .describe("a client gets, and gets at another node without its token")
-        }),
-        Check::violates(MONOTONIC_WRITES, move || {
-            no_token("no-token-put-and-put", &[&[Put("x", "A"), Put("y", "B")]])
-                .describe("a client puts, and puts at another node without its token")
-        }),
-        Check::violates(WRITES_FOLLOW_READS, move || {
-            no_token(
-                "no-token-get-and-put",
-                &[&[Put("x", "A")], &[Get("x"), Put("y", "B")]],
-            )
-            .describe("a client gets, and puts at another node without its token")
-        }),
-        Check::violates(NO_CREATION, || {
-            broadcasts(
-                "lying-disk",
-                TWO,
-                &[&[Put("x", "A"), Put("x", "B")]],
-                &Variant::correct,
-            )
-            .describe("a disk forgets an update that was sent, and its name is used again")
-            .crashes(TWO.all(), 1)
-            .disk(DiskModel::Lying)
-            .outside_specification(LYING_DISK)
-        }),
-    ]
-}
-
-fn soundness_checks() -> Vec<SoundnessCheck> {
-    vec![
-        SoundnessCheck::obsolete("obsolete put", || correct("", THREE, &[&[Put("x", "A")]])),
-        SoundnessCheck::obsolete("obsolete series", || {
-            correct(
-                "",
-                TWO,
-                &[&[Put("x", "A"), Put("x", "B")], &[Put("x", "C")]],
-            )
-        }),
-        SoundnessCheck::obsolete("obsolete with a crash", || {
-            correct("", TWO, &[&[Put("x", "A")], &[Put("y", "B")]]).crashes(TWO.all(), 1)
-        }),
-        SoundnessCheck::obsolete("obsolete with a partition", || {
-            correct("", TWO, &[&[Put("x", "A")], &[Put("y", "B")]]).partitions(Partition::all(2), 1)
-        }),
-        SoundnessCheck::obsolete("obsolete with tokens", || {
-            correct_sessions(
-                "",
-                TWO_TOKENS,
-                &[&[Put("x", "A")], &[Get("x"), Put("y", "B")]],
-            )
-        }),
-        SoundnessCheck::obsolete("obsolete with a lying disk", || {
-            let model = correct("", TWO, &[&[Put("x", "A")]]).crashes(TWO.all(), 1);
-            model
-                .disk(DiskModel::Lying)
-                .outside_specification(LYING_DISK)
-        })
-        .refuted(),
-        SoundnessCheck::symmetric("symmetric nodes", || {
-            correct("", THREE, &[&[Put("x", "A")]]).symmetric(THREE.all())
-        }),
-        SoundnessCheck::symmetric("symmetric nodes with a crash", || {
-            let model =
-                correct("", TWO, &[&[Put("x", "A")], &[Put("y", "B")]]).crashes(TWO.all(), 1);
-            model.symmetric(TWO.all())
-        }),
-        SoundnessCheck::symmetric("symmetric nodes with tokens", || {
-            correct_sessions(
-                "",
-                TWO_TOKENS,
-                &[&[Put("x", "A")], &[Get("x"), Put("y", "B")]],
-            )
-            .symmetric(TWO.all())
-        }),
-        // Node ids order concurrent puts to one key.
-        SoundnessCheck::symmetric("symmetric writers of one key", || {
-            correct("", TWO, &[&[Put("x", "A")], &[Put("x", "B")]]).symmetric(TWO.all())
-        })
-        .refuted(),
-    ]
+    let mut table = suite.table(|bounds| obsolete::dropped(sessions(bounds, Tokens::Carried)));
+    let session = || writer(2).client([get("x"), put("y", "B")]);
+    table.sound(obsolete, "obsolete with tokens", session());
+    table
+        .sound(symmetry, "symmetric nodes with tokens", session())
+        .with(symmetric);
 }

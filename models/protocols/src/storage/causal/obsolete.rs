@@ -3,14 +3,20 @@
 use quorate_protocols::storage::causal;
 use quorate_protocols::values::clock::Vector;
 
+use super::Model;
 use super::member::{Member, Message};
 use crate::common::prelude::*;
+
+/// Drops the messages that are obsolete for the correct machine.
+pub(super) fn dropped(model: Model) -> Model {
+    model.drop_obsolete(obsolete_at_sender, obsolete_at_receiver)
+}
 
 /// True if the sender does not need the message to arrive. For an update, that is so once the
 /// sender knows that the receiver has every update that its stamp covers. This remains true,
 /// because disks keep what they acknowledge. A client's session token is never obsolete, because
 /// the client's next request may need it at any time.
-pub(super) fn obsolete_at_sender(sent: &Envelope<'_, Message>, from: &NodeState<Member>) -> bool {
+fn obsolete_at_sender(sent: &Envelope<'_, Message>, from: &NodeState<Member>) -> bool {
     match sent.message {
         Message::Store(causal::Message::Update(update)) => {
             knows(from, sent.to, &update.version.stamp)
@@ -22,7 +28,7 @@ pub(super) fn obsolete_at_sender(sent: &Envelope<'_, Message>, from: &NodeState<
 
 /// True if the message tells the receiver nothing new: it has the update, if the message carries
 /// one, and already knows of all the deliveries that the message reports.
-pub(super) fn obsolete_at_receiver(sent: &Envelope<'_, Message>, to: &NodeState<Member>) -> bool {
+fn obsolete_at_receiver(sent: &Envelope<'_, Message>, to: &NodeState<Member>) -> bool {
     match sent.message {
         Message::Store(causal::Message::Update(update)) => {
             let version = &update.version;

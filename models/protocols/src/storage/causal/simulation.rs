@@ -9,7 +9,6 @@ use quorate_simulation::{
     Attempt, Bug, Collection, Guarantees, Observer, Rng, Simulation, SystemUnderTest, Tolerance, ms,
 };
 
-use super::Bug as Seeded;
 use super::abstraction::refinement;
 use crate::common::prelude::*;
 use crate::common::workload::ordered::{Observed, Order, Rule};
@@ -125,32 +124,34 @@ impl SystemUnderTest for SimulatedCausal {
     }
 
     fn bugs(&self) -> Vec<Bug<Causal>> {
+        let suite = super::protocol();
+        let one_batch = quorate_checker::check::Bug::<Causal>::new(
+            "one-batch-per-tick",
+            "only the timer resends updates, however far a member is behind",
+        )
+        .after_step(|node| node.state.volatile.backlogs = Map::new());
         vec![
             Bug::new(
                 "merged-first",
                 "a member merges a stamp into its clock before it tests that stamp",
-                Seeded::MergedFirst,
+                suite.seeded("merged-first"),
             ),
             Bug::new(
                 "delivers-past-gaps",
                 "an update is delivered although an earlier one of its origin is missing",
-                Seeded::DeliversPastGaps,
+                suite.seeded("delivers-past-gaps"),
             ),
             Bug::new(
                 "rank-by-own-count",
                 "a version is ranked by the count of its origin alone",
-                Seeded::RankByOwnCount,
+                suite.seeded("rank-by-own-count"),
             ),
             Bug::new(
                 "resends-only-own-updates",
                 "a member does not pass on the updates of others",
-                Seeded::ResendsOnlyOwnUpdates,
+                suite.seeded("resends-only-own-updates"),
             ),
-            Bug::new(
-                "one-batch-per-tick",
-                "only the timer resends updates, however far a member is behind",
-                Seeded::OneBatchPerTick,
-            ),
+            Bug::new(one_batch.name(), one_batch.about(), one_batch),
         ]
     }
 }
