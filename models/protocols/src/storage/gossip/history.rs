@@ -1,21 +1,14 @@
-//! The history variable (ghost) of gossip's model. It records all acknowledged writes, and the
-//! latest writes that each node and each client has seen. A write is identified by its *dot*: its
-//! node and its logical time.
+//! The history variable of gossip. It records all acknowledged writes, and the latest writes that
+//! each node and each client has seen. A write is identified by its *dot*: its node and its logical
+//! time. A history of calls would not do, since a reply to a write does not have its dot.
 
-use std::fmt;
-
-use quorate_checker::ghost::Ghost;
-use quorate_checker::property::Property;
-use quorate_checker::property::Violations;
-use quorate_machine::{CallId, Machine, Map, NodeId};
 use quorate_protocols::storage::gossip::{
     Call, Conflicts, Durable, Event, Gossip, Overwrites, Value,
 };
 use quorate_protocols::values::clock::{Dot, Version};
 
 use super::KEY;
-
-// The properties that the ghost checks as it observes events.
+use crate::common::prelude::*;
 
 pub(super) const CLIENT_NOT_BACK: Property = Property {
     name: "reads of a client do not go back",
@@ -41,7 +34,7 @@ pub(super) struct History {
     at_node: Map<NodeId, Vec<Dot>>,
     /// The latest writes that each client made or read.
     at_client: Map<u64, Vec<Dot>>,
-    violations: Violations,
+    pub(super) violations: Violations,
 }
 
 /// A client request that has not returned.
@@ -66,13 +59,19 @@ impl History {
         }
     }
 
-    /// True if the property is violated, as far as events show.
-    pub(super) fn violates(&self, property: Property) -> bool {
-        self.violations.of(property)
-    }
-
     fn write(&self, dot: Dot) -> Option<&Version<Value>> {
         self.writes.iter().find(|write| write.dot == dot)
+    }
+
+    /// These writes in words.
+    fn named(&self, dots: &[Dot]) -> String {
+        let words = dots.iter().map(|dot| match self.write(*dot) {
+            Some(Version {
+                value: Some(value), ..
+            }) => format!("the put of {value:?} ({dot:?})"),
+            Some(_) | None => format!("the delete {dot:?}"),
+        });
+        words.collect::<Vec<_>>().join(" and ")
     }
 
     /// True if `new` supersedes `old`.
@@ -153,8 +152,9 @@ impl<M: Machine<Call = Call, Event = Event>> Ghost<M> for History {
         if matches!(call, Call::Put { key, .. } if key != KEY) {
             return;
         }
-        let (Call::Put { call_id, .. } | Call::Delete { call_id, .. } | Call::Get { call_id, .. }) =
-            call;
+        let Some(call_id) = Gossip::call_id(call) else {
+            return;
+        };
         let write = match call {
             Call::Put { value, .. } => Some(Some(value.clone())),
             Call::Delete { .. } => Some(None),
@@ -171,18 +171,22 @@ impl<M: Machine<Call = Call, Event = Event>> Ghost<M> for History {
             write,
             is_blind,
         };
-        self.pending.insert(*call_id, pending);
+        self.pending.insert(call_id, pending);
     }
 
     fn on_event(&mut self, node: NodeId, event: &Event) {
+        let Some((call_id, _)) = Gossip::answered(event) else {
+            return;
+        };
         let Some(Pending {
             client,
             write,
             is_blind,
-        }) = <Self as Ghost<Gossip>>::finished(event).and_then(|id| self.pending.remove(&id))
+        }) = self.pending.remove(&call_id)
         else {
             return;
         };
+        let marked = |evidence: Evidence| evidence.with_calls([call_id]);
         let before = self.at_node.get(&node).cloned().unwrap_or_default();
         match event {
             Event::Done { dot, past, .. } => {
@@ -195,8 +199,16 @@ impl<M: Machine<Call = Call, Event = Event>> Ghost<M> for History {
                 // With siblings, a blind write stays concurrent with its node's values. It must
                 // supersede them only if the last writer wins.
                 if !is_blind || self.conflicts == Conflicts::LastWriterWins {
-                    let wins = before.iter().all(|old| self.supersedes(*old, *dot));
-                    self.violations.note(!wins, EFFECTS_WIN);
+                    let wins = before.iter().try_for_each(|old| {
+                        require!(
+                            self.supersedes(*old, *dot),
+                            "At {node}, {} does not supersede {}, which {node} had made or \
+                             returned before.",
+                            self.named(&[*dot]),
+                            self.named(&[*old])
+                        )
+                    });
+                    self.violations.check(EFFECTS_WIN, wins.map_err(marked));
                 }
                 self.see(node, client, &[*dot]);
             }
@@ -213,11 +225,20 @@ impl<M: Machine<Call = Call, Event = Event>> Ghost<M> for History {
                     .filter(is_returned)
                     .map(|write| write.dot)
                     .collect();
-                let is_older = self.is_older(&before, &returned);
-                self.violations.note(is_older, NOT_BACK);
+                let of_node = require!(
+                    !self.is_older(&before, &returned),
+                    "{node} returns {values:?}, after it has made or returned {}.",
+                    self.named(&before)
+                );
+                self.violations.check(NOT_BACK, of_node.map_err(marked));
                 let before = self.at_client.get(&client).cloned().unwrap_or_default();
-                let is_older = self.is_older(&before, &returned);
-                self.violations.note(is_older, CLIENT_NOT_BACK);
+                let of_client = require!(
+                    !self.is_older(&before, &returned),
+                    "Client {client} gets {values:?} from {node}, after it has made or read {}.",
+                    self.named(&before)
+                );
+                self.violations
+                    .check(CLIENT_NOT_BACK, of_client.map_err(marked));
                 self.see(node, client, &returned);
             }
             Event::Refused { .. } => {}

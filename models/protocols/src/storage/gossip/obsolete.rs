@@ -5,12 +5,30 @@
 //! crashes, so does what it has learned from *sweeps*, in which each neighbour in a tree reports
 //! which writes the members on its side of the tree have seen.
 
-use quorate_checker::state::{Envelope, NodeState};
-use quorate_checker::variant::Variant;
-use quorate_machine::NodeId;
 use quorate_protocols::storage::gossip::{Digest, Exchange, Gossip, Message, Side};
 
+use super::Model;
+use super::limits::Arriving;
+use crate::common::prelude::*;
+
 type GossipNode = NodeState<Variant<Gossip>>;
+
+/// Drops the messages that are obsolete for the correct machine, and those that will not arrive.
+pub(super) fn dropped(model: Model, arriving: Arriving) -> Model {
+    let gossip = model.machines().next().expect("a node").machine().clone();
+    let (exchange, crashes) = (gossip.exchange, model.faults.crashes);
+    let is_lost = move |sent: &Envelope<'_, Message>| {
+        arriving.loses(exchange, (sent.from, sent.to), sent.message)
+    };
+    match arriving {
+        Arriving::Nothing => model,
+        Arriving::AdjacentPolls => model.drop_obsolete(|_, _| true, move |sent, _| is_lost(sent)),
+        Arriving::Anything | Arriving::DigestsAtFirstNode | Arriving::DigestsAtHigherNodes => model
+            .drop_obsolete(obsolete_at_sender, move |sent, to| {
+                is_lost(sent) || obsolete_at_receiver(sent, to, &gossip, crashes)
+            }),
+    }
+}
 
 fn seen(node: &GossipNode, origin: NodeId) -> u64 {
     node.durable().map_or(0, |durable| durable.seen.get(origin))
@@ -38,7 +56,7 @@ fn is_answered(node: &GossipNode, neighbour: NodeId, known: Side) -> bool {
 }
 
 /// True if the sender would ignore any answer to the message, or expects none.
-pub(super) fn obsolete_at_sender(sent: &Envelope<'_, Message>, from: &GossipNode) -> bool {
+fn obsolete_at_sender(sent: &Envelope<'_, Message>, from: &GossipNode) -> bool {
     match sent.message {
         Message::Fetch { after, .. } => after.counter < seen(from, after.node),
         Message::Sweep { known, .. } => is_answered(from, sent.to, *known),
@@ -55,7 +73,7 @@ pub(super) fn obsolete_at_sender(sent: &Envelope<'_, Message>, from: &GossipNode
 
 /// True if the receiver learns nothing from the message. Any answer that it sends either matters to
 /// no node, or is covered by `obsolete_at_sender`.
-pub(super) fn obsolete_at_receiver(
+fn obsolete_at_receiver(
     sent: &Envelope<'_, Message>,
     to: &GossipNode,
     gossip: &Gossip,

@@ -1,24 +1,18 @@
-//! Properties of gossip.
+//! The properties of gossip, and the model that has them. `history.rs` has those that are judged as
+//! events happen.
 
-use std::time::Duration;
-
-use quorate_checker::action::Partition;
-use quorate_checker::property::Property;
-use quorate_checker::scope::observed;
-use quorate_checker::state::{NodeState, Snapshot, nobody_waits};
-use quorate_checker::variant::Variant;
-use quorate_machine::NodeSet;
-use quorate_protocols::storage::gossip::{Cell, Conflicts, Durable, Gossip};
+use quorate_checker::model::Draw;
+use quorate_machine::protocol::{CallIds, Calls as _};
+use quorate_protocols::storage::gossip::client::Request;
+use quorate_protocols::storage::gossip::{Call, Cell, Conflicts, Durable, Gossip};
 use quorate_protocols::values::clock::{Dot, Vector};
+use quorate_protocols::values::group::Group;
 
 use super::abstraction::refinement;
-use super::bugs::edit;
-use super::history::History;
-pub(super) use super::history::{CLIENT_NOT_BACK, EFFECTS_WIN, NOT_BACK};
-use super::script::Op::{Delete, Get, Put, PutOwnKey};
-use super::script::Script;
-use super::{KEY, Model, ROUNDS, call};
-use crate::common::prelude::{is_down, joined, sometimes_partitioned};
+use super::history::{CLIENT_NOT_BACK, EFFECTS_WIN, History, NOT_BACK};
+use super::{GossipBounds, KEY, Model, delete, edit, get, put, put_own_key, state_view};
+use crate::common::prelude::*;
+use crate::common::properties::SERVES_WHILE_PARTITION;
 
 pub(super) const SAME_STATE: Property = Property {
     name: "same writes, same state",
@@ -56,11 +50,6 @@ pub(super) const BOUNDED_VIEWS: Property = Property {
     // This holds for a node that knows only a partial view of the members.
 };
 
-pub(super) const SERVES: Property = Property {
-    name: "serves while a partition lasts",
-    meaning: "While a partition lasts, members that a path still connects agree.",
-    // A new write at one of them reaches the others.
-};
 pub(super) const FREED: Property = Property {
     name: "tombstones are freed",
     meaning: "While a partition lasts that leaves a path between any two members, all members drop \
@@ -72,9 +61,15 @@ pub(super) const SPREADS: &str = "a write reaches another node";
 pub(super) const COLLECTED: &str = "a tombstone is collected";
 pub(super) const COEXIST: &str = "siblings coexist";
 
-type State<'a> = Snapshot<'a, Variant<Gossip>, History>;
+/// The maximum number of timers that fire in a fair suffix of up to three nodes: a few for each
+/// pair of nodes.
+const ROUNDS: u32 = 30;
 
-/// The number of timers that may fire before a cluster of `nodes` must have recovered.
+type ClusterState<'a> = Snapshot<'a, Variant<Gossip>, History>;
+
+/// The number of timers that may fire before a cluster of `nodes` must have recovered. Four nodes
+/// have twice as many pairs as three. Among six nodes with partial views, visiting all five other
+/// nodes takes as long as forty exchanges of each node.
 fn timers_to_recover(nodes: usize, is_partial: bool) -> u32 {
     match nodes {
         ..4 => ROUNDS,
@@ -83,47 +78,48 @@ fn timers_to_recover(nodes: usize, is_partial: bool) -> u32 {
     }
 }
 
-/// Adds all properties. The properties of gets and deletes are added only if `scripts` has such
-/// client requests.
-pub(super) fn all(model: Model, conflicts: Conflicts, scripts: &[Script]) -> Model {
-    let has = |op| scripts.iter().any(|script| script.contains(&op));
-    let all = NodeSet::first(model.len());
-    let is_partial = model.machines().any(|node| node.machine().is_partial);
+/// The model of a row, with all properties that every model has. Those of gets and deletes are
+/// added only if a client makes such a request.
+pub(super) fn model(bounds: &GossipBounds, machine: fn(NodeId, Group) -> Gossip) -> Model {
+    let all = bounds.all();
+    let first = bounds.configured(machine(NodeId(0), all.into()));
+    let node = |me| {
+        bounds
+            .limits
+            .arriving
+            .at(bounds.variant(machine(me, all.into())))
+    };
+    let mut ids = 0..;
+    let calls = |_, script: &[Request]| {
+        let numbered = script.iter().zip(&mut ids);
+        numbered.map(|(one, id)| call(id, one.clone())).collect()
+    };
     // All nodes but two may fail, unless there are too many such sets to try.
     let failures = if all.len() <= 6 {
         all.len().saturating_sub(2)
     } else {
         1
     };
-    let timers = timers_to_recover(model.len(), is_partial);
-    let model = model
+    let timers = timers_to_recover(all.len(), first.is_partial);
+    let model = bounds
+        .model(History::new(first.conflicts), node, calls)
+        .state_view(state_view::draw)
         .refines(refinement())
-        .always(SAME_STATE, |state| {
-            all_disks(state, |one| {
-                all_disks(state, |other| {
-                    let received = |durable| state.ghost.received(durable);
-                    !received(one).eq(received(other)) || values(one) == values(other)
-                })
-            })
-        })
-        .always(NOTHING_LOST, |state| {
-            all_disks(state, |durable| {
-                let values = values(durable);
-                let expected = state.ghost.expected(durable);
-                expected.iter().all(|value| values.contains(value))
-            })
-        })
+        .always(SAME_STATE, same_writes_same_state)
+        .always(NOTHING_LOST, nothing_is_lost)
         .always(observed(EFFECTS_WIN), |seen| {
-            !seen.ghost.violates(EFFECTS_WIN)
+            !seen.ghost.violations.of(EFFECTS_WIN)
         })
-        .always(observed(AT_ONCE), |seen| nobody_waits(seen.clients));
+        .always(observed(AT_ONCE), |seen| {
+            for (client, state) in seen.clients.iter().enumerate() {
+                if let Some(node) = state.waiting {
+                    return Err(format!("{node} lets client {client} wait for its answer.").into());
+                }
+            }
+            Ok::<(), Evidence>(())
+        });
     let mut model = recovers(model, timers, failures, all)
-        .always(NO_RESURRECTION, |state| {
-            all_disks(state, |durable| {
-                let expected = state.ghost.expected(durable);
-                values(durable).iter().all(|value| expected.contains(value))
-            })
-        })
+        .always(NO_RESURRECTION, no_resurrection)
         .sometimes(SPREADS, |state| {
             state.ghost.writes.iter().any(|write| {
                 let mut others = state
@@ -132,44 +128,139 @@ pub(super) fn all(model: Model, conflicts: Conflicts, scripts: &[Script]) -> Mod
                 others.any(|(_, durable)| durable.cell(KEY).versions().contains(write))
             })
         });
-    if has(Get) {
-        model = model
-            .always(observed(NOT_BACK), |seen| !seen.ghost.violates(NOT_BACK))
-            .always(observed(CLIENT_NOT_BACK), |seen| {
-                !seen.ghost.violates(CLIENT_NOT_BACK)
+    if bounds.requests().any(|request| *request == get()) {
+        for property in [NOT_BACK, CLIENT_NOT_BACK] {
+            model = model.always(observed(property), move |seen| {
+                !seen.ghost.violations.of(property)
             });
+        }
     }
-    if has(Delete) {
-        model = model.sometimes(COLLECTED, |state| {
-            let deletes: Vec<Dot> = state
-                .ghost
-                .writes
-                .iter()
-                .filter(|write| write.value.is_none())
-                .map(|write| write.dot)
-                .collect();
-            let is_clean = |durable: &Durable| {
-                durable.cells.is_empty() && deletes.iter().all(|dot| durable.seen.covers(*dot))
-            };
-            !deletes.is_empty() && state.durable_states().any(|(_, durable)| is_clean(durable))
-        });
+    if bounds.requests().any(|request| *request == delete()) {
+        model = model.sometimes(COLLECTED, has_collected);
     }
-    if conflicts == Conflicts::Siblings {
-        model = model.sometimes(COEXIST, |state| {
+    match first.conflicts {
+        // No random requests here: with siblings, a write does not name a tombstone that was
+        // garbage-collected before it. The history knows of no collections, and would take that for
+        // a violation of "effects win".
+        Conflicts::Siblings => model.sometimes(COEXIST, |state| {
             let mut disks = state.durable_states();
             disks.any(|(_, durable)| values(durable).len() > 1)
-        });
+        }),
+        Conflicts::LastWriterWins => {
+            let mut requests = vec![put("A"), get(), delete()];
+            requests.extend(bounds.requests().cloned());
+            model.random_calls(move |draw| any_call(draw, &requests))
+        }
     }
-    model
+}
+
+/// The call for a request, which depends on nothing but its id.
+pub(super) fn call(call: CallId, request: Request) -> Call {
+    let (durable, volatile) = Default::default();
+    let (client, serial) = (0, 1);
+    let ids = CallIds {
+        call,
+        client,
+        serial,
+    };
+    Gossip::new(NodeId(0), Group::first(1)).call(&State { durable, volatile }, ids, request)
+}
+
+/// A random client request like one of these.
+fn any_call(draw: &mut Draw, requests: &[Request]) -> Call {
+    let mut request = draw.rng.any_of(requests);
+    // The history tells writes apart by their values.
+    if let Request::Put { value, .. } = &mut request {
+        *value = draw.id.to_string();
+    }
+    call(draw.id, request)
+}
+
+fn same_writes_same_state(state: &ClusterState<'_>) -> Result<(), Evidence> {
+    let received = |durable| state.ghost.received(durable);
+    for (at, (one, ours)) in state.durable_states().enumerate() {
+        for (other, theirs) in state.durable_states().skip(at + 1) {
+            require!(
+                !received(ours).eq(received(theirs)) || values(ours) == values(theirs),
+                "{one} and {other} have both received the writes {:?}, but {one} has {:?}, and \
+                 {other} has {:?}.",
+                received(ours).collect::<Vec<_>>(),
+                values(ours),
+                values(theirs)
+            )?;
+        }
+    }
+    Ok(())
+}
+
+fn nothing_is_lost(state: &ClusterState<'_>) -> Result<(), Evidence> {
+    for (id, durable) in state.durable_states() {
+        let values = values(durable);
+        for value in state.ghost.expected(durable) {
+            require!(
+                values.contains(&value),
+                "{id} counts the write of {value:?} as received, and has received none that \
+                 supersedes it, but its values of {KEY} are {values:?}."
+            )?;
+        }
+    }
+    Ok(())
+}
+
+fn no_resurrection(state: &ClusterState<'_>) -> Result<(), Evidence> {
+    for (id, durable) in state.durable_states() {
+        let expected = state.ghost.expected(durable);
+        for value in values(durable) {
+            require!(
+                expected.contains(&value),
+                "{id} has the value {value:?}, although the writes that it has received, {:?}, \
+                 leave {expected:?}.",
+                state.ghost.received(durable).collect::<Vec<_>>()
+            )?;
+        }
+    }
+    Ok(())
+}
+
+/// True if a node has seen all deletes, and stores nothing.
+fn has_collected(state: &ClusterState<'_>) -> bool {
+    let deletes = state
+        .ghost
+        .writes
+        .iter()
+        .filter(|write| write.value.is_none());
+    let deletes: Vec<Dot> = deletes.map(|write| write.dot).collect();
+    let is_clean = |durable: &Durable| {
+        durable.cells.is_empty() && deletes.iter().all(|dot| durable.seen.covers(*dot))
+    };
+    !deletes.is_empty() && state.durable_states().any(|(_, durable)| is_clean(durable))
+}
+
+/// Adds [`BOUNDED_VIEWS`]. In all models with partial views, the limit is one child.
+pub(super) fn with_bounded_views(model: Model) -> Model {
+    let is_partial = model.machines().any(|node| node.machine().is_partial);
+    model.always(of_nodes(BOUNDED_VIEWS), move |nodes| {
+        for (id, node) in (0..).map(NodeId).zip(nodes) {
+            let Some(node) = node.up() else { continue };
+            let bypassed = &node.volatile.bypassed;
+            require!(
+                !is_partial || bypassed.len() <= 1,
+                "{id} bypasses {bypassed:?}, and may bypass only one child."
+            )?;
+        }
+        Ok::<(), Evidence>(())
+    })
 }
 
 /// Adds the property [`CONVERGENCE`]. Once faults end, the nodes must converge before more than
 /// `timers` timers have fired, even if `failures` of the nodes in `may_fail` stay down.
 pub(super) fn recovers(model: Model, timers: u32, failures: usize, may_fail: NodeSet) -> Model {
     let gossip = model.machines().next().expect("a node").machine().clone();
-    let goal = move |state: &State<'_>| {
+    let all = NodeSet::first(model.len());
+    let goal = move |state: &ClusterState<'_>| {
         if state.running().count() < state.nodes().len() {
-            return survivors_agree(state);
+            // Tombstones are ignored, because collecting them needs the failed nodes.
+            return agree(state, all);
         }
         // Without anti-entropy, a node never learns that it has seen all writes. So equal disks
         // without tombstones are required only with anti-entropy.
@@ -186,7 +277,7 @@ pub(super) fn recovers(model: Model, timers: u32, failures: usize, may_fail: Nod
 pub(super) fn repairs(model: Model) -> Model {
     let first = NodeSet::first(1);
     let count = model.len();
-    let agree = |nodes: &[&NodeState<Variant<Gossip>>]| {
+    let have_it = |nodes: &[&NodeState<Variant<Gossip>>]| {
         let mut disks = nodes.iter().filter_map(|node| Some(&node.up()?.durable));
         disks.all(|durable| Some(durable) == nodes[0].durable() && values(durable) == ["N"])
     };
@@ -197,14 +288,14 @@ pub(super) fn repairs(model: Model) -> Model {
         |suffix| {
             suffix
                 .despite_if_any(count - 2, NodeSet::first(count).difference(first))
-                .then_reaches(first, call(Put("N"), 99), agree)
+                .then_reaches(first, call(99, put("N")), have_it)
         },
     )
 }
 
-/// Adds the properties [`SERVES`] and [`FREED`], under every partition that cuts one link or
-/// isolates one node, and every partition whose sides are joined only by one bridging node.
-pub(super) fn under_partitions(
+/// Adds liveness under partitions that never end: each that cuts one link or isolates one node, and
+/// each whose sides are joined only by one bridging node.
+pub(super) fn with_lasting_partitions(
     model: Model,
     serves_within: Duration,
     freed_within: Duration,
@@ -218,29 +309,25 @@ pub(super) fn under_partitions(
     }
     let mut with_paths = partitions.clone();
     with_paths.retain(|partition| joined(partition, all) == all);
-    let agree = move |state: &State<'_>, partition: &Partition| {
-        let joined = joined(partition, all);
-        let nodes = state.running().filter(|(id, _)| joined.contains(*id));
-        let returned: Vec<_> = nodes.map(|(_, node)| values(&node.durable)).collect();
-        returned.windows(2).all(|pair| pair[0] == pair[1])
-    };
-    let is_clean = |state: &State<'_>, _: &Partition| {
+    let is_clean = |state: &ClusterState<'_>, _: &Partition| {
         let mut sweeps = state.running().map(|(_, node)| &node.volatile.sweep);
         is_equal_and_clean(state, Conflicts::Siblings)
             && sweeps.all(|sweep| !sweep.is_overdue && sweep.tally.entries() == 0)
     };
     model
         .tolerates_partitions(
-            SERVES,
+            SERVES_WHILE_PARTITION
+                .means("While a partition lasts, members that a path still connects agree."),
             serves_within,
             partitions,
-            agree,
+            move |state, partition| agree(state, joined(partition, all)),
+            // A new write at one of them reaches the others.
             |suffix, partition| {
                 let joined = joined(partition, all);
                 let writer = joined.iter().take(1).collect();
                 suffix.without_history().then_reaches(
                     writer,
-                    call(PutOwnKey("9"), 99),
+                    call(99, put_own_key("9")),
                     move |nodes| {
                         let nodes = all.iter().zip(nodes).filter(|(id, _)| joined.contains(*id));
                         let mut disks = nodes.map(|(_, node)| node.durable());
@@ -290,10 +377,6 @@ pub(super) fn with_divergence(model: Model) -> Model {
     )
 }
 
-fn all_disks(state: &State<'_>, is: impl Fn(&Durable) -> bool) -> bool {
-    state.durable_states().all(|(_, durable)| is(durable))
-}
-
 /// The values that a node returns, sorted.
 fn values(durable: &Durable) -> Vec<String> {
     let mut values = durable.values(KEY);
@@ -301,19 +384,16 @@ fn values(durable: &Durable) -> Vec<String> {
     values
 }
 
-/// True if the running nodes return the same values. Tombstones are ignored, because collecting
-/// them needs the failed nodes.
-fn survivors_agree(state: &State<'_>) -> bool {
-    let returned: Vec<_> = state
-        .running()
-        .map(|(_, node)| values(&node.durable))
-        .collect();
+/// True if those of `members` that are running return the same values.
+fn agree(state: &ClusterState<'_>, members: NodeSet) -> bool {
+    let running = state.running().filter(|(id, _)| members.contains(*id));
+    let returned: Vec<_> = running.map(|(_, node)| values(&node.durable)).collect();
     returned.windows(2).all(|pair| pair[0] == pair[1])
 }
 
 /// True if every node is up, and returns exactly the values of the writes that no other write
 /// supersedes.
-fn returns_all(state: &State<'_>) -> bool {
+fn returns_all(state: &ClusterState<'_>) -> bool {
     let remaining = state.ghost.remaining();
     let mut nodes = state.nodes();
     nodes.all(|node| {
@@ -324,7 +404,7 @@ fn returns_all(state: &State<'_>) -> bool {
 
 /// True if all disks are equal, without tombstones. Where the last writer wins, the `past` of a
 /// version is local bookkeeping and is not compared.
-fn is_equal_and_clean(state: &State<'_>, conflicts: Conflicts) -> bool {
+fn is_equal_and_clean(state: &ClusterState<'_>, conflicts: Conflicts) -> bool {
     let mut disks: Vec<Durable> = state
         .durable_states()
         .map(|(_, durable)| durable.clone())

@@ -14,7 +14,6 @@ use quorate_simulation::{
     Tolerance, ms,
 };
 
-use super::Bug as Seeded;
 use super::abstraction::refinement;
 use crate::common::prelude::*;
 use crate::common::workload::ordered::{Observed, Order, Rule};
@@ -171,21 +170,22 @@ impl SystemUnderTest for SimulatedGossip {
     }
 
     fn bugs(&self) -> Vec<Bug<Gossip>> {
+        let suite = super::protocol();
         vec![
             Bug::new(
                 "forgets-everything",
                 "a restart empties the disk",
-                Seeded::ForgetsEverything,
+                suite.seeded("nothing-persisted"),
             ),
             Bug::new(
                 "skips-gaps",
                 "a member takes a push for all that came before it",
-                Seeded::SkipsGaps,
+                suite.seeded("skips-gaps"),
             ),
             Bug::new(
                 "bypasses-all",
                 "a member bypasses any number of children",
-                Seeded::BypassesAll,
+                suite.seeded("bypasses-all"),
             ),
         ]
     }
