@@ -1,174 +1,347 @@
-//! Seeded bugs of Viewstamped Replication, including the mistakes in the paper as it was published.
+//! The seeded bugs of Viewstamped Replication, including the mistakes in the paper as it was
+//! published. Each is a mistake, and the property that it must break.
 
-use quorate_checker::variant::Mutation;
+use quorate_checker::calls::{RETURNS, RETURNS_ONCE};
+use quorate_checker::prefix::N2;
+use quorate_machine::handle;
 use quorate_machine::protocol::{Answer, Member, Numbered};
-use quorate_machine::{Input, Outbox, Output, State};
 use quorate_protocols::consensus::vsr::{Durable, Message, Status, Timer, Volatile, Vsr};
 
-type Replica = Member<Vsr>;
+use super::limits::{clean_stops, crashing, views};
+use super::prefixes::{after_all_stopped, after_forgotten_proposal, after_stale_vote};
+use super::properties::{
+    FITS, LIVENESS, PATIENCE, REFUSALS, SURVIVE, has_majority, model, with_lasting_partitions,
+};
+use super::{
+    Model, VsrBounds, all_stopping, at_primary, by_majority, one_change, quiet_views, small_log,
+    two_clients,
+};
+use crate::common::prelude::*;
+use crate::common::properties::{LINEARIZABLE, SERVES_WHILE_PARTITION};
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Bug {
-    NoCrashVectors,
-    TruncatesBeforeTransfer,
-    KeepsStaleVotes,
-    DiskLost,
-    NonceReused,
-    KeepsOwnLog,
-    LongestLogWins,
-    StartsViewAgain,
-    PreparesInViewChange,
-    NoClientTable,
-    AnswersTwice,
-    NoViewChange,
-    NoStateTransfer,
-    DeafPrimaryStays,
-    LoneBackupChangesView,
-    KeepsSavedLog,
-    IgnoresSavedLog,
-    OverfillsLog,
-    RefusesTooEarly,
+pub(super) fn add(suite: &mut Suite) {
+    of_recovery(suite);
+    of_view_changes(suite);
+    of_requests(suite);
+    of_liveness(suite);
+    of_stops_and_limits(suite);
 }
 
-impl Mutation<Replica> for Bug {
-    fn reads_obsolete_messages(&self) -> bool {
-        matches!(
-            self,
-            Self::NonceReused | Self::StartsViewAgain | Self::PreparesInViewChange
+/// The paper assumes at most f simultaneous failures, so a counterexample must not rely on more.
+fn with_majority(bounds: &VsrBounds) -> Model {
+    let words = "a majority of the replicas is up and has recovered";
+    model(bounds).within(words, has_majority)
+}
+
+fn of_recovery(suite: &mut Suite) {
+    let mut table = suite.table(with_majority);
+    table
+        .bug(
+            "recovery-as-published",
+            "the paper's recovery: a replica returns to the view that it gave up (Michael et al., \
+             2017)",
         )
-    }
-
-    fn boot(
-        &self,
-        correct: &dyn Fn(&mut Durable, &mut Outbox<Replica>) -> Volatile,
-        durable: &mut Durable,
-        out: &mut Outbox<Replica>,
-    ) -> Volatile {
-        if *self == Self::DiskLost {
-            durable.boots = 0;
-        } else if *self == Self::NonceReused {
-            durable.boots = durable.boots.min(1);
-        } else if *self == Self::IgnoresSavedLog {
-            durable.saved = None;
-        }
-        let saved = durable.saved.clone();
-        let mut volatile = correct(durable, out);
-        if *self == Self::KeepsSavedLog {
-            durable.saved = saved;
-        }
-        if *self == Self::NoCrashVectors {
-            volatile.crashes.clear();
-        }
-        volatile
-    }
-
-    fn modify_input(
-        &self,
-        correct: &Replica,
-        state: &mut State<Replica>,
-        mut input: Input<Replica>,
-        out: &mut Outbox<Replica>,
-    ) -> Option<Input<Replica>> {
-        if let (Self::KeepsOwnLog, Input::Message { from, message }) = (self, &mut input)
-            && let Message::DoViewChange { log, .. } = message
-            && *from != correct.id
-        {
-            *log = state.volatile.log.clone();
-        }
-        if let (Self::DeafPrimaryStays, Input::Timer(Timer::Resend))
-        | (Self::LoneBackupChangesView, Input::Timer(Timer::Timeout)) = (self, &input)
-        {
-            let paper = Member::new(Vsr::ON_TIMEOUT, correct.id, correct.members);
-            quorate_machine::handle(&paper, state, input, out);
-            return None;
-        }
-        let volatile = &mut state.volatile;
-        if let (Self::RefusesTooEarly, Input::Timer(Timer::Timeout)) = (self, &input)
-            && !volatile.log.requests.is_empty()
-            && let Some((id, _)) = volatile.calls.pop_front()
-        {
-            volatile.answered += 1;
-            out.emit(Numbered(id, Answer::Refused));
-        }
-        let Input::Message { from, message } = &input else {
-            let is_ignored = *self == Self::NoViewChange && input == Input::Timer(Timer::Timeout);
-            return (!is_ignored).then_some(input);
-        };
-        match (self, message) {
-            // In the paper, `GetState` carries the sender's view and is answered only in that view.
-            // So the sender must have entered the new view already.
-            (
-                Self::TruncatesBeforeTransfer,
-                &(Message::Prepare { view, .. } | Message::Commit { view, .. }),
-            ) if view > volatile.view && volatile.status == Status::Normal => {
-                let after = volatile.log.commit;
-                volatile.log.requests.truncate(after);
-                volatile.view = view;
-                volatile.last_normal = view;
-                out.send(*from, Message::GetState { view, after });
-                out.set_timer(Timer::Timeout);
-                return None;
-            }
-            (Self::StartsViewAgain, Message::StartView { view, log })
-                if volatile.is_normal_in(*view) =>
-            {
-                volatile.log.requests = log.requests.clone();
-            }
-            (
-                Self::PreparesInViewChange,
-                &Message::Prepare {
-                    view,
-                    op,
-                    ref request,
-                    ..
-                },
-            ) if view == volatile.last_normal
-                && view < volatile.view
-                && op == volatile.log.requests.len() + 1 =>
-            {
-                volatile.log.requests.push(request.clone());
-                out.send(*from, Message::PrepareOk { view, op });
-            }
-            (Self::KeepsStaleVotes, Message::StartViewChange { crashes, .. }) => {
-                for (replica, boot) in crashes {
-                    let known = volatile.crashes.entry(*replica).or_default();
-                    *known = *boot.max(known);
-                }
-            }
-            (Self::LongestLogWins, Message::StartViewChange { .. }) => volatile.last_normal = 0,
-            (Self::NoClientTable, Message::Request(_)) => volatile.client_table.clear(),
-            (Self::OverfillsLog, Message::Request(_)) => volatile.space = None,
-            (Self::NoStateTransfer, Message::GetState { .. }) => return None,
-            _ => {}
-        }
-        Some(input)
-    }
-
-    fn modify_output(
-        &self,
-        _: &Replica,
-        before: &State<Replica>,
-        state: &mut State<Replica>,
-        mut outputs: Vec<Output<Replica>>,
-    ) -> Vec<Output<Replica>> {
-        if *self == Self::NoCrashVectors {
-            state.volatile.crashes.clear();
-            for output in &mut outputs {
+        .changes("merge_crashes")
+        .after_boot(|node| node.volatile.crashes.clear())
+        .after_step(|node| {
+            node.state.volatile.crashes.clear();
+            for output in node.outputs.iter_mut() {
                 if let Output::Send { message, .. } = output
                     && let Message::RecoveryResponse { crashes, .. } = message
                 {
                     crashes.clear();
                 }
             }
-        } else if *self == Self::AnswersTwice && state.volatile.answered > before.volatile.answered
-        {
-            state.volatile.calls.clone_from(&before.volatile.calls);
-            state.volatile.answered = before.volatile.answered;
-        } else if *self == Self::KeepsSavedLog && state.durable.saved.is_none() {
-            state.durable.saved.clone_from(&before.durable.saved);
-        } else if *self == Self::OverfillsLog && state.volatile.space.is_none() {
-            state.volatile.space = before.volatile.space;
+        })
+        .breaks(SURVIVE, one_change(3).crashes(2));
+    table
+        .again("recovery-as-published")
+        .named(
+            "recovery-as-published-two-calls",
+            "the paper's recovery as clients see it: two increments both return 1",
+        )
+        .breaks(
+            LINEARIZABLE,
+            crashing(quiet_views(two_clients(), 1), 1..3, 2),
+        )
+        .with(after_forgotten_proposal);
+    table
+        .bug(
+            "transfer-as-published",
+            "the paper's state transfer: a replica truncates its log before it has the new one",
+        )
+        .changes("follow")
+        .on_message(|node, from, message| {
+            let volatile = &mut node.state.volatile;
+            // In the paper, `GetState` carries the sender's view and is answered only in that view.
+            // So the sender must have entered the new view already.
+            if let Message::Prepare { view, .. } | Message::Commit { view, .. } = *message
+                && view > volatile.view
+                && volatile.status == Status::Normal
+            {
+                let after = volatile.log.commit;
+                volatile.log.requests.truncate(after);
+                (volatile.view, volatile.last_normal) = (view, view);
+                node.out.send(from, Message::GetState { view, after });
+                node.out.set_timer(Timer::Timeout);
+                return Handling::Ignore;
+            }
+            Handling::Pass
+        })
+        .breaks(SURVIVE, at_primary(3, 1).limit(views(2)));
+    table
+        .bug(
+            "keeps-stale-votes",
+            "a replica keeps counting the StartViewChange of one that has restarted since",
+        )
+        .changes("merge_crashes")
+        .on_message(|node, _, message| {
+            if let Message::StartViewChange { crashes, .. } = &*message {
+                for (replica, boot) in crashes {
+                    let known = node.state.volatile.crashes.entry(*replica).or_default();
+                    *known = *boot.max(known);
+                }
+            }
+        })
+        .breaks(SURVIVE, crashing(one_change(5), 2..4, 2))
+        .with(after_stale_vote);
+    table
+        .bug("disk-lost", "a replica takes a restart for its first boot")
+        .changes("on_start")
+        .before_boot(|disk| disk.boots = 0)
+        .breaks(SURVIVE, at_primary(3, 1).crashes(1));
+    table
+        .bug("nonce-reused", "all recoveries have the same nonce")
+        .changes("on_start")
+        .before_boot(|disk| disk.boots = disk.boots.min(1))
+        .reads_obsolete_messages()
+        .breaks(SURVIVE, crashing(one_change(3), N2, 2));
+}
+
+fn of_view_changes(suite: &mut Suite) {
+    let mut table = suite.table(with_majority);
+    table
+        .bug(
+            "keeps-own-log",
+            "a new primary ignores the logs of the other replicas",
+        )
+        .changes("on_do_view_change")
+        .on_message(|node, from, message| {
+            if let Message::DoViewChange { log, .. } = message
+                && from != node.machine.id
+            {
+                *log = node.state.volatile.log.clone();
+            }
+        })
+        .breaks(SURVIVE, at_primary(3, 1).limit(views(1)));
+    table
+        .bug(
+            "longest-log-wins",
+            "a new primary ranks logs by their length alone",
+        )
+        .changes("on_do_view_change")
+        .on_message(|node, _, message| {
+            if let Message::StartViewChange { .. } = message {
+                node.state.volatile.last_normal = 0;
+            }
+        })
+        .breaks(LINEARIZABLE, quiet_views(two_clients(), 2));
+    table
+        .bug(
+            "starts-view-again",
+            "a repeated StartView replaces the log again",
+        )
+        .changes("on_message")
+        .on_message(|node, _, message| {
+            if let Message::StartView { view, log } = message
+                && node.state.volatile.is_normal_in(*view)
+            {
+                node.state.volatile.log.requests = log.requests.clone();
+            }
+        })
+        .reads_obsolete_messages()
+        .breaks(SURVIVE, at_primary(3, 1).limit(views(2)));
+    table
+        .bug(
+            "prepares-in-view-change",
+            "a replica obeys the old primary during a view change",
+        )
+        .changes("on_prepare")
+        .on_message(|node, from, message| {
+            let volatile = &mut node.state.volatile;
+            if let Message::Prepare {
+                view,
+                op,
+                ref request,
+                ..
+            } = *message
+                && view == volatile.last_normal
+                && view < volatile.view
+                && op == volatile.log.requests.len() + 1
+            {
+                volatile.log.requests.push(request.clone());
+                node.out.send(from, Message::PrepareOk { view, op });
+            }
+        })
+        .reads_obsolete_messages()
+        .breaks(LINEARIZABLE, quiet_views(two_clients(), 1));
+}
+
+fn of_requests(suite: &mut Suite) {
+    let mut table = suite.table(with_majority);
+    table
+        .bug("no-client-table", "a repeated request is executed again")
+        .changes("on_request")
+        .on_message(|node, _, message| {
+            if let Message::Request(_) = message {
+                node.state.volatile.client_table.clear();
+            }
+        })
+        .breaks(LINEARIZABLE, two_clients());
+    table
+        .bug(
+            "answers-twice",
+            "a request stays outstanding after its reply",
+        )
+        .changes("on_reply")
+        .after_step(|node| {
+            let (old, new) = (&node.before.volatile, &mut node.state.volatile);
+            if new.answered > old.answered {
+                new.calls.clone_from(&old.calls);
+                new.answered = old.answered;
+            }
+        })
+        .breaks(RETURNS_ONCE, two_clients());
+}
+
+fn of_liveness(suite: &mut Suite) {
+    let mut table = suite.table(with_majority);
+    table
+        .bug("no-view-change", "backups wait for their primary forever")
+        .changes("on_timer")
+        .on_timer(|_, timer| Handling::ignore_if(*timer == Timer::Timeout))
+        .breaks(LIVENESS, two_clients());
+    table
+        .bug("no-state-transfer", "nobody answers GetState")
+        .changes("on_get_state")
+        .on_message(|_, _, message| {
+            Handling::ignore_if(matches!(message, Message::GetState { .. }))
+        })
+        .breaks(LIVENESS, two_clients());
+
+    let mut table = suite.table(|bounds| with_lasting_partitions(model(bounds)));
+    table
+        .bug(
+            "deaf-primary-stays",
+            "as in the paper, a deaf primary keeps its backups from timing out",
+        )
+        .changes("check_quorum")
+        .on_timer(as_in_the_paper(Timer::Resend))
+        .breaks(SERVES_WHILE_PARTITION, one_change(3).set(by_majority));
+    table
+        .bug(
+            "lone-backup-changes-view",
+            "as in the paper, one timeout begins a view change, so a deaf backup deposes every \
+             primary",
+        )
+        .changes("suspect")
+        .on_timer(as_in_the_paper(Timer::Timeout))
+        .breaks(SERVES_WHILE_PARTITION, one_change(3).set(by_majority));
+}
+
+fn of_stops_and_limits(suite: &mut Suite) {
+    suite
+        .table(with_majority)
+        .bug(
+            "keeps-saved-log",
+            "the log of a clean stop stays on disk, and is trusted after a later crash",
+        )
+        .changes("on_start")
+        .after_step(|node| {
+            if node.state.durable.saved.is_none() {
+                node.state
+                    .durable
+                    .saved
+                    .clone_from(&node.before.durable.saved);
+            }
+        })
+        .breaks(SURVIVE, crashing(one_change(3), N2, 2).limit(clean_stops))
+        .with(|model| model.with_bug(KeptAtBoot));
+
+    let mut table = suite.table(model);
+    let full_log = || quiet_views(two_clients(), 1).set(small_log);
+    table
+        .bug(
+            "ignores-saved-log",
+            "as in the paper, a replica must recover after a clean stop too",
+        )
+        .changes("on_start")
+        .before_boot(|disk| disk.saved = None)
+        .breaks(RETURNS, all_stopping())
+        .with(|model| after_all_stopped(model).returns_within(PATIENCE));
+    table
+        .bug(
+            "overfills-log",
+            "a primary leaves the limit on the log to the other replicas",
+        )
+        .changes("on_request")
+        .on_message(|node, _, message| {
+            if let Message::Request(_) = message {
+                node.state.volatile.space = None;
+            }
+        })
+        .breaks(FITS, full_log());
+    table
+        .bug(
+            "refuses-too-early",
+            "a replica refuses a call because an uncommitted one fills its log",
+        )
+        .changes("is_hopeless")
+        .on_timer(|node, timer| {
+            let volatile = &mut node.state.volatile;
+            if *timer == Timer::Timeout
+                && !volatile.log.requests.is_empty()
+                && let Some((id, _)) = volatile.calls.pop_front()
+            {
+                volatile.answered += 1;
+                node.out.emit(Numbered(id, Answer::Refused));
+            }
+        })
+        .breaks(REFUSALS, full_log());
+    table
+        .bug(
+            "majority-forgets",
+            "no bug: two of three replicas crash at once, and neither can recover",
+        )
+        .breaks(RETURNS, one_change(3).crashes(2))
+        .with(|model| model.returns_within(PATIENCE));
+}
+
+/// Handles one timer as the paper does, whatever the settings.
+fn as_in_the_paper(which: Timer) -> impl Fn(&mut Before<'_, Member<Vsr>>, &mut Timer) -> Handling {
+    move |node, timer| {
+        if *timer == which {
+            let paper = Member::new(Vsr::ON_TIMEOUT, node.machine.id, node.machine.members);
+            handle(&paper, node.state, Input::Timer(timer.clone()), node.out);
         }
-        outputs
+        Handling::ignore_if(*timer == which)
+    }
+}
+
+/// The part of `keeps-saved-log` that needs the disk both before and after a boot.
+#[derive(Clone, Debug)]
+struct KeptAtBoot;
+
+impl Mutation<Member<Vsr>> for KeptAtBoot {
+    fn boot(
+        &self,
+        correct: &dyn Fn(&mut Durable, &mut Outbox<Member<Vsr>>) -> Volatile,
+        durable: &mut Durable,
+        out: &mut Outbox<Member<Vsr>>,
+    ) -> Volatile {
+        let saved = durable.saved.clone();
+        let volatile = correct(durable, out);
+        durable.saved = saved;
+        volatile
     }
 }
