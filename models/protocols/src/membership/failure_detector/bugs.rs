@@ -1,81 +1,74 @@
-//! Seeded bugs of the failure detector.
+//! The seeded bugs of the failure detector.
 
-use quorate_checker::variant::Mutation;
-use quorate_machine::{Input, Machine as _, Outbox, Output, State};
-use quorate_protocols::membership::failure_detector::{
-    Detector, Durable, Event, Message, Timer, Verdict, Volatile,
-};
+use quorate_protocols::membership::failure_detector::{Event, Message, Timer, Verdict};
 
-/// A seeded bug.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Bug {
-    /// A node that sends heartbeats counts as having received one from every other node.
-    SendCountsAsReceipt,
-    /// A node without any heartbeat yet is suspected at boot.
-    SuspectsAtBoot,
-    /// Heartbeats of a suspected node are ignored.
-    SuspicionIsFinal,
-    /// A suspected node gets no heartbeats.
-    NoHeartbeatsToSuspects,
-}
+use super::{BOUNDED, COMPLETENESS, REVOKED, delay_max, model, timeout};
+use crate::common::prelude::*;
 
-impl Mutation<Detector> for Bug {
-    fn boot(
-        &self,
-        correct: &dyn Fn(&mut Durable, &mut Outbox<Detector>) -> Volatile,
-        durable: &mut Durable,
-        out: &mut Outbox<Detector>,
-    ) -> Volatile {
-        let mut volatile = correct(durable, out);
-        if *self == Self::SuspectsAtBoot {
-            for node in volatile.peers.keys().copied().collect::<Vec<_>>() {
-                if let Some(peer) = volatile.peers.get_mut(&node) {
-                    peer.verdict = Verdict::Suspected;
-                    out.emit(Event::Suspected { peer: node });
-                }
-            }
-        }
-        volatile
-    }
-
-    fn modify_input(
-        &self,
-        correct: &Detector,
-        state: &mut State<Detector>,
-        input: Input<Detector>,
-        out: &mut Outbox<Detector>,
-    ) -> Option<Input<Detector>> {
-        match (self, &input) {
-            (Self::SuspicionIsFinal, Input::Message { from, .. })
-                if state.volatile.suspects().contains(*from) =>
-            {
-                return None;
-            }
-            (Self::SendCountsAsReceipt, Input::Timer(Timer::Heartbeat)) => {
-                for peer in correct.peers() {
-                    let known = state.volatile.peers.get(&peer);
+pub(super) fn add(suite: &mut Suite) {
+    let mut table = suite.table(model);
+    let patient = || nodes(2).set(timeout(4, 1));
+    table
+        .bug(
+            "send-counts-as-receipt",
+            "a node that sends heartbeats counts as having received one from every other node",
+        )
+        .changes("on_timer")
+        .on_timer(|node, timer| {
+            if *timer == Timer::Heartbeat {
+                for peer in node.machine.peers() {
+                    let known = node.state.volatile.peers.get(&peer);
                     let incarnation = known.and_then(|known| known.incarnation).unwrap_or(0);
-                    correct.on_message(state, peer, Message::Heartbeat { incarnation }, out);
+                    let heartbeat = Message::Heartbeat { incarnation };
+                    node.machine
+                        .on_message(node.state, peer, heartbeat, node.out);
                 }
             }
-            _ => {}
-        }
-        Some(input)
-    }
-
-    fn modify_output(
-        &self,
-        _: &Detector,
-        _: &State<Detector>,
-        state: &mut State<Detector>,
-        mut outputs: Vec<Output<Detector>>,
-    ) -> Vec<Output<Detector>> {
-        if *self == Self::NoHeartbeatsToSuspects {
-            let suspects = state.volatile.suspects();
-            outputs.retain(
+        })
+        .breaks(COMPLETENESS, patient().crashes(1));
+    table
+        .bug("fixed-timeout", "the timeout never grows")
+        .changes("on_message")
+        .set(|detector| detector.steps_max = 0)
+        .breaks(BOUNDED, nodes(2));
+    table
+        .bug(
+            "suspects-at-boot",
+            "a node without any heartbeat yet is suspected at boot",
+        )
+        .changes("boot")
+        .after_boot(|node| {
+            for peer in node.volatile.peers.keys().copied().collect::<NodeSet>() {
+                if let Some(known) = node.volatile.peers.get_mut(&peer) {
+                    known.verdict = Verdict::Suspected;
+                    node.outputs.push(Output::Event(Event::Suspected { peer }));
+                }
+            }
+        })
+        .breaks(BOUNDED, patient());
+    table
+        .bug(
+            "suspicion-is-final",
+            "heartbeats of a suspected node are ignored",
+        )
+        .changes("on_message")
+        .on_message(|node, from, _| {
+            Handling::ignore_if(node.state.volatile.suspects().contains(from))
+        })
+        .breaks(REVOKED, nodes(2).set(timeout(2, 4)).limit(delay_max(4)));
+    table
+        .bug(
+            "no-heartbeats-to-suspects",
+            "a suspected node gets no heartbeats, so that two that suspect each other do so \
+             forever",
+        )
+        .changes("on_timer")
+        .after_step(|node| {
+            let suspects = node.state.volatile.suspects();
+            node.outputs.retain(
                 |output| !matches!(output, Output::Send { to, .. } if suspects.contains(*to)),
             );
-        }
-        outputs
-    }
+        })
+        // The timeout is shorter than the interval between two heartbeats.
+        .breaks(REVOKED, nodes(2).set(timeout(1, 2)).limit(delay_max(1)));
 }

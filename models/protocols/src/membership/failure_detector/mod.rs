@@ -9,7 +9,6 @@ mod history;
 mod partially_synchronous;
 mod state_view;
 
-use bugs::Bug;
 use history::History;
 use partially_synchronous::PartiallySynchronous;
 
@@ -32,78 +31,16 @@ const REVOKED: Property = Property {
 
 type Model = ClusterModel<TimedCluster<PartiallySynchronous>, History>;
 
-/// The parameters of a model. Times are in ticks.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-struct Setting {
-    nodes: usize,
-    crashes: u32,
-    heartbeat: u32,
-    timeout: u32,
-    step: u32,
-    steps_max: u32,
+/// The limits of a model. A tick is a millisecond.
+#[derive(Clone, Debug)]
+struct Limits {
     /// The maximum delay of a message, in ticks. No node knows this bound.
     delay_max: u32,
 }
 
-const THREE: Setting = Setting {
-    nodes: 3,
-    crashes: 1,
-    heartbeat: 2,
-    timeout: 3,
-    step: 1,
-    steps_max: 1,
-    delay_max: 2,
-};
-/// Heartbeats take much longer than the first timeout.
-const TWO: Setting = Setting {
-    nodes: 2,
-    timeout: 2,
-    steps_max: 4,
-    delay_max: 4,
-    ..THREE
-};
-/// The first timeout is long enough.
-const LONG_TIMEOUT: Setting = Setting {
-    timeout: 4,
-    ..THREE
-};
-const LONG_TIMEOUT_TWO: Setting = Setting {
-    nodes: 2,
-    ..LONG_TIMEOUT
-};
-
-/// The parameters of Chandra and Toueg's model as it appears among the TLA+ examples
-/// (`detector_chan96`): N = 3, T = 1, d0 = 2, a heartbeat every two ticks, Δ = Φ = 1.
-///
-/// According to the example's page, TLC takes more than two hours; this model takes less than a
-/// second. The two models are not identical, though. In the example, a process looks at its
-/// timeouts in every third tick. Here, each timeout is a timer, and timeouts grow only up to a
-/// bound.
-const PUBLISHED: Setting = Setting {
-    timeout: 2,
-    delay_max: 1,
-    ..THREE
-};
-
-impl Setting {
-    fn members(self) -> NodeSet {
-        NodeSet::first(self.nodes)
-    }
-
-    /// The number of wrong suspicions after which the timeout exceeds the longest gap between two
-    /// heartbeats. The gap is longest if one heartbeat arrives a tick after it was sent, and the
-    /// next one as late as possible.
-    fn mistakes_max(self) -> u32 {
-        let interval = self.heartbeat + self.delay_max - 1;
-        (interval + 1)
-            .saturating_sub(self.timeout)
-            .div_ceil(self.step)
-    }
-
-    /// The maximum number of ticks from a crash until it is detected: the longest delay of the last
-    /// heartbeat, plus the longest timeout.
-    fn detection_ticks(self) -> u64 {
-        u64::from(self.delay_max + self.timeout + self.step * self.steps_max)
+impl Default for Limits {
+    fn default() -> Self {
+        Self { delay_max: 2 }
     }
 }
 
@@ -111,26 +48,69 @@ impl Setting {
 /// next heartbeat of each node must arrive within these steps.
 const ROUNDS: u32 = 60;
 
-fn model(name: &str, setting: Setting, make: Make<'_, Detector>) -> Model {
-    let members = setting.members();
-    let machine = |me| {
-        make(Detector {
-            me,
-            members,
-            heartbeat_ms: setting.heartbeat,
-            timeout_ms: setting.timeout,
-            step_ms: setting.step,
-            steps_max: setting.steps_max,
-        })
+/// Failure detectors, their models and their seeded bugs.
+pub fn protocol() -> Suite {
+    let summary = "failure detectors: heartbeats, and timeouts that adapt";
+    let mut suite = Suite::named("failure_detector", summary)
+        .source("src/protocols/src/membership/failure_detector.rs");
+    models(&mut suite);
+    bugs::add(&mut suite);
+    suite.narrated(include_str!("narrations.md"))
+}
+
+/// The first timeout has `ticks`, and grows by a tick at each of up to `steps_max` mistakes.
+fn timeout(ticks: u32, steps_max: u32) -> impl Fn(&mut Detector) {
+    move |detector| (detector.timeout_ms, detector.steps_max) = (ticks, steps_max)
+}
+
+fn delay_max(ticks: u32) -> impl Fn(&mut Limits) {
+    move |limits| limits.delay_max = ticks
+}
+
+fn models(suite: &mut Suite) {
+    let mut table = suite.table(model);
+    let three = || nodes(3).crashes(1);
+    table.holds("three", three()).deep();
+    // Chandra and Toueg's model among the TLA+ examples (`detector_chan96`) has N = 3, T = 1,
+    // d0 = 2, a heartbeat every two ticks, and Δ = Φ = 1. According to the example's page, TLC
+    // takes more than two hours; this model takes less than a second. The two are not identical,
+    // though. In the example, a process looks at its timeouts in every third tick. Here, each
+    // timeout is a timer, and timeouts grow only up to a bound.
+    table
+        .holds("published", three().set(timeout(2, 1)).limit(delay_max(1)))
+        .about("the published numbers");
+    let two = nodes(2).crashes(1).set(timeout(2, 4));
+    table
+        .holds("two", two.limit(delay_max(4)))
+        .about("heartbeats take much longer than the first timeout");
+    table
+        .holds("long-timeout", three().set(timeout(4, 1)))
+        .about("the first timeout is long enough");
+}
+
+/// The model of a row. Its only node simulates the whole cluster, with its clock and its crashes.
+fn model(bounds: &Bounds<Detector, (), Limits>) -> Model {
+    let Limits { delay_max } = bounds.limits;
+    let (members, crashes) = (bounds.all(), bounds.crashes);
+    let detector = |me| Detector {
+        me,
+        members,
+        heartbeat_ms: 2,
+        timeout_ms: 3,
+        step_ms: 1,
+        steps_max: 1,
     };
+    let history = History::new(&bounds.configured(detector(NodeId(0))), delay_max);
+    let may_be_mistaken = history.mistakes_max > 0;
+    let member = |me| (me, bounds.variant(detector(me)));
     let cluster = TimedCluster {
-        machines: members.iter().map(|me| (me, machine(me))).collect(),
+        machines: members.iter().map(member).collect(),
         model: PartiallySynchronous {
-            delay_max: u64::from(setting.delay_max),
-            crashes: setting.crashes,
+            delay_max: delay_max.into(),
+            crashes,
         },
     };
-    let mut model = ClusterModel::new(name, vec![cluster], History::new(setting))
+    let mut model = ClusterModel::new("", vec![cluster], history)
         // The properties count ticks, so they are checked in the search but not in the playground.
         .with_members(NoGhost, |members| {
             members
@@ -139,125 +119,23 @@ fn model(name: &str, setting: Setting, make: Make<'_, Detector>) -> Model {
         })
         .simulates(&format!(
             "{} members with a common clock, where no message is lost \
-             (longest delay in ticks: {}, permanent crashes: {})",
-            setting.nodes, setting.delay_max, setting.crashes
+             (longest delay in ticks: {delay_max}, permanent crashes: {crashes})",
+            bounds.nodes
         ))
-        // `observed`: the property reads only the history variable, the clients and the remaining
-        // faults.
-        .always(observed(COMPLETENESS), |seen| seen.ghost.is_complete())
-        .always(observed(BOUNDED), |seen| seen.ghost.is_bounded())
+        .always(observed(COMPLETENESS), |seen| seen.ghost.require_complete())
+        .always(observed(BOUNDED), |seen| seen.ghost.require_bounded())
         .recovers(REVOKED, ROUNDS, |snapshot: &Snapshot<'_, _, History>| {
             snapshot.ghost.is_accurate()
         });
-    if setting.mistakes_max() > 0 {
+    if may_be_mistaken {
         model = model.sometimes(observed("a node makes every mistake that it may"), |seen| {
             seen.ghost.is_at_bound()
         });
     }
-    if setting.crashes > 0 {
+    if crashes > 0 {
         model = model.sometimes(observed("a crash was long enough ago"), |seen| {
             seen.ghost.has_detectable()
         });
     }
     model
-}
-
-fn correct(name: &str, setting: Setting) -> Model {
-    model(name, setting, &Variant::correct)
-}
-
-fn buggy(bug: Bug, setting: Setting) -> Model {
-    model(&name_of(bug), setting, &with(bug))
-}
-
-/// Failure detectors, their models and their seeded bugs.
-pub fn protocol() -> Suite {
-    Suite {
-        models: models(),
-        bugs: bugs(),
-        ..Suite::named(
-            "failure_detector",
-            "failure detectors: heartbeats, and timeouts that adapt",
-        )
-    }
-    .narrated(include_str!("narrations.md"))
-}
-
-fn models() -> Vec<Check> {
-    vec![
-        Check::holds(|| {
-            correct("three", THREE).describe(
-                "three nodes, one of which may crash: a heartbeat in two ticks, messages that take \
-                 one or two, and a first timeout of three",
-            )
-        })
-        .deep(),
-        Check::holds(|| {
-            correct("published", PUBLISHED).describe(
-                "the published numbers: three nodes, one of which may crash, a heartbeat in two \
-                 ticks that takes one, and a first timeout of two",
-            )
-        }),
-        Check::holds(|| {
-            correct("two", TWO).describe(
-                "two nodes, one of which may crash, and messages that take up to four ticks",
-            )
-        }),
-        Check::holds(|| {
-            correct("long-timeout", LONG_TIMEOUT).describe(
-                "three nodes, one of which may crash, and a first timeout that is long enough",
-            )
-        }),
-    ]
-}
-
-fn bugs() -> Vec<Check> {
-    let without_crash = |setting| Setting {
-        crashes: 0,
-        ..setting
-    };
-    vec![
-        Check::violates(COMPLETENESS, || {
-            buggy(Bug::SendCountsAsReceipt, LONG_TIMEOUT_TWO).describe(
-                "a node that sends heartbeats counts as having received one from every other node",
-            )
-        }),
-        Check::violates(BOUNDED, move || {
-            let setting = Setting {
-                nodes: 2,
-                steps_max: 0,
-                ..without_crash(THREE)
-            };
-            correct("fixed-timeout", setting)
-                .compared_with(correct(
-                    "",
-                    Setting {
-                        steps_max: THREE.steps_max,
-                        ..setting
-                    },
-                ))
-                .describe("the timeout never grows")
-        }),
-        Check::violates(BOUNDED, move || {
-            buggy(Bug::SuspectsAtBoot, without_crash(LONG_TIMEOUT_TWO))
-                .describe("a node without any heartbeat yet is suspected at boot")
-        }),
-        Check::violates(REVOKED, move || {
-            buggy(Bug::SuspicionIsFinal, without_crash(TWO))
-                .describe("heartbeats of a suspected node are ignored")
-        }),
-        Check::violates(REVOKED, move || {
-            // The timeout is shorter than the interval between two heartbeats.
-            let setting = Setting {
-                timeout: 1,
-                steps_max: 2,
-                delay_max: 1,
-                ..without_crash(TWO)
-            };
-            buggy(Bug::NoHeartbeatsToSuspects, setting).describe(
-                "a suspected node gets no heartbeats, so that two that suspect each other do so \
-                 forever",
-            )
-        }),
-    ]
 }
