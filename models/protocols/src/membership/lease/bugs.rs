@@ -1,149 +1,202 @@
-//! Seeded bugs of leases.
+//! The seeded bugs of leases.
 //!
 //! An *authority* grants the lease to one *holder* at a time, for a fixed time, the *term*. The
 //! holder writes to a *resource* with the fencing *token* of its lease.
 
-#![expect(
-    clippy::wildcard_enum_match_arm,
-    reason = "each seeded bug changes one thing and leaves the rest alone"
-)]
+use quorate_checker::refinement::REFINES;
+use quorate_protocols::membership::lease::client::Request::Acquire;
+use quorate_protocols::membership::lease::{Epoch, Event, Message, Timer};
 
-use quorate_protocols::membership::lease::{
-    Durable, Epoch, Event, Lease, Message, Timer, Volatile,
+use super::{
+    AUTHORITY, DRIFT, LeaseBounds, Model, NO_INTERLEAVING, ONE_HOLDER, PASSES_ON, RESOURCE, STORED,
+    before_successor, model, renewing_writer, succession, two_writers, with_idle_retries,
+    with_permanent_partitions, write,
 };
-
 use crate::common::prelude::*;
+use crate::common::properties::{CALLS_RETURN, SERVES_WHILE_PARTITION};
 
-/// A seeded bug.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Bug {
-    /// The holder stops after the whole term by its own clock, without a margin for drift.
-    IgnoresDrift,
-    /// The holder counts its term from the answer, not from the request.
-    CountsFromAnswer,
-    /// A restarted authority has lost its grant.
-    GrantForgotten,
-    /// A restarted holder reuses its request ids.
-    IncarnationForgotten,
-    /// A restarted authority has lost the last token.
-    TokenForgotten,
-    /// The resource accepts any token.
-    NoFence,
-    /// A restarted resource has lost the largest accepted token.
-    FenceForgotten,
-    /// The resource accepts each token once.
-    FenceTooStrict,
-    /// The holder accepts the answer to an earlier write as the answer to its latest one.
-    AcceptsStaleAcknowledgement,
-    /// The holder accepts the answer to a write under an earlier lease, if it has the right number.
-    AcceptsEarlierLease,
-    /// The authority never ends a lease.
-    NeverExpires,
-    /// A request is sent once, and awaited forever.
-    NoRetries,
-    /// A holder keeps the lease past the end of its term while its write is unanswered.
-    WaitsForResource,
+pub(super) fn add(suite: &mut Suite) {
+    of_granting(suite);
+    of_writing(suite);
+    of_liveness(suite);
+    of_assumptions(suite);
 }
 
-impl Mutation<Lease> for Bug {
-    fn boot(
-        &self,
-        correct: &dyn Fn(&mut Durable, &mut Outbox<Lease>) -> Volatile,
-        durable: &mut Durable,
-        out: &mut Outbox<Lease>,
-    ) -> Volatile {
-        match self {
-            Self::GrantForgotten => durable.authority.grant = None,
-            Self::TokenForgotten => durable.authority.epoch = Epoch(0),
-            Self::FenceForgotten => durable.resource.epoch = Epoch(0),
-            _ => {}
-        }
-        let volatile = correct(durable, out);
-        if *self == Self::IncarnationForgotten {
-            durable.incarnation = durable.incarnation.min(1);
-        }
-        volatile
-    }
+fn two_askers() -> LeaseBounds {
+    nodes(3).client([Acquire]).client([Acquire])
+}
 
-    fn modify_input(
-        &self,
-        _: &Lease,
-        state: &mut State<Lease>,
-        input: Input<Lease>,
-        out: &mut Outbox<Lease>,
-    ) -> Option<Input<Lease>> {
-        let holding = state.volatile.holding.as_ref();
-        match (self, input) {
-            (_, Input::Message { from, message }) => {
-                let message = self.modify_message(state, from, message, out)?;
-                Some(Input::Message { from, message })
-            }
-            (Self::WaitsForResource, Input::Timer(Timer::Stop(number)))
-                if holding.is_some_and(|one| one.writing.is_some()) =>
+fn of_granting(suite: &mut Suite) {
+    let mut table = suite.table(model);
+    table
+        .bug(
+            "ignores-drift",
+            "the holder stops after T by its own clock, not after T(1 - ρ)",
+        )
+        .changes("delay")
+        .delays(|lease, timer| {
+            let mut without_margin = lease.clone();
+            without_margin.drift_ms = 0;
+            without_margin.delay(timer)
+        })
+        .breaks(ONE_HOLDER, two_askers());
+    table
+        .bug(
+            "counts-from-answer",
+            "the holder counts its term from the answer, not from the request",
+        )
+        .changes("holder::on_granted")
+        .after_step(|node| {
+            let is_held = |output: &_| matches!(output, Output::Event(Event::Held { .. }));
+            if let Some(held) = node.outputs.iter().position(is_held)
+                && let Output::Event(Event::Held { request, .. }) = &node.outputs[held]
             {
-                out.set_timer(Timer::Stop(number));
-                None
+                let stop = Output::SetTimer(Timer::Stop(request.number));
+                node.outputs.insert(held, stop);
             }
-            (Self::NeverExpires, Input::Timer(Timer::Expire))
-            | (Self::NoRetries, Input::Timer(Timer::Retry | Timer::Stop(_))) => None,
-            (_, input) => Some(input),
-        }
-    }
-
-    fn modify_output(
-        &self,
-        _: &Lease,
-        _: &State<Lease>,
-        _: &mut State<Lease>,
-        mut outputs: Vec<Output<Lease>>,
-    ) -> Vec<Output<Lease>> {
-        let is_held = |output: &Output<Lease>| matches!(output, Output::Event(Event::Held { .. }));
-        if *self == Self::CountsFromAnswer
-            && let Some(held) = outputs.iter().position(is_held)
-            && let Output::Event(Event::Held { request, .. }) = &outputs[held]
-        {
-            let stop = Output::SetTimer(Timer::Stop(request.number));
-            outputs.insert(held, stop);
-        }
-        outputs
-    }
-
-    fn delay(&self, correct: &Lease, timer: &Timer) -> Range<Duration> {
-        let mut machine = correct.clone();
-        if *self == Self::IgnoresDrift && matches!(timer, Timer::Stop(_)) {
-            machine.drift_ms = 0;
-        }
-        machine.delay(timer)
-    }
+        })
+        .breaks(ONE_HOLDER, two_askers());
+    table
+        .bug(
+            "grant-forgotten",
+            "a restarted authority has lost its grant, and grants again at once",
+        )
+        .changes("boot")
+        .before_boot(|disk| disk.authority.grant = None)
+        .breaks(ONE_HOLDER, two_askers().crashes(1));
+    let asks_twice = nodes(3).crashes(1).client([Acquire, Acquire]);
+    table
+        .bug(
+            "incarnation-forgotten",
+            "a restarted node reuses its request ids",
+        )
+        .changes("boot")
+        .after_boot(|node| node.durable.incarnation = node.durable.incarnation.min(1))
+        .breaks(ONE_HOLDER, asks_twice.client([Acquire]));
+    table
+        .bug(
+            "token-forgotten",
+            "a restarted authority has lost the last token",
+        )
+        .changes("boot")
+        .before_boot(|disk| disk.authority.epoch = Epoch(0))
+        .breaks(REFINES, two_askers().crashes(1));
 }
 
-impl Bug {
-    fn modify_message(
-        self,
-        state: &mut State<Lease>,
-        from: NodeId,
-        mut message: Message,
-        out: &mut Outbox<Lease>,
-    ) -> Option<Message> {
-        let resource = &mut state.durable.resource;
-        match (self, &mut message) {
-            (Self::AcceptsStaleAcknowledgement, Message::Written { number, .. }) => {
-                let holding = state.volatile.holding.as_ref();
-                *number = holding.map_or(*number, |holding| holding.writes);
+fn of_writing(suite: &mut Suite) {
+    let mut table = suite.table(model);
+    let two_writes = || nodes(4).client([Acquire, write("1"), write("2")]);
+    table
+        .bug("no-fence", "the resource accepts any token")
+        .changes("resource::on_write")
+        .on_message(|node, _, message| {
+            if let Message::Write { .. } = message {
+                node.state.durable.resource.epoch = Epoch(0);
             }
-            (Self::AcceptsEarlierLease, Message::Written { epoch, .. }) => {
-                let holding = state.volatile.holding.as_ref();
-                *epoch = holding.map_or(*epoch, |holding| holding.epoch);
+        })
+        .breaks(NO_INTERLEAVING, two_writers());
+    table
+        .bug(
+            "fence-forgotten",
+            "a restarted resource has lost the largest accepted token",
+        )
+        .changes("boot")
+        .before_boot(|disk| disk.resource.epoch = Epoch(0))
+        .breaks(REFINES, two_writers().crashes(1));
+    table
+        .bug(
+            "accepts-stale-acknowledgement",
+            "the answer to the first write counts for the second",
+        )
+        .changes("holder::on_written")
+        .on_message(|node, _, message| {
+            if let Message::Written { number, .. } = message
+                && let Some(holding) = &node.state.volatile.holding
+            {
+                *number = holding.writes;
             }
-            (Self::NoFence, Message::Write { .. }) => resource.epoch = Epoch(0),
-            (Self::FenceTooStrict, Message::Write { epoch, .. }) if *epoch == resource.epoch => {
-                let epoch = *epoch;
-                out.emit(Event::Refused { epoch });
-                out.send(from, Message::Fenced { epoch });
-                return None;
+        })
+        .breaks(STORED, two_writes());
+    table
+        .bug("fence-too-strict", "the resource accepts each token once")
+        .changes("resource::on_write")
+        .on_message(|node, from, message| {
+            if let Message::Write { epoch, .. } = *message
+                && epoch == node.state.durable.resource.epoch
+            {
+                node.out.emit(Event::Refused { epoch });
+                node.out.send(from, Message::Fenced { epoch });
+                return Handling::Ignore;
             }
-            _ => {}
-        }
-        Some(message)
-    }
+            Handling::Pass
+        })
+        .breaks(REFINES, two_writes());
+}
+
+fn of_liveness(suite: &mut Suite) {
+    suite
+        .table(succession)
+        .bug(
+            "never-expires",
+            "the authority never ends a lease, not even that of a crashed node",
+        )
+        .changes("authority::on_expire")
+        .on_timer(|_, timer| Handling::ignore_if(*timer == Timer::Expire))
+        .breaks(PASSES_ON, before_successor());
+    let mut table = suite.table(model);
+    table
+        .bug(
+            "waits-for-resource",
+            "a holder does not stop while its write is unanswered",
+        )
+        .changes("holder::on_stop")
+        .on_timer(|node, timer| {
+            if let Timer::Stop(number) = *timer
+                && let Some(holding) = &node.state.volatile.holding
+                && holding.writing.is_some()
+            {
+                node.out.set_timer(Timer::Stop(number));
+                return Handling::Ignore;
+            }
+            Handling::Pass
+        })
+        .breaks(SERVES_WHILE_PARTITION, renewing_writer())
+        .with(with_permanent_partitions);
+    table
+        .bug("no-retries", "a request is sent once, and awaited forever")
+        .changes("on_timer")
+        .on_timer(|_, timer| Handling::ignore_if(matches!(timer, Timer::Retry | Timer::Stop(_))))
+        .breaks(CALLS_RETURN, nodes(3).client([Acquire]));
+}
+
+/// The correct code fails too, if an assumption is false.
+fn of_assumptions(suite: &mut Suite) {
+    let mut table = suite.table(|bounds| with_idle_retries(model(bounds)));
+    let lying = |model: Model| {
+        let model = model.disk(DiskModel::Lying);
+        model.outside_specification("a disk loses what it acknowledged")
+    };
+    table
+        .bug(
+            "drift-past-the-bound",
+            "a holder's clock loses more in a term than is allowed",
+        )
+        .breaks(
+            ONE_HOLDER,
+            two_askers().limit(|limits| limits.drift = DRIFT + 1),
+        );
+    table
+        .bug(
+            "lying-disk",
+            "the authority's disk loses what it acknowledged",
+        )
+        .breaks(ONE_HOLDER, two_askers().crashes_of(AUTHORITY, 1))
+        .with(lying);
+    table
+        .bug(
+            "lying-resource",
+            "the resource's disk loses what it acknowledged",
+        )
+        .breaks(NO_INTERLEAVING, two_writers().crashes_of(RESOURCE, 1))
+        .with(lying);
 }

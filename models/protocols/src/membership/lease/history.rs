@@ -1,10 +1,11 @@
-//! The history variable (ghost) of the lease model. It records the holders, the fencing tokens, and
-//! the drift of the clocks. A *term* is the time for which a lease is granted.
+//! The history variable of the lease model. The properties are not about calls, so it records the
+//! holders, the fencing tokens, and the drift of the clocks. A *term* is the time for which a lease
+//! is granted.
 
 use quorate_checker::clocks::TimedEvent;
 use quorate_protocols::membership::lease::{Epoch, Event, Outcome, RequestId, Timer};
 
-use super::{AUTHORITY, TERM, TimedLease};
+use super::{AUTHORITY, NO_INTERLEAVING, ONE_HOLDER, STORED, TERM, TimedLease};
 use crate::common::prelude::*;
 
 /// A term that both the authority and the holder are timing, with the ticks of each clock so far.
@@ -20,7 +21,7 @@ struct Term {
 type Writer = (NodeId, Epoch);
 
 /// The emitted events, as far as the properties need them.
-#[derive(Clone, PartialEq, Eq, Hash)]
+#[derive(Clone, Default, PartialEq, Eq, Hash)]
 #[expect(
     clippy::struct_excessive_bools,
     reason = "each is read by one property"
@@ -30,7 +31,7 @@ pub(super) struct History {
     drift: u64,
     /// The id of the successor's request, if the model has a successor: an extra client that asks
     /// for the lease last. `succeeded` is set when that request acquires the lease.
-    successor: Option<CallId>,
+    pub(super) successor: Option<CallId>,
     /// The requests for which the sender is timing a term, each with its sender.
     counting: BTreeSet<(NodeId, RequestId)>,
     /// The holders, with their requests.
@@ -47,20 +48,15 @@ pub(super) struct History {
     /// A holder's clock has lost more than `drift` ticks in a term that both the holder and the
     /// authority timed.
     pub(super) drifted: bool,
-    /// Two nodes held the lease at once, before any clock had drifted past the bound.
-    pub(super) overlapped: bool,
     /// Two nodes held the lease at once, after a clock had drifted past the bound.
     pub(super) overlapped_by_drift: bool,
-    /// A writer wrote again after a later writer had written.
-    pub(super) interleaved: bool,
     /// A write was refused.
     pub(super) refused: bool,
-    /// A write was reported as written although the resource had not accepted it.
-    pub(super) lost_write: bool,
     /// The successor has acquired the lease.
     pub(super) succeeded: bool,
     /// A lease was extended.
     pub(super) extended: bool,
+    pub(super) violations: Violations,
 }
 
 impl fmt::Debug for History {
@@ -85,41 +81,23 @@ impl fmt::Debug for History {
         for (is, words) in [
             (self.drifted, "a clock drifted past the bound"),
             (self.extended, "a lease was extended"),
-            (self.overlapped, "two nodes held at once"),
             (self.overlapped_by_drift, "two nodes held at once, by drift"),
-            (self.interleaved, "holders interleaved"),
             (self.refused, "a write was refused"),
-            (self.lost_write, "an acknowledged write was not accepted"),
             (self.succeeded, "the successor has acquired"),
         ] {
             if is {
                 write!(f, "; {words}")?;
             }
         }
-        Ok(())
+        write!(f, "{}", self.violations)
     }
 }
 
 impl History {
-    pub(super) fn new(drift: u64, successor: Option<CallId>) -> Self {
+    pub(super) fn new(drift: u64) -> Self {
         Self {
             drift,
-            successor,
-            counting: BTreeSet::new(),
-            holders: BTreeSet::new(),
-            term: None,
-            leased: Epoch(0),
-            writer: None,
-            earlier_writers: BTreeSet::new(),
-            unreported: NodeSet::EMPTY,
-            drifted: false,
-            overlapped: false,
-            overlapped_by_drift: false,
-            interleaved: false,
-            refused: false,
-            lost_write: false,
-            succeeded: false,
-            extended: false,
+            ..Self::default()
         }
     }
 
@@ -168,18 +146,29 @@ impl History {
     }
 
     fn on_held(&mut self, node: NodeId, request: RequestId) {
-        if self.holders.iter().any(|(other, _)| *other != node) {
-            self.overlapped |= !self.drifted;
+        if let Some((other, _)) = self.holders.iter().find(|(other, _)| *other != node) {
+            let is_excused = require!(
+                self.drifted,
+                "{node} begins to hold the lease while {other} still holds it, although no clock \
+                 has drifted past the bound."
+            );
+            self.violations.check(ONE_HOLDER, is_excused);
             self.overlapped_by_drift |= self.drifted;
         }
         self.holders.insert((node, request));
     }
 
     fn on_accepted(&mut self, writer: Writer) {
-        let (node, _) = writer;
+        let (node, token) = writer;
         self.unreported.insert(node);
-        let is_another = self.writer.is_some_and(|(last, _)| last != node);
-        self.interleaved |= is_another && self.earlier_writers.contains(&writer);
+        if let Some((last, last_token)) = self.writer {
+            let is_in_turn = require!(
+                last == node || !self.earlier_writers.contains(&writer),
+                "The resource accepts another write of {node} with the token {token:?}, although \
+                 {last} has written with {last_token:?} in between."
+            );
+            self.violations.check(NO_INTERLEAVING, is_in_turn);
+        }
         if let Some(before) = self.writer.replace(writer)
             && before != writer
         {
@@ -216,7 +205,13 @@ impl History {
                 let is_successor = self.successor == Some(*call_id);
                 self.succeeded |= is_successor && matches!(outcome, Outcome::Acquired(_));
                 if *outcome == Outcome::Written {
-                    self.lost_write |= !self.unreported.contains(node);
+                    let is_stored = require!(
+                        self.unreported.contains(node),
+                        "{node} answers call {call_id} with Written, but the resource has not \
+                         accepted that write."
+                    );
+                    let is_stored = is_stored.map_err(|evidence| evidence.with_calls([*call_id]));
+                    self.violations.check(STORED, is_stored);
                     self.unreported = self.unreported.difference(node.into());
                 }
             }

@@ -4,13 +4,12 @@ use std::sync::Arc;
 
 use quorate_checker::refinement::Oracle;
 use quorate_protocols::membership::lease::{
-    Call, Durable, Epoch, Event, Holder, Lease, Outcome, VALUE_BYTES_MAX,
+    Call, Durable, Epoch, Event, Holder, Lease, Message, Outcome, VALUE_BYTES_MAX,
 };
 use quorate_simulation::{
     Attempt, Bug, Guarantees, Observer, Requests, Rng, Simulation, SystemUnderTest, Tolerance, ms,
 };
 
-use super::Bug as Seeded;
 use super::abstraction::without_timers;
 use crate::common::prelude::*;
 
@@ -126,22 +125,31 @@ impl SystemUnderTest for SimulatedLease {
     }
 
     fn bugs(&self) -> Vec<Bug<Lease>> {
+        let suite = super::protocol();
+        let earlier = quorate_checker::check::Bug::<Lease>::new(
+            "accepts-earlier-lease",
+            "the answer to a write under an earlier lease completes a write",
+        )
+        .changes("holder::on_written")
+        .on_message(|node, _, message| {
+            if let Message::Written { epoch, .. } = message
+                && let Some(holding) = &node.state.volatile.holding
+            {
+                *epoch = holding.epoch;
+            }
+        });
         vec![
             Bug::new(
                 "token-forgotten",
                 "a restart of the authority forgets the last token",
-                Seeded::TokenForgotten,
+                suite.seeded::<Lease>("token-forgotten"),
             ),
             Bug::new(
                 "no-fence",
                 "the resource accepts a write with any token",
-                Seeded::NoFence,
+                suite.seeded::<Lease>("no-fence"),
             ),
-            Bug::new(
-                "accepts-earlier-lease",
-                "the answer to a write under an earlier lease completes a write",
-                Seeded::AcceptsEarlierLease,
-            ),
+            Bug::new(earlier.name(), earlier.about(), earlier),
         ]
     }
 }
