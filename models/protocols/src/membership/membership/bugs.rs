@@ -1,128 +1,86 @@
-//! Seeded bugs of membership.
+//! The seeded bugs of membership. Those that need the deployed settings are in `deployed.rs`.
 //!
 //! One of the *workers* runs the service: it gets a lease from an *authority*, and writes to a
-//! *resource*. The *line* is the order in which workers are preferred for running the service.
+//! *resource*.
 
-use quorate_checker::variant::Mutation;
-use quorate_machine::{Input, Machine as _, NodeId, Outbox, Output, State};
 use quorate_protocols::membership::lease::{self, Epoch};
 use quorate_protocols::membership::singleton::{self, Role};
 use quorate_protocols::membership::{Membership, Message, Timer};
 
-use crate::membership::singleton::hold_without_lease;
+use super::{SEES, keeping_messages, model, probed, reviving, write};
+use crate::common::prelude::*;
+use crate::membership::singleton::{NEVER_FALL, ONE_WRITER, RUNS_AGAIN, hold_without_lease};
 
-/// A seeded bug.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Bug {
-    /// The service gets no views from SWIM.
-    ViewsNotForwarded,
-    /// The service learns from SWIM that members have died, but not that they are alive again.
-    OnlyFailuresForwarded,
-    /// A node that runs the service uses the first fencing token without asking for a lease.
-    NoLease,
-    /// The resource accepts any token.
-    NoFence,
-    /// A node that holds the lease does not renew it.
-    NeverRenews,
-    /// No worker pings the authority, and the authority never notices a silent worker. So a worker
-    /// that is cut off from the authority never leaves the service to another.
-    NeverGivesWay,
-    /// A worker counts the authority's answer to a ping as an answer from the resource, too.
-    IgnoresResource,
-    /// The line of workers always begins at the lowest id.
-    LowestTakesBack,
+pub(super) fn add(suite: &mut Suite) {
+    let mut table = suite.table(model);
+    let writer = || probed(2).client([write(0)]);
+    // One client writes twice. A single write each would not expose two nodes that share a token,
+    // because the resource would take the second node's write for a duplicate.
+    let three_writes = || writer().client([write(10), write(11)]);
+    table
+        .bug("views-not-forwarded", "the service gets no views from SWIM")
+        .changes("step_swim")
+        .after_step(|node| {
+            if node.before.volatile.singleton.view != node.state.volatile.singleton.view {
+                withhold_view(node);
+            }
+        })
+        .breaks(SEES, writer().client([write(10)]));
+    table
+        .bug(
+            "no-lease",
+            "a worker that runs the service asks for no lease",
+        )
+        .changes("singleton::keep_lease")
+        .on_timer(|node, timer| {
+            node.machine.on_timer(node.state, timer.clone(), node.out);
+            let service = &mut node.state.volatile.singleton;
+            if service.role == Role::Runs {
+                hold_without_lease(&mut service.lease);
+            }
+            Handling::Ignore
+        })
+        .breaks(ONE_WRITER, three_writes());
+    table
+        .bug(
+            "no-fence",
+            "the resource accepts any token, so that an earlier holder writes after a later one",
+        )
+        .changes("lease::resource::on_write")
+        .on_message(|node, _, message| {
+            if let Message::Singleton(singleton::Message::Lease(message)) = message
+                && let lease::Message::Write { .. } = message
+            {
+                node.state.durable.lease.resource.epoch = Epoch(0);
+            }
+        })
+        .breaks(NEVER_FALL, three_writes());
+    table
+        .bug(
+            "only-failures-forwarded",
+            "the service learns of deaths, and not of members that are alive again",
+        )
+        .changes("update_service")
+        .after_step(|node| {
+            let seen = |state: &State<Membership>| {
+                let view = state.volatile.singleton.view.as_ref();
+                view.map_or(0, |(_, reports)| reports.len())
+            };
+            if seen(node.before) < seen(node.state) {
+                withhold_view(node);
+            }
+        })
+        .breaks(RUNS_AGAIN, probed(2).limit(keeping_messages))
+        .with(reviving);
 }
 
-impl Mutation<Membership> for Bug {
-    fn modify_input(
-        &self,
-        correct: &Membership,
-        state: &mut State<Membership>,
-        input: Input<Membership>,
-        out: &mut Outbox<Membership>,
-    ) -> Option<Input<Membership>> {
-        match (self, input) {
-            (Self::NoLease, Input::Timer(timer)) => {
-                correct.on_timer(state, timer, out);
-                let service = &mut state.volatile.singleton;
-                if service.role == Role::Runs {
-                    hold_without_lease(&mut service.lease);
-                }
-                None
-            }
-            (Self::NoFence, input) => {
-                if let Input::Message { message, .. } = &input
-                    && let Message::Singleton(singleton::Message::Lease(message)) = message
-                    && matches!(message, lease::Message::Write { .. })
-                {
-                    state.durable.lease.resource.epoch = Epoch(0);
-                }
-                Some(input)
-            }
-            (
-                Self::NeverRenews,
-                Input::Timer(timer @ Timer::Singleton(singleton::Timer::KeepLease)),
-            ) if state.volatile.singleton.lease.holding.is_some() => {
-                out.set_timer(timer);
-                None
-            }
-            (
-                Self::NeverGivesWay,
-                Input::Timer(Timer::Singleton(
-                    singleton::Timer::Ping
-                    | singleton::Timer::Silence(_)
-                    | singleton::Timer::Vacancy,
-                )),
-            ) => None,
-            (Self::IgnoresResource, input) => {
-                let links = &mut state.volatile.singleton.links;
-                links.answered_by_resource = links.answered_by_authority;
-                Some(input)
-            }
-            (Self::LowestTakesBack, input) => {
-                state.volatile.singleton.links.front = NodeId(0);
-                Some(input)
-            }
-            (_, input) => Some(input),
-        }
-    }
-
-    /// Undoes a view change that this bug withholds from the service.
-    fn modify_output(
-        &self,
-        _: &Membership,
-        before: &State<Membership>,
-        state: &mut State<Membership>,
-        mut outputs: Vec<Output<Membership>>,
-    ) -> Vec<Output<Membership>> {
-        let before = &before.volatile.singleton;
-        let after = &mut state.volatile.singleton;
-        let seen = |service: &singleton::Volatile| {
-            service
-                .view
-                .as_ref()
-                .map_or(0, |(_, reports)| reports.len())
-        };
-        let is_withheld = match self {
-            Self::ViewsNotForwarded => before.view != after.view,
-            Self::OnlyFailuresForwarded => seen(before) < seen(after),
-            Self::NoLease
-            | Self::NoFence
-            | Self::NeverRenews
-            | Self::NeverGivesWay
-            | Self::IgnoresResource
-            | Self::LowestTakesBack => false,
-        };
-        if is_withheld {
-            *after = before.clone();
-            outputs.retain(|output| {
-                !matches!(
-                    output,
-                    Output::SetTimer(Timer::Singleton(_))
-                        | Output::CancelTimer(Timer::Singleton(_))
-                )
-            });
-        }
-        outputs
-    }
+/// Undoes what a change of the view has done to the service.
+fn withhold_view(node: &mut After<'_, Membership>) {
+    node.state.volatile.singleton = node.before.volatile.singleton.clone();
+    node.outputs.retain(|output| {
+        !matches!(
+            output,
+            Output::SetTimer(Timer::Singleton(_)) | Output::CancelTimer(Timer::Singleton(_))
+        )
+    });
 }

@@ -10,13 +10,17 @@
 use quorate_checker::prefix::{N0, N1, N2, N3, PrefixStep, deliver, fire, pattern};
 use quorate_protocols::membership::singleton::{self, Role};
 use quorate_protocols::membership::swim::{self, MemberState};
-use quorate_protocols::membership::{Call, Event, Membership, Message, Timer, lease};
+use quorate_protocols::membership::{Membership, Message, Timer, lease};
+use quorate_protocols::values::group::Group;
 
-use super::bugs::Bug;
-use super::{BELIEVED_DEAD, BOTH_RUN, Bounds, History, KEEP_LEASE, Model, RETRY, model};
+use super::{
+    BELIEVED_DEAD, BOTH_RUN, History, KEEP_LEASE, Limits, Model, NEW_CALL, RETRY, ServiceBounds,
+    contending_writes, crashing, is_newly_written, model_of, probed, write,
+};
 use crate::common::prelude::*;
-use crate::membership::lease::{with_crash_effects, with_crashed_authority};
-use crate::membership::singleton::{SERVES, linked_workers};
+use crate::common::properties::SERVES_WHILE_PARTITION;
+use crate::membership::lease::with_crashed_authority;
+use crate::membership::singleton::linked_workers;
 
 const STABLE: Property = Property {
     name: "a healthy cluster is stable",
@@ -50,22 +54,142 @@ const SILENCE: TransitionKind = kind!(fire Timer::Singleton, singleton::Timer::S
 /// because nobody takes the lease.
 const VACANCY: TransitionKind = kind!(fire Timer::Singleton, singleton::Timer::Vacancy);
 
-/// Two workers that probe only in the fair suffix. If they are separated, only the first can stay
-/// active.
-const TWO: Bounds = Bounds {
-    is_deployed: true,
-    probes: &[0, 0],
-    pings: &[],
-    requests: 1,
-    writes: &[],
-    can_crash: NodeSet::EMPTY,
-};
+pub(super) fn add(suite: &mut Suite) {
+    models(suite);
+    bugs(suite);
+}
 
-/// Three workers, the second of which probes once.
-const THREE: Bounds = Bounds {
-    probes: &[0, 1, 0],
-    ..TWO
-};
+fn pings(counts: &'static [u64]) -> impl Fn(&mut Limits) {
+    move |limits| limits.pings = counts
+}
+
+/// A cluster with a client that writes at the first worker.
+fn writing(workers: usize) -> ServiceBounds {
+    nodes(workers + 2).client_at(N0, [write(0)])
+}
+
+fn models(suite: &mut Suite) {
+    let settings = "deployed settings";
+    let quiet = |bounds: &_| model(bounds).never(PROBE).never(RETRY).never(KEEP_LEASE);
+    let mut table = suite.table(quiet).about(settings);
+    let first_and_authority = NodeSet::from_iter([N0, N3]);
+    table
+        .holds(
+            "deployed-partitions",
+            writing(3).crashes_of(first_and_authority, 1),
+        )
+        .about(
+            "n0 acquires the lease; it or the authority may crash; at any point one link or one \
+             node is cut off permanently",
+        )
+        .with(|model| serves_despite_partitions(decided(model), all_partitions()))
+        .with(|model| without_pings(frees_writes(model)));
+    table
+        .holds("deployed-giving-way", nodes(4).limit(pings(&[5, 1])))
+        .about("n0 holds the lease, and gives way to n1 because its pings are not answered")
+        .with(giving_way);
+    table
+        .holds("deployed-vacancy", nodes(4).limit(pings(&[0, 1])))
+        .about("the line may move on before anyone has a lease")
+        .with(|model| model.except(BELIEVED_DEAD));
+
+    let mut table = suite
+        .table(|bounds| healthy(bounds).never(RETRY))
+        .about(settings);
+    let renewing = writing(2).limit(|limits| limits.further_requests = 1);
+    table
+        .holds("deployed-renewal", renewing)
+        .about("n0 renews its lease");
+    table
+        .holds("deployed-crash", writing(2).crashes(1))
+        .with(|model| crashing(model).never(KEEP_LEASE));
+
+    let mut table = suite
+        .table(move |bounds| takeover(quiet(bounds)))
+        .about(settings);
+    let writers = || {
+        probed(3)
+            .client_at(N0, [write(0)])
+            .client_at(N1, [write(1)])
+    };
+    table
+        .holds("deployed-takeover", writers())
+        .about("n0 holds the lease, and n1 believes it dead");
+    table
+        .holds("deployed-takeover-crash", writers().crashes_of(3..5, 1))
+        .about("n0 holds the lease, and n1 believes it dead; the authority or resource may crash")
+        .with(|model| with_crashed_authority(model, |durable| &durable.lease))
+        .by_subsumption()
+        .deep();
+}
+
+fn bugs(suite: &mut Suite) {
+    use singleton::Timer::{KeepLease, Ping, Silence, Vacancy};
+
+    let mut table = suite.table(model);
+    table
+        .bug(
+            "never-gives-way",
+            "the lowest worker stays chosen although it cannot reach the authority",
+        )
+        .changes("singleton::links::watch_links")
+        .on_timer(|_, timer| {
+            Handling::ignore_if(matches!(
+                timer,
+                Timer::Singleton(Ping | Silence(_) | Vacancy)
+            ))
+        })
+        .breaks(SERVES_WHILE_PARTITION, writing(3))
+        .with(|model| serves_despite_partitions(decided(model), vec![Partition::Link(N0, N3)]));
+    table
+        .bug(
+            "lowest-takes-back",
+            "the lowest worker takes the service back whenever it answers pings",
+        )
+        .changes("singleton::links::chosen")
+        .on_input(|node, _| node.state.volatile.singleton.links.front = N0)
+        .breaks(KEEPS, nodes(4).limit(pings(&[5, 1])))
+        .with(|model| {
+            giving_way(model)
+                .never(PROBE)
+                .never(RETRY)
+                .never(KEEP_LEASE)
+        });
+    table
+        .bug(
+            "ignores-resource",
+            "a worker that does not reach the resource renews its lease, and waits without end",
+        )
+        .changes("singleton::links::on_pong")
+        .on_input(|node, _| {
+            let links = &mut node.state.volatile.singleton.links;
+            links.answered_by_resource = links.answered_by_authority;
+        })
+        .breaks(WRITE_FREED, writing(3))
+        .with(|model| frees_writes(decided(model)));
+    suite
+        .table(healthy)
+        .bug(
+            "never-renews",
+            "the running worker lets each lease run out before it asks again",
+        )
+        .changes("singleton::keep_lease")
+        .on_timer(|node, timer| {
+            let holds = node.state.volatile.singleton.lease.holding.is_some();
+            if holds && *timer == Timer::Singleton(KeepLease) {
+                node.out.set_timer(timer.clone());
+                return Handling::Ignore;
+            }
+            Handling::Pass
+        })
+        .breaks(STABLE, nodes(4));
+}
+
+fn model(bounds: &ServiceBounds) -> Model {
+    model_of(bounds, |me| {
+        Membership::new(me, &Group::first(bounds.nodes))
+    })
+}
 
 /// True if the first worker has renewed the first lease for several terms and has kept
 /// probing, and no worker has ever been suspected.
@@ -82,16 +206,16 @@ fn is_stable(state: &Snapshot<'_, Variant<Membership>, History>) -> bool {
     has_renewed && nodes.all(|node| node.swim.view.values().all(is_unsuspected))
 }
 
-/// Declares that pings are sent only in fair suffixes.
+/// Declares that the search sends no ping beyond those of a fixed beginning.
 fn without_pings(model: Model) -> Model {
     model.never(PING).never(SILENCE).never(VACANCY)
 }
 
 /// A model of two workers, with the additional property that the cluster is stable if no fault
 /// occurs after its start.
-fn healthy(name: &str, bounds: Bounds, make: Make<'_, Membership>) -> Model {
-    let crashes = u32::from(!bounds.can_crash.is_empty());
-    without_pings(model(name, bounds, make))
+fn healthy(bounds: &ServiceBounds) -> Model {
+    let crashes = bounds.crashes;
+    without_pings(model(bounds))
         .never(PROBE)
         .except(BELIEVED_DEAD)
         .except(BOTH_RUN)
@@ -123,29 +247,12 @@ const DEPOSED: &[PrefixStep<Message, Timer>] = &[
     fire(N1, pattern!(Timer::Swim(swim::Timer::Suspicion { .. }))),
 ];
 
-/// A model that begins after [`DEPOSED`], in which a client writes at each of the two workers.
-fn takeover(name: &str, bounds: Bounds) -> Model {
-    without_pings(model(name, bounds, &Variant::correct))
-        .begins_after(
-            "n0 acquires the lease, and a failed probe makes n1 believe n0 dead",
-            DEPOSED,
-        )
-        .never(PROBE)
-        .never(RETRY)
-        .never(KEEP_LEASE)
-        .client_at(NodeId(0), [write(0)])
-        .client_at(NodeId(1), [write(1)])
-        .sometimes(observed("two nodes write, each in its epoch"), |seen| {
-            seen.ghost.service.both_wrote()
-        })
-        .sometimes(observed("a write is fenced"), |seen| {
-            seen.ghost.service.fenced
-        })
-}
-
-fn write(call_id: CallId) -> Call {
-    let value = call_id.to_string();
-    Call::Write { call_id, value }
+/// Lets a model of three workers begin after [`DEPOSED`].
+fn takeover(model: Model) -> Model {
+    contending_writes(without_pings(model)).begins_after(
+        "n0 acquires the lease, and a failed probe makes n1 believe n0 dead",
+        DEPOSED,
+    )
 }
 
 /// Every partition that cuts one link or isolates one node, among three workers, the authority and
@@ -175,9 +282,9 @@ fn no_write_is_pending(state: &Snapshot<'_, Variant<Membership>, History>) -> bo
     })
 }
 
-/// Adds the property [`SERVES`], under each of the `partitions` that leaves a worker that could run
-/// the service. The other partitions are skipped: they disconnect the authority or the resource,
-/// which are not replicated, so no progress is possible.
+/// Requires service under each of the `partitions` that leaves a worker that could run it. The
+/// other partitions are skipped: they disconnect the authority or the resource, which are not
+/// replicated, so no progress is possible.
 fn serves_despite_partitions(model: Model, mut partitions: Vec<Partition>) -> Model {
     let first = model.machines().next().expect("a worker").machine();
     let lease = first.singleton.lease.clone();
@@ -194,14 +301,11 @@ fn serves_despite_partitions(model: Model, mut partitions: Vec<Partition>) -> Mo
                 })
         }
     };
-    let is_written = |event: &Event| {
-        let call_id = 100;
-        let outcome = lease::Outcome::Written;
-        let done = lease::Event::Done { call_id, outcome };
-        *event == Event::Singleton(singleton::Event::Lease(done))
-    };
     model.tolerates_partitions(
-        SERVES,
+        SERVES_WHILE_PARTITION.means(
+            "While a partition lasts, a worker that reaches the authority and the resource keeps \
+             running the service.",
+        ),
         FAILOVER,
         partitions,
         is_served,
@@ -209,7 +313,11 @@ fn serves_despite_partitions(model: Model, mut partitions: Vec<Partition>) -> Mo
             suffix
                 .without_history()
                 .then_keeps(Duration::from_secs(4), last_token)
-                .then_serves(able_workers(partition, &lease), write(100), is_written)
+                .then_serves(
+                    able_workers(partition, &lease),
+                    write(NEW_CALL),
+                    is_newly_written,
+                )
         },
     )
 }
@@ -222,20 +330,15 @@ const DECIDED: &[PrefixStep<Message, Timer>] = &[
     fire(N2, pattern!(Timer::Singleton(singleton::Timer::Settle))),
 ];
 
-/// A model that begins after [`DECIDED`], in which a client writes.
-fn decided(name: &str, make: Make<'_, Membership>) -> Model {
-    let bounds = Bounds {
-        probes: &[0, 0, 0],
-        ..TWO
-    };
-    model(name, bounds, make)
+/// Lets a model of three workers, in which a client writes, begin after [`DECIDED`].
+fn decided(model: Model) -> Model {
+    model
         .begins_after(
             "all three workers decide on their roles, and n0 asks for the lease",
             DECIDED,
         )
         .except(BELIEVED_DEAD)
         .except(BOTH_RUN)
-        .client_at(NodeId(0), [write(0)])
         .sometimes("a write is under way", |state| !no_write_is_pending(state))
 }
 
@@ -281,14 +384,9 @@ fn successors_term(state: &Snapshot<'_, Variant<Membership>, History>) -> Option
     (is_current && holding.epoch == lease::Epoch(2)).then_some(holding.number)
 }
 
-/// A model that begins after [`UNANSWERED`]. In fair suffixes the first worker's pings are
-/// answered.
-fn giving_way(name: &str, make: Make<'_, Membership>) -> Model {
-    let bounds = Bounds {
-        pings: &[5, 1],
-        ..TWO
-    };
-    model(name, bounds, make)
+/// Lets a model begin after [`UNANSWERED`]. In fair suffixes the first worker's pings are answered.
+fn giving_way(model: Model) -> Model {
+    without_pings(model)
         .begins_after(
             "n0 acquires the lease, five of its pings go unanswered, and the authority tells n1 to \
              take over",
@@ -305,125 +403,8 @@ fn giving_way(name: &str, make: Make<'_, Membership>) -> Model {
             },
         )
         .except(BELIEVED_DEAD)
-        .never(PROBE)
-        .never(RETRY)
-        .never(KEEP_LEASE)
-        .never(PING)
-        .never(SILENCE)
-        .never(VACANCY)
         .sometimes("the second worker takes over", |state| {
             let second = state.node(NodeId(1)).and_then(NodeState::up);
             second.is_some_and(|node| node.volatile.singleton.lease.holding.is_some())
         })
-}
-
-pub(super) fn models() -> Vec<Check> {
-    vec![
-        Check::holds(|| {
-            let model = decided("deployed-partitions", &Variant::correct)
-                .without_crashes()
-                .crashes(NodeSet::from_iter([NodeId(0), NodeId(3)]), 1);
-            frees_writes(serves_despite_partitions(
-                without_pings(model),
-                all_partitions(),
-            ))
-            .never(PROBE)
-            .never(RETRY)
-            .never(KEEP_LEASE)
-            .describe(
-                "three workers with the deployed settings; the first acquires the lease and \
-                     writes; it or the authority may crash; at any point one link or one node is \
-                     cut off permanently",
-            )
-        }),
-        Check::holds(|| {
-            giving_way("deployed-giving-way", &Variant::correct).describe(
-                "two workers with the deployed settings; the first holds the lease, and gives way \
-                 to the second because its pings are not answered",
-            )
-        }),
-        Check::holds(|| {
-            let pings = &[0, 1];
-            model(
-                "deployed-vacancy",
-                Bounds { pings, ..TWO },
-                &Variant::correct,
-            )
-            .except(BELIEVED_DEAD)
-            .never(PROBE)
-            .never(RETRY)
-            .never(KEEP_LEASE)
-            .describe(
-                "two workers with the deployed settings; the line may move on before anyone \
-                     has a lease",
-            )
-        }),
-        Check::holds(|| {
-            let bounds = Bounds { requests: 2, ..TWO };
-            healthy("deployed-renewal", bounds, &Variant::correct)
-                .client_at(NodeId(0), [write(0)])
-                .never(RETRY)
-                .describe(
-                    "two workers with the deployed settings; the first renews its lease once while \
-                     a client writes; probes wait for the fair suffix",
-                )
-        }),
-        Check::holds(|| {
-            let bounds = Bounds {
-                can_crash: NodeSet::first(4),
-                ..TWO
-            };
-
-            let model = healthy("deployed-crash", bounds, &Variant::correct)
-                .client_at(NodeId(0), [write(0)])
-                .never(RETRY)
-                .never(KEEP_LEASE)
-                .describe(
-                    "two workers with the deployed settings, and one crash of any node; a client \
-                     writes; probes wait for the fair suffix",
-                );
-            with_crash_effects(model, |durable| &durable.lease)
-        }),
-        Check::holds(|| {
-            takeover("deployed-takeover", THREE).describe(
-                "three workers with the deployed settings, after the second has come to believe \
-                     the first dead, which holds the lease; a client writes at each",
-            )
-        }),
-        Check::holds_by_subsumption(|| {
-            let bounds = Bounds {
-                can_crash: NodeSet::from(3..5),
-                ..THREE
-            };
-
-            let model = takeover("deployed-takeover-crash", bounds).describe(
-                "as deployed-takeover, with one crash of the authority or of the resource",
-            );
-            with_crashed_authority(model, |durable| &durable.lease)
-        })
-        .deep(),
-    ]
-}
-
-pub(super) fn bugs() -> Vec<Check> {
-    vec![
-        Check::violates(SERVES, || {
-            let model = decided("never-gives-way", &with(Bug::NeverGivesWay));
-            serves_despite_partitions(model, vec![Partition::Link(NodeId(0), NodeId(3))])
-                .describe("the lowest worker stays chosen although it cannot reach the authority")
-        }),
-        Check::violates(KEEPS, || {
-            giving_way("lowest-takes-back", &with(Bug::LowestTakesBack))
-                .describe("the lowest worker takes the service back whenever it answers pings")
-        }),
-        Check::violates(WRITE_FREED, || {
-            frees_writes(decided("ignores-resource", &with(Bug::IgnoresResource))).describe(
-                "a worker that does not reach the resource renews its lease, and waits without end",
-            )
-        }),
-        Check::violates(STABLE, || {
-            healthy("never-renews", TWO, &with(Bug::NeverRenews))
-                .describe("the running worker lets each lease run out before it asks again")
-        }),
-    ]
 }

@@ -10,7 +10,6 @@ use quorate_simulation::{
     SystemUnderTest, Tolerance, ms,
 };
 
-use super::Bug as Seeded;
 use crate::common::prelude::*;
 use crate::membership::lease::Holders;
 
@@ -137,10 +136,11 @@ impl SystemUnderTest for SimulatedMembership {
     }
 
     fn bugs(&self) -> Vec<Bug<Membership>> {
+        let suite = super::protocol();
         vec![Bug::new(
             "no-lease",
             "a worker writes without a lease",
-            Seeded::NoLease,
+            suite.seeded::<Membership>("no-lease"),
         )]
     }
 }
