@@ -1,5 +1,5 @@
-//! The history variable (ghost) of the singleton service. It records the roles of the nodes, and
-//! the writes that the resource accepted.
+//! The history variable of the singleton service. The properties are not about replies, so it
+//! records the roles of the nodes, and the writes that the resource accepted.
 
 use quorate_protocols::membership::lease::{self, Epoch, Outcome};
 use quorate_protocols::membership::singleton::{Call, Event, Role, Singleton};
@@ -51,12 +51,22 @@ impl History {
     }
 
     fn on_accepted(&mut self, from: NodeId, epoch: Epoch) {
-        let largest = self.writers.keys().next_back();
-        let falls = largest.is_some_and(|largest| epoch < *largest);
-        self.violations.note(falls, NEVER_FALL);
-        let before = self.writers.insert(epoch, from);
-        let is_shared = before.is_some_and(|before| before != from);
-        self.violations.note(is_shared, ONE_WRITER);
+        if let Some((largest, writer)) = self.writers.last_key_value() {
+            let keeps_order = require!(
+                *largest <= epoch,
+                "The resource accepts a write of {from} with the token {epoch:?}, after one of \
+                 {writer} with {largest:?}."
+            );
+            self.violations.check(NEVER_FALL, keeps_order);
+        }
+        if let Some(before) = self.writers.insert(epoch, from) {
+            let is_alone = require!(
+                before == from,
+                "The resource has accepted writes of both {before} and {from} with the token \
+                 {epoch:?}."
+            );
+            self.violations.check(ONE_WRITER, is_alone);
+        }
     }
 }
 
@@ -83,7 +93,13 @@ impl Ghost<Variant<Singleton>> for History {
                     Outcome::Written | Outcome::Fenced | Outcome::Unknown
                 );
                 self.refused_aside |= *outcome == Outcome::NotHolding;
-                self.violations.note(is_sent, ASIDE);
+                let is_refused = require!(
+                    !is_sent,
+                    "{node} got call {call_id} while it did not run the service, yet it sent the \
+                     write, whose outcome is {outcome:?}."
+                );
+                let is_refused = is_refused.map_err(|evidence| evidence.with_calls([*call_id]));
+                self.violations.check(ASIDE, is_refused);
             }
             Event::Lease(_) => {}
         }

@@ -7,7 +7,6 @@
 //! client's request, at any node and at any time. This covers every view that SWIM or another
 //! detector could have.
 
-use quorate_checker::model::Draw;
 use quorate_checker::prefix::{N0, N1, client_calls, fire, pattern};
 use quorate_protocols::membership::Membership;
 use quorate_protocols::membership::lease::{self, Lease, Outcome};
@@ -21,10 +20,11 @@ mod bugs;
 mod history;
 pub(crate) mod state_view;
 
-use bugs::Bug;
+use Op::{Sees, Write};
 pub use history::History;
 
 use crate::common::prelude::*;
+use crate::common::properties::SERVES_WHILE_PARTITION;
 use crate::membership::lease::with_crash_effects;
 pub(crate) use bugs::hold_without_lease;
 
@@ -49,15 +49,10 @@ const TAKES_OVER: Property = Property {
     name: "a survivor takes over",
     meaning: "A node that sees itself alone runs the service, unless the first node still does.",
 };
-pub const SERVES: Property = Property {
-    name: "serves while a partition lasts",
-    meaning: "While a partition lasts, a worker that reaches the authority and the resource keeps \
-        running the service.",
-};
 
 type Model = ClusterModel<Variant<Singleton>, History>;
 
-const WORKERS: usize = 2;
+const WORKERS: NodeSet = NodeSet::first(2);
 const AUTHORITY: NodeId = NodeId(2);
 const RESOURCE: NodeId = NodeId(3);
 /// The name of the step in which the retry timer fires. That step never changes the state during
@@ -67,65 +62,93 @@ const RETRY: TransitionKind = kind!(fire Timer::Lease, lease::Timer::Retry);
 /// property.
 const ROUNDS: u32 = 120;
 
-/// The bounds of a model. Each node may learn that it is alone, once.
-#[derive(Clone, Copy)]
-struct Bounds {
-    /// The number of writes of each client.
-    writes: &'static [u64],
-    /// The maximum number of requests in one call to acquire the lease. A node makes one such call
-    /// each time that it decides to run the service.
-    attempts: u32,
-    crashes: u32,
+/// A step in the script of a client. The singleton service has no requests of its own.
+#[derive(Clone, Copy, Debug)]
+enum Op {
+    /// A failure detector reports that it sees these nodes, and that they reach each other.
+    Sees(NodeSet),
+    /// A write with this id, which is also its value.
+    Write(CallId),
 }
 
-const SPLIT: Bounds = Bounds {
-    writes: &[1, 1],
-    attempts: 1,
-    crashes: 0,
-};
-const SPLIT_CRASH: Bounds = Bounds {
-    crashes: 1,
-    ..SPLIT
-};
-const HEALING: Bounds = Bounds {
-    writes: &[],
-    attempts: 2,
-    crashes: 1,
-};
+fn call(op: Op) -> Call {
+    match op {
+        Sees(seen) => view_of(seen),
+        Write(call_id) => {
+            let value = call_id.to_string();
+            Call::Write { call_id, value }
+        }
+    }
+}
 
-/// The call by which a failure detector reports that it sees these nodes, and that they reach each
-/// other.
-fn sees(nodes: &[u64]) -> Call {
-    let seen: NodeSet = nodes.iter().map(|node| NodeId(*node)).collect();
+fn calls(_: usize, script: &[Op]) -> Vec<Call> {
+    script.iter().copied().map(call).collect()
+}
+
+fn view_of(seen: NodeSet) -> Call {
     let roster = Roster {
-        up: NodeSet::first(WORKERS),
+        up: WORKERS,
         ..Roster::default()
     };
-    let reports: Map<NodeId, NodeSet> = seen.iter().map(|node| (node, seen)).collect();
+    let reports = seen.iter().map(|node| (node, seen)).collect();
     Call::ViewChanged { roster, reports }
 }
 
-/// A call of a random run: a write, or a new view of the members.
-fn any_call(draw: &mut Draw) -> Call {
-    let call_id = draw.id;
-    let value = call_id.to_string();
-    let write = Call::Write { call_id, value };
-    let calls = [sees(&[0]), sees(&[1]), sees(&[0, 1]), write.clone(), write];
-    draw.rng.any_of(&calls)
+/// The singleton service, its models and its seeded bugs.
+pub fn protocol() -> Suite {
+    let summary = "a singleton service: one writer per epoch, whatever its detectors believe";
+    let mut suite =
+        Suite::named("singleton", summary).source("src/protocols/src/membership/singleton.rs");
+    models(&mut suite);
+    bugs::add(&mut suite);
+    suite.narrated(include_str!("narrations.md"))
 }
 
-fn model(name: &str, bounds: Bounds, make: Make<'_, Singleton>) -> Model {
-    let workers = NodeSet::first(WORKERS);
+/// Each worker may learn that it is alone, once.
+fn split() -> Bounds<Singleton, Op> {
+    nodes(4).client([Sees(N0.into())]).client([Sees(N1.into())])
+}
+
+/// Each time that a worker decides to run the service, it may ask for the lease twice.
+fn healing() -> Bounds<Singleton, Op> {
+    split().crashes(1).set(|service| service.lease.attempts = 2)
+}
+
+fn seeing_each_other() -> Bounds<Singleton, Op> {
+    let first = nodes(4).client_at(N0, [Sees(WORKERS)]);
+    first.client_at(N1, [Sees(WORKERS)])
+}
+
+fn models(suite: &mut Suite) {
+    suite
+        .table(permanent_partitions)
+        .about("deployed settings")
+        .holds("permanent-partitions", seeing_each_other())
+        .about("n0 acquires the lease; at any point one link or one node is cut off permanently");
+    let mut table = suite.table(|bounds| model(bounds).never(RETRY));
+    let writers = split().client([Write(0)]).client([Write(10)]);
+    table
+        .holds("crash", writers.crashes(1))
+        .with(|model| with_crash_effects(contending_writes(model), |durable| durable));
+    table
+        .holds("healing", healing())
+        .about("at last both workers see each other")
+        .with(taking_turns)
+        .by_subsumption();
+}
+
+/// The model of a row, with all properties that do not concern a lasting partition.
+fn model(bounds: &Bounds<Singleton, Op>) -> Model {
     let node = |me, requests_max| {
-        make(Singleton {
+        bounds.variant(Singleton {
             lease: Lease {
                 me,
                 authority: AUTHORITY,
                 resource: RESOURCE,
-                holders: workers,
+                holders: WORKERS,
                 term_ms: 100,
                 drift_ms: 10,
-                attempts: bounds.attempts,
+                attempts: 1,
             },
             strategy: Strategy::LeaseMajority,
             settle_ms: 20,
@@ -134,28 +157,25 @@ fn model(name: &str, bounds: Bounds, make: Make<'_, Singleton>) -> Model {
             ping_ms: None,
         })
     };
-    let nodes = NodeSet::first(WORKERS + 2);
-    let machines = |requests| nodes.iter().map(|me| node(me, requests)).collect();
-    let mut model = ClusterModel::new(name, machines(1), History::default())
+    let unbounded = bounds.all().iter().map(|me| node(me, REQUESTS_UNBOUNDED));
+    let mut model = bounds
+        .model(History::default(), |me| node(me, 1), calls)
         .state_view(state_view::draw)
-        .fair_suffix_machines(machines(REQUESTS_UNBOUNDED))
+        .fair_suffix_machines(unbounded.collect())
         .bounded_by_setting("a node acquires or renews the lease only once after each decision")
-        .contacts(workers)
-        .crashes(nodes, bounds.crashes)
-        .client([sees(&[0])])
-        .client([sees(&[1])])
-        .random_calls(any_call);
-    for (client, count) in (0..).zip(bounds.writes) {
-        let write = |place: u64| {
-            let call_id = 10 * client + place;
-            let value = call_id.to_string();
-            Call::Write { call_id, value }
-        };
-        model = model.client((0..*count).map(write));
-    }
+        .contacts(WORKERS)
+        .random_calls(|draw| {
+            let write = Write(draw.id);
+            let ops = [
+                Sees(N0.into()),
+                Sees(N1.into()),
+                Sees(WORKERS),
+                write,
+                write,
+            ];
+            call(draw.rng.any_of(&ops))
+        });
     for name in [ONE_WRITER, NEVER_FALL, ASIDE] {
-        // `observed`: the property reads only the history variable, the clients and the remaining
-        // faults.
         model = model.always(observed(name), move |seen| !seen.ghost.violations.of(name));
     }
     model
@@ -165,8 +185,8 @@ fn model(name: &str, bounds: Bounds, make: Make<'_, Singleton>) -> Model {
             |_| true,
             |suffix| {
                 suffix.without_history().without_calls().then_reaches(
-                    workers,
-                    sees(&[0, 1]),
+                    WORKERS,
+                    view_of(WORKERS),
                     |nodes| runs(nodes[0]),
                 )
             },
@@ -181,7 +201,7 @@ fn model(name: &str, bounds: Bounds, make: Make<'_, Singleton>) -> Model {
                     .without_history()
                     .without_calls()
                     .despite(1, first)
-                    .then_reaches(workers.difference(first), sees(&[1]), |nodes| {
+                    .then_reaches(WORKERS.difference(first), view_of(N1.into()), |nodes| {
                         nodes.iter().copied().any(runs)
                     })
             },
@@ -195,9 +215,23 @@ fn runs(node: &NodeState<Variant<Singleton>>) -> bool {
     })
 }
 
-/// A model without writes, in which a node may ask for the lease twice and any one node may crash.
-fn healing(name: &str, make: Make<'_, Singleton>) -> Model {
-    model(name, HEALING, make)
+/// Requires the typical effects of a split on writes.
+fn contending_writes(model: Model) -> Model {
+    model
+        .sometimes(observed("two nodes write, each in its epoch"), |seen| {
+            seen.ghost.both_wrote()
+        })
+        .sometimes(observed("a write is fenced"), |seen| seen.ghost.fenced)
+        .sometimes(
+            observed("a node that has stepped aside refuses a call"),
+            |seen| seen.ghost.refused_aside,
+        )
+        .sometimes(observed("both are to run"), |seen| seen.ghost.both_run())
+}
+
+/// Requires the typical effects of a split on the roles.
+fn taking_turns(model: Model) -> Model {
+    model
         .sometimes(observed("a node waits for its turn"), |seen| {
             seen.ghost.waited
         })
@@ -215,13 +249,10 @@ pub(crate) fn linked_workers(partition: &Partition, lease: &Lease) -> NodeSet {
 /// A model of two workers that ping the authority and the resource, in which any partition may
 /// begin and last. The detectors see both workers throughout, so only unanswered pings can move the
 /// service to the other worker.
-fn permanent_partitions(name: &str, make: Make<'_, Singleton>) -> Model {
-    let workers = NodeSet::first(WORKERS);
-    let nodes = NodeSet::first(WORKERS + 2);
-    let settings = |me| Membership::new(me, &Group::first(WORKERS + 2)).singleton;
-    let machines = nodes.iter().map(|me| make(settings(me))).collect();
-    let lease = settings(NodeId(0)).lease;
-    let mut partitions = Partition::partial(nodes);
+fn permanent_partitions(bounds: &Bounds<Singleton, Op>) -> Model {
+    let deployed = |me| Membership::new(me, &Group::first(bounds.nodes)).singleton;
+    let lease = deployed(N0).lease;
+    let mut partitions = Partition::partial(bounds.all());
     partitions.retain(|partition| !linked_workers(partition, &lease).is_empty());
     let last_token = |state: &Snapshot<'_, Variant<Singleton>, History>| {
         state
@@ -234,12 +265,8 @@ fn permanent_partitions(name: &str, make: Make<'_, Singleton>) -> Model {
         move |state: &Snapshot<'_, Variant<Singleton>, History>, partition: &Partition| {
             let linked = linked_workers(partition, &lease);
             state.running().any(|(id, node)| {
-                let token = node
-                    .volatile
-                    .lease
-                    .holding
-                    .as_ref()
-                    .map(|holding| holding.epoch);
+                let holding = node.volatile.lease.holding.as_ref();
+                let token = holding.map(|holding| holding.epoch);
                 linked.contains(id)
                     && node.volatile.role == Role::Runs
                     && token == last_token(state)
@@ -251,10 +278,9 @@ fn permanent_partitions(name: &str, make: Make<'_, Singleton>) -> Model {
     let is_written =
         move |event: &Event| *event == Event::Lease(lease::Event::Done { call_id, outcome });
     let within = Duration::from_millis(3_200);
-    ClusterModel::new(name, machines, History::default())
+    bounds
+        .model(History::default(), |me| bounds.variant(deployed(me)), calls)
         .state_view(state_view::draw)
-        .client_at(NodeId(0), [sees(&[0, 1])])
-        .client_at(NodeId(1), [sees(&[0, 1])])
         .begins_after(
             "both workers see each other, and n1 decides not to run",
             &[
@@ -272,17 +298,19 @@ fn permanent_partitions(name: &str, make: Make<'_, Singleton>) -> Model {
                 )
             },
         )
-        // `never`: this kind of step is expected never to change the state.
         .never(RETRY)
         .never(kind!(call Call::ViewChanged))
         .recovers_with(
             RUNS_AGAIN,
             within,
             |state| state.nodes().any(runs),
-            |suffix| suffix.without_history().despite(1, workers),
+            |suffix| suffix.without_history().despite(1, WORKERS),
         )
         .tolerates_partitions(
-            SERVES,
+            SERVES_WHILE_PARTITION.means(
+                "While a partition lasts, a worker that reaches the authority and the resource \
+                 keeps running the service.",
+            ),
             within,
             partitions,
             is_served,
@@ -298,105 +326,4 @@ fn permanent_partitions(name: &str, make: Make<'_, Singleton>) -> Model {
                     )
             },
         )
-}
-
-/// The singleton service, its models and its seeded bugs.
-pub fn protocol() -> Suite {
-    Suite {
-        models: models(),
-        bugs: bugs(),
-        ..Suite::named(
-            "singleton",
-            "a singleton service: one writer per epoch, whatever its detectors believe",
-        )
-    }
-    .narrated(include_str!("narrations.md"))
-}
-
-fn correct(name: &str, bounds: Bounds) -> Model {
-    model(name, bounds, &Variant::correct)
-        .never(RETRY)
-        .sometimes(observed("two nodes write, each in its epoch"), |seen| {
-            seen.ghost.both_wrote()
-        })
-        .sometimes(observed("a write is fenced"), |seen| seen.ghost.fenced)
-        .sometimes(
-            observed("a node that has stepped aside refuses a call"),
-            |seen| seen.ghost.refused_aside,
-        )
-        .sometimes(observed("both are to run"), |seen| seen.ghost.both_run())
-}
-
-fn models() -> Vec<Check> {
-    vec![
-        Check::holds(|| {
-            permanent_partitions("permanent-partitions", &Variant::correct).describe(
-                "two nodes that see each other; the first acquires the lease, and at any point one \
-                 link or one node is cut off permanently",
-            )
-        }),
-        Check::holds(|| {
-            let model = correct("crash", SPLIT_CRASH).describe(
-                "two nodes, each of which may learn that it is alone; two clients write, each at \
-                 any of them; one crash of any node",
-            );
-            with_crash_effects(model, |durable| durable)
-        }),
-        Check::holds_by_subsumption(|| {
-            healing("healing", &Variant::correct).never(RETRY).describe(
-                "two nodes, each of which may learn that it is alone; one crash of any node; at \
-                 last both see each other",
-            )
-        }),
-    ]
-}
-
-fn buggy(bug: Bug, crashes: u32) -> Model {
-    let bounds = Bounds { crashes, ..TWICE };
-    model(&name_of(bug), bounds, &with(bug))
-}
-
-/// Bounds in which one client writes twice. A single write each would not expose two nodes that
-/// share a token, because the resource would take the second node's write for a duplicate.
-const TWICE: Bounds = Bounds {
-    writes: &[1, 2],
-    ..SPLIT
-};
-
-fn bugs() -> Vec<Check> {
-    vec![
-        Check::violates(ONE_WRITER, || {
-            buggy(Bug::NoLease, 0).describe(
-                "a node that runs the service asks for no lease: each side has the first token",
-            )
-        }),
-        Check::violates(NEVER_FALL, || {
-            buggy(Bug::NoFence, 0).describe("the resource accepts any token")
-        }),
-        Check::violates(ASIDE, || {
-            buggy(Bug::WritesAfterSteppingAside, 0)
-                .describe("a node that has stepped aside writes while it holds the lease")
-        }),
-        Check::violates(TAKES_OVER, || {
-            let make = with(Bug::AsksOnce);
-            model("survivor-asks-once", SPLIT, &make)
-                .describe("a node that is denied the lease of a dead holder does not ask again")
-        }),
-        Check::violates(RUNS_AGAIN, || {
-            let make = with(Bug::AsksOnce);
-            healing("asks-once", &make).describe("a node asks for the lease once")
-        }),
-        Check::violates(SERVES, || {
-            let make = with(Bug::WaitsToBeToldToGiveWay);
-            permanent_partitions("waits-to-be-told-to-give-way", &make).describe(
-                "a node that does not hear the authority keeps asking, and so keeps the lease",
-            )
-        }),
-        Check::violates(ONE_WRITER, || {
-            model("lying-disk", TWICE, &Variant::correct)
-                .crashes(NodeSet::from_iter([AUTHORITY]), 1)
-                .disk(DiskModel::Lying)
-                .describe("the authority's disk loses what it acknowledged")
-        }),
-    ]
 }
