@@ -1,25 +1,83 @@
 //! The bounds that keep the models of SWIM finite: the number of probes, and what becomes of
 //! crashed members and of suspicions.
 
-use quorate_checker::variant::Mutation;
-use quorate_machine::{Input, Outbox, State};
 use quorate_protocols::membership::swim::{Durable, Swim, Timer, Volatile};
+
+use crate::common::prelude::*;
+
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Limits {
+    /// The maximum number of probes per boot of the first members. The others make none.
+    pub(super) probes: &'static [u64],
+    pub(super) crash: Crash,
+    /// The members that may restart, if not all may. They are those of `Bounds::crashes_of`.
+    pub(super) restarting: Option<NodeSet>,
+    /// True if the last member is not in the group at first, and joins it through the first member.
+    pub(super) last_joins: bool,
+    pub(super) suspicion: Suspicion,
+    /// True if all messages are lost until the fair suffix, so that even many members have few
+    /// states.
+    pub(super) loses_all_messages: bool,
+    /// The members of which one may fail permanently at the start of a fair suffix, if not all may.
+    pub(super) may_fail: Option<NodeSet>,
+    /// The maximum number of timers that fire in a fair suffix.
+    pub(super) timers_max: u32,
+}
+
+impl Default for Limits {
+    fn default() -> Self {
+        Self {
+            probes: &[],
+            crash: Crash::Restart,
+            restarting: None,
+            last_joins: false,
+            suspicion: Suspicion::TimesOut,
+            loses_all_messages: false,
+            may_fail: None,
+            timers_max: 120,
+        }
+    }
+}
+
+impl Limits {
+    /// The bounds of a member in the search.
+    pub(super) fn of(&self, me: NodeId) -> MemberBounds {
+        let probes = (0..).zip(self.probes).find(|(id, _)| *id == me.0);
+        MemberBounds {
+            probes: probes.map_or(0, |(_, count)| *count),
+            loses_disk: self.crash == Crash::EmptyDisk && me == NodeId(0),
+            suspicion: self.suspicion,
+            is_cut_off: self.loses_all_messages,
+        }
+    }
+
+    /// The bounds of a member in a fair suffix, where it probes without end.
+    pub(super) fn in_fair_suffix(&self, me: NodeId) -> MemberBounds {
+        MemberBounds {
+            probes: u64::MAX,
+            suspicion: Suspicion::TimesOut,
+            is_cut_off: false,
+            ..self.of(me)
+        }
+    }
+}
 
 /// The bounds of a member.
 ///
 /// Only the probe timer begins a probe, and only a probe begins a suspicion. So the bounded member
 /// behaves exactly like the real machine in every schedule that fires no further probe timers.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Bounds {
+pub(super) struct MemberBounds {
     /// The maximum number of probes per boot.
-    pub(super) probes: u64,
-    pub(super) crash: Crash,
-    pub(super) suspicion: Suspicion,
+    probes: u64,
+    /// See [`Crash::EmptyDisk`].
+    loses_disk: bool,
+    suspicion: Suspicion,
     /// True if every message to the member is lost.
-    pub(super) is_cut_off: bool,
+    is_cut_off: bool,
 }
 
-impl Bounds {
+impl MemberBounds {
     /// The bounds in words, for the verdict.
     pub(super) fn describe(self) -> String {
         let mut words = match self.probes {
@@ -32,10 +90,9 @@ impl Bounds {
         if self.is_cut_off {
             words += ", and no message arrives";
         }
-        words += match self.crash {
-            Crash::Restart | Crash::Stop => "",
-            Crash::EmptyDisk => ", and a crash empties the disk, and no message of n1 arrives",
-        };
+        if self.loses_disk {
+            words += ", and a crash empties the disk, and no message of n1 arrives";
+        }
         words
     }
 }
@@ -56,7 +113,7 @@ pub(super) enum Crash {
     Restart,
     /// Never restarts.
     Stop,
-    /// Restarts with an empty disk. The member first starts in incarnation 2, as if it had booted
+    /// Member 0 restarts with an empty disk. It first starts in incarnation 2, as if it had booted
     /// twice before, so that losing the disk sets its incarnation back. It receives nothing from
     /// member 1.
     EmptyDisk,
@@ -71,14 +128,14 @@ pub(super) fn has_restarted(volatile: &Volatile) -> bool {
     NUMBERS <= volatile.number
 }
 
-impl Mutation<Swim> for Bounds {
+impl Mutation<Swim> for MemberBounds {
     fn boot(
         &self,
         correct: &dyn Fn(&mut Durable, &mut Outbox<Swim>) -> Volatile,
         durable: &mut Durable,
         out: &mut Outbox<Swim>,
     ) -> Volatile {
-        if self.crash == Crash::EmptyDisk {
+        if self.loses_disk {
             durable.next = if durable.next == 0 { 2 } else { 0 };
         }
         correct(durable, out)
@@ -102,7 +159,7 @@ impl Mutation<Swim> for Bounds {
         };
         match input {
             Input::Message { .. } if self.is_cut_off => None,
-            Input::Message { from, .. } if self.crash == Crash::EmptyDisk && from.0 == 1 => None,
+            Input::Message { from, .. } if self.loses_disk && from.0 == 1 => None,
             Input::Timer(timer) if is_beyond => {
                 out.set_timer(timer);
                 None

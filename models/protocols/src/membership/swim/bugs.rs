@@ -1,215 +1,292 @@
-//! Seeded bugs of SWIM.
+//! The seeded bugs of SWIM. Those that need the deployed settings are in `deployed.rs`.
 //!
 //! *Helpers* are the members that ping a target on behalf of another member (indirect probes).
 
-#![expect(
-    clippy::wildcard_enum_match_arm,
-    reason = "each seeded bug changes one thing and leaves the rest alone"
-)]
-
-use quorate_checker::variant::Mutation;
-use quorate_machine::{Input, Machine as _, NodeId, Outbox, Output, State};
+use quorate_checker::refinement::REFINES;
 use quorate_protocols::membership::swim::{
-    Durable, Event, MemberState, MemberStates, Message, Status, Suspicion, Swim, Timer, Volatile,
+    Durable, Event, MemberState, MemberStates, Message, Status, Swim, Timer,
 };
 
-/// A seeded bug.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Bug {
-    /// A member that has lost its disk numbers its probes from 0, and ignores the helpers that
-    /// report these numbers as outdated.
-    NumbersRestart,
-    /// `Alive` overrides `Suspect` in the same incarnation.
-    SameIncarnationRefutes,
-    /// `Alive` overrides `Dead` in any incarnation.
-    StaleAliveRevives,
-    /// A dead member is removed from the view, so that even a stale state of that member is
-    /// accepted as new.
-    DeadForgotten,
-    /// A member that gets an answer from a suspect raises the suspect's incarnation on its behalf.
-    PeerRaisesIncarnation,
-    /// A member refutes with its own incarnation plus one, even if the accusation has a higher
-    /// incarnation.
-    OwnPlusOne,
-    /// The incarnation is not persisted.
-    IncarnationForgotten,
-    /// A member is suspected as soon as its answer to a direct ping is late, without asking helpers
-    /// to ping it.
-    NoIndirectProbe,
-    /// A suspicion never becomes a death.
-    NeverConfirmed,
-    /// A dead member is never contacted again.
-    DeadNeverContacted,
-    /// The answer to a client request leaves out the suspects.
-    SuspectsHidden,
-    /// A suspected member does not refute.
-    NoRefutation,
-    /// A member forgets that it has raised a suspicion, so its next failed probe counts as an
-    /// independent confirmation.
-    ConfirmsItself,
-    /// The timeouts of a suspicion are not counted, so a suspicion that lacks confirmations never
-    /// becomes a death.
-    NeedsConfirmations,
-    /// A member does not fetch the states of its neighbour.
-    NoExchange,
-    /// A member pings only its first successor, dead or alive.
-    ViewNotRepaired,
-    /// A member with a partial view never contacts a dead one.
-    ExchangesWithLiveOnly,
-    /// A suspicion lasts twice as long as configured.
-    SlowSuspicion,
-    /// A member contacts a member that it believes dead only over the direct link.
-    NeverInquires,
-    /// An update is piggybacked without end.
-    UpdatesNeverExpire,
+use super::properties::{
+    ANSWERS, ASKED, COMPLETENESS, CONVERGE, FRESH, INDEPENDENT, NO_REVIVAL, REFUTES, RELAY,
+};
+use super::{
+    Model, SwimBounds, after_lost_disk, client_leaves, confirmations, losing_a_disk, members,
+    model, partial_views, stops, with_calls,
+};
+use crate::common::prelude::*;
+
+const LOST_WRITES: &str = "a disk loses what it acknowledged";
+
+pub(super) fn add(suite: &mut Suite) {
+    of_incarnations(suite);
+    of_detection(suite);
+    of_confirmations(suite);
+    of_answers_and_disks(suite);
+    of_partial_views(suite);
 }
 
-impl Mutation<Swim> for Bug {
-    fn boot(
-        &self,
-        correct: &dyn Fn(&mut Durable, &mut Outbox<Swim>) -> Volatile,
-        durable: &mut Durable,
-        out: &mut Outbox<Swim>,
-    ) -> Volatile {
-        if *self == Self::IncarnationForgotten {
-            *durable = Durable::default();
-        }
-        correct(durable, out)
-    }
+fn two() -> SwimBounds {
+    members(2, &[1, 1])
+}
 
-    fn modify_input(
-        &self,
-        correct: &Swim,
-        state: &mut State<Swim>,
-        input: Input<Swim>,
-        out: &mut Outbox<Swim>,
-    ) -> Option<Input<Swim>> {
-        match (self, input) {
-            (_, Input::Message { from, message }) => {
-                self.modify_message(correct, state, from, message, out)
-            }
-            (Self::NoIndirectProbe, Input::Timer(Timer::Direct { health })) => {
-                Some(Input::Timer(Timer::Indirect { health }))
-            }
-            (Self::NeverConfirmed, Input::Timer(Timer::Suspicion { .. }))
-            | (
-                Self::DeadNeverContacted,
-                Input::Timer(Timer::Announce { .. } | Timer::Inquire { .. }),
-            )
-            | (Self::NeverInquires, Input::Timer(Timer::Inquire { .. }))
-            | (Self::NoExchange, Input::Timer(Timer::Exchange { .. })) => None,
-            (Self::SlowSuspicion, Input::Timer(timer @ Timer::Suspicion { peer }))
-                if !state.volatile.suspicions.contains_key(&peer) =>
-            {
-                state.volatile.suspicions.insert(peer, Suspicion::default());
-                out.set_timer(timer);
-                None
-            }
-            (Self::ViewNotRepaired, Input::Timer(Timer::Probe { peer, .. }))
-                if peer.0 != (correct.me.0 + 1) % 3 =>
-            {
-                None
-            }
-            (_, input) => Some(input),
-        }
-    }
+fn lying(model: Model) -> Model {
+    let model = model.disk(DiskModel::Lying);
+    model.outside_specification(LOST_WRITES)
+}
 
-    fn modify_output(
-        &self,
-        correct: &Swim,
-        before: &State<Swim>,
-        state: &mut State<Swim>,
-        mut outputs: Vec<Output<Swim>>,
-    ) -> Vec<Output<Swim>> {
-        for output in &mut outputs {
-            match (self, output) {
-                (Self::OwnPlusOne, Output::Event(Event::Refuted { incarnation, .. })) => {
-                    let own = before.volatile.view.get(&correct.me);
+fn of_incarnations(suite: &mut Suite) {
+    let mut table = suite.table(model);
+    table
+        .bug(
+            "same-incarnation-refutes",
+            "a suspect is believed alive again in the suspected incarnation",
+        )
+        .changes("view::learn")
+        .on_message(|node, from, message| {
+            accept_old_alive(node, from, message, |known, received| {
+                known.incarnation == received.incarnation
+            });
+        })
+        .breaks(REFINES, two());
+    table
+        .bug(
+            "stale-alive-revives",
+            "a dead member is believed alive again in any incarnation",
+        )
+        .changes("view::learn")
+        .on_message(|node, from, message| {
+            accept_old_alive(node, from, message, |known, _| known.status == Status::Dead);
+        })
+        .breaks(NO_REVIVAL, two());
+    table
+        .bug(
+            "dead-forgotten",
+            "a dead member is removed from the view, so that any state of it is new",
+        )
+        .changes("view::learn")
+        .after_step(|node| {
+            let view = &mut node.state.volatile.view;
+            view.retain(|_, member| member.status != Status::Dead);
+        })
+        .breaks(NO_REVIVAL, two());
+    table
+        .bug(
+            "peer-raises-incarnation",
+            "a member that gets an answer from a suspect begins an incarnation in its place",
+        )
+        .changes("probe::on_ack")
+        .on_message(|node, from, message| {
+            if let Message::Ack { target, .. } = *message
+                && is_read(node.state, from, message)
+            {
+                node.machine
+                    .on_message(node.state, from, message.clone(), node.out);
+                if let Some(known) = node.state.volatile.view.get(&target).copied()
+                    && known.status == Status::Suspect
+                {
+                    adopt(node, target, MemberState::alive(known.incarnation + 1));
+                }
+                return Handling::Ignore;
+            }
+            Handling::Pass
+        })
+        .breaks(REFINES, members(3, &[1, 1]));
+    table
+        .bug(
+            "own-plus-one",
+            "a refutation is one more than the own incarnation, which a lying disk has lost",
+        )
+        .changes("view::refute")
+        .after_step(|node| {
+            for output in node.outputs.iter_mut() {
+                if let Output::Event(Event::Refuted { incarnation, .. }) = output {
+                    let own = node.before.volatile.view.get(&node.machine.me);
                     *incarnation = own.map_or(0, |own| own.incarnation) + 1;
                     let own = MemberState::alive(*incarnation);
-                    state.volatile.view.insert(correct.me, own);
-                    state.durable.next = *incarnation + 1;
+                    node.state.volatile.view.insert(node.machine.me, own);
+                    node.state.durable.next = *incarnation + 1;
                 }
-                (Self::SuspectsHidden, Output::Event(Event::Members { states, .. })) => {
-                    states.retain(|_, member_state| member_state.status != Status::Suspect);
+            }
+        })
+        .breaks(REFUTES, two().crashes(1))
+        // Correct code, too, reuses an incarnation that the disk has lost.
+        .with(|model| lying(model).except(FRESH));
+    table
+        .bug(
+            "incarnation-forgotten",
+            "the incarnation is not on the disk",
+        )
+        .changes("boot")
+        .before_boot(|disk| *disk = Durable::default())
+        .breaks(FRESH, two().crashes(1));
+}
+
+fn of_detection(suite: &mut Suite) {
+    let mut table = suite.table(model);
+    table
+        .bug(
+            "no-indirect-probe",
+            "a member is suspected when its first answer is late",
+        )
+        .changes("probe::on_direct_timeout")
+        .on_timer(|_, timer| {
+            if let Timer::Direct { health } = *timer {
+                *timer = Timer::Indirect { health };
+            }
+        })
+        .breaks(ASKED, members(3, &[1]));
+    table
+        .bug("never-confirmed", "a suspicion never becomes a death")
+        .changes("view::on_suspicion")
+        .on_timer(|_, timer| Handling::ignore_if(matches!(timer, Timer::Suspicion { .. })))
+        .breaks(COMPLETENESS, two().crashes(1).limit(stops));
+    table
+        .bug(
+            "dead-never-contacted",
+            "a dead member is never contacted again",
+        )
+        .changes("view::update_timers")
+        .on_timer(|_, timer| {
+            Handling::ignore_if(matches!(
+                timer,
+                Timer::Announce { .. } | Timer::Inquire { .. }
+            ))
+        })
+        .breaks(CONVERGE, two());
+    table
+        .bug("no-refutation", "a suspected member does not refute")
+        .changes("view::merge")
+        .on_message(|node, _, message| {
+            if let Some(states) = states_of(message) {
+                states.remove(&node.machine.me);
+            }
+        })
+        .breaks(CONVERGE, two());
+    table
+        .bug(
+            "numbers-restart",
+            "after the loss of a disk probes count from 0, and helpers take them for old ones",
+        )
+        .changes("probe::on_outdated")
+        .on_message(|_, _, message| {
+            Handling::ignore_if(matches!(message, Message::Outdated { .. }))
+        })
+        .breaks(RELAY, losing_a_disk())
+        .with(after_lost_disk);
+}
+
+fn of_confirmations(suite: &mut Suite) {
+    let mut table = suite.table(model);
+    // A member may probe its suspect again, and no third member exists to confirm the suspicion.
+    let unconfirmed = || members(2, &[2, 1]).set(confirmations(2));
+    table
+        .bug(
+            "confirms-itself",
+            "a member confirms its own suspicion with each further probe",
+        )
+        .changes("view::suspect")
+        .after_step(|node| {
+            for member in node.machine.members.ids() {
+                if let Some(suspicion) = node.state.volatile.suspicions.get_mut(member) {
+                    suspicion.is_counted = false;
                 }
-                _ => {}
             }
-        }
-        for node in correct.members.ids() {
-            match (self, state.volatile.suspicions.get_mut(node)) {
-                (Self::ConfirmsItself, Some(suspicion)) => suspicion.is_counted = false,
-                (Self::NeedsConfirmations, Some(suspicion)) => suspicion.timeouts = 0,
-                _ => {}
+        })
+        .breaks(INDEPENDENT, unconfirmed());
+    table
+        .bug(
+            "needs-confirmations",
+            "a suspicion without confirmations never runs out",
+        )
+        .changes("view::on_suspicion")
+        .after_step(|node| {
+            for member in node.machine.members.ids() {
+                if let Some(suspicion) = node.state.volatile.suspicions.get_mut(member) {
+                    suspicion.timeouts = 0;
+                }
             }
-        }
-        if *self == Self::ExchangesWithLiveOnly {
-            outputs.retain(|output| {
+        })
+        .breaks(COMPLETENESS, unconfirmed().crashes(1).limit(stops));
+}
+
+fn of_answers_and_disks(suite: &mut Suite) {
+    let mut table = suite.table(model);
+    table
+        .bug(
+            "suspects-hidden",
+            "the answer to a call leaves out the suspects",
+        )
+        .changes("on_call")
+        .after_step(|node| {
+            for output in node.outputs.iter_mut() {
+                if let Output::Event(Event::Members { states, .. }) = output {
+                    states.retain(|_, member| member.status != Status::Suspect);
+                }
+            }
+        })
+        .breaks(ANSWERS, two().client(client_leaves()))
+        .with(with_calls);
+    table
+        .bug("lying-disk", LOST_WRITES)
+        .breaks(FRESH, two().crashes(1))
+        .with(lying);
+}
+
+fn of_partial_views(suite: &mut Suite) {
+    let mut table = suite.table(model);
+    let stopping = || members(3, &[1]).set(partial_views).crashes(1).limit(stops);
+    table
+        .bug(
+            "no-exchange",
+            "a member with a partial view relies on updates alone",
+        )
+        .changes("view::exchange")
+        .on_timer(|_, timer| Handling::ignore_if(matches!(timer, Timer::Exchange { .. })))
+        .breaks(COMPLETENESS, stopping());
+    table
+        .bug("view-not-repaired", "a dead neighbour is not replaced")
+        .changes("probe::lines")
+        .on_timer(|node, timer| {
+            let successor = NodeId((node.machine.me.0 + 1) % 3);
+            Handling::ignore_if(matches!(timer, Timer::Probe { peer, .. } if *peer != successor))
+        })
+        .breaks(COMPLETENESS, stopping());
+    table
+        .bug(
+            "exchanges-with-live-only",
+            "a member with a partial view announces itself to no dead member",
+        )
+        .changes("view::exchange")
+        .after_step(|node| {
+            node.outputs.retain(|output| {
                 !matches!(output, Output::Send { message: Message::Announce { held, .. }, .. }
                     if held.is_some_and(|member| !member.is_live()))
             });
-        }
-        if *self == Self::DeadForgotten {
-            let view = &mut state.volatile.view;
-            view.retain(|_, member_state| member_state.status != Status::Dead);
-        }
-        if *self == Self::UpdatesNeverExpire {
-            state.volatile.updates.extend(&before.volatile.updates);
-        }
-        outputs
-    }
+        })
+        .breaks(CONVERGE, two().set(partial_views));
 }
 
-impl Bug {
-    fn modify_message(
-        self,
-        correct: &Swim,
-        state: &mut State<Swim>,
-        from: NodeId,
-        mut message: Message,
-        out: &mut Outbox<Swim>,
-    ) -> Option<Input<Swim>> {
-        let is_read = is_read(state, from, &message);
-        match self {
-            Self::SameIncarnationRefutes | Self::StaleAliveRevives if is_read => {
-                let states = states_of(&mut message).cloned().unwrap_or_default();
-                for (node, received) in &states {
-                    let known = state.volatile.view.get(node).copied();
-                    let regresses = known.is_some_and(|known| self.regresses(*received, known));
-                    if *node != correct.me && regresses {
-                        adopt(correct, state, *node, *received, out);
-                    }
-                }
-            }
-            Self::NoRefutation => {
-                _ = states_of(&mut message).map(|states| states.remove(&correct.me));
-            }
-            Self::NumbersRestart if matches!(message, Message::Outdated { .. }) => return None,
-            Self::PeerRaisesIncarnation if is_read => {
-                if let Message::Ack { target, .. } = message {
-                    correct.on_message(state, from, message, out);
-                    if let Some(known) = state.volatile.view.get(&target).copied()
-                        && known.status == Status::Suspect
-                    {
-                        let next = MemberState::alive(known.incarnation + 1);
-                        adopt(correct, state, target, next, out);
-                    }
-                    return None;
-                }
-            }
-            _ => {}
-        }
-        Some(Input::Message { from, message })
+/// Lets each `Alive` in the message replace a newer state, if `is_replaced` by that known state and
+/// the received one.
+fn accept_old_alive(
+    node: &mut Before<'_, Swim>,
+    from: NodeId,
+    message: &mut Message,
+    is_replaced: fn(MemberState, MemberState) -> bool,
+) {
+    if !is_read(node.state, from, message) {
+        return;
     }
-
-    /// True if the seeded bug lets the `received` state override the `known` state, although
-    /// `known` is newer.
-    fn regresses(self, received: MemberState, known: MemberState) -> bool {
-        let overrides = match self {
-            Self::SameIncarnationRefutes => known.incarnation == received.incarnation,
-            _ => known.status == Status::Dead,
-        };
-        overrides && received.status == Status::Alive && received < known
+    for (member, received) in states_of(message).cloned().unwrap_or_default() {
+        if let Some(known) = node.state.volatile.view.get(&member).copied()
+            && member != node.machine.me
+            && received.status == Status::Alive
+            && received < known
+            && is_replaced(known, received)
+        {
+            adopt(node, member, received);
+        }
     }
 }
 
@@ -222,21 +299,21 @@ fn is_read(state: &State<Swim>, from: NodeId, message: &Message) -> bool {
             probe.is_some_and(|probe| (probe.target, probe.number) == (*target, *number))
         }
         Message::View { held, .. } => state.volatile.view.get(&from) == held.as_ref(),
-        _ => true,
+        Message::Ping { .. }
+        | Message::PingRequest { .. }
+        | Message::Announce { .. }
+        | Message::Leave { .. }
+        | Message::Outdated { .. } => true,
     }
 }
 
-/// Forces `member_state` into the view as the state of `node`, even if a newer state was known.
-fn adopt(
-    correct: &Swim,
-    state: &mut State<Swim>,
-    node: NodeId,
-    member_state: MemberState,
-    out: &mut Outbox<Swim>,
-) {
-    state.volatile.view.remove(&node);
-    let states = [(node, member_state)].into_iter().collect();
-    correct.on_message(state, NodeId(63), Message::Leave { states }, out);
+/// Forces `member_state` into the view as the state of `member`, even if a newer state was known.
+fn adopt(node: &mut Before<'_, Swim>, member: NodeId, member_state: MemberState) {
+    node.state.volatile.view.remove(&member);
+    let states = [(member, member_state)].into_iter().collect();
+    let message = Message::Leave { states };
+    node.machine
+        .on_message(node.state, NodeId(63), message, node.out);
 }
 
 fn states_of(message: &mut Message) -> Option<&mut MemberStates> {

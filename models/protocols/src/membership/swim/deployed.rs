@@ -9,75 +9,53 @@
 //! reachable state, to check liveness.
 
 use quorate_checker::prefix::{N0, N1, fire, pattern};
-use quorate_protocols::membership::swim::{Message, Swim, Timer};
+use quorate_protocols::membership::swim::{Message, Suspicion, Swim, Timer};
 use quorate_protocols::values::group::Group;
 
-use super::bugs::Bug;
+use super::bounds::Limits;
 use super::properties::{
-    BELIEVED_DEAD, FREED, IN_TIME, REFUTED, REVIVED, RIGHT, RUNS_AND_BELIEVED_DEAD,
-    detects_in_time, with_noticed_restart, with_permanent_partitions,
+    FREED, IN_TIME, REFUTED, RIGHT, detects_in_time, with_noticed_restart,
+    with_permanent_partitions,
 };
-use super::{Model, ONE_PROBES, Setting, buggy, correct, model, with_calls};
+use super::{
+    Model, SwimBounds, client_leaves, members, model_of, restarting, with_calls, without_deaths,
+};
 use crate::common::prelude::*;
 
-/// Three members with nothing scaled down, of which the first probes once.
-const THREE: Setting = Setting {
-    deployed: Some(|me| Swim::new(me, Group::first(3))),
-    ..ONE_PROBES
-};
-
-/// Four members, so that a probe has two helpers.
-const FOUR: Setting = Setting {
-    members: 4,
-    deployed: Some(|me| Swim {
-        update_pings: 1,
-        suspicion_periods: 2,
-        ..Swim::new(me, Group::first(4))
-    }),
-    ..ONE_PROBES
-};
-
-/// The smallest group with local health and confirmations.
-const TEN: Setting = Setting {
-    members: 10,
-    deployed: Some(|me| Swim {
-        suspicion_periods: 1,
-        ..Swim::new(me, Group::first(10))
-    }),
-    may_fail: Some(NodeSet::first(1)),
-    timers_max: 600,
-    ..ONE_PROBES
-};
-
-/// Six members with the settings of a group of 65, which has partial views. Each member pings four
-/// neighbours, and piggybacks one update on a message.
-const PARTIAL: Setting = Setting {
-    members: 6,
-    deployed: Some(|me| Swim {
-        members: Group::first(6),
-        neighbours_max: Some(4),
-        helpers: 1,
-        updates_max: 1,
-        update_pings: 2,
-        suspicion_periods: 1,
-        ..Swim::new(me, Group::first(65))
-    }),
-    ..TEN
-};
-
-/// A model in which the search loses all messages, so that no member refutes before the fair
-/// suffix.
-fn cut_off(name: &str, setting: Setting, make: Make<'_, Swim>) -> Model {
-    let setting = Setting {
-        is_cut_off: true,
-        ..setting
-    };
-    model(name, setting, make).except(REFUTED).except(REVIVED)
+pub(super) fn add(suite: &mut Suite) {
+    of_small_groups(suite);
+    of_large_groups(suite);
+    bugs(suite);
 }
 
-fn without_deaths(model: Model) -> Model {
-    let properties = [BELIEVED_DEAD, REVIVED, RUNS_AND_BELIEVED_DEAD].into_iter();
-    properties.fold(model, ClusterModel::except)
+/// Makes models whose members have the settings of a group of `size`.
+fn deployed(size: usize) -> impl Fn(&SwimBounds) -> Model {
+    move |bounds| {
+        model_of(bounds, |me| Swim {
+            members: Group::first(bounds.nodes),
+            ..Swim::new(me, Group::first(size))
+        })
+    }
+}
+
+fn short_suspicions(swim: &mut Swim) {
+    swim.suspicion_periods = 1;
+}
+
+/// Only the first member may fail in a fair suffix, which is long.
+fn many_members(limits: &mut Limits) {
+    limits.may_fail = Some(N0.into());
+    limits.timers_max = 600;
+}
+
+/// The first of three members probes twice while all messages are lost. So it may believe a running
+/// member dead, and have already used up the pings on which it would spread this belief.
+fn unanswered() -> SwimBounds {
+    let bounds = members(3, &[2]).set(|swim| swim.update_pings = 1);
+    bounds.limit(|limits| {
+        limits.loses_all_messages = true;
+        limits.timers_max = 240;
+    })
 }
 
 fn late_announcements(model: Model) -> Model {
@@ -86,159 +64,135 @@ fn late_announcements(model: Model) -> Model {
     })
 }
 
-/// A model that checks liveness under permanent partitions. The first of three members probes twice
-/// while all messages are lost. So it may believe a running member dead, and have already used up
-/// the pings on which it would spread this belief.
-fn permanent_partitions(name: &str, make: Make<'_, Swim>) -> Model {
-    let setting = Setting {
-        probes: [2, 0, 0],
-        deployed: Some(|me| Swim {
-            update_pings: 1,
-            ..Swim::new(me, Group::first(3))
-        }),
-        timers_max: 240,
-        ..THREE
-    };
-    with_permanent_partitions(cut_off(name, setting, make))
+/// Declares what never happens in a model that loses all messages.
+fn silent(model: Model) -> Model {
+    late_announcements(model)
+        .never(kind!(deliver Message::Ping))
+        .never(kind!(deliver Message::PingRequest))
 }
 
-#[expect(clippy::too_many_lines, reason = "a list of checks")]
-pub(super) fn models() -> Vec<Check> {
-    vec![
-        Check::holds(|| {
-            detects_in_time(with_calls(correct("deployed-three", THREE))).describe(
-                "three members with nothing scaled down, one of which probes once; a client \
-                     reads a view, and one member leaves",
+fn of_small_groups(suite: &mut Suite) {
+    let mut table = suite.table(deployed(3)).about("deployed settings");
+    table
+        .holds("deployed-three", members(3, &[1]).client(client_leaves()))
+        .with(|model| detects_in_time(with_calls(model)));
+    table
+        .holds("deployed-partitions", unanswered())
+        .about("at any point one link or one member is cut off permanently")
+        .with(|model| silent(with_permanent_partitions(model)));
+    table
+        .holds("deployed-crash", restarting(N1, members(3, &[1])))
+        .with(with_noticed_restart);
+    let four = members(4, &[1]).set(|swim| {
+        swim.update_pings = 1;
+        swim.suspicion_periods = 2;
+    });
+    suite
+        .table(deployed(4))
+        .about("deployed settings")
+        .holds("deployed-two-helpers", four)
+        .about("n0 has asked two helpers to ping n1")
+        .with(|model| {
+            model.never(kind!(fire Timer::Probe)).begins_after(
+                "n0 pings n1 in vain, and asks two helpers",
+                &[
+                    fire(N0, pattern!(Timer::Probe { peer: N1, .. })),
+                    fire(N0, pattern!(Timer::Direct { .. })),
+                ],
             )
-        }),
-        Check::holds(|| {
-            late_announcements(permanent_partitions(
-                "deployed-partitions",
-                &Variant::correct,
-            ))
-            .never(kind!(deliver Message::Ping))
-            .never(kind!(deliver Message::PingRequest))
-            .describe(
-                "three members with the deployed settings; two probes of the first fail, and \
-                     at any point one link or one member is cut off permanently",
-            )
-        }),
-        Check::holds(|| {
-            let setting = Setting {
-                can_crash: NodeId(1).into(),
-                ..THREE
-            };
+        });
+}
 
-            let model = correct("deployed-crash", setting).describe(
-                "three members with nothing scaled down; the first probes once, and the second may \
-                 crash and restart",
-            );
-            with_noticed_restart(model)
-        }),
-        Check::holds(|| {
-            correct("deployed-two-helpers", FOUR)
-                .never(kind!(fire Timer::Probe))
-                .begins_after(
-                    "n0 pings n1 in vain, and asks two helpers",
-                    &[
-                        fire(N0, pattern!(Timer::Probe { peer: N1, .. })),
-                        fire(N0, pattern!(Timer::Direct { .. })),
-                    ],
-                )
-                .describe(
-                    "four members with the deployed settings; the first has asked two helpers to \
-                     ping the second",
-                )
-        }),
-        Check::holds(|| {
-            let setting = Setting {
-                members: 2,
-                probes: [2, 1, 0],
-                deployed: Some(|me| Swim {
-                    members: Group::first(2),
-                    suspicion_periods: 1,
-                    ..Swim::new(me, Group::first(10))
-                }),
-                ..THREE
-            };
-            correct("deployed-health", setting)
+fn of_large_groups(suite: &mut Suite) {
+    // The smallest group with local health and confirmations.
+    let mut table = suite
+        .table(deployed(10))
+        .about("deployed settings for 10 members");
+    table
+        .holds("deployed-health", members(2, &[2, 1]).set(short_suspicions))
+        .with(|model| {
+            model
                 .sometimes("local health declines", |state| {
                     state.running().any(|(_, node)| 0 < node.volatile.health)
                 })
                 .sometimes("a suspicion waits for confirmations", |state| {
-                    let mut members = state.running().map(|(_, node)| &node.volatile);
-                    members.any(|member| {
-                        member
-                            .suspicions
-                            .values()
-                            .any(|suspicion| 0 < suspicion.timeouts)
-                    })
+                    let members = state.running().map(|(_, node)| &node.volatile);
+                    let mut suspicions = members.flat_map(|member| member.suspicions.values());
+                    suspicions.any(|suspicion| 0 < suspicion.timeouts)
                 })
-                .describe(
-                    "two members with the settings of ten; one probes twice, and the other once",
-                )
-        }),
-        Check::holds(|| {
-            let setting = Setting {
-                probes: [0, 0, 0],
-                can_crash: NodeSet::first(1),
-                ..TEN
-            };
-            late_announcements(without_deaths(correct("deployed-restart", setting)))
+        });
+    let ten = members(10, &[]).set(short_suspicions).limit(many_members);
+    table
+        .holds("deployed-restart", restarting(N0, ten))
+        .about("n0 asks five others for their views")
+        .with(|model| {
+            late_announcements(without_deaths(model))
                 .except(REFUTED)
                 .never(kind!(fire Timer::Probe))
                 .never(kind!(deliver Message::View))
                 .sometimes("a restarted member asks for views", |state| {
-                    state.messages().any(|sent| sent.from == NodeId(0))
+                    state.messages().any(|sent| sent.from == N0)
                 })
-                .describe(
-                    "ten members with the deployed settings; one restarts, and asks five others \
-                     for their views",
-                )
-        }),
-        Check::holds(|| {
-            let setting = Setting {
-                probes: [2, 0, 0],
-                ..PARTIAL
-            };
-            late_announcements(cut_off("deployed-partial", setting, &Variant::correct))
-                .never(kind!(deliver Message::Ping))
-                .never(kind!(deliver Message::PingRequest))
-                .describe(
-                    "six members with partial views; one probes twice, and all messages before the \
-                     fair suffix are lost",
-                )
-        }),
-        Check::holds(|| {
-            let setting = Setting {
-                deployed: Some(|me| Swim {
-                    members: Group::first(3),
-                    neighbours_max: Some(1),
-                    suspicion_periods: 1,
-                    ..Swim::new(me, Group::first(65))
-                }),
-                ..THREE
-            };
-            correct("deployed-exchange", setting).describe(
-                "three members with the settings of 65 and one neighbour each; one probes once",
-            )
-        }),
-    ]
+        });
+
+    // The smallest group with partial views.
+    let mut table = suite
+        .table(deployed(65))
+        .about("deployed settings for 65 members");
+    let six = members(6, &[2]).set(short_suspicions).set(|swim| {
+        swim.neighbours_max = Some(4);
+        swim.helpers = 1;
+        swim.updates_max = 1;
+        swim.update_pings = 2;
+    });
+    let six = six.limit(|limits| limits.loses_all_messages = true);
+    table
+        .holds("deployed-partial", six.limit(many_members))
+        .with(silent);
+    let three = members(3, &[1]).set(|swim| swim.neighbours_max = Some(1));
+    table.holds("deployed-exchange", three.set(short_suspicions));
 }
 
-pub(super) fn bugs() -> Vec<Check> {
-    vec![
-        Check::violates(RIGHT, || {
-            permanent_partitions("never-inquires", &with(Bug::NeverInquires))
-                .describe("a member stays dead in the view of one that has no link to it")
-        }),
-        Check::violates(FREED, || {
-            permanent_partitions("updates-never-expire", &with(Bug::UpdatesNeverExpire))
-                .describe("an update is piggybacked without end")
-        }),
-        Check::violates(IN_TIME, || {
-            detects_in_time(buggy(Bug::SlowSuspicion, "slow-suspicion", THREE))
-                .describe("a suspicion lasts twice as long as configured")
-        }),
-    ]
+fn bugs(suite: &mut Suite) {
+    let mut table = suite.table(deployed(3));
+    table
+        .bug(
+            "never-inquires",
+            "a member stays dead in the view of one that has no link to it",
+        )
+        .changes("view::inquire")
+        .on_timer(|_, timer| Handling::ignore_if(matches!(timer, Timer::Inquire { .. })))
+        .breaks(RIGHT, unanswered())
+        .with(with_permanent_partitions);
+    table
+        .bug(
+            "updates-never-expire",
+            "an update is piggybacked without end",
+        )
+        .changes("view::count_ping")
+        .after_step(|node| {
+            let updates = &mut node.state.volatile.updates;
+            updates.extend(&node.before.volatile.updates);
+        })
+        .breaks(FREED, unanswered())
+        .with(with_permanent_partitions);
+    table
+        .bug(
+            "slow-suspicion",
+            "a suspicion lasts twice as long as configured",
+        )
+        .changes("view::on_suspicion")
+        .on_timer(|node, timer| {
+            let suspicions = &mut node.state.volatile.suspicions;
+            if let Timer::Suspicion { peer } = *timer
+                && !suspicions.contains_key(&peer)
+            {
+                suspicions.insert(peer, Suspicion::default());
+                node.out.set_timer(Timer::Suspicion { peer });
+                return Handling::Ignore;
+            }
+            Handling::Pass
+        })
+        .breaks(IN_TIME, members(3, &[1]))
+        .with(detects_in_time);
 }

@@ -1,18 +1,13 @@
-//! The history variable (ghost) of SWIM's model. It records the incarnation of each member, and the
-//! state (such as alive or suspect) that each member reports for each other member in its events.
+//! The history variable of SWIM's model. It records no calls, but the incarnation of each member,
+//! and the state (such as alive or suspect) that each member reports for each other in its events.
 
-use std::fmt;
-
-use quorate_checker::ghost::Ghost;
-use quorate_checker::property::Property;
-use quorate_checker::property::Violations;
 use quorate_checker::symmetry::Permutation;
-use quorate_machine::{Map, NodeId, NodeSet};
 use quorate_protocols::membership::swim::{Event, MemberState, MemberStates, Status};
 
 use super::Member;
+use crate::common::prelude::*;
 
-// The properties that the ghost checks as it observes events.
+// The properties that the history checks as it observes events.
 
 pub(super) const ANSWERS: Property = Property {
     name: "answers match the emitted view",
@@ -92,8 +87,12 @@ impl Ghost<Member> for History {
                 incarnation,
             } => {
                 self.refuted = true;
-                let loses = MemberState::alive(*incarnation) <= *accusation;
-                self.violations.note(loses, REFUTES);
+                let refutation = MemberState::alive(*incarnation);
+                let overrides = require!(
+                    *accusation < refutation,
+                    "{node} refutes {accusation:?} with {refutation:?}, which does not override it."
+                );
+                self.violations.check(REFUTES, overrides);
                 self.on_incarnation(node, *incarnation);
             }
             Event::Suspected {
@@ -104,7 +103,7 @@ impl Ghost<Member> for History {
                 node: other,
                 member_state,
             } => self.on_change(node, *other, *member_state),
-            Event::Members { states, .. } => self.on_answer(node, states),
+            Event::Members { call_id, states } => self.on_answer(node, *call_id, states),
             Event::Left { .. } => {}
         }
     }
@@ -134,9 +133,14 @@ impl History {
     }
 
     fn on_incarnation(&mut self, node: NodeId, incarnation: u64) {
-        let before = self.incarnations.insert(node, incarnation);
-        let again = before.is_some_and(|before| incarnation <= before);
-        self.violations.note(again, FRESH);
+        if let Some(before) = self.incarnations.insert(node, incarnation) {
+            let is_fresh = require!(
+                before < incarnation,
+                "{node} begins incarnation {incarnation}, although it has already been in \
+                 incarnation {before}."
+            );
+            self.violations.check(FRESH, is_fresh);
+        }
     }
 
     fn on_suspicion(&mut self, node: NodeId, target: NodeId, asked: NodeSet) {
@@ -155,8 +159,14 @@ impl History {
             .incarnations
             .keys()
             .filter(|other| ![node, target].contains(other));
-        let could_ask = others.any(|other| is_live(*other));
-        self.violations.note(could_ask && asked.is_empty(), ASKED);
+        if let Some(helper) = others.find(|other| is_live(**other)) {
+            let has_asked = require!(
+                !asked.is_empty(),
+                "{node} suspects {target} without having asked {helper}, which it believes alive, \
+                 to ping it."
+            );
+            self.violations.check(ASKED, has_asked);
+        }
     }
 
     fn on_change(&mut self, node: NodeId, other: NodeId, member_state: MemberState) {
@@ -164,9 +174,13 @@ impl History {
             .accusers
             .as_ref()
             .and_then(|accusers| accusers.get(&other));
-        let further = accusers.map_or(0, |accusers| accusers.len() - 1);
-        self.violations
-            .note(further < member_state.confirmations.into(), INDEPENDENT);
+        let accusers = accusers.copied().unwrap_or_default();
+        let is_independent = require!(
+            usize::from(member_state.confirmations) < accusers.len().max(1),
+            "{node} holds {other} as {member_state:?}, where each + is a confirmation by a further \
+             member, but only the probes of {accusers} have failed."
+        );
+        self.violations.check(INDEPENDENT, is_independent);
         let is_its_own = self.suspecting.take() == Some((node, other));
         self.suspicion_spread |= member_state.status == Status::Suspect && !is_its_own;
         let view = self.views.entry_or_insert_with(node, MemberStates::new);
@@ -175,14 +189,18 @@ impl History {
         };
         let revives = before.status == Status::Dead && member_state.status == Status::Alive;
         self.revived |= revives;
-        let is_stale = revives && member_state.incarnation <= before.incarnation;
-        self.violations.note(is_stale, NO_REVIVAL);
+        let is_news = require!(
+            !revives || before.incarnation < member_state.incarnation,
+            "{node} held {other} as {before:?}, and now holds it as {member_state:?}, which is no \
+             later incarnation."
+        );
+        self.violations.check(NO_REVIVAL, is_news);
     }
 
     /// Checks the answer to a client request that reads the view. For each other member, the answer
     /// must have the last state that the node's events reported, or the initial state if they
     /// reported none.
-    fn on_answer(&mut self, node: NodeId, states: &MemberStates) {
+    fn on_answer(&mut self, node: NodeId, call_id: CallId, states: &MemberStates) {
         self.answered = true;
         let view = self.views.get(&node).cloned().unwrap_or_default();
         let has_all = view
@@ -191,7 +209,12 @@ impl History {
         let mut others = states.iter().filter(|(other, _)| **other != node);
         let has_more = others
             .any(|(other, state)| *state != MemberState::alive(0) && !view.contains_key(other));
-        self.violations.note(!has_all || has_more, ANSWERS);
+        let agrees = require!(
+            has_all && !has_more,
+            "{node} answers with the view {states:?}, but its events have reported {view:?}."
+        );
+        let agrees = agrees.map_err(|evidence| evidence.with_calls([call_id]));
+        self.violations.check(ANSWERS, agrees);
     }
 
     /// True if some member's last emitted state of another member satisfies `is_such`.

@@ -2,18 +2,33 @@
 //! sender or their receiver. The checker drops such messages, which reduces the number of states.
 
 use quorate_checker::state::{Envelope, NodeState};
-use quorate_machine::NodeId;
+use quorate_machine::{NodeId, NodeSet};
 use quorate_protocols::membership::swim::{MemberState, MemberStates, Message, Relay, Volatile};
 
 use super::bounds::{Crash, has_restarted};
-use super::{Member, Model, Setting};
+use super::{Member, Model, SwimBounds};
 
 /// Drops obsolete messages.
-pub(super) fn drop_obsolete(model: Model, setting: Setting) -> Model {
+pub(super) fn dropped(model: Model, bounds: &SwimBounds) -> Model {
+    let crashes = match bounds.limits.crash {
+        Crash::Stop => Crashes::Permanent,
+        _ if bounds.crashes == 0 => Crashes::Restarts(NodeSet::EMPTY),
+        Crash::Restart | Crash::EmptyDisk => {
+            Crashes::Restarts(bounds.limits.restarting.unwrap_or(bounds.all()))
+        }
+    };
     model.drop_obsolete(
-        move |sent, from| obsolete_at_sender(sent, from, setting),
-        move |sent, to| obsolete_at_receiver(sent, to, setting),
+        move |sent, from| obsolete_at_sender(sent, from, crashes),
+        move |sent, to| obsolete_at_receiver(sent, to, crashes),
     )
+}
+
+/// The effect of the one crash of a model.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Crashes {
+    Permanent,
+    /// One of these members may restart.
+    Restarts(NodeSet),
 }
 
 /// True if it does not matter to the sender whether the message arrives.
@@ -24,10 +39,10 @@ pub(super) fn drop_obsolete(model: Model, setting: Setting) -> Model {
 fn obsolete_at_sender(
     sent: &Envelope<'_, Message>,
     from: &NodeState<Member>,
-    setting: Setting,
+    crashes: Crashes,
 ) -> bool {
-    let remembers = setting.remembers(sent.from, from);
-    is_stopped_permanently(from, setting)
+    let remembers = crashes.remembers(sent.from, from);
+    is_stopped_permanently(from, crashes)
         || match sent.message {
             Message::Ping { origin, number, .. } if *origin == sent.from => is_over(from, *number),
             Message::Ping { origin, number, .. } => remembers && is_relayed(from, *origin, *number),
@@ -44,10 +59,10 @@ fn obsolete_at_sender(
 fn obsolete_at_receiver(
     sent: &Envelope<'_, Message>,
     to: &NodeState<Member>,
-    setting: Setting,
+    crashes: Crashes,
 ) -> bool {
-    let remembers = setting.remembers(sent.to, to);
-    is_stopped_permanently(to, setting)
+    let remembers = crashes.remembers(sent.to, to);
+    is_stopped_permanently(to, crashes)
         || match sent.message {
             Message::Ack { origin, number, .. } if *origin == sent.to => is_over(to, *number),
             Message::Ack { origin, number, .. } => remembers && is_relayed(to, *origin, *number),
@@ -66,19 +81,19 @@ fn obsolete_at_receiver(
         }
 }
 
-impl Setting {
+impl Crashes {
     /// True if the node will never run with less knowledge than it has now: it cannot crash, or has
     /// used up the one crash, or does not restart after a crash.
     fn remembers(self, id: NodeId, node: &NodeState<Member>) -> bool {
         let has_restarted = node
             .up()
             .is_some_and(|state| has_restarted(&state.volatile));
-        self.crash == Crash::Stop || !self.can_crash.contains(id) || has_restarted
+        has_restarted || !matches!(self, Self::Restarts(members) if members.contains(id))
     }
 }
 
-fn is_stopped_permanently(node: &NodeState<Member>, setting: Setting) -> bool {
-    setting.crash == Crash::Stop && node.up().is_none()
+fn is_stopped_permanently(node: &NodeState<Member>, crashes: Crashes) -> bool {
+    crashes == Crashes::Permanent && node.up().is_none()
 }
 
 /// True if none of these states is new to the node, now and as long as it runs.

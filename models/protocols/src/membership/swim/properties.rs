@@ -1,21 +1,13 @@
 //! The properties of SWIM.
 
-use std::time::Duration;
+use quorate_checker::explanation::Holds as _;
+use quorate_protocols::membership::swim::{MemberStates, Status, Volatile};
 
-use quorate_checker::action::Partition;
-use quorate_checker::property::Property;
-use quorate_checker::scope::observed;
-use quorate_checker::state::{Snapshot, nobody_waits};
-use quorate_checker::variant::Make;
-
-use quorate_machine::{NodeId, NodeSet};
-use quorate_protocols::membership::swim::{MemberStates, Status, Swim, Volatile};
-
-use super::bounds::{Crash, Suspicion, has_restarted};
+use super::bounds::{Crash, has_restarted};
 use super::history::History;
 pub(super) use super::history::{ANSWERS, ASKED, FRESH, INDEPENDENT, NO_REVIVAL, REFUTES};
-use super::{Member, Model, Setting};
-use crate::common::prelude::sometimes_partitioned;
+use super::{Member, Model, SwimBounds};
+use crate::common::prelude::*;
 
 pub(super) const COMPLETENESS: Property = Property {
     name: "strong completeness",
@@ -56,14 +48,18 @@ pub(super) const REVIVED: &str = "a member believed dead is believed alive again
 pub(super) const RUNS_AND_BELIEVED_DEAD: &str = "a running member is believed dead";
 
 /// Adds the properties of SWIM, and the `sometimes` properties that show that they are not vacuous.
-pub(super) fn with_properties(mut model: Model, setting: Setting, make: Make<'_, Swim>) -> Model {
+pub(super) fn with_properties(mut model: Model, bounds: &SwimBounds) -> Model {
     for name in [FRESH, REFUTES, NO_REVIVAL, ASKED, INDEPENDENT] {
         model = model.always(observed(name), move |seen| !seen.ghost.violations.of(name));
     }
     let is_dead = |status| status == Status::Dead;
     let model = model
         .always(observed(ANSWERS), |seen| {
-            nobody_waits(seen.clients) && !seen.ghost.violations.of(ANSWERS)
+            let is_prompt = require!(
+                nobody_waits(seen.clients),
+                "A call has not returned in the step in which a member received it."
+            );
+            is_prompt.holds() && !seen.ghost.violations.of(ANSWERS)
         })
         .sometimes(observed(REFUTED), |seen| seen.ghost.refuted)
         .sometimes(observed(BELIEVED_DEAD), move |seen| {
@@ -71,13 +67,12 @@ pub(super) fn with_properties(mut model: Model, setting: Setting, make: Make<'_,
                 .any(|_, member_state| is_dead(member_state.status))
         })
         .sometimes(observed(REVIVED), |seen| seen.ghost.revived);
-    match setting.crash {
-        Crash::EmptyDisk => recovers(model, RELAY, setting, make, is_relayed),
+    match bounds.limits.crash {
+        Crash::EmptyDisk => recovers(model, RELAY, bounds, is_relayed),
         Crash::Stop => recovers(
             model.crash_stop(),
             COMPLETENESS,
-            setting,
-            make,
+            bounds,
             all_know_the_stopped,
         )
         .sometimes(
@@ -86,7 +81,7 @@ pub(super) fn with_properties(mut model: Model, setting: Setting, make: Make<'_,
                 snapshot.nodes().any(|node| node.up().is_none()) && all_know_the_stopped(snapshot)
             },
         ),
-        Crash::Restart => recovers(model, CONVERGE, setting, make, all_views_agree).sometimes(
+        Crash::Restart => recovers(model, CONVERGE, bounds, all_views_agree).sometimes(
             RUNS_AND_BELIEVED_DEAD,
             move |snapshot| {
                 let running: Vec<NodeId> = snapshot.running().map(|(id, _)| id).collect();
@@ -107,36 +102,28 @@ pub(super) fn with_properties(mut model: Model, setting: Setting, make: Make<'_,
 fn recovers(
     model: Model,
     name: Property,
-    setting: Setting,
-    make: Make<'_, Swim>,
+    bounds: &SwimBounds,
     goal: fn(&Snapshot<'_, Member, History>) -> bool,
 ) -> Model {
-    let unbounded = Setting {
-        probes: [u64::MAX; 3],
-        suspicion: Suspicion::TimesOut,
-        is_cut_off: false,
-        ..setting
-    };
+    let limits = bounds.limits;
     // The first member must not fail if another member joins through it. No member may fail in the
     // model with the lost disk, where a member with a broken link needs its helper.
-    let may_fail = setting
+    let may_fail = bounds
         .all()
-        .difference(NodeSet::first(usize::from(setting.joins)));
-    let failures = match setting.crash {
+        .difference(NodeSet::first(usize::from(limits.last_joins)));
+    let failures = match limits.crash {
         Crash::EmptyDisk => 0,
         Crash::Restart => 1,
         // The member that has stopped is one of them, and some member must be left.
-        Crash::Stop => (setting.all().len() - 1).min(2),
+        Crash::Stop => (bounds.nodes - 1).min(2),
     };
-    model
-        .fair_suffix_machines(unbounded.machines(make))
-        .recovers_with(name, setting.timers_max, goal, |suffix| {
-            suffix
-                .without_history()
-                .without_calls()
-                .without_messages()
-                .despite_if_any(failures, setting.may_fail.unwrap_or(may_fail))
-        })
+    model.recovers_with(name, limits.timers_max, goal, |suffix| {
+        suffix
+            .without_history()
+            .without_calls()
+            .without_messages()
+            .despite_if_any(failures, limits.may_fail.unwrap_or(may_fail))
+    })
 }
 
 /// Adds the property [`IN_TIME`], which is required from the states in which no member has left.

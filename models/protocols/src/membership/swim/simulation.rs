@@ -9,7 +9,6 @@ use quorate_simulation::{
     Attempt, Bug, Guarantees, Member, Requests, Rng, Simulation, SystemUnderTest, Tolerance, ms,
 };
 
-use super::Bug as Seeded;
 use super::abstraction::refinement;
 use crate::common::prelude::*;
 
@@ -143,26 +142,27 @@ impl SystemUnderTest for SimulatedSwim {
     }
 
     fn bugs(&self) -> Vec<Bug<Swim>> {
+        let suite = super::protocol();
         vec![
             Bug::new(
                 "never-confirmed",
                 "a suspect is never declared dead",
-                Seeded::NeverConfirmed,
+                suite.seeded::<Swim>("never-confirmed"),
             ),
             Bug::new(
                 "no-refutation",
                 "a suspect does not refute",
-                Seeded::NoRefutation,
+                suite.seeded::<Swim>("no-refutation"),
             ),
             Bug::new(
                 "stale-alive-revives",
                 "a dead member is believed alive again in any incarnation",
-                Seeded::StaleAliveRevives,
+                suite.seeded::<Swim>("stale-alive-revives"),
             ),
             Bug::new(
                 "incarnation-forgotten",
                 "the incarnation is not on the disk",
-                Seeded::IncarnationForgotten,
+                suite.seeded::<Swim>("incarnation-forgotten"),
             ),
         ]
     }
