@@ -1,9 +1,10 @@
-//! The history variable (ghost) of split-brain prevention. It records the status of each node, and
-//! how nodes answered after they had stepped aside (stopped serving).
+//! The history variable of split-brain prevention. It records no calls, but the status of each
+//! node, and how nodes answered after they had stepped aside (stopped serving).
 
 use quorate_checker::clocks::TimedCluster;
 use quorate_protocols::membership::split_brain::{Answer, Call, Event, SplitBrain, Status};
 
+use super::ASIDE;
 use super::synchronous::{NodeEvent, Synchronous};
 use crate::common::prelude::*;
 
@@ -13,12 +14,11 @@ pub(super) struct History {
     /// The last emitted status of each node. A node that has emitted none counts as having stepped
     /// aside, as at boot.
     status: BTreeMap<NodeId, Status>,
-    /// A node that had stepped aside served.
-    pub(super) aside_serves: bool,
     /// A node that had stepped aside refused to serve.
     pub(super) aside_refuses: bool,
     /// A member has begun to join or to leave.
     pub(super) has_changed: bool,
+    pub(super) violations: Violations,
 }
 
 impl fmt::Debug for History {
@@ -28,23 +28,26 @@ impl fmt::Debug for History {
             event: Event::StatusChanged(*status),
         });
         f.debug_list().entries(events).finish()?;
-        if self.aside_serves {
-            write!(f, "; a node that had stepped aside served")?;
-        }
-        Ok(())
+        write!(f, "{}", self.violations)
     }
 }
 
 impl History {
-    /// True if, whenever a node has taken over, all nodes outside its side have stepped aside.
-    pub(super) fn has_one_side(&self) -> bool {
-        self.status.values().all(|status| match status {
-            Status::TookOver(side) => self
-                .status
-                .iter()
-                .all(|(node, other)| side.contains(*node) || *other == Status::Aside),
-            Status::Whole | Status::Undecided | Status::Stays | Status::Aside => true,
-        })
+    /// Whenever a node has taken over, all nodes outside its side have stepped aside.
+    pub(super) fn require_one_side(&self) -> Result<(), Evidence> {
+        for (node, status) in &self.status {
+            let Status::TookOver(side) = status else {
+                continue;
+            };
+            for (other, status) in &self.status {
+                require!(
+                    side.contains(*other) || *status == Status::Aside,
+                    "{node} has taken over with the side {side}, but {other} still serves: its \
+                     status is {status:?}."
+                )?;
+            }
+        }
+        Ok(())
     }
 
     pub(super) fn has_taken_over(&self) -> bool {
@@ -80,7 +83,11 @@ impl Ghost<Variant<SplitBrain>> for History {
             }
             Event::Answered { answer, .. } => {
                 let is_aside = self.status.get(&node) == Some(&Status::Aside);
-                self.aside_serves |= is_aside && *answer == Answer::Serve;
+                let is_right = require!(
+                    !is_aside || *answer != Answer::Serve,
+                    "{node} answers Serve, although it has stepped aside."
+                );
+                self.violations.check(ASIDE, is_right);
                 self.aside_refuses |= is_aside && *answer == Answer::Refuse;
                 self.has_changed |= *answer == Answer::Begun;
             }

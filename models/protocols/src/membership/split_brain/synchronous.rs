@@ -179,6 +179,24 @@ impl fmt::Debug for NodeEvent {
 }
 
 impl Synchronous {
+    /// The bounds in words. The checker sees only one node, and so cannot describe them itself.
+    pub(super) fn describe(&self) -> String {
+        let lateness = match self.lateness {
+            None => "",
+            Some(Lateness::OldHeartbeat) => ", heartbeats that arrive again at any time: 1",
+            Some(Lateness::Pause) => ", pauses: 1",
+        };
+        format!(
+            "{} members with a common clock, where messages arrive at once unless their link is \
+             cut (partitions: {} out of {} shapes, crashes: {}, changes of members: {}{lateness})",
+            self.nodes.len(),
+            self.partitions_max,
+            self.partitions.len(),
+            self.crashes_max,
+            self.changes.len()
+        )
+    }
+
     /// For each node, the nodes whose messages this partition keeps from it.
     fn unreachable(&self, partition: &Partition) -> [NodeSet; NODES_MAX] {
         let mut unreachable = [NodeSet::EMPTY; NODES_MAX];
