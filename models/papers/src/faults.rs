@@ -1,4 +1,5 @@
-//! Helpers for the `sometimes` properties which require that a fault has its typical effect.
+//! Helpers for the faults of a model, and for the `sometimes` properties which require that a fault
+//! has its typical effect.
 
 use quorate_checker::prelude::*;
 use quorate_checker::state::{NodeState, Snapshot};
@@ -50,4 +51,9 @@ pub fn sometimes_cut_off<M: Machine, G: Ghost<M>>(
             .filter(is_alone)
             .any(|node| condition(state, node))
     })
+}
+
+/// A partition of this `shape` for each of `count` nodes, as in `of_each(3, Partition::Isolate)`.
+pub fn of_each(count: usize, shape: fn(NodeId) -> Partition) -> Vec<Partition> {
+    NodeSet::first(count).iter().map(shape).collect()
 }

@@ -1,12 +1,9 @@
 //! The typical effects of faults, which the models that are named after a fault must reach.
 
-use quorate_checker::prelude::*;
-use quorate_papers::raft::Raft;
-
-use super::properties::{applied, leads};
+use super::properties::{Model, applied, leads};
 use crate::faults::{crashed, sometimes_cut_off};
 
-pub(super) fn restarting_a_leader(model: ModelOf<Raft>) -> ModelOf<Raft> {
+pub(super) fn restarting_a_leader(model: Model) -> Model {
     model.sometimes("a leader restarts with its committed entry", |state| {
         let servers = || state.running().map(|(_, server)| server);
         let mut committed = servers().flat_map(applied);
@@ -22,7 +19,7 @@ pub(super) fn restarting_a_leader(model: ModelOf<Raft>) -> ModelOf<Raft> {
     })
 }
 
-pub(super) fn replacing_a_crashed_leader(model: ModelOf<Raft>) -> ModelOf<Raft> {
+pub(super) fn replacing_a_crashed_leader(model: Model) -> Model {
     let name = "a leader crashes with an entry that nobody else has, and another is elected";
     model.sometimes(name, |state| {
         let servers = || state.running().map(|(_, server)| server);
@@ -34,7 +31,7 @@ pub(super) fn replacing_a_crashed_leader(model: ModelOf<Raft>) -> ModelOf<Raft> 
     })
 }
 
-pub(super) fn replacing_a_cut_off_leader(model: ModelOf<Raft>) -> ModelOf<Raft> {
+pub(super) fn replacing_a_cut_off_leader(model: Model) -> Model {
     let name = "a leader is cut off, and its successor commits an entry";
     sometimes_cut_off(model, name, |state, cut_off| {
         let leaders = || state.running().filter(|(_, server)| leads(server));

@@ -1,13 +1,15 @@
-//! The properties of Figure 3, each as a statement about any two running servers in one state.
+//! The properties of Figure 3, and the model that has them.
 //!
-//! The fifth, Leader Append-Only, is about steps. Refinement checks it: no action of `raft.spec`
-//! lets a leader replace an entry.
+//! Four are statements about any two running servers in one state. The fifth, Leader Append-Only,
+//! is about steps. Refinement checks it: no action of `raft.spec` lets a leader replace an entry.
 
-use quorate_checker::calls::MachineOf;
-use quorate_checker::property::Property;
+use quorate_checker::calls::REPLIES;
+use quorate_checker::prelude::*;
 use quorate_checker::state::NodeState;
-use quorate_machine::State;
-use quorate_papers::raft::{Entry, Raft, Role};
+use quorate_papers::raft::Command::{Get, Set};
+use quorate_papers::raft::{Entry, Raft, Role, Timer, Variables};
+
+use super::{Limits, abstraction, obsolete, state_view};
 
 pub const ELECTION_SAFETY: Property = Property {
     name: "Election Safety",
@@ -28,24 +30,128 @@ pub const STATE_MACHINE_SAFETY: Property = Property {
     meaning: "No two servers have applied different entries at the same index.",
 };
 
+pub(super) type Model = ModelOf<Raft>;
 /// The state of a running server.
 pub type Server = State<MachineOf<Raft>>;
+/// A running server with its id.
+type Named<'a> = (NodeId, &'a Server);
 
-/// Each property with its condition.
-pub(super) const FIGURE_3: [(Property, fn(&Server, &Server) -> bool); 4] = [
-    (ELECTION_SAFETY, election_safety),
-    (LOG_MATCHING, log_matching),
-    (LEADER_COMPLETENESS, leader_completeness),
-    (STATE_MACHINE_SAFETY, state_machine_safety),
-];
+/// The model of a row, with all properties that every model has.
+pub(super) fn model(bounds: &BoundsOf<Raft, Limits>) -> Model {
+    let model = limited(bounds.model_of(Raft::default()), bounds.limits)
+        .state_view(state_view::draw)
+        // Random runs may make these requests in place of the scripts, and use these settings.
+        .random_calls(|draw| {
+            let names = &['x', 'y', 'z'][..=draw.shape.any_index(3)];
+            let name = draw.rng.any_of(names);
+            draw.rng.any_of(&[Set(name, draw.id), Get(name)])
+        })
+        .random_settings(|rng, member| member.protocol.entries_max = 1 + rng.any_index(3))
+        // Each step of each server must be allowed by `raft.spec`.
+        .refines(abstraction::refinement())
+        .linearizable(|variables: &mut Variables, command| command.apply(variables))
+        // `of_nodes` declares that a property reads only the states of the nodes.
+        .always(of_nodes(ELECTION_SAFETY), |all| pairs(all, election_safety))
+        .always(of_nodes(LOG_MATCHING), |all| pairs(all, log_matching))
+        .always(of_nodes(LEADER_COMPLETENESS), |all| {
+            pairs(all, leader_completeness)
+        })
+        .always(of_nodes(STATE_MACHINE_SAFETY), |all| {
+            pairs(all, state_machine_safety)
+        });
+    if bounds.scripts.is_empty() {
+        // Without clients there are no replies, so this default property is removed.
+        return model.except(REPLIES);
+    }
+    match bounds.nodes - bounds.all().majority() {
+        0 => model,
+        minority => model.tolerates(bounds.all(), minority),
+    }
+}
 
-/// True if the condition holds of every two different running servers, in both orders.
-pub(super) fn of_all_pairs(
-    nodes: &[&NodeState<MachineOf<Raft>>],
-    holds: fn(&Server, &Server) -> bool,
-) -> bool {
-    let running = || nodes.iter().filter_map(|node| node.up()).enumerate();
-    running().all(|(i, one)| running().all(|(j, other)| i == j || holds(one, other)))
+/// Keeps the search within the limits.
+fn limited(mut model: Model, Limits { terms, heartbeats }: Limits) -> Model {
+    let mut words = match terms {
+        1 => "1 term".to_owned(),
+        _ => format!("{terms} terms"),
+    };
+    if !heartbeats {
+        words += "; no heartbeats";
+        // `never` exempts a kind of step from the check that each kind changes some state.
+        model = model.never(kind!(fire Timer::Heartbeat));
+    }
+    model
+        .timers_fire_if(&words, move |state, timer| match timer {
+            Timer::Election => state.durable.current_term < terms,
+            Timer::Heartbeat => heartbeats,
+        })
+        // A reduction: a message is obsolete once its delivery can no longer have any effect.
+        .drop_obsolete(
+            move |sent, sender| obsolete::for_sender(sent, sender, terms),
+            obsolete::for_receiver,
+        )
+}
+
+/// Requires a condition of every two different running servers, in both orders.
+fn pairs(
+    all: &[&NodeState<MachineOf<Raft>>],
+    condition: fn(Named<'_>, Named<'_>) -> Result<(), Evidence>,
+) -> Result<(), Evidence> {
+    for one in all.running() {
+        for other in all.running().filter(|other| other.0 != one.0) {
+            condition(one, other)?;
+        }
+    }
+    Ok(())
+}
+
+fn election_safety((a, one): Named<'_>, (b, other): Named<'_>) -> Result<(), Evidence> {
+    let term = one.durable.current_term;
+    require!(
+        !(leads(one) && leads(other) && other.durable.current_term == term),
+        "{a} and {b} both lead term {term}."
+    )
+}
+
+fn log_matching((a, one): Named<'_>, (b, other): Named<'_>) -> Result<(), Evidence> {
+    let common = common_count(one, other);
+    let (ours, theirs) = (&one.durable.log, &other.durable.log);
+    let later = ours.suffix(common).zip(theirs.suffix(common));
+    for (index, (our, their)) in (common + 1..).zip(later) {
+        require!(
+            our.term != their.term,
+            "{a} and {b} both have an entry of term {} at index {index}, but their logs differ at \
+             index {}.",
+            our.term,
+            common + 1
+        )?;
+    }
+    Ok(())
+}
+
+fn leader_completeness((a, leader): Named<'_>, (b, other): Named<'_>) -> Result<(), Evidence> {
+    let term = leader.durable.current_term;
+    if !leads(leader) || term < other.durable.current_term {
+        return Ok(());
+    }
+    let common = common_count(leader, other);
+    require!(
+        applied_count(other) <= common,
+        "{a} leads term {term}, but lacks {:?}, which {b} has applied at index {}.",
+        applied(other)[common],
+        common + 1
+    )
+}
+
+fn state_machine_safety((a, one): Named<'_>, (b, other): Named<'_>) -> Result<(), Evidence> {
+    let common = common_count(one, other);
+    require!(
+        applied_count(one).min(applied_count(other)) <= common,
+        "At index {}, {a} has applied {:?}, but {b} has applied {:?}.",
+        common + 1,
+        applied(one)[common],
+        applied(other)[common]
+    )
 }
 
 /// True if the server believes that it leads. A later term may have begun without its knowledge.
@@ -68,27 +174,4 @@ fn applied_count(server: &Server) -> usize {
 /// The number of entries up to the first index at which the two logs differ.
 fn common_count(one: &Server, other: &Server) -> usize {
     one.durable.log.shared_prefix(&other.durable.log)
-}
-
-fn election_safety(one: &Server, other: &Server) -> bool {
-    !(leads(one) && leads(other) && one.durable.current_term == other.durable.current_term)
-}
-
-fn log_matching(one: &Server, other: &Server) -> bool {
-    let common = common_count(one, other);
-    let mut later = one
-        .durable
-        .log
-        .suffix(common)
-        .zip(other.durable.log.suffix(common));
-    later.all(|(ours, theirs)| ours.term != theirs.term)
-}
-
-fn leader_completeness(leader: &Server, other: &Server) -> bool {
-    let is_bound = leads(leader) && leader.durable.current_term >= other.durable.current_term;
-    !is_bound || applied_count(other) <= common_count(leader, other)
-}
-
-fn state_machine_safety(one: &Server, other: &Server) -> bool {
-    applied_count(one).min(applied_count(other)) <= common_count(one, other)
 }

@@ -9,38 +9,30 @@ use quorate_checker::state::ModelState;
 use quorate_checker::tooling::DynModel;
 use quorate_checker::trace::replay;
 use quorate_papers::raft::{Command, Entry, Raft};
-use quorate_papers_models::raft_paper::Bounds;
+use quorate_papers_models::raft_paper::figure_8::{PREFIX, states_of_prefix};
 use quorate_papers_models::raft_paper::properties::{Server, applied, leads};
 
 use crate::Outcome;
 
-/// Prints the fixed beginning of `bounds`, and then `path`, which continues it in `model`. Ends
-/// with the first command that each server has applied.
-pub(crate) fn print(bounds: Bounds, model: &DynModel, path: &[Action]) -> Outcome {
-    let beginning = (0..bounds.beginning.len()).map(|steps| {
-        let beginning = &bounds.beginning[..steps];
-        let shorter = Bounds {
-            beginning,
-            ..bounds
-        };
-        shorter.model("beginning").initial()
-    });
+/// Prints the prefix of Figure 8, and then `path`, which continues it in `model`. Ends with the
+/// first command that each server has applied.
+pub(crate) fn print(model: &DynModel, path: &[Action]) -> Outcome {
     let found = replay(model, path).into_iter().map(|(state, _)| state);
-    let states: Vec<ModelState> = beginning.chain(found).collect();
+    let states: Vec<ModelState> = states_of_prefix().chain(found).collect();
     let states = states
         .iter()
         .map(servers)
         .collect::<Option<Vec<_>>>()
         .ok_or("the figure cannot show a server that is down")?;
 
-    print_row("step", "", (0..bounds.servers).map(|id| format!(" n{id}")));
+    print_row("step", "", (0..model.len()).map(|id| format!(" n{id}")));
     for (step, pair) in (1..).zip(states.windows(2)) {
         let mut changes = pair[0].iter().zip(&pair[1]).enumerate();
         let sentence = changes
             .find_map(|(id, (before, after))| Some(format!("n{id} {}", describe(before, after)?)));
         if let Some(sentence) = sentence {
             let cells = pair[1].iter().map(|server| cell(server));
-            print_row(&step_id(step, bounds.beginning.len()), &sentence, cells);
+            print_row(&step_id(step), &sentence, cells);
         }
     }
     println!(
@@ -63,12 +55,12 @@ pub(crate) fn print(bounds: Bounds, model: &DynModel, path: &[Action]) -> Outcom
     Ok(())
 }
 
-/// The id that the n-th step of the run has in every diagram, where the `given` ones begin with p.
-fn step_id(number: usize, given: usize) -> String {
-    if number <= given {
+/// The id that the n-th step of the run has in every diagram. Those of the prefix begin with p.
+fn step_id(number: usize) -> String {
+    if number <= PREFIX.len() {
         format!("p{number}")
     } else {
-        (number - given).to_string()
+        (number - PREFIX.len()).to_string()
     }
 }
 

@@ -11,7 +11,7 @@ use quorate_checker::state::FailureKind;
 use quorate_checker::tooling::thousands;
 use quorate_checker::trace::{replay, with_mistakes_early};
 use quorate_papers_models::raft_paper::properties::STATE_MACHINE_SAFETY;
-use quorate_papers_models::raft_paper::{self, FIGURE_8, SPECIFICATION};
+use quorate_papers_models::raft_paper::{self, SPECIFICATION, figure_8};
 use quorate_prover::Verdict;
 
 use crate::{Outcome, figure};
@@ -87,7 +87,8 @@ fn check(suite: &Suite) -> Outcome {
             return Err(format!("the model {name} is {}: {advice}", outcome.verdict).into());
         }
         let verdict = outcome.verdict.to_string();
-        print_row(model.summary(), &thousands(outcome.unique), &verdict);
+        let cluster = format!("{name}: {}", model.size_in_words());
+        print_row(&cluster, &thousands(outcome.unique), &verdict);
     }
     Ok(())
 }
@@ -103,12 +104,12 @@ fn remove_a_rule(suite: &Suite) -> Outcome {
     let model = bug.model();
     let path = example(&model, STATE_MACHINE_SAFETY.name).ok_or("the bug does no harm")?;
     let path = with_mistakes_early(&model, path);
-    let given = FIGURE_8.beginning.len();
+    let fixed = figure_8::PREFIX.len();
     println!(
-        "   Without it, the last cluster fails after {given} given steps (p) and {} found ones:\n",
+        "   Without it, the last cluster fails after {fixed} fixed steps (p) and {} found ones:\n",
         path.len()
     );
-    figure::print(FIGURE_8, &model, &path)?;
+    figure::print(&model, &path)?;
     let (step, reason) = first_refused(bug, &path).ok_or("the specification allows the bug")?;
     println!("   The specification forbids step {step}: {reason}");
     Ok(())
