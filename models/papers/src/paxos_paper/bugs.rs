@@ -1,109 +1,137 @@
-//! The classic mistakes in Paxos. Each wraps the correct handlers, so `paxos.rs` has no switch for
-//! any.
+//! The classic mistakes in Paxos, each with the property that it must break.
+//!
+//! `paxos.rs` has no switch for any. A bug changes a message, or the state that receives it, so
+//! that the correct code errs.
 
-use quorate_checker::variant::Mutation;
-use quorate_machine::protocol::Member;
-use quorate_machine::{Input, Outbox, Output, State};
-use quorate_papers::paxos::{Acceptor, Message, Number, Paxos, Phase, Proposer};
+use quorate_checker::prelude::*;
+use quorate_papers::paxos::{Message, Phase};
 
-type Process = Member<Paxos>;
+use super::properties::{ONE_VALUE, model};
+use super::{proposing, rounds};
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Bug {
-    OwnValue,
-    LastReportWins,
-    CountsOldPromises,
-    CountsOldVotes,
-    BreaksPromise,
-    AcceptsWithoutPromising,
-    PromiseForgotten,
-    AcceptedForgotten,
-    NeverRetries,
+pub(super) fn add(suite: &mut Suite) {
+    of_proposers(suite);
+    of_acceptors(suite);
+    of_liveness(suite);
 }
 
-impl Bug {
-    /// Changes a message, or the state that receives it, so that the correct code errs.
-    fn mislead(self, state: &mut State<Process>, message: &mut Message) {
-        match (self, message, &mut state.volatile.phase) {
-            (Self::OwnValue, Message::Promise(_, accepted), Phase::Preparing { highest, .. }) => {
+fn of_proposers(suite: &mut Suite) {
+    let mut table = suite.table(model);
+    table
+        .bug(
+            "own-value",
+            "a proposer proposes its own value, whatever the promises report",
+        )
+        .changes("on_promise")
+        .on_message(|proposer, _, message| {
+            if let Message::Promise(_, accepted) = message
+                && let Phase::Preparing { highest, .. } = &mut proposer.state.volatile.phase
+            {
                 (*accepted, *highest) = (None, None);
             }
-            (
-                Self::LastReportWins,
-                Message::Promise(promised, Some(_)),
-                Phase::Preparing {
+        })
+        .breaks(ONE_VALUE, proposing(3, &['A', 'B']));
+    table
+        .bug(
+            "last-report-wins",
+            "a proposer takes the value of the last report, and not of the highest",
+        )
+        .changes("on_promise")
+        .on_message(|proposer, _, message| {
+            let phase = &mut proposer.state.volatile.phase;
+            if let Message::Promise(promised, Some(_)) = message
+                && let Phase::Preparing {
                     number, highest, ..
-                },
-            ) if promised == number => *highest = None,
-            (
-                Self::CountsOldPromises,
-                Message::Promise(promised, _),
-                Phase::Preparing { number, .. },
-            ) => *promised = *number,
-            (
-                Self::CountsOldVotes,
-                Message::Accepted(number),
-                Phase::Proposing { proposal, .. },
-            ) => *number = proposal.number,
-            (Self::BreaksPromise, Message::Accept(proposal), _) => {
-                state.durable.promised = state.durable.promised.min(proposal.number);
+                } = phase
+                && promised == number
+            {
+                *highest = None;
             }
-            _ => {}
-        }
-    }
+        })
+        .breaks(ONE_VALUE, proposing(3, &['A', 'B', 'C']));
+    table
+        .bug(
+            "counts-old-promises",
+            "a proposer counts a promise that it got for an earlier number",
+        )
+        .changes("on_promise")
+        .on_message(|proposer, _, message| {
+            if let Message::Promise(promised, _) = message
+                && let Phase::Preparing { number, .. } = proposer.state.volatile.phase
+            {
+                *promised = number;
+            }
+        })
+        .reads_obsolete_messages()
+        .breaks(ONE_VALUE, proposing(3, &['A', 'B']).limit(rounds(2)));
+    table
+        .bug(
+            "counts-old-votes",
+            "a learner counts an acceptor that accepted an earlier proposal",
+        )
+        .changes("on_accepted")
+        .on_message(|learner, _, message| {
+            if let Message::Accepted(number) = message
+                && let Phase::Proposing { proposal, .. } = learner.state.volatile.phase
+            {
+                *number = proposal.number;
+            }
+        })
+        .reads_obsolete_messages()
+        .breaks(ONE_VALUE, proposing(3, &['A', 'B']).limit(rounds(2)));
 }
 
-impl Mutation<Process> for Bug {
-    fn reads_obsolete_messages(&self) -> bool {
-        !matches!(
-            self,
-            Self::OwnValue | Self::LastReportWins | Self::AcceptedForgotten | Self::NeverRetries
+fn of_acceptors(suite: &mut Suite) {
+    let mut table = suite.table(model);
+    table
+        .bug(
+            "breaks-promise",
+            "an acceptor accepts a proposal below the number that it has promised",
         )
-    }
+        .changes("on_accept")
+        .on_message(|acceptor, _, message| {
+            if let Message::Accept(proposal) = message {
+                let disk = &mut acceptor.state.durable;
+                disk.promised = disk.promised.min(proposal.number);
+            }
+        })
+        .reads_obsolete_messages()
+        .breaks(ONE_VALUE, proposing(3, &['A', 'B']));
+    table
+        .bug(
+            "accepts-without-promising",
+            "an acceptor does not raise its promise when it accepts",
+        )
+        .changes("on_accept")
+        .after_step(|acceptor| {
+            let (old, new) = (&acceptor.before.durable, &mut acceptor.state.durable);
+            if new.accepted != old.accepted {
+                new.promised = old.promised;
+            }
+        })
+        .reads_obsolete_messages()
+        .breaks(ONE_VALUE, proposing(3, &['A', 'B', 'C']));
+    table
+        .bug("promise-forgotten", "the promise is not on disk")
+        .changes("on_prepare")
+        .before_boot(|disk| disk.promised = disk.accepted.map_or_default(|last| last.number))
+        .reads_obsolete_messages()
+        .breaks(ONE_VALUE, proposing(3, &['A', 'B']).crashes(1));
+    table
+        .bug("accepted-forgotten", "the accepted proposal is not on disk")
+        .changes("on_accept")
+        .before_boot(|disk| disk.accepted = None)
+        .breaks(ONE_VALUE, proposing(3, &['A', 'B']).crashes(1));
+}
 
-    fn boot(
-        &self,
-        correct: &dyn Fn(&mut Acceptor, &mut Outbox<Process>) -> Proposer,
-        stable: &mut Acceptor,
-        out: &mut Outbox<Process>,
-    ) -> Proposer {
-        if *self == Self::PromiseForgotten {
-            stable.promised = stable
-                .accepted
-                .map_or(Number::default(), |proposal| proposal.number);
-        }
-        if *self == Self::AcceptedForgotten {
-            stable.accepted = None;
-        }
-        correct(stable, out)
-    }
-
-    fn modify_input(
-        &self,
-        _: &Process,
-        state: &mut State<Process>,
-        mut input: Input<Process>,
-        _: &mut Outbox<Process>,
-    ) -> Option<Input<Process>> {
-        if let Input::Message { message, .. } = &mut input {
-            self.mislead(state, message);
-        }
-        let is_ignored = *self == Self::NeverRetries && matches!(input, Input::Timer(_));
-        (!is_ignored).then_some(input)
-    }
-
-    fn modify_output(
-        &self,
-        _: &Process,
-        before: &State<Process>,
-        state: &mut State<Process>,
-        outputs: Vec<Output<Process>>,
-    ) -> Vec<Output<Process>> {
-        if *self == Self::AcceptsWithoutPromising
-            && state.durable.accepted != before.durable.accepted
-        {
-            state.durable.promised = before.durable.promised;
-        }
-        outputs
-    }
+fn of_liveness(suite: &mut Suite) {
+    suite
+        .table(model)
+        .bug(
+            "never-retries",
+            "a proposer does not try again after a timeout",
+        )
+        .changes("on_timer")
+        .on_timer(|_, _| Handling::Ignore)
+        .breaks(RETURNS, proposing(3, &['A']).limit(rounds(2)).crashes(1));
 }

@@ -1,0 +1,84 @@
+//! The properties of Paxos, and the model that has them.
+
+use quorate_checker::prelude::*;
+use quorate_checker::state::NodeState;
+use quorate_papers::paxos::Call::Propose;
+use quorate_papers::paxos::{Paxos, Phase, Timer, Value};
+
+use super::{Limits, abstraction, obsolete, state_view};
+use crate::faults::crashed;
+
+pub(super) const ONE_VALUE: Property = Property {
+    name: "only a single value is chosen",
+    meaning: "No two processes have learned different values.",
+};
+
+type Model = ModelOf<Paxos>;
+
+/// The model of a row, with all properties that every model has.
+pub(super) fn model(bounds: &BoundsOf<Paxos, Limits>) -> Model {
+    let Limits { rounds } = bounds.limits;
+    let mut model = bounds
+        .model_of(Paxos)
+        .state_view(state_view::draw)
+        // Random runs may make these requests in place of the scripts.
+        .random_calls(|draw| Propose(draw.rng.any_of(&['A', 'B', 'C', 'D', 'E'])))
+        // A reduction: a message is obsolete once its delivery can no longer have any effect.
+        .drop_obsolete(obsolete::for_sender, obsolete::for_receiver)
+        // `of_nodes` declares that the property reads only the states of the nodes.
+        .always(of_nodes(ONE_VALUE), one_value)
+        // The first request to take effect chooses its value, and all requests return that value.
+        .linearizable(|chosen: &mut Option<Value>, Propose(value)| *chosen.get_or_insert(value))
+        .refines(abstraction::refinement());
+    // The only process of a cluster chooses a value in the step of the client request.
+    if bounds.nodes > 1 {
+        let words = format!("no timeout after round {rounds}");
+        model = model.timers_fire_if(&words, move |state, _| {
+            state.durable.promised.round < rounds
+        });
+    }
+    if rounds == 1 {
+        // `never` exempts a kind of step from the check that each kind changes some state.
+        model = model.never(kind!(fire Timer::Retry));
+    }
+    match bounds.nodes - bounds.all().majority() {
+        0 => model,
+        minority => model.tolerates(bounds.all(), minority),
+    }
+}
+
+fn one_value(processes: &[&NodeState<MachineOf<Paxos>>]) -> Result<(), Evidence> {
+    let mut first = None;
+    for (id, process) in processes.running() {
+        if let Phase::Learned(value) = process.volatile.phase {
+            let (learner, chosen) = *first.get_or_insert((id, value));
+            require!(
+                value == chosen,
+                "{learner} has learned {chosen:?}, but {id} has learned {value:?}."
+            )?;
+        }
+    }
+    Ok(())
+}
+
+/// Requires the typical effect of a crash.
+pub(super) fn finishing_for_a_crashed_proposer(model: Model) -> Model {
+    let name = "a proposer crashes, and another gets its value chosen";
+    model.sometimes(name, |state| {
+        crashed(state).any(|(id, acceptor)| {
+            let own = acceptor.accepted.filter(|one| one.number.proposer == id);
+            // Only a proposer learns a value.
+            own.is_some_and(|proposal| {
+                let mut others = state.running();
+                others.any(|(_, other)| other.volatile.phase == Phase::Learned(proposal.value))
+            })
+        })
+    })
+}
+
+/// Requires a new client request to be served under each permanent partition that leaves some
+/// process connected to a majority.
+pub(super) fn serving_despite_partitions(model: Model) -> Model {
+    let partitions = Partition::partial(NodeSet::first(model.len()));
+    model.serves_despite(partitions, Duration::ZERO, Propose('B'))
+}
