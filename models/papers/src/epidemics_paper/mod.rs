@@ -1,32 +1,33 @@
-//! The models and seeded bugs of the epidemic algorithms, as Demers and others state them.
+//! The models of the epidemic algorithms of Demers and others, `src/papers/src/epidemics.rs`.
+//!
+//! `properties::model` makes a model of the bounds of one row. The rows are in `models` below, and
+//! in `bugs.rs`. Each client stays at one site, and no site has two.
 
 mod abstraction;
 mod bugs;
 mod properties;
 mod state_view;
 
-use quorate_checker::action::Partition;
-use quorate_checker::calls::ModelOf;
-use quorate_checker::check::{Check, Suite};
-use quorate_checker::model::{ClusterModel, kind};
 use quorate_checker::prefix::{N0, N1, N2};
-use quorate_checker::property::Property;
-use quorate_machine::NodeId;
-use quorate_machine::protocol::Protocol as _;
+use quorate_checker::prelude::*;
+use quorate_machine::protocol::Member;
 use quorate_papers::epidemics::{Call, Epidemics, Timer};
 
-use crate::faults::sometimes_cut_off;
 pub use abstraction::SPECIFICATION;
-use abstraction::refinement;
-use bugs::Bug;
 use properties::{
-    CONVERGE, CONVERGE_WHILE_PARTITION, DIE_OUT, NEVER_RETURNS, STAYS, informed,
-    nobody_is_infective, under_partitions, with_properties,
+    Model, converging_despite_partitions, leaving_a_residue, losing_a_rumor_in_a_crash,
+    missing_a_cut_off_site, model,
 };
 
-type Sites = ModelOf<Epidemics>;
-
-const EVERY_SITE: &str = "the update reaches every site";
+/// The epidemic algorithms, with their models and seeded bugs.
+pub fn protocol() -> Suite {
+    let summary = "epidemics as in the paper: rumor mongering, backed up by anti-entropy, with \
+        death certificates";
+    let mut suite = Suite::named("epidemics_paper", summary).source("src/papers/src/epidemics.rs");
+    models(&mut suite);
+    bugs::add(&mut suite);
+    suite.narrated(include_str!("narrations.md"))
+}
 
 fn update(key: &str, value: &str) -> Call {
     Call::Update(key.into(), Some(value.into()))
@@ -40,257 +41,111 @@ fn read(key: &str) -> Call {
     Call::Read(key.into())
 }
 
-/// A model of `count` sites, with at most one client at each.
-fn model(name: &str, count: usize, clients: &[(NodeId, &[Call])]) -> Sites {
-    model_of(Epidemics, name, count, clients)
+fn one_update(sites: usize) -> BoundsOf<Epidemics> {
+    nodes(sites).client_at(N0, [update("x", "a")])
 }
 
-fn model_of(protocol: Epidemics, name: &str, count: usize, clients: &[(NodeId, &[Call])]) -> Sites {
-    let mut model = ClusterModel::of(name, count, protocol).state_view(state_view::draw);
-    for (site, calls) in clients {
-        model = model.client_at(*site, calls.to_vec());
-    }
-    let model = with_properties(model).refines(refinement());
-    model.random_calls(|draw| {
-        let keys = &["x", "y", "z"][..=draw.shape.any_index(3)];
-        let key = draw.rng.any_of(keys);
-        let write = update(key, &draw.id.to_string());
-        draw.rng
-            .any_of(&[write.clone(), write, delete(key), read(key)])
-    })
+/// A key is written and deleted, while old copies of it are on their way.
+fn deletion() -> BoundsOf<Epidemics> {
+    nodes(2).client_at(N0, [update("x", "a"), delete("x")])
 }
 
-fn one_update(name: &str, count: usize) -> Sites {
-    model(name, count, &[(N0, &[update("x", "a")])])
-        .sometimes(EVERY_SITE, move |model| informed(model) == count)
+/// Two sites update one key, concurrently or in turn.
+fn conflict() -> BoundsOf<Epidemics> {
+    one_update(2).client_at(N1, [update("x", "b")])
 }
 
-fn rumors() -> Sites {
-    one_update("rumors", 3)
-        .describe("three sites spread one update by rumors alone, which may leave a residue")
-        // Anti-entropy begins only in the fair, fault-free run that checks liveness. It must then
-        // update the sites that the rumors have missed.
-        .timers_fire_if("anti-entropy begins only once faults end", |_, timer| {
-            *timer == Timer::Rumors
-        })
+/// A client reads the update of another site, and replaces it.
+fn overwrite() -> BoundsOf<Epidemics> {
+    nodes(2)
+        .client_at(N0, [read("x"), update("x", "b"), read("x")])
+        .client_at(N1, [update("x", "a")])
+}
+
+/// A message holds one entry, so anti-entropy pushes three keys in parts.
+fn parts() -> BoundsOf<Epidemics> {
+    nodes(2)
+        .client_at(N0, [update("x", "a"), update("y", "b")])
+        .client_at(N1, [update("z", "c")])
+        .set(|site: &mut Member<_>| site.protocol = Epidemics.with_message_limit(100))
+}
+
+/// Anti-entropy begins only in the fair, fault-free run that checks liveness. It must then update
+/// the sites that the rumors have missed.
+fn by_rumors(model: Model) -> Model {
+    let words = "anti-entropy begins only once faults end";
+    model
+        .timers_fire_if(words, |_, timer| *timer == Timer::Rumors)
         .never(kind!(fire Timer::AntiEntropy))
-        .sometimes("the rumor dies out before one site hears it", |model| {
-            informed(model) == 2 && nobody_is_infective(model)
+}
+
+fn by_push(model: Model) -> Model {
+    let words = "no rumors spread, and only sites with the update begin anti-entropy";
+    model
+        .timers_fire_if(words, |site, timer| {
+            *timer == Timer::AntiEntropy && !site.durable.is_empty()
         })
-}
-
-fn push() -> Sites {
-    one_update("push", 3)
-        .describe("no rumors, and only the sites that have the update begin anti-entropy")
-        .timers_fire_if(
-            "no rumors spread, and only sites with the update begin anti-entropy",
-            |state, timer| *timer == Timer::AntiEntropy && !state.durable.is_empty(),
-        )
         .never(kind!(fire Timer::Rumors))
 }
 
-fn pull() -> Sites {
-    one_update("pull", 3)
-        .describe("no rumors, and only the sites that lack the update begin anti-entropy")
-        .timers_fire_if(
-            "no rumors spread, and only sites without the update begin anti-entropy",
-            |state, timer| *timer == Timer::AntiEntropy && state.durable.is_empty(),
-        )
+fn by_pull(model: Model) -> Model {
+    let words = "no rumors spread, and only sites without the update begin anti-entropy";
+    model
+        .timers_fire_if(words, |site, timer| {
+            *timer == Timer::AntiEntropy && site.durable.is_empty()
+        })
         .never(kind!(fire Timer::Rumors))
 }
 
-fn crash() -> Sites {
-    one_update("crash", 2)
-        .describe("two sites, one update, a crash and a partition")
-        .crashes(0..2, 1)
-        .partitions(Partition::all(2), 1)
-        // Without a crash, a site loses interest only once another site knows the rumor.
-        .sometimes(
-            "a crash ends a rumor that no other site has heard",
-            |model| {
-                model.running().count() == 2 && informed(model) == 1 && nobody_is_infective(model)
-            },
+fn models(suite: &mut Suite) {
+    let mut table = suite.table(model);
+    table
+        .holds("rumors", one_update(3))
+        .about("rumors alone, which may leave a residue")
+        .with(by_rumors)
+        .with(leaving_a_residue);
+    table
+        .holds("push", one_update(3))
+        .about("no rumors, and only the sites that have the update begin anti-entropy")
+        .with(by_push);
+    table
+        .holds("pull", one_update(3))
+        .about("no rumors, and only the sites that lack the update begin anti-entropy")
+        .with(by_pull);
+    table
+        .holds(
+            "crash",
+            one_update(2).crashes(1).partitions(Partition::all(2), 1),
         )
-}
+        .with(losing_a_rumor_in_a_crash);
 
-fn death_certificate() -> Sites {
-    let calls = [update("x", "a"), delete("x")];
-    model("death-certificate", 2, &[(N0, &calls)])
-        .describe("a key is written and deleted, and nothing crashes")
-}
-
-fn deletion() -> Sites {
-    model("deletion", 2, &[(N0, &[update("x", "a"), delete("x")])])
-        .describe("a key is written and deleted, while old copies of it are on their way")
-        .crashes(0..2, 2)
-}
-
-fn conflict() -> Sites {
-    let first = [update("x", "a")];
-    let second = [update("x", "b")];
-    model("conflict", 2, &[(N0, &first), (N1, &second)])
-        .describe("two sites update one key, concurrently or in turn")
-        .crashes(0..2, 1)
-}
-
-fn overwrite() -> Sites {
-    let first = [read("x"), update("x", "b"), read("x")];
-    let second = [update("x", "a")];
-    model("overwrite", 2, &[(N0, &first), (N1, &second)])
-        .describe("a client reads the update of another site, and replaces it")
-        .crashes(0..2, 1)
-}
-
-fn two_keys() -> Sites {
-    let first = [update("x", "a")];
-    let second = [update("y", "b")];
-    model("two-keys", 2, &[(N0, &first), (N1, &second)])
-        .describe("each site is ahead of the other in one key")
-}
-
-fn parts() -> Sites {
-    let first = [update("x", "a"), update("y", "b")];
-    let second = [update("z", "c")];
-    let protocol = Epidemics.with_message_limit(100);
-    model_of(protocol, "parts", 2, &[(N0, &first), (N1, &second)])
-        .describe("a message holds one entry, so anti-entropy pushes three keys in parts")
-        .crashes(0..2, 1)
-}
-
-fn three_sites() -> Sites {
-    let first = [update("x", "a")];
-    let second = [read("x"), delete("x")];
-    model("three-sites", 3, &[(N0, &first), (N2, &second)])
-        .describe("a deletion follows an update, or races with it, among three sites")
-        .crashes(0..3, 1)
-        .partitions(Partition::all(3), 1)
-}
-
-fn partitions() -> Sites {
-    let model = under_partitions(one_update("partitions", 3))
-        .describe(
-            "three sites and one update, with a partition that heals and a partition that lasts",
-        )
-        .partitions(Partition::all(3), 1);
-    let name = "a site is cut off, and the rumor dies out among the others";
-    sometimes_cut_off(model, name, |model, cut_off| {
-        let mut databases = model.durable_states();
-        databases.all(|(site, database)| database.is_empty() == (site == cut_off))
-            && nobody_is_infective(model)
-    })
-}
-
-/// The models and seeded bugs of the epidemic algorithms.
-pub fn protocol() -> Suite {
-    Suite {
-        models: vec![
-            Check::holds(rumors),
-            Check::holds(push),
-            Check::holds(pull),
-            Check::holds(crash),
-            Check::holds_by_subsumption(death_certificate),
-            Check::holds_by_subsumption(deletion),
-            Check::holds_by_subsumption(conflict),
-            Check::holds_by_subsumption(overwrite),
-            Check::holds_by_subsumption(two_keys),
-            Check::holds_by_subsumption(parts),
-            Check::holds_by_subsumption(partitions),
-            Check::holds_by_subsumption(three_sites),
-        ],
-        bugs: seeded_bugs(),
-        ..Suite::named(
-            "epidemics_paper",
-            "epidemics as in the paper: rumor mongering, backed up by anti-entropy, with \
-            death certificates",
-        )
-    }
-    .narrated(include_str!("narrations.md"))
-}
-
-#[track_caller]
-fn violates(
-    property: Property,
-    name: &'static str,
-    bug: Bug,
-    model: fn() -> Sites,
-    summary: &'static str,
-) -> Check {
-    Check::violates(property, move || {
-        model().named(name).describe(summary).with_bug(bug)
-    })
-}
-
-fn seeded_bugs() -> Vec<Check> {
-    vec![
-        violates(
-            CONVERGE,
-            "rumors-alone",
-            Bug::NoAntiEntropy,
-            rumors,
-            "without anti-entropy, a rumor that dies out leaves a residue (§1.4)",
-        ),
-        violates(
-            NEVER_RETURNS,
-            "no-death-certificate",
-            Bug::NoDeathCertificate,
-            deletion,
-            "a deletion only removes the key, so an old copy resurrects it (§2)",
-        ),
-        violates(
-            NEVER_RETURNS,
-            "certificate-discarded",
-            Bug::CertificateDiscarded,
-            deletion,
-            "a death certificate is discarded as soon as it is no longer a hot rumor (§2)",
-        ),
-        violates(
-            NEVER_RETURNS,
-            "last-arrival-wins",
-            Bug::LastArrivalWins,
-            deletion,
-            "a rumor replaces a site's entry whatever their timestamps",
-        ),
-        violates(
-            NEVER_RETURNS,
-            "slow-clock",
-            Bug::SlowClock,
-            overwrite,
-            "an update gets an earlier timestamp than the entry that it replaces (§1.1)",
-        ),
-        violates(
-            CONVERGE,
-            "equal-timestamps",
-            Bug::EqualTimestamps,
-            conflict,
-            "timestamps are not globally unique (§1.1)",
-        ),
-        violates(
-            CONVERGE_WHILE_PARTITION,
-            "fixed-partner",
-            Bug::FixedPartner,
-            partitions,
-            "a site always contacts the first of the others, instead of a random one",
-        ),
-        violates(
-            CONVERGE,
-            "first-part-only",
-            Bug::FirstPartOnly,
-            parts,
-            "anti-entropy sends only as much of the database as one message holds",
-        ),
-        violates(
-            DIE_OUT,
-            "no-feedback",
-            Bug::NoFeedback,
-            crash,
-            "a site never loses interest in a rumor",
-        ),
-        violates(
-            STAYS,
-            "database-in-memory",
-            Bug::DatabaseInMemory,
-            crash,
-            "a site restarts with an empty database, and relies on the others to fill it",
-        ),
-    ]
+    // A reduction for large models: skip a state if another one can do all that it can.
+    table
+        .holds("death-certificate", deletion())
+        .by_subsumption();
+    table
+        .holds("deletion", deletion().crashes(2))
+        .by_subsumption();
+    table
+        .holds("conflict", conflict().crashes(1))
+        .by_subsumption();
+    table
+        .holds("overwrite", overwrite().crashes(1))
+        .by_subsumption();
+    table
+        .holds("two-keys", one_update(2).client_at(N1, [update("y", "b")]))
+        .by_subsumption();
+    table
+        .holds("parts", parts().crashes(1))
+        .about("a message holds one entry, so anti-entropy pushes the keys in parts")
+        .by_subsumption();
+    let partitioned = || one_update(3).partitions(Partition::all(3), 1);
+    table
+        .holds("partitions", partitioned())
+        .about("then a partition that lasts")
+        .with(converging_despite_partitions)
+        .with(missing_a_cut_off_site)
+        .by_subsumption();
+    let race = partitioned().client_at(N2, [read("x"), delete("x")]);
+    table.holds("three-sites", race.crashes(1)).by_subsumption();
 }
