@@ -1,179 +1,266 @@
-//! Seeded bugs. The protocol has no switch for them: each changes a replica's state or input just
-//! before or after the correct handler runs.
+//! Mistakes in PBFT, each with the property that it must break. The protocol has no switch for any.
+//! A bug changes the state or the input of every correct replica, just before or after its handler.
 
-use quorate_checker::variant::Mutation;
+use quorate_checker::check::After;
+use quorate_checker::prefix::{N0, N1, N3};
+use quorate_checker::prelude::*;
 use quorate_machine::protocol::Member;
-use quorate_machine::{Input, NodeId, Outbox, Output, Signature, Signed, State};
+use quorate_machine::{Output, Signature};
 use quorate_papers::pbft::{
     Assignment, Commit, Digest, Durable, Message, NewView, Pbft, PrePrepare, Prepare, Sequence,
-    Timer, Volatile, primary,
+    Timer, primary,
 };
 
-type Replica = Member<Pbft>;
-
-/// A deliberate mistake in every correct replica.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Bug {
-    /// A prepare or a commit counts for the accepted request, whatever its digest is.
-    VotesWithoutDigest,
-    /// A backup accepts a second pre-prepare for the same view and sequence number.
-    SecondPrePrepare,
-    /// A quorum has 2f replicas, because a replica counts its own vote twice.
-    SmallQuorum,
-    /// A replica executes a request as soon as the request has prepared.
-    NoCommitPhase,
-    /// A new view begins with an empty log, whatever has prepared before.
-    NewViewIgnoresPrepared,
-    /// A backup does not verify the pre-prepares of a new view.
-    NewViewUnchecked,
-    /// Of the certificates for a sequence number, a new primary takes the first.
-    FirstCertificateWins,
-    /// Of the certificates for a sequence number, a new primary takes the last.
-    LastCertificateWins,
-    /// The log is kept only in memory.
-    LogForgotten,
-    /// A replica does not compare the timestamp of a request with that of its last reply.
-    TimestampsIgnored,
-    /// Only a request with the very timestamp of the last reply counts as executed.
-    OnlyLastRequestRemembered,
-    /// A client takes the first reply.
-    OneReplySuffices,
-    /// A replica does not join f + 1 others that ask for a later view.
-    NeverJoins,
-    /// A replica joins a view change that only f others ask for.
-    JoinsTooFew,
-}
+use super::byzantine::claiming_nothing;
+use super::properties::{AGREEMENT, NOT_DEPOSED, serving};
+use super::{
+    early_votes, last_sequence, last_view, own_timeouts, request_of, scenarios, two_requests,
+    two_writes_and_a_read,
+};
 
 /// The voters whose votes are made up, to lower a threshold. They are not members.
 const PHANTOMS: [NodeId; 2] = [NodeId(8), NodeId(9)];
 
-impl Mutation<Replica> for Bug {
-    fn boot(
-        &self,
-        correct: &dyn Fn(&mut Durable, &mut Outbox<Replica>) -> Volatile,
-        durable: &mut Durable,
-        out: &mut Outbox<Replica>,
-    ) -> Volatile {
-        if *self == Self::LogForgotten {
-            durable.log.clear();
-        }
-        correct(durable, out)
-    }
-
-    fn modify_input(
-        &self,
-        correct: &Replica,
-        state: &mut State<Replica>,
-        input: Input<Replica>,
-        out: &mut Outbox<Replica>,
-    ) -> Option<Input<Replica>> {
-        let Input::Message { message, .. } = &input else {
-            return Some(input);
-        };
-        let durable = &mut state.durable;
-        match (self, message) {
-            (Self::VotesWithoutDigest, Message::Prepare(vote)) => {
-                if let Some(accepted) = accepted_instead(durable, &vote.value.0) {
-                    log_prepare(durable, vote.by, &accepted);
-                }
-            }
-            (Self::VotesWithoutDigest, Message::Commit(vote)) => {
-                if let Some(accepted) = accepted_instead(durable, &vote.value.0) {
-                    log_commit(durable, vote.by, &accepted);
-                }
-            }
-            (Self::SecondPrePrepare, Message::PrePrepare(second)) => {
-                if accepted_instead(durable, &second.value.0).is_some() {
-                    durable.log.remove(&second.value.0.sequence);
-                }
-            }
-            (Self::SmallQuorum, Message::PrePrepare(first)) if is_new(durable, &first.value.0) => {
-                log_prepare(durable, PHANTOMS[0], &first.value.0);
-                log_commit(durable, PHANTOMS[0], &first.value.0);
-            }
-            (Self::NoCommitPhase, Message::Prepare(vote)) => {
-                log_commit(durable, PHANTOMS[0], &vote.value.0);
-                log_commit(durable, PHANTOMS[1], &vote.value.0);
-            }
-            (Self::NewViewUnchecked, Message::NewView(new_view))
-                if new_view.by == primary(correct.members, new_view.value.view)
-                    && new_view.value.view == durable.view
-                    && new_view.value.view_changes.len() == 3
-                    && new_view.value.pre_prepares.is_empty() =>
-            {
-                durable
-                    .new_view
-                    .get_or_insert_with(|| new_view.clone().into());
-                out.cancel_timer(Timer::RepeatViewChange);
-            }
-            (Self::TimestampsIgnored, Message::Commit(_)) => durable.last_replies.clear(),
-            (Self::OnlyLastRequestRemembered, Message::Commit(commit)) => {
-                forget_later_reply(durable, &commit.value.0);
-            }
-            (Self::OneReplySuffices, Message::Reply(reply)) => {
-                if let Some(call) = &mut state.volatile.call {
-                    call.results.insert(PHANTOMS[0], reply.value.result);
-                }
-            }
-            (Self::NeverJoins, Message::ViewChange(signed)) if signed.value.view > durable.view => {
-                return None;
-            }
-            (Self::JoinsTooFew, Message::ViewChange(signed))
-                if signed.value.view > durable.view =>
-            {
-                let copy = unsigned(PHANTOMS[0], signed.value.clone());
-                state.volatile.view_changes.insert(PHANTOMS[0], copy);
-            }
-            _ => {}
-        }
-        Some(input)
-    }
-
-    fn modify_output(
-        &self,
-        _: &Replica,
-        before: &State<Replica>,
-        state: &mut State<Replica>,
-        mut outputs: Vec<Output<Replica>>,
-    ) -> Vec<Output<Replica>> {
-        let begins_view =
-            state.durable.is_active() && !before.durable.has_begun(state.durable.view);
-        if *self == Self::NewViewIgnoresPrepared && begins_view {
-            state.durable.log.clear();
-            outputs.retain(|output| !is_prepare(output));
-        }
-        state.volatile.view_changes.remove(&PHANTOMS[0]);
-        for output in &mut outputs {
-            if let Output::Send { message, .. } = output
-                && let Message::NewView(new_view) = message
-            {
-                self.choose_certificates(&mut new_view.value);
-            }
-        }
-        outputs
-    }
+pub(super) fn add(suite: &mut Suite) {
+    of_the_normal_case(suite);
+    of_view_changes(suite);
+    of_replies(suite);
+    of_joining(suite);
+    of_certificates(suite);
 }
 
-impl Bug {
-    /// Gives each pre-prepare of a new view the digest of the certificate that this bug prefers.
-    /// A model cannot sign, so the trace must end with the step that sends the message.
-    fn choose_certificates(self, new_view: &mut NewView) {
-        for pre_prepare in &mut new_view.pre_prepares {
-            let PrePrepare(assignment) = &mut pre_prepare.value;
-            let view_changes = new_view.view_changes.iter();
-            let certificates = view_changes.flat_map(|view_change| &view_change.value.prepared);
-            let prepared = certificates.map(|certificate| &certificate.pre_prepare.value.0);
-            let mut candidates =
-                prepared.filter(|candidate| candidate.sequence == assignment.sequence);
-            let chosen = if self == Self::FirstCertificateWins {
-                candidates.next()
-            } else if self == Self::LastCertificateWins {
-                candidates.next_back()
-            } else {
-                None
-            };
-            if let Some(chosen) = chosen {
-                assignment.digest = chosen.digest.clone();
+fn of_the_normal_case(suite: &mut Suite) {
+    let mut table = suite.table(scenarios::two_backups);
+    table
+        .bug(
+            "votes-without-digest",
+            "A prepare or a commit counts whatever its digest is",
+        )
+        .changes("check_prepared")
+        .on_message(|replica, _, message| {
+            let disk = &mut replica.state.durable;
+            if let Message::Prepare(vote) = message
+                && let Some(accepted) = accepted_instead(disk, &vote.value.0)
+            {
+                log_prepare(disk, vote.by, &accepted);
+            } else if let Message::Commit(vote) = message
+                && let Some(accepted) = accepted_instead(disk, &vote.value.0)
+            {
+                log_commit(disk, vote.by, &accepted);
+            }
+        })
+        .breaks(AGREEMENT, nodes(4).limit(early_votes));
+    table
+        .bug(
+            "second-pre-prepare",
+            "A backup accepts a second pre-prepare for one view and sequence number",
+        )
+        .changes("on_pre_prepare")
+        .on_message(|replica, _, message| {
+            if let Message::PrePrepare(second) = message
+                && accepted_instead(&replica.state.durable, &second.value.0).is_some()
+            {
+                replica.state.durable.log.remove(&second.value.0.sequence);
+            }
+        })
+        .breaks(AGREEMENT, nodes(4));
+    table
+        .bug("small-quorum", "2f replicas are a quorum")
+        .changes("quorum")
+        .on_message(|replica, _, message| {
+            let disk = &mut replica.state.durable;
+            if let Message::PrePrepare(first) = message
+                && let PrePrepare(assignment) = &first.value
+                && assignment.view == disk.view
+                && disk.accepted(assignment.sequence).is_none()
+            {
+                log_prepare(disk, PHANTOMS[0], assignment);
+                log_commit(disk, PHANTOMS[0], assignment);
+            }
+        })
+        .breaks(AGREEMENT, nodes(4));
+    suite
+        .table(scenarios::rival_requests)
+        .bug("log-forgotten", "A replica forgets its log in a crash")
+        .changes("accept")
+        .before_boot(|disk| disk.log.clear())
+        .breaks(AGREEMENT, nodes(4).crashes_of(1..4, 1))
+        .with(serving);
+}
+
+fn of_view_changes(suite: &mut Suite) {
+    suite
+        .table(scenarios::example)
+        .bug(
+            "no-commit-phase",
+            "A replica executes a request as soon as it has prepared",
+        )
+        .changes("check_prepared")
+        .on_message(|replica, _, message| {
+            if let Message::Prepare(vote) = message {
+                for phantom in PHANTOMS {
+                    log_commit(&mut replica.state.durable, phantom, &vote.value.0);
+                }
+            }
+        })
+        .breaks(AGREEMENT, nodes(4).limit(last_view(1)));
+    suite
+        .table(|bounds| scenarios::forged_certificates(bounds, claiming_nothing))
+        .bug(
+            "new-view-ignores-prepared",
+            "A new view begins with an empty log, whatever has prepared before",
+        )
+        .changes("on_new_view")
+        .after_step(|replica| {
+            let disk = &mut replica.state.durable;
+            if disk.is_active() && !replica.before.durable.has_begun(disk.view) {
+                disk.log.clear();
+                replica.outputs.retain(|output| !is_prepare(output));
+            }
+        })
+        .breaks(AGREEMENT, request_of(N0).limit(last_view(1)));
+    suite
+        .table(|bounds| scenarios::second_primary(bounds, claiming_nothing))
+        .bug(
+            "new-view-unchecked",
+            "A backup trusts a new primary that says that nothing has prepared",
+        )
+        .changes("is_valid_new_view")
+        .on_message(|replica, _, message| {
+            let disk = &mut replica.state.durable;
+            if let Message::NewView(new_view) = message
+                && new_view.by == primary(replica.machine.members, new_view.value.view)
+                && new_view.value.view == disk.view
+                && new_view.value.view_changes.len() == 3
+                && new_view.value.pre_prepares.is_empty()
+            {
+                disk.new_view.get_or_insert_with(|| new_view.clone().into());
+                replica.out.cancel_timer(Timer::RepeatViewChange);
+            }
+        })
+        .breaks(AGREEMENT, request_of(N0).limit(last_view(1)));
+}
+
+fn of_replies(suite: &mut Suite) {
+    suite
+        .table(scenarios::ordered_twice)
+        .bug(
+            "timestamps-ignored",
+            "A request with two sequence numbers is executed twice",
+        )
+        .changes("execute_committed")
+        .on_message(|replica, _, message| {
+            if let Message::Commit(_) = message {
+                replica.state.durable.last_replies.clear();
+            }
+        })
+        .breaks(LINEARIZABLE, request_of(N1).limit(last_sequence(2)));
+    suite
+        .table(scenarios::ordered_again)
+        .bug(
+            "only-last-request-remembered",
+            "Only the last request of a client counts as executed",
+        )
+        .changes("has_executed")
+        .on_message(|replica, _, message| {
+            if let Message::Commit(commit) = message {
+                forget_later_reply(&mut replica.state.durable, &commit.value.0);
+            }
+        })
+        .breaks(LINEARIZABLE, two_writes_and_a_read());
+    suite
+        .table(scenarios::byzantine_backup)
+        .bug("one-reply-suffices", "A client takes the first reply")
+        .changes("on_reply")
+        .on_message(|client, _, message| {
+            if let Message::Reply(reply) = message
+                && let Some(call) = &mut client.state.volatile.call
+            {
+                call.results.insert(PHANTOMS[0], reply.value.result);
+            }
+        })
+        .breaks(LINEARIZABLE, request_of(N1));
+}
+
+fn of_joining(suite: &mut Suite) {
+    suite
+        .table(scenarios::byzantine_backup)
+        .bug(
+            "never-joins",
+            "A replica does not join f + 1 others that ask for a later view",
+        )
+        .changes("join_view_change")
+        .on_message(|replica, _, message| {
+            Handling::ignore_if(matches!(message, Message::ViewChange(demand)
+                if demand.value.view > replica.state.durable.view))
+        })
+        .breaks(RETURNS, request_of(N1));
+    let timed = request_of(N0).limit(last_view(1)).limit(own_timeouts);
+    suite
+        .table(scenarios::usurper)
+        .bug(
+            "joins-too-few",
+            "A replica joins a view change that only f others ask for",
+        )
+        .changes("join_view_change")
+        .on_message(|replica, _, message| {
+            if let Message::ViewChange(demand) = message
+                && demand.value.view > replica.state.durable.view
+            {
+                let copy = unsigned(PHANTOMS[0], demand.value.clone());
+                replica.state.volatile.view_changes.insert(copy.by, copy);
+            }
+        })
+        .after_step(|replica| _ = replica.state.volatile.view_changes.remove(&PHANTOMS[0]))
+        .breaks(NOT_DEPOSED, timed);
+}
+
+/// Mistakes in the choice between two certificates for one sequence number.
+fn of_certificates(suite: &mut Suite) {
+    suite
+        .table(|bounds| scenarios::two_certificates(bounds, N0, N3))
+        .bug(
+            "first-certificate-wins",
+            "A new primary takes the first certificate, not that of the highest view",
+        )
+        .changes("carried_over")
+        .after_step(|replica| choose_digests(replica, <[_]>::first))
+        .breaks(REFINES, two_requests().limit(last_view(2)));
+    suite
+        .table(|bounds| scenarios::two_certificates(bounds, N3, N0))
+        .bug(
+            "last-certificate-wins",
+            "A new primary takes the last certificate, not that of the highest view",
+        )
+        .changes("carried_over")
+        .after_step(|replica| choose_digests(replica, <[_]>::last))
+        .breaks(REFINES, two_requests().limit(last_view(2)));
+}
+
+/// Gives each pre-prepare of a new view the digest that `choose` takes from the certificates for
+/// its number. A model cannot sign, so the trace must end with the step that sends the message.
+fn choose_digests(replica: &mut After<'_, Member<Pbft>>, choose: fn(&[Digest]) -> Option<&Digest>) {
+    for output in replica.outputs.iter_mut() {
+        if let Output::Send { message, .. } = output
+            && let Message::NewView(new_view) = message
+        {
+            let NewView {
+                view_changes,
+                pre_prepares,
+                ..
+            } = &mut new_view.value;
+            for pre_prepare in pre_prepares {
+                let PrePrepare(assignment) = &mut pre_prepare.value;
+                let candidates: Vec<Digest> = view_changes
+                    .iter()
+                    .flat_map(|view_change| &view_change.value.prepared)
+                    .map(|certificate| &certificate.pre_prepare.value.0)
+                    .filter(|prepared| prepared.sequence == assignment.sequence)
+                    .map(|prepared| prepared.digest.clone())
+                    .collect();
+                if let Some(chosen) = choose(&candidates) {
+                    assignment.digest = chosen.clone();
+                }
             }
         }
     }
@@ -191,12 +278,8 @@ fn forget_later_reply(durable: &mut Durable, assignment: &Assignment) {
     }
 }
 
-fn is_prepare(output: &Output<Replica>) -> bool {
+fn is_prepare(output: &Output<Member<Pbft>>) -> bool {
     matches!(output, Output::Send { message, .. } if matches!(message, Message::Prepare(_)))
-}
-
-fn is_new(durable: &Durable, assignment: &Assignment) -> bool {
-    assignment.view == durable.view && durable.accepted(assignment.sequence).is_none()
 }
 
 /// The accepted assignment with the view and the sequence number of `other`, if its digest differs.

@@ -10,17 +10,17 @@ use quorate_papers::pbft::{
     Request, ViewChange, primary,
 };
 
-use super::bounds::{Bounds, members};
+use super::limits::{Limits, members};
 
 /// The messages of the replica `me`. As a client, it signs a request for each of `operations`, all
 /// with one timestamp. Its certificates may be incomplete or mixed, and its new views may lack
 /// view-change messages or have any pre-prepares.
-pub(super) fn messages(me: NodeId, bounds: Bounds, operations: &[Operation]) -> Domains<Message> {
-    with_repeated_signers(me, bounds, operations).one_per_signer::<BTreeSet<Signed<ViewChange>>>()
+pub(super) fn messages(me: NodeId, limits: Limits, operations: &[Operation]) -> Domains<Message> {
+    with_repeated_signers(me, limits, operations).one_per_signer::<BTreeSet<Signed<ViewChange>>>()
 }
 
 /// As [`messages`], but a new view may have several view-change messages of one replica.
-fn with_repeated_signers(me: NodeId, bounds: Bounds, operations: &[Operation]) -> Domains<Message> {
+fn with_repeated_signers(me: NodeId, limits: Limits, operations: &[Operation]) -> Domains<Message> {
     let requests = operations.iter().map(|&operation| Request {
         operation,
         timestamp: 1,
@@ -30,16 +30,16 @@ fn with_repeated_signers(me: NodeId, bounds: Bounds, operations: &[Operation]) -
         client: NodeId(1),
         result: 7,
     };
-    let changes_views = bounds.last_view > 0;
-    let leads_later = (1..=bounds.last_view).any(|view| primary(members(), view) == me);
+    let changes_views = limits.last_view > 0;
+    let leads_later = (1..=limits.last_view).any(|view| primary(members(), view) == me);
     let is_older = move |certificate: &Certificate| {
         let prepares = certificate.prepares.iter().map(|prepare| &prepare.value.0);
         let mut parts = prepares.chain([&certificate.pre_prepare.value.0]);
-        parts.all(|part| part.view < bounds.last_view)
+        parts.all(|part| part.view < limits.last_view)
     };
     Domains::new()
-        .values(0..=bounds.last_view)
-        .values(1..=bounds.last_sequence)
+        .values(0..=limits.last_view)
+        .values(1..=limits.last_sequence)
         .values(requests)
         .values([false_reply])
         .lengths::<BTreeSet<Signed<Prepare>>>(1..=2)
@@ -58,7 +58,7 @@ fn with_repeated_signers(me: NodeId, bounds: Bounds, operations: &[Operation]) -
         })
         .learns_if(
             "only messages within these views and numbers are of use",
-            move |message| is_within(bounds, message),
+            move |message| is_within(limits, message),
         )
         .sends_if(
             "the messages of other replicas are not passed on unchanged, as the network does that",
@@ -68,8 +68,8 @@ fn with_repeated_signers(me: NodeId, bounds: Bounds, operations: &[Operation]) -
 
 /// As [`messages`], in a model with correct clients. As a client, `me` would be entitled to write,
 /// but no history would record it, and so the replies of the others would seem wrong.
-pub(super) fn messages_of_reader(me: NodeId, bounds: Bounds) -> Domains<Message> {
-    only_reading(me, messages(me, bounds, &[Operation::Read]))
+pub(super) fn messages_of_reader(me: NodeId, limits: Limits) -> Domains<Message> {
+    only_reading(me, messages(me, limits, &[Operation::Read]))
 }
 
 fn only_reading(me: NodeId, messages: Domains<Message>) -> Domains<Message> {
@@ -81,8 +81,8 @@ fn only_reading(me: NodeId, messages: Domains<Message>) -> Domains<Message> {
 
 /// The messages by which `me`, the primary of a later view, tries to begin that view alone: its
 /// demands for view changes, and new views that rest on up to three different ones of those.
-pub(super) fn usurping(me: NodeId, bounds: Bounds) -> Domains<Message> {
-    let messages = only_reading(me, with_repeated_signers(me, bounds, &[Operation::Read]));
+pub(super) fn usurping(me: NodeId, limits: Limits) -> Domains<Message> {
+    let messages = only_reading(me, with_repeated_signers(me, limits, &[Operation::Read]));
     let is_sent = |_, message: &Message| match message {
         Message::ViewChange(signed) => signed.value.prepared.is_empty(),
         Message::NewView(_) => true,
@@ -140,19 +140,26 @@ pub(super) fn with_complete_certificates(messages: Domains<Message>) -> Domains<
     )
 }
 
-/// False for a message beyond the bounds, which occurs only in random runs. From such messages, a
+/// Narrows a Byzantine replica's messages to those that say that nothing has prepared.
+pub(super) fn claiming_nothing(messages: Domains<Message>) -> Domains<Message> {
+    messages
+        .lengths::<BTreeSet<Certificate>>(0..=0)
+        .lengths::<Vec<Signed<PrePrepare>>>(0..=0)
+}
+
+/// False for a message beyond the limits, which occurs only in random runs. From such messages, a
 /// Byzantine replica could build too many certificates to enumerate.
-fn is_within(bounds: Bounds, message: &Message) -> bool {
+fn is_within(limits: Limits, message: &Message) -> bool {
     let is_early = |assignment: &Assignment| {
-        assignment.view <= bounds.last_view && assignment.sequence <= bounds.last_sequence
+        assignment.view <= limits.last_view && assignment.sequence <= limits.last_sequence
     };
     let is_short = |view_change: &ViewChange| {
         let mut certificates = view_change.prepared.iter();
-        view_change.view <= bounds.last_view
+        view_change.view <= limits.last_view
             && certificates.all(|certificate| is_early(&certificate.pre_prepare.value.0))
     };
     match message {
-        Message::Request(signed) => signed.value.timestamp <= bounds.last_sequence,
+        Message::Request(signed) => signed.value.timestamp <= limits.last_sequence,
         Message::Reply(signed) => signed.value.timestamp == 1,
         Message::PrePrepare(signed) => is_early(&signed.value.0),
         Message::Prepare(signed) => is_early(&signed.value.0),

@@ -1,7 +1,5 @@
 //! The properties, and the two kinds of models that have them.
 
-use std::time::Duration;
-
 use quorate_checker::calls::RETURNS_ONCE;
 use quorate_checker::prelude::*;
 use quorate_checker::state::NodeState;
@@ -9,7 +7,7 @@ use quorate_machine::protocol::{Answer, Numbered};
 use quorate_papers::pbft::{Digest, Durable, Operation, Pbft, Phase, Timer};
 
 use super::abstraction::refinement;
-use super::bounds::{Bounds, Timeouts, members};
+use super::limits::{Limits, Timeouts, members};
 
 pub(super) const AGREEMENT: Property = Property {
     name: "Agreement",
@@ -29,18 +27,20 @@ pub(super) const NOT_DEPOSED: Property = Property {
 pub(super) type Model = ModelOf<Pbft>;
 type Nodes<'a> = [&'a NodeState<MachineOf<Pbft>>];
 
-/// Four replicas within `bounds`, which must agree and refine the specification.
-pub(super) fn replicas(name: &str, bounds: Bounds) -> Model {
-    let late = match bounds.timeouts {
+/// The model of a row, whose replicas must agree and refine the specification.
+pub(super) fn replicas(bounds: &BoundsOf<Pbft, Limits>) -> Model {
+    let limits = bounds.limits;
+    let late = match limits.timeouts {
         Timeouts::AtWill => "all retransmissions",
         Timeouts::OfProtocol => "retransmissions of view changes",
     };
-    ClusterModel::of(name, 4, Pbft::default())
+    bounds
+        .model_of(Pbft::default())
         // In some models the only client is Byzantine. The others get these from `answering`.
         .except(RETURNS)
         .except(RETURNS_ONCE)
         .state_view(super::state_view::draw)
-        .restricted_by(&bounds.describe(), bounds)
+        .restricted_by(&limits.describe(), limits)
         .simulated_from_boot()
         .random_calls(|draw| draw.rng.any_of(&[Operation::Add(draw.id), Operation::Read]))
         .random_settings(|rng, member| {
@@ -48,11 +48,11 @@ pub(super) fn replicas(name: &str, bounds: Bounds) -> Model {
             member.protocol.doublings_max = rng.any_of(&[0, 1, 2]);
         })
         .fires_only_in_fair_suffix(late, move |timer| match timer {
-            Timer::Retransmit => bounds.timeouts == Timeouts::AtWill,
+            Timer::Retransmit => limits.timeouts == Timeouts::AtWill,
             Timer::RepeatViewChange => true,
             Timer::Suspect(_) => false,
         })
-        .drop_obsolete(|_, _| true, move |sent, to| bounds.is_obsolete(sent, to))
+        .drop_obsolete(|_, _| true, move |sent, to| limits.is_obsolete(sent, to))
         .always(of_nodes(AGREEMENT), agree)
         .refines(refinement())
 }
@@ -85,7 +85,14 @@ pub(super) fn keeping_the_primary(model: Model) -> Model {
     let name = "a replica has executed a request, and holds a Byzantine view-change message";
     model
         .always(of_nodes(NOT_DEPOSED), |nodes| {
-            disks(nodes).all(|durable| durable.view == 0)
+            nodes.durable_states().try_for_each(|(id, durable)| {
+                require!(
+                    durable.view == 0,
+                    "{id} has moved to view {}, although the primary of view 0 is correct, and no \
+                     correct replica has timed out.",
+                    durable.view
+                )
+            })
         })
         .only_within_bounds(NOT_DEPOSED)
         .sometimes(name, |state| {
@@ -103,11 +110,20 @@ fn for_some_pair(nodes: &Nodes<'_>, holds: impl Fn(&Durable, &Durable) -> bool) 
     disks(nodes).any(|one| disks(nodes).any(|other| holds(one, other)))
 }
 
-fn agree(nodes: &Nodes<'_>) -> bool {
-    !for_some_pair(nodes, |one, other| {
-        let mut pairs = one.executed.iter().zip(&other.executed);
-        pairs.any(|(first, second)| first != second)
-    })
+fn agree(nodes: &Nodes<'_>) -> Result<(), Evidence> {
+    for (index, (a, one)) in nodes.durable_states().enumerate() {
+        for (b, other) in nodes.durable_states().skip(index + 1) {
+            let both = one.executed.iter().zip(&other.executed);
+            for (sequence, (first, second)) in (1..).zip(both) {
+                require!(
+                    first == second,
+                    "At sequence number {sequence}, {a} has executed {first:?}, but {b} has \
+                     executed {second:?}."
+                )?;
+            }
+        }
+    }
+    Ok(())
 }
 
 /// Requires a run in which a request is executed although the primary equivocates.

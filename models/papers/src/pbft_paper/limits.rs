@@ -1,5 +1,5 @@
-//! The bounds that keep the models small, and the messages that the search may drop. The fair,
-//! fault-free runs that check liveness have none of these bounds.
+//! The limits that keep the models small, and the messages that the search may drop. The fair,
+//! fault-free runs that check liveness have none of these limits.
 
 use quorate_checker::calls::MachineOf;
 use quorate_checker::state::{Envelope, NodeState};
@@ -19,7 +19,7 @@ pub(super) fn members() -> NodeSet {
 
 /// The schedules that a model searches.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Bounds {
+pub(super) struct Limits {
     /// The last view, in which no replica suspects the primary.
     pub(super) last_view: View,
     /// The highest sequence number. A primary that has assigned it gets no further request.
@@ -48,10 +48,22 @@ pub(super) enum Timeouts {
     AtWill,
 }
 
+/// One view and one sequence number, with the fewest schedules.
+impl Default for Limits {
+    fn default() -> Self {
+        Self {
+            last_view: 0,
+            last_sequence: 1,
+            votes: Votes::WhenAwaited,
+            timeouts: Timeouts::AtWill,
+        }
+    }
+}
+
 const SUSPECT: Timer = Timer::Suspect(0);
 
-impl Bounds {
-    /// The bounds in words, for the checker's report.
+impl Limits {
+    /// The limits in words, for the checker's report.
     pub(super) fn describe(self) -> String {
         let votes = match self.votes {
             Votes::AnyTime => "",
@@ -135,7 +147,7 @@ impl Bounds {
     }
 }
 
-impl Mutation<Replica> for Bounds {
+impl Mutation<Replica> for Limits {
     fn boot(
         &self,
         correct: &dyn Fn(&mut Durable, &mut Outbox<Replica>) -> Volatile,
