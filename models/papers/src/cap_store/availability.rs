@@ -5,40 +5,39 @@
 //! call still gets no reply, the fault is what prevents it.
 
 use quorate_checker::action::Action;
-use quorate_checker::explanation::explain;
+use quorate_checker::prelude::*;
 use quorate_checker::state::{Client, ModelState};
-use quorate_machine::NodeSet;
+use quorate_checker::tooling::DynModel;
 use quorate_papers::cap_store::Timer;
 
-use super::Store;
 use super::properties::View;
 
-/// True if every client request that waits at a live node gets its reply, though faults persist.
-pub(crate) fn all_answer(model: &Store, state: &View<'_>) -> bool {
+/// Every client request that waits at a live node gets its reply, though faults persist.
+pub(crate) fn all_answer(model: &DynModel, state: &View<'_>) -> Result<(), Evidence> {
     let up: NodeSet = state.running().map(|(id, _)| id).collect();
-    let is_waiting = |clients: &[Client]| {
+    let waiting_at = |clients: &[Client]| {
         let mut contacts = clients.iter().filter_map(|client| client.waiting);
-        contacts.any(|node| up.contains(node))
+        contacts.find(|node| up.contains(*node))
     };
-    if !is_waiting(state.clients) {
-        return true;
+    if waiting_at(state.clients).is_none() {
+        return Ok(());
     }
     let state = state.to_state();
-    let fates = [state.clone().without_messages(), state];
-    fates.into_iter().all(|mut state| {
+    for mut state in [state.clone().without_messages(), state] {
         // One retry replaces the lost requests. From then on, only the fault loses messages.
         retry(model, &mut state);
         deliver(model, &mut state);
-        let waits = is_waiting(&state.environment.clients);
-        if waits {
-            explain(|| "While this fault lasts, a call at a live node gets no reply.".into());
+        if let Some(node) = waiting_at(&state.environment.clients) {
+            let sentence =
+                format!("{node} is up, but cannot answer its client while the fault lasts.");
+            return Err(sentence.into());
         }
-        !waits
-    })
+    }
+    Ok(())
 }
 
 /// Fires every timer that sends requests again.
-fn retry(model: &Store, state: &mut ModelState) {
+fn retry(model: &DynModel, state: &mut ModelState) {
     for action in model.actions(state) {
         if let Action::Fire { timer, .. } = &action
             && matches!(timer.get(), Some(Timer::Retry(_)))
@@ -50,7 +49,7 @@ fn retry(model: &Store, state: &mut ModelState) {
 }
 
 /// Delivers messages until none changes anything.
-fn deliver(model: &Store, state: &mut ModelState) {
+fn deliver(model: &DynModel, state: &mut ModelState) {
     let mut has_changed = true;
     while has_changed {
         has_changed = false;

@@ -1,19 +1,13 @@
-//! The properties of the two modes of the CAP store.
+//! The properties of the two modes of the CAP store, and the models that have them.
 
-use std::collections::BTreeMap;
-use std::time::Duration;
-
-use quorate_checker::action::Partition;
-use quorate_checker::calls::{Calls, LINEARIZABLE, MachineOf, OperationOf, SERVES_WHILE_PARTITION};
-use quorate_checker::histories::{Limits, Verdict, check_function};
-use quorate_checker::property::Property;
-use quorate_checker::scope::observed;
-use quorate_checker::state::{Snapshot, nobody_waits};
+use quorate_checker::calls::{Calls, OfCalls as _, OperationOf, SERVES_WHILE_PARTITION};
+use quorate_checker::histories::{self, check_function};
+use quorate_checker::prelude::*;
+use quorate_checker::state::Snapshot;
 use quorate_machine::protocol::{Answer, Numbered};
-use quorate_machine::{CallId, NodeId, NodeSet};
-use quorate_papers::cap_store::{Call, Cap, Disk, Key, Message, Record, Version};
+use quorate_papers::cap_store::{Call, Cap, Disk, Key, Message, Record, Timer, Version};
 
-use super::{Store, abstraction, put};
+use super::{KEY, Limits, abstraction, obsolete, put, state_view};
 
 pub(crate) const ONE_VALUE: Property = Property {
     name: "a version names one value",
@@ -66,203 +60,143 @@ pub(crate) const PATIENCE: Duration = Duration::from_secs(2);
 /// The id of a client request that no script makes.
 const NEW_CALL: CallId = 1_000;
 
+pub(crate) type Model = ModelOf<Cap>;
 pub(crate) type View<'a> = Snapshot<'a, MachineOf<Cap>, Calls<Cap>>;
 
-/// The sequential store that the replies are compared with. It returns the key's value after the
-/// client request.
-pub(crate) fn apply(values: &mut BTreeMap<Key, String>, call: &Call) -> Option<String> {
-    match call {
-        Call::Get(_) => {}
-        Call::Put(key, value) => drop(values.insert(key.clone(), value.clone())),
-        Call::Delete(key) => drop(values.remove(key)),
-    }
-    values.get(call.key()).cloned()
-}
+// ---- The models ----
 
-/// True if the values in the replies are those of one store that executes each client request at
-/// one moment before its return. A refused request must have no effect. The versions in the replies
-/// are ignored.
-pub(crate) fn is_linearizable(calls: &Calls<Cap>) -> bool {
-    let operations = calls.operations();
-    let of_values: Vec<_> = operations
-        .iter()
-        .map(|one| {
-            let value = one.reply.map(|record| &record.value);
-            one.with(one.call, value)
-        })
-        .collect();
-    let limits = Limits::default();
-    let report = check_function(BTreeMap::new(), apply, |_| (), &of_values, limits);
-    report.verdict() == Verdict::Valid
-}
-
-/// True if `holds` for each request with a reply. It gets the request, the record in its reply, and
-/// the newest record of that key in the replies to its client's earlier requests, among those for
-/// which `count` is true.
-fn each_reply(
-    calls: &Calls<Cap>,
-    count: fn(&Call) -> bool,
-    holds: fn(&Call, &Record, &Record) -> bool,
-) -> bool {
-    let operations = calls.operations();
-    operations.iter().all(|one| {
-        let earlier = operations.iter().filter(|operation| {
-            operation.called_at < one.called_at
-                && operation.call.key() == one.call.key()
-                && count(operation.call)
-                && calls.client_of(operation.id) == calls.client_of(one.id)
-        });
-        let records = earlier.filter_map(|operation| operation.reply);
-        let newest = records.max_by_key(|record| record.version());
-        let both = one.reply.zip(newest);
-        both.is_none_or(|(record, newest)| holds(one.call, record, newest))
-    })
-}
-
-pub(crate) fn clients_read_their_writes(calls: &Calls<Cap>) -> bool {
-    each_reply(calls, Call::is_write, is_no_stale_read)
-}
-
-fn clients_read_monotonically(calls: &Calls<Cap>) -> bool {
-    each_reply(calls, |call| !call.is_write(), is_no_stale_read)
-}
-
-fn clients_write_newer_records(calls: &Calls<Cap>) -> bool {
-    let is_newer = |call: &Call, record: &Record, seen: &Record| {
-        !call.is_write() || record.version() > seen.version()
-    };
-    each_reply(calls, |_| true, is_newer)
-}
-
-/// False for a get that returns an older record than `seen`, with another value.
-fn is_no_stale_read(call: &Call, record: &Record, seen: &Record) -> bool {
-    call.is_write() || record.value == seen.value || record.version() >= seen.version()
-}
-
-/// The nodes that have `record`, or a newer one, on disk.
-fn holders(model: &View<'_>, key: &str, record: &Record) -> NodeSet {
-    let disks = model.durable_states();
-    let holders = disks.filter(|(_, disk)| record.version() <= disk.record(key).version());
-    holders.map(|(node, _)| node).collect()
-}
-
-/// True if `is_enough` accepts the holders of the record in each reply.
-fn replies_are_held(
-    model: &View<'_>,
-    is_enough: impl Fn(&OperationOf<'_, Cap>, NodeSet) -> bool,
-) -> bool {
-    model.ghost.operations().iter().all(|one| {
-        one.reply
-            .is_none_or(|record| is_enough(one, holders(model, one.call.key(), record)))
-    })
-}
-
-/// True if all running nodes have the same records.
-pub(crate) fn all_are_equal(model: &View<'_>) -> bool {
-    let mut copies = model.running().map(|(_, node)| &node.durable.records);
-    let first = copies.next();
-    copies.all(|other| Some(other) == first)
-}
-
-/// True if no node has an older record than a node from which it can receive.
-fn has_spread(model: &View<'_>, partition: &Partition) -> bool {
-    model.durable_states().all(|(from, disk)| {
-        disk.records.iter().all(|(key, record)| {
-            let holders = holders(model, key, record);
-            let mut nodes = model.durable_states();
-            nodes.all(|(to, _)| partition.blocks(from, to) || holders.contains(to))
-        })
-    })
-}
-
-/// Adds [`ONE_VALUE`], for the records on all disks and in all messages that name their key.
-pub(super) fn one_value(model: Store) -> Store {
+/// The model of a row, with only the properties that the store has at all levels.
+pub(crate) fn model(mode: Cap, bounds: &BoundsOf<Cap, Limits>) -> Model {
     fn named(key: &Key, record: &Record) -> ((Key, Version), Option<String>) {
         ((key.clone(), record.version()), record.value.clone())
     }
-    model.always_one_value(
-        ONE_VALUE,
-        |disk: &Disk| {
-            let records = disk.records.iter();
-            records.map(|(key, record)| named(key, record)).collect()
-        },
-        |message| match message {
-            Message::Store { key, record, .. } | Message::Spread { key, record } => {
-                vec![named(key, record)]
+    bounds
+        .model_of(mode)
+        .state_view(move |node| state_view::draw(mode, node))
+        .with_ghost(Calls::<Cap>::record_clients)
+        // A reduction: a message is obsolete once its delivery can no longer have any effect.
+        .drop_obsolete(obsolete::for_sender, obsolete::for_receiver)
+        // Random runs may make these requests in place of the scripts.
+        .random_calls(|draw| {
+            let keys = &[KEY, "y", "z"][..=draw.shape.any_index(3)];
+            let key = String::from(draw.rng.any_of(keys));
+            match draw.rng.below(5) {
+                0 => Call::Delete(key),
+                1 | 2 => Call::Get(key),
+                _ => Call::Put(key, draw.id.to_string()),
             }
-            Message::Query { .. } | Message::Answer { .. } | Message::Stored { .. } => Vec::new(),
-        },
-    )
+        })
+        // This reads the records on all disks, and in all messages that name their key.
+        .always_one_value(
+            ONE_VALUE,
+            |disk: &Disk| {
+                let records = disk.records.iter();
+                records.map(|(key, record)| named(key, record)).collect()
+            },
+            |message| match message {
+                Message::Store { key, record, .. } | Message::Spread { key, record } => {
+                    vec![named(key, record)]
+                }
+                Message::Query { .. } | Message::Answer { .. } | Message::Stored { .. } => {
+                    Vec::new()
+                }
+            },
+        )
 }
 
-pub(crate) fn linearizable(model: Store) -> Store {
-    model.always(observed(LINEARIZABLE), |seen| is_linearizable(seen.ghost))
+/// The model of a row in the consistent mode.
+pub(super) fn consistent(bounds: &BoundsOf<Cap, Limits>) -> Model {
+    let majority = bounds.all().majority();
+    let mut model = linearizable(model(Cap::CONSISTENT, bounds))
+        .refines(abstraction::refinement())
+        .always(ON_A_MAJORITY, move |state| {
+            each_acknowledged(state, |one, record, holders| {
+                require!(
+                    holders.len() >= majority,
+                    "{:?} has returned {record:?}, but the nodes with this or a newer record on \
+                     disk are only {holders}.",
+                    one.call
+                )
+            })
+        })
+        // The network repeats messages, so retries matter only in the runs that check liveness.
+        .never(kind!(fire Timer::Retry));
+    if !bounds.limits.timeouts {
+        model = without_timeouts(model).never(kind!(fire Timer::GiveUp));
+    }
+    match bounds.nodes - majority {
+        0 => model,
+        minority => model.tolerates(bounds.all(), minority),
+    }
 }
 
-pub(super) fn local(model: Store) -> Store {
-    model.always(observed(LOCALLY), |seen| nobody_waits(seen.clients))
+/// The model of a row in the available mode. Each client must stay at a node of its own.
+pub(super) fn available(bounds: &BoundsOf<Cap, Limits>) -> Model {
+    let mut model = of_sessions(local(model(Cap::AVAILABLE, bounds)));
+    if bounds.nodes == 2 {
+        // The network repeats the first `Spread` of a write anyway, and no third node needs it
+        // passed on. So anti-entropy matters only in the runs that check liveness.
+        model = model.never(kind!(fire Timer::AntiEntropy));
+    }
+    let homes: Vec<NodeSet> = model.clients().map(|(contacts, _)| contacts).collect();
+    model
+        .outside_specification("the available mode is not linearizable")
+        .always(STAYS, move |state| writes_stay(state, &homes))
+        .recovers_with(CONVERGE, PATIENCE, all_are_equal, |suffix| {
+            // The last of two nodes has nobody to agree with.
+            let failures = bounds.nodes.saturating_sub(2);
+            let suffix = suffix.without_calls().without_history();
+            suffix.despite_if_any(failures, bounds.all())
+        })
+        .sometimes("a write reaches another node", |state| {
+            let mut disks = state.durable_states();
+            disks.any(|(node, disk)| disk.records.values().any(|record| record.writer != node))
+        })
+}
+
+/// Disables the timeouts of operations, to keep the search small. They still fire in the fair,
+/// fault-free runs that check liveness.
+pub(crate) fn without_timeouts(model: Model) -> Model {
+    model.timers_fire_if("no operation is given up", |_, timer| {
+        !matches!(timer, Timer::GiveUp(_))
+    })
+}
+
+pub(crate) fn linearizable(model: Model) -> Model {
+    model.always(observed(LINEARIZABLE), |seen| linearizability(seen.ghost))
+}
+
+pub(super) fn local(model: Model) -> Model {
+    model.always(observed(LOCALLY), |seen| {
+        let waiting = seen.clients.iter().find_map(|client| client.waiting);
+        waiting.map_or(Ok(()), |node| {
+            Err(Evidence::from(format!(
+                "{node} has received a request, and has not answered it."
+            )))
+        })
+    })
 }
 
 /// Adds the properties about the requests of one client.
-pub(super) fn of_sessions(mut model: Store) -> Store {
-    type Condition = fn(&Calls<Cap>) -> bool;
-    let properties: [(Property, Condition); 3] = [
-        (READ_YOUR_WRITES, clients_read_their_writes),
-        (MONOTONIC_READS, clients_read_monotonically),
-        (WRITES_ARE_NEWER, clients_write_newer_records),
-    ];
-    for (name, holds) in properties {
-        model = model.always(observed(name), move |seen| holds(seen.ghost));
-    }
+pub(super) fn of_sessions(model: Model) -> Model {
     model
-}
-
-/// Adds the properties of the consistent mode.
-pub(super) fn of_consistent(model: Store) -> Store {
-    let all = NodeSet::first(model.len());
-    let model = linearizable(model)
-        .refines(abstraction::refinement())
-        .always(ON_A_MAJORITY, move |model| {
-            replies_are_held(model, |_, holders| holders.len() >= all.majority())
-        });
-    match all.len() - all.majority() {
-        0 => model,
-        minority => model.tolerates(all, minority),
-    }
-}
-
-/// Adds the properties of the available mode. Each client of the model must stay at one node.
-pub(super) fn of_available(model: Store) -> Store {
-    let all = NodeSet::first(model.len());
-    let homes: Vec<NodeSet> = model.clients().map(|(contacts, _)| contacts).collect();
-    of_sessions(local(model))
-        .outside_specification("the available mode is not linearizable")
-        .always(STAYS, move |model| {
-            replies_are_held(model, |one, holders| {
-                let client = model.ghost.client_of(one.id);
-                // A client that is added in the playground is not tied to one node.
-                let is_held = |client: usize| {
-                    homes
-                        .get(client)
-                        .is_none_or(|client_homes| client_homes.is_subset(holders))
-                };
-                client.is_some_and(is_held)
-            })
+        .always(observed(READ_YOUR_WRITES), |seen| {
+            read_your_writes(seen.ghost)
         })
-        .recovers_with(CONVERGE, PATIENCE, all_are_equal, |suffix| {
-            // The last of two nodes has nobody to agree with.
-            let failures = all.len().saturating_sub(2);
-            let suffix = suffix.without_calls().without_history();
-            suffix.despite_if_any(failures, all)
+        .always(observed(MONOTONIC_READS), |seen| {
+            each_follows(seen.ghost, |call| !call.is_write(), is_no_stale_read)
+        })
+        .always(observed(WRITES_ARE_NEWER), |seen| {
+            each_follows(seen.ghost, |_| true, is_no_stale_write)
         })
 }
 
 /// Requires of the consistent mode, under each partial partition, that no operation waits for ever,
 /// and that each node which is connected to a majority serves a new put.
-pub(super) fn consistent_under_partitions(model: Store) -> Store {
+pub(super) fn serving_despite_partitions(model: Model) -> Model {
     let all = NodeSet::first(model.len());
-    let nothing_is_pending = |model: &View<'_>, _: &Partition| {
-        let mut nodes = model.running();
+    let nothing_is_pending = |state: &View<'_>, _: &Partition| {
+        let mut nodes = state.running();
         nodes.all(|(_, node)| node.volatile.pending.is_empty())
     };
     let is_served = |Numbered(id, answer): &Numbered<Answer<Record>>| {
@@ -293,7 +227,7 @@ pub(super) fn consistent_under_partitions(model: Store) -> Store {
 
 /// Requires of the available mode, under each partial partition, that each record reaches every
 /// node to which a path of working links leads.
-pub(super) fn available_under_partitions(model: Store) -> Store {
+pub(super) fn spreading_despite_partitions(model: Model) -> Model {
     let partitions = Partition::partial(NodeSet::first(model.len()));
     model.tolerates_partitions(
         SPREADS_WHILE_PARTITION,
@@ -302,4 +236,139 @@ pub(super) fn available_under_partitions(model: Store) -> Store {
         has_spread,
         |suffix, _| suffix.without_calls().without_history(),
     )
+}
+
+// ---- The conditions ----
+
+/// The sequential store that the replies are compared with. It returns the key's value after the
+/// client request.
+pub(crate) fn apply(values: &mut BTreeMap<Key, String>, call: &Call) -> Option<String> {
+    match call {
+        Call::Get(_) => {}
+        Call::Put(key, value) => drop(values.insert(key.clone(), value.clone())),
+        Call::Delete(key) => drop(values.remove(key)),
+    }
+    values.get(call.key()).cloned()
+}
+
+/// The values in the replies are those of one store that executes each client request at one moment
+/// before its return. A refused request must have no effect. The versions in the replies are
+/// ignored.
+pub(super) fn linearizability(calls: &Calls<Cap>) -> Result<(), Evidence> {
+    let operations = calls.operations();
+    let of_values: Vec<_> = operations
+        .iter()
+        .map(|one| one.with(one.call, one.reply.map(|record| &record.value)))
+        .collect();
+    let limits = histories::Limits::default();
+    let report = check_function(BTreeMap::new(), apply, |_| (), &of_values, limits);
+    if let Some(violation) = report.violations.first() {
+        let conflict = violation.conflict.iter().copied().map(Calls::<Cap>::id_of);
+        let sentence = "No order of the calls explains the values in these replies.";
+        return Err(Evidence::from(sentence.to_owned()).with_calls(conflict));
+    }
+    require!(
+        report.undecided.is_none(),
+        "The history is too hard to decide, so it may be correct."
+    )
+}
+
+pub(crate) fn read_your_writes(calls: &Calls<Cap>) -> Result<(), Evidence> {
+    each_follows(calls, Call::is_write, is_no_stale_read)
+}
+
+/// Requires that each reply `may_follow` the newest record of its key that its client has got
+/// before, in the replies to the requests that `count`.
+fn each_follows(
+    calls: &Calls<Cap>,
+    count: fn(&Call) -> bool,
+    may_follow: fn(&Call, &Record, &Record) -> bool,
+) -> Result<(), Evidence> {
+    let operations = calls.operations();
+    let returned = || operations.iter().filter_map(|one| Some((one, one.reply?)));
+    for (one, record) in returned() {
+        let earlier = returned().filter(|(other, _)| {
+            other.called_at < one.called_at
+                && other.call.key() == one.call.key()
+                && count(other.call)
+                && calls.client_of(other.id) == calls.client_of(one.id)
+        });
+        if let Some((other, seen)) = earlier.max_by_key(|(_, seen)| seen.version()) {
+            require!(
+                may_follow(one.call, record, seen),
+                "A client's {:?} has returned {seen:?}, but its later {:?} returns {record:?}, \
+                 which is not newer.",
+                other.call,
+                one.call
+            )
+            .map_err(|evidence| evidence.with_calls([other.id, one.id].map(Calls::<Cap>::id_of)))?;
+        }
+    }
+    Ok(())
+}
+
+/// False for a get that returns an older record than `seen`, with another value.
+fn is_no_stale_read(call: &Call, record: &Record, seen: &Record) -> bool {
+    call.is_write() || record.value == seen.value || record.version() >= seen.version()
+}
+
+/// False for a write whose record is not newer than `seen`.
+fn is_no_stale_write(call: &Call, record: &Record, seen: &Record) -> bool {
+    !call.is_write() || record.version() > seen.version()
+}
+
+/// The nodes that have `record`, or a newer one, on disk.
+fn holders(state: &View<'_>, key: &str, record: &Record) -> NodeSet {
+    let disks = state.durable_states();
+    let holders = disks.filter(|(_, disk)| record.version() <= disk.record(key).version());
+    holders.map(|(node, _)| node).collect()
+}
+
+/// Requires a condition of each request with a reply, the record in that reply, and its holders.
+fn each_acknowledged(
+    state: &View<'_>,
+    condition: impl Fn(&OperationOf<'_, Cap>, &Record, NodeSet) -> Result<(), Evidence>,
+) -> Result<(), Evidence> {
+    for one in state.ghost.operations() {
+        if let Some(record) = one.reply {
+            condition(&one, record, holders(state, one.call.key(), record))
+                .map_err(|evidence| evidence.with_calls([Calls::<Cap>::id_of(one.id)]))?;
+        }
+    }
+    Ok(())
+}
+
+/// The condition of [`STAYS`]. `homes` has the node of each client.
+fn writes_stay(state: &View<'_>, homes: &[NodeSet]) -> Result<(), Evidence> {
+    each_acknowledged(state, |one, record, holders| {
+        let client = state.ghost.client_of(one.id);
+        // A client that is added in the playground is not tied to one node.
+        let home = homes.get(client.expect("the model records the client of each call"));
+        home.into_iter().copied().flatten().try_for_each(|node| {
+            require!(
+                holders.contains(node),
+                "{node} has answered {:?} with {record:?}, but has neither this nor a newer record \
+                 on disk.",
+                one.call
+            )
+        })
+    })
+}
+
+/// True if all running nodes have the same records.
+pub(crate) fn all_are_equal(state: &View<'_>) -> bool {
+    let mut copies = state.running().map(|(_, node)| &node.durable.records);
+    let first = copies.next();
+    copies.all(|other| Some(other) == first)
+}
+
+/// True if no node has an older record than a node from which it can receive.
+fn has_spread(state: &View<'_>, partition: &Partition) -> bool {
+    state.durable_states().all(|(from, disk)| {
+        disk.records.iter().all(|(key, record)| {
+            let holders = holders(state, key, record);
+            let mut nodes = state.durable_states();
+            nodes.all(|(to, _)| partition.blocks(from, to) || holders.contains(to))
+        })
+    })
 }

@@ -24,24 +24,29 @@ use std::fmt::{self, Write as _};
 use std::num::NonZero;
 use std::thread;
 
+use quorate_checker::action::Partition;
 use quorate_checker::calls::{LINEARIZABLE, RETURNS_ONCE};
-use quorate_checker::check::{Check, Suite};
+use quorate_checker::check::{BoundsOf, Suite, nodes};
 use quorate_checker::engine::{Options, ignore_progress, search};
 use quorate_checker::property;
 use quorate_checker::scope::observed;
-use quorate_papers::cap_store::{Call, Cap, Level};
+use quorate_checker::tooling::DynModel;
+use quorate_papers::cap_store::{Cap, Level};
 
 use crate::cap_store::availability::all_answer;
 use crate::cap_store::properties::{
-    ONE_VALUE, PATIENCE, READ_YOUR_WRITES, all_are_equal, clients_read_their_writes, linearizable,
+    self, Model, ONE_VALUE, PATIENCE, READ_YOUR_WRITES, all_are_equal, linearizable,
+    read_your_writes, without_timeouts,
 };
 use crate::cap_store::state_view::name_of;
-use crate::cap_store::{self, Store, get, isolations, put, without_timeouts};
+use crate::cap_store::{Limits, get, put};
+use crate::faults::of_each;
 
 mod sequential;
 mod violations;
 
 pub use sequential::is_sequential;
+use sequential::sequential_consistency;
 pub use violations::{REFUTED, Refutation};
 
 const SEQUENTIAL: property::Property = property::Property {
@@ -151,73 +156,52 @@ impl fmt::Display for Place {
     }
 }
 
-/// The clients and properties of one model, which is searched in each cell.
+/// The bounds and the properties of one of the models that are searched in each cell.
 struct Workload {
-    /// The requests of each client.
-    scripts: Vec<Vec<Call>>,
-    /// The properties that are checked with these client requests.
+    bounds: BoundsOf<Cap, Limits>,
     properties: &'static [Property],
 }
 
-fn workloads() -> [Workload; 4] {
-    let of_sessions = &[
-        Property::Linearizable,
-        Property::Sequential,
-        Property::ReadYourWrites,
-    ];
+fn workloads(fault: Fault) -> [Workload; 4] {
+    use Property::{Available, Convergent, Linearizable, ReadYourWrites, Sequential};
+    let of_sessions: &[Property] = &[Linearizable, Sequential, ReadYourWrites];
+    let cluster = || match fault {
+        Fault::None => nodes(3),
+        Fault::Crash => nodes(3).crashes(1),
+        Fault::Partition => nodes(3).partitions(of_each(3, Partition::Isolate), 1),
+    };
+    let writer = || cluster().client([put("A")]);
     [
-        Workload {
-            scripts: vec![vec![put("A")], vec![get(), get()]],
-            properties: of_sessions,
-        },
-        Workload {
-            scripts: vec![vec![put("A"), put("B"), get()]],
-            properties: of_sessions,
-        },
-        Workload {
-            scripts: vec![vec![put("A"), get()]],
-            properties: &[Property::Available],
-        },
-        Workload {
-            scripts: vec![vec![put("A")], vec![put("B")]],
-            properties: &[Property::Convergent],
-        },
+        (writer().client([get(), get()]), of_sessions),
+        (cluster().client([put("A"), put("B"), get()]), of_sessions),
+        (cluster().client([put("A"), get()]), &[Available]),
+        (writer().client([put("B")]), &[Convergent]),
     ]
+    .map(|(bounds, properties)| Workload { bounds, properties })
 }
 
-fn model(place: Place, scripts: &[Vec<Call>], properties: &[Property]) -> Store {
-    let Place {
-        reads,
-        writes,
-        fault,
-    } = place;
-    let scripts: Vec<&[Call]> = scripts.iter().map(Vec::as_slice).collect();
-    let make = || {
-        // Timeouts would only add failed requests, and no property concerns those.
-        let model = without_timeouts(cap_store::model("", 3, Cap::new(reads, writes), &scripts))
-            .only(&[ONE_VALUE.name, RETURNS_ONCE.name]);
-        match fault {
-            Fault::None => model,
-            Fault::Crash => model.crashes(0..3, 1),
-            Fault::Partition => model.partitions(isolations(), 1),
-        }
-    };
-    let add = |model: Store, property: &Property| {
+/// The model of a workload at the levels of `place`, with the `wanted` properties.
+fn model(place: Place, bounds: &BoundsOf<Cap, Limits>, wanted: &[Property]) -> Model {
+    let store = properties::model(Cap::new(place.reads, place.writes), bounds);
+    // Timeouts would only add failed requests, and no property concerns those.
+    let plain = without_timeouts(store).only(&[ONE_VALUE.name, RETURNS_ONCE.name]);
+    wanted.iter().fold(plain, |model, property| {
         let name = property.definition();
         match property {
             Property::Linearizable => linearizable(model),
-            Property::Sequential => model.always(observed(name), |seen| is_sequential(seen.ghost)),
+            Property::Sequential => {
+                model.always(observed(name), |seen| sequential_consistency(seen.ghost))
+            }
             Property::ReadYourWrites => {
-                model.always(observed(name), |seen| clients_read_their_writes(seen.ghost))
+                model.always(observed(name), |seen| read_your_writes(seen.ghost))
             }
             Property::Available => {
-                let same = make();
+                let same = DynModel::clone(&model);
                 model.always(name, move |state| all_answer(&same, state))
             }
             Property::Convergent => model.recovers(name, PATIENCE, all_are_equal),
         }
-    };
-    properties.iter().fold(make(), add)
+    })
 }
 
 /// The guarantees for one level of gets, one level of puts and one fault.
@@ -248,8 +232,8 @@ impl Cell {
             property,
             refuted: None,
         });
-        for (script, workload) in workloads().into_iter().enumerate() {
-            let model = model(place, &workload.scripts, workload.properties);
+        for (script, workload) in workloads(place.fault).into_iter().enumerate() {
+            let model = model(place, &workload.bounds, workload.properties);
             let outcome = search(&model, Options::default(), &mut ignore_progress);
             assert_eq!(outcome.waiting, 0, "{place} is exhausted");
             for finding in outcome.findings {
@@ -332,25 +316,22 @@ fn describe(place: Place) -> String {
 /// A suite with one check for each violated property of each cell. The checks are listed as seeded
 /// bugs, so that each has a trace.
 pub fn protocol() -> Suite {
-    let all = Place::all().flat_map(|place| PROPERTIES.map(|property| (place, property)));
-    let bugs = all.filter_map(|(place, property)| {
-        let name = bug_name(place, property);
-        let Refutation { script, .. } = REFUTED.iter().find(|row| row.name == name)?;
-        let Workload { scripts, .. } = workloads().into_iter().nth(*script)?;
-        Some(Check::violates(property.definition(), move || {
-            model(place, &scripts, &[property])
-                .named(&name)
-                .describe(&describe(place))
-        }))
-    });
-    Suite {
-        bugs: bugs.collect(),
-        ..Suite::named(
-            "matrix",
-            "the CAP matrix: what a store lacks, by the nodes that gets and puts need",
-        )
+    let summary = "the CAP matrix: what a store lacks, by the nodes that gets and puts need";
+    let mut suite = Suite::named("matrix", summary).source("src/papers/src/cap_store.rs");
+    for place in Place::all() {
+        let about: &str = describe(place).leak();
+        for property in PROPERTIES {
+            let name = bug_name(place, property);
+            if let Some(row) = REFUTED.iter().find(|row| row.name == name) {
+                let bounds = workloads(place.fault)[row.script].bounds.clone();
+                suite
+                    .table(move |bounds| model(place, bounds, &[property]))
+                    .bug(&row.name, about)
+                    .breaks(property.definition(), bounds);
+            }
+        }
     }
-    .narrated(include_str!("narrations.md"))
+    suite.narrated(include_str!("narrations.md"))
 }
 
 impl Matrix {

@@ -3,10 +3,24 @@
 
 use std::collections::BTreeMap;
 
-use quorate_checker::calls::{Calls, OperationOf};
+use quorate_checker::calls::{Calls, OfCalls as _, OperationOf};
+use quorate_checker::explanation::Evidence;
 use quorate_papers::cap_store::{Cap, Key};
 
 use crate::cap_store::properties::apply;
+
+/// As [`is_sequential`], with all replies as the evidence.
+pub(super) fn sequential_consistency(calls: &Calls<Cap>) -> Result<(), Evidence> {
+    if is_sequential(calls) {
+        return Ok(());
+    }
+    let mut returned = calls.operations();
+    returned.retain(|one| one.reply.is_some());
+    let ids = returned.iter().map(|one| Calls::<Cap>::id_of(one.id));
+    let sentence =
+        "No order of the calls that keeps each client's own order explains these replies.";
+    Err(Evidence::from(sentence.to_owned()).with_calls(ids))
+}
 
 /// True if there is one order of the requests in which every get returns the latest put, and the
 /// requests of each client keep their order. The order must contain every request that has
