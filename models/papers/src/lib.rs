@@ -4,7 +4,6 @@
 //! This package also has two programs: `cargo tour`, and `cargo exercise` with its [`exercises`].
 #![allow(missing_docs, reason = "the items of a model are no API")]
 
-mod bug_helpers;
 pub mod cap_store;
 pub mod counts;
 pub mod epidemics_paper;

@@ -142,7 +142,6 @@ impl Attempt {
              #[path = {file}] pub mod {module};\n\
              #[path = {model}] mod model;\n\
              #[path = {state_view}] mod state_view;\n\
-             #[path = {bug_helpers}] mod bug_helpers;\n\
              use quorate_papers_models::{{exercises::examiner, faults}};\n\
              fn main() -> std::process::ExitCode {{\n\
              examiner::main(&model::protocol(), &{models:?}, {keeps_obsolete}, {property:?})\n\
@@ -151,7 +150,6 @@ impl Attempt {
             module = exercise.paper.module,
             model = literal(root().join(exercise.paper.model).join("mod.rs")),
             state_view = literal(root().join("models/papers/src/state_view.rs")),
-            bug_helpers = literal(root().join("models/papers/src/bug_helpers.rs")),
             models = exercise.models,
             keeps_obsolete = exercise.keeps_obsolete,
             property = exercise.violates,

@@ -18,7 +18,7 @@ use quorate_prover::{
 };
 pub use quorate_specs::STRONG_STORE as SPECIFICATION;
 
-use super::properties::execute;
+use super::execute;
 
 type Replica = Member<Store>;
 

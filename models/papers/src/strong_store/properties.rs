@@ -1,11 +1,12 @@
-//! The properties of the strong store, and the situations that its models must reach.
+//! The properties of the strong store, and the model that has them.
 
-use std::collections::{BTreeMap, BTreeSet};
-
-use quorate_checker::calls::{Calls, MachineOf, ModelOf};
-use quorate_checker::property::Property;
+use quorate_checker::calls::Calls;
+use quorate_checker::prelude::*;
 use quorate_checker::state::Snapshot;
-use quorate_papers::strong_store::{Call, Key, Phase, Record, Role, Store, Term, Value};
+use quorate_papers::strong_store::{Call, Key, Message, Record, Role, Store, Term, Timer, Value};
+
+use super::{KEY, Limits, abstraction, execute, get, obsolete, state_view};
+use crate::faults::of_each;
 
 pub(super) const ONE_LEADER: Property = Property {
     name: "one leader per term",
@@ -20,104 +21,134 @@ pub(super) const ONE_VALUE: Property = Property {
     meaning: "All records of a key that have the same term and version have the same value.",
 };
 
-type View<'a> = Snapshot<'a, MachineOf<Store>, Calls<Store>>;
+pub(super) type Model = ModelOf<Store>;
+pub(super) type View<'a> = Snapshot<'a, MachineOf<Store>, Calls<Store>>;
 
-/// Adds linearizability and the three properties above.
-pub(super) fn safety(model: ModelOf<Store>) -> ModelOf<Store> {
-    model
+/// The model of a row, with all properties that every model has.
+pub(super) fn model(bounds: &BoundsOf<Store, Limits>) -> Model {
+    let mut model = limited(bounds.model_of(Store), bounds.limits)
+        .state_view(state_view::draw)
+        // A reduction: a message is obsolete once its delivery can no longer have any effect.
+        .drop_obsolete(obsolete::for_sender, obsolete::for_receiver)
+        // Random runs may make these requests in place of the scripts.
+        .random_calls(|draw| {
+            let keys = &[KEY, "y", "z"][..=draw.shape.any_index(3)];
+            let key = String::from(draw.rng.any_of(keys));
+            let new = draw.id.to_string();
+            // A swap can succeed only if it expects no value, or that of a recent request.
+            let recent = draw.id.saturating_sub(1 + draw.rng.below(3));
+            let expected = draw.rng.any_of(&[None, Some(recent)]);
+            match draw.rng.below(7) {
+                0 => Call::Delete(key),
+                1 | 2 => Call::Get(key),
+                3 | 4 => Call::Put(key, new),
+                _ => Call::CompareAndSwap {
+                    key,
+                    expected: expected.map(|id| id.to_string()),
+                    new,
+                },
+            }
+        })
         .linearizable(|values: &mut BTreeMap<Key, Value>, call: Call| {
             execute(values.entry(call.key().clone()).or_default(), &call)
         })
-        .always(ONE_LEADER, |model| {
-            let mut seen = BTreeSet::new();
-            terms_of_leaders(model).all(|term| seen.insert(term))
-        })
+        .always(ONE_LEADER, one_leader)
         .always(SURVIVES, commits_are_on_a_majority)
-        .always(ONE_VALUE, |model| {
-            let mut values = BTreeMap::new();
-            records(model).all(|(key, record)| {
-                *values.entry((key, record.stamp())).or_insert(&record.value) == &record.value
-            })
-        })
-}
-
-/// One key of the sequential store that the replies are compared with. Returns the reply.
-pub(super) fn execute(value: &mut Value, call: &Call) -> Value {
-    match call {
-        Call::Get(_) => value.clone(),
-        Call::Delete(_) => value.take(),
-        Call::CompareAndSwap { expected, .. } if expected != value => value.clone(),
-        Call::CompareAndSwap { new, .. } | Call::Put(_, new) => value.replace(new.clone()),
+        .always(ONE_VALUE, one_value)
+        .refines(abstraction::refinement());
+    if bounds.nodes == 2 {
+        // The only follower has voted for the leader, so a heartbeat tells it nothing.
+        model = model.never(kind!(deliver Message::Heartbeat));
+    }
+    match bounds.nodes - bounds.all().majority() {
+        0 => model,
+        minority => model.tolerates(bounds.all(), minority),
     }
 }
 
-fn terms_of_leaders(model: &View<'_>) -> impl Iterator<Item = Term> {
+/// Keeps the search within the limits.
+fn limited(mut model: Model, Limits { terms, timeouts }: Limits) -> Model {
+    let mut words = format!("terms end at {terms}; no heartbeat is repeated");
+    if !timeouts {
+        words += "; no call times out";
+        model = model.never(kind!(fire Timer::GiveUp));
+    }
     model
+        .timers_fire_if(&words, move |state, timer| match timer {
+            Timer::Election => state.durable.term < terms,
+            // The network repeats messages anyway.
+            Timer::Heartbeat => false,
+            Timer::GiveUp(_) => timeouts,
+        })
+        .never(kind!(fire Timer::Heartbeat))
+}
+
+/// Allows less time than the timeout of a client request, so a lost message must not cost a reply.
+pub(super) fn returning_before_a_timeout(model: Model) -> Model {
+    model.returns_within(Duration::from_millis(900))
+}
+
+/// Requires a new client request to be served while any one node stays in such a partition.
+pub(super) fn serving_despite(model: Model, shape: fn(NodeId) -> Partition) -> Model {
+    let partitions = of_each(model.len(), shape);
+    let to_elect = Duration::from_secs(2);
+    model.serves_despite(partitions, to_elect, get())
+}
+
+/// Each node that believes that it leads, with its term.
+pub(super) fn leaders(state: &View<'_>) -> impl Iterator<Item = (NodeId, Term)> {
+    state
         .running()
         .filter(|(_, node)| matches!(node.volatile.role, Role::Leader { .. }))
-        .map(|(_, node)| node.durable.term)
+        .map(|(id, node)| (id, node.durable.term))
 }
 
-/// The records on all disks.
-fn records<'a>(model: &View<'a>) -> impl Iterator<Item = (&'a Key, &'a Record)> {
-    model.durable_states().flat_map(|(_, disk)| &disk.records)
+/// The records on all disks, each with its node and its key.
+pub(super) fn records<'a>(state: &View<'a>) -> impl Iterator<Item = (NodeId, &'a Key, &'a Record)> {
+    let disks = state.durable_states();
+    disks.flat_map(|(id, disk)| {
+        disk.records
+            .iter()
+            .map(move |(key, record)| (id, key, record))
+    })
 }
 
-fn commits_are_on_a_majority(model: &View<'_>) -> bool {
-    let mut committed = records(model).filter(|(_, record)| record.is_committed);
-    committed.all(|(key, record)| {
-        let disks = model.durable_states();
+fn one_leader(state: &View<'_>) -> Result<(), Evidence> {
+    let mut by_term = BTreeMap::new();
+    leaders(state).try_for_each(|(id, term)| {
+        let first = *by_term.entry(term).or_insert(id);
+        require!(first == id, "{first} and {id} both lead term {term}.")
+    })
+}
+
+fn commits_are_on_a_majority(state: &View<'_>) -> Result<(), Evidence> {
+    let mut committed = records(state).filter(|(_, _, record)| record.is_committed);
+    committed.try_for_each(|(id, key, record)| {
+        let disks = state.durable_states();
         let holders = disks.filter(|(_, disk)| record.stamp() <= disk.record(key).stamp());
-        2 * holders.count() > model.nodes().len()
+        let holders: NodeSet = holders.map(|(holder, _)| holder).collect();
+        require!(
+            2 * holders.len() > state.nodes().len(),
+            "{id} has {record:?} for {key:?}, but the nodes with this or a newer record on disk \
+             are only {holders}."
+        )
     })
 }
 
-/// True if a leader works on a client request, although another node leads a later term.
-pub(super) fn deposed_leader_is_called(model: &View<'_>) -> bool {
-    let latest = terms_of_leaders(model).max();
-    model
-        .running()
-        .any(|(_, node)| !node.volatile.pending.is_empty() && Some(node.durable.term) < latest)
-}
-
-/// True if a leader has no record of a key that was committed in an earlier term.
-pub(super) fn leader_lacks_a_commit(model: &View<'_>) -> bool {
-    model.running().any(|(_, node)| {
-        matches!(node.volatile.role, Role::Leader { .. })
-            && records(model).any(|(key, record)| {
-                record.is_committed
-                    && record.term < node.durable.term
-                    && !node.durable.records.contains_key(key)
-            })
-    })
-}
-
-/// True if a leader prepares a value again that an earlier leader has left uncommitted.
-pub(super) fn leader_finishes_a_write(model: &View<'_>) -> bool {
-    let mut pending = model.running().flat_map(|(_, node)| &node.volatile.pending);
-    pending.any(|(_, operation)| match &operation.phase {
-        Phase::Query => false,
-        Phase::Prepare { record, .. } => records(model).any(|(_, old)| {
-            !old.is_committed && old.term < record.term && old.value == record.value
-        }),
-    })
-}
-
-/// True if a leader prepares two records at once.
-pub(super) fn prepares_overlap(model: &View<'_>) -> bool {
-    model.running().any(|(_, node)| {
-        let pending = node.volatile.pending.values();
-        pending
-            .filter(|operation| operation.phase != Phase::Query)
-            .count()
-            > 1
-    })
-}
-
-/// True if a committed record has a lower version than a record of an earlier term.
-pub(super) fn term_beats_version(model: &View<'_>) -> bool {
-    records(model).any(|(_, new)| {
-        new.is_committed
-            && records(model).any(|(_, old)| old.term < new.term && old.version > new.version)
+fn one_value(state: &View<'_>) -> Result<(), Evidence> {
+    let mut by_stamp = BTreeMap::new();
+    records(state).try_for_each(|(id, key, record)| {
+        let Record {
+            term,
+            version,
+            value,
+            ..
+        } = record;
+        let (first, known) = *by_stamp.entry((key, record.stamp())).or_insert((id, value));
+        require!(
+            known == value,
+            "Version {version} of {key:?} in term {term} is {known:?} at {first}, but {value:?} at \
+             {id}."
+        )
     })
 }
