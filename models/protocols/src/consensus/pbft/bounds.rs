@@ -26,14 +26,14 @@ pub(super) enum Scope {
 /// Bounds a model by a last view, in which no replica suspects the primary, and reduces each
 /// replica down to the given `scope`.
 #[derive(Debug)]
-pub(super) struct Bounds {
+pub(super) struct Bounded {
     pub(super) last_view: View,
     pub(super) scope: Scope,
 }
 
 const SUSPECT: Timer = Timer::Suspect { failed_views: 0 };
 
-impl Mutation<Replica> for Bounds {
+impl Mutation<Replica> for Bounded {
     fn boot(
         &self,
         correct: &dyn Fn(&mut Durable, &mut Outbox<Replica>) -> Volatile,
@@ -97,7 +97,7 @@ impl Mutation<Replica> for Bounds {
     }
 }
 
-impl Bounds {
+impl Bounded {
     /// These bounds as a clause, for the checker's report.
     pub(super) fn describe(&self) -> String {
         let views = match self.last_view {

@@ -18,7 +18,8 @@
 //! | view change | for each view; for each sequence number no certificate, or any that exists |
 //! | new view | as primary: any quorum of view changes, with the orders that follow from it |
 //! | checkpoint | of each state that a correct replica signed, and of one that does not exist |
-//! | answer, reading | each listed reply, to each request |
+//! | answer | each listed reply, to each request |
+//! | reading | no value, to each read |
 //!
 //! Correct replicas refuse all other messages at once, so those messages change nothing: forged
 //! signatures, invalid certificates and quorums, and new views with other orders. For models whose
@@ -57,10 +58,8 @@ pub(super) struct Adversary {
     pub(super) ordered: Vec<(NodeId, Request)>,
     /// The replies that Byzantine replicas give to the `ordered` requests.
     pub(super) replies: Vec<Reply>,
-    /// The optimistic reads of correct clients.
+    /// The optimistic reads of correct clients. Byzantine replicas reply that there is no value.
     pub(super) reads: Vec<(NodeId, Request)>,
-    /// The replies that Byzantine replicas give to the `reads`.
-    pub(super) readings: Vec<Reply>,
     /// Whether Byzantine nodes forge the signatures of others and send invalid certificates.
     pub(super) forges: bool,
     /// Whether Byzantine nodes send view changes, new views and checkpoints, not only orders and
@@ -144,10 +143,8 @@ impl Byzantine<Variant<Replica>> for Adversary {
             }
         }
         for (client, request) in &self.reads {
-            for reply in &self.readings {
-                let reading = Reading(answer(*client, request, reply));
-                addressed.push((*client, Message::Reading(self.signed(me, reading))));
-            }
+            let reading = Reading(answer(*client, request, &Reply::Value(None)));
+            addressed.push((*client, Message::Reading(self.signed(me, reading))));
         }
         addressed
     }

@@ -1,43 +1,129 @@
 //! Models with correct clients, which wait for their replies.
 
-use quorate_checker::model::{Byzantine, ClusterModel, Draw, TransitionKind, kind};
-use quorate_checker::scope::observed;
-use quorate_checker::state::{Envelope, nobody_waits};
-use quorate_checker::variant::Variant;
-use quorate_machine::{NodeId, NodeSet};
+use quorate_checker::model::{Byzantine, Draw};
 use quorate_protocols::consensus::pbft::{
-    Batch, Call, Message, Reads, Request, Sequence, Signature, Signed, Timer, View,
+    Batch, Call, Message, Operation, Reads, Request, RequestId, Sequence, Signature, Signed, Timer,
+    View,
 };
-use quorate_protocols::values::kv::{Operation, Reply, RequestId};
 
 use super::bounds::Scope;
 use super::byzantine::Adversary;
+use super::cluster::{self, basic_replica, deployed_replica};
 use super::history::Clients;
-use super::script::Op::{Get, Increment, Put};
-use super::script::{Op, Script};
-use super::state_view;
-use super::{
-    Cluster, DEPLOYED_CONTACT, EXECUTED, LINEARIZABLE, OUTVOTED, Replica, RequestIds, Symbolic,
-    refinement,
-};
+use super::limits::{Behaviour, ISOLATED, Limits, PbftBounds, RequestIds};
+use super::properties::{EXECUTED, EXECUTED_ON_FAIR_RUNS, LINEARIZABLE_STORE, OUTVOTED};
+use super::{Replica, Symbolic, reads, refinement, replies, state_view};
 use crate::common::kv::{RETRY, any_operation, drawn_id};
+use crate::common::prelude::*;
 
 type Model = ClusterModel<Variant<Replica>, Clients>;
 
 /// Once faults end, every call must return before more than this many timers have fired.
 const TIMER_FIRINGS_MAX: u32 = 60;
 
-/// The messages that Byzantine replicas send to correct ones, in a model with correct clients.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Behaviour {
-    /// No messages, as if the replica had crashed permanently.
-    Silent,
-    /// Replies to clients.
-    Replies,
-    /// Pre-prepares, prepares and commits, in addition to replies.
-    Votes,
-    /// Everything that Byzantine replicas can sign.
-    All,
+/// A model in which each client adds a node after the replicas. A client may call any of these
+/// nodes, unless its row names one.
+pub(super) fn model(bounds: &PbftBounds) -> Model {
+    with_clients(bounds, basic_replica, NodeId(bounds.nodes as u64))
+        .fires_only_in_fair_suffix("retransmissions", |timer| *timer == Timer::Resend)
+        .never(kind!(deliver Message::Status))
+}
+
+/// A model with the settings of a deployment. No input is withheld, except the suspicion of the
+/// last primary. The client calls the second primary, so that the other two backups remain
+/// interchangeable.
+pub(super) fn deployed(bounds: &PbftBounds) -> Model {
+    with_clients(bounds, deployed_replica, NodeId(1)).sometimes("the call returns", |now| {
+        !now.ghost.0.is_empty() && nobody_waits(now.clients)
+    })
+}
+
+/// The clients call the nodes from `first_contact` on.
+///
+/// Optimistic reads get no sequence numbers. So such a read cannot fall back to being ordered like
+/// a write, except in the fault-free runs that check liveness.
+fn with_clients(
+    bounds: &PbftBounds,
+    settings: fn(usize, u64) -> Replica,
+    first_contact: NodeId,
+) -> Model {
+    let reads = bounds.configured(settings(bounds.nodes, 1)).reads;
+    let is_ordered = |operation: &Operation| reads == Reads::Ordered || !operation.is_read();
+    // Allow one sequence number for each request, even if the correct protocol needs fewer, because
+    // seeded bugs may use the others.
+    let count = bounds.requests().filter(|one| is_ordered(one)).count() as u64;
+    let first = bounds.variant(settings(bounds.nodes, count));
+    let replica = first.machine();
+    let contact = |client: usize| NodeId(first_contact.0 + client as u64);
+    let contacts: NodeSet = (0..bounds.scripts.len()).map(contact).collect();
+    let mut all = bounds.clone();
+    all.nodes = bounds.all().union(contacts).len();
+    all.limits.last_sequence = count;
+    let limits = &all.limits;
+
+    let mut adversary = limits.adversary(replica, Vec::new());
+    let mut model = cluster::model(&all, &first, Scope::Whole, |client, script| {
+        let calls = calls(limits.request_ids, client as u64, script);
+        for call in &calls {
+            let is_ordered = is_ordered(&call.operation);
+            reveal(&mut adversary, contact(client), call, is_ordered);
+        }
+        calls
+    });
+    model = with_byzantine_replicas(model, limits, adversary)
+        .state_view(state_view::draw_with_request_ids)
+        .contacts(contacts);
+    if limits.last_view == 0 {
+        model = model.never(kind!(fire Timer::Suspect));
+    }
+    model = limits.serving(model, &first, Scope::Whole, contacts);
+    model = executing(model, final_view(limits, replica))
+        .always(observed(LINEARIZABLE_STORE), |seen| {
+            seen.ghost.0.is_linearizable()
+        })
+        .refines(refinement::<Symbolic>().and(reads::refinement().and(replies::refinement())));
+    if !bounds.requests().all(is_ordered) {
+        model = model.sometimes(observed("a read returns that was not ordered"), |seen| {
+            seen.ghost.0.has_read()
+        });
+    }
+    let obsolete = cluster::obsolete(&all, replica, Scope::Whole);
+    let symmetric = limits.symmetric(replica).difference(contacts);
+    cluster::reduced(model, obsolete, symmetric)
+}
+
+/// Numbers the requests of a client.
+fn calls(ids: RequestIds, client: u64, script: &[Operation]) -> Vec<Call> {
+    let call = |(count, operation): (u64, &Operation)| {
+        let (serial, call_id) = match ids {
+            RequestIds::Distinct => (count, client * 8 + count),
+            RequestIds::Shared => (1, client * 8 + count),
+            RequestIds::Retried => (1, client * 8 + 1 + (count - 1) * RETRY),
+        };
+        Call {
+            call_id,
+            request_id: RequestId::new(client, serial),
+            operation: operation.clone(),
+        }
+    };
+    (1..).zip(script).map(call).collect()
+}
+
+/// Tells the adversary of the request that the node `by` signs for a call.
+fn reveal(adversary: &mut Adversary, by: NodeId, call: &Call, is_ordered: bool) {
+    let request = Request {
+        request_id: call.request_id,
+        operation: call.operation.clone(),
+    };
+    if !is_ordered {
+        return adversary.reads.push((by, request));
+    }
+    adversary.batches.push(Batch(vec![Signed {
+        by,
+        value: request.clone(),
+        signature: Signature::default(),
+    }]));
+    adversary.ordered.push((by, request));
 }
 
 struct Silent;
@@ -52,176 +138,78 @@ impl Byzantine<Variant<Replica>> for Silent {
     }
 }
 
-/// A model with one client for each script. All operations are on the key `x`.
-pub(super) fn clients(name: &str, cluster: &Cluster, scripts: &[Script]) -> Model {
-    let first = if cluster.is_deployed {
-        DEPLOYED_CONTACT.0
-    } else {
-        cluster.sizes.replicas.len() as u64
-    };
-    let nodes = || (first..).map(NodeId).zip(scripts);
-    let ordered = scripts.iter().flat_map(|script| script.iter().copied());
-    // Allow one sequence number for each request, even if the correct protocol needs fewer, because
-    // seeded bugs may use the others.
-    let count = ordered.filter(|op| cluster.orders(*op)).count() as u64;
-    let mut cluster = Cluster {
-        last_sequence: Sequence(count),
-        ..cluster.clone()
-    };
-    cluster.watermarks.window = count;
-    if !cluster.is_deployed {
-        // Only a model with the deployed settings lets a Byzantine primary order requests of its
-        // own.
-        cluster.requests.clear();
-    }
-    let mut adversary = cluster.adversary();
-    let contacts: NodeSet = nodes().map(|(node, _)| node).collect();
-    let machines = cluster.machines(Scope::Whole, contacts);
-    let mut model = ClusterModel::new(name, machines, Clients::default())
-        .state_view(state_view::draw_with_request_ids)
-        .contacts(contacts);
-    for (node, script) in nodes() {
-        let calls = calls(&cluster, node, node.0 - first, script, &mut adversary);
-        model = if cluster.changes_contact {
-            model.client(calls)
-        } else {
-            model.client_at(node, calls)
-        };
-    }
-    model = with_byzantine_replicas(model, &cluster, adversary);
-    if 1 < cluster.symmetric().len() {
-        model = model.symmetric(cluster.symmetric());
-    }
-    if cluster.last_view.0 == 0 {
-        model = model.never(kind!(fire Timer::Suspect));
-    }
-    if !cluster.is_deployed {
-        model = model
-            .fires_only_in_fair_suffix("retransmissions", |timer| *timer == Timer::Resend)
-            .never(kind!(deliver Message::Status));
-    }
-    let final_view = final_view(&cluster);
-    let obsolete = cluster.obsolete(Scope::Whole);
-    cluster
-        .recovering(model, Scope::Whole)
-        // The primary of the final view is correct, so a further view change must not be needed.
-        // Allowing one would hide a bug.
-        .recovers_with(
-            EXECUTED,
-            TIMER_FIRINGS_MAX,
-            move |state| {
-                nobody_waits(state.clients)
-                    && state
-                        .durable_states()
-                        .all(|(_, durable)| durable.view <= final_view)
-            },
-            // A random run has no bound on the views, so it may be past that view already. The
-            // property then does not apply.
-            |suffix| {
-                suffix.without_history().when(move |state| {
-                    state
-                        .durable_states()
-                        .all(|(_, durable)| durable.view <= final_view)
-                })
-            },
-        )
-        .drop_obsolete(
-            |_, _| true,
-            move |envelope, to| obsolete.holds(envelope, to),
-        )
-        .always(observed(LINEARIZABLE), |seen| {
-            seen.ghost.0.is_linearizable()
-        })
-        .refines(
-            refinement::<Symbolic>()
-                .and(super::reads::refinement().and(super::replies::refinement())),
-        )
-}
-
-/// Lets the Byzantine replicas behave as the cluster says.
-fn with_byzantine_replicas(model: Model, cluster: &Cluster, mut adversary: Adversary) -> Model {
-    let model = model.bounded_by(&cluster.describe_lies());
-    if cluster.byzantine.is_empty() {
-        return model;
-    }
-    match cluster.behaviour {
+fn with_byzantine_replicas(model: Model, limits: &Limits, mut adversary: Adversary) -> Model {
+    let byzantine = limits.byzantine_replicas;
+    match limits.behaviour {
+        _ if byzantine.is_empty() => return model,
         Behaviour::Silent => {
             return model
-                .byzantine(cluster.byzantine, Silent)
+                .byzantine(byzantine, Silent)
                 .never(TransitionKind::FORGE);
         }
-        Behaviour::Replies => adversary.batches = Vec::new(),
-        Behaviour::Votes => adversary.changes_views = false,
-        Behaviour::All => {}
+        Behaviour::Replies => adversary.batches.clear(),
+        Behaviour::Votes | Behaviour::All | Behaviour::Forgeries => {}
     }
-    model.byzantine(cluster.byzantine, adversary)
+    model.byzantine(byzantine, adversary)
 }
 
-/// A model with one client that uses optimistic reads. The model has sequence numbers only for the
-/// client's writes. So a read cannot fall back to being ordered like a write, except in the
-/// fault-free runs that check liveness.
-pub(super) fn optimistic_reader(name: &str, cluster: &Cluster, script: Script) -> Model {
-    let cluster = Cluster {
-        reads: Reads::Optimistic,
-        readings: vec![Reply::Value(None)],
-        orders_reads: false,
-        ..cluster.clone()
+/// The view in which the cluster must stabilize once faults end: the first one, from the model's
+/// last view on, whose primary is correct.
+fn final_view(limits: &Limits, replica: &Replica) -> View {
+    let byzantine = limits.byzantine_replicas;
+    let mut views = (limits.last_view..).map(View);
+    let is_correct = |view: &View| !byzantine.contains(replica.sizes.primary(*view));
+    views.find(is_correct).expect("a correct replica")
+}
+
+/// Adds [`EXECUTED`]. The primary of the final view is correct, so a further view change must not
+/// be needed. Allowing one would hide a bug.
+fn executing(model: Model, final_view: View) -> Model {
+    let is_in_time = move |state: &Snapshot<'_, Variant<Replica>, Clients>| {
+        let mut disks = state.durable_states();
+        disks.all(|(_, durable)| durable.view <= final_view)
     };
-    clients(name, &cluster, &[script])
-        .sometimes(observed("a read returns that was not ordered"), |seen| {
-            seen.ghost.0.has_read()
-        })
+    model.recovers_with(
+        EXECUTED,
+        TIMER_FIRINGS_MAX,
+        move |state| nobody_waits(state.clients) && is_in_time(state),
+        // A random run has no bound on the views, so it may be past that view already. The property
+        // then does not apply.
+        |suffix| suffix.without_history().when(is_in_time),
+    )
 }
 
-/// A model with one request, in which only the cluster's isolated replica times out. The others
-/// cannot tell that replica from a Byzantine one that demands one view change after another.
-pub(super) fn outvoting(name: &str, cluster: &Cluster) -> Model {
-    let isolated = cluster.isolated;
-    clients(name, cluster, &[&[Increment]])
-        .always(OUTVOTED, move |now| {
-            now.durable_states()
-                .all(|(node, durable)| durable.view == View(0) || Some(node) == isolated)
+pub(super) fn on_fair_runs(model: Model) -> Model {
+    model.eventually(of_clients(EXECUTED_ON_FAIR_RUNS), nobody_waits)
+}
+
+/// Adds [`OUTVOTED`] to a model in which only [`ISOLATED`] times out. The others cannot tell that
+/// replica from a Byzantine one that demands one view change after another.
+pub(super) fn outvoting(model: Model) -> Model {
+    model
+        .always(OUTVOTED, |now| {
+            now.durable_states().try_for_each(|(node, durable)| {
+                require!(
+                    durable.view == View(0) || node == ISOLATED,
+                    "{node} has gone on to {:?}, although only {ISOLATED} suspects the primary.",
+                    durable.view
+                )
+            })
         })
         .only_within_bounds(OUTVOTED)
 }
 
-/// Translates a script into the calls of a client, and tells the `adversary` of its requests.
-fn calls(
-    cluster: &Cluster,
-    node: NodeId,
-    client: u64,
-    script: Script,
-    adversary: &mut Adversary,
-) -> Vec<Call> {
-    let mut calls = Vec::new();
-    for (count, op) in (1..).zip(script.iter().copied()) {
-        let (serial, call_id) = match cluster.request_ids {
-            RequestIds::Distinct => (count, client * 8 + count),
-            RequestIds::Shared => (1, client * 8 + count),
-            RequestIds::Retried => (1, client * 8 + 1 + (count - 1) * RETRY),
-        };
-        let request = Request {
-            request_id: RequestId::new(client, serial),
-            operation: operation(op),
-        };
-        calls.push(Call {
-            call_id,
-            request_id: request.request_id,
-            operation: request.operation.clone(),
-        });
-        if op == Get {
-            adversary.reads.push((node, request.clone()));
-        }
-        if cluster.orders(op) {
-            adversary.batches.push(Batch(vec![Signed {
-                by: node,
-                value: request.clone(),
-                signature: Signature::default(),
-            }]));
-            adversary.ordered.push((node, request));
-        }
-    }
-    calls
+/// Requires the typical effect of the timeouts of [`ISOLATED`].
+pub(super) fn leaving_alone(model: Model) -> Model {
+    let name = "a replica leaves the view as if cut off, and the others serve without it";
+    model.sometimes(name, |now| {
+        let mut replicas = now.durable_states().take(4);
+        nobody_waits(now.clients)
+            && replicas.all(|(node, durable)| {
+                (durable.view > View(0)) == (node == ISOLATED)
+                    && (durable.service.executed == Sequence(0)) == (node == ISOLATED)
+            })
+    })
 }
 
 /// A random call, which is the first one of a session of its own. A model in which Byzantine
@@ -233,24 +221,4 @@ pub(super) fn any_call(draw: &mut Draw) -> Call {
         request_id: RequestId::new(call_id, 1),
         operation: any_operation(draw),
     }
-}
-
-fn operation(op: Op) -> Operation {
-    let key = "x".to_owned();
-    match op {
-        Increment => Operation::Increment { key, by: 1 },
-        Get => Operation::Get { key },
-        Put(value) => Operation::Put {
-            key,
-            value: value.to_owned(),
-        },
-    }
-}
-
-/// The view in which the cluster must stabilize once faults end: the first one, from the model's
-/// last view on, whose primary is correct.
-fn final_view(cluster: &Cluster) -> View {
-    let mut views = (cluster.last_view.0..).map(View);
-    let is_correct = |view: &View| !cluster.byzantine.contains(cluster.sizes.primary(*view));
-    views.find(is_correct).expect("a correct replica")
 }

@@ -17,18 +17,14 @@
 //!
 //! The models with these settings that begin with empty disks are built by [`super::clients`].
 
-use quorate_checker::check::Check;
-use quorate_checker::model::ClusterModel;
-use quorate_checker::variant::Variant;
-use quorate_machine::NodeId;
 use quorate_protocols::consensus::pbft::{
     Call, Operation, Pbft, Request, RequestId, Signed, Sizes, Timeouts, Watermarks,
 };
 
-use super::bugs::Bug;
-use super::history::History;
+use super::safety::Model;
 use super::{Replica, Symbolic, signed};
 use crate::common::kv::RETRY;
+use crate::common::prelude::*;
 
 mod feature_combinations;
 mod idle_cluster;
@@ -40,7 +36,8 @@ mod state_transfer;
 
 pub(super) use feature_combinations::has_every_pair;
 
-type Model = ClusterModel<Variant<Replica>, History>;
+/// The `nodes` of a row include those that are no replicas.
+type DeployedBounds<L = ()> = Bounds<Replica, Call, L>;
 
 const N0: NodeId = NodeId(0);
 const N1: NodeId = NodeId(1);
@@ -69,13 +66,6 @@ fn scaled(me: NodeId, replicas: usize) -> Replica {
             ..Timeouts::DEFAULT
         },
         ..Pbft::new(me, Sizes::of(replicas), watermarks, Symbolic::Of(me))
-    }
-}
-
-fn seeded(node: &Replica, bug: Option<Bug>) -> Variant<Replica> {
-    match bug {
-        Some(bug) => Variant::buggy(node.clone(), bug),
-        None => Variant::correct(node.clone()),
     }
 }
 
@@ -128,18 +118,9 @@ fn request(by: NodeId, call: &Call) -> Signed<Request> {
     signed(by, request)
 }
 
-pub(super) fn models() -> Vec<Check> {
-    let mut models = feature_combinations::models();
-    models.extend(requests::models());
-    models.push(idle_cluster::check());
-    models.extend(state_transfer::models());
-    models
-}
-
-pub(super) fn bugs() -> Vec<Check> {
-    let mut bugs = feature_combinations::bugs();
-    bugs.extend(requests::bugs());
-    bugs.push(idle_cluster::bug());
-    bugs.extend(state_transfer::bugs());
-    bugs
+pub(super) fn add(suite: &mut Suite) {
+    feature_combinations::add(suite);
+    requests::add(suite);
+    idle_cluster::add(suite);
+    state_transfer::add(suite);
 }

@@ -3,15 +3,12 @@
 //! A model with fused steps keeps only the properties of the history, so the effects that the
 //! history shows are stated in its terms.
 
-use quorate_checker::model::ClusterModel;
-use quorate_checker::scope::observed;
-use quorate_checker::state::Snapshot;
-use quorate_checker::variant::Variant;
-use quorate_papers_models::faults::{crashed, sometimes_cut_off};
-use quorate_protocols::consensus::pbft::{Durable, Sequence, View, ViewStatus};
+use quorate_protocols::consensus::pbft::{Durable, Sequence, Sizes, View, ViewStatus};
 
+use super::Replica;
 use super::history::History;
-use super::{Cluster, Replica};
+use super::limits::PbftBounds;
+use crate::common::prelude::*;
 
 type Model = ClusterModel<Variant<Replica>, History>;
 
@@ -20,21 +17,17 @@ fn has_executed(durable: &Durable) -> bool {
 }
 
 /// Requires the effects of the cluster's Byzantine replicas and of its crashes.
-pub(super) fn with_effects_of_faults(mut model: Model, cluster: &Cluster) -> Model {
-    let Cluster {
-        sizes,
-        byzantine,
-        crashes,
-        ..
-    } = *cluster;
+pub(super) fn with_effects_of_faults(mut model: Model, bounds: &PbftBounds, sizes: Sizes) -> Model {
+    let (limits, crashes) = (&bounds.limits, bounds.crashes);
+    let byzantine = limits.byzantine_replicas;
     let is_byzantine = move |view| byzantine.contains(sizes.primary(view));
-    let has_byzantine_primary = (0..=cluster.last_view.0).map(View).any(is_byzantine);
-    let has_conflicts = 1 < cluster.requests.len();
-    let changes_views = View(0) < cluster.last_view;
+    let has_byzantine_primary = (0..=limits.last_view).map(View).any(is_byzantine);
+    let has_conflicts = 1 < bounds.requests().count();
+    let changes_views = 0 < limits.last_view;
     if has_byzantine_primary && has_conflicts {
         model = model.sometimes("a Byzantine primary equivocates", has_equivocation);
     }
-    if has_byzantine_primary && !has_conflicts && Sequence(1) < cluster.last_sequence {
+    if has_byzantine_primary && !has_conflicts && 1 < limits.last_sequence {
         let name = "a Byzantine primary gets one batch prepared at two sequence numbers";
         model = model.sometimes(observed(name), |seen| seen.ghost.is_prepared_twice());
     }

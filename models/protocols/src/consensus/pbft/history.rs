@@ -1,20 +1,18 @@
 //! History variables: the executions of correct replicas, and the calls of correct clients.
+//!
+//! `HistoryOf` cannot replace them. One records what replicas execute, and the other takes all
+//! attempts with one request id as one operation.
 
-use std::fmt;
-
-use quorate_checker::ghost::Ghost;
-use quorate_checker::property::Property;
-use quorate_checker::property::Violations;
 use quorate_checker::symmetry::Permutation;
-use quorate_checker::variant::Variant;
-use quorate_machine::{Map, NodeId};
 use quorate_protocols::consensus::pbft::{
     Assignment, Batch, Call, Client, Digest, Event, Sequence, View,
 };
 
+use super::Replica;
+use super::properties::{AGREEMENT, IN_ORDER, UNIQUE, VALIDITY};
 use super::symbolic::signature;
-use super::{AGREEMENT, IN_ORDER, Replica, UNIQUE, VALIDITY};
 use crate::common::kv::{ClientHistory, operation_id};
+use crate::common::prelude::*;
 
 /// The batches that correct replicas executed and prepared.
 #[derive(Clone, PartialEq, Eq, Hash, Default)]
@@ -27,10 +25,7 @@ pub(super) struct History {
     last: Map<NodeId, Sequence>,
     /// The first batch that a replica prepared at each sequence number of each view.
     prepared: Map<(View, Sequence), Digest>,
-    violations: Violations,
-    /// The first violation: the replica, and a description of its action. The description names no
-    /// replica, so that symmetry can permute the replicas.
-    cause: Option<(NodeId, String)>,
+    pub(super) violations: Violations,
     /// The calls of correct clients, in the models that have any.
     pub(super) clients: Clients,
 }
@@ -50,9 +45,6 @@ impl fmt::Debug for History {
         for (sequence, batch) in &self.executed {
             write!(f, "; {batch:?} was executed at {sequence:?}")?;
         }
-        if let Some((node, action)) = &self.cause {
-            write!(f, "; but {node} {action}")?;
-        }
         if !self.clients.0.is_empty() {
             write!(f, "; {:?}", self.clients)?;
         }
@@ -61,11 +53,6 @@ impl fmt::Debug for History {
 }
 
 impl History {
-    /// True if the property was violated.
-    pub(super) fn violates(&self, property: Property) -> bool {
-        self.violations.of(property)
-    }
-
     /// True if a batch was executed.
     pub(super) fn has_executed(&self) -> bool {
         !self.executed.is_empty()
@@ -102,19 +89,6 @@ impl History {
         })
     }
 
-    fn note(
-        &mut self,
-        is_violated: bool,
-        property: Property,
-        node: NodeId,
-        action: impl FnOnce() -> String,
-    ) {
-        if is_violated && !self.violations.of(property) {
-            self.cause.get_or_insert_with(|| (node, action()));
-            self.violations.note(true, property);
-        }
-    }
-
     fn on_prepared(&mut self, node: NodeId, assignment: Assignment) {
         let Assignment {
             view,
@@ -124,10 +98,12 @@ impl History {
         let first = self
             .prepared
             .entry_or_insert_with((view, sequence), || digest);
-        let is_other = *first != digest;
-        self.note(is_other, UNIQUE, node, || {
-            format!("prepared {digest:?} at {sequence:?} in {view:?}")
-        });
+        let is_same = require!(
+            *first == digest,
+            "{node} prepares {digest:?} at {sequence:?} in {view:?}, where a correct replica has \
+             prepared {first:?}."
+        );
+        self.violations.check(UNIQUE, is_same);
     }
 
     fn on_executed(
@@ -140,26 +116,37 @@ impl History {
         let first = self
             .executed
             .entry_or_insert_with(sequence, || batch.clone());
-        let is_other = first != batch;
-        self.note(is_other, AGREEMENT, node, || {
-            format!("executed {batch:?} at {sequence:?}")
-        });
-        let last = self.last.insert(node, sequence).unwrap_or_default();
-        self.note(last.next() != sequence, IN_ORDER, node, || {
-            format!("skipped {:?}", last.next())
-        });
-        for request in effective {
+        let is_same = require!(
+            first == batch,
+            "{node} executes {batch:?} at {sequence:?}, where a correct replica has executed \
+             {first:?}."
+        );
+        self.violations.check(AGREEMENT, is_same);
+        let next = self.last.insert(node, sequence).unwrap_or_default().next();
+        let is_next = require!(
+            sequence == next,
+            "{node} executes {sequence:?}, but its next sequence number is {next:?}."
+        );
+        self.violations.check(IN_ORDER, is_next);
+        for request @ ((by, client), serial) in effective {
             let first = *self.effects.entry_or_insert_with(*request, || sequence);
-            self.note(first != sequence, IN_ORDER, node, || {
-                format!("executed at {sequence:?} a request that took effect at {first:?}")
-            });
+            let is_once = require!(
+                first == sequence,
+                "{node} lets the request c{client}#{serial} by {by} take effect at {sequence:?}, \
+                 although it has taken effect at {first:?}."
+            );
+            self.violations.check(IN_ORDER, is_once);
         }
-        let is_signed = batch.0.iter().all(|one| {
-            one.signature.0.is_empty() || one.signature == signature(one.by, &one.value)
-        });
-        self.note(!is_signed, VALIDITY, node, || {
-            format!("executed {batch:?}, which its client did not sign")
-        });
+        for request in &batch.0 {
+            let by = request.by;
+            let is_signed = require!(
+                request.signature.0.is_empty()
+                    || request.signature == signature(by, &request.value),
+                "{node} executes {:?} in the name of {by}, which has not signed it.",
+                request.value
+            );
+            self.violations.check(VALIDITY, is_signed);
+        }
     }
 }
 
@@ -187,12 +174,10 @@ impl Ghost<Variant<Replica>> for History {
 
     fn permuted(&self, permutation: &Permutation) -> Self {
         let last = self.last.iter();
-        let cause = self.cause.clone();
         Self {
             last: last
                 .map(|(node, sequence)| (permutation.node(*node), *sequence))
                 .collect(),
-            cause: cause.map(|(node, action)| (permutation.node(node), action)),
             ..self.clone()
         }
     }

@@ -1,217 +1,120 @@
-//! Safety properties and their models. These models have Byzantine replicas and clients, and record
-//! the history of the correct replicas.
+//! The properties of PBFT, and the conditions of those that read only disks.
+//!
+//! [`super::history`] judges the first four. The models of [`super::deployed`] have further ones.
 
-use quorate_checker::check::Check;
-use quorate_checker::model::{ClusterModel, kind};
-use quorate_checker::property::Property;
-use quorate_checker::scope::{observed, of_nodes};
-use quorate_checker::state::NodeState;
-use quorate_checker::variant::Variant;
-use quorate_machine::NodeSet;
-use quorate_protocols::consensus::pbft::{Durable, Message, Sequence, Sizes, View};
+use quorate_checker::state::NodeStates as _;
+use quorate_protocols::consensus::pbft::{Sequence, Service};
 
-use super::abstraction::refinement_with_keys;
-use super::bounds::Scope;
-use super::fault_effects::with_effects_of_faults;
-use super::history::History;
-use super::state_view;
-use super::{
-    AGREEMENT, BOUNDED, Cluster, IN_ORDER, ONE_STATE, REPLACED, Replica, STABLE, Symbolic, UNIQUE,
-    VALIDITY,
+use super::Replica;
+use crate::common::prelude::*;
+use crate::common::properties::LINEARIZABLE;
+
+pub(super) const AGREEMENT: Property = Property {
+    name: "Agreement",
+    meaning: "No two correct replicas execute different batches at one sequence number.",
 };
+pub(super) const UNIQUE: Property = Property {
+    name: "prepared certificates are unique",
+    meaning: "In one view, no two correct replicas prepare different batches at one sequence \
+        number.",
+};
+pub(super) const IN_ORDER: Property = Property {
+    name: "exactly once, in order",
+    meaning: "A replica skips no sequence number, and no request takes effect at two sequence \
+        numbers.",
+};
+pub(super) const VALIDITY: Property = Property {
+    name: "validity",
+    meaning: "Every executed request was signed by its client.",
+};
+pub(super) const ONE_STATE: Property = Property {
+    name: "one state",
+    meaning: "Correct replicas that executed up to the same sequence number have equal stores.",
+};
+pub(super) const STABLE: Property = Property {
+    name: "stable checkpoints are correct",
+    meaning: "Enough correct replicas have executed up to a stable checkpoint.",
+};
+pub(super) const BOUNDED: Property = Property {
+    name: "the log is bounded",
+    meaning: "A replica keeps no pre-prepare beyond its high watermark.",
+};
+pub(super) const LINEARIZABLE_STORE: Property =
+    LINEARIZABLE.means("Clients see one store, on which each command takes effect once.");
+pub(super) const EXECUTED: Property = Property {
+    name: "requests are executed",
+    meaning: "Once faults end, every call returns.",
+};
+pub(super) const SERVES: Property = Property {
+    name: "a quorum serves",
+    meaning: "Once faults end, a new request is executed, even with as many replicas down as are \
+        tolerated.",
+};
+pub(super) const EXECUTED_ON_FAIR_RUNS: Property = Property {
+    name: "requests are executed on every fair run",
+    meaning: "If the last primary is correct, every call returns, in whatever order messages \
+        arrive and timers fire.",
+};
+pub(super) const OUTVOTED: Property = Property {
+    name: "f replicas cannot depose a correct primary",
+    meaning: "While only f replicas ask for later views, all others stay in their view.",
+};
+pub(super) const REPLACED: &str = "another batch is prepared in a later view";
 
-pub(super) type Model = ClusterModel<Variant<Replica>, History>;
-type Nodes<'a> = [&'a NodeState<Variant<Replica>>];
+pub(super) type Nodes<'a> = [&'a NodeState<Variant<Replica>>];
 
-/// A model about safety, without reductions: it keeps every message, and uses no symmetry.
-pub(super) fn safety(name: &str, cluster: &Cluster) -> Model {
-    let Cluster {
-        sizes, byzantine, ..
-    } = *cluster;
-    let clients: NodeSet = cluster.requests.iter().map(|request| request.by).collect();
-    let machines = cluster.machines(Scope::Safety, clients);
-    let mut model = ClusterModel::new(name, machines, History::default())
-        .state_view(state_view::draw)
-        .byzantine(byzantine.union(clients), cluster.adversary())
-        // Byzantine clients need no answers, and nobody requests retransmission.
-        .never(kind!(deliver Message::Answer))
-        .never(kind!(deliver Message::Status));
-    let last_view = cluster.last_view.0;
-    let has_byzantine_primaries = |mut views: std::ops::RangeInclusive<u64>| {
-        views.all(|view| byzantine.contains(sizes.primary(View(view))))
-    };
-    if has_byzantine_primaries(0..=last_view) {
-        // A Byzantine primary orders the listed batches.
-        model = model.never(kind!(deliver Message::Request));
+/// The condition of [`ONE_STATE`].
+pub(super) fn have_one_state(nodes: &Nodes<'_>) -> Result<(), Evidence> {
+    let services = || nodes.durable_states().map(|(id, disk)| (id, &disk.service));
+    for (one, first) in services() {
+        for (other, second) in services().filter(|(other, _)| one < *other) {
+            require!(
+                first.executed != second.executed || first == second,
+                "{one} and {other} have both executed up to {:?}, but {one} has {}, and {other} \
+                 has {}.",
+                first.executed,
+                differing_part(first, second),
+                differing_part(second, first)
+            )?;
+        }
     }
-    if 0 < last_view && has_byzantine_primaries(1..=last_view) {
-        // Only the adversary uses them, for new views.
-        model = model.never(kind!(deliver Message::ViewChange));
-    }
-    model = with_safety(model, cluster.watermarks.window)
-        .bounded_by(&cluster.describe_lies())
-        .sometimes(observed("a batch is executed"), |seen| {
-            seen.ghost.has_executed()
-        });
-    let has_conflicts = 1 < cluster.requests.len();
-    model = with_effects_of_faults(model, cluster);
-    if 0 < last_view {
-        model = model.sometimes(
-            observed("a batch is prepared again in a later view"),
-            |seen| seen.ghost.is_prepared_again(PartialEq::eq),
-        );
-    }
-    if 0 < last_view && has_conflicts {
-        model = model.sometimes(observed(REPLACED), |seen| {
-            seen.ghost.is_prepared_again(PartialEq::ne)
-        });
-    }
-    if cluster.has_checkpoints() {
-        model = model
-            .always(of_nodes(STABLE), move |nodes| {
-                is_supported(nodes, sizes.honest)
-            })
-            .sometimes("a checkpoint discards what led to it", |now| {
-                now.running().any(|(_, state)| {
-                    Sequence::default() < state.durable.low() && state.durable.slots.is_empty()
-                })
-            });
+    Ok(())
+}
+
+fn differing_part(service: &Service, other: &Service) -> String {
+    if service.values == other.values {
+        format!("the sessions {:?}", service.sessions)
     } else {
-        // The window is what bounds this model, and fair suffixes widen it.
-        model = model.only_within_bounds(BOUNDED);
-    }
-    if 0 < cluster.crashes {
-        model = model.crashes(sizes.replicas.difference(byzantine), cluster.crashes);
-    }
-    cluster
-        .recovering(model, Scope::Safety)
-        .refines(refinement_with_keys(|keys: &Symbolic| keys.verifying()))
-}
-
-/// Adds the properties of the history, and those of the disks. `window` is the distance between the
-/// watermarks.
-pub(super) fn with_safety(mut model: Model, window: u64) -> Model {
-    for property in [AGREEMENT, UNIQUE, IN_ORDER, VALIDITY] {
-        model = model.always(observed(property), move |seen| {
-            !seen.ghost.violates(property)
-        });
-    }
-    model
-        .always(of_nodes(ONE_STATE), have_one_state)
-        .always(of_nodes(BOUNDED), move |nodes| is_bounded(nodes, window))
-}
-
-/// A [`safety`] model with reductions: obsolete messages are dropped, and correct replicas that are
-/// never primary are symmetric.
-pub(super) fn reduced(name: &str, cluster: &Cluster) -> Model {
-    let obsolete = cluster.obsolete(Scope::Safety);
-    let model = safety(name, cluster).drop_obsolete(
-        |_, _| true,
-        move |envelope, to| obsolete.holds(envelope, to),
-    );
-    match cluster.symmetric() {
-        symmetric if 1 < symmetric.len() => model.symmetric(symmetric),
-        _ => model,
+        format!("the values {:?}", service.values)
     }
 }
 
-/// A builder for a check of safety. Giving the expected result turns it into a [`Check`].
-#[derive(Clone)]
-pub(super) struct Safety {
-    model: fn(&str, &Cluster) -> Model,
-    name: &'static str,
-    summary: &'static str,
-    cluster: Cluster,
-}
-
-/// A check with the reductions of [`reduced`].
-pub(super) fn check(name: &'static str, cluster: Cluster) -> Safety {
-    Safety {
-        model: reduced,
-        name,
-        summary: "",
-        cluster,
-    }
-}
-
-/// A check without reductions, because the conditions for dropping messages assume a correct
-/// replica.
-pub(super) fn unreduced(name: &'static str, cluster: Cluster) -> Safety {
-    Safety {
-        model: safety,
-        ..check(name, cluster)
-    }
-}
-
-impl Safety {
-    pub(super) fn describe(self, summary: &'static str) -> Self {
-        Self { summary, ..self }
-    }
-
-    fn build(&self) -> Model {
-        (self.model)(self.name, &self.cluster).describe(self.summary)
-    }
-
-    pub(super) fn holds(self) -> Check {
-        Check::holds(move || self.build())
-    }
-
-    /// A check with fused steps: to save states, each step that sends and emits nothing is merged
-    /// into the visible step that it leads to. The check keeps only the properties of the history,
-    /// such as *agreement*.
-    pub(super) fn holds_fused(self) -> Check {
-        Check::holds(move || {
-            self.build()
-                .only_observed()
-                .fuse_invisible_steps()
-                .named(&format!("fused-{}", self.name))
-                .describe(&format!("{}; fused steps", self.summary))
-        })
-    }
-
-    /// As [`Self::violates`], for a cluster whose mistake is the size of a quorum.
-    #[track_caller]
-    pub(super) fn violates_by_sizes(self, property: Property) -> Check {
-        let usual = Cluster {
-            sizes: Sizes::of(self.cluster.sizes.replicas.len()),
-            ..self.cluster.clone()
-        };
-        Check::violates(property, move || {
-            self.build().compared_with((self.model)("", &usual))
-        })
-    }
-
-    #[track_caller]
-    pub(super) fn violates(self, property: Property) -> Check {
-        Check::violates(property, move || self.build())
-    }
-}
-
-fn disks<'a>(nodes: &'a Nodes<'_>) -> impl Iterator<Item = &'a Durable> + Clone {
-    nodes.iter().filter_map(|node| node.durable())
-}
-
-fn have_one_state(nodes: &Nodes<'_>) -> bool {
-    disks(nodes).all(|one| {
-        disks(nodes).all(|other| {
-            one.service.executed != other.service.executed || one.service == other.service
-        })
+/// The condition of [`BOUNDED`]. `window` is the distance between the watermarks.
+pub(super) fn is_bounded(nodes: &Nodes<'_>, window: u64) -> Result<(), Evidence> {
+    nodes.durable_states().try_for_each(|(node, disk)| {
+        let last = disk.slots.last().map_or_default(|(sequence, _)| *sequence);
+        let high = Sequence(disk.low().0 + window);
+        require!(
+            last <= high,
+            "{node} keeps a pre-prepare at {last:?}, but its high watermark is {high:?}."
+        )
     })
 }
 
-fn is_bounded(nodes: &Nodes<'_>, window: u64) -> bool {
-    disks(nodes).all(|one| {
-        let last = one.slots.last().map(|(sequence, _)| sequence.0);
-        last.unwrap_or_default() <= one.low().0 + window
-    })
-}
-
-/// True if at least `count` correct replicas have executed up to each stable checkpoint.
-pub(super) fn is_supported(nodes: &Nodes<'_>, count: usize) -> bool {
-    let mut stable = disks(nodes).filter_map(|one| one.stable.as_ref());
-    stable.all(|stable| {
-        let reached =
-            disks(nodes).filter(|other| stable.checkpoint.sequence <= other.service.executed);
-        count <= reached.count()
-    })
+/// The condition of [`STABLE`]: `count` correct replicas are enough.
+pub(super) fn is_supported(nodes: &Nodes<'_>, count: usize) -> Result<(), Evidence> {
+    for (node, disk) in nodes.durable_states() {
+        let Some(stable) = &disk.stable else { continue };
+        let sequence = stable.checkpoint.sequence;
+        let reached: NodeSet = nodes
+            .durable_states()
+            .filter_map(|(id, other)| (sequence <= other.service.executed).then_some(id))
+            .collect();
+        require!(
+            count <= reached.len(),
+            "The checkpoint at {sequence:?} is stable at {node}. Of the correct replicas, \
+             {count} must have executed up to there, but only {reached} did."
+        )?;
+    }
+    Ok(())
 }

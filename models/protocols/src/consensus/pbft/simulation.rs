@@ -249,11 +249,10 @@ impl SystemUnderTest for SimulatedPbft {
     }
 
     fn bugs(&self) -> Vec<Bug<Replica>> {
-        vec![Bug::new(
-            "read-waits-for-slots",
-            "a read waits for the slots that are filled, and not for the certificates",
-            ReadWaitsForSlots,
-        )]
+        let name = "read-waits-for-slots";
+        let about = "a read waits for the slots that are filled, and not for the certificates";
+        let bug = quorate_checker::check::Bug::new(name, about).on_message(read_by_slots);
+        vec![Bug::new(name, about, bug)]
     }
 }
 
@@ -272,41 +271,22 @@ fn parts_fit(replica: &Replica, parts: &[Part]) -> bool {
     bytes < replica.transfer_bytes && parts.iter().all(|part| node_fits(replica, &part.node))
 }
 
-/// A seeded bug: a read waits for the prepared slots instead of the certificates. The two differ
-/// only during a view change, which empties the slots and keeps the certificates.
-#[derive(Clone, Copy, Debug)]
-struct ReadWaitsForSlots;
-
-impl Mutation<Replica> for ReadWaitsForSlots {
-    fn modifies_outputs(&self) -> bool {
-        false
+/// The correct machine handles a read, but sees no certificate without a slot. There are such
+/// certificates only during a view change, which empties the slots.
+fn read_by_slots(node: &mut Before<'_, Replica>, from: NodeId, message: &mut Message) -> Handling {
+    if !matches!(message, Message::Read(_)) {
+        return Handling::Pass;
     }
-
-    fn modify_input(
-        &self,
-        correct: &Replica,
-        state: &mut State<Replica>,
-        input: Input<Replica>,
-        out: &mut Outbox<Replica>,
-    ) -> Option<Input<Replica>> {
-        let Input::Message {
-            from,
-            message: message @ Message::Read(_),
-        } = input
-        else {
-            return Some(input);
-        };
-        // The correct machine handles the read, but sees no certificate without a slot.
-        let certificates = state.durable.certificates.clone();
-        for sequence in certificates.keys() {
-            if !state.durable.slots.contains_key(sequence) {
-                state.durable.certificates.remove(sequence);
-            }
-        }
-        correct.on_message(state, from, message, out);
-        state.durable.certificates = certificates;
-        None
-    }
+    let durable = &mut node.state.durable;
+    let certificates = durable.certificates.clone();
+    let slots = &durable.slots;
+    durable
+        .certificates
+        .retain(|sequence, _| slots.contains_key(sequence));
+    node.machine
+        .on_message(node.state, from, message.clone(), node.out);
+    node.state.durable.certificates = certificates;
+    Handling::Ignore
 }
 
 /// A write of a key that no correct client uses.

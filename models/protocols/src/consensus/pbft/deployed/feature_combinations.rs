@@ -17,32 +17,25 @@
 //! still in flight, or adds calls there. A row of [`TABLE`] picks a subject, features and a
 //! [`Fault`], and every pair of features shares a row.
 
-use quorate_checker::check::Check;
-use quorate_checker::model::{ClusterModel, TransitionKind, kind};
-use quorate_checker::property::Property;
-use quorate_checker::refinement::REFINES;
-use quorate_checker::scope::{observed, of_nodes};
-use quorate_checker::variant::{Mutation, Variant};
-use quorate_machine::{Input, NodeId, NodeSet, Outbox, State};
 use quorate_protocols::consensus::pbft::{
     Call, Durable, Message, Node, Sequence, Timer, View, ViewStatus,
 };
 
-use super::prefix::{Fate, Past};
+use super::prefix::{Fate, Past, index};
 use super::properties::{
-    sources_keep_their_states, spares_links, with_deployed_safety, with_liveness,
+    OUTLASTS, SPARES_LINKS, sources_keep_their_states, spares_links, with_deployed_safety,
+    with_liveness,
 };
 use super::{
-    FUTURE, Model, N0, N1, N2, N3, call, get, increment, partitions, put, request, retry, scaled,
-    seeded, since,
+    DeployedBounds, FUTURE, Model, N0, N1, N2, N3, call, get, increment, partitions, put, request,
+    retry, scaled, since,
 };
-use crate::consensus::pbft::bugs::Bug;
+use crate::common::kv::CONFLICT;
+use crate::common::prelude::*;
 use crate::consensus::pbft::forgeries::{self, Forgeries, OUTSIDER};
-use crate::consensus::pbft::state_view;
-use crate::consensus::pbft::{
-    EXECUTED, MEMORY, OUTLASTS, Replica, SERVES_DESPITE_PARTITION, SPARES_LINKS, TIMEOUTS_SHRINK,
-};
+use crate::consensus::pbft::{Replica, state_view};
 
+mod bugs;
 mod fault_effects;
 
 use Fault::{Byzantine, Crash, Flood, Loss, PermanentPartition};
@@ -95,6 +88,13 @@ struct Row {
     subject: NodeId,
     features: &'static [Feature],
     fault: Fault,
+}
+
+/// A description names what differs from this row, so its subject is that of no other.
+impl Default for Row {
+    fn default() -> Self {
+        row(N3, &[], Loss)
+    }
 }
 
 const fn row(subject: NodeId, features: &'static [Feature], fault: Fault) -> Row {
@@ -234,7 +234,7 @@ impl Feature {
                 });
             }
             Tokens => {
-                return model.sometimes(observed("a conflicting request id is refused"), |seen| {
+                return model.sometimes(observed(CONFLICT), |seen| {
                     seen.ghost.clients.0.has_conflict()
                 });
             }
@@ -267,12 +267,16 @@ impl Row {
         [N0, N1].into_iter().find(is_free).unwrap_or(N2)
     }
 
-    /// The settings of the replicas.
-    fn replicas(&self) -> Vec<Replica> {
-        let count = match self.fault {
+    fn replica_count(&self) -> usize {
+        match self.fault {
             PermanentPartition(count) => count,
             Loss | Byzantine(_) | Flood | Crash => 4,
-        };
+        }
+    }
+
+    /// The settings of the replicas.
+    fn replicas(&self) -> Vec<Replica> {
+        let count = self.replica_count();
         let replica = |me| {
             let mut replica = scaled(me, count);
             if self.has(Batches) {
@@ -457,17 +461,12 @@ impl Row {
         format!("deployed-{}-{}{fault}", self.subject, features.join("-"))
     }
 
-    fn summary(&self) -> String {
-        let features: Vec<&str> = self.features.iter().map(|feature| feature.name()).collect();
-        let fault = match self.fault {
-            Byzantine(node) => format!("{node} lies and forges"),
-            Loss => "only the network fails".to_owned(),
-            Flood => "n3 floods it".to_owned(),
-            Crash => "it may crash".to_owned(),
-            PermanentPartition(count) => format!("any partition among {count} replicas may last"),
-        };
-        let features = features.join(", ").replace('-', " ");
-        format!("deployed settings; {features} at {}; {fault}", self.subject)
+    /// A Byzantine replica comes with [`OUTSIDER`].
+    fn bounds(self) -> DeployedBounds<Self> {
+        let count = self.replica_count() + usize::from(self.faulty().is_some());
+        nodes(count)
+            .crashes_of(self.subject, (self.fault == Crash).into())
+            .limit(|row| *row = self)
     }
 
     /// The messages that `faulty` has made up for the subject, whose settings are `to`.
@@ -491,21 +490,21 @@ impl Row {
     }
 
     /// The nodes with their bounds and faults, without clients and properties.
-    fn cluster(&self, name: &str, replicas: &[Replica], bug: Option<Bug>) -> Model {
+    fn cluster(&self, bounds: &DeployedBounds<Self>, replicas: &[Replica]) -> Model {
         let past = self.past(replicas);
-        let mut nodes = replicas.to_vec();
-        nodes.extend(self.faulty().map(|_| scaled(OUTSIDER, 4)));
-        let whole: Vec<_> = nodes.iter().map(|node| seeded(node, bug)).collect();
-        let bounded = |machine: &Variant<Replica>| {
-            past.resumed(&self.describe_past(), machine.clone())
+        let whole = |me| {
+            let replica = replicas.get(index(me)).cloned();
+            bounds.variant(replica.unwrap_or_else(|| scaled(OUTSIDER, 4)))
+        };
+        let bounded = |me| {
+            past.resumed(&self.describe_past(), whole(me))
                 .bounded(&self.describe_inputs(), *self)
         };
-        let machines = whole.iter().map(bounded).collect();
         let row = *self;
-        let mut model = ClusterModel::new(name, machines, past.history.clone())
+        let model = past
+            .model(bounds, bounded)
             .state_view(state_view::draw)
-            .fair_suffix_machines(whole)
-            .refines(past.oracle())
+            .fair_suffix_machines(bounds.all().iter().map(whole).collect())
             .drop_obsolete(
                 |_, _| true,
                 move |sent, to| {
@@ -513,14 +512,10 @@ impl Row {
                         .is_none_or(|durable| !row.takes(sent.to, durable, sent.message))
                 },
             );
-        if self.fault == Crash {
-            model = model.crashes(self.subject, 1);
-        }
         let Some(faulty) = self.faulty() else {
             return model;
         };
-        let subject = replicas.iter().find(|replica| replica.me == self.subject);
-        let lies = self.lies(faulty, subject.expect("the subject is a replica"), &past);
+        let lies = self.lies(faulty, &replicas[index(self.subject)], &past);
         let words = format!(
             "Byzantine nodes send only their messages in flight, and {} listed ones to {}",
             lies.len(),
@@ -577,10 +572,10 @@ impl Row {
         idle.map(|(kind, _)| kind).collect()
     }
 
-    fn model(&self, name: &str, bug: Option<Bug>) -> Model {
+    fn model(&self, bounds: &DeployedBounds<Self>) -> Model {
         let replicas = self.replicas();
         let sizes = replicas[0].sizes;
-        let mut model = self.cluster(name, &replicas, bug);
+        let mut model = self.cluster(bounds, &replicas);
         for feature in self.features {
             for script in feature.clients() {
                 model = model.client_at(self.subject, script);
@@ -605,12 +600,13 @@ impl Row {
         if self.has(Batches) && self.has(Ordering) {
             let machines: Vec<_> = replicas
                 .iter()
-                .map(|replica| seeded(replica, bug))
+                .map(|replica| bounds.variant(replica.clone()))
                 .collect();
             model = model.always(of_nodes(SPARES_LINKS), move |nodes| {
                 let mut replicas = machines.iter().zip(nodes);
-                replicas.all(|(machine, node)| {
-                    node.up().is_none_or(|state| spares_links(machine, state))
+                replicas.try_for_each(|(machine, node)| {
+                    node.up()
+                        .map_or(Ok(()), |state| spares_links(machine, state))
                 })
             });
         }
@@ -626,13 +622,21 @@ impl Row {
         model = with_liveness(model, may_fail, self.subject, probe);
         let idle = self.idle_kinds().into_iter();
         idle.fold(model, ClusterModel::never)
-            .describe(&self.summary())
     }
 }
 
-pub(super) fn models() -> Vec<Check> {
-    let check = |row: &'static Row| Check::holds_by_subsumption(|| row.model(&row.name(), None));
-    TABLE.iter().map(check).collect()
+fn model(bounds: &DeployedBounds<Row>) -> Model {
+    bounds.limits.model(bounds)
+}
+
+pub(super) fn add(suite: &mut Suite) {
+    let mut table = suite.table(model).about("deployed settings");
+    for row in TABLE {
+        table
+            .holds(row.name().leak(), row.bounds())
+            .by_subsumption();
+    }
+    bugs::add(suite);
 }
 
 /// Checks the rule by which the rows are chosen.
@@ -645,79 +649,4 @@ pub(in crate::consensus::pbft) fn has_every_pair() -> Result<(), String> {
         }
     }
     Ok(())
-}
-
-#[track_caller]
-fn check(
-    property: Property,
-    name: &'static str,
-    bug: Bug,
-    row: Row,
-    summary: &'static str,
-) -> Check {
-    Check::violates(property, move || {
-        row.model(name, Some(bug)).describe(summary)
-    })
-}
-
-pub(super) fn bugs() -> Vec<Check> {
-    let busy_primary = row(N0, &[Ordering, Batches], Loss);
-    vec![
-        check(
-            REFINES,
-            "orders-left-out",
-            Bug::OrdersLeftOut,
-            row(N2, &[ViewChange], Byzantine(N1)),
-            "a backup accepts a new view that leaves out the prepared requests",
-        ),
-        check(
-            MEMORY,
-            "requests-unlimited",
-            Bug::RequestsUnlimited,
-            row(N2, &[Ordering], Flood),
-            "a replica stores the requests of any number of clients",
-        ),
-        check(
-            EXECUTED,
-            "old-serial-unanswered",
-            Bug::OldSerialUnanswered,
-            row(N2, &[Tokens], Loss),
-            "a request that a later one of its client has overtaken gets no answer",
-        ),
-        check(
-            SERVES_DESPITE_PARTITION,
-            "talking-primary-trusted",
-            Bug::TalkingPrimaryTrusted,
-            row(N0, &[Ordering], PermanentPartition(4)),
-            "any message of the primary gives it more time, so a deaf one stays",
-        ),
-        check(
-            TIMEOUTS_SHRINK,
-            "idle-timeout-stays",
-            Bug::IdleTimeoutStays,
-            row(N1, &[ViewChange], PermanentPartition(4)),
-            "only an execution shrinks the timeout, so an idle cluster keeps it",
-        ),
-        check(
-            SPARES_LINKS,
-            "flight-unlimited",
-            Bug::FlightUnlimited,
-            busy_primary,
-            "a primary orders batches whatever the size of those in flight",
-        ),
-        check(
-            SPARES_LINKS,
-            "long-messages-repeated",
-            Bug::LongMessagesRepeated,
-            busy_primary,
-            "a replica repeats long batches in each round of its timer",
-        ),
-        check(
-            OUTLASTS,
-            "transfer-restarts",
-            Bug::TransferRestarts,
-            row(N2, &[Checkpoint, Transfer], Loss),
-            "a replica drops the state that it is sending at its next stable checkpoint",
-        ),
-    ]
 }

@@ -4,19 +4,20 @@
 //! have [`WhenIdle::SendsStatus`]. In the others, that timer would hide a failure of the faster
 //! retransmission.
 
-use std::time::Duration;
-
-use quorate_checker::check::Check;
-use quorate_checker::model::{ClusterModel, kind};
-use quorate_checker::variant::{Mutation, Variant};
-use quorate_machine::{Input, NodeSet, Outbox, State};
 use quorate_protocols::consensus::pbft::{Message, Sequence, Timer, View, WhenIdle};
 
-use super::prefix::{Fate, Past};
+use super::prefix::{Fate, Past, index};
 use super::properties::with_deployed_safety;
-use super::{Model, N0, N1, N2, N3, call, put, scaled, seeded, since};
-use crate::consensus::pbft::bugs::Bug;
-use crate::consensus::pbft::{CATCHES_UP, Replica, state_view};
+use super::{DeployedBounds, Model, N0, N1, N2, N3, call, put, scaled, since};
+use crate::common::prelude::*;
+use crate::consensus::pbft::bugs::ignore_timer;
+use crate::consensus::pbft::{Replica, state_view};
+
+const CATCHES_UP: Property = Property {
+    name: "a replica catches up in an idle cluster",
+    meaning: "Once faults end, a replica that has missed batches or views gets them, even if no \
+        client calls.",
+};
 
 /// The last of these writes follows a checkpoint, so a state transfer alone is not enough.
 const WRITES: u64 = 3;
@@ -65,8 +66,9 @@ fn without_n3(replicas: &[Replica]) -> Past {
     past
 }
 
-fn idle_laggard(name: &str, bug: Option<Bug>) -> Model {
-    let replicas: Vec<Replica> = NodeSet::first(4)
+fn model(bounds: &DeployedBounds) -> Model {
+    let replicas: Vec<Replica> = bounds
+        .all()
         .iter()
         .map(|me| Replica {
             when_idle: WhenIdle::SendsStatus,
@@ -74,18 +76,18 @@ fn idle_laggard(name: &str, bug: Option<Bug>) -> Model {
         })
         .collect();
     let past = without_n3(&replicas);
-    let whole: Vec<Variant<Replica>> = replicas.iter().map(|node| seeded(node, bug)).collect();
-    let bounded = whole.iter().map(|machine| {
-        past.resumed("n3 has missed 3 writes and a view change", machine.clone())
+    let whole = |me| bounds.variant(replicas[index(me)].clone());
+    let bounded = |me| {
+        past.resumed("n3 has missed 3 writes and a view change", whole(me))
             .bounded(
                 "until faults end, only n2 and n3 take messages, and only n3's idle timer fires",
                 OneHelper,
             )
-    });
-    let model = ClusterModel::new(name, bounded.collect(), past.history.clone())
+    };
+    let model = past
+        .model(bounds, bounded)
         .state_view(state_view::draw)
-        .refines(past.oracle())
-        .fair_suffix_machines(whole)
+        .fair_suffix_machines(bounds.all().iter().map(whole).collect())
         .never(kind!(fire Timer::Resend))
         .never(kind!(fire Timer::Suspect));
     with_deployed_safety(model, &replicas[0]).recovers_with(
@@ -100,18 +102,18 @@ fn idle_laggard(name: &str, bug: Option<Bug>) -> Model {
     )
 }
 
-pub(super) fn check() -> Check {
-    Check::holds_by_subsumption(|| {
-        idle_laggard("deployed-idle-laggard", None).describe(
-            "deployed settings, 4 correct replicas, no client; n3 lacks a state, a batch and a \
-             view",
+pub(super) fn add(suite: &mut Suite) {
+    let mut table = suite.table(model).about("deployed settings");
+    table
+        .holds("deployed-idle-laggard", nodes(4))
+        .about("no client; n3 lacks a state, a batch and a view")
+        .by_subsumption();
+    table
+        .bug(
+            "silent-when-idle",
+            "a replica that waits for nothing never asks what it has missed",
         )
-    })
-}
-
-pub(super) fn bug() -> Check {
-    Check::violates(CATCHES_UP, || {
-        idle_laggard("silent-when-idle", Some(Bug::SilentWhenIdle))
-            .describe("a replica that waits for nothing never asks what it has missed")
-    })
+        .changes("repair::on_idle_timeout")
+        .on_timer(|node, timer| ignore_timer(node, *timer, *timer == Timer::Idle))
+        .breaks(CATCHES_UP, nodes(4));
 }

@@ -1,16 +1,18 @@
 //! Two liveness properties: a cluster serves under a permanent partition, and timeouts
 //! shrink after a view change.
 
-use std::time::Duration;
-
-use quorate_checker::action::Partition;
-use quorate_checker::state::NodeState;
-use quorate_checker::variant::Variant;
-use quorate_machine::{NodeId, NodeSet};
 use quorate_protocols::consensus::pbft::{Call, Reply, Sizes, ViewStatus};
 
 use super::Model;
-use crate::consensus::pbft::{Replica, SERVES_DESPITE_PARTITION, TIMEOUTS_SHRINK};
+use crate::common::prelude::*;
+use crate::common::properties::SERVES_WHILE_PARTITION;
+use crate::consensus::pbft::properties::Nodes;
+
+pub(super) const TIMEOUTS_SHRINK: Property = Property {
+    name: "timeouts shrink again",
+    meaning: "Under a working primary, each replica returns to the shortest timeout, even if no \
+        client calls.",
+};
 
 /// The time within which a cluster must serve again. This is enough for two view changes.
 const FAIR_SUFFIX_MAX: Duration = Duration::from_secs(5);
@@ -21,7 +23,7 @@ const REST: Duration = Duration::from_secs(8);
 
 /// True if the call has returned at each of the `proxies`, the replicas at which it was made, and
 /// has taken effect for each of them.
-fn is_served_at(nodes: &[&NodeState<Variant<Replica>>], proxies: NodeSet, call: &Call) -> bool {
+fn is_served_at(nodes: &Nodes<'_>, proxies: NodeSet, call: &Call) -> bool {
     let states = || nodes.iter().filter_map(|node| node.up());
     let mut proxies = (0..).zip(states()).filter_map(|(index, state)| {
         let node = NodeId(index);
@@ -51,7 +53,10 @@ pub(super) fn with_permanent_partitions(model: Model, sizes: Sizes, probe: &Call
     };
     model
         .tolerates_partitions(
-            SERVES_DESPITE_PARTITION,
+            SERVES_WHILE_PARTITION.means(
+                "While some links stay down, replicas that still reach a quorum serve, and their \
+                 views stop changing.",
+            ),
             FAIR_SUFFIX_MAX,
             Partition::partial(sizes.replicas),
             move |now, partition| {

@@ -11,6 +11,7 @@ use quorate_checker::variant::{Mutation, Variant};
 use quorate_machine::{Input, Machine as _, NodeId, Outbox, Output, State, handle};
 use quorate_protocols::consensus::pbft::{Call, Durable, Message, Stable, StateTree, Volatile};
 
+use super::{DeployedBounds, Model};
 use crate::consensus::pbft::history::History;
 use crate::consensus::pbft::{Replica, Symbolic, refinement};
 
@@ -29,14 +30,14 @@ pub(super) enum Fate {
 pub(super) struct Past {
     nodes: Vec<Replica>,
     states: Vec<State<Replica>>,
-    pub(super) history: History,
+    history: History,
     /// The messages in flight, each after its sender and its receiver.
     delayed: Vec<(NodeId, NodeId, Message)>,
     /// Each checkpoint that has become stable, with its state, oldest first.
     pub(super) checkpoints: Vec<(Stable, StateTree)>,
 }
 
-fn index(node: NodeId) -> usize {
+pub(super) fn index(node: NodeId) -> usize {
     usize::try_from(node.0).expect("a node of the model")
 }
 
@@ -134,16 +135,20 @@ impl Past {
         machine.bounded(words, beginning)
     }
 
-    /// The refinement check for a model that follows this run.
-    pub(super) fn oracle(&self) -> impl Oracle<Replica> + use<> {
-        AfterPast {
-            disks: self
-                .states
-                .iter()
-                .map(|state| state.durable.clone())
-                .collect(),
+    /// A model that follows this run, with its history and the refinement check. `machine` makes
+    /// the machine of a node, which is [resumed](Past::resumed) if it is a replica.
+    pub(super) fn model<L>(
+        &self,
+        bounds: &DeployedBounds<L>,
+        machine: impl FnMut(NodeId) -> Variant<Replica>,
+    ) -> Model {
+        let disks = self.states.iter().map(|state| state.durable.clone());
+        let oracle = AfterPast {
+            disks: disks.collect(),
             refinement: Arc::new(refinement::<Symbolic>()),
-        }
+        };
+        let model = bounds.model(self.history.clone(), machine, |_, calls| calls.to_vec());
+        model.refines(oracle)
     }
 }
 

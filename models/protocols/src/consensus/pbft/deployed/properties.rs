@@ -1,20 +1,35 @@
 //! The properties of a replica with the deployed settings (those of `quorate serve`), apart from
 //! those about permanent partitions.
 
-use quorate_checker::scope::{observed, of_nodes};
-use quorate_checker::state::{NodeState, nobody_waits};
-use quorate_checker::variant::Variant;
-use quorate_machine::{Machine as _, NodeId, NodeSet, Outbox, Output, State};
+use quorate_checker::state::NodeStates as _;
 use quorate_protocols::consensus::pbft::{
-    Batch, Call, Durable, Event, Message, OPERATION_BYTES_MAX, Reply, Request, Sequence, Signed,
-    Timer, Watermarks,
+    Call, Durable, Event, Message, OPERATION_BYTES_MAX, Reply, Sequence, Timer, Watermarks,
 };
 
 use super::Model;
-use crate::consensus::pbft::properties::{is_supported, with_safety};
-use crate::consensus::pbft::{EXECUTED, LINEARIZABLE, MEMORY, Replica, SERVES, STABLE};
+use super::prefix::index;
+use crate::common::prelude::*;
+use crate::consensus::pbft::Replica;
+use crate::consensus::pbft::properties::{
+    EXECUTED, LINEARIZABLE_STORE, Nodes, SERVES, STABLE, is_supported,
+};
+use crate::consensus::pbft::safety::with_safety;
 
-type Node = NodeState<Variant<Replica>>;
+pub(super) const MEMORY: Property = Property {
+    name: "memory is bounded",
+    meaning: "A replica stores no more requests, batches, votes and states than its settings \
+        allow.",
+};
+pub(super) const OUTLASTS: Property = Property {
+    name: "a state outlasts its transfer",
+    meaning: "A correct replica that stays up can finish sending any state that it has begun to \
+        send.",
+};
+pub(super) const SPARES_LINKS: Property = Property {
+    name: "a primary does not flood its links",
+    meaning: "A primary limits the bytes of its batches in flight, and rarely repeats a long \
+        batch.",
+};
 
 /// The number of timers that may fire in the fair, fault-free run that checks liveness: enough to
 /// replace two primaries.
@@ -26,14 +41,16 @@ pub(super) fn with_deployed_safety(model: Model, replica: &Replica) -> Model {
     let honest = replica.sizes.honest;
     let replica = replica.clone();
     with_safety(model, replica.watermarks.window)
-        .always(observed(LINEARIZABLE), |seen| {
+        .always(observed(LINEARIZABLE_STORE), |seen| {
             seen.ghost.clients.0.is_linearizable()
         })
         .always(of_nodes(STABLE), move |nodes| is_supported(nodes, honest))
         .always(of_nodes(MEMORY), move |nodes| {
-            let replicas = nodes.iter().take(replica.sizes.replicas.len());
-            let mut states = replicas.filter_map(|node| node.up());
-            states.all(|state| keeps_limits(&replica, state))
+            let replicas = &nodes[..replica.sizes.replicas.len()];
+            replicas.running().try_for_each(|(node, state)| {
+                keeps_small_items(&replica, node, state)?;
+                keeps_few_items(&replica, node, state)
+            })
         })
 }
 
@@ -62,86 +79,142 @@ pub(super) fn with_liveness(
         )
 }
 
-/// True if the replica stores no more than the table in its page of the book says.
-fn keeps_limits(replica: &Replica, State { durable, volatile }: &State<Variant<Replica>>) -> bool {
-    let Watermarks { interval, window } = replica.watermarks;
-    let is_within = |count: usize, limit: u64| count as u64 <= limit;
-    let fits = |request: &Signed<Request>| request.value.operation.bytes() <= OPERATION_BYTES_MAX;
-    let is_small = |batch: &Batch| match &batch.0[..] {
-        [request] => fits(request),
-        several => {
-            is_within(several.len(), replica.batch_requests_max.into())
-                && batch.bytes() <= replica.batch_bytes_max
-        }
-    };
-    let checkpoints_max = window / interval + 1;
-    let has_few_checkpoints = |by: NodeId| {
-        let votes = volatile.checkpoints.values();
-        is_within(
-            votes.filter(|voters| voters.contains_key(&by)).count(),
-            checkpoints_max,
-        )
-    };
-    let is_current = |sequence: &Sequence| durable.low() < *sequence;
-    let mut batches = durable.batches.values();
-    let mut requests = volatile.pending.values().chain(volatile.reads.values());
-    batches.all(|(last, batch)| is_current(last) && is_small(batch))
-        && durable.certificates.keys().all(is_current)
-        && volatile.votes.keys().all(is_current)
-        && volatile.checkpoints.keys().all(is_current)
-        && durable.snapshots.keys().all(|at| durable.low() <= *at)
-        && volatile.trees.len() <= durable.snapshots.len().max(1)
-        && replica.sizes.replicas.iter().all(has_few_checkpoints)
-        && requests.all(fits)
-        && volatile.pending.len() <= replica.pending_max
-        && volatile.arrivals.len() <= replica.pending_max
-        && volatile.reads.len() <= replica.pending_max
-}
+type ReplicaState = State<Variant<Replica>>;
 
-/// True unless a replica fetches a state that its source, a running and correct replica, no longer
-/// has.
-pub(super) fn sources_keep_their_states(nodes: &[&Node]) -> bool {
-    let mut receivers = nodes.iter().filter_map(|node| node.up());
-    receivers.all(|State { volatile, .. }| {
-        let (Some(fetching), Some(source)) = (&volatile.fetching, &volatile.source) else {
-            return true;
-        };
-        let index = usize::try_from(source.node.0).expect("a node of the model");
-        nodes[index].up().is_none_or(|source| {
-            let lent = source.volatile.loans.values().map(|loan| &loan.tree);
-            let mut kept = source.volatile.trees.values().chain(lent);
-            kept.any(|tree| tree.checkpoint() == fetching.stable.checkpoint)
-        })
+/// No batch or request is larger than the settings allow.
+fn keeps_small_items(
+    replica: &Replica,
+    node: NodeId,
+    state: &ReplicaState,
+) -> Result<(), Evidence> {
+    let State { durable, volatile } = state;
+    let batches = || durable.batches.values().map(|(_, batch)| batch);
+    let (count_max, bytes_max) = (replica.batch_requests_max, replica.batch_bytes_max);
+    for batch in batches().filter(|batch| batch.0.len() != 1) {
+        let (count, bytes) = (batch.0.len(), batch.bytes());
+        require!(
+            count <= count_max as usize && bytes <= bytes_max,
+            "{node} stores a batch of {count} requests and {bytes} bytes, but the limits are \
+             {count_max} and {bytes_max}."
+        )?;
+    }
+    let alone = batches().filter(|batch| batch.0.len() == 1);
+    let waiting = volatile.pending.values().chain(volatile.reads.values());
+    let mut requests = alone.flat_map(|batch| &batch.0).chain(waiting);
+    requests.try_for_each(|request| {
+        let bytes = request.value.operation.bytes();
+        require!(
+            bytes <= OPERATION_BYTES_MAX,
+            "{node} stores a request of {bytes} bytes, but the limit is {OPERATION_BYTES_MAX}."
+        )
     })
 }
 
-/// True if the replica, as a primary, leaves room on its links for votes. `machine` is the replica
-/// without the bounds of a model.
-pub(super) fn spares_links(machine: &Variant<Replica>, state: &State<Variant<Replica>>) -> bool {
+/// The replica stores no more than the table in its page of the book says.
+fn keeps_few_items(replica: &Replica, node: NodeId, state: &ReplicaState) -> Result<(), Evidence> {
+    let State { durable, volatile } = state;
+    let low = durable.low();
+    let batches = durable.batches.values().map(|(last, _)| last);
+    let snapshots = durable.snapshots.keys().filter(|at| **at != low);
+    for (item, first) in [
+        ("a batch", batches.min()),
+        ("a certificate", durable.certificates.keys().next()),
+        ("votes", volatile.votes.keys().next()),
+        ("checkpoint votes", volatile.checkpoints.keys().next()),
+        ("a snapshot", snapshots.min()),
+    ] {
+        let Some(first) = first else { continue };
+        require!(
+            low < *first,
+            "{node} keeps {item} for {first:?}, although its checkpoint at {low:?} is stable."
+        )?;
+    }
+    let Watermarks { interval, window } = replica.watermarks;
+    for by in replica.sizes.replicas {
+        let votes = volatile.checkpoints.values();
+        let count = votes.filter(|voters| voters.contains_key(&by)).count();
+        let limit = window / interval + 1;
+        require!(
+            count as u64 <= limit,
+            "{node} keeps the votes of {by} for {count} checkpoints, but the limit is {limit}."
+        )?;
+    }
+    let room = replica.pending_max;
+    for (items, count, limit) in [
+        (
+            "trees",
+            volatile.trees.len(),
+            durable.snapshots.len().max(1),
+        ),
+        ("pending requests", volatile.pending.len(), room),
+        ("arrivals of requests", volatile.arrivals.len(), room),
+        ("waiting reads", volatile.reads.len(), room),
+    ] {
+        require!(
+            count <= limit,
+            "{node} keeps {count} {items}, but the limit is {limit}."
+        )?;
+    }
+    Ok(())
+}
+
+/// The condition of [`OUTLASTS`].
+pub(super) fn sources_keep_their_states(nodes: &Nodes<'_>) -> Result<(), Evidence> {
+    for (node, State { volatile, .. }) in nodes.running() {
+        if let (Some(fetching), Some(source)) = (&volatile.fetching, &volatile.source)
+            && let Some(sender) = nodes[index(source.node)].up()
+        {
+            let checkpoint = fetching.stable.checkpoint;
+            let lent = sender.volatile.loans.values().map(|loan| &loan.tree);
+            let mut kept = sender.volatile.trees.values().chain(lent);
+            require!(
+                kept.any(|tree| tree.checkpoint() == checkpoint),
+                "{node} is fetching {checkpoint:?} from {}, which has dropped that state.",
+                source.node
+            )?;
+        }
+    }
+    Ok(())
+}
+
+/// The condition of [`SPARES_LINKS`]: a primary leaves room on its links for votes. `machine` is
+/// the replica without the bounds of a model.
+pub(super) fn spares_links(
+    machine: &Variant<Replica>,
+    state: &ReplicaState,
+) -> Result<(), Evidence> {
     let replica = machine.machine();
-    if replica.sizes.primary(state.durable.view) != replica.me {
-        return true;
+    let (me, limit) = (replica.me, replica.flight_bytes_max);
+    if replica.sizes.primary(state.durable.view) != me {
+        return Ok(());
     }
     let sizes = sizes_in_flight(&state.durable);
-    if sizes.len() > 1 && sizes.iter().sum::<usize>() > replica.flight_bytes_max {
-        return false;
+    let (count, bytes) = (sizes.len(), sizes.iter().sum::<usize>());
+    require!(
+        count <= 1 || bytes <= limit,
+        "The primary {me} has {count} batches of {bytes} bytes in all in flight, but the limit is \
+         {limit}."
+    )?;
+    let short = replica.short_bytes_max;
+    if sizes.iter().all(|bytes| *bytes <= short) {
+        return Ok(());
     }
-    if sizes.iter().all(|bytes| *bytes <= replica.short_bytes_max) {
-        return true;
-    }
-    // A copy of the replica must not repeat a long batch at two successive timeouts.
     let mut copy = state.clone();
     let mut repeats_long_batch = || {
         let mut out = Outbox::default();
         machine.on_timer(&mut copy, Timer::Resend, &mut out);
         out.drain().any(|output| {
             matches!(output, Output::Send { message: Message::PrePrepare { batch, .. }, .. }
-                if batch.bytes() > replica.short_bytes_max)
+                if batch.bytes() > short)
         })
     };
     let first = repeats_long_batch();
     let second = repeats_long_batch();
-    !(first && second)
+    require!(
+        !(first && second),
+        "The primary {me} would repeat a batch of more than {short} bytes at each of the next two \
+         firings of its timer Resend."
+    )
 }
 
 /// The sizes of the batches that are not executed, without those that a view had to start with.

@@ -8,26 +8,27 @@
 //! A request id has a field `since`: the last sequence number that the client claims to have seen
 //! executed. An id is *from the future* if no replica has reached that number.
 
-use std::time::Duration;
-
-use quorate_checker::check::Check;
-use quorate_checker::model::{ClusterModel, kind};
-use quorate_checker::state::NodeState;
 use quorate_checker::value::fingerprint;
-use quorate_checker::variant::{Mutation, Variant};
-use quorate_machine::{Input, NodeId, NodeSet, Outbox, Output, State};
 use quorate_protocols::consensus::pbft::{
-    Call, Message, OPERATION_BYTES_MAX, Request, Signed, Timer, View, Watermarks,
+    Call, Message, OPERATION_BYTES_MAX, Request, Signed, Timer, View, Watermarks, client,
 };
 
-use super::prefix::{Fate, Past};
+use super::prefix::{Fate, Past, index};
 use super::properties::with_deployed_safety;
-use super::{FUTURE, Model, N0, N3, call, get, increment, put, request, scaled, seeded, since};
-use crate::consensus::pbft::bugs::Bug;
+use super::{
+    DeployedBounds, FUTURE, Model, N0, N3, call, get, increment, put, request, scaled, since,
+};
+use crate::common::prelude::*;
 use crate::consensus::pbft::forgeries::{Forgeries, OUTSIDER};
-use crate::consensus::pbft::state_view;
+use crate::consensus::pbft::properties::Nodes;
 use crate::consensus::pbft::symbolic::forged;
-use crate::consensus::pbft::{NOT_DEPOSED, Replica};
+use crate::consensus::pbft::{Replica, state_view};
+
+const NOT_DEPOSED: Property = Property {
+    name: "no client deposes a correct primary",
+    meaning: "Whatever a client sends, correct replicas keep their view, and no request stays \
+        pending.",
+};
 
 /// The Byzantine node that picks the requests of the client.
 const ADVERSARY: NodeId = NodeId(5);
@@ -93,7 +94,7 @@ impl Mutation<Replica> for MessagesLost {
 }
 
 /// True if the running replicas are still in the first view, and store no request.
-fn is_undisturbed(nodes: &[&NodeState<Variant<Replica>>]) -> bool {
+fn is_undisturbed(nodes: &Nodes<'_>) -> bool {
     let mut replicas = nodes[..4].iter().filter_map(|node| node.up());
     replicas.all(|State { durable, volatile }| {
         durable.view == View(0) && volatile.pending.is_empty() && volatile.reads.is_empty()
@@ -132,41 +133,42 @@ fn after_three_clients(replicas: &[Replica]) -> Past {
 }
 
 /// A model in which the client sends up to `requests_max` of these requests.
-fn sending(
-    name: &str,
-    bug: Option<Bug>,
-    requests: Vec<Signed<Request>>,
-    requests_max: usize,
-) -> Model {
+fn sending(bounds: &DeployedBounds, requests: Vec<Signed<Request>>, requests_max: usize) -> Model {
     let replicas = replicas();
     let past = after_three_clients(&replicas);
     let picks = format!(
         "a faulty client sends at most {requests_max} of {} listed requests",
         requests.len()
     );
-    let clients = [
-        Variant::correct(scaled(OUTSIDER, 4)).bounded(&picks, ByzantineClient { requests_max }),
-        Variant::correct(scaled(ADVERSARY, 4)),
-    ];
-    let whole = || replicas.iter().map(|node| seeded(node, bug));
-    let bounded = whole().map(|replica| {
-        past.resumed("the disks begin with 3 puts and 1 expired session", replica)
+    let whole = |me| match me {
+        OUTSIDER => {
+            Variant::correct(scaled(me, 4)).bounded(&picks, ByzantineClient { requests_max })
+        }
+        ADVERSARY => Variant::correct(scaled(me, 4)),
+        _ => bounds.variant(replicas[index(me)].clone()),
+    };
+    let bounded = |me| match me {
+        OUTSIDER | ADVERSARY => whole(me),
+        _ => past
+            .resumed(
+                "the disks begin with 3 puts and 1 expired session",
+                whole(me),
+            )
             .bounded(
                 "every message that is sent until faults end is lost",
                 MessagesLost,
-            )
-    });
+            ),
+    };
     let to_client = |request| (OUTSIDER, Message::Request(request));
-    let picks = Forgeries {
+    let adversary = Forgeries {
         by: ADVERSARY,
         messages: requests.into_iter().map(to_client).collect(),
     };
-    let machines = bounded.chain(clients.clone()).collect();
-    let model = ClusterModel::new(name, machines, past.history.clone())
+    let model = past
+        .model(bounds, bounded)
         .state_view(state_view::draw_with_request_ids)
-        .byzantine(ADVERSARY.into(), picks)
-        .refines(past.oracle())
-        .fair_suffix_machines(whole().chain(clients).collect())
+        .byzantine(ADVERSARY.into(), adversary)
+        .fair_suffix_machines(bounds.all().iter().map(whole).collect())
         .fires_only_in_fair_suffix("all timers", |_| true)
         .never(kind!(fire Timer::Suspect))
         .never(kind!(deliver Message::Read));
@@ -228,23 +230,21 @@ fn all_requests() -> Vec<Signed<Request>> {
     requests
 }
 
-fn any_request(name: &str, bug: Option<Bug>) -> Model {
-    sending(name, bug, all_requests(), 1)
-        .sometimes("one backup alone has a request from the future", |now| {
+fn any_request(bounds: &DeployedBounds) -> Model {
+    sending(bounds, all_requests(), 1).sometimes(
+        "one backup alone has a request from the future",
+        |now| {
             let replicas = now.running().filter(|(node, _)| *node != OUTSIDER);
             let with_future = replicas.filter(|(_, state)| {
                 let mut pending = state.volatile.pending.values();
                 pending.any(|request| NOW < request.value.request_id.since)
             });
             with_future.map(|(node, _)| node).eq([N3])
-        })
-        .describe(
-            "deployed settings, 4 correct replicas; a client sends any replicas a request with any \
-             proxy, id, operation, size and signature; ordering waits for the fair suffix",
-        )
+        },
+    )
 }
 
-fn conflicting_requests(name: &str) -> Model {
+fn conflicting_requests(bounds: &DeployedBounds) -> Model {
     let first = since(NOW, call(3, 3, increment("x")));
     let calls = [
         Call {
@@ -257,8 +257,9 @@ fn conflicting_requests(name: &str) -> Model {
         first,
     ];
     let requests = calls.iter().map(|call| request(N0, call)).collect();
-    sending(name, None, requests, 2)
-        .sometimes("two replicas have different requests with one id", |now| {
+    sending(bounds, requests, 2).sometimes(
+        "two replicas have different requests with one id",
+        |now| {
             let pending = || {
                 let replicas = now.running().filter(|(node, _)| *node != OUTSIDER);
                 replicas.flat_map(|(_, state)| state.volatile.pending.values())
@@ -267,23 +268,45 @@ fn conflicting_requests(name: &str) -> Model {
                 pending()
                     .any(|other| one != other && one.value.request_id == other.value.request_id)
             })
-        })
-        .describe(
-            "deployed settings, 4 correct replicas with room for 1 request; a client sends any \
-             replicas 2 requests that conflict or compete; ordering waits for the fair suffix",
+        },
+    )
+}
+
+pub(super) fn add(suite: &mut Suite) {
+    let about = "deployed settings; the replicas are correct, and order only in the fair suffix";
+    let mut table = suite.table(any_request).about(about);
+    table.holds("deployed-any-request", nodes(6)).about(
+        "a client sends any replicas a request with any proxy, id, operation, size and signature",
+    );
+    table
+        .bug(
+            "future-id-stays-pending",
+            "a request from the future that is sent again stays pending",
         )
-}
-
-pub(super) fn models() -> Vec<Check> {
-    vec![
-        Check::holds(|| any_request("deployed-any-request", None)),
-        Check::holds(|| conflicting_requests("deployed-conflicting-requests")),
-    ]
-}
-
-pub(super) fn bugs() -> Vec<Check> {
-    vec![Check::violates(NOT_DEPOSED, || {
-        any_request("future-id-stays-pending", Some(Bug::FutureIdStaysPending))
-            .describe("a request from the future that is sent again stays pending")
-    })]
+        .changes("service::execute")
+        // The execution has not marked the request as done, and the primary does not order it a
+        // second time.
+        .on_message(|node, _, message| {
+            let State { durable, volatile } = node.state;
+            let mut batches = durable.batches.values();
+            if let Message::Request(request) = message
+                && durable.service.executed.0 <= request.value.request_id.since
+                && batches.any(|(_, batch)| batch.0.contains(request))
+            {
+                if volatile.pending.is_empty() {
+                    volatile.pending.insert(client(request), request.clone());
+                    let failed_views = volatile.failed_views;
+                    node.out.set_timer(Timer::Suspect { failed_views });
+                    node.out.set_timer(Timer::Resend);
+                }
+                return Handling::Ignore;
+            }
+            Handling::Pass
+        })
+        .breaks(NOT_DEPOSED, nodes(6));
+    suite
+        .table(conflicting_requests)
+        .about(about)
+        .holds("deployed-conflicting-requests", nodes(6))
+        .about("a client sends any replicas two requests that conflict, or compete for their room");
 }

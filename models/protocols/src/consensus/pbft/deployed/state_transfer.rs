@@ -21,30 +21,41 @@
 //! suffix, but a transfer must end even if its source never stops stalling. So [`Stalled`] goes on
 //! in the name of n0.
 
-use std::collections::BTreeMap;
 use std::mem;
 use std::sync::Arc;
-use std::time::Duration;
 
-use quorate_checker::check::Check;
-use quorate_checker::model::{ClusterModel, kind};
-use quorate_checker::scope::of_nodes;
-use quorate_checker::state::NodeState;
-use quorate_checker::variant::{Mutation, Variant};
-use quorate_machine::{Input, Machine as _, NodeId, NodeSet, Outbox, Output, State};
+use quorate_checker::state::NodeStates as _;
 use quorate_protocols::consensus::pbft::{
-    Digest, Entry, Fetching, Keys as _, Message, Node, Operation, Path, Sequence, Service,
-    StateTree, Timer, Watermarks, WhenIdle,
+    Digest, Entry, Fetching, Keys as _, Message, Node, Operation, Part, Path, Sequence, Service,
+    StateTree, Timer, Volatile, Watermarks, WhenIdle,
 };
 
-use super::prefix::{Fate, Past};
-use super::properties::{sources_keep_their_states, with_deployed_safety};
-use super::{Model, N0, N1, N2, N3, call, get, put, request, scaled, seeded, since};
-use crate::consensus::pbft::bugs::Bug;
+use super::prefix::{Fate, Past, index};
+use super::properties::{OUTLASTS, sources_keep_their_states, with_deployed_safety};
+use super::{DeployedBounds, Model, N0, N1, N2, N3, call, get, put, request, scaled, since};
+use crate::common::prelude::*;
 use crate::consensus::pbft::forgeries::{self, Forgeries};
-use crate::consensus::pbft::{
-    CERTIFIED, FETCHES_DIFFERENCES, KEEPS_TURN, OUTLASTS, Replica, Symbolic, TRANSFER_ENDS,
-    state_view,
+use crate::consensus::pbft::properties::Nodes;
+use crate::consensus::pbft::{Replica, Symbolic, state_view};
+
+const CERTIFIED: Property = Property {
+    name: "only certified states are stored",
+    meaning: "A replica installs exactly the state that a quorum has signed, and keeps no false \
+        part of it meanwhile.",
+};
+const FETCHES_DIFFERENCES: Property = Property {
+    name: "only differences are fetched",
+    meaning: "A replica asks for no part of a state that its own latest checkpoint has too.",
+};
+const TRANSFER_ENDS: Property = Property {
+    name: "a stalled transfer ends",
+    meaning: "Once messages arrive, a replica gets the latest stable state, even if a Byzantine \
+        replica goes on stalling.",
+};
+const KEEPS_TURN: Property = Property {
+    name: "a correct source is not interrupted",
+    meaning: "While a correct replica answers before its second timeout, each answer advances the \
+        transfer, and no other message sets it back.",
 };
 
 const BYZANTINE: NodeId = N0;
@@ -282,8 +293,6 @@ struct Round<'a> {
     source: Option<NodeId>,
 }
 
-type Nodes<'a> = [&'a NodeState<Variant<Replica>>];
-
 fn laggard<'a>(nodes: &Nodes<'a>) -> Option<&'a State<Variant<Replica>>> {
     nodes.last()?.up()
 }
@@ -301,37 +310,62 @@ impl Checkpoints {
         })
     }
 
-    /// True if each replica that is at a checkpoint has the state of that checkpoint.
-    fn are_installed_intact(&self, nodes: &Nodes<'_>) -> bool {
-        let mut disks = nodes.iter().filter_map(|node| node.durable());
-        disks.all(|durable| {
-            let certified = self.0.get(&durable.service.executed);
-            certified.is_none_or(|certified| certified.service == durable.service)
+    /// Each replica that is at a checkpoint has the state of that checkpoint.
+    fn are_installed_intact(&self, nodes: &Nodes<'_>) -> Result<(), Evidence> {
+        nodes.durable_states().try_for_each(|(node, durable)| {
+            let service = &durable.service;
+            let certified = self.0.get(&service.executed);
+            require!(
+                certified.is_none_or(|certified| certified.service == *service),
+                "{node} has {service:?}, which is not the state that a quorum has signed."
+            )
         })
     }
 }
 
 impl Round<'_> {
-    /// True if the laggard holds only entries of its own state and of the target, and waits only
-    /// for nodes of the target.
-    fn holds_nothing_false(&self) -> bool {
-        let Service {
-            values, sessions, ..
-        } = &self.fetching.service;
+    /// The laggard holds only entries of its own state and of the target, and waits only for nodes
+    /// of the target.
+    fn holds_nothing_false(&self) -> Result<(), Evidence> {
+        let Fetching {
+            service, stable, ..
+        } = self.fetching;
+        let target = stable.checkpoint;
         let states = [&self.own.service, &self.target.service];
-        let mut missing = self.fetching.missing.iter();
-        values.iter().all(|(key, value)| {
-            let mut known = states.iter().map(|state| state.values.get(key));
-            known.any(|known| known == Some(value))
-        }) && sessions.range(..).all(|(client, record)| {
-            let mut known = states.iter().map(|state| state.sessions.get(client));
-            known.any(|known| known == Some(record))
-        }) && missing.all(|(path, digest)| self.target.has(path, digest))
+        for (key, value) in &service.values {
+            require!(
+                states
+                    .iter()
+                    .any(|state| state.values.get(key) == Some(value)),
+                "{LAGGARD} keeps a value of {} bytes under the key {key:?}, which is neither in \
+                 its own state nor in {target:?}.",
+                value.len()
+            )?;
+        }
+        for (client @ (by, id), record) in service.sessions.range(..) {
+            require!(
+                states
+                    .iter()
+                    .any(|state| state.sessions.get(client) == Some(record)),
+                "{LAGGARD} keeps the session {record:?} of c{id} at {by}, which is neither in its \
+                 own state nor in {target:?}."
+            )?;
+        }
+        self.fetching.missing.iter().try_for_each(|(path, digest)| {
+            require!(
+                self.target.has(path, digest),
+                "{LAGGARD} waits for {digest:?} at {path:?}, which is no node of {target:?}."
+            )
+        })
     }
 
-    fn misses_only_what_differs(&self) -> bool {
-        let mut missing = self.fetching.missing.iter();
-        missing.all(|(path, digest)| !self.own.has(path, digest) && *digest != self.own.long_page)
+    fn misses_only_what_differs(&self) -> Result<(), Evidence> {
+        self.fetching.missing.iter().try_for_each(|(path, digest)| {
+            require!(
+                !self.own.has(path, digest) && *digest != self.own.long_page,
+                "{LAGGARD} asks for {digest:?} at {path:?}, which its own checkpoint has too."
+            )
+        })
     }
 
     fn misses_node_at(&self, depth: usize) -> bool {
@@ -360,15 +394,16 @@ fn with_properties(model: Model, past: &Past) -> Model {
         let checkpoints = Arc::clone(&checkpoints);
         move |nodes: &Nodes<'_>| checkpoints.round(nodes).is_some_and(|round| holds(&round))
     };
-    let holds_false_data = in_some_round(|round| !round.holds_nothing_false());
-    let misses_too_much = in_some_round(|round| !round.misses_only_what_differs());
-    let installed = Arc::clone(&checkpoints);
+    let (for_contents, for_requests) = (Arc::clone(&checkpoints), Arc::clone(&checkpoints));
     model
         .always(of_nodes(CERTIFIED), move |nodes| {
-            installed.are_installed_intact(nodes) && !holds_false_data(nodes)
+            for_contents.are_installed_intact(nodes)?;
+            let round = for_contents.round(nodes);
+            round.map_or(Ok(()), |round| round.holds_nothing_false())
         })
         .always(of_nodes(FETCHES_DIFFERENCES), move |nodes| {
-            !misses_too_much(nodes)
+            let round = for_requests.round(nodes);
+            round.map_or(Ok(()), |round| round.misses_only_what_differs())
         })
         .recovers_with(
             TRANSFER_ENDS,
@@ -416,18 +451,18 @@ fn sent_to(to: NodeId, step: impl FnOnce(&mut Outbox<Variant<Replica>>)) -> Vec<
 ///
 /// A fair suffix cannot show this. There another replica takes over and finishes, which under load
 /// might never happen.
-fn finishes_round(machines: &[Variant<Replica>], nodes: &Nodes<'_>) -> bool {
+fn finishes_round(machines: &[Variant<Replica>], nodes: &Nodes<'_>) -> Result<(), Evidence> {
     /// More than any tree of these models has nodes.
     const ANSWERS_MAX: usize = 16;
     let ([_, sender, _, receiver], [_, source, _, laggard]) = (machines, nodes) else {
-        return true;
+        return Ok(());
     };
     let (Some(source), Some(laggard)) = (source.up(), laggard.up()) else {
-        return true;
+        return Ok(());
     };
     let turn = laggard.volatile.source.as_ref();
     if turn.is_none_or(|turn| turn.node != SOURCE || turn.silence > 0) {
-        return true;
+        return Ok(());
     }
     let (mut source, mut laggard) = (source.clone(), laggard.clone());
     let deliver = |laggard: &mut State<Variant<Replica>>, from, messages: &[Message]| {
@@ -437,7 +472,7 @@ fn finishes_round(machines: &[Variant<Replica>], nodes: &Nodes<'_>) -> bool {
     };
     for _ in 0..ANSWERS_MAX {
         let Some(before) = laggard.volatile.fetching.clone() else {
-            return true;
+            return Ok(());
         };
         let requests = sent_to(SOURCE, |out| {
             receiver.on_timer(&mut laggard, Timer::Resend, out);
@@ -452,13 +487,19 @@ fn finishes_round(machines: &[Variant<Replica>], nodes: &Nodes<'_>) -> bool {
         deliver(&mut laggard, N2, &answers);
         let first_offer = forgeries::offer(before.stable.clone(), before.root.clone());
         deliver(&mut laggard, SOURCE, &[first_offer]);
-        let is_disturbed = laggard.volatile.fetching.as_ref() != Some(&before);
+        require!(
+            laggard.volatile.fetching.as_ref() == Some(&before),
+            "{LAGGARD} fetches from {SOURCE}, but an answer of another replica, or the first offer \
+             again, would change its transfer."
+        )?;
         deliver(&mut laggard, SOURCE, &answers);
-        if is_disturbed || laggard.volatile.fetching == Some(before) {
-            return false;
-        }
+        require!(
+            laggard.volatile.fetching != Some(before),
+            "{LAGGARD} fetches from {SOURCE}, whose answer to a repeated request would not advance \
+             the transfer."
+        )?;
     }
-    false
+    Err(format!("{ANSWERS_MAX} answers of {SOURCE} would not end the round of {LAGGARD}.").into())
 }
 
 /// True if the laggard has the second checkpoint, and fetches the last from the correct source.
@@ -471,19 +512,16 @@ fn is_in_second_round(nodes: &Nodes<'_>, rounds: u32) -> bool {
     })
 }
 
-fn model(name: &str, interruption: Interruption, bug: Option<Bug>) -> Model {
-    let nodes = NodeSet::first(4).iter();
-    let replicas: Vec<Replica> = nodes.map(|me| interruption.replica(me)).collect();
+fn model(bounds: &DeployedBounds, interruption: Interruption) -> Model {
+    let nodes = || bounds.all().iter();
+    let replicas: Vec<Replica> = nodes().map(|me| interruption.replica(me)).collect();
     let past = interruption.past(&replicas);
-    let whole = || replicas.iter().map(|replica| seeded(replica, bug));
-    let bounded = whole().map(|machine| {
-        past.resumed(interruption.describe_past(), machine)
+    let whole = |me| bounds.variant(replicas[index(me)].clone());
+    let bounded = |me| {
+        past.resumed(interruption.describe_past(), whole(me))
             .bounded(interruption.describe_inputs(), interruption)
-    });
-    let stalled = whole().map(|machine| {
-        let stalled = Stalled(machine.clone());
-        machine.bounded("n0 stalls every transfer", stalled)
-    });
+    };
+    let stalled = |me| whole(me).bounded("n0 stalls every transfer", Stalled(whole(me)));
 
     let mut lies = forgeries::unfinished_transfers(&past.checkpoints);
     // Timeouts multiply the states in which each forgery is tried. Fair suffixes still have some.
@@ -497,10 +535,10 @@ fn model(name: &str, interruption: Interruption, bug: Option<Bug>) -> Model {
     );
     let mut messages = past.delayed_from(BYZANTINE);
     messages.extend(lies.into_iter().map(|lie| (LAGGARD, lie)));
-    let model = ClusterModel::new(name, bounded.collect(), past.history.clone())
+    let model = past
+        .model(bounds, bounded)
         .state_view(state_view::draw)
-        .fair_suffix_machines(stalled.collect())
-        .refines(past.oracle())
+        .fair_suffix_machines(nodes().map(stalled).collect())
         .byzantine(
             BYZANTINE.into(),
             Forgeries {
@@ -514,7 +552,7 @@ fn model(name: &str, interruption: Interruption, bug: Option<Bug>) -> Model {
             |sent, _| !Interruption::takes(sent.to, sent.message),
         );
     let model = with_properties(with_deployed_safety(model, &replicas[0]), &past);
-    let machines: Vec<_> = whole().collect();
+    let machines: Vec<_> = nodes().map(whole).collect();
     match interruption {
         // Only n0 has the second checkpoint here.
         Timeouts => model
@@ -523,7 +561,6 @@ fn model(name: &str, interruption: Interruption, bug: Option<Bug>) -> Model {
                 is_in_second_round(nodes, 1)
             }),
         CheckpointAndCrash => model
-            .crashes(LAGGARD, 1)
             .never(kind!(fire Timer::Resend))
             .never(kind!(deliver Message::PrePrepare))
             .never(kind!(deliver Message::Prepare))
@@ -543,40 +580,70 @@ fn model(name: &str, interruption: Interruption, bug: Option<Bug>) -> Model {
     }
 }
 
-fn with_timeouts(name: &str, bug: Option<Bug>) -> Model {
-    model(name, Timeouts, bug)
+pub(super) fn add(suite: &mut Suite) {
+    let about = "deployed settings; n3 fetches a tree of three levels, while n0 lies and stalls";
+    let mut table = suite.table(|bounds| model(bounds, Timeouts)).about(about);
+    table
+        .holds("deployed-tree-timeouts", nodes(4))
+        .about("sources time out")
+        .by_subsumption();
+    table
+        .bug(
+            "any-answer-counts",
+            "the source of a state keeps its turn with answers that bring nothing",
+        )
+        .changes("transfer::on_parts")
+        .on_message(|node, from, message| {
+            if let Message::Parts { .. } = message
+                && let Some(source) = &mut node.state.volatile.source
+                && source.node == from
+            {
+                source.silence = 0;
+            }
+        })
+        .breaks(TRANSFER_ENDS, nodes(4));
+
+    let mut table = suite
+        .table(|bounds| model(bounds, CheckpointAndCrash))
+        .about(about);
+    let crashing = || nodes(4).crashes_of(LAGGARD, 1);
+    table
+        .holds("deployed-tree-checkpoint-crash", crashing())
+        .about("a later checkpoint becomes stable")
+        .by_subsumption();
+    table
+        .bug(
+            "pages-unchecked",
+            "a fetched page is not compared with the digest in its parent",
+        )
+        .changes("fetching::add")
+        .on_message(|node, from, message| {
+            let Message::Parts { parts, .. } = message else {
+                return Handling::Pass;
+            };
+            let mut trusting = node.state.clone();
+            expect_pages(node.machine, &mut trusting.volatile, parts);
+            let prepared = trusting.volatile.fetching.clone();
+            node.machine
+                .on_message(&mut trusting, from, message.clone(), node.out);
+            // An answer that is refused for another reason must leave no trace.
+            if trusting.volatile.fetching != prepared {
+                *node.state = trusting;
+            }
+            Handling::Ignore
+        })
+        .breaks(CERTIFIED, crashing());
 }
 
-fn with_crash(name: &str, bug: Option<Bug>) -> Model {
-    model(name, CheckpointAndCrash, bug)
-}
-
-pub(super) fn models() -> Vec<Check> {
-    vec![
-        Check::holds_by_subsumption(|| {
-            with_timeouts("deployed-tree-timeouts", None).describe(
-                "deployed settings; n3 fetches a tree of three levels; n0 lies and stalls; sources \
-                 time out",
-            )
-        }),
-        Check::holds_by_subsumption(|| {
-            with_crash("deployed-tree-checkpoint-crash", None).describe(
-                "deployed settings; n3 fetches a tree of three levels, and may crash; n0 lies and \
-                 stalls; a later checkpoint becomes stable",
-            )
-        }),
-    ]
-}
-
-pub(super) fn bugs() -> Vec<Check> {
-    vec![
-        Check::violates(CERTIFIED, || {
-            with_crash("pages-unchecked", Some(Bug::PagesUnchecked))
-                .describe("a fetched page is not compared with the digest in its parent")
-        }),
-        Check::violates(TRANSFER_ENDS, || {
-            with_timeouts("any-answer-counts", Some(Bug::AnyAnswerCounts))
-                .describe("the source of a state keeps its turn with answers that bring nothing")
-        }),
-    ]
+/// Makes a replica expect these pages, at the places where it misses a node.
+fn expect_pages(correct: &Replica, volatile: &mut Volatile, parts: &[Part]) {
+    for part in parts {
+        if let Some(fetching) = &mut volatile.fetching
+            && let Some(expected) = fetching.missing.get_mut(&part.path)
+            && matches!(part.node, Node::Page(_))
+            && part.kept == 0
+        {
+            *expected = correct.keys.digest(&part.node);
+        }
+    }
 }
