@@ -1,92 +1,102 @@
-//! Seeded bugs of back-off.
+//! The seeded bugs of back-off.
 
-#![expect(
-    clippy::wildcard_enum_match_arm,
-    reason = "each seeded bug changes one thing and leaves the rest alone"
-)]
+use quorate_protocols::clients::backoff::{Event, Message, Timer};
 
-use quorate_protocols::clients::backoff::{Backoff, Event, Message, Timer};
-
+use super::clients;
+use super::history::{ALONE, BOUNDED};
+use super::properties::{
+    OVERLAPS_END, SERVED, SERVED_IF_FAIR, SERVER, model, on_fair_runs, under_partitions,
+};
 use crate::common::prelude::*;
+use crate::common::properties::{EXECUTED_ONCE, SERVES_WHILE_PARTITION};
 
-/// A seeded bug.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Bug {
-    /// Delays are not random: after equally many attempts, all clients wait equally long.
-    NoJitter,
-    /// Delays do not double.
-    NeverDoubles,
-    /// A client waits for an answer without a timeout.
-    NoTimeout,
-    /// Delays double without a bound.
-    UnboundedDelay,
-    /// The server executes every request of a time slot, even if several collide in it.
-    ExecutesCollisions,
-}
-
-impl Mutation<Backoff> for Bug {
-    fn modify_input(
-        &self,
-        correct: &Backoff,
-        state: &mut State<Backoff>,
-        input: Input<Backoff>,
-        out: &mut Outbox<Backoff>,
-    ) -> Option<Input<Backoff>> {
-        if let (Self::NeverDoubles | Self::UnboundedDelay, Input::Timer(timer @ Timer::Retry(..))) =
-            (self, &input)
-        {
-            let other = Backoff {
-                doublings_max: if *self == Self::NeverDoubles { 0 } else { 5 },
-                ..correct.clone()
-            };
-            other.on_timer(state, *timer, out);
-            return None;
-        }
-        Some(input)
-    }
-
-    fn modify_output(
-        &self,
-        _: &Backoff,
-        _: &State<Backoff>,
-        state: &mut State<Backoff>,
-        mut outputs: Vec<Output<Backoff>>,
-    ) -> Vec<Output<Backoff>> {
-        match self {
-            Self::NoTimeout => {
-                outputs.retain(|output| !matches!(output, Output::SetTimer(Timer::Lost(_))));
+pub(super) fn add(suite: &mut Suite) {
+    let mut table = suite.table(model);
+    table
+        .bug(
+            "no-jitter",
+            "delays double but are not random: two clients collide forever",
+        )
+        .changes("delay")
+        .delays(|backoff, timer| {
+            let range = backoff.delay(timer);
+            match timer {
+                Timer::Retry(..) => range.end..range.end + Duration::from_nanos(1),
+                Timer::Slot | Timer::Lost(_) => range,
             }
-            Self::ExecutesCollisions => {
-                for output in &mut outputs {
-                    match output {
-                        Output::Event(Event::Tried {
-                            from,
-                            call_id,
-                            done,
-                            ..
-                        }) => {
-                            *done = true;
-                            state.durable.done.insert((*from, *call_id), ());
-                        }
-                        Output::Send { message, .. } => {
-                            if let Message::Overlapped { call_id } = *message {
-                                *message = Message::Done { call_id };
-                            }
-                        }
-                        _ => {}
-                    }
+        })
+        .breaks(OVERLAPS_END, clients(2));
+    table
+        .bug(
+            "never-doubles",
+            "delays are random but do not double: two slots are too few for three clients",
+        )
+        .changes("on_timer")
+        .set(|backoff| backoff.doublings_max = 0)
+        .breaks(OVERLAPS_END, clients(3));
+    table
+        .bug(
+            "no-timeout",
+            "a client waits for an answer without a time-out",
+        )
+        .changes("attempt")
+        .after_step(|node| {
+            node.outputs
+                .retain(|output| !matches!(output, Output::SetTimer(Timer::Lost(_))));
+        })
+        .breaks(SERVED, clients(2));
+    table
+        .again("no-timeout")
+        .named(
+            "no-timeout-under-a-partition",
+            "a client that still reaches the server does not repeat a lost request",
+        )
+        .breaks(SERVES_WHILE_PARTITION, clients(2))
+        .with(|model| under_partitions(model.except(SERVED).except(OVERLAPS_END)));
+    table
+        .bug("unbounded-delay", "delays double without a bound")
+        .changes("on_timer")
+        .set(|backoff| backoff.doublings_max = 5)
+        .breaks(BOUNDED, clients(2));
+    table
+        .bug(
+            "executes-collisions",
+            "the server executes every request of a slot",
+        )
+        .changes("on_slot")
+        .after_step(|node| {
+            for output in &mut *node.outputs {
+                if let Output::Event(Event::Tried {
+                    from,
+                    call_id,
+                    done,
+                    ..
+                }) = output
+                {
+                    *done = true;
+                    node.state.durable.done.insert((*from, *call_id), ());
+                } else if let Output::Send { message, .. } = output
+                    && let Message::Overlapped { call_id } = *message
+                {
+                    *message = Message::Done { call_id };
                 }
             }
-            _ => {}
-        }
-        outputs
-    }
+        })
+        .breaks(ALONE, clients(2));
 
-    fn delay(&self, correct: &Backoff, timer: &Timer) -> Range<Duration> {
-        let range = correct.delay(timer);
-        match (self, timer) {
-            (Self::NoJitter, Timer::Retry(..)) => range.end..range.end + Duration::from_nanos(1),
-            _ => range,
-        }
-    }
+    // The correct code fails too, if an assumption is false.
+    table
+        .bug(
+            "fair-but-not-random",
+            "a schedule that is fair but not random lets two clients collide forever",
+        )
+        .breaks(SERVED_IF_FAIR, clients(2))
+        .with(on_fair_runs);
+    table
+        .bug(
+            "lying-disk",
+            "the server's disk loses an acknowledged write",
+        )
+        .breaks(EXECUTED_ONCE, clients(2).crashes_of(SERVER, 1))
+        .with(|model| model.disk(DiskModel::Lying));
 }
