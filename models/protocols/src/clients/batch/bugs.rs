@@ -1,155 +1,197 @@
-//! Seeded bugs of batching.
-//!
-//! A *batcher* collects the items that clients append, and sends them to the server in batches.
+//! The seeded bugs of batching.
 
-#![expect(
-    clippy::wildcard_enum_match_arm,
-    reason = "each seeded bug changes one thing and leaves the rest alone"
-)]
+use quorate_protocols::clients::batch::{Batch, Batcher, Event, Message, Timer};
 
-use quorate_checker::variant::Mutation;
-use quorate_machine::{Input, Outbox, Output, State};
-use quorate_protocols::clients::batch::{Batch, Batcher, Event, Message, Outcome, Timer, Volatile};
+use super::history::{ANSWERED_ONCE, BOUNDS, ITS_OWN, ORDER, READ};
+use super::properties::{Model, SERVER, TIDY, reading, under_partitions};
+use super::{little_room, model, read, writer, writers};
+use crate::common::prelude::*;
+use crate::common::properties::{CALLS_RETURN, EXECUTED_ONCE, SERVES_WHILE_PARTITION};
 
-/// A seeded bug.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Bug {
-    /// The server ignores serial numbers, and so appends an item again if it is resent.
-    NoSerials,
-    /// Items that the server had no capacity for go to the end of the queue.
-    RequeuesAtTheEnd,
-    /// A batcher mistakes the answer to an earlier batch for the answer to the current batch.
-    AcceptsStaleReply,
-    /// A batcher replies to its client requests once for each answer that arrives.
-    RepliesTwice,
-    /// A batcher sends its whole queue in one batch.
-    UnboundedBatch,
-    /// A batch that is not full waits for more items without a timer.
-    NeverLingers,
-    /// A batcher does not send a lost batch again.
-    NoRetry,
-    /// The server keeps the outcomes that a batcher has acknowledged.
-    KeepsAllOutcomes,
+pub(super) fn add(suite: &mut Suite) {
+    of_safety(suite);
+    of_liveness_and_memory(suite);
+    of_assumptions(suite);
 }
 
-impl Mutation<Batch> for Bug {
-    fn modify_input(
-        &self,
-        _: &Batch,
-        state: &mut State<Batch>,
-        input: Input<Batch>,
-        out: &mut Outbox<Batch>,
-    ) -> Option<Input<Batch>> {
-        let Input::Message { from, mut message } = input else {
-            return Some(input);
-        };
-        match &mut message {
-            Message::Items {
+fn of_safety(suite: &mut Suite) {
+    let mut table = suite.table(model);
+    table
+        .bug("no-serials", "the server appends repeated items")
+        .changes("on_items")
+        .on_message(|node, from, message| {
+            if let Message::Items {
                 incarnation, first, ..
-            } if *self == Self::NoSerials => {
+            } = *message
+            {
                 let batcher = Batcher {
-                    incarnation: *incarnation,
-                    first: *first,
-                    next: *first,
+                    incarnation,
+                    first,
+                    next: first,
                     ..Batcher::default()
                 };
-                state.durable.batchers.insert(from, batcher);
+                node.state.durable.batchers.insert(from, batcher);
             }
-            Message::Items { .. } => {}
-            Message::Taken {
+        })
+        .breaks(EXECUTED_ONCE, writer(2, &["a", "b"]));
+    table
+        .bug(
+            "requeues-at-the-end",
+            "items that the server had no capacity for go to the end of the queue",
+        )
+        .changes("on_taken")
+        .on_message(|node, _, message| {
+            let State { durable, volatile } = node.state;
+            let sent = volatile.in_flight as usize;
+            if let Message::Taken {
                 incarnation,
                 first,
                 outcomes,
-            } => self.modify_taken(state, (*incarnation, first), outcomes, out),
-        }
-        Some(Input::Message { from, message })
-    }
-
-    fn modify_output(
-        &self,
-        _: &Batch,
-        before: &State<Batch>,
-        state: &mut State<Batch>,
-        mut outputs: Vec<Output<Batch>>,
-    ) -> Vec<Output<Batch>> {
-        let any = |is_it: fn(&Output<Batch>) -> bool| outputs.iter().any(is_it);
-        match self {
-            Self::NeverLingers => {
-                outputs.retain(|output| *output != Output::SetTimer(Timer::Linger));
-            }
-            Self::NoRetry => outputs.retain(|output| *output != Output::SetTimer(Timer::Retry)),
-            Self::KeepsAllOutcomes => {
-                for (node, old) in &before.durable.batchers {
-                    if let Some(record) = state.durable.batchers.get_mut(node) {
-                        record.outcomes.merge_left(&old.outcomes);
-                    }
-                }
-            }
-            Self::UnboundedBatch
-                if any(|output| matches!(output, Output::Event(Event::Returned { .. }))) =>
+            } = message
+                && (*incarnation, *first) == (durable.incarnation, volatile.first)
+                && (1..sent).contains(&outcomes.len())
             {
-                send_queue(&mut state.volatile, &mut outputs);
-            }
-            _ => {}
-        }
-        outputs
-    }
-}
-
-impl Bug {
-    /// Modifies a batcher's handling of an answer.
-    fn modify_taken(
-        self,
-        state: &mut State<Batch>,
-        (incarnation, first): (u64, &mut u64),
-        outcomes: &[Outcome],
-        out: &mut Outbox<Batch>,
-    ) {
-        let volatile = &mut state.volatile;
-        let sent = volatile.in_flight as usize;
-        let is_present = (incarnation, *first) == (state.durable.incarnation, volatile.first);
-        let is_partial = is_present && (1..sent).contains(&outcomes.len());
-        match self {
-            Self::RequeuesAtTheEnd if is_partial => {
                 let mut items: Vec<_> = volatile.queue.iter().cloned().collect();
-                let failed: Vec<_> = items.drain(outcomes.len()..sent).collect();
-                items.extend(failed);
+                items[outcomes.len()..].rotate_left(sent - outcomes.len());
                 volatile.queue = items.into_iter().collect();
             }
-            Self::AcceptsStaleReply if incarnation == state.durable.incarnation => {
-                *first = volatile.first;
+        })
+        .breaks(ORDER, writers(2, &["a", "b", "c"]).set(little_room));
+    table
+        .bug(
+            "accepts-stale-reply",
+            "a batcher takes the answer to an earlier batch for the present one's",
+        )
+        .changes("on_taken")
+        .on_message(|node, _, message| {
+            if let Message::Taken {
+                incarnation, first, ..
+            } = message
+                && *incarnation == node.state.durable.incarnation
+            {
+                *first = node.state.volatile.first;
             }
-            Self::RepliesTwice if !is_present && *first < volatile.first => {
+        })
+        .breaks(ITS_OWN, writer(2, &["a", "b"]));
+    table
+        .bug(
+            "replies-twice",
+            "a batcher replies to its calls once for each answer that arrives",
+        )
+        .changes("on_taken")
+        .on_message(|node, _, message| {
+            if let Message::Taken {
+                first, outcomes, ..
+            } = message
+                && *first < node.state.volatile.first
+            {
                 // In this model an item's call id is its serial number minus one.
-                for (call_id, outcome) in (*first - 1..).zip(outcomes) {
-                    let outcome = *outcome;
-                    out.emit(Event::Returned { call_id, outcome });
+                for (call_id, &outcome) in (*first - 1..).zip(&*outcomes) {
+                    node.out.emit(Event::Returned { call_id, outcome });
                 }
             }
-            _ => {}
-        }
-    }
+        })
+        .breaks(ANSWERED_ONCE, writer(2, &["a", "b"]));
+    table
+        .bug(
+            "unbounded-batch",
+            "a batcher sends its whole queue in one batch",
+        )
+        .changes("measure")
+        .after_step(|node| {
+            let returns = |output: &_| matches!(output, &Output::Event(Event::Returned { .. }));
+            if node.outputs.iter().any(returns) {
+                send_queue(node);
+            }
+        })
+        .breaks(BOUNDS, writers(2, &["a", "b", "c", "d"]));
+}
+
+fn of_liveness_and_memory(suite: &mut Suite) {
+    let mut table = suite.table(model);
+    table
+        .bug(
+            "waits-until-full",
+            "a batch that is not full waits for more items without a timer",
+        )
+        .changes("on_call")
+        .after_step(|node| {
+            node.outputs
+                .retain(|output| *output != Output::SetTimer(Timer::Linger));
+        })
+        .breaks(CALLS_RETURN, writer(2, &["a", "b"]));
+    table
+        .bug("no-retry", "a batcher does not send a lost batch again")
+        .changes("send")
+        .after_step(|node| {
+            node.outputs
+                .retain(|output| *output != Output::SetTimer(Timer::Retry));
+        })
+        .breaks(CALLS_RETURN, writer(2, &["a", "b"]));
+    table
+        .again("no-retry")
+        .named(
+            "no-retry-under-a-partition",
+            "a batcher that still reaches the server does not repeat a lost batch",
+        )
+        .breaks(SERVES_WHILE_PARTITION, writer(3, &["a", "b"]))
+        .with(|model| under_partitions(model.except(CALLS_RETURN)));
+    table
+        .bug(
+            "keeps-all-outcomes",
+            "the server keeps the outcome of every item forever",
+        )
+        .changes("on_items")
+        .after_step(|node| {
+            for (batcher, old) in &node.before.durable.batchers {
+                if let Some(record) = node.state.durable.batchers.get_mut(batcher) {
+                    record.outcomes.merge_left(&old.outcomes);
+                }
+            }
+        })
+        .breaks(TIDY, writer(2, &["a", "b", "c"]));
+}
+
+/// The correct code fails too, if an assumption is false.
+fn of_assumptions(suite: &mut Suite) {
+    let mut table = suite.table(model);
+    let lying = |model: Model| {
+        let model = model.disk(DiskModel::Lying);
+        model.outside_specification("a disk loses writes that it acknowledged")
+    };
+    table
+        .bug(
+            "lying-disk",
+            "the server's disk loses an answered item, and the server waits for it",
+        )
+        .breaks(CALLS_RETURN, writer(2, &["a", "b"]).crashes_of(SERVER, 1))
+        .with(lying);
+    let reader = writers(3, &["a", "b"]).client_at(SERVER, [read(0)]);
+    table
+        .bug(
+            "lying-disk-read",
+            "the server's disk loses an item that was read, and another takes its place",
+        )
+        .breaks(READ, reader.crashes_of(SERVER, 1))
+        .with(reading)
+        .with(lying);
 }
 
 /// Replaces the batch that is sent by the whole queue.
-fn send_queue(volatile: &mut Volatile, outputs: &mut [Output<Batch>]) {
+fn send_queue(node: &mut After<'_, Batch>) {
+    let volatile = &mut node.state.volatile;
     let queue = volatile.queue.iter();
     let all: Vec<String> = queue.map(|(_, value)| value.clone()).collect();
     let count = |count: usize| u32::try_from(count).unwrap_or(u32::MAX);
-    for output in outputs {
-        match output {
-            Output::Event(Event::Sent { items, bytes, .. }) => {
-                *items = count(all.len());
-                *bytes = count(all.iter().map(String::len).sum());
-            }
-            Output::Send {
-                message: Message::Items { values, .. },
-                ..
-            } => {
-                values.clone_from(&all);
-                volatile.in_flight = count(all.len());
-            }
-            _ => {}
+    for output in &mut *node.outputs {
+        if let Output::Event(Event::Sent { items, bytes, .. }) = output {
+            *items = count(all.len());
+            *bytes = count(all.iter().map(String::len).sum());
+        } else if let Output::Send { message, .. } = output
+            && let Message::Items { values, .. } = message
+        {
+            values.clone_from(&all);
+            volatile.in_flight = count(all.len());
         }
     }
 }

@@ -2,28 +2,28 @@
 //! [`Batch::new`], but with smaller size limits.
 
 use quorate_checker::model::Byzantine;
-use quorate_protocols::clients::batch::{Batch, Call, Event, Message, Outcome, Refusal};
+use quorate_protocols::clients::batch::client::Request;
+use quorate_protocols::clients::batch::{Batch, Message, Outcome, Refusal};
 
-use super::bugs::Bug;
 use super::history::Reached;
-use super::{
-    Model, ONE, SERVER, Scripts, TIDY, TWO, any_call, buggy, is_obsolete, model_of, reaches,
+use super::properties::{
+    self, BatchBounds, Model, SERVER, append_call, reaching, reading, under_partitions,
     with_crash_effects,
 };
+use super::{any_call, append, little_room, read, reduced, writer, writers};
 use crate::common::prelude::*;
 
-const SERVES: Property = Property {
-    name: "serves while a partition lasts",
-    meaning: "While a partition lasts, each batcher that reaches the server empties its queue, and \
-        can append.",
-};
+/// A batcher that sends malformed batches.
+const FAULTY: NodeId = NodeId(3);
+/// A node that is not a member.
+const STRANGER: NodeId = NodeId(4);
 
-fn machine(me: NodeId, members: NodeSet, room: u32) -> Variant<Batch> {
-    Variant::correct(Batch {
+fn model(bounds: &BatchBounds) -> Model {
+    properties::model(bounds, |me, members| Batch {
         items_max: 2,
         bytes_max: 4,
         item_bytes_max: 3,
-        room,
+        room: 9,
         queue_max: 3,
         page_items_max: 3,
         page_bytes_max: 2,
@@ -31,88 +31,86 @@ fn machine(me: NodeId, members: NodeSet, room: u32) -> Variant<Batch> {
     })
 }
 
-fn deployed(name: &str, batchers: usize, room: u32, scripts: Scripts) -> Model {
-    let members = NodeSet::first(1 + batchers);
-    let machines = members.iter().map(|me| machine(me, members, room));
-    model_of(name, machines.collect(), batchers, scripts).drop_obsolete(|_, _| true, is_obsolete)
-}
-
-fn read(call_id: CallId, first: u64, count: u32) -> Call {
-    Call::Read {
-        call_id,
-        first,
-        count,
-    }
-}
-
-fn bytes() -> Model {
-    let scripts: Scripts = &[&["a"], &["bbb"], &["cc"], &["dddd", "eeeee"]];
-    let model = deployed("deployed-bytes", 1, 9, scripts);
-    let model = reaches(model, "the server refuses an item", Reached::TooLong);
-    let model = reaches(
-        model,
-        "no batch fits an item",
-        Reached::Refused(Refusal::TooLong),
-    );
-    reaches(model, "the queue is full", Reached::Refused(Refusal::Full)).sometimes(
-        "the first batch has waited for a second item",
-        |model| {
-            let mut nodes = model.running();
-            nodes.any(|(_, node)| node.volatile.first == 1 && node.volatile.in_flight == 2)
-        },
-    )
-}
-
-/// A model with an extra client that reads the log. Its reads are cut short by the limits of a page
-/// or by the requested count, or start beyond the end of the log.
-fn pages(name: &str, scripts: Scripts) -> Model {
-    let reads = [
-        read(100, 0, 9),
-        read(101, 1, 9),
-        read(102, 0, 1),
-        read(103, 9, 9),
-    ];
-    let model = deployed(name, 1, 9, scripts).client_at(SERVER, reads);
-    reaches(model, "something is read", Reached::Page)
-}
-
-fn crash() -> Model {
-    let append = Call::Append {
-        call_id: 100,
-        value: "x".into(),
-    };
-    let model = deployed("deployed-crash", 2, 1, TWO)
-        .client_at(SERVER, [append])
-        .random_calls(|draw| any_call(draw, TWO.len()))
-        .crashes(NodeSet::first(3), 1)
-        .sometimes("the server is at its capacity", |model| {
-            model.running().any(|(_, node)| node.volatile.taken == 1)
+pub(super) fn add(suite: &mut Suite) {
+    let mut table = suite
+        .table(model)
+        .about("deployed settings with small sizes");
+    let refusing = |name, refusal| reaching(name, Reached::Refused(refusal));
+    let competing = || writers(3, &["a", "b"]).set(little_room);
+    table
+        .holds("deployed-partition", competing())
+        .about("then a partition lasts")
+        .with(reduced)
+        .with(under_partitions);
+    let long = [append("dddd"), append("eeeee")];
+    table
+        .holds(
+            "deployed-bytes",
+            writers(2, &["a", "bbb", "cc"]).client(long),
+        )
+        .with(reduced)
+        .with(reaching("the server refuses an item", Reached::TooLong))
+        .with(refusing("no batch fits an item", Refusal::TooLong))
+        .with(refusing("the queue is full", Refusal::Full))
+        .with(|model| {
+            model.sometimes("the first batch has waited for a second item", |model| {
+                let mut nodes = model.running();
+                nodes.any(|(_, node)| node.volatile.first == 1 && node.volatile.in_flight == 2)
+            })
         });
-    reaches(
-        with_crash_effects(model),
-        "the server is called",
-        Reached::Refused(Refusal::NoBatcher),
-    )
+    // The reads are cut short by the limits of a page or by the requested count, or start beyond
+    // the end of the log.
+    let pages = |items| {
+        let one = Request::Read { first: 0, count: 1 };
+        writer(2, items).client_at(SERVER, [read(0), read(1), one, read(9)])
+    };
+    table
+        .holds("deployed-pages", pages(&["a", "", "b", "c"]))
+        .with(reduced)
+        .with(reading);
+    table
+        .holds("deployed-long-items", pages(&["", "aaa", "b"]))
+        .about("one item is longer than a page")
+        .with(reduced)
+        .with(reading);
+    table
+        .holds("deployed-crash", competing().crashes(1))
+        .about("a further client appends at the server")
+        .with(|model| {
+            reduced(model)
+                .client_at(SERVER, [append_call(100, "x")])
+                .random_calls(|draw| any_call(draw, 2))
+                .sometimes("the server is at its capacity", |model| {
+                    model.running().any(|(_, node)| node.volatile.taken == 1)
+                })
+        })
+        .with(with_crash_effects)
+        .with(refusing("the server is called", Refusal::NoBatcher))
+        .for_playground();
+    // The other models drop obsolete messages, such as copies of an answered batch, and so never
+    // run the code that must ignore them.
+    table
+        .holds("deployed-repeats", writer(2, &["a", "b", "c"]).crashes(1))
+        .about("no message is dropped as obsolete");
+    let misfits = NodeSet::from_iter([FAULTY, STRANGER]);
+    let bounds = writer(5, &["a", "b"])
+        .client_at(NodeId(1), [read(0)])
+        .set(|batch| _ = batch.batchers.remove(STRANGER))
+        .limit(|limits| limits.byzantine = misfits);
+    table
+        .holds("misfits", bounds)
+        .about("a batcher, and a node that is no member, send what must be ignored")
+        .with(move |model| {
+            reduced(model)
+                .byzantine(misfits, Misfits)
+                .bounded_by(
+                    "the Byzantine nodes forge only six messages, all malformed or misdirected",
+                )
+                .outside_specification("two nodes forge messages")
+                .never(TransitionKind::FORGE)
+        })
+        .with(refusing("a batcher is read", Refusal::NotHere));
 }
-
-/// A model that keeps obsolete messages, such as copies of an answered batch. The other models drop
-/// them to save states, and so never run the code that must ignore them.
-fn repeats() -> Model {
-    let members = NodeSet::first(2);
-    let machines = members.iter().map(|me| machine(me, members, 9));
-    model_of(
-        "deployed-repeats",
-        machines.collect(),
-        1,
-        &[&["a", "b", "c"]],
-    )
-    .crashes(members, 1)
-}
-
-/// A batcher that sends malformed batches.
-const FAULTY: NodeId = NodeId(3);
-/// A node that is not a member.
-const STRANGER: NodeId = NodeId(4);
 
 /// The behaviour of the two Byzantine nodes. They send only messages that the receivers must
 /// ignore.
@@ -148,104 +146,4 @@ impl Byzantine<Variant<Batch>> for Misfits {
             (NodeId(1), taken),
         ]
     }
-}
-
-fn misfits() -> Model {
-    let members = NodeSet::first(4);
-    let machines = NodeSet::first(5).iter().map(|me| machine(me, members, 9));
-    let model = model_of("misfits", machines.collect(), 2, ONE)
-        .drop_obsolete(|_, _| true, is_obsolete)
-        .client_at(NodeId(1), [read(100, 0, 9)])
-        .byzantine(NodeSet::from_iter([FAULTY, STRANGER]), Misfits)
-        .bounded_by("the Byzantine nodes forge only six messages, all malformed or misdirected")
-        .outside_specification("two nodes forge messages")
-        .never(TransitionKind::FORGE);
-    reaches(
-        model,
-        "a batcher is read",
-        Reached::Refused(Refusal::NotHere),
-    )
-}
-
-/// Adds the property [`SERVES`] to a model of two batchers, under every partition that cuts one
-/// link or isolates one node that leaves a batcher connected to the server.
-fn under_partitions(model: Model) -> Model {
-    let members = NodeSet::first(3);
-    let connected = move |partition: &Partition| connected_to(SERVER, members, partition);
-    let mut partitions = Partition::partial(members);
-    partitions.retain(|partition| !connected(partition).is_empty());
-    model.tolerates_partitions(
-        SERVES,
-        Duration::from_secs(1),
-        partitions,
-        move |state, partition| {
-            let mut batchers = state
-                .running()
-                .filter(|(id, _)| connected(partition).contains(*id));
-            batchers.all(|(_, node)| node.volatile.queue.is_empty())
-        },
-        |suffix, partition| {
-            let append = Call::Append {
-                call_id: 99,
-                value: "z".into(),
-            };
-            suffix
-                .without_history()
-                .then_serves(connected(partition), append, |event| {
-                    matches!(event, Event::Returned { call_id: 99, .. })
-                })
-        },
-    )
-}
-
-pub(super) fn models() -> Vec<Check> {
-    vec![
-        Check::holds(|| {
-            under_partitions(deployed("deployed-partition", 2, 1, TWO))
-                .describe("two batchers compete for a capacity of one item, and a partition lasts")
-        }),
-        Check::holds(|| {
-            bytes().describe(
-                "one batcher with a queue of three; four clients append items of one to five bytes",
-            )
-        }),
-        Check::holds(|| {
-            pages("deployed-pages", &[&["a", "", "b", "c"]])
-                .describe("one batcher; a client appends four items, and another reads four pages")
-        }),
-        Check::holds(|| {
-            pages("deployed-long-items", &[&["", "aaa", "b"]])
-                .describe("the same with an empty item, and one that is longer than a page")
-        }),
-        Check::holds(|| {
-            crash()
-                .describe("two batchers; the server has capacity for one item at a time; one crash")
-        })
-        .for_playground(),
-        Check::holds(|| {
-            repeats().describe(
-                "one batcher; a client appends three items; one crash; no message is dropped",
-            )
-        }),
-        Check::holds(|| {
-            misfits().describe(
-                "two correct batchers; a third, and a node that is no member, send what must be \
-                 ignored",
-            )
-        }),
-    ]
-}
-
-pub(super) fn bugs() -> Vec<Check> {
-    vec![
-        Check::violates(SERVES, || {
-            let model = super::model("no-retry-under-a-partition", 2, 9, ONE, &with(Bug::NoRetry));
-            under_partitions(model.except(super::CALLS_RETURN))
-                .describe("a batcher that still reaches the server does not repeat a lost batch")
-        }),
-        Check::violates(TIDY, || {
-            buggy(Bug::KeepsAllOutcomes, 9, &[&["a", "b", "c"]])
-                .describe("the server keeps the outcome of every item forever")
-        }),
-    ]
 }

@@ -1,10 +1,33 @@
-//! The history variable (ghost) of the batching model. It records the client requests, the server's
-//! log, and the replies.
+//! The history variable of batching, and the properties that it judges. Besides requests and
+//! replies, it records the batches and the server's log, which no client sees.
 
 use quorate_protocols::clients::batch::{Batch, Call, Event, Outcome, Refusal};
 
-use super::{ANSWERED_ONCE, BOUNDS, DONE_ONCE, ITS_OWN, ORDER, READ};
 use crate::common::prelude::*;
+use crate::common::properties::EXECUTED_ONCE;
+
+pub(super) const ORDER: Property = Property {
+    name: "order is kept",
+    meaning: "The items of one batcher are appended in the order of its calls.",
+};
+pub(super) const ANSWERED_ONCE: Property = Property {
+    name: "answered once",
+    meaning: "No call returns twice.",
+};
+pub(super) const ITS_OWN: Property = Property {
+    name: "each item gets its own outcome",
+    meaning: "The index in a reply is the index of the call's own item.",
+    // An item is refused as too long only if it exceeds the limit.
+};
+pub(super) const BOUNDS: Property = Property {
+    name: "bounds are kept",
+    meaning: "No batch or page exceeds its limits of items and bytes.",
+    // As an exception, a page always has room for one item.
+};
+pub(super) const READ: Property = Property {
+    name: "reads return appended items",
+    meaning: "A page is a contiguous part of the log that starts at the requested index.",
+};
 
 #[derive(Clone, PartialEq, Eq, Hash)]
 pub(super) struct History {
@@ -15,7 +38,7 @@ pub(super) struct History {
     queued: Map<NodeId, Vec<u64>>,
     log: Vec<String>,
     pub(super) returned: BTreeSet<u64>,
-    pub(super) violated: Violations,
+    pub(super) violations: Violations,
     pub(super) reached: BTreeSet<Reached>,
 }
 
@@ -35,12 +58,12 @@ impl fmt::Debug for History {
         let Self {
             log,
             returned,
-            violated,
+            violations,
             ..
         } = self;
         write!(
             f,
-            "the log is {log:?}; calls {returned:?} returned{violated}"
+            "the log is {log:?}; calls {returned:?} returned{violations}"
         )
     }
 }
@@ -59,28 +82,26 @@ impl<M: Machine<Call = Call, Event = Event>> Ghost<M> for History {
                 queued.push(*call_id);
             }
             Event::Sent { items, bytes, .. } => {
-                let is_beyond =
-                    *items > self.settings.items_max || *bytes > self.settings.bytes_max;
-                self.violated.note(is_beyond, BOUNDS);
+                let Batch {
+                    items_max,
+                    bytes_max,
+                    ..
+                } = self.settings;
+                let is_within = require!(
+                    *items <= items_max && *bytes <= bytes_max,
+                    "{node} sends {items} items of {bytes} bytes, and a batch may have \
+                     {items_max} items of {bytes_max} bytes."
+                );
+                self.violations.check(BOUNDS, is_within);
                 self.reach(*items == self.settings.items_max, Reached::FullBatch);
             }
             Event::Appended { from, value, .. } => self.on_appended(*from, value),
             Event::Returned { call_id, outcome } => self.on_returned(*call_id, *outcome),
-            Event::Read { first, values, .. } => {
-                let first = usize::try_from(*first).unwrap_or(usize::MAX);
-                let page = self.log.get(first..).unwrap_or_default();
-                self.violated.note(!page.starts_with(values), READ);
-                let is_within = match values.len() {
-                    0 => page.is_empty(),
-                    1 => true,
-                    items => {
-                        items <= self.settings.page_items_max
-                            && values.concat().len() <= self.settings.page_bytes_max
-                    }
-                };
-                self.violated.note(!is_within, BOUNDS);
-                self.reach(!values.is_empty(), Reached::Page);
-            }
+            Event::Read {
+                call_id,
+                first,
+                values,
+            } => self.on_read(*call_id, *first, values),
             Event::Refused { call_id, refusal } => {
                 self.items.remove(call_id);
                 self.reached.insert(Reached::Refused(*refusal));
@@ -97,7 +118,7 @@ impl History {
             queued: Map::new(),
             log: Vec::new(),
             returned: BTreeSet::new(),
-            violated: Violations::default(),
+            violations: Violations::default(),
             reached: BTreeSet::new(),
         }
     }
@@ -115,34 +136,88 @@ impl History {
     }
 
     fn on_appended(&mut self, from: NodeId, value: &str) {
-        let again = self.log.iter().any(|other| other == value);
-        self.violated.note(again, DONE_ONCE);
-        let place = self.place(from, value);
-        let is_late = self.log.iter().any(|other| {
-            let other = self.place(from, other);
-            other.is_some() && other > place
-        });
-        // An item that its batcher never queued has no place in the order at all.
-        self.violated
-            .note(!again && (is_late || place.is_none()), ORDER);
+        let is_new = self.log.iter().all(|other| other != value);
+        let once = require!(
+            is_new,
+            "The server appends {value:?} of {from} a second time."
+        );
+        self.violations.check(EXECUTED_ONCE, once);
+        if is_new {
+            self.violations
+                .check(ORDER, self.require_order(from, value));
+        }
         self.log.push(value.to_owned());
     }
 
+    fn require_order(&self, from: NodeId, value: &str) -> Result<(), Evidence> {
+        let place = self.place(from, value);
+        require!(
+            place.is_some(),
+            "The server appends {value:?}, which {from} has never queued."
+        )?;
+        self.log.iter().try_for_each(|other| {
+            require!(
+                self.place(from, other) <= place,
+                "{from} has queued {value:?} before {other:?}, but the server appends it later."
+            )
+        })
+    }
+
+    fn on_read(&mut self, call_id: CallId, first: u64, values: &[String]) {
+        let rest = self.log.get(usize::try_from(first).unwrap_or(usize::MAX)..);
+        let rest = rest.unwrap_or_default();
+        let is_appended = require!(
+            rest.starts_with(values),
+            "Call {call_id} reads {values:?} from index {first}, where the server has appended \
+             {rest:?}."
+        );
+        self.violations.check(READ, is_appended);
+        let Batch {
+            page_items_max,
+            page_bytes_max,
+            ..
+        } = self.settings;
+        let is_within = match values.len() {
+            0 => require!(
+                rest.is_empty(),
+                "Call {call_id} reads nothing from index {first}, where the log has {rest:?}."
+            ),
+            1 => Ok(()),
+            items => require!(
+                items <= page_items_max && values.concat().len() <= page_bytes_max,
+                "Call {call_id} reads {values:?}, and a page may have {page_items_max} items of \
+                 {page_bytes_max} bytes."
+            ),
+        };
+        self.violations.check(BOUNDS, is_within);
+        self.reach(!values.is_empty(), Reached::Page);
+    }
+
     fn on_returned(&mut self, call_id: CallId, outcome: Outcome) {
-        let again = !self.returned.insert(call_id);
-        self.violated.note(again, ANSWERED_ONCE);
+        let is_first = require!(
+            self.returned.insert(call_id),
+            "Call {call_id} returns a second time."
+        );
+        self.violations.check(ANSWERED_ONCE, is_first);
         let Some(value) = self.items.get(&call_id) else {
             return;
         };
-        let is_long = value.len() > self.settings.item_bytes_max as usize;
+        let item_bytes_max = self.settings.item_bytes_max;
+        let is_long = value.len() > item_bytes_max as usize;
         let is_own = match outcome {
-            Outcome::Appended(place) => {
-                let place = usize::try_from(place).unwrap_or(usize::MAX);
-                !is_long && self.log.get(place) == Some(value)
-            }
-            Outcome::TooLong => is_long,
+            Outcome::Appended(place) if !is_long => require!(
+                self.log.get(usize::try_from(place).unwrap_or(usize::MAX)) == Some(value),
+                "Call {call_id} is told that its item {value:?} has the index {place}, but the \
+                 log is {:?}.",
+                self.log
+            ),
+            Outcome::Appended(_) | Outcome::TooLong => require!(
+                is_long && outcome == Outcome::TooLong,
+                "Call {call_id} gets {outcome:?} for {value:?}, and an item may have \
+                 {item_bytes_max} bytes."
+            ),
         };
-        self.violated.note(!is_own, ITS_OWN);
+        self.violations.check(ITS_OWN, is_own);
         self.reach(is_long, Reached::TooLong);
         self.reach(self.items.len() > self.returned.len(), Reached::Partial);
     }

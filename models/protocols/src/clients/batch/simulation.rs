@@ -8,7 +8,7 @@ use quorate_simulation::{
     Attempt, Bug, Guarantees, Observer, Rng, Simulation, SystemUnderTest, Tolerance, ms,
 };
 
-use super::{Bug as Seeded, refinement};
+use super::refinement;
 use crate::common::prelude::*;
 use crate::common::workload::Log;
 use crate::common::workload::log::{Operation, Reply};
@@ -116,16 +116,17 @@ impl SystemUnderTest for SimulatedLog {
     }
 
     fn bugs(&self) -> Vec<Bug<Batch>> {
+        let suite = super::protocol();
         vec![
             Bug::new(
                 "stale-batch-answer",
                 "a batcher takes the answer to an earlier batch",
-                Seeded::AcceptsStaleReply,
+                suite.seeded::<Batch>("accepts-stale-reply"),
             ),
             Bug::new(
                 "requeues-at-the-end",
                 "the items that the server had no room for go to the end of the queue",
-                Seeded::RequeuesAtTheEnd,
+                suite.seeded::<Batch>("requeues-at-the-end"),
             ),
         ]
     }
