@@ -1,15 +1,57 @@
-//! The history variable (ghost) of the cache's model. It records the puts, the versions that each
-//! cache returned, and the store's version at each tick of a cache's timer, from which the true age
-//! of a value follows.
+//! The history variable of the cache, and the properties that it judges. Replies do not tell the
+//! true age of a value, so it records the store's version at each tick of a cache's timer, besides
+//! the puts and the versions that each cache returned.
 
 use std::collections::VecDeque;
 
 use quorate_protocols::clients::cache::{Age, Cache, Call, Event, Fallback, Need, Reach, Version};
 
-use super::{
-    AGE, ANSWERS_FIT, BOUND, CURRENT, EVERYWHERE, KEY, NEVER_BACK, WHAT_WAS_PUT, value_of,
-};
 use crate::common::prelude::*;
+
+pub(super) const AGE: Property = Property {
+    name: "reported age is an upper bound",
+    meaning: "A value is never older than the age that the cache reports for it.",
+    // A value with age `a` was the store's current value less than `a + 1` ticks ago.
+};
+pub(super) const BOUND: Property = Property {
+    name: "bounded staleness",
+    meaning: "No get returns a value older than the configured lifetime, unless its caller \
+        allowed that.",
+    // Even then, the value is within the caller's bound.
+};
+pub(super) const CURRENT: Property = Property {
+    name: "current reads are not stale",
+    meaning: "An answer marked current is at least as new as the store's value when the call \
+        began.",
+};
+pub(super) const EVERYWHERE: Property = Property {
+    name: "acknowledged invalidation is complete",
+    meaning: "Once a put is reported as invalidated at all caches, no later get returns an older \
+        value.",
+};
+pub(super) const NEVER_BACK: Property = Property {
+    name: "a cache never goes back",
+    meaning: "No get at a cache returns an older value than an earlier get there.",
+};
+pub(super) const WHAT_WAS_PUT: Property = Property {
+    name: "gets return written values",
+    meaning: "The value that a get returns is the one that was put under the returned version.",
+};
+pub(super) const ANSWERS_FIT: Property = Property {
+    name: "answers fit their calls",
+    meaning: "Each call gets at most one fitting answer, and a put succeeds only if it was \
+        stored.",
+    // The answer matches the kind of the request, and comes from the node that got the request. A
+    // request is refused if and only if its node is not a cache, or has too many requests in
+    // progress.
+};
+
+pub(super) const KEY: &str = "k";
+
+/// The value that a client request puts.
+pub(super) fn value_of(call_id: CallId) -> String {
+    format!("put{call_id}")
+}
 
 /// The history of [`KEY`]. Other keys are never put, so a get of them must return no value.
 #[derive(Clone, PartialEq, Eq, Hash)]
@@ -28,7 +70,7 @@ pub(super) struct History {
     everywhere: Version,
     /// The version that each cache returned last.
     returned: Map<NodeId, Version>,
-    pub(super) violated: Violations,
+    pub(super) violations: Violations,
     pub(super) reached: BTreeSet<Reached>,
 }
 
@@ -45,6 +87,16 @@ enum Answer {
     OfGet,
     OfPut,
     Refusal,
+}
+
+impl fmt::Display for Answer {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::OfGet => "the answer to a get",
+            Self::OfPut => "the answer to a put",
+            Self::Refusal => "a refusal",
+        })
+    }
 }
 
 /// A get in progress. `current` is the store's version at the time of the client request, and
@@ -86,7 +138,7 @@ impl fmt::Debug for History {
         for (node, ticks) in &self.ticks {
             write!(f, "; at the last ticks of {node} the store had {ticks:?}")?;
         }
-        write!(f, "{}", self.violated)
+        write!(f, "{}", self.violations)
     }
 }
 
@@ -136,12 +188,7 @@ impl<M: Machine<Call = Call, Event = Event>> Ghost<M> for History {
                 version,
                 value,
                 ..
-            } => {
-                let before = self.stored.insert(*version, value.clone());
-                let differs = before.is_some_and(|before| before != *value);
-                let is_foreign = !self.settings.caches.contains(*from);
-                self.violated.note(differs || is_foreign, WHAT_WAS_PUT);
-            }
+            } => self.on_stored(*from, *version, value),
             Event::Got {
                 call_id,
                 version,
@@ -177,7 +224,7 @@ impl History {
             gets: Map::new(),
             everywhere: Version::default(),
             returned: Map::new(),
-            violated: Violations::default(),
+            violations: Violations::default(),
             reached: BTreeSet::new(),
         }
     }
@@ -203,8 +250,16 @@ impl History {
             Event::Refused { call_id } => (call_id, Answer::Refusal),
             Event::Ticked | Event::Stored { .. } => return,
         };
-        let fits = self.open.remove(&call_id) == Some(Open { node, answer });
-        self.violated.note(!fits, ANSWERS_FIT);
+        let fits = match self.open.remove(&call_id) {
+            Some(open) => require!(
+                open == Open { node, answer },
+                "{node} emits {event:?}, but that call must get {} from {}.",
+                open.answer,
+                open.node
+            ),
+            None => Err(format!("{node} emits {event:?}, but that call is not waiting.").into()),
+        };
+        self.violations.check(ANSWERS_FIT, fits);
     }
 
     fn current(&self) -> Version {
@@ -213,34 +268,90 @@ impl History {
             .map_or_else(Version::default, |(version, _)| *version)
     }
 
+    fn on_stored(&mut self, from: NodeId, version: Version, value: &str) {
+        if let Some(before) = self.stored.insert(version, value.to_owned()) {
+            let is_same = require!(
+                before == value,
+                "The store has given {version:?} to {before:?}, and now gives it to {value:?}."
+            );
+            self.violations.check(WHAT_WAS_PUT, is_same);
+        }
+        let is_of_cache = require!(
+            self.settings.caches.contains(from),
+            "The store takes {value:?} from {from}, which is no cache."
+        );
+        self.violations.check(WHAT_WAS_PUT, is_of_cache);
+    }
+
     fn on_got(&mut self, node: NodeId, call_id: CallId, got: (Version, Option<&String>), age: Age) {
         let (version, value) = got;
         let Some(get) = self.gets.remove(&call_id) else {
             return;
         };
-        let violated = &mut self.violated;
+        let mut check = |property, result: Result<(), Evidence>| {
+            let result = result.map_err(|evidence| evidence.with_calls([call_id]));
+            self.violations.check(property, result);
+        };
+        let put = self.stored.get(&version).filter(|_| !get.is_of_other_key);
+        let was_put = require!(
+            value == put,
+            "{node} returns {value:?} as {version:?}, under which the store has put {put:?}."
+        );
+        check(WHAT_WAS_PUT, was_put);
         if get.is_of_other_key {
-            return violated.note(value.is_some(), WHAT_WAS_PUT);
+            return;
         }
-        violated.note(self.stored.get(&version) != value, WHAT_WAS_PUT);
-        violated.note(version < get.everywhere, EVERYWHERE);
-        let last = self.returned.insert(node, version);
-        violated.note(last.is_some_and(|last| version < last), NEVER_BACK);
-        let ticks = match age {
-            Age::Current => return violated.note(version < get.current, CURRENT),
-            Age::Ticks(ticks) => ticks,
+        let Get {
+            current,
+            everywhere,
+            ..
+        } = get;
+        let is_invalidated = require!(
+            everywhere <= version,
+            "{node} returns {version:?} to a get that began after the put of {everywhere:?} was \
+             reported to be everywhere."
+        );
+        check(EVERYWHERE, is_invalidated);
+        let last = self.returned.insert(node, version).unwrap_or_default();
+        let goes_on = require!(
+            last <= version,
+            "{node} returns {version:?} after it has returned {last:?}."
+        );
+        check(NEVER_BACK, goes_on);
+        let Age::Ticks(ticks) = age else {
+            let is_current = require!(
+                current <= version,
+                "{node} returns {version:?} as current, but the store had {current:?} when the \
+                 get began."
+            );
+            return check(CURRENT, is_current);
         };
         let is_allowed = match get.fallback {
             Fallback::Never => false,
             Fallback::Within(at_most) => ticks <= at_most,
         };
-        let is_fresh = get.need == Need::Cached && ticks <= self.settings.lifetime_ticks;
-        violated.note(!is_fresh && !is_allowed, BOUND);
-        let then = self
+        let lifetime = self.settings.lifetime_ticks;
+        let is_fresh = get.need == Need::Cached && ticks <= lifetime;
+        let is_bounded = require!(
+            is_fresh || is_allowed,
+            "{node} returns a cached value of age {age:?} to a get with the need {:?} and the \
+             fallback {:?}. The lifetime is {lifetime} ticks.",
+            get.need,
+            get.fallback
+        );
+        check(BOUND, is_bounded);
+        if let Some(then) = self
             .ticks
             .get(&node)
-            .and_then(|then| then.get(ticks as usize));
-        violated.note(then.is_some_and(|then| version < *then), AGE);
+            .and_then(|all| all.get(ticks as usize))
+        {
+            let is_so_young = require!(
+                *then <= version,
+                "{node} returns {version:?} with the age {age:?}, but the store replaced it by \
+                 {then:?} longer ago than that."
+            );
+            check(AGE, is_so_young);
+        }
         if !is_fresh {
             self.reached.insert(Reached::FellBack);
         } else if version < self.current() {
@@ -253,7 +364,11 @@ impl History {
     fn on_put(&mut self, call_id: CallId, reach: Reach) {
         let value = value_of(call_id);
         let version = self.stored.iter().find(|(_, stored)| **stored == value);
-        self.violated.note(version.is_none(), ANSWERS_FIT);
+        let is_stored = require!(
+            version.is_some(),
+            "The put of {value:?} is reported as stored, but the store has not executed it."
+        );
+        self.violations.check(ANSWERS_FIT, is_stored);
         let version = version.map_or_else(Version::default, |(version, _)| *version);
         match reach {
             Reach::Everywhere => {

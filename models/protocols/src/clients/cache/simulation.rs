@@ -11,7 +11,7 @@ use quorate_simulation::{
     Attempt, Bug, Collection, Guarantees, Observer, Rng, Simulation, SystemUnderTest, Tolerance, ms,
 };
 
-use super::{Bug as Seeded, refinement};
+use super::refinement;
 use crate::common::prelude::*;
 use crate::common::workload::ordered::{Access, Freshness, Level, Observed, Order, Rule};
 use crate::common::workload::{self, WeakStore};
@@ -144,21 +144,22 @@ impl SystemUnderTest for SimulatedCache {
     }
 
     fn bugs(&self) -> Vec<Bug<Cache>> {
+        let suite = super::protocol();
         vec![
             Bug::new(
                 "accepts-stale-reply",
                 "a cache takes the answer to an earlier request",
-                Seeded::AcceptsStaleReply,
+                suite.seeded::<Cache>("accepts-stale-reply"),
             ),
             Bug::new(
                 "no-deduplication",
                 "the store executes a repeated put again",
-                Seeded::NoDeduplication,
+                suite.seeded::<Cache>("no-deduplication"),
             ),
             Bug::new(
                 "always-falls-back",
                 "a cache falls back to a value of any age",
-                Seeded::AlwaysFallsBack,
+                suite.seeded::<Cache>("always-falls-back"),
             ),
         ]
     }
