@@ -1,243 +1,324 @@
-//! Seeded bugs of the service and its callers.
-//!
-//! A *caller* is the node that sends the requests (*calls*) of clients to the server. Each caller
-//! has a circuit *breaker*, a budget for retries, and a *bulkhead* that limits each tenant to a
-//! *share* of the calls in progress.
+//! The seeded bugs of the service and its callers.
 
-#![expect(
-    clippy::wildcard_enum_match_arm,
-    reason = "each seeded bug changes one thing and leaves the rest alone"
-)]
-
-use quorate_checker::variant::Mutation;
-use quorate_machine::{CallId, Input, Outbox, Output, State};
 use quorate_protocols::clients::retries::{
-    Budget, Durable, Event, Message, Outcome, Pending, Permit, Refusal, Request, Service, Sessions,
-    Stage, Tenant, Timer, Volatile,
+    Budget, Event, Message, Outcome, Pending, Permit, Refusal, Service, Sessions, Stage, Tenant,
+    Timer,
 };
 
-/// A seeded bug.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Bug {
-    /// The server keeps no records, and executes every copy of a request.
-    NoDeduplication,
-    /// The server treats requests with the same id as the same request, even if their operations
-    /// differ.
-    IdConflictIgnored,
-    /// The server keeps no record of a declined request.
-    DeclinedIsFresh,
-    /// An acknowledgement also discards the record of the first request that it does not cover.
-    CollectsOneTooMany,
-    /// The server answers a repeated request with its present sum, instead of the recorded result.
-    LatestResult,
-    /// Each attempt has a request id of its own.
-    NewIdPerAttempt,
-    /// A half-open breaker admits every call.
-    UnlimitedProbes,
-    /// If the probe of a half-open breaker is lost, it counts as in progress forever.
-    LostProbe,
-    /// The answer to an attempt from before the breaker opened closes the breaker.
-    StaleReplyCloses,
-    /// A retry does not need the breaker's permit.
-    RetriesBypassBreaker,
-    /// A call without an answer stays in the bulkhead.
-    PermitLeaks,
-    /// A late answer frees a slot in the bulkhead a second time.
-    PermitReleasedTwice,
-    /// All tenants have one share in common.
-    OnePool,
-    /// Retries cost nothing.
-    NoBudget,
-    /// An attempt has no timeout.
-    NoTimeout,
+use super::history::{
+    CLOSED_BY, DECLINED, FEW_PROBES, NOBODY_SHED, ONE_REQUEST, ONE_RESULT, OPEN, PAID, SHARES,
+};
+use super::properties::{FILLS, NOTHING_LEFT, SERVER, declines, fills, model, under_partitions};
+use super::{
+    all_limits, called_again, collected, earned_retries, one_each, one_id, one_retry, opens_after,
+    tenants, too_much,
+};
+use crate::common::prelude::*;
+use crate::common::properties::{CALLS_RETURN, EXECUTED_ONCE, SERVES_WHILE_PARTITION};
+
+pub(super) fn add(suite: &mut Suite) {
+    of_sessions(suite);
+    of_the_breaker(suite);
+    of_the_bulkhead(suite);
+    of_retries_and_assumptions(suite);
 }
 
-impl Mutation<Service> for Bug {
-    fn modify_input(
-        &self,
-        correct: &Service,
-        state: &mut State<Service>,
-        mut input: Input<Service>,
-        out: &mut Outbox<Service>,
-    ) -> Option<Input<Service>> {
-        let volatile = &mut state.volatile;
-        match (self, &mut input) {
-            (Self::UnlimitedProbes, Input::Call(_)) => {
-                if let Stage::HalfOpen { probes } = &mut volatile.breaker.stage {
-                    *probes = 0;
-                }
+fn of_sessions(suite: &mut Suite) {
+    let mut table = suite.table(model);
+    let two = || one_each(3, 2).set(one_retry);
+    table
+        .bug(
+            "no-deduplication",
+            "the server executes every copy of a request",
+        )
+        .changes("on_try")
+        .on_message(|node, _, message| {
+            if let Message::Try { .. } = message {
+                node.state.durable.sessions = Sessions::default();
             }
-            (Self::OnePool, Input::Call(call)) if volatile.bulkhead.total() >= correct.share => {
-                out.emit(Event::Refused {
-                    call_id: call.call_id,
-                    refusal: Refusal::Shed,
-                });
-                return None;
+        })
+        .breaks(EXECUTED_ONCE, two());
+    table
+        .bug(
+            "id-conflict-ignored",
+            "the server does not compare the operations of requests with one id",
+        )
+        .changes("session::Sessions::look")
+        .on_message(|node, _, message| {
+            let sessions = &node.state.durable.sessions;
+            if let Message::Try { request, .. } = message
+                && let Some((operation, _)) = sessions.recorded(request.request_id)
+            {
+                request.operation = *operation;
             }
-            (Self::NoBudget, Input::Timer(Timer::Attempt(..))) => {
-                volatile.budget = Budget::new(correct.retry);
-            }
-            (_, Input::Message { message, .. }) => match message {
-                Message::Try { request, .. } => self.modify_request(&mut state.durable, request),
-                Message::Tried { call_id, .. } => self.modify_answer(volatile, *call_id, out),
-            },
-            _ => {}
-        }
-        Some(input)
-    }
-
-    fn modify_output(
-        &self,
-        correct: &Service,
-        before: &State<Service>,
-        state: &mut State<Service>,
-        mut outputs: Vec<Output<Service>>,
-    ) -> Vec<Output<Service>> {
-        if *self == Self::NoTimeout {
-            outputs.retain(|output| !matches!(output, Output::SetTimer(Timer::Attempt(..))));
-        }
-        for output in &mut outputs {
-            match (self, output) {
-                (
-                    Self::NewIdPerAttempt,
-                    Output::Send {
-                        message:
-                            Message::Try {
-                                attempt, request, ..
-                            },
-                        ..
-                    },
-                ) => request.request_id.serial += 10 * u64::from(*attempt - 1),
-                (
-                    Self::LatestResult,
-                    Output::Send {
-                        message:
-                            Message::Tried {
-                                result: Outcome::Done(sum),
-                                ..
-                            },
-                        ..
-                    },
-                ) => *sum = state.durable.state,
-                _ => {}
-            }
-        }
-        let ended = outputs.iter().find_map(|output| match output {
-            Output::Event(Event::Unknown { call_id }) => Some(*call_id),
-            _ => None,
-        });
-        if let Some(call_id) = ended
-            && let Some(pending) = before.volatile.pending.get(&call_id)
-        {
-            self.modify_end(correct, before, state, (call_id, *pending), &mut outputs);
-        }
-        outputs
-    }
-}
-
-impl Bug {
-    /// Modifies the server's handling of a request.
-    fn modify_request(self, durable: &mut Durable, request: &mut Request) {
-        let sessions = &mut durable.sessions;
-        let recorded = sessions.recorded(request.request_id).copied();
-        match (self, recorded) {
-            (Self::NoDeduplication, _) | (Self::DeclinedIsFresh, Some((_, None))) => {
+        })
+        .breaks(ONE_REQUEST, one_id(3));
+    table
+        .bug(
+            "declined-is-fresh",
+            "the server keeps no record of a declined request, and executes a late copy of it",
+        )
+        .changes("on_try")
+        .on_message(|node, _, message| {
+            let sessions = &mut node.state.durable.sessions;
+            if let Message::Try { request, .. } = message
+                && let Some((_, None)) = sessions.recorded(request.request_id)
+            {
                 *sessions = Sessions::default();
             }
-            (Self::CollectsOneTooMany, Some(_))
-                if request.acknowledged == request.request_id.serial =>
+        })
+        .breaks(DECLINED, too_much())
+        .with(declines);
+    table
+        .bug(
+            "collects-one-too-many",
+            "the server also discards the first result that is not acknowledged",
+        )
+        .changes("session::Sessions::collect")
+        .on_message(|node, _, message| {
+            let sessions = &mut node.state.durable.sessions;
+            if let Message::Try { request, .. } = message
+                && sessions.recorded(request.request_id).is_some()
+                && request.acknowledged == request.request_id.serial
             {
                 *sessions = Sessions::default();
                 sessions.collect(request.request_id.client, request.acknowledged);
             }
-            (Self::IdConflictIgnored, Some((operation, _))) => request.operation = operation,
-            _ => {}
-        }
-    }
+        })
+        .breaks(EXECUTED_ONCE, collected(3));
+    table
+        .bug(
+            "latest-result",
+            "the server answers a repeated request with the present sum",
+        )
+        .changes("on_try")
+        .after_step(|node| {
+            for output in &mut *node.outputs {
+                if let Output::Send { message, .. } = output
+                    && let Message::Tried { result, .. } = message
+                    && let Outcome::Done(sum) = result
+                {
+                    *sum = node.state.durable.state;
+                }
+            }
+        })
+        .breaks(ONE_RESULT, two());
+    table
+        .bug(
+            "new-id-per-attempt",
+            "each attempt has a request id of its own",
+        )
+        .changes("attempt")
+        .after_step(|node| {
+            for output in &mut *node.outputs {
+                if let Output::Send { message, .. } = output
+                    && let Message::Try {
+                        attempt, request, ..
+                    } = message
+                {
+                    request.request_id.serial += 10 * u64::from(*attempt - 1);
+                }
+            }
+        })
+        .breaks(EXECUTED_ONCE, two());
+}
 
-    /// Modifies a caller's handling of an answer.
-    fn modify_answer(self, volatile: &mut Volatile, call_id: CallId, out: &mut Outbox<Service>) {
-        let breaker = &mut volatile.breaker;
-        match (self, volatile.pending.get(&call_id)) {
-            (Self::PermitReleasedTwice, None) => volatile.bulkhead.release(Tenant(0)),
-            (Self::StaleReplyCloses, Some(pending))
-                if pending.permit.generation != breaker.generation
-                    && !matches!(breaker.stage, Stage::Closed { .. }) =>
+fn of_the_breaker(suite: &mut Suite) {
+    let mut table = suite.table(model);
+    let fragile = |clients| one_each(2, clients).set(opens_after(1));
+    table
+        .bug("unlimited-probes", "a half-open breaker admits every call")
+        .changes("breaker::Breaker::admit")
+        .on_call(|node, _| {
+            if let Stage::HalfOpen { probes } = &mut node.state.volatile.breaker.stage {
+                *probes = 0;
+            }
+        })
+        .breaks(FEW_PROBES, fragile(3));
+    table
+        .bug("lost-probe", "a lost probe counts as in progress forever")
+        .changes("breaker::Breaker::failed")
+        .after_step(|node| {
+            let breaker = node.before.volatile.breaker;
+            if let Some((_, pending)) = given_up(node)
+                && let Stage::HalfOpen { .. } = breaker.stage
+                && pending.permit.generation == breaker.generation
+            {
+                node.state.volatile.breaker = breaker;
+                node.outputs.retain(is_unknown);
+            }
+        })
+        .breaks(NOTHING_LEFT, fragile(2));
+    table
+        .bug(
+            "stale-reply-closes",
+            "the answer to an attempt from before the breaker opened closes it",
+        )
+        .changes("breaker::Breaker::succeeded")
+        .on_message(|node, _, message| {
+            let breaker = &mut node.state.volatile.breaker;
+            if let Message::Tried { call_id, .. } = message
+                && let Some(pending) = node.state.volatile.pending.get(call_id)
+                && pending.permit.generation != breaker.generation
+                && !matches!(breaker.stage, Stage::Closed { .. })
             {
                 breaker.stage = Stage::Closed { failures: 0 };
                 breaker.generation += 1;
-                out.emit(Event::Closed {
-                    by: pending.permit.generation,
-                    generation: breaker.generation,
-                });
+                let (by, generation) = (pending.permit.generation, breaker.generation);
+                node.out.emit(Event::Closed { by, generation });
             }
-            _ => {}
-        }
-    }
-
-    /// Modifies a caller's handling of a call that ends without an answer.
-    fn modify_end(
-        self,
-        correct: &Service,
-        before: &State<Service>,
-        state: &mut State<Service>,
-        (call_id, pending): (CallId, Pending),
-        outputs: &mut Vec<Output<Service>>,
-    ) {
-        let volatile = &mut state.volatile;
-        let breaker = before.volatile.breaker;
-        let is_unknown =
-            |output: &Output<Service>| matches!(output, Output::Event(Event::Unknown { .. }));
-        match self {
-            Self::LostProbe
-                if matches!(breaker.stage, Stage::HalfOpen { .. })
-                    && pending.permit.generation == breaker.generation =>
+        })
+        .breaks(CLOSED_BY, fragile(2));
+    table
+        .bug(
+            "retries-bypass-breaker",
+            "a retry does not need the breaker's permit",
+        )
+        .changes("on_attempt_over")
+        .after_step(|node| {
+            if let Some((call_id, pending)) = given_up(node)
+                && pending.attempt < node.machine.retry.attempts_max
             {
-                volatile.breaker = breaker;
-                outputs.retain(is_unknown);
+                node.outputs.retain(|output| !is_unknown(output));
+                retry(node, call_id, pending);
             }
-            Self::PermitLeaks => {
-                volatile.bulkhead.admit(pending.tenant, u32::MAX);
+        })
+        .breaks(OPEN, fragile(2).set(one_retry));
+}
+
+fn of_the_bulkhead(suite: &mut Suite) {
+    let mut table = suite.table(model);
+    table
+        .bug(
+            "permit-leaks",
+            "a call without an answer stays in the bulkhead",
+        )
+        .changes("on_attempt_over")
+        .after_step(|node| {
+            if let Some((_, pending)) = given_up(node) {
+                node.state.volatile.bulkhead.admit(pending.tenant, u32::MAX);
             }
-            Self::RetriesBypassBreaker if pending.attempt < correct.retry.attempts_max => {
-                outputs.retain(|output| !is_unknown(output));
-                let mut out = Outbox::default();
-                retry(correct, volatile, call_id, pending, &mut out);
-                outputs.extend(out.drain());
+        })
+        .breaks(
+            NOTHING_LEFT,
+            one_each(2, 2).set(|service| service.share = 1),
+        );
+    table
+        .again("permit-leaks")
+        .named(
+            "permit-leaks-under-a-partition",
+            "the calls of a caller that is cut off stay in its bulkhead",
+        )
+        .breaks(SERVES_WHILE_PARTITION, one_each(3, 2).set(all_limits))
+        .with(|model| under_partitions(model.except(NOTHING_LEFT)));
+    table
+        .bug(
+            "permit-released-twice",
+            "a late answer frees a place in the bulkhead a second time",
+        )
+        .changes("on_tried")
+        .on_message(|node, _, message| {
+            if let Message::Tried { call_id, .. } = message
+                && !node.state.volatile.pending.contains_key(call_id)
+            {
+                node.state.volatile.bulkhead.release(Tenant(0));
             }
-            _ => {}
-        }
-    }
+        })
+        .breaks(SHARES, tenants());
+    table
+        .bug("one-pool", "all tenants have one share in common")
+        .changes("bulkhead::Bulkhead::admit")
+        .on_call(|node, call| {
+            let is_full = node.state.volatile.bulkhead.total() >= node.machine.share;
+            if is_full {
+                let (call_id, refusal) = (call.call_id, Refusal::Shed);
+                node.out.emit(Event::Refused { call_id, refusal });
+            }
+            Handling::ignore_if(is_full)
+        })
+        .breaks(NOBODY_SHED, tenants());
+}
+
+fn of_retries_and_assumptions(suite: &mut Suite) {
+    let mut table = suite.table(model);
+    table
+        .bug(
+            "no-budget",
+            "every call is tried three times, however many fail",
+        )
+        .changes("on_attempt_over")
+        .on_timer(|node, timer| {
+            if let Timer::Attempt(..) = timer {
+                node.state.volatile.budget = Budget::new(node.machine.retry);
+            }
+        })
+        .breaks(PAID, one_each(2, 2).set(earned_retries));
+    table
+        .bug("no-timeout", "an attempt has no time-out")
+        .changes("attempt")
+        .after_step(|node| {
+            node.outputs
+                .retain(|output| !matches!(output, Output::SetTimer(Timer::Attempt(..))));
+        })
+        .breaks(CALLS_RETURN, one_each(2, 2));
+    let crashing = one_each(3, 2).set(one_retry).crashes_of(SERVER, 1);
+    table
+        .bug(
+            "lying-disk",
+            "the server's disk loses an acknowledged write",
+        )
+        .breaks(EXECUTED_ONCE, crashing)
+        .with(|model| {
+            let model = model.disk(DiskModel::Lying);
+            model.outside_specification("a disk loses writes that it acknowledged")
+        });
+    table
+        .bug(
+            "no-minimum-budget",
+            "only calls pay for retries: a caller with few calls has none",
+        )
+        .changes("retry::Budget::grant")
+        .set(|service| service.retry.granted_percent = 0)
+        .breaks(FILLS, called_again())
+        .with(fills);
+}
+
+fn is_unknown(output: &Output<Service>) -> bool {
+    matches!(output, Output::Event(Event::Unknown { .. }))
+}
+
+/// The call that the step has ended without an answer, if there is one.
+fn given_up(node: &After<'_, Service>) -> Option<(CallId, Pending)> {
+    node.outputs.iter().find_map(|output| {
+        let Output::Event(Event::Unknown { call_id }) = *output else {
+            return None;
+        };
+        Some((call_id, *node.before.volatile.pending.get(&call_id)?))
+    })
 }
 
 /// Sends another attempt of a call, whatever the breaker's state is.
-fn retry(
-    correct: &Service,
-    volatile: &mut Volatile,
-    call_id: CallId,
-    pending: Pending,
-    out: &mut Outbox<Service>,
-) {
+fn retry(node: &mut After<'_, Service>, call_id: CallId, mut pending: Pending) {
+    let volatile = &mut node.state.volatile;
     let generation = volatile.breaker.generation;
-    let attempt = pending.attempt + 1;
-    let pending = Pending {
-        attempt,
-        permit: Permit { generation },
-        ..pending
-    };
+    pending.attempt += 1;
+    pending.permit = Permit { generation };
     volatile.pending.insert(call_id, pending);
     volatile.bulkhead.admit(pending.tenant, u32::MAX);
-    out.emit(Event::Attempted {
-        call_id,
-        attempt,
-        generation,
-        again: true,
-    });
+    let (to, attempt, request) = (node.machine.server, pending.attempt, pending.request);
     let message = Message::Try {
         call_id,
         attempt,
-        request: pending.request,
+        request,
     };
-    out.send(correct.server, message);
-    out.set_timer(Timer::Attempt(call_id, attempt));
+    node.outputs.extend([
+        Output::Event(Event::Attempted {
+            call_id,
+            attempt,
+            generation,
+            again: true,
+        }),
+        Output::Send { to, message },
+        Output::SetTimer(Timer::Attempt(call_id, attempt)),
+    ]);
 }

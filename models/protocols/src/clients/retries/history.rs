@@ -1,15 +1,54 @@
-//! The history variable (ghost) of the service's model. It records the requests, their executions,
-//! and the state of each caller as its events show it.
+//! The history variable of the service, and the properties that it judges. Replies do not show
+//! executions, attempts or the state of a breaker, so it records these from the nodes' events.
 
 use quorate_protocols::clients::retries::{
-    Add, Call, Event, Outcome, Refusal, Request, RequestId, Tenant,
+    Add, Call, Event, Outcome, Refusal, Request, RequestId, Service, Tenant,
 };
 
-use super::{
-    CLOSED_BY, DECLINED, DONE_ONCE, FEW_PROBES, NOBODY_SHED, ONE_REQUEST, ONE_RESULT, OPEN, PAID,
-    SHARES, Setup,
-};
 use crate::common::prelude::*;
+use crate::common::properties::EXECUTED_ONCE;
+
+pub(super) const ONE_RESULT: Property = Property {
+    name: "one result",
+    meaning: "Every answer to a request has the result of its one execution.",
+};
+pub(super) const ONE_REQUEST: Property = Property {
+    name: "one request per id",
+    meaning: "A different request with the same id is refused and not executed.",
+};
+pub(super) const DECLINED: Property = Property {
+    name: "declined requests are not executed",
+    meaning: "A request that the server has declined as impossible is not executed, then or \
+        later.",
+};
+pub(super) const OPEN: Property = Property {
+    name: "open means no attempt",
+    meaning: "While the breaker is open, no attempt is sent.",
+};
+pub(super) const FEW_PROBES: Property = Property {
+    name: "probes are bounded",
+    meaning: "A half-open breaker has only a bounded number of trial attempts in progress.",
+    // Only the attempts of the present generation count.
+};
+pub(super) const CLOSED_BY: Property = Property {
+    name: "closed by its own generation",
+    meaning: "Only an attempt admitted since the breaker last became half open may close it.",
+    // Such an attempt has the present generation.
+};
+pub(super) const SHARES: Property = Property {
+    name: "shares are kept",
+    meaning: "No tenant has more calls in progress than its share.",
+};
+pub(super) const NOBODY_SHED: Property = Property {
+    name: "tenants are isolated",
+    meaning: "The bulkhead refuses (sheds) a tenant's call only if that tenant's own share is \
+        used up.",
+};
+pub(super) const PAID: Property = Property {
+    name: "retries are paid for",
+    meaning: "A caller makes no more retries than its budget pays for.",
+    // The budget consists of its initial savings, an amount for each new call, and periodic grants.
+};
 
 /// The state of a caller, as its events show it.
 #[derive(Clone, PartialEq, Eq, Hash, Default)]
@@ -34,7 +73,7 @@ pub(super) enum Breaker {
 
 #[derive(Clone, PartialEq, Eq, Hash)]
 pub(super) struct History {
-    setup: Setup,
+    settings: Service,
     pub(super) calls: Map<u64, (Tenant, Request)>,
     /// The calls that repeat an earlier one.
     again: BTreeSet<u64>,
@@ -43,7 +82,7 @@ pub(super) struct History {
     /// The requests that were declined, and that no client has sent again since. `None` in models
     /// that do not check declined requests.
     pub(super) declined: Option<BTreeSet<RequestId>>,
-    pub(super) violated: Violations,
+    pub(super) violations: Violations,
     pub(super) reached: BTreeSet<Reached>,
 }
 
@@ -87,7 +126,7 @@ impl fmt::Debug for History {
                 "; {node}: {count} in progress, {breaker:?} in generation {generation}"
             )?;
         }
-        write!(f, "{}", self.violated)
+        write!(f, "{}", self.violations)
     }
 }
 
@@ -124,8 +163,14 @@ impl<M: Machine<Call = Call, Event = Event>> Ghost<M> for History {
             Event::Cooled { generation } => self.set_breaker(node, Breaker::HalfOpen, *generation),
             Event::Closed { by, generation } => {
                 let caller = self.caller(node);
-                let is_allowed = caller.breaker == Breaker::HalfOpen && *by == caller.generation;
-                self.violated.note(!is_allowed, CLOSED_BY);
+                let is_allowed = require!(
+                    caller.breaker == Breaker::HalfOpen && *by == caller.generation,
+                    "An attempt of generation {by} closes the breaker of {node}, which is {:?} in \
+                     generation {}.",
+                    caller.breaker,
+                    caller.generation
+                );
+                self.violations.check(CLOSED_BY, is_allowed);
                 self.reach(true, Reached::Closed);
                 self.set_breaker(node, Breaker::Closed, *generation);
             }
@@ -150,15 +195,15 @@ impl<M: Machine<Call = Call, Event = Event>> Ghost<M> for History {
 }
 
 impl History {
-    pub(super) fn new(setup: Setup) -> Self {
+    pub(super) fn new(settings: Service) -> Self {
         Self {
-            setup,
+            settings,
             calls: Map::default(),
             again: BTreeSet::new(),
             executed: Map::default(),
             callers: Map::default(),
             declined: None,
-            violated: Violations::default(),
+            violations: Violations::default(),
             reached: BTreeSet::new(),
         }
     }
@@ -184,43 +229,76 @@ impl History {
             .calls
             .values()
             .any(|(_, request)| (request.request_id, request.operation) == (request_id, operation));
-        let before = self.executed.get(&request_id).copied();
-        let violated = &mut self.violated;
-        violated.note(
-            before.is_some_and(|(other, _)| other != operation),
-            ONE_REQUEST,
+        let violations = &mut self.violations;
+        let is_called = require!(
+            is_called,
+            "The server executes {operation:?} as {request_id:?}, which no client has sent."
         );
-        violated.note(!is_called || before.is_some(), DONE_ONCE);
+        violations.check(EXECUTED_ONCE, is_called);
         let declined = self.declined.as_ref();
-        let is_declined = declined.is_some_and(|declined| declined.contains(&request_id));
-        violated.note(is_declined, DECLINED);
-        if before.is_none() {
+        let is_possible = require!(
+            declined.is_none_or(|declined| !declined.contains(&request_id)),
+            "The server executes {request_id:?}, whose client was told that it is declined."
+        );
+        violations.check(DECLINED, is_possible);
+        let Some((first, first_sum)) = self.executed.get(&request_id) else {
             self.executed.insert(request_id, (operation, sum));
-        }
+            return;
+        };
+        let is_same = require!(
+            *first == operation,
+            "The server executes both {first:?} and {operation:?} as {request_id:?}."
+        );
+        violations.check(ONE_REQUEST, is_same);
+        let twice = format!(
+            "The server executes {request_id:?} twice, with the results {first_sum} and {sum}."
+        );
+        violations.check(EXECUTED_ONCE, Err(twice.into()));
     }
 
     fn on_attempted(&mut self, node: NodeId, call_id: CallId, attempt: u32, generation: u64) {
-        let setup = self.setup;
+        let Service {
+            retry,
+            breaker,
+            share,
+            ..
+        } = self.settings;
         let is_first = attempt == 1 && !self.again.contains(&call_id);
         let caller = self.caller(node);
         caller.in_progress.insert(call_id, generation);
         caller.first_attempts += u32::from(is_first);
         caller.retries += u32::from(!is_first);
-        let caller = caller.clone();
-        let probes = caller
-            .in_progress
-            .values()
-            .filter(|admitted| **admitted == caller.generation);
-        let has_too_many_probes =
-            caller.breaker == Breaker::HalfOpen && probes.count() > setup.probes_max as usize;
-        let paid = setup.saved_percent_max
-            + caller.first_attempts * setup.earned_percent
-            + caller.grants * setup.granted_percent;
-        let is_beyond_share = self.in_progress(node, call_id) > setup.share as usize;
-        self.violated.note(caller.breaker == Breaker::Open, OPEN);
-        self.violated.note(has_too_many_probes, FEW_PROBES);
-        self.violated.note(caller.retries * 100 > paid, PAID);
-        self.violated.note(is_beyond_share, SHARES);
+
+        let is_admitted = require!(
+            caller.breaker != Breaker::Open,
+            "{node} sends attempt {attempt} of call {call_id} while its breaker is open."
+        );
+        let admitted = caller.in_progress.values();
+        let probes = admitted.filter(|at| **at == caller.generation).count();
+        let has_few_probes = require!(
+            caller.breaker != Breaker::HalfOpen || probes <= breaker.probes_max as usize,
+            "The half-open breaker of {node} has {probes} attempts in progress, and may have {}.",
+            breaker.probes_max
+        );
+        let paid = retry.saved_percent_max
+            + caller.first_attempts * retry.earned_percent
+            + caller.grants * retry.granted_percent;
+        let is_paid = require!(
+            caller.retries * 100 <= paid,
+            "{node} has made {} retries, and its budget has paid for {}.",
+            caller.retries,
+            f64::from(paid) / 100.0
+        );
+        let count = self.in_progress(node, call_id);
+        let is_within_share = require!(
+            count <= share as usize,
+            "With call {call_id}, {node} has {count} calls of one tenant in progress, whose share \
+             is {share}."
+        );
+        self.violations.check(OPEN, is_admitted);
+        self.violations.check(FEW_PROBES, has_few_probes);
+        self.violations.check(PAID, is_paid);
+        self.violations.check(SHARES, is_within_share);
     }
 
     /// The number of calls in progress at a caller that have the same tenant as this call.
@@ -239,13 +317,9 @@ impl History {
         let Some((_, request)) = self.calls.get(&call_id).copied() else {
             return;
         };
-        let executed = self.executed.get(&request.request_id).copied();
-        let own = executed.filter(|(operation, _)| *operation == request.operation);
         match outcome {
             Outcome::Done(sum) => {
-                let violated = &mut self.violated;
-                violated.note(executed.is_some() && own.is_none(), ONE_REQUEST);
-                violated.note(own.is_none_or(|(_, result)| result != sum), ONE_RESULT);
+                self.check_result(call_id, request, sum);
                 let is_repeated = self.calls.iter().any(|(other, (_, of))| {
                     *other != call_id && of.request_id == request.request_id
                 });
@@ -263,9 +337,39 @@ impl History {
         }
     }
 
+    /// Compares the result that a call returns with the execution of its request.
+    fn check_result(&mut self, call_id: CallId, request: Request, sum: i64) {
+        let Request {
+            request_id,
+            operation,
+            ..
+        } = request;
+        let Some(&(executed, result)) = self.executed.get(&request_id) else {
+            let early =
+                format!("Call {call_id} returns {sum}, but {request_id:?} is not executed.");
+            return self.violations.check(ONE_RESULT, Err(early.into()));
+        };
+        let is_own = require!(
+            executed == operation,
+            "Call {call_id} asks to {operation:?} as {request_id:?}, and gets a result, although \
+             the server has executed {executed:?} under that id."
+        );
+        let is_its_result = is_own.clone().and(require!(
+            result == sum,
+            "Call {call_id} returns {sum}, but the execution of {request_id:?} gave {result}."
+        ));
+        self.violations.check(ONE_REQUEST, is_own);
+        self.violations.check(ONE_RESULT, is_its_result);
+    }
+
     fn on_shed(&mut self, node: NodeId, call_id: CallId) {
-        let has_room = self.in_progress(node, call_id) < self.setup.share as usize;
-        self.violated.note(has_room, NOBODY_SHED);
+        let (count, share) = (self.in_progress(node, call_id), self.settings.share);
+        let is_used_up = require!(
+            count >= share as usize,
+            "{node} sheds call {call_id}, whose tenant has {count} calls in progress and a share \
+             of {share}."
+        );
+        self.violations.check(NOBODY_SHED, is_used_up);
         self.reach(true, Reached::Shed);
     }
 }
