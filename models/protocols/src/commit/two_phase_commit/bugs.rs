@@ -1,232 +1,325 @@
-//! Seeded bugs of two-phase commit.
+//! The seeded bugs of two-phase commit.
 
-#![expect(
-    clippy::wildcard_enum_match_arm,
-    reason = "each seeded bug changes one thing and leaves the rest alone"
-)]
-
-use quorate_checker::variant::Mutation;
-use quorate_machine::{Input, Machine as _, NodeId, Outbox, State};
 use quorate_protocols::commit::two_phase_commit::{
-    Branch, Call, Commit, Durable, Event, Message, Outcome, Timer, Transaction, Volatile, Vote,
+    Branch, Branches, Call, Commit, Event, Message, Outcome, Timer, Transaction, Vote,
 };
 
-/// A seeded bug.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Bug {
-    /// The coordinator counts participants that do not vote in time as yes.
-    CountsOnlyReachable,
-    /// A participant votes yes without a durable record.
-    VoteNotLogged,
-    /// A participant forgets its yes votes in a crash.
-    VoteForgotten,
-    /// A participant in doubt aborts after a timeout.
-    AbortInDoubt,
-    /// A participant that answers an inquiry with an abort, before it was asked to vote, does not
-    /// record its no vote.
-    RefusalNotLogged,
-    /// The commit record is lost in a crash.
-    RecordNotForced,
-    /// A coordinator that restarts uses the transaction ids of its last incarnation again.
-    IncarnationForgotten,
-    /// An abort ends every in-doubt transaction that locks one of the aborted transaction's keys.
-    /// In these models all transactions write the same key, so it ends all of them.
-    AbortByKey,
-    /// A participant that has aborted votes again.
-    PreparesAgain,
-    /// A participant votes yes although another transaction holds the keys.
-    LocksNothing,
-    /// The decision is sent once, and no participant asks for it.
-    DecisionSentOnce,
-    /// A participant in doubt does not ask for the outcome.
-    NoInquiry,
-    /// The coordinator sends the request to prepare once, and waits for votes without a timeout.
-    NoRetries,
-    /// The coordinator ignores acknowledgements, and so keeps every commit record.
-    RecordNeverEnded,
-    /// A participant in doubt asks the coordinator, and no other participant.
-    AsksOnlyTheCoordinator,
-    /// A participant forgets its application's veto in a crash.
-    VetoForgotten,
-    /// A participant answers a read of a locked key.
-    ReadIgnoresLock,
+use super::atomic_commit::{AC5, CALLS_RETURN, FINISHED, ONE_LOCK, UNDER_PARTITIONS};
+use super::history::{AC1, AC2, AC3, AC4, ONE_ORDER, READS, VETO};
+use super::properties::{
+    TERMINATION, crash_stop, model, on_fair_runs, survivors_have_decided, with_application,
+    with_permanent_partitions,
+};
+use super::{coordinated, rivals, two_in_a_row};
+use crate::common::prelude::*;
+
+pub(super) fn add(suite: &mut Suite) {
+    of_votes(suite);
+    of_decisions(suite);
+    of_liveness(suite);
+    of_locks(suite);
+    of_assumptions(suite);
 }
 
-impl Mutation<Commit> for Bug {
-    fn boot(
-        &self,
-        correct: &dyn Fn(&mut Durable, &mut Outbox<Commit>) -> Volatile,
-        durable: &mut Durable,
-        out: &mut Outbox<Commit>,
-    ) -> Volatile {
-        match self {
-            Self::VoteForgotten => {
-                let known = &mut durable.branches.known;
-                known.retain(|_, branch| !matches!(branch, Branch::Prepared { .. }));
-            }
-            Self::RecordNotForced => durable.commits = Durable::default().commits,
-            Self::VetoForgotten => durable.branches.vetoed = Durable::default().branches.vetoed,
-            _ => {}
-        }
-        let volatile = correct(durable, out);
-        if *self == Self::IncarnationForgotten {
-            durable.incarnation = 1;
-        }
-        volatile
-    }
-
-    fn modify_input(
-        &self,
-        correct: &Commit,
-        state: &mut State<Commit>,
-        input: Input<Commit>,
-        out: &mut Outbox<Commit>,
-    ) -> Option<Input<Commit>> {
-        let is_handled = match &input {
-            Input::Message { from, message } => {
-                self.modify_message(correct, state, *from, message, out)
-            }
-            Input::Timer(timer) => self.modify_timer(correct, state, timer, out),
-            Input::Call(Call::Get { call_id, key }) if *self == Self::ReadIgnoresLock => {
-                let call_id = *call_id;
-                let value = state.durable.branches.values.get(key).cloned();
-                out.emit(Event::Value { call_id, value });
-                true
-            }
-            Input::Call(_) => false,
-        };
-        (!is_handled).then_some(input)
-    }
-}
-
-impl Bug {
-    /// Modifies the handling of a timer. Returns true if the timer was fully handled here.
-    fn modify_timer(
-        self,
-        correct: &Commit,
-        state: &mut State<Commit>,
-        timer: &Timer,
-        out: &mut Outbox<Commit>,
-    ) -> bool {
-        match (self, timer) {
-            (Self::CountsOnlyReachable, Timer::TimeOut(transaction)) => {
-                assume_yes(correct, state, *transaction, out);
-            }
-            (Self::AbortInDoubt, Timer::Inquire(transaction)) => {
-                decide(state, *transaction, Outcome::Abort, out);
-            }
-            (Self::AsksOnlyTheCoordinator, Timer::Inquire(transaction)) => {
-                let transaction = *transaction;
-                out.set_timer(Timer::Inquire(transaction));
-                out.send(transaction.coordinator, Message::Inquire { transaction });
-            }
-            (Self::DecisionSentOnce, Timer::Retry(transaction)) => {
-                return state.volatile.unacknowledged.contains_key(transaction);
-            }
-            (Self::DecisionSentOnce | Self::NoInquiry, Timer::Inquire(_))
-            | (Self::NoRetries, Timer::Retry(_) | Timer::TimeOut(_)) => {}
-            _ => return false,
-        }
-        true
-    }
-
-    /// Modifies the handling of a message. Returns true if the message was fully handled here.
-    fn modify_message(
-        self,
-        correct: &Commit,
-        state: &mut State<Commit>,
-        from: NodeId,
-        message: &Message,
-        out: &mut Outbox<Commit>,
-    ) -> bool {
-        match (self, message) {
-            (Self::VoteNotLogged, Message::Prepare { transaction, .. }) => {
-                let transaction = *transaction;
+fn of_votes(suite: &mut Suite) {
+    let mut table = suite.table(model);
+    table
+        .bug(
+            "counts-only-reachable",
+            "the coordinator commits without the participants that do not vote in time",
+        )
+        .changes("on_timer")
+        .on_timer(|node, timer| {
+            let Timer::TimeOut(transaction) = *timer else {
+                return Handling::Pass;
+            };
+            let voting = node.state.volatile.voting.get(&transaction);
+            let missing = voting.map(|voting| voting.participants().difference(voting.yes));
+            for other in missing.unwrap_or_default() {
                 let vote = Vote::Yes;
-                out.emit(Event::Voted { transaction, vote });
-                out.send(from, Message::Vote { transaction, vote });
+                let yes = Message::Vote { transaction, vote };
+                node.machine.on_message(node.state, other, yes, node.out);
             }
-            (Self::LocksNothing, Message::Prepare { .. }) => {
-                let all = state.durable.branches.known.clone();
-                let known = &mut state.durable.branches.known;
-                known.retain(|_, branch| !matches!(branch, Branch::Prepared { .. }));
-                correct.on_message(state, from, message.clone(), out);
-                state.durable.branches.known.merge_left(&all);
-            }
-            (Self::RefusalNotLogged, Message::Inquire { transaction })
-                if transaction.coordinator != correct.me
-                    && !state.durable.branches.known.contains_key(transaction) =>
-            {
-                let decision = Message::Decision {
-                    transaction: *transaction,
-                    outcome: Outcome::Abort,
-                };
-                out.send(from, decision);
-            }
-            (Self::RecordNeverEnded, Message::Acknowledge { .. }) => {}
-            _ => {
-                self.modify_branches(state, message, out);
-                return false;
-            }
-        }
-        true
-    }
-
-    /// Changes the votes and locks of a participant before it handles a message.
-    fn modify_branches(
-        self,
-        state: &mut State<Commit>,
-        message: &Message,
-        out: &mut Outbox<Commit>,
-    ) {
-        let branches = &mut state.durable.branches;
-        match (self, message) {
-            (Self::PreparesAgain, Message::Prepare { transaction, .. })
-                if branches.outcome(*transaction) == Some(Outcome::Abort) =>
+            Handling::Ignore
+        })
+        .breaks(AC2, coordinated(2));
+    table
+        .bug(
+            "vote-not-logged",
+            "a participant votes yes without a durable record",
+        )
+        .changes("on_prepare")
+        .on_message(|node, from, message| {
+            let Message::Prepare { transaction, .. } = *message else {
+                return Handling::Pass;
+            };
+            let vote = Vote::Yes;
+            node.out.emit(Event::Voted { transaction, vote });
+            node.out.send(from, Message::Vote { transaction, vote });
+            Handling::Ignore
+        })
+        .breaks(AC4, coordinated(2));
+    table
+        .bug(
+            "vote-forgotten",
+            "a participant forgets its yes votes in a crash",
+        )
+        .changes("branches::Branches::vote")
+        .before_boot(|disk| forget_votes(&mut disk.branches))
+        .breaks(AC1, coordinated(2).crashes(1));
+    table
+        .bug(
+            "abort-in-doubt",
+            "a participant aborts after a time-out although it voted yes",
+        )
+        .changes("on_timer")
+        .on_timer(|node, timer| {
+            let Timer::Inquire(transaction) = *timer else {
+                return Handling::Pass;
+            };
+            abort(node, transaction);
+            Handling::Ignore
+        })
+        .breaks(AC1, coordinated(2));
+    table
+        .bug(
+            "prepares-again",
+            "a participant that has aborted votes again when it is asked again",
+        )
+        .changes("branches::Branches::vote")
+        .on_message(|node, _, message| {
+            let branches = &mut node.state.durable.branches;
+            if let Message::Prepare { transaction, .. } = message
+                && branches.outcome(*transaction) == Some(Outcome::Abort)
             {
                 branches.known.remove(transaction);
             }
-            (
-                Self::AbortByKey,
-                Message::Decision {
-                    outcome: Outcome::Abort,
-                    ..
-                },
-            ) => {
-                for transaction in branches.in_doubt().collect::<Vec<_>>() {
-                    decide(state, transaction, Outcome::Abort, out);
+        })
+        .breaks(AC4, coordinated(2));
+    table
+        .bug(
+            "no-retries",
+            "the coordinator sends the request to prepare once, and has no time-out",
+        )
+        .changes("on_timer")
+        .on_timer(|_, timer| {
+            Handling::ignore_if(matches!(timer, Timer::Retry(_) | Timer::TimeOut(_)))
+        })
+        .breaks(CALLS_RETURN, coordinated(2));
+}
+
+fn of_decisions(suite: &mut Suite) {
+    let mut table = suite.table(model);
+    table
+        .bug(
+            "refusal-not-logged",
+            "a participant answers an inquiry with an abort, and votes yes later",
+        )
+        .changes("on_inquire")
+        .on_message(|node, from, message| {
+            if let Message::Inquire { transaction } = *message
+                && transaction.coordinator != node.machine.me
+                && !node.state.durable.branches.known.contains_key(&transaction)
+            {
+                let outcome = Outcome::Abort;
+                node.out.send(
+                    from,
+                    Message::Decision {
+                        transaction,
+                        outcome,
+                    },
+                );
+                return Handling::Ignore;
+            }
+            Handling::Pass
+        })
+        .breaks(AC1, coordinated(2));
+    table
+        .bug(
+            "record-not-forced",
+            "the coordinator sends the decision before the commit record is durable",
+        )
+        .changes("end_voting")
+        .before_boot(|disk| disk.commits = Map::default())
+        .breaks(AC1, coordinated(2).crashes(1));
+    table
+        .bug(
+            "incarnation-forgotten",
+            "a coordinator that restarts uses earlier transaction ids again",
+        )
+        .changes("boot")
+        .after_boot(|node| node.durable.incarnation = 1)
+        .breaks(AC2, two_in_a_row().crashes(1));
+}
+
+fn of_liveness(suite: &mut Suite) {
+    let mut table = suite.table(model);
+    table
+        .bug(
+            "decision-sent-once",
+            "the coordinator sends the decision once, and no participant asks for it",
+        )
+        .changes("on_timer")
+        .on_timer(|node, timer| {
+            let unacknowledged = &node.state.volatile.unacknowledged;
+            Handling::ignore_if(match timer {
+                Timer::Retry(transaction) => unacknowledged.contains_key(transaction),
+                Timer::Inquire(_) => true,
+                Timer::TimeOut(_) => false,
+            })
+        })
+        .breaks(FINISHED, coordinated(2));
+    table
+        .bug(
+            "no-inquiry",
+            "a participant in doubt does not ask for the outcome",
+        )
+        .changes("on_timer")
+        .on_timer(|_, timer| Handling::ignore_if(matches!(timer, Timer::Inquire(_))))
+        .breaks(FINISHED, coordinated(2));
+    table
+        .bug(
+            "record-never-ended",
+            "the coordinator keeps a commit record that all have acknowledged",
+        )
+        .changes("on_acknowledge")
+        .on_message(|_, _, message| {
+            Handling::ignore_if(matches!(message, Message::Acknowledge { .. }))
+        })
+        .breaks(FINISHED, coordinated(2));
+    table
+        .bug(
+            "asks-only-the-coordinator",
+            "a participant in doubt does not ask the other participants",
+        )
+        .changes("on_timer")
+        .on_timer(|node, timer| {
+            let Timer::Inquire(transaction) = *timer else {
+                return Handling::Pass;
+            };
+            node.out.set_timer(Timer::Inquire(transaction));
+            node.out
+                .send(transaction.coordinator, Message::Inquire { transaction });
+            Handling::Ignore
+        })
+        .breaks(UNDER_PARTITIONS, coordinated(2))
+        .with(with_permanent_partitions);
+    table
+        .again("no-inquiry")
+        .named(
+            "in-doubt-for-ever",
+            "nobody in doubt asks, and the coordinator forgets the transaction in a crash",
+        )
+        .breaks(TERMINATION, coordinated(2).crashes(1))
+        .with(on_fair_runs);
+}
+
+fn of_locks(suite: &mut Suite) {
+    let mut table = suite.table(model);
+    table
+        .bug(
+            "veto-forgotten",
+            "a participant forgets its application's veto in a crash",
+        )
+        .changes("branches::Branches::on_veto")
+        .before_boot(|disk| disk.branches.vetoed = Map::default())
+        .breaks(VETO, coordinated(2).crashes(1))
+        .with(with_application);
+    table
+        .bug(
+            "read-ignores-lock",
+            "a participant in doubt answers a read with the old value",
+        )
+        .changes("branches::Branches::on_get")
+        .on_call(|node, call| {
+            let Call::Get { call_id, ref key } = *call else {
+                return Handling::Pass;
+            };
+            let value = node.state.durable.branches.values.get(key).cloned();
+            node.out.emit(Event::Value { call_id, value });
+            Handling::Ignore
+        })
+        .breaks(READS, coordinated(2))
+        .with(with_application);
+    table
+        .bug(
+            "abort-by-key",
+            "an abort names a key, and ends whichever transaction holds it",
+        )
+        .changes("on_decision")
+        // All transactions of the model write the same key.
+        .on_message(|node, _, message| {
+            if matches!(*message, Message::Decision { outcome, .. } if outcome == Outcome::Abort) {
+                for transaction in Vec::from_iter(node.state.durable.branches.in_doubt()) {
+                    abort(node, transaction);
                 }
             }
-            _ => {}
-        }
-    }
+        })
+        .breaks(AC3, rivals(2));
+    table
+        .bug(
+            "locks-nothing",
+            "a participant votes yes although another transaction holds the keys",
+        )
+        .changes("branches::Branches::vote")
+        .on_message(|node, from, message| {
+            let Message::Prepare { .. } = message else {
+                return Handling::Pass;
+            };
+            let all = node.state.durable.branches.known.clone();
+            forget_votes(&mut node.state.durable.branches);
+            node.machine
+                .on_message(node.state, from, message.clone(), node.out);
+            node.state.durable.branches.known.merge_left(&all);
+            Handling::Ignore
+        })
+        .breaks(ONE_LOCK, rivals(2));
+    table
+        .again("locks-nothing")
+        .named(
+            "last-writer-wins",
+            "without locks, commits overwrite each other in the order of their arrival",
+        )
+        .breaks(ONE_ORDER, rivals(2));
 }
 
-/// Counts every participant that has not voted as one that voted yes.
-fn assume_yes(
-    correct: &Commit,
-    state: &mut State<Commit>,
-    transaction: Transaction,
-    out: &mut Outbox<Commit>,
-) {
-    let voting = state.volatile.voting.get(&transaction);
-    let missing = voting.map(|voting| voting.participants().difference(voting.yes));
-    for other in missing.unwrap_or_default() {
-        let vote = Vote::Yes;
-        correct.on_message(state, other, Message::Vote { transaction, vote }, out);
-    }
+/// The correct code fails too, if an assumption is false.
+fn of_assumptions(suite: &mut Suite) {
+    let mut table = suite.table(model);
+    table
+        .bug(
+            "coordinator-stays-down",
+            "every participant has voted yes, and the coordinator crashes permanently",
+        )
+        .breaks(AC5, coordinated(3).crashes(1))
+        .with(crash_stop);
+    table
+        .bug(
+            "blocked-for-ever",
+            "the coordinator stays down, and the survivors stay in doubt forever",
+        )
+        .breaks(TERMINATION, coordinated(3).crashes(1))
+        .with(|model| crash_stop(model).eventually(TERMINATION, survivors_have_decided));
+    table
+        .bug("lying-disk", "a disk loses an acknowledged vote")
+        .breaks(AC1, coordinated(2).crashes(1))
+        .with(|model| {
+            let model = model.disk(DiskModel::Lying);
+            model.outside_specification("a disk loses a write that it has acknowledged")
+        });
 }
 
-/// Decides at this participant, whatever the others do.
-fn decide(
-    state: &mut State<Commit>,
-    transaction: Transaction,
-    outcome: Outcome,
-    out: &mut Outbox<Commit>,
-) {
-    if state.durable.branches.decide(transaction, outcome) {
-        out.cancel_timer(Timer::Inquire(transaction));
-        out.emit(Event::Decided {
+fn forget_votes(branches: &mut Branches) {
+    let known = &mut branches.known;
+    known.retain(|_, branch| !matches!(branch, Branch::Prepared { .. }));
+}
+
+/// Aborts at this participant, whatever the others do.
+fn abort(node: &mut Before<'_, Commit>, transaction: Transaction) {
+    let outcome = Outcome::Abort;
+    if node.state.durable.branches.decide(transaction, outcome) {
+        node.out.cancel_timer(Timer::Inquire(transaction));
+        node.out.emit(Event::Decided {
             transaction,
             outcome,
         });

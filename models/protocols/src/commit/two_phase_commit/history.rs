@@ -1,10 +1,41 @@
-//! The history variable of atomic commit: votes, decisions, and the order of commits.
+//! The history variable of atomic commit, and the properties that it judges. They are about votes,
+//! decisions and the order of commits at each node, which no reply shows.
 
 use quorate_protocols::commit::two_phase_commit::{
     Call, Event, Outcome, Transaction, Vote, Writes,
 };
 
 use crate::common::prelude::*;
+
+pub(crate) const AC1: Property = Property {
+    name: "AC1 agreement",
+    meaning: "No two nodes decide differently.",
+};
+pub(crate) const AC2: Property = Property {
+    name: "AC2 unanimity",
+    meaning: "A commit is decided only if every participant voted yes.",
+};
+pub(crate) const AC3: Property = Property {
+    name: "AC3 no abort without a cause",
+    meaning: "An abort is decided only after a vote of no, a timeout or a crash.",
+};
+pub(crate) const AC4: Property = Property {
+    name: "AC4 decisions are stable",
+    meaning: "A node that has decided neither changes its decision nor votes again.",
+};
+pub(crate) const ONE_ORDER: Property = Property {
+    name: "one order",
+    meaning: "Two transactions that conflict at two nodes take effect in the same order at both.",
+};
+pub(super) const VETO: Property = Property {
+    name: "a veto makes a participant vote no",
+    meaning: "No participant votes yes on a key while its application's veto holds.",
+};
+pub(super) const READS: Property = Property {
+    name: "a read sees what has committed",
+    meaning: "A read at a participant finds a value exactly if some node has decided to commit \
+        one.",
+};
 
 /// The votes and decisions of one transaction.
 #[derive(Clone, PartialEq, Eq, Hash)]
@@ -51,16 +82,13 @@ impl Record {
 
 /// The history of a run of any atomic commit protocol.
 #[derive(Clone, PartialEq, Eq, Hash, Default)]
-#[expect(clippy::struct_excessive_bools, reason = "they are independent facts")]
-pub struct History {
+pub(crate) struct History {
     /// The client requests that have not become a transaction yet.
     calls: Map<u64, Map<NodeId, Writes>>,
     records: Map<Transaction, Record>,
     /// For each pair `(first, second)` of conflicting transactions, the nodes at which `first`
     /// committed before `second`.
     order: Map<(Transaction, Transaction), NodeSet>,
-    /// True once a node has changed its decision, or has voted after deciding.
-    is_unstable: bool,
     /// True once a node has crashed.
     pub(super) has_crashed: bool,
     /// The request of an application that is being answered. A node answers in the step of the
@@ -69,10 +97,7 @@ pub struct History {
     /// The vetoes that a node has acknowledged to its application, as node and key. A veto obliges
     /// the node to vote no on that key.
     vetoes: BTreeSet<(NodeId, String)>,
-    /// True once a node has voted yes in spite of a veto.
-    pub(super) has_ignored_veto: bool,
-    /// True once a read has missed a committed write, or has seen one that was not committed.
-    pub(super) has_wrong_read: bool,
+    pub(super) violations: Violations,
 }
 
 impl fmt::Debug for History {
@@ -103,10 +128,7 @@ impl fmt::Debug for History {
         if !vetoing.is_empty() {
             write!(f, "; a veto at {vetoing}")?;
         }
-        if self.is_unstable {
-            write!(f, "; a decision changed")?;
-        }
-        Ok(())
+        write!(f, "{}", self.violations)
     }
 }
 
@@ -135,28 +157,8 @@ impl<M: Machine<Call = Call, Event = Event>> Ghost<M> for History {
                 self.calls.remove(call_id);
                 self.local_call = None;
             }
-            Event::Value { value, .. } => match self.local_call.take() {
-                Some(Call::Veto { key, .. }) => drop(self.vetoes.insert((node, key))),
-                Some(Call::Allow { key, .. }) => drop(self.vetoes.remove(&(node, key))),
-                Some(Call::Get { key, .. }) => {
-                    self.has_wrong_read |= value.as_ref() != self.committed_value(node, &key);
-                }
-                Some(Call::Begin { .. }) | None => self.has_wrong_read = true,
-            },
-            Event::Voted { transaction, vote } => {
-                let Some(record) = self.records.get_mut(transaction) else {
-                    return;
-                };
-                let mut vetoes = self.vetoes.iter();
-                self.has_ignored_veto |= *vote == Vote::Yes
-                    && vetoes.any(|(at, key)| *at == node && record.value(node, key).is_some());
-                let decided = record.committed.union(record.aborted);
-                self.is_unstable |= decided.contains(node);
-                match vote {
-                    Vote::Yes => record.yes.insert(node),
-                    Vote::No => record.no.insert(node),
-                };
-            }
+            Event::Value { call_id, value } => self.on_value(node, *call_id, value.as_ref()),
+            Event::Voted { transaction, vote } => self.on_vote(node, *transaction, *vote),
             Event::TimedOut { transaction } => {
                 if let Some(record) = self.records.get_mut(transaction) {
                     record.timed_out = true;
@@ -185,6 +187,49 @@ impl<M: Machine<Call = Call, Event = Event>> Ghost<M> for History {
 }
 
 impl History {
+    fn on_value(&mut self, node: NodeId, call_id: CallId, value: Option<&String>) {
+        match self.local_call.take() {
+            Some(Call::Veto { key, .. }) => drop(self.vetoes.insert((node, key))),
+            Some(Call::Allow { key, .. }) => drop(self.vetoes.remove(&(node, key))),
+            Some(Call::Get { key, .. }) => {
+                let committed = self.committed_value(node, &key);
+                let is_committed = require!(
+                    value == committed,
+                    "{node} reads {value:?} under {key:?}, but the committed value is \
+                     {committed:?}."
+                );
+                self.violations.check(READS, is_committed);
+            }
+            Some(Call::Begin { .. }) | None => {
+                let stray =
+                    format!("{node} returns {value:?} to call {call_id}, which is no read.");
+                self.violations.check(READS, Err(stray.into()));
+            }
+        }
+    }
+
+    fn on_vote(&mut self, node: NodeId, transaction: Transaction, vote: Vote) {
+        let Some(record) = self.records.get_mut(&transaction) else {
+            return;
+        };
+        for (_, key) in self.vetoes.iter().filter(|(at, _)| *at == node) {
+            let is_obeyed = require!(
+                vote == Vote::No || record.value(node, key).is_none(),
+                "{node} votes yes on {transaction:?}, which writes {key:?} in spite of a veto."
+            );
+            self.violations.check(VETO, is_obeyed);
+        }
+        let is_undecided = require!(
+            !record.committed.union(record.aborted).contains(node),
+            "{node} votes {vote:?} on {transaction:?} after it has decided that transaction."
+        );
+        self.violations.check(AC4, is_undecided);
+        match vote {
+            Vote::Yes => record.yes.insert(node),
+            Vote::No => record.no.insert(node),
+        };
+    }
+
     /// The value of a node's key after all transactions that any node has committed. One that has
     /// yet to commit at this node comes last, since it still holds the lock.
     fn committed_value(&self, node: NodeId, key: &String) -> Option<&String> {
@@ -215,7 +260,11 @@ impl History {
             Outcome::Abort => (&mut record.aborted, record.committed),
         };
         same.insert(node);
-        self.is_unstable |= other.contains(node);
+        let is_stable = require!(
+            !other.contains(node),
+            "{node} decides {outcome:?} for {transaction:?} after it has decided the opposite."
+        );
+        self.violations.check(AC4, is_stable);
     }
 
     /// Records that, at this node, the transaction commits after all conflicting transactions that
@@ -242,28 +291,54 @@ impl History {
         }
     }
 
-    pub(super) fn agrees(&self) -> bool {
-        self.all(|record| record.committed.is_empty() || record.aborted.is_empty())
-    }
-
-    pub(super) fn is_unanimous(&self) -> bool {
-        self.all(|record| {
-            record.committed.is_empty() || record.participants().is_subset(record.yes)
+    pub(super) fn require_agreement(&self) -> Result<(), Evidence> {
+        self.records.iter().try_for_each(|(id, record)| {
+            let Record {
+                committed, aborted, ..
+            } = record;
+            require!(
+                committed.is_empty() || aborted.is_empty(),
+                "The transaction {id:?} is committed at {committed}, and aborted at {aborted}."
+            )
         })
     }
 
-    /// True if a no vote or a timeout precedes every abort.
-    pub(crate) fn aborts_have_causes(&self) -> bool {
-        self.all(|record| record.aborted.is_empty() || record.timed_out || !record.no.is_empty())
+    pub(super) fn require_unanimity(&self) -> Result<(), Evidence> {
+        self.records.iter().try_for_each(|(id, record)| {
+            require!(
+                record.committed.is_empty() || record.participants().is_subset(record.yes),
+                "The transaction {id:?} is committed at {}, without a yes vote from {}.",
+                record.committed,
+                record.participants().difference(record.yes)
+            )
+        })
     }
 
-    pub(super) fn has_one_order(&self) -> bool {
-        let mut pairs = self.order.keys();
-        pairs.all(|(first, second)| !self.order.contains_key(&(*second, *first)))
+    /// A no vote or a timeout must precede every abort.
+    pub(crate) fn require_causes_of_aborts(&self) -> Result<(), Evidence> {
+        self.records.iter().try_for_each(|(id, record)| {
+            require!(
+                record.aborted.is_empty() || record.timed_out || !record.no.is_empty(),
+                "The transaction {id:?} is aborted at {}, although nobody has voted no on it, and \
+                 it has not timed out.",
+                record.aborted
+            )
+        })
     }
 
-    pub(super) fn is_stable(&self) -> bool {
-        !self.is_unstable
+    pub(super) fn require_one_order(&self) -> Result<(), Evidence> {
+        self.order.iter().try_for_each(|((first, second), nodes)| {
+            let others = self
+                .order
+                .get(&(*second, *first))
+                .copied()
+                .unwrap_or_default();
+            require!(
+                others.is_empty(),
+                "The transaction {first:?} commits before {second:?} at {nodes}, but after it at \
+                 {others}."
+            )
+        })
     }
 
     /// True if some transaction has committed at all of its participants.

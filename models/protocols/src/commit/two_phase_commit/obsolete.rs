@@ -4,9 +4,15 @@ use quorate_protocols::commit::two_phase_commit::{
     Branch, Commit, Message, Outcome, Transaction, Vote,
 };
 
+use super::properties::Model;
 use crate::common::prelude::*;
 
 type Member = NodeState<Variant<Commit>>;
+
+/// Drops each message that is obsolete both at its sender and at its receiver.
+pub(super) fn dropped(model: Model) -> Model {
+    model.drop_obsolete(obsolete_at_sender, obsolete_at_receiver)
+}
 
 fn is_voting(node: &Member, transaction: Transaction) -> bool {
     node.up()
@@ -39,7 +45,7 @@ fn is_in_doubt(node: &Member, transaction: Transaction) -> bool {
 }
 
 /// True if the sender does not need the message's effect.
-pub(super) fn obsolete_at_sender(sent: &Envelope<'_, Message>, from: &Member) -> bool {
+fn obsolete_at_sender(sent: &Envelope<'_, Message>, from: &Member) -> bool {
     match sent.message {
         Message::Prepare { transaction, .. } => !is_voting(from, *transaction),
         Message::Decision {
@@ -52,7 +58,7 @@ pub(super) fn obsolete_at_sender(sent: &Envelope<'_, Message>, from: &Member) ->
 }
 
 /// True if the receiver ignores the message, or only answers it.
-pub(super) fn obsolete_at_receiver(sent: &Envelope<'_, Message>, to: &Member) -> bool {
+fn obsolete_at_receiver(sent: &Envelope<'_, Message>, to: &Member) -> bool {
     match sent.message {
         Message::Prepare { transaction, .. } => branch(to, *transaction).is_some(),
         Message::Decision { transaction, .. } => {

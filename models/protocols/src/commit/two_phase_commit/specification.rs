@@ -10,6 +10,8 @@ use quorate_checker::tooling::DynModel;
 use quorate_protocols::commit::two_phase_commit::{Branch, Branches};
 use stateright::{Model, Property};
 
+use crate::common::prelude::{ClusterModel, Ghost, Machine, Snapshot, SoundnessCheck};
+
 /// The stage of a participant.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Stage {
@@ -26,7 +28,7 @@ pub enum Stage {
 impl Stage {
     /// The stage of a participant whose disk records these `branches` (its votes and outcomes), in
     /// a model that has only one transaction.
-    pub(crate) fn of(branches: &Branches) -> Self {
+    fn of(branches: &Branches) -> Self {
         match branches.known.values().next() {
             None => Self::Working,
             Some(Branch::Prepared { .. }) => Self::Prepared,
@@ -122,6 +124,23 @@ pub fn refines(
             all,
         })
     }
+}
+
+/// The check that a model of one transaction [`refines`] the specification. Its first nodes are the
+/// `participants`, and `branches` finds their votes on their disks.
+pub(crate) fn refinement_check<M: Machine, G: Ghost<M>>(
+    make: fn() -> ClusterModel<M, G>,
+    participants: usize,
+    branches: fn(&M::Durable) -> &Branches,
+) -> SoundnessCheck {
+    SoundnessCheck::new("refines the problem of atomic commit", move || {
+        let model = make();
+        let stages = |snapshot: &Snapshot<'_, M, G>| {
+            let disks = snapshot.durable_states().take(participants);
+            disks.map(|(_, disk)| Stage::of(branches(disk))).collect()
+        };
+        Ok(refines(&model, |state| model.view(state, stages))?)
+    })
 }
 
 impl TransactionCommit {
