@@ -1,388 +1,551 @@
-//! Seeded bugs of Paxos Commit. A node handles messages to itself without the network, so those
+//! The seeded bugs of Paxos Commit. A node handles messages to itself without the network, so those
 //! messages are not modified.
 
-#![expect(
-    clippy::wildcard_enum_match_arm,
-    reason = "each seeded bug changes one thing and leaves the rest alone"
-)]
-
-use quorate_checker::variant::Mutation;
-use quorate_machine::{Input, Machine as _, Map, NodeId, NodeSet, Outbox, Output, State};
+use quorate_checker::refinement::REFINES;
+use quorate_machine::{Quorums, handle};
 use quorate_protocols::commit::paxos_commit::{
-    Ballot, Durable, Leading, Message, PaxosCommit, Phase, Timer, Values, Volatile, unchecked,
+    Ballot, Durable, Leading, Message, PaxosCommit, Phase, Timer, Values, unchecked,
 };
 use quorate_protocols::commit::two_phase_commit::{Branch, Event, Outcome, Transaction, Vote};
 
-/// A seeded bug.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Bug {
-    // Acceptors.
-    /// An acceptor forgets its promises and values in a crash.
-    AcceptorForgets,
-    /// An acceptor does not record its promises.
-    AcceptsLowerBallot,
-    /// Acceptors treat all ballots of one round as equal, whichever node leads them.
-    BallotsShared,
-    /// An acceptor does not answer a leader that was preempted.
-    RefusesSilently,
+use super::properties::{VOTES_KEPT, restarting, stopping, with_permanent_partitions};
+use super::{
+    apart, coordinated_by, lone_with, obsolete, pair, pair_with, rounds, symmetric, with_rival,
+};
+use crate::commit::two_phase_commit::atomic_commit::{
+    AC5, CALLS_RETURN, FINISHED, ONE_LOCK, UNDER_PARTITIONS, write,
+};
+use crate::commit::two_phase_commit::history::{AC1, AC2, AC3, AC4, ONE_ORDER};
+use crate::common::prelude::*;
 
-    // Leaders.
-    /// A leader skips phase 1 and proposes *aborted*.
-    NoPhaseOne,
-    /// A leader proposes *aborted* whatever the promises contain.
-    AbortsWhatWasChosen,
-    /// A leader proposes *prepared* where no value was accepted.
-    PreparedWithoutVote,
-    /// A leader proposes the value accepted in the lowest ballot.
-    LowestBallot,
-    /// A leader counts each acceptance for two acceptors.
-    CountedTwice,
-    /// A leader counts acceptances of its earlier ballots.
-    CountsEarlierBallots,
-    /// A leader commits when one participant is prepared.
-    OneInstance,
-    /// A leader that restarts uses the ballots of its last incarnation again.
-    BallotsReused,
-    /// A leader that was preempted tries the same ballot again.
-    NeverRaisesBallot,
-    /// Only the coordinator leads.
-    OneLeader,
-    /// No message is sent again.
-    NoRetries,
-
-    // Participants.
-    /// A participant aborts after a timeout although it voted yes.
-    AbortInDoubt,
-    /// A participant proposes *aborted* in ballot 0 after a timeout, although it proposed
-    /// *prepared*.
-    ProposesTwice,
-    /// A participant forgets its yes votes in a crash.
-    VoteForgotten,
-    /// A participant that restarts in doubt sets no timer.
-    NoTimerAfterRestart,
-    /// Each request to prepare restarts the timer after which a participant becomes a leader.
-    DuplicateResetsTimer,
-    /// A coordinator that restarts uses the transaction ids of its last incarnation again.
-    IncarnationForgotten,
-    /// A participant that has aborted votes again.
-    PreparesAgain,
-    /// An abort ends every in-doubt transaction that locks one of the aborted transaction's keys.
-    /// In these models all transactions write the same key, so it ends all of them.
-    AbortByKey,
-    /// A participant votes yes although another transaction holds the keys.
-    LocksNothing,
+pub(super) fn add(suite: &mut Suite) {
+    of_acceptors(suite);
+    of_proposals(suite);
+    of_counting(suite);
+    of_leaders_that_stall(suite);
+    of_votes(suite);
+    of_participants(suite);
+    of_locks(suite);
+    of_assumptions(suite);
 }
 
-impl Mutation<PaxosCommit> for Bug {
-    fn boot(
-        &self,
-        correct: &dyn Fn(&mut Durable, &mut Outbox<PaxosCommit>) -> Volatile,
-        durable: &mut Durable,
-        out: &mut Outbox<PaxosCommit>,
-    ) -> Volatile {
-        match self {
-            Self::AcceptorForgets => durable.acceptances = Map::default(),
-            Self::VoteForgotten => forget_votes(durable),
-            _ => {}
-        }
-        let volatile = correct(durable, out);
-        match self {
-            Self::IncarnationForgotten => durable.incarnation = 1,
-            Self::NoTimerAfterRestart => out.drain().for_each(drop),
-            _ => {}
-        }
-        volatile
-    }
-
-    fn modify_input(
-        &self,
-        correct: &PaxosCommit,
-        state: &mut State<PaxosCommit>,
-        input: Input<PaxosCommit>,
-        out: &mut Outbox<PaxosCommit>,
-    ) -> Option<Input<PaxosCommit>> {
-        match input {
-            Input::Message { from, mut message } => {
-                self.modify_acceptor(&mut state.durable, &message);
-                self.modify_promise(&mut state.volatile, &mut message);
-                self.modify_acceptance(correct, &mut state.volatile, from, &mut message);
-                self.modify_participant(state, &message, out);
-                self.modify_result(correct, state, from, message, out)
-                    .map(|message| Input::Message { from, message })
+fn of_acceptors(suite: &mut Suite) {
+    let mut table = suite.table(restarting);
+    table
+        .bug(
+            "acceptor-forgets",
+            "an acceptor forgets its promises and values in a crash",
+        )
+        .changes("boot")
+        .before_boot(|disk| disk.acceptances = Map::default())
+        .breaks(AC1, pair().crashes(1));
+    table
+        .bug(
+            "accepts-lower-ballot",
+            "an acceptor accepts values in lower ballots than it has promised",
+        )
+        .changes("acceptor::Acceptance::promise")
+        // The acceptor does not record its promise.
+        .on_message(|node, from, message| {
+            let Message::Phase1a { transaction, .. } = *message else {
+                return Handling::Pass;
+            };
+            let known = node.state.durable.acceptances.get(&transaction).copied();
+            node.machine
+                .on_message(node.state, from, message.clone(), node.out);
+            let acceptances = &mut node.state.durable.acceptances;
+            acceptances.insert(transaction, known.unwrap_or_default());
+            Handling::Ignore
+        })
+        .breaks(AC1, pair());
+    table
+        .bug(
+            "ballots-shared",
+            "two leaders of one round have the same ballot",
+        )
+        .changes("leader::begin")
+        // An acceptor treats all ballots of one round as equal, whichever node leads them.
+        .on_message(|node, _, message| {
+            if let Message::Phase1a {
+                transaction,
+                ballot,
             }
-            Input::Timer(timer) => {
-                let is_handled = self.modify_timer(correct, state, &timer, out);
-                (!is_handled).then_some(Input::Timer(timer))
-            }
-            Input::Call(_) => Some(input),
-        }
-    }
-
-    fn modify_output(
-        &self,
-        correct: &PaxosCommit,
-        _: &State<PaxosCommit>,
-        state: &mut State<PaxosCommit>,
-        mut outputs: Vec<Output<PaxosCommit>>,
-    ) -> Vec<Output<PaxosCommit>> {
-        let asked = outputs.iter().find_map(|output| match output {
-            Output::Send {
-                message: Message::Phase1a { transaction, .. },
+            | Message::Phase2a {
+                transaction,
+                ballot,
                 ..
-            } => Some(*transaction),
-            _ => None,
-        });
-        match (self, asked) {
-            (Self::NoPhaseOne, Some(transaction)) => {
-                outputs.retain(|output| {
-                    !is_sent(output, |sent| matches!(sent, Message::Phase1a { .. }))
-                });
-                if let Some(leading) = state.volatile.leading.get_mut(&transaction) {
-                    let aborted = Values::default().or_aborted(leading.participants);
-                    unchecked::begin_phase_2(leading, aborted);
+            } = *message
+                && let Some(known) = node.state.durable.acceptances.get_mut(&transaction)
+            {
+                for other in [&mut known.promised, &mut known.accepted] {
+                    if other.round() == ballot.round() {
+                        *other = ballot;
+                    }
                 }
-                // Firing the timer makes the leader send the request of its new phase.
-                let mut out = Outbox::default();
-                correct.on_timer(state, Timer::Lead(transaction), &mut out);
-                outputs.extend(out.drain());
             }
-            (Self::RefusesSilently, _) => {
-                outputs.retain(|output| {
-                    !is_sent(output, |sent| matches!(sent, Message::Overtaken { .. }))
-                });
-            }
-            _ => {}
-        }
-        outputs
-    }
+        })
+        .breaks(AC1, pair());
+    table
+        .bug(
+            "refuses-silently",
+            "an acceptor does not answer a preempted leader, which waits forever",
+        )
+        .changes("acceptor::on_phase_1a")
+        .after_step(|node| {
+            node.outputs
+                .retain(|output| !matches!(sent(output), Some(Message::Overtaken { .. })));
+        })
+        .breaks(FINISHED, pair());
 }
 
-impl Bug {
-    /// Changes the state of an acceptor before it handles a leader's request.
-    fn modify_acceptor(self, durable: &mut Durable, message: &Message) {
-        let (Message::Phase1a {
-            transaction,
-            ballot,
-        }
-        | Message::Phase2a {
-            transaction,
-            ballot,
-            ..
-        }) = message
-        else {
-            return;
-        };
-        if let (Self::BallotsShared, Some(known)) = (self, durable.acceptances.get_mut(transaction))
-        {
-            for other in [&mut known.promised, &mut known.accepted] {
-                if other.round() == ballot.round() {
-                    *other = *ballot;
-                }
+fn of_proposals(suite: &mut Suite) {
+    let mut table = suite.table(restarting);
+    table
+        .bug(
+            "no-phase-one",
+            "a leader proposes without asking for accepted values",
+        )
+        .changes("leader::begin")
+        .after_step(|node| {
+            let asks = |output: &_| matches!(sent(output), Some(Message::Phase1a { .. }));
+            let first = node.outputs.iter().find(|output| asks(output));
+            let Some(&Message::Phase1a { transaction, .. }) = first.and_then(sent) else {
+                return;
+            };
+            node.outputs.retain(|output| !asks(output));
+            if let Some(leading) = node.state.volatile.leading.get_mut(&transaction) {
+                let aborted = Values::default().or_aborted(leading.participants);
+                unchecked::begin_phase_2(leading, aborted);
             }
-        }
-    }
-
-    /// Changes a promise, or a message that reports a higher ballot, before a leader handles it.
-    fn modify_promise(self, volatile: &mut Volatile, message: &mut Message) {
-        let leading = &mut volatile.leading;
-        match (self, message) {
-            (Self::AbortsWhatWasChosen, Message::Phase1b { values, .. }) => {
+            // Firing the timer makes the leader send the request of its new phase.
+            let (timer, mut out) = (Timer::Lead(transaction), Outbox::default());
+            node.machine.on_timer(node.state, timer, &mut out);
+            node.outputs.extend(out.drain());
+        })
+        .breaks(AC1, lone_with(1));
+    table
+        .bug(
+            "aborts-what-was-chosen",
+            "a leader proposes to abort whatever values were accepted before",
+        )
+        .changes("leader::Leading::promised")
+        .on_message(|_, _, message| {
+            if let Message::Phase1b { values, .. } = message {
                 *values = Values::default();
             }
-            (
-                Self::PreparedWithoutVote,
-                Message::Phase1b {
-                    transaction,
-                    values,
-                    ..
-                },
-            ) => {
-                if let Some(leading) = leading.get(transaction) {
-                    *values = values.or(Values {
-                        prepared: leading.participants,
-                        aborted: NodeSet::EMPTY,
-                    });
-                }
+        })
+        .breaks(AC1, lone_with(1));
+    table
+        .bug(
+            "prepared-without-vote",
+            "a leader proposes \"prepared\" for participants that have not voted",
+        )
+        .changes("leader::Leading::promised")
+        .on_message(|node, _, message| {
+            if let Message::Phase1b {
+                transaction,
+                values,
+                ..
+            } = message
+                && let Some(leading) = node.state.volatile.leading.get(transaction)
+            {
+                *values = values.or(all_prepared(leading));
             }
-            (
-                Self::LowestBallot,
-                Message::Phase1b {
-                    transaction,
-                    accepted,
-                    values,
-                    ..
-                },
-            ) => {
-                if let Some(leading) = leading.get_mut(transaction) {
-                    prefer_lowest(leading, accepted, values);
-                }
+        })
+        .breaks(AC2, lone_with(1));
+    table
+        .bug(
+            "lowest-ballot",
+            "a leader proposes the value accepted in the lowest ballot",
+        )
+        .changes("leader::Leading::promised")
+        .on_message(|node, _, message| {
+            if let Message::Phase1b {
+                transaction,
+                accepted,
+                values,
+                ..
+            } = message
+                && let Some(leading) = node.state.volatile.leading.get_mut(transaction)
+            {
+                prefer_lowest(leading, accepted, values);
             }
-            (
-                Self::NeverRaisesBallot,
-                Message::Overtaken {
-                    transaction,
-                    ballot,
-                    ..
-                },
-            ) => {
-                if let Some(leading) = leading.get_mut(transaction)
-                    && leading.ballot == *ballot
-                {
-                    *leading = Leading::phase_1(leading.participants, *ballot);
-                    // Make the correct machine ignore the message, as one that belongs to another
-                    // ballot.
-                    *ballot = Ballot::Zero;
-                }
-            }
-            _ => {}
-        }
-    }
+        })
+        .breaks(AC1, pair());
+}
 
-    /// Changes an acceptance before a leader handles it.
-    fn modify_acceptance(
-        self,
-        correct: &PaxosCommit,
-        volatile: &mut Volatile,
-        from: NodeId,
-        message: &mut Message,
-    ) {
-        let Message::Phase2b {
-            transaction,
-            ballot,
-            values,
-        } = message
-        else {
-            return;
-        };
-        let Some(leading) = volatile.leading.get_mut(transaction) else {
-            return;
-        };
-        match self {
-            Self::CountedTwice if leading.ballot == *ballot => {
-                let mut others = correct.acceptors.members();
-                others.remove(from);
-                if let Some(other) = others.iter().next() {
-                    unchecked::record_acceptance(leading, other, *values);
-                }
+fn of_counting(suite: &mut Suite) {
+    let mut table = suite.table(restarting);
+    // Some traces are too long to find without the reductions, which are justified only for the
+    // correct machine. But the network could have lost any dropped message, so each trace is still
+    // a real run of the buggy machine.
+    let reduced = |model| symmetric(obsolete::dropped_except_acceptances(model));
+    table
+        .bug(
+            "counted-twice",
+            "a leader counts each acceptance for two acceptors",
+        )
+        .changes("leader::on_phase_2b")
+        .on_message(|node, from, message| {
+            let others = node.machine.acceptors.members().difference(from.into());
+            if let Message::Phase2b {
+                transaction,
+                ballot,
+                values,
+            } = *message
+                && let Some(leading) = node.state.volatile.leading.get_mut(&transaction)
+                && leading.ballot == ballot
+                && let Some(other) = others.iter().next()
+            {
+                unchecked::record_acceptance(leading, other, values);
             }
-            Self::CountsEarlierBallots => *ballot = leading.ballot,
-            Self::OneInstance if !values.prepared.is_empty() => {
-                values.prepared = leading.participants;
-                values.aborted = NodeSet::EMPTY;
+        })
+        .breaks(AC1, lone_with(3));
+    table
+        .bug(
+            "counts-earlier-ballots",
+            "a leader counts acceptances of its earlier ballots",
+        )
+        .changes("leader::on_phase_2b")
+        .on_message(|node, _, message| {
+            if let Message::Phase2b {
+                transaction,
+                ballot,
+                ..
+            } = message
+                && let Some(leading) = node.state.volatile.leading.get(transaction)
+            {
+                *ballot = leading.ballot;
             }
-            _ => {}
-        }
-    }
+        })
+        .breaks(AC1, lone_with(3).limit(rounds(2)))
+        .with(reduced);
+    table
+        .bug(
+            "one-instance",
+            "a leader commits when one participant is prepared",
+        )
+        .changes("leader::Leading::outcome")
+        .on_message(|node, _, message| {
+            if let Message::Phase2b {
+                transaction,
+                values,
+                ..
+            } = message
+                && let Some(leading) = node.state.volatile.leading.get(transaction)
+                && !values.prepared.is_empty()
+            {
+                *values = all_prepared(leading);
+            }
+        })
+        .breaks(AC2, pair_with(1));
+    table
+        .bug(
+            "ballots-reused",
+            "a leader that restarts uses the ballots of its last incarnation again",
+        )
+        .changes("leader::begin")
+        .on_timer(|node, timer| {
+            let incarnation = std::mem::replace(&mut node.state.durable.incarnation, 1);
+            node.machine.on_timer(node.state, timer.clone(), node.out);
+            node.state.durable.incarnation = incarnation;
+            Handling::Ignore
+        })
+        .breaks(AC1, lone_with(2).set(quorums(1, 2)).crashes(1))
+        .with(reduced);
+}
 
-    /// Changes the votes and locks of a participant before it handles a message.
-    fn modify_participant(
-        self,
-        state: &mut State<PaxosCommit>,
-        message: &Message,
-        out: &mut Outbox<PaxosCommit>,
-    ) {
-        let branches = &mut state.durable.branches;
-        match (self, message) {
-            (Self::PreparesAgain, Message::Prepare { transaction, .. })
-                if branches.outcome(*transaction) == Some(Outcome::Abort) =>
+fn of_leaders_that_stall(suite: &mut Suite) {
+    let mut table = suite.table(restarting);
+    table
+        .bug(
+            "never-raises-ballot",
+            "a leader that was preempted tries the same ballot again",
+        )
+        .changes("leader::on_overtaken")
+        .on_message(|node, _, message| {
+            if let Message::Overtaken {
+                transaction,
+                ballot,
+                ..
+            } = *message
+                && let Some(leading) = node.state.volatile.leading.get_mut(&transaction)
+                && leading.ballot == ballot
+            {
+                *leading = Leading::phase_1(leading.participants, ballot);
+                return Handling::Ignore;
+            }
+            Handling::Pass
+        })
+        .breaks(FINISHED, pair());
+    table
+        .bug(
+            "one-leader-restarts",
+            "only the coordinator leads, and it forgets the transaction in a crash",
+        )
+        .changes("leader::lead")
+        .on_timer(|node, timer| {
+            let me = node.machine.me;
+            Handling::ignore_if(matches!(timer, Timer::Lead(of) if of.coordinator != me))
+        })
+        .breaks(FINISHED, pair().limit(coordinated_by(2..3)).crashes(1));
+    table
+        .again("one-leader-restarts")
+        .named(
+            "one-leader-cut-off",
+            "only the coordinator leads, and a participant cannot hear it",
+        )
+        .breaks(UNDER_PARTITIONS, pair())
+        .with(|model| {
+            with_permanent_partitions(model).only(&[UNDER_PARTITIONS.name, REFINES.name])
+        });
+    table
+        .bug("no-retries", "no message is sent again")
+        .changes("on_timer")
+        .on_timer(|node, timer| {
+            Handling::ignore_if(match *timer {
+                Timer::Retry(_) => true,
+                Timer::Lead(transaction) => matches!(
+                    later_phase(node.state, transaction),
+                    Some(Phase::One { .. } | Phase::Two { .. })
+                ),
+            })
+        })
+        .breaks(CALLS_RETURN, pair());
+}
+
+fn of_votes(suite: &mut Suite) {
+    let mut table = suite.table(restarting);
+    table
+        .bug(
+            "abort-in-doubt",
+            "a participant aborts after a time-out although it voted yes",
+        )
+        .changes("leader::lead")
+        .on_timer(|node, timer| {
+            if let Timer::Lead(transaction) = *timer
+                && node.state.durable.branches.prepared(transaction).is_some()
+            {
+                abort(node, transaction);
+                return Handling::Ignore;
+            }
+            Handling::Pass
+        })
+        .breaks(AC1, pair());
+    table
+        .bug(
+            "proposes-twice",
+            "a participant proposes both values in ballot 0: to abort, after a time-out",
+        )
+        .changes("leader::lead")
+        .on_timer(|node, timer| {
+            if let Timer::Lead(transaction) = *timer
+                && later_phase(node.state, transaction).is_none()
+                && let Some(participants) = node.state.durable.branches.prepared(transaction)
+            {
+                let proposal = Message::Phase2a {
+                    transaction,
+                    participants,
+                    ballot: Ballot::Zero,
+                    values: Values::vote(node.machine.me, Vote::No),
+                };
+                node.out
+                    .broadcast(node.machine.acceptors.members(), &proposal);
+            }
+        })
+        .breaks(AC1, lone_with(3));
+    table
+        .bug(
+            "vote-forgotten",
+            "a participant forgets its yes votes in a crash",
+        )
+        .changes("on_prepare")
+        .before_boot(forget_votes)
+        .breaks(AC1, pair_with(1).client([write("B", 2)]).crashes(1));
+}
+
+fn of_participants(suite: &mut Suite) {
+    let mut table = suite.table(restarting);
+    table
+        .bug(
+            "no-timer-after-restart",
+            "a participant that restarts in doubt sets no timer",
+        )
+        .changes("boot")
+        .after_boot(|node| node.outputs.clear())
+        .breaks(FINISHED, pair().crashes(1));
+    table
+        .again("vote-forgotten")
+        .named(
+            "yes-vote-not-durable",
+            "a participant does not write its yes vote to disk",
+        )
+        .breaks(VOTES_KEPT, pair().crashes(1));
+    table
+        .bug(
+            "duplicate-resets-timer",
+            "each repeated request to prepare restarts the timer of a participant in doubt",
+        )
+        .changes("on_prepare")
+        // A retry repeats the coordinator's request to itself.
+        .on_input(|node, input| {
+            if let Input::Message {
+                message: Message::Prepare { transaction, .. },
+                ..
+            }
+            | Input::Timer(Timer::Retry(transaction)) = *input
+                && node.state.durable.branches.prepared(transaction).is_some()
+            {
+                handle(node.machine, node.state, input.clone(), node.out);
+                node.out.set_timer(Timer::Lead(transaction));
+                return Handling::Ignore;
+            }
+            Handling::Pass
+        })
+        .breaks(FINISHED, pair());
+    let in_a_row = apart(1).client([write("A", 2), write("B", 2)]);
+    table
+        .bug(
+            "incarnation-forgotten",
+            "a coordinator that restarts uses earlier transaction ids again",
+        )
+        .changes("boot")
+        .after_boot(|node| node.durable.incarnation = 1)
+        .breaks(AC2, in_a_row.crashes(1));
+    table
+        .bug(
+            "prepares-again",
+            "a participant that has aborted votes again when it is asked again",
+        )
+        .changes("on_prepare")
+        .on_message(|node, _, message| {
+            let branches = &mut node.state.durable.branches;
+            if let Message::Prepare { transaction, .. } = message
+                && branches.outcome(*transaction) == Some(Outcome::Abort)
             {
                 branches.known.remove(transaction);
             }
-            (
-                Self::AbortByKey,
-                Message::Decision {
-                    outcome: Outcome::Abort,
-                    ..
-                },
-            ) => {
-                for transaction in branches.in_doubt().collect::<Vec<_>>() {
-                    abort(state, transaction, out);
+        })
+        .breaks(AC4, pair_with(1));
+}
+
+fn of_locks(suite: &mut Suite) {
+    let mut table = suite.table(restarting);
+    table
+        .bug(
+            "abort-by-key",
+            "an abort names a key, and ends whichever transaction holds it",
+        )
+        .changes("learn")
+        // All transactions of the model write the same key.
+        .on_message(|node, _, message| {
+            if matches!(*message, Message::Decision { outcome, .. } if outcome == Outcome::Abort) {
+                for transaction in Vec::from_iter(node.state.durable.branches.in_doubt()) {
+                    abort(node, transaction);
                 }
             }
-            _ => {}
-        }
-    }
+        })
+        .breaks(AC3, with_rival(pair_with(1)));
+    table
+        .bug(
+            "locks-nothing",
+            "a participant votes yes although another transaction holds the keys",
+        )
+        .changes("super::two_phase_commit::branches::Branches::vote")
+        .on_message(|node, from, message| {
+            let Message::Prepare { .. } = message else {
+                return Handling::Pass;
+            };
+            let all = node.state.durable.branches.known.clone();
+            forget_votes(&mut node.state.durable);
+            node.machine
+                .on_message(node.state, from, message.clone(), node.out);
+            node.state.durable.branches.known.merge_left(&all);
+            Handling::Ignore
+        })
+        .breaks(ONE_LOCK, with_rival(pair()));
+    table
+        .again("locks-nothing")
+        .named(
+            "last-writer-wins",
+            "without locks, commits overwrite each other in the order of their arrival",
+        )
+        .breaks(ONE_ORDER, with_rival(pair()).limit(rounds(0)));
+}
 
-    /// Handles a message, and then changes the resulting state. Returns the message unhandled if
-    /// this bug does not concern it.
-    fn modify_result(
-        self,
-        correct: &PaxosCommit,
-        state: &mut State<PaxosCommit>,
-        from: NodeId,
-        message: Message,
-        out: &mut Outbox<PaxosCommit>,
-    ) -> Option<Message> {
-        match (self, &message) {
-            (Self::LocksNothing, Message::Prepare { .. }) => {
-                let all = state.durable.branches.known.clone();
-                forget_votes(&mut state.durable);
-                correct.on_message(state, from, message, out);
-                state.durable.branches.known.merge_left(&all);
-            }
-            (Self::AcceptsLowerBallot, Message::Phase1a { transaction, .. }) => {
-                let transaction = *transaction;
-                let known = state.durable.acceptances.get(&transaction).copied();
-                correct.on_message(state, from, message, out);
-                let acceptances = &mut state.durable.acceptances;
-                acceptances.insert(transaction, known.unwrap_or_default());
-            }
-            (Self::DuplicateResetsTimer, Message::Prepare { transaction, .. })
-                if state.durable.branches.prepared(*transaction).is_some() =>
-            {
-                let timer = Timer::Lead(*transaction);
-                correct.on_message(state, from, message, out);
-                out.set_timer(timer);
-            }
-            _ => return Some(message),
-        }
-        None
-    }
+/// The correct code fails too, if a setting is wrong or an assumption is false.
+fn of_assumptions(suite: &mut Suite) {
+    let mut table = suite.table(restarting);
+    let disjoint = "the quorums of the two phases need not meet";
+    table
+        .bug(
+            "small-phase-one-quorum",
+            "F promises are enough to propose, and F + 1 acceptances to choose",
+        )
+        .changes("leader::Leading::promised")
+        .set(quorums(1, 2))
+        .breaks(AC1, pair())
+        .with(move |model| model.outside_specification(disjoint));
+    table
+        .bug(
+            "small-phase-two-quorum",
+            "F + 1 promises are enough to propose, and F acceptances to choose",
+        )
+        .changes("leader::Leading::outcome")
+        .set(quorums(2, 1))
+        .breaks(AC1, pair())
+        .with(move |model| model.outside_specification(disjoint));
+    table
+        .bug("lying-disk", "a disk loses an acknowledged write")
+        .breaks(AC1, pair().crashes(1))
+        .with(|model| {
+            let model = model.disk(DiskModel::Lying);
+            model.outside_specification("a disk loses a write that it has acknowledged")
+        });
 
-    /// Applies the bug to a timer. Returns true if the timer was fully handled here.
-    fn modify_timer(
-        self,
-        correct: &PaxosCommit,
-        state: &mut State<PaxosCommit>,
-        timer: &Timer,
-        out: &mut Outbox<PaxosCommit>,
-    ) -> bool {
-        let (Timer::Retry(transaction) | Timer::Lead(transaction)) = *timer;
-        let in_doubt = state.durable.branches.prepared(transaction);
-        let leading = state.volatile.leading.get(&transaction);
-        let phase = leading
-            .filter(|leading| leading.ballot != Ballot::Zero)
-            .map(|leading| &leading.phase);
-        match (self, timer) {
-            (Self::AbortInDoubt, Timer::Lead(_)) if in_doubt.is_some() => {
-                abort(state, transaction, out);
-            }
-            (Self::OneLeader, Timer::Lead(_)) => return transaction.coordinator != correct.me,
-            (Self::NoRetries, Timer::Retry(_)) => {}
-            (Self::NoRetries, Timer::Lead(_)) => {
-                return matches!(phase, Some(Phase::One { .. } | Phase::Two { .. }));
-            }
-            (Self::ProposesTwice, Timer::Lead(_)) if phase.is_none() => {
-                propose_abort(correct, transaction, in_doubt.unwrap_or_default(), out);
-                return false;
-            }
-            (Self::BallotsReused, _) => {
-                let incarnation = std::mem::replace(&mut state.durable.incarnation, 1);
-                correct.on_timer(state, timer.clone(), out);
-                state.durable.incarnation = incarnation;
-            }
-            (Self::DuplicateResetsTimer, Timer::Retry(_)) if in_doubt.is_some() => {
-                correct.on_timer(state, timer.clone(), out);
-                out.set_timer(Timer::Lead(transaction));
-            }
-            _ => return false,
-        }
-        true
+    // Every crash is permanent, and may be that of an acceptor.
+    let mut table = suite.table(|bounds| stopping(bounds, bounds.crashes as usize));
+    table
+        .bug("majority-stays-down", "F + 1 acceptors crash permanently")
+        .breaks(AC5, pair().crashes(2));
+    table
+        .bug(
+            "only-acceptor-stays-down",
+            "with F = 0, as in two-phase commit, the only acceptor crashes permanently",
+        )
+        .breaks(AC5, pair_with(1).crashes(1));
+    table
+        .again("one-leader-restarts")
+        .named(
+            "only-leader-stays-down",
+            "only the coordinator leads, and it crashes permanently",
+        )
+        .breaks(AC5, pair().crashes(1));
+}
+
+/// Phase 1 needs `promise` acceptors, and phase 2 needs `choose`.
+fn quorums(promise: usize, choose: usize) -> impl Fn(&mut PaxosCommit) {
+    move |node| node.acceptors = Quorums::unchecked(node.acceptors.members(), promise, choose)
+}
+
+fn sent(output: &Output<PaxosCommit>) -> Option<&Message> {
+    let Output::Send { message, .. } = output else {
+        return None;
+    };
+    Some(message)
+}
+
+fn all_prepared(leading: &Leading) -> Values {
+    Values {
+        prepared: leading.participants,
+        aborted: NodeSet::EMPTY,
     }
 }
 
-fn is_sent(output: &Output<PaxosCommit>, is_it: fn(&Message) -> bool) -> bool {
-    matches!(output, Output::Send { message, .. } if is_it(message))
+/// The phase of the ballot above 0 that the node leads, if there is one.
+fn later_phase(state: &State<PaxosCommit>, transaction: Transaction) -> Option<&Phase> {
+    let leading = state.volatile.leading.get(&transaction)?;
+    (leading.ballot != Ballot::Zero).then_some(&leading.phase)
 }
 
 fn forget_votes(durable: &mut Durable) {
@@ -390,31 +553,13 @@ fn forget_votes(durable: &mut Durable) {
     known.retain(|_, branch| !matches!(branch, Branch::Prepared { .. }));
 }
 
-/// Proposes *aborted* in ballot 0, in which this participant proposed *prepared*.
-fn propose_abort(
-    correct: &PaxosCommit,
-    transaction: Transaction,
-    participants: NodeSet,
-    out: &mut Outbox<PaxosCommit>,
-) {
-    if participants.contains(correct.me) {
-        let proposal = Message::Phase2a {
-            transaction,
-            participants,
-            ballot: Ballot::Zero,
-            values: Values::vote(correct.me, Vote::No),
-        };
-        out.broadcast(correct.acceptors.members(), &proposal);
-    }
-}
-
 /// Aborts at this participant, whatever the others do.
-fn abort(state: &mut State<PaxosCommit>, transaction: Transaction, out: &mut Outbox<PaxosCommit>) {
+fn abort(node: &mut Before<'_, PaxosCommit>, transaction: Transaction) {
     let outcome = Outcome::Abort;
-    if state.durable.branches.decide(transaction, outcome) {
-        state.volatile.leading.remove(&transaction);
-        out.cancel_timer(Timer::Lead(transaction));
-        out.emit(Event::Decided {
+    if node.state.durable.branches.decide(transaction, outcome) {
+        node.state.volatile.leading.remove(&transaction);
+        node.out.cancel_timer(Timer::Lead(transaction));
+        node.out.emit(Event::Decided {
             transaction,
             outcome,
         });

@@ -8,8 +8,27 @@
 use quorate_protocols::commit::paxos_commit::{Acceptance, Ballot, Message, Phase, Values};
 use quorate_protocols::commit::two_phase_commit::{Branch, Transaction};
 
-use super::Member;
+use super::cluster::{Member, Model};
 use crate::common::prelude::*;
+
+/// Drops each message that is obsolete both at its sender and at its receiver.
+pub(super) fn dropped(model: Model) -> Model {
+    model.drop_obsolete(obsolete_at_sender, obsolete_at_receiver)
+}
+
+/// As [`dropped`], for nodes that never restart. Messages to crashed nodes are obsolete.
+pub(super) fn dropped_with_the_crashed(model: Model) -> Model {
+    model.drop_obsolete(obsolete_at_sender, |sent, to| {
+        to.up().is_none() || obsolete_at_receiver(sent, to)
+    })
+}
+
+/// As [`dropped`], for a buggy leader, which may count late acceptances.
+pub(super) fn dropped_except_acceptances(model: Model) -> Model {
+    model.drop_obsolete(obsolete_at_sender, |sent, to| {
+        !matches!(sent.message, Message::Phase2b { .. }) && obsolete_at_receiver(sent, to)
+    })
+}
 
 /// The phase of this ballot at its leader, or `None` if the ballot was preempted or is no longer
 /// led.
@@ -71,7 +90,7 @@ fn knows_the_outcome(
 }
 
 /// True if the sender does not need the message's effect.
-pub(super) fn obsolete_at_sender(sent: &Envelope<'_, Message>, from: &Member) -> bool {
+fn obsolete_at_sender(sent: &Envelope<'_, Message>, from: &Member) -> bool {
     match sent.message {
         // The receiver may answer with the outcome.
         Message::Prepare {
@@ -97,7 +116,7 @@ pub(super) fn obsolete_at_sender(sent: &Envelope<'_, Message>, from: &Member) ->
 }
 
 /// True if the receiver ignores the message, or only answers it.
-pub(super) fn obsolete_at_receiver(sent: &Envelope<'_, Message>, to: &Member) -> bool {
+fn obsolete_at_receiver(sent: &Envelope<'_, Message>, to: &Member) -> bool {
     match sent.message {
         Message::Prepare { transaction, .. } => branch(to, *transaction).is_some(),
         Message::Phase1a {

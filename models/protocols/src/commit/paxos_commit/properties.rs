@@ -2,14 +2,12 @@
 
 use quorate_protocols::commit::paxos_commit::{Ballot, PaxosCommit, Phase};
 
-use super::cluster::Cluster;
-use super::{Member, Model, Participant};
-use crate::commit::two_phase_commit::script::Op::Transact;
-use crate::commit::two_phase_commit::script::Script;
-use crate::commit::two_phase_commit::{
-    AC3, AC5, CALLS_RETURN, FINISHED, History, UNDER_PARTITIONS, then_commits,
-    with_crashed_coordinator, with_properties,
+use super::cluster::{self, CommitBounds, Member, Model, acceptors};
+use crate::commit::two_phase_commit::atomic_commit::{
+    AC5, CALLS_RETURN, FINISHED, UNDER_PARTITIONS, then_commits, with_crashed_coordinator,
+    with_properties,
 };
+use crate::commit::two_phase_commit::history::{AC3, History};
 use crate::common::prelude::*;
 
 pub(super) const VOTES_KEPT: Property = Property {
@@ -20,14 +18,14 @@ pub(super) const VOTES_KEPT: Property = Property {
 /// The maximum number of timers that may fire between the last fault and the goal of a liveness
 /// property. For each of two transactions, a coordinator resends its requests up to twenty times
 /// before it begins a ballot. Each node in doubt also begins a ballot, and may be preempted.
-pub(super) const TIMER_FIRINGS_MAX: u32 = 80;
+const TIMER_FIRINGS_MAX: u32 = 80;
 
-/// A model of this cluster, with the properties that hold whether or not crashed nodes restart.
-fn model(name: &str, cluster: Cluster, clients: &[Script], make: Make<'_, PaxosCommit>) -> Model {
-    let bare = cluster.model(name, clients, make);
-    let model = with_properties(bare, clients, |durable| &durable.branches)
+/// The model of a row, with the properties that hold whether or not crashed nodes restart.
+fn model(bounds: &CommitBounds) -> Model {
+    let transactions = bounds.requests().count();
+    let model = with_properties(cluster::model(bounds), transactions, |disk| &disk.branches)
         // A crash alone causes no abort, unlike in two-phase commit.
-        .always(observed(AC3), |seen| seen.ghost.aborts_have_causes())
+        .always(observed(AC3), |seen| seen.ghost.require_causes_of_aborts())
         .sometimes(
             "a later ballot finds every participant prepared",
             |snapshot| led(snapshot).any(finds_all_prepared),
@@ -38,7 +36,7 @@ fn model(name: &str, cluster: Cluster, clients: &[Script], make: Make<'_, PaxosC
         .sometimes("a leader is overtaken", |snapshot| {
             led(snapshot).any(|(_, phase)| matches!(phase, Phase::Overtaken { .. }))
         });
-    if clients.concat().len() < 2 {
+    if transactions < 2 {
         return model;
     }
     model.sometimes(
@@ -48,24 +46,25 @@ fn model(name: &str, cluster: Cluster, clients: &[Script], make: Make<'_, PaxosC
 }
 
 /// A model in which nodes that crash restart.
-pub(super) fn restarting(
-    name: &str,
-    cluster: Cluster,
-    clients: &[Script],
-    make: Make<'_, PaxosCommit>,
-) -> Model {
-    model(name, cluster, clients, make)
+pub(super) fn restarting(bounds: &CommitBounds) -> Model {
+    let quorums = acceptors(bounds);
+    let acceptors = quorums.members();
+    // The number of acceptors that may fail without blocking either phase.
+    let spare = (0..acceptors.len())
+        .map(|up| acceptors.iter().take(up).collect())
+        .filter(|up| quorums.can_read(*up) && quorums.can_write(*up))
+        .count();
+    model(bounds)
         .always(VOTES_KEPT, every_vote_is_kept)
         .recovers_with(
             FINISHED,
             TIMER_FIRINGS_MAX,
             all_transactions_finished,
             |suffix| {
-                let others = cluster.all().difference(cluster.acceptors());
                 suffix
                     .without_history()
-                    .despite_if_any(cluster.tolerated(), cluster.acceptors())
-                    .despite_if_any(1, others)
+                    .despite_if_any(spare, acceptors)
+                    .despite_if_any(1, bounds.all().difference(acceptors))
             },
         )
         .recovers(of_clients(CALLS_RETURN), TIMER_FIRINGS_MAX, nobody_waits)
@@ -112,17 +111,12 @@ pub(super) fn with_crash_effects(model: Model) -> Model {
 /// A model in which nodes that crash never restart. It checks *AC5* (non-blocking): the surviving
 /// nodes decide every transaction that has begun, as long as at most `tolerated` acceptors have
 /// crashed.
-pub(super) fn stopping(
-    name: &str,
-    cluster: Cluster,
-    tolerated: usize,
-    make: Make<'_, PaxosCommit>,
-) -> Model {
+pub(super) fn stopping(bounds: &CommitBounds, tolerated: usize) -> Model {
+    let (acceptors, coordinators) = (acceptors(bounds).members(), bounds.limits.coordinators);
     let crashed = move |snapshot: &Snapshot<'_, _, _>| {
-        let acceptors = cluster.acceptors().iter();
-        acceptors.filter(|id| is_down(snapshot, *id)).count()
+        acceptors.iter().filter(|id| is_down(snapshot, *id)).count()
     };
-    model(name, cluster, &[&[Transact("A")]], make)
+    model(bounds)
         .crash_stop()
         .recovers_with(AC5, TIMER_FIRINGS_MAX, survivors_have_decided, |suffix| {
             suffix
@@ -136,8 +130,7 @@ pub(super) fn stopping(
         .sometimes(
             "the coordinator has crashed permanently, and a participant is in doubt",
             move |snapshot| {
-                let mut coordinators = cluster.contacts().iter();
-                coordinators.all(|id| is_down(snapshot, id))
+                coordinators.iter().all(|id| is_down(snapshot, id))
                     && snapshot
                         .running()
                         .any(|(_, state)| state.durable.branches.in_doubt().next().is_some())
@@ -147,7 +140,7 @@ pub(super) fn stopping(
 
 /// The participants and the phase of each ballot above 0 that a running node leads.
 fn led<'a>(
-    snapshot: &Snapshot<'a, Participant, History>,
+    snapshot: &Snapshot<'a, Variant<PaxosCommit>, History>,
 ) -> impl Iterator<Item = (NodeSet, &'a Phase)> {
     let leading = snapshot
         .running()
@@ -161,13 +154,19 @@ fn finds_all_prepared((participants, phase): (NodeSet, &Phase)) -> bool {
     matches!(phase, Phase::Two { values, .. } if values.prepared == participants)
 }
 
-/// True if each participant that voted yes for a transaction still has that transaction on its
-/// disk.
-fn every_vote_is_kept(snapshot: &Snapshot<'_, Participant, History>) -> bool {
-    snapshot.ghost.yes_votes().all(|(transaction, node)| {
-        let durable = snapshot.node(node).and_then(|node| node.durable());
-        durable.is_some_and(|durable| durable.branches.known.contains_key(&transaction))
-    })
+fn every_vote_is_kept(
+    snapshot: &Snapshot<'_, Variant<PaxosCommit>, History>,
+) -> Result<(), Evidence> {
+    snapshot
+        .ghost
+        .yes_votes()
+        .try_for_each(|(transaction, node)| {
+            let durable = snapshot.node(node).and_then(|node| node.durable());
+            require!(
+                durable.is_some_and(|durable| durable.branches.known.contains_key(&transaction)),
+                "{node} has voted yes on {transaction:?}, but its disk has no record of it."
+            )
+        })
 }
 
 /// True if the node runs, is not in doubt, and waits for no outcome.
@@ -181,15 +180,12 @@ fn has_decided_all(node: &Member) -> bool {
 
 /// The goal of the property *transactions finish*: no client waits, and no running node is in doubt
 /// or waits for an outcome.
-fn all_transactions_finished(snapshot: &Snapshot<'_, Participant, History>) -> bool {
-    nobody_waits(snapshot.clients)
-        && snapshot
-            .nodes()
-            .all(|node| node.up().is_none() || has_decided_all(node))
+fn all_transactions_finished(snapshot: &Snapshot<'_, Variant<PaxosCommit>, History>) -> bool {
+    nobody_waits(snapshot.clients) && survivors_have_decided(snapshot)
 }
 
 /// Goal of *AC5*: no running node is in doubt or waits for an outcome.
-fn survivors_have_decided(snapshot: &Snapshot<'_, Participant, History>) -> bool {
+fn survivors_have_decided(snapshot: &Snapshot<'_, Variant<PaxosCommit>, History>) -> bool {
     snapshot
         .nodes()
         .all(|node| node.up().is_none() || has_decided_all(node))
