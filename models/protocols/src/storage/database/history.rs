@@ -1,10 +1,13 @@
 //! History of reads and writes: the order of the stamps that clients saw.
+//!
+//! The guarantees of quorums are stated by stamps, which a history of requests and replies lacks.
 
 use quorate_protocols::storage::database::{Call, Database, Event, Stamp, Value};
 
-use super::properties::{DELETED_STAYS, MONOTONIC, NEWER_WINS, REGULAR, RETURN_ONCE};
+use super::properties::{DELETED_STAYS, MONOTONIC, NEWER_WINS};
 use super::{KEY, answered_call};
 use crate::common::prelude::*;
+use crate::common::properties::{REGULAR, RETURN_ONCE};
 
 /// The history variable for the key `x`: the stamps (timestamps) that client requests have
 /// returned, and the properties that those requests have violated.
@@ -82,14 +85,20 @@ impl Ghost<Variant<Database>> for History {
         self.open.insert(call_id, OpenCall { newest, write });
     }
 
-    fn on_event(&mut self, _: NodeId, event: &Event) {
-        let Some(call) = self.open.remove(&answered_call(event)) else {
-            self.violations.note(true, RETURN_ONCE);
-            return;
-        };
+    fn on_event(&mut self, node: NodeId, event: &Event) {
+        let id = answered_call(event);
+        let call = self.open.remove(&id);
+        let is_open = require!(
+            call.is_some(),
+            "{node} answers call {id}, which has its answer already."
+        );
+        self.violations.check(RETURN_ONCE, is_open);
+        let Some(call) = call else { return };
         match event {
-            Event::Wrote { stamp, .. } => self.on_written(call, *stamp),
-            Event::Read { values, stamp, .. } => self.on_read(call.newest, values, *stamp),
+            Event::Wrote { stamp, .. } => self.on_written(node, id, call, *stamp),
+            Event::Read { values, stamp, .. } => {
+                self.on_read(node, id, call.newest, values, *stamp);
+            }
             Event::Replied { .. } => {}
             Event::Refused { .. } => self.is_refused = true,
             Event::Failed { .. } => {
@@ -106,9 +115,15 @@ impl History {
         self.newest.written
     }
 
-    fn on_written(&mut self, call: OpenCall, stamp: Option<Stamp>) {
+    fn on_written(&mut self, node: NodeId, id: CallId, call: OpenCall, stamp: Option<Stamp>) {
+        let is_newer = require!(
+            stamp >= call.newest.written,
+            "{node} acknowledges a write with {}, which loses to an earlier write with {}.",
+            in_words(stamp),
+            in_words(call.newest.written)
+        );
         self.violations
-            .note(stamp < call.newest.written, NEWER_WINS);
+            .check(NEWER_WINS, is_newer.map_err(|why| why.with_calls([id])));
         self.newest.written = self.newest.written.max(stamp);
         match (call.write, stamp) {
             (Some(Some(value)), Some(stamp)) => {
@@ -119,7 +134,14 @@ impl History {
         }
     }
 
-    fn on_read(&mut self, began: Newest, values: &[String], reported: Option<Stamp>) {
+    fn on_read(
+        &mut self,
+        node: NodeId,
+        id: CallId,
+        began: Newest,
+        values: &[String],
+        reported: Option<Stamp>,
+    ) {
         // For a write that has returned, use the stamp that its coordinator reported. A buggy
         // replica may have given the write another stamp.
         let known = values.first().and_then(|value| self.stamps.get(value));
@@ -131,12 +153,29 @@ impl History {
             let is_deleted = self.may_be_deleted || newest <= began.deleted;
             stamp < newest && !(stamp.is_none() && is_deleted)
         };
-        let stale = is_older(began.written);
-        let backwards = is_older(began.read);
-        self.violations.note(stale, REGULAR);
-        self.violations.note(backwards, MONOTONIC);
         let is_back = !values.is_empty() && stamp < began.deleted;
-        self.violations.note(is_back, DELETED_STAYS);
+        for (property, is_wrong, earlier, newest) in [
+            (REGULAR, is_older(began.written), "write", began.written),
+            (MONOTONIC, is_older(began.read), "read", began.read),
+            (DELETED_STAYS, is_back, "delete", began.deleted),
+        ] {
+            let result = require!(
+                !is_wrong,
+                "A read at {node} returns {values:?} with {}, but a {earlier} with {} had returned \
+                 before it began.",
+                in_words(stamp),
+                in_words(newest)
+            );
+            self.violations
+                .check(property, result.map_err(|why| why.with_calls([id])));
+        }
         self.newest.read = self.newest.read.max(stamp);
     }
+}
+
+pub(super) fn in_words(stamp: Option<Stamp>) -> String {
+    stamp.map_or_else(
+        || "no stamp".to_owned(),
+        |stamp| format!("the stamp {stamp:?}"),
+    )
 }

@@ -5,8 +5,10 @@
 
 use quorate_protocols::storage::database::{Call, Database, Event, Level, Stamp};
 
-use super::obsolete::{obsolete_at_receiver, obsolete_at_sender};
-use super::{Bug, Cluster, KEY, Model, NO_READ_REPAIR, answered_call, clients};
+use super::cluster::{self, DatabaseBounds, levels, without_read_repair};
+use super::history::in_words;
+use super::reads_and_writes::new_write;
+use super::{KEY, Model, answered_call, obsolete, with_idle_retries};
 use crate::common::prelude::*;
 
 const OVERLAP: Property = Property {
@@ -15,14 +17,7 @@ const OVERLAP: Property = Property {
         together have waited for more replicas than there are.",
 };
 
-/// Three replicas, any of which coordinates. Without repair, a stale replica stays stale, so that a
-/// person can read it at several levels.
-const CLUSTER: Cluster = Cluster {
-    coordinators: 0,
-    // Each client request names its own level. One at ALL may wait for a node that stays down.
-    read: Level::All,
-    ..NO_READ_REPAIR
-};
+const REPLICAS: usize = 3;
 const LEVELS: [Level; 3] = [Level::One, Level::Quorum, Level::All];
 
 /// The number of the three replicas for which a client request waits.
@@ -37,9 +32,10 @@ fn awaited(level: Level) -> usize {
 /// For each number of replicas, the newest stamp of the returned writes that waited for so many.
 type Written = BTreeMap<usize, Option<Stamp>>;
 
-/// The history variable: the writes that have returned, by their levels.
+/// The history variable: the writes that have returned, by their levels and stamps, which a
+/// history of requests and replies lacks.
 #[derive(Clone, Default, PartialEq, Eq, Hash)]
-pub(super) struct History {
+struct History {
     written: Written,
     /// The client requests in progress, each with the replicas that it waits for and the writes
     /// before it.
@@ -67,8 +63,9 @@ impl Ghost<Variant<Database>> for History {
         }
     }
 
-    fn on_event(&mut self, _: NodeId, event: &Event) {
-        let Some((replicas, before)) = self.open.remove(&answered_call(event)) else {
+    fn on_event(&mut self, node: NodeId, event: &Event) {
+        let id = answered_call(event);
+        let Some((replicas, before)) = self.open.remove(&id) else {
             return;
         };
         match event {
@@ -77,10 +74,17 @@ impl Ghost<Variant<Database>> for History {
                 *newest = (*newest).max(*stamp);
             }
             Event::Read { stamp, .. } => {
-                for (waited_for, _) in before.iter().filter(|(_, newest)| stamp < newest) {
+                for (waited_for, newest) in before.iter().filter(|(_, newest)| stamp < newest) {
                     self.has_stale_read = true;
+                    let may_miss = require!(
+                        replicas + waited_for <= REPLICAS,
+                        "A read at {node} that must hear {replicas} of the {REPLICAS} replicas \
+                         returns {}, but a write with {} had reached {waited_for} of them.",
+                        in_words(*stamp),
+                        in_words(*newest)
+                    );
                     self.violations
-                        .note(replicas + waited_for > CLUSTER.replicas, OVERLAP);
+                        .check(OVERLAP, may_miss.map_err(|why| why.with_calls([id])));
                 }
             }
             Event::Replied { .. } | Event::Refused { .. } | Event::Failed { .. } => {}
@@ -97,44 +101,49 @@ fn write(call_id: CallId, level: Level) -> Call {
     Call::put(call_id, call_id, KEY, &call_id.to_string(), level)
 }
 
-fn model(name: &str, make: Make<'_, Database>) -> Model<History> {
-    clients(name, CLUSTER, &[], History::default(), make)
-        .client([
-            write(1, Level::Quorum),
-            read(2, Level::One),
-            read(3, Level::Quorum),
-        ])
-        .random_calls(|draw| {
-            let call = draw.rng.any_of(&[read, write]);
-            call(draw.id, draw.rng.any_of(&LEVELS))
-        })
-        .always(observed(OVERLAP), |seen| !seen.ghost.violations.of(OVERLAP))
-        .sometimes(observed("a read at ONE misses a write"), |seen| {
-            seen.ghost.has_stale_read
-        })
+fn model(bounds: &DatabaseBounds<Call>) -> Model<History> {
+    // Without repair a stale replica stays stale, so that a person can read it at several levels.
+    let unrepaired = bounds.clone().set(without_read_repair);
+    // Each client request names its own level. One at ALL may wait for a node that stays down.
+    let bounds = unrepaired.limit(levels(Level::All, Level::All));
+    cluster::model(
+        &bounds,
+        History::default(),
+        |_, script| script.to_vec(),
+        new_write(),
+    )
+    .random_calls(|draw| {
+        let call = draw.rng.any_of(&[read, write]);
+        call(draw.id, draw.rng.any_of(&LEVELS))
+    })
+    .always(observed(OVERLAP), |seen| !seen.ghost.violations.of(OVERLAP))
+    .sometimes(observed("a read at ONE misses a write"), |seen| {
+        seen.ghost.has_stale_read
+    })
 }
 
-pub(super) fn models() -> Vec<Check> {
-    vec![
-        Check::holds(|| {
-            model("levels", &Variant::correct)
-                .drop_obsolete(obsolete_at_sender, obsolete_at_receiver)
-                // A retry only repeats messages that are already in the network.
-                .never(kind!(fire quorate_protocols::storage::database::Timer::Retry))
-                .describe(
-                    "a write at QUORUM, then a read at ONE that may miss it, and one at QUORUM",
-                )
-        })
-        .for_playground(),
-    ]
-}
-
-pub(super) fn bugs() -> Vec<Check> {
-    vec![Check::violates(OVERLAP, || {
-        model(
-            &name_of(Bug::FirstAnswerSuffices),
-            &with(Bug::FirstAnswerSuffices),
+pub(super) fn add(suite: &mut Suite) {
+    let mut table = suite.table(model).about("no read repair");
+    let script = [
+        write(1, Level::Quorum),
+        read(2, Level::One),
+        read(3, Level::Quorum),
+    ];
+    table
+        .holds("levels", nodes(REPLICAS).client(script.clone()))
+        .about("the read at ONE may miss the write")
+        .with(|model| with_idle_retries(obsolete::dropped(model)))
+        .for_playground();
+    table
+        .bug(
+            "first-answer-suffices",
+            "a read at QUORUM returns the first answer, as one at ONE does",
         )
-        .describe("a read at QUORUM returns the first answer, as one at ONE does")
-    })]
+        .changes("read::has_enough_answers")
+        .on_call(|_, call| {
+            if let Call::Read { level, .. } = call {
+                *level = Level::One;
+            }
+        })
+        .breaks(OVERLAP, nodes(REPLICAS).client(script));
 }

@@ -10,6 +10,7 @@ use quorate_protocols::storage::database::{
     Volatile, Write, may_be_deleted,
 };
 
+use super::Model;
 use crate::common::prelude::*;
 
 /// The database's state at one node. The node may run the database alone, or a larger machine that
@@ -21,20 +22,20 @@ pub(crate) struct Replica<'a> {
     pub(crate) volatile: Option<&'a Volatile>,
 }
 
-/// True if the sender no longer waits for the message to be handled or answered.
-pub(super) fn obsolete_at_sender(
-    envelope: &Envelope<'_, Message>,
-    from: &NodeState<Variant<Database>>,
-) -> bool {
-    Replica::new(from).is_obsolete_sent(envelope)
+/// Makes the model drop obsolete messages.
+pub(super) fn dropped<G: Ghost<Variant<Database>>>(model: Model<G>) -> Model<G> {
+    dropped_except(model, |_| false)
 }
 
-/// True if the receiver ignores the message, or only answers it.
-pub(super) fn obsolete_at_receiver(
-    envelope: &Envelope<'_, Message>,
-    to: &NodeState<Variant<Database>>,
-) -> bool {
-    Replica::new(to).is_obsolete_received(envelope)
+/// As [`dropped`], for a seeded bug that acts on the messages for which `matters` is true.
+pub(super) fn dropped_except<G: Ghost<Variant<Database>>>(
+    model: Model<G>,
+    matters: impl Fn(&Message) -> bool + Send + Sync + 'static,
+) -> Model<G> {
+    model.drop_obsolete(
+        |sent, from| Replica::new(from).is_obsolete_sent(sent),
+        move |sent, to| !matters(sent.message) && Replica::new(to).is_obsolete_received(sent),
+    )
 }
 
 impl<'a> Replica<'a> {

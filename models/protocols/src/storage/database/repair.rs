@@ -1,90 +1,185 @@
 //! Repair without reads: hints, anti-entropy, siblings, batches, and the garbage collection of
 //! tombstones.
 
-use quorate_protocols::storage::database::{
-    Conflicts, Database, Durable, Hints, Level, Message, Timer, Tombstones,
-};
-use quorate_protocols::values::ring::{self, Member, Rack, Ring};
+use quorate_protocols::storage::database::{Conflicts, Database, Durable, Level, Message, Timer};
+use quorate_protocols::values::ring::{Member, Rack, Ring, Token};
 
-use super::bugs::Bug;
-use super::obsolete::{obsolete_at_receiver, obsolete_at_sender};
+mod bugs;
+
+use super::cluster::{
+    DatabaseBounds, collecting, levels, one_collection, replicas_of, sloppy, three_replicas_and,
+    with_anti_entropy, with_hints, without_read_repair,
+};
+use super::history::in_words;
 use super::properties::{
     CONCURRENT_STAY, CONVERGE, DELETED_STAYS, HINTED, MONOTONIC, ONE_VERSION, PLACEMENT,
-    RETURN_ONCE, SWEPT_STAYS, View, WHOLE, has_collected, has_half_a_batch, have_converged,
-    have_newest, nothing_comes_back, stamps_kept, stamps_sent,
+    SWEPT_STAYS, WHOLE,
 };
-use super::script::Op::{Delete, Read, Write, WriteBothKeys};
-use super::script::Script;
-use super::{
-    Cluster, Contacts, History, KEY, LEVEL_ONE, Model, NO_READ_REPAIR, ROUNDS, SLOPPY, clients,
-    model,
+use super::reads_and_writes::Op::{self, Delete, Read, Write, WriteBothKeys};
+use super::reads_and_writes::{
+    FINDS, FINDS_EARLY, clients, model, placed, stamps_kept, stamps_sent,
 };
+use super::{KEY, Model, Nodes, ROUNDS, View, obsolete, reduced, with_idle_retries};
 use crate::common::prelude::*;
+use crate::common::properties::RETURN_ONCE;
 
-/// A cluster in which only anti-entropy repairs replicas.
-const ANTI_ENTROPY: Cluster = Cluster {
-    anti_entropy: true,
-    ..LEVEL_ONE
-};
-
-/// A cluster in which only hints repair replicas, until the hints expire.
-const HINTS: Cluster = Cluster {
-    hints: Hints::Kept { max: 2 },
-    ..LEVEL_ONE
-};
-
-/// A cluster that keeps concurrent writes as siblings.
-const SIBLINGS: Cluster = Cluster {
-    coordinators: 0,
-    conflicts: Conflicts::Siblings,
-    ..ANTI_ENTROPY
-};
-
-/// Two replicas that collect tombstones. Clients call a third node.
-pub(super) const COLLECTED: Cluster = Cluster {
-    replicas: 2,
-    coordinators: 1,
-    anti_entropy: true,
-    tombstones: Tombstones::Collected,
-    ..NO_READ_REPAIR
-};
-
-/// Two replicas that collect tombstones without anti-entropy. Clients call one of them.
-const COLLECTED_ALONE: Cluster = Cluster {
-    coordinators: 0,
-    anti_entropy: false,
-    ..COLLECTED
-};
-
-/// A model in which replicas must converge.
-fn repairing(name: &str, cluster: Cluster, ops: &[Script], make: Make<'_, Database>) -> Model {
-    clients(name, cluster, ops, History::default(), make)
-        .always_one_value(ONE_VERSION, stamps_kept, stamps_sent)
-        .recovers(CONVERGE, ROUNDS, move |snapshot| {
-            nobody_waits(snapshot.clients) && have_converged(snapshot, cluster)
-        })
-        .sometimes("replicas differ", move |snapshot| {
-            !have_converged(snapshot, cluster)
-        })
-        .sometimes(
-            "a write is at one replica alone, and returned",
-            move |snapshot| {
-                let has_it = |(_, durable): &(NodeId, &Durable)| !durable.table.cells.is_empty();
-                snapshot.ghost.acknowledged().is_some()
-                    && snapshot.durable_states().filter(has_it).count() == 1
-            },
-        )
+pub(super) fn add(suite: &mut Suite) {
+    of_missed_writes(suite);
+    of_cells(suite);
+    bugs::add(suite);
 }
 
-/// A model in which hints alone must bring every write to all replicas. A hint is a write that its
-/// coordinator keeps for the replicas that missed it. No hint expires until faults end.
-fn hinted(name: &str, ops: &[Script], make: Make<'_, Database>) -> Model {
-    clients(name, HINTS, ops, History::default(), make)
+/// Level ONE, and no read repair.
+fn at_level_one(bounds: DatabaseBounds<Op>) -> DatabaseBounds<Op> {
+    bounds
+        .set(without_read_repair)
+        .limit(levels(Level::One, Level::One))
+}
+
+/// Replicas that collect tombstones, without read repair.
+fn collectors(count: usize) -> DatabaseBounds<Op> {
+    nodes(count).set(without_read_repair).set(collecting)
+}
+
+fn one_batch() -> DatabaseBounds<Op> {
+    at_level_one(nodes(3))
+        .crashes(1)
+        .client([WriteBothKeys("a")])
+}
+
+fn concurrent_writers() -> DatabaseBounds<Op> {
+    at_level_one(nodes(3))
+        .set(with_anti_entropy)
+        .client([Write("A")])
+        .client([Write("B")])
+}
+
+fn of_missed_writes(suite: &mut Suite) {
+    let writers = || {
+        three_replicas_and(2)
+            .client([Write("A")])
+            .client([Write("B")])
+    };
+    let crashing = || at_level_one(writers()).crashes(1);
+    suite
+        .table(repairing)
+        .holds("anti-entropy", crashing().set(with_anti_entropy))
+        .with(|model| compared_late(obsolete::dropped(model)));
+    suite
+        .table(hinted)
+        .holds("hints", crashing().set(with_hints))
+        .with(|model| with_idle_deliveries(obsolete::dropped(model)));
+    let healed = writers()
+        .set(without_read_repair)
+        .set(with_hints)
+        .set(with_anti_entropy);
+    suite
+        .table(repairing)
+        .holds("sloppy-healed", healed.set(sloppy))
+        .with(|model| {
+            let is_late = |timer: &Timer| !matches!(timer, Timer::Retry(_));
+            obsolete::dropped(model).fires_only_in_fair_suffix("all but retries", is_late)
+        });
+}
+
+fn of_cells(suite: &mut Suite) {
+    let mut table = suite
+        .table(|bounds| called_at_first(deleting(bounds)))
+        .about("calls at n0");
+    let reader = |count| collectors(count).client([Write("A"), Delete, Read]);
+    table
+        .holds("tombstones", reader(2).set(with_anti_entropy))
+        .with(reduced)
+        .by_subsumption();
+    table
+        .holds("tombstones-of-three-read", reader(3).limit(one_collection))
+        .with(reduced)
+        .by_subsumption();
+    let (name, deleter) = ("obsolete with collected tombstones", [Write("A"), Delete]);
+    table
+        .sound(
+            SoundnessCheck::obsolete,
+            name,
+            collectors(2).client(deleter),
+        )
+        .with(obsolete::dropped);
+
+    suite
+        .table(batches)
+        .about("no read repair, and one replica for each key")
+        .holds("batches", one_batch());
+    let batch = at_level_one(nodes(4)).client_at(0..1, [WriteBothKeys("a")]);
+    suite
+        .table(unhinted_batches)
+        .about("anti-entropy alone, and three replicas for each key")
+        .holds(
+            "batches-without-room",
+            batch.set(with_anti_entropy).crashes_of(0..1, 1),
+        )
+        .about("the coordinator has no room for hints");
+    let keeps_siblings = |database: &mut Database| database.conflicts = Conflicts::Siblings;
+    suite
+        .table(concurrent)
+        .holds("siblings", concurrent_writers().set(keeps_siblings))
+        // At level ONE the coordinator's own copy is enough, and there are no hints, so nobody
+        // waits for an acknowledgement.
+        .with(|model| compared_late(model).never(kind!(deliver Message::Written)));
+}
+
+fn called_at_first(model: Model) -> Model {
+    model.contacts(NodeSet::first(1))
+}
+
+/// Holds all timers back until faults end, so that the search has no message of anti-entropy.
+fn compared_late(model: Model) -> Model {
+    model
+        .fires_only_in_fair_suffix("all", |_| true)
+        .never(kind!(deliver Message::Compare))
+        .never(kind!(deliver Message::Entries))
+}
+
+/// Like a retry, the delivery of a hint only repeats messages that are in the network.
+fn with_idle_deliveries(model: Model) -> Model {
+    with_idle_retries(model).never(kind!(fire Timer::Deliver))
+}
+
+/// A model in which replicas must converge.
+fn repairing(bounds: &DatabaseBounds<Op>) -> Model {
+    let replicas = replicas_of(bounds);
+    let have_converged = move |state: &View<'_>| {
+        let mut tables = disks(state, replicas).map(|durable| &durable.table);
+        let first = tables.next();
+        tables.all(|table| Some(table) == first)
+    };
+    clients(bounds)
+        .always_one_value(ONE_VERSION, stamps_kept, stamps_sent)
+        .recovers(CONVERGE, ROUNDS, move |state| {
+            nobody_waits(state.clients) && have_converged(state)
+        })
+        .sometimes("replicas differ", move |state| !have_converged(state))
+        .sometimes("a write is at one replica alone, and returned", |state| {
+            let holders = state
+                .durable_states()
+                .filter(|(_, disk)| !disk.table.cells.is_empty());
+            state.ghost.acknowledged().is_some() && holders.count() == 1
+        })
+}
+
+fn disks<'a>(state: &View<'a>, nodes: NodeSet) -> impl Iterator<Item = &'a Durable> {
+    let all = state.durable_states();
+    all.filter_map(move |(node, durable)| nodes.contains(node).then_some(durable))
+}
+
+/// A model in which hints alone must bring every write to all replicas. No hint expires until
+/// faults end.
+fn hinted(bounds: &DatabaseBounds<Op>) -> Model {
+    let replicas = replicas_of(bounds);
+    clients(bounds)
         .always(observed(RETURN_ONCE), |seen| {
             !seen.ghost.violations.of(RETURN_ONCE)
         })
-        .recovers(HINTED, ROUNDS, move |snapshot| {
-            nobody_waits(snapshot.clients) && have_newest(snapshot, HINTS)
+        .recovers(HINTED, ROUNDS, move |state| {
+            nobody_waits(state.clients) && have_newest(state, replicas)
         })
         .fires_only_in_fair_suffix("the expiry of hints", |timer| *timer == Timer::Expire)
         .sometimes("a hint is all that is left of a call", |snapshot| {
@@ -94,85 +189,62 @@ fn hinted(name: &str, ops: &[Script], make: Make<'_, Database>) -> Model {
         })
 }
 
-/// A model with one batch over two keys, and one crash. Each key has one replica, and the client
-/// calls a third node.
-fn batches(name: &str, make: Make<'_, Database>) -> Model {
-    let member = |node, key: &str| {
-        let tokens = vec![ring::Token::of(key.as_bytes())];
-        let rack = Rack(0);
+/// True if all replicas have the newest write that was ever given a stamp.
+fn have_newest(snapshot: &View<'_>, replicas: NodeSet) -> bool {
+    let newest = snapshot
+        .durable_states()
+        .map(|(_, durable)| durable.time)
+        .max();
+    disks(snapshot, replicas).all(|durable| {
+        let stamp = durable.table.cell(KEY).stamp();
+        Some(stamp.map_or_default(|stamp| stamp.time)) == newest
+    })
+}
+
+/// As [`clients`], on a ring in which the first nodes have these tokens.
+fn on_ring(bounds: &DatabaseBounds<Op>, factor: u32, tokens: &[Token]) -> Model {
+    let members = (0..).zip(tokens).map(|(node, token)| {
+        let (rack, tokens) = (Rack(0), vec![*token]);
         (NodeId(node), Member { rack, tokens })
+    });
+    let ring = Ring::new(factor, members).expect("each key has its replicas");
+    let place = move |database: &mut Database| database.placement = ring.clone().into();
+    with_idle_deliveries(clients(&bounds.clone().set(place)))
+}
+
+/// A model of one batch. The key `x` is at n0 and `y` is at n1.
+fn batches(bounds: &DatabaseBounds<Op>) -> Model {
+    const KEYS: [(NodeId, &str); 2] = [(NodeId(0), KEY), (NodeId(1), "y")];
+    let is_half = |state: &View<'_>| {
+        let [x, y] = KEYS.map(|(node, key)| {
+            let durable = state.node(node).and_then(NodeState::durable);
+            durable.is_some_and(|durable| durable.table.cells.contains_key(key))
+        });
+        x != y
     };
-    let ring = Ring::new(1, [member(0, KEY), member(1, "y")]).expect("each key has its replica");
-    let cluster = Cluster {
-        replicas: 2,
-        coordinators: 1,
-        ..LEVEL_ONE
-    };
-    let on_ring = |database| {
-        make(Database {
-            placement: ring.clone().into(),
-            ..database
+    on_ring(bounds, 1, &KEYS.map(|(_, key)| Token::of(key.as_bytes())))
+        .always(of_nodes(PLACEMENT), |nodes| {
+            placed(nodes, |node, key| KEYS.contains(&(node, key)))
         })
-    };
-    clients(
-        name,
-        cluster,
-        &[&[WriteBothKeys("a")]],
-        History::default(),
-        &on_ring,
-    )
-    .always(of_nodes(PLACEMENT), |nodes| {
-        let keys = [&[KEY] as &[&str], &["y"], &[]];
-        nodes.iter().zip(keys).all(|(node, keys)| {
-            let mut cells = node
-                .durable()
-                .into_iter()
-                .flat_map(|durable| durable.table.cells.keys());
-            cells.all(|key| keys.contains(&key.as_str()))
+        .recovers(WHOLE, ROUNDS, move |state| {
+            nobody_waits(state.clients) && !is_half(state)
         })
-    })
-    .recovers(WHOLE, ROUNDS, |snapshot| {
-        nobody_waits(snapshot.clients) && !has_half_a_batch(snapshot)
-    })
-    .sometimes(
-        "half of a batch is there, and its call is forgotten",
-        |snapshot| has_half_a_batch(snapshot) && nobody_waits(snapshot.clients),
-    )
-    .crashes(cluster.nodes(), 1)
-    // A retry only repeats messages that are already in the network.
-    .never(kind!(fire Timer::Retry))
-    .never(kind!(fire Timer::Deliver))
+        .sometimes(
+            "half of a batch is there, and its call is forgotten",
+            move |state| is_half(state) && nobody_waits(state.clients),
+        )
 }
 
 /// A model with one batch whose hint is dropped as soon as anti-entropy can finish it. The key `x`
 /// is at the coordinator n0 and at n1 and n2, and `y` is at all nodes but n0.
-fn unhinted_batches(name: &str) -> Model {
-    let [x, y] = [KEY, "y"].map(|key| ring::Token::of(key.as_bytes()).0);
-    let members = (0..).zip([x, y, y + 1, y + 2]).map(|(node, token)| {
-        let tokens = vec![ring::Token(token)];
-        let rack = Rack(0);
-        (NodeId(node), Member { rack, tokens })
-    });
-    let ring = Ring::new(3, members).expect("each key has its replicas");
-    let cluster = Cluster {
-        replicas: 4,
-        coordinators: 0,
-        contacts: Contacts::Own,
-        ..ANTI_ENTROPY
-    };
-    let on_ring = |database| {
-        Variant::correct(Database {
-            placement: ring.clone().into(),
-            ..database
-        })
-    };
+fn unhinted_batches(bounds: &DatabaseBounds<Op>) -> Model {
+    let [x, y] = [KEY, "y"].map(|key| Token::of(key.as_bytes()).0);
     let is_partial = |snapshot: &View<'_>| {
         let disks = snapshot.durable_states();
         let copies: usize = disks.map(|(_, disk)| disk.table.cells.len()).sum();
         (1..6).contains(&copies)
     };
-    let ops: &[Script] = &[&[WriteBothKeys("a")]];
-    clients(name, cluster, ops, History::default(), &on_ring)
+    on_ring(bounds, 3, &[x, y, y + 1, y + 2].map(Token))
         .recovers(WHOLE, ROUNDS, move |snapshot| {
             nobody_waits(snapshot.clients) && !is_partial(snapshot)
         })
@@ -180,57 +252,34 @@ fn unhinted_batches(name: &str) -> Model {
             let mut disks = snapshot.durable_states();
             is_partial(snapshot) && disks.all(|(_, disk)| disk.hints.is_empty())
         })
-        .crashes(NodeSet::first(1), 1)
         .fires_only_in_fair_suffix("anti-entropy", |timer| matches!(timer, Timer::Compare(_)))
-        // A retry only repeats messages that are already in the network.
-        .never(kind!(fire Timer::Retry))
-        .never(kind!(fire Timer::Deliver))
 }
 
 /// A model of two concurrent writes.
-fn concurrent(name: &str, conflicts: Conflicts) -> Model {
-    let cluster = Cluster {
-        conflicts,
-        ..SIBLINGS
-    };
-    let shows_both = move |durable: &Durable| {
+fn concurrent(bounds: &DatabaseBounds<Op>) -> Model {
+    let shows_both = |(_, durable): (NodeId, &Durable)| {
         let mut values = durable.table.cell(KEY).values();
         values.sort_unstable();
         values == ["A", "B"]
     };
-    clients(
-        name,
-        cluster,
-        &[&[Write("A")], &[Write("B")]],
-        History::default(),
-        &Variant::correct,
-    )
-    .recovers(CONCURRENT_STAY, ROUNDS, move |snapshot| {
-        nobody_waits(snapshot.clients)
-            && snapshot
-                .durable_states()
-                .all(|(_, durable)| shows_both(durable))
-    })
-    .fires_only_in_fair_suffix("all", |_| true)
-    .sometimes(
-        "a replica has one of two writes that returned",
-        move |snapshot| {
-            let all_returned = snapshot.clients.iter().all(|client| client.next == 1);
-            let has_one = |durable: &Durable| durable.table.cell(KEY).values().len() == 1;
-            all_returned
-                && snapshot
-                    .durable_states()
-                    .any(|(_, durable)| has_one(durable))
-        },
-    )
+    clients(bounds)
+        .recovers(CONCURRENT_STAY, ROUNDS, move |state| {
+            nobody_waits(state.clients) && state.durable_states().all(shows_both)
+        })
+        .fires_only_in_fair_suffix("all", |_| true)
+        .sometimes("a replica has one of two writes that returned", |state| {
+            let mut disks = state.durable_states();
+            state.clients.iter().all(|client| client.next == 1)
+                && disks.any(|(_, durable)| durable.table.cell(KEY).values().len() == 1)
+        })
 }
 
 /// A model with deletes, which checks that a deleted value never comes back.
-fn deleting(name: &str, cluster: Cluster, ops: &[Script], make: Make<'_, Database>) -> Model {
-    model(name, cluster, ops, make)
+fn deleting(bounds: &DatabaseBounds<Op>) -> Model {
+    model(bounds)
         .except(MONOTONIC)
-        .except("a read finds a write")
-        .except("a read finds a write that has not returned")
+        .except(FINDS)
+        .except(FINDS_EARLY)
         .always(observed(DELETED_STAYS), |seen| {
             !seen.ghost.violations.of(DELETED_STAYS)
         })
@@ -238,205 +287,32 @@ fn deleting(name: &str, cluster: Cluster, ops: &[Script], make: Make<'_, Databas
         .sometimes("a tombstone is gone", has_collected)
 }
 
-/// A model of replicas that collect tombstones. Clients call one of them.
-fn collecting(name: &str, cluster: Cluster, ops: &[Script]) -> Model {
-    deleting(name, cluster, ops, &Variant::correct)
-        .contacts(NodeSet::first(1))
-        .drop_obsolete(obsolete_at_sender, obsolete_at_receiver)
+/// No replica has a value that is older than the tombstones that it has collected. The model has
+/// only one key.
+fn nothing_comes_back(nodes: &Nodes<'_>) -> Result<(), Evidence> {
+    for (id, node) in (0..).map(NodeId).zip(nodes) {
+        let Some(durable) = node
+            .durable()
+            .filter(|durable| durable.table.has_value(KEY))
+        else {
+            continue;
+        };
+        let cell = durable.table.cell(KEY);
+        for fence in durable.fences.values() {
+            require!(
+                fence.swept < cell.stamp(),
+                "{id} stores {cell:?}, although it has collected the tombstones up to {}.",
+                in_words(fence.swept)
+            )?;
+        }
+    }
+    Ok(())
 }
 
-pub(super) fn models() -> Vec<Check> {
-    let mut all = repair_models();
-    all.extend(cell_models());
-    all
-}
-
-fn repair_models() -> Vec<Check> {
-    vec![
-        Check::holds(|| {
-            repairing(
-                "anti-entropy",
-                ANTI_ENTROPY,
-                &[&[Write("A")], &[Write("B")]],
-                &Variant::correct,
-            )
-            .describe("two writes at level ONE, one crash of any node, and anti-entropy alone")
-            .drop_obsolete(obsolete_at_sender, obsolete_at_receiver)
-            .fires_only_in_fair_suffix("all", |_| true)
-            .crashes(ANTI_ENTROPY.nodes(), 1)
-            .never(kind!(deliver Message::Compare))
-            .never(kind!(deliver Message::Entries))
-        }),
-        Check::holds(|| {
-            hinted("hints", &[&[Write("A")], &[Write("B")]], &Variant::correct)
-                .describe("two writes at level ONE, one crash of any node, and hints alone")
-                .drop_obsolete(obsolete_at_sender, obsolete_at_receiver)
-                .crashes(HINTS.nodes(), 1)
-                // A retry only repeats messages that are already in the network.
-                .never(kind!(fire Timer::Retry))
-                .never(kind!(fire Timer::Deliver))
-        }),
-        Check::holds(|| {
-            let repaired = Cluster {
-                anti_entropy: true,
-                ..SLOPPY
-            };
-            repairing(
-                "sloppy-healed",
-                repaired,
-                &[&[Write("A")], &[Write("B")]],
-                &Variant::correct,
-            )
-            .describe("two writes with sloppy quorums, and then hints and anti-entropy")
-            .drop_obsolete(obsolete_at_sender, obsolete_at_receiver)
-            .fires_only_in_fair_suffix("all but retries", |timer| !matches!(timer, Timer::Retry(_)))
-        }),
-    ]
-}
-
-fn cell_models() -> Vec<Check> {
-    let tombstones = |name, cluster, ops: Script| {
-        // A retry only repeats messages that are already in the network.
-        collecting(name, cluster, &[ops]).never(kind!(fire Timer::Retry))
-    };
-    let three = Cluster {
-        replicas: 3,
-        collections_max: 1,
-        ..COLLECTED_ALONE
-    };
-    vec![
-        Check::holds_by_subsumption(move || {
-            let compared = Cluster {
-                anti_entropy: true,
-                ..COLLECTED_ALONE
-            };
-            tombstones("tombstones", compared, &[Write("A"), Delete, Read]).describe(
-                "a client writes, deletes and reads, while two replicas repair and collect",
-            )
-        }),
-        Check::holds_by_subsumption(move || {
-            tombstones(
-                "tombstones-of-three-read",
-                three,
-                &[Write("A"), Delete, Read],
-            )
-            .describe("a client writes, deletes and reads, while three replicas collect once")
-        }),
-        Check::holds(|| {
-            batches("batches", &Variant::correct)
-                .describe("a batch of two keys with one replica each, and one crash of any node")
-        }),
-        Check::holds(|| {
-            unhinted_batches("batches-without-room")
-                .describe("a batch on four nodes, whose coordinator has no room for hints")
-        }),
-        Check::holds(|| {
-            concurrent("siblings", Conflicts::Siblings)
-                .describe("two concurrent writes, called at replicas")
-                .never(kind!(deliver Message::Compare))
-                .never(kind!(deliver Message::Entries))
-                // At level ONE the coordinator's own copy is enough, and there are no hints, so
-                // nobody waits for an acknowledgement.
-                .never(kind!(deliver Message::Written))
-        }),
-    ]
-}
-
-pub(super) fn bugs() -> Vec<Check> {
-    vec![
-        Check::violates(HINTED, || {
-            let make = with(Bug::HintsOnlyOnTimeout);
-            hinted("hints-only-on-timeout", &[&[Write("A")]], &make)
-                .describe("a hint is kept only from the first timeout on")
-                .crashes(HINTS.nodes(), 1)
-        }),
-        Check::violates(WHOLE, || {
-            batches("batch-logged-late", &with(Bug::HintsOnlyOnTimeout))
-                .describe("a batch is kept only from the first timeout on")
-        }),
-        Check::violates(WHOLE, || {
-            batches("batch-hint-dropped-early", &with(Bug::HintDroppedEarly))
-                .describe("the hint of a batch is dropped at its first acknowledgement")
-        }),
-        Check::violates(DELETED_STAYS, || {
-            let kept = Cluster {
-                coordinators: 1,
-                ..NO_READ_REPAIR
-            };
-            deleting(
-                "no-tombstones",
-                kept,
-                &[&[Write("A"), Delete, Read]],
-                &with(Bug::NoTombstones),
-            )
-            .describe("a delete removes the key")
-        }),
-        Check::violates(DELETED_STAYS, || {
-            let levels = Cluster {
-                write: Level::One,
-                read: Level::All,
-                ..COLLECTED
-            };
-            let make = with(Bug::CollectedByTime);
-            deleting(
-                "collected-by-time",
-                levels,
-                &[&[Write("A"), Delete, Read]],
-                &make,
-            )
-            .describe("tombstones go after a while, whichever replicas have them")
-        }),
-        Check::violates(DELETED_STAYS, || {
-            let make = with(Bug::CollectedWithoutFence);
-            deleting(
-                "collected-without-fence",
-                COLLECTED_ALONE,
-                &[&[Write("A"), Delete, Read]],
-                &make,
-            )
-            .describe(
-                "tombstones go when all replicas have them, though an older write is under way",
-            )
-            .contacts(NodeSet::first(1))
-        }),
-        Check::violates(SWEPT_STAYS, || {
-            let make = with(Bug::FenceIgnored);
-            deleting(
-                "fence-ignored",
-                COLLECTED_ALONE,
-                &[&[Write("A"), Delete]],
-                &make,
-            )
-            .describe("a replica stores writes that are older than its fence")
-            .contacts(NodeSet::first(1))
-        }),
-        Check::violates(CONCURRENT_STAY, || {
-            concurrent("last-writer-wins", Conflicts::LastWriterWins)
-                .describe("the last writer wins, and the other concurrent write is lost")
-        }),
-        Check::violates(CONVERGE, || {
-            repairing(
-                "no-hints-no-repair",
-                LEVEL_ONE,
-                &[&[Write("A")]],
-                &Variant::correct,
-            )
-            .describe("there are neither hints nor repair")
-            .fires_only_in_fair_suffix("all", |_| true)
-        }),
-        Check::violates(CONVERGE, || {
-            repairing("hints-alone", HINTS, &[&[Write("A")]], &Variant::correct)
-                .describe("hints alone repair, and they expire")
-                .fires_only_in_fair_suffix("all but the expiry of hints", |timer| {
-                    *timer != Timer::Expire
-                })
-        }),
-    ]
-}
-
-pub(super) fn soundness_checks() -> Vec<SoundnessCheck> {
-    vec![SoundnessCheck::obsolete(
-        "obsolete with collected tombstones",
-        || collecting("", COLLECTED_ALONE, &[&[Write("A"), Delete]]),
-    )]
+/// True if some replica has collected tombstones.
+pub(super) fn has_collected<G: Ghost<Variant<Database>>>(snapshot: &View<'_, G>) -> bool {
+    let mut fences = snapshot
+        .durable_states()
+        .flat_map(|(_, durable)| durable.fences.values());
+    fences.any(|fence| fence.swept.is_some())
 }

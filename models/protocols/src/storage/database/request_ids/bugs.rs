@@ -7,160 +7,211 @@
 //! the replicas for expired records. A version's *lineage* names the latest ancestor that each
 //! coordinator has made.
 
-#![expect(
-    clippy::wildcard_enum_match_arm,
-    reason = "each seeded bug changes one thing and leaves the rest alone"
-)]
-
 use quorate_protocols::storage::database::{
-    Accepted, Call, Cell, Command, Database, Message, Task, Version,
+    Accepted, Call, Cell, Command, Database, Lineage, Message, Task, Version,
 };
 use quorate_protocols::storage::expired_records::{EXPIRED_MIN, Excerpt, Expired};
 use quorate_protocols::values::kv::Records;
 
-use super::super::KEY;
-use super::is_superseded;
+use super::Op::{BareIncrement, DeleteAsOtherClient, Get, Increment, Retry};
+use super::{
+    LATE_RETRY, is_superseded, model, old_ids, one_ballot, patient, queued, recalling, sweeping,
+    two_ballots,
+};
+use crate::common::kv::without_expiry;
 use crate::common::prelude::*;
+use crate::common::properties::LINEARIZABLE;
+use crate::storage::database::properties::{GONE_STAYS, NEW, ONCE, ONE_MOMENT};
+use crate::storage::database::{KEY, obsolete};
 
-/// A seeded bug.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Bug {
-    /// A replica that has collected a tombstone accepts a proposal that the tombstone superseded.
-    ResumesCollectedProposal,
-    /// A command whose record has expired is treated as new.
-    ExpiredSessionAccepted,
-    /// A command whose record was collected with a tombstone is treated as new.
-    CollectedSessionAccepted,
-    /// A replica does not keep the records that it sees expire.
-    ExpiredNotKept,
-    /// A replica assumes that it has seen every record that has expired.
-    MissedRecordsCountAsNone,
-    /// The replicas' answers to a recall are empty.
-    NothingRecalled,
-    /// A replica's answer to a recall claims to reach back to the first command.
-    ExcerptHidesGap,
-    /// The lineage of a version names only that version itself.
-    LineageDropped,
-    /// A read joins another read whose ballot has proposed already, and gets its reply.
-    JoinsRunningBallot,
+pub(super) fn add(suite: &mut Suite) {
+    of_coordinators(suite);
+    of_retries(suite);
+    of_recalls(suite);
 }
 
-impl Mutation<Database> for Bug {
-    fn modify_input(
-        &self,
-        _: &Database,
-        state: &mut State<Database>,
-        input: Input<Database>,
-        out: &mut Outbox<Database>,
-    ) -> Option<Input<Database>> {
-        match input {
-            Input::Call(call) if *self == Self::JoinsRunningBallot && joins(state, &call) => None,
-            Input::Message { from, message } => self.modify_message(state, from, message, out),
-            input => Some(input),
-        }
-    }
-
-    fn modify_output(
-        &self,
-        _: &Database,
-        before: &State<Database>,
-        state: &mut State<Database>,
-        mut outputs: Vec<Output<Database>>,
-    ) -> Vec<Output<Database>> {
-        if *self == Self::ExpiredNotKept {
-            state.volatile.expired = Expired::default();
-        }
-        if *self == Self::MissedRecordsCountAsNone {
-            let [old, new] = [before, &*state].map(stored_records);
-            state.volatile.expired.note(KEY, &old, &new, EXPIRED_MIN);
-        }
-        for output in &mut outputs {
-            if let Output::Send { message, .. } = output
-                && let Message::Recalled { excerpt, .. } = message
-            {
-                match self {
-                    Self::NothingRecalled => *excerpt = Excerpt::default(),
-                    Self::ExcerptHidesGap => excerpt.after = 0,
-                    _ => {}
-                }
-            }
-        }
-        if let Cell::Last(version) = state.durable.table.cell(KEY)
-            && let Some(modified) = self.modify_version(&version)
-        {
-            let cell = Cell::Last(modified);
-            state.durable.table.cells.insert(KEY.to_owned(), cell);
-        }
-        for output in &mut outputs {
-            if let Output::Send { message, .. } = output
-                && let Message::Commit { version, .. }
-                | Message::Propose {
-                    version: Some(version),
-                    ..
-                }
-                | Message::Promised {
-                    version: Some(version),
-                    ..
-                } = message
-                && let Some(modified) = self.modify_version(version)
-            {
-                *version = modified;
-            }
-        }
-        outputs
-    }
+fn of_coordinators(suite: &mut Suite) {
+    suite
+        .table(queued)
+        .bug(
+            "expired-not-kept",
+            "a replica knows only the records that the key's version has",
+        )
+        .changes("expired_request_ids::keep_expired")
+        .after_step(|node| node.state.volatile.expired = Expired::default())
+        .breaks(NEW, old_ids());
+    let mut table = suite.table(model);
+    table
+        .bug(
+            "missed-records-count-as-none",
+            "a replica that has missed a version believes that it saw all records",
+        )
+        .changes("expired_request_ids::keep_expired")
+        .after_step(|node| {
+            let [old, new] = [node.before, &*node.state].map(stored_records);
+            node.state
+                .volatile
+                .expired
+                .note(KEY, &old, &new, EXPIRED_MIN);
+        })
+        .breaks(ONE_MOMENT, one_ballot(3, 1).client(LATE_RETRY))
+        .with(|model| model.only(&[ONE_MOMENT.name]));
+    table
+        .bug(
+            "lineage-dropped",
+            "a version does not name the ancestors that other coordinators have made",
+        )
+        .changes("commands::execute")
+        .after_step(|node| {
+            change_lineages(node, |lineage, writer| {
+                lineage.made.retain(|maker, _| *maker == writer);
+            });
+        })
+        .breaks(
+            LINEARIZABLE,
+            two_ballots()
+                .client([BareIncrement])
+                .client([BareIncrement]),
+        )
+        .with(|model| model.only(&[LINEARIZABLE.name]));
+    table
+        .bug(
+            "joins-running-ballot",
+            "a read shares a ballot that has sent its proposal already",
+        )
+        .changes("queue::take_command")
+        .on_call(|node, call| Handling::ignore_if(joins(node.state, call)))
+        .breaks(
+            LINEARIZABLE,
+            one_ballot(3, 2).client([Get]).client([BareIncrement, Get]),
+        )
+        .with(|model| model.only(&[LINEARIZABLE.name]));
 }
 
-impl Bug {
-    fn modify_message(
-        self,
-        state: &mut State<Database>,
-        from: NodeId,
-        mut message: Message,
-        out: &mut Outbox<Database>,
-    ) -> Option<Input<Database>> {
-        match (self, &mut message) {
-            (Self::CollectedSessionAccepted, Message::Promised { swept, .. }) => {
+fn of_retries(suite: &mut Suite) {
+    let mut table = suite.table(model);
+    table
+        .bug(
+            "resumes-collected-proposal",
+            "a replica forgets its promise with the tombstone, and accepts an old proposal",
+        )
+        .changes("acceptor::promise_ballot")
+        .on_message(|node, from, message| {
+            if let Message::Propose {
+                operation,
+                ballot,
+                version: Some(version),
+                ..
+            } = message.clone()
+                && is_superseded(&node.state.durable, &version)
+            {
+                if let Some(promise) = node.state.durable.promises.get_mut(&KEY.to_owned()) {
+                    let version = Some(version);
+                    promise.accepted = Some(Accepted { ballot, version });
+                    node.out.send(from, Message::Accepted { operation, ballot });
+                }
+                return Handling::Ignore;
+            }
+            Handling::Pass
+        })
+        .breaks(
+            GONE_STAYS,
+            sweeping().client([Increment, DeleteAsOtherClient]),
+        )
+        // A replica breaks its promises, so a proposal is never obsolete.
+        .with(|model| {
+            obsolete::dropped_except(model, |message| matches!(message, Message::Propose { .. }))
+        });
+    table
+        .bug(
+            "expired-session-accepted",
+            "an expired record counts as none",
+        )
+        .changes("commands::execute")
+        .after_step(|node| {
+            change_lineages(node, |lineage, _| {
+                lineage.completions = without_expiry(&lineage.completions);
+            });
+        })
+        .breaks(
+            LINEARIZABLE,
+            one_ballot(2, 1)
+                .client([Increment, Retry])
+                .client([Increment]),
+        );
+    table
+        .bug(
+            "collected-session-accepted",
+            "records that went with a tombstone count as none",
+        )
+        .changes("table::Lineage::after")
+        .on_message(|_, _, message| {
+            if let Message::Promised { swept, .. } = message {
                 *swept = None;
             }
-            (
-                Self::ResumesCollectedProposal,
-                Message::Propose {
-                    operation,
-                    ballot,
-                    version: Some(version),
-                    ..
-                },
-            ) if is_superseded(&state.durable, version) => {
-                let operation = *operation;
-                let ballot = *ballot;
-                let promise = state.durable.promises.get_mut(&KEY.to_owned());
-                if let Some(promise) = promise {
-                    promise.accepted = Some(Accepted {
-                        ballot,
-                        version: Some(version.clone()),
-                    });
-                    out.send(from, Message::Accepted { operation, ballot });
-                }
-                return None;
-            }
-            _ => {}
-        }
-        Some(Input::Message { from, message })
-    }
+        })
+        .breaks(
+            LINEARIZABLE,
+            sweeping().client([Increment, DeleteAsOtherClient, Retry, Get]),
+        );
+}
 
-    /// The version with its lineage changed, or `None` if this bug leaves that alone.
-    fn modify_version(self, version: &Version) -> Option<Version> {
-        let mut modified = version.clone();
-        let lineage = modified.lineage.as_deref_mut()?;
-        match self {
-            Self::ExpiredSessionAccepted => {
-                lineage.completions = crate::common::kv::without_expiry(&lineage.completions);
-            }
-            Self::LineageDropped => lineage.made.retain(|node, _| *node == version.stamp.writer),
-            _ => return None,
+fn of_recalls(suite: &mut Suite) {
+    let mut table = suite.table(patient);
+    table
+        .bug(
+            "nothing-recalled",
+            "a coordinator that is no replica learns nothing of expired records",
+        )
+        .changes("expired_request_ids::on_recall")
+        .after_step(|node| change_excerpts(node, |excerpt| *excerpt = Excerpt::default()))
+        .breaks(NEW, recalling());
+    table
+        .bug(
+            "excerpt-hides-gap",
+            "a restarted replica reports that it remembers all commands",
+        )
+        .changes("super::expired_records::excerpt")
+        .after_step(|node| change_excerpts(node, |excerpt| excerpt.after = 0))
+        .breaks(ONCE, recalling())
+        .with(|model| model.only(&[ONCE.name]));
+}
+
+/// Changes each answer to a recall that the node sends.
+fn change_excerpts(node: &mut After<'_, Database>, change: fn(&mut Excerpt)) {
+    for output in node.outputs.iter_mut() {
+        if let Output::Send { message, .. } = output
+            && let Message::Recalled { excerpt, .. } = message
+        {
+            change(excerpt);
         }
-        Some(modified)
+    }
+}
+
+/// Changes the lineage of each version that the node stores or sends. `change` gets its writer too.
+fn change_lineages(node: &mut After<'_, Database>, change: fn(&mut Lineage, NodeId)) {
+    let change = |version: &mut Version| {
+        if let Some(lineage) = &mut version.lineage {
+            change(lineage, version.stamp.writer);
+        }
+    };
+    if let Some(Cell::Last(version)) = node.state.durable.table.cells.get_mut(&KEY.to_owned()) {
+        change(version);
+    }
+    for output in node.outputs.iter_mut() {
+        if let Output::Send { message, .. } = output
+            && let Message::Commit { version, .. }
+            | Message::Propose {
+                version: Some(version),
+                ..
+            }
+            | Message::Promised {
+                version: Some(version),
+                ..
+            } = message
+        {
+            change(version);
+        }
     }
 }
 
