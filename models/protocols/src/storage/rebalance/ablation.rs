@@ -2,12 +2,74 @@
 
 use quorate_checker::action::Action;
 use quorate_checker::engine::{Options, Stop, Verdict, ignore_progress, search};
+use quorate_protocols::storage::database::{Message, Task};
+use quorate_protocols::storage::rebalance::Rebalance;
 
-use super::bugs::Bug;
-pub use super::bugs::{Ablation, Rule};
-use super::models::{WRITE_AND_READ_TWICE, buggy};
-use super::{Change, MONOTONIC, Model, REGULAR, Scenario, scenario};
+use super::bugs::{
+    admit, answer_of_pending, assume, drop_repairs_of_pending, end_of_stream, report_of_switch,
+};
+use super::cluster::{self, get, put};
+use super::obsolete::dropped_unfenced;
+use super::{Model, join, models};
+use crate::common::prelude::*;
+use crate::common::properties::REGULAR;
 use crate::storage::database::History;
+use crate::storage::database::properties::MONOTONIC;
+
+/// A rule of ring changes that can be left out by itself.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub enum Rule {
+    /// A replica ignores writes of an earlier stage.
+    FencedWrites,
+    /// A replica ignores reads of an earlier stage.
+    FencedReads,
+    /// A write needs acknowledgements from the new replicas, too.
+    CountedPending,
+    /// A pending replica streams its keys from a quorum.
+    StreamedFromQuorum,
+    /// A read repairs the new replicas, too.
+    RepairedPending,
+    /// The old ring is given up only once a quorum of its replicas knows that reads have switched.
+    Barrier,
+}
+
+impl Rule {
+    pub const ALL: [Self; 6] = [
+        Self::FencedWrites,
+        Self::FencedReads,
+        Self::CountedPending,
+        Self::StreamedFromQuorum,
+        Self::RepairedPending,
+        Self::Barrier,
+    ];
+}
+
+/// A set of rules that are left out, with one bit for each rule.
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
+pub struct Ablation(u8);
+
+impl Ablation {
+    /// Leaves out every rule.
+    pub const EVERYTHING: Self = Self((1 << Rule::ALL.len()) - 1);
+
+    /// Leaves out one rule.
+    pub fn of(rule: Rule) -> Self {
+        Self(1 << rule as u8)
+    }
+
+    /// True if the rule is left out.
+    pub fn contains(self, rule: Rule) -> bool {
+        self.0 & Self::of(rule).0 != 0
+    }
+}
+
+impl fmt::Debug for Ablation {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let all = Rule::ALL.into_iter();
+        let missing = all.filter(|rule| self.contains(*rule));
+        f.debug_set().entries(missing).finish()
+    }
+}
 
 /// The effect of an ablation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -54,11 +116,41 @@ pub fn effect(factor: u32, without: Ablation) -> Effect {
 }
 
 fn model(factor: u32, without: Ablation) -> Model<History> {
-    let join = Scenario {
-        factor,
-        ..scenario(Change::Join, WRITE_AND_READ_TWICE)
+    let bounds = nodes(factor as usize + 2)
+        .limit(cluster::factor(factor))
+        .client([join(factor.into()), put(), get(), get()])
+        .with_bug(bug(without));
+    let model = dropped_unfenced(models::model(&bounds), &bounds);
+    model
+        .named("ablation")
+        .only(&[REGULAR.name, MONOTONIC.name])
+}
+
+/// The seeded bugs that each leave out one of these rules, all at once.
+fn bug(without: Ablation) -> Bug<Rebalance> {
+    let lacks = move |rule| without.contains(rule);
+    let is_admitted = move |late: &Message| {
+        (matches!(late, Message::Write { .. }) && lacks(Rule::FencedWrites))
+            || (matches!(late, Message::Read { .. }) && lacks(Rule::FencedReads))
     };
-    buggy("ablation", join, Bug::Without(without)).only(&[REGULAR.name, MONOTONIC.name])
+    let is_hasty = move |task: &Task| match task {
+        Task::Write(_) => lacks(Rule::CountedPending),
+        Task::Repair(_) => lacks(Rule::RepairedPending),
+        Task::Read(_) | Task::Transact(_) => false,
+    };
+    Bug::new("ablation", "some rules of a change are left out")
+        .on_message(move |node, from, message| admit(node, from, message, is_admitted))
+        .after_step(move |node| {
+            if lacks(Rule::RepairedPending) {
+                drop_repairs_of_pending(node);
+            }
+            assume(node, |node| {
+                report_of_switch(node)
+                    .filter(|_| lacks(Rule::Barrier))
+                    .or_else(|| end_of_stream(node, 1).filter(|_| lacks(Rule::StreamedFromQuorum)))
+                    .or_else(|| answer_of_pending(node, is_hasty))
+            });
+        })
 }
 
 /// Replays a trace. Returns the first property that it violates, and the number of steps until

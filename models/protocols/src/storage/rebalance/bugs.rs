@@ -6,393 +6,446 @@
 //! replicas. A *cell* is the stored value of a key, and a *hint* is a write that is kept for
 //! replicas that missed it.
 
-#![expect(
-    clippy::wildcard_enum_match_arm,
-    reason = "each seeded bug changes one thing and leaves the rest alone"
-)]
-
 use quorate_protocols::storage::database::{
     self, Cleanup, OperationId, Pending, Phase, Repair, Task, Write,
 };
 use quorate_protocols::storage::rebalance::{
-    Call, Event, Log, Message, Rebalance, Refusal, Stage, Step, Stream, Timer, View,
+    Call, Event, Log, Message, Rebalance, Refusal, Step, Stream, Timer, View,
 };
 
+use super::cluster::{self, calls_at, factor, put, retrying};
+use super::log::{self, AGREE, CAN_ABORT, CAN_CHANGE, TRUE};
+use super::models::{compared, hinted, model, one_read, repairing, two_reads, with_late_timers};
+use super::obsolete::{Droppable, dropped_unfenced};
+use super::{ENDS, IN_ORDER, join, transactions};
 use crate::common::prelude::*;
+use crate::common::properties::{CALLS_RETURN, LINEARIZABLE, REGULAR};
+use crate::storage::database::properties::{CONVERGE, HINTED, MONOTONIC};
 
-/// A rule of ring changes that can be left out by itself.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub enum Rule {
-    /// A replica ignores writes of an earlier stage.
-    FencedWrites,
-    /// A replica ignores reads of an earlier stage.
-    FencedReads,
-    /// A write needs acknowledgements from the new replicas, too.
-    CountedPending,
-    /// A pending replica streams its keys from a quorum.
-    StreamedFromQuorum,
-    /// A read repairs the new replicas, too.
-    RepairedPending,
-    /// The old ring is given up only once a quorum of its replicas knows that reads have switched.
-    Barrier,
+pub(super) fn add(suite: &mut Suite) {
+    of_rules(suite);
+    of_steps(suite);
+    of_cleanup(suite);
+    of_transactions(suite);
+    of_the_log(suite);
 }
 
-impl Rule {
-    pub const ALL: [Self; 6] = [
-        Self::FencedWrites,
-        Self::FencedReads,
-        Self::CountedPending,
-        Self::StreamedFromQuorum,
-        Self::RepairedPending,
-        Self::Barrier,
-    ];
+/// Each of these bugs leaves out one rule of ring changes, or the whole stream.
+fn of_rules(suite: &mut Suite) {
+    let mut table = suite.table(|bounds| dropped_unfenced(model(bounds), bounds));
+    table
+        .bug(
+            "unfenced-writes",
+            "a replica that knows of the change stores a write of an earlier stage",
+        )
+        .changes("on_message")
+        .on_message(|node, from, message| {
+            admit(node, from, message, |late| {
+                matches!(late, database::Message::Write { .. })
+            })
+        })
+        .breaks(REGULAR, one_read());
+    table
+        .bug(
+            "unfenced-reads",
+            "a replica that knows of the switch answers reads by the old ring",
+        )
+        .changes("on_message")
+        .on_message(|node, from, message| {
+            admit(node, from, message, |late| {
+                matches!(late, database::Message::Read { .. })
+            })
+        })
+        .breaks(REGULAR, one_read());
+    table
+        .bug(
+            "pending-not-counted",
+            "a quorum of the old replicas acknowledges a write, without the pending one",
+        )
+        .changes("super::database::view::Writers::is_enough")
+        .after_step(|node| {
+            assume(node, |node| {
+                answer_of_pending(node, |task| matches!(task, Task::Write(_)))
+            });
+        })
+        .breaks(REGULAR, one_read());
+    table
+        .bug(
+            "streamed-from-one",
+            "a pending replica streams its keys from one old replica",
+        )
+        .changes("streaming::take")
+        .after_step(|node| assume(node, |node| end_of_stream(node, 1)))
+        .breaks(REGULAR, one_read());
+    table
+        .bug(
+            "pending-not-repaired",
+            "a read repairs a quorum of the old replicas, and not the pending one",
+        )
+        .changes("super::database::read_repair::is_repaired")
+        .after_step(|node| {
+            drop_repairs_of_pending(node);
+            assume(node, |node| {
+                answer_of_pending(node, |task| matches!(task, Task::Repair(_)))
+            });
+        })
+        .breaks(MONOTONIC, two_reads());
+    table
+        .bug(
+            "no-barrier",
+            "the old ring is given up as soon as reads have switched",
+        )
+        .changes("super::database::view::may_advance")
+        .after_step(|node| assume(node, report_of_switch))
+        .breaks(REGULAR, one_read());
+    table
+        .bug(
+            "nothing-streamed",
+            "the ring has one more node, and no keys are streamed to it",
+        )
+        .changes("streaming::opened")
+        .after_step(|node| assume(node, |node| end_of_stream(node, 0)))
+        .breaks(REGULAR, one_read());
 }
 
-/// A set of rules that are left out, with one bit for each rule.
-#[derive(Clone, Copy, Default, PartialEq, Eq)]
-pub struct Ablation(pub(super) u8);
+/// These bugs forget steps or lose messages.
+fn of_steps(suite: &mut Suite) {
+    let mut table = suite.table(model);
+    table
+        .bug(
+            "older-step",
+            "a node goes back to an earlier step that arrives again",
+        )
+        .changes("steps::on_learn")
+        .on_message(|node, _, message| {
+            let view = node.machine.view(&node.state.durable);
+            if let Message::Learn { stage, .. } = *message
+                && stage < view.stage()
+            {
+                node.state.durable.view = Some(earlier_view(node.machine, view, stage.step));
+                node.out.emit(Event::Learned { stage });
+                return Handling::Ignore;
+            }
+            Handling::Pass
+        })
+        .breaks(IN_ORDER, nodes(5).client([join(3)]))
+        .with(|model| Droppable::Database.drop_from(model, false));
+    table
+        .bug("lying-disk", "a disk loses what it acknowledged")
+        .breaks(REGULAR, one_read().limit(calls_at(0)).crashes_of(0..1, 1))
+        .with(|model| model.disk(DiskModel::Lying));
 
-impl Ablation {
-    /// Leaves out every rule.
-    pub const EVERYTHING: Self = Self((1 << Rule::ALL.len()) - 1);
-
-    /// Leaves out one rule.
-    pub fn of(rule: Rule) -> Self {
-        Self(1 << rule as u8)
-    }
-
-    /// True if the rule is left out.
-    pub fn contains(self, rule: Rule) -> bool {
-        self.0 & Self::of(rule).0 != 0
-    }
+    let mut table = suite.table(|bounds| dropped_unfenced(model(bounds), bounds));
+    table
+        .bug("no-polls", "nodes do not poll for lost steps")
+        .changes("steps::poll")
+        .on_timer(|_, timer| Handling::ignore_if(*timer == Timer::Poll))
+        .breaks(ENDS, nodes(5).client([join(3)]));
+    table
+        .bug(
+            "no-retries",
+            "lost messages of the database are not sent again",
+        )
+        .changes("super::database::operation::retry")
+        .on_timer(|_, timer| {
+            Handling::ignore_if(matches!(timer, Timer::Database(database::Timer::Retry(_))))
+        })
+        .breaks(
+            CALLS_RETURN,
+            nodes(5).set(retrying).client([join(3), put()]),
+        );
 }
 
-impl fmt::Debug for Ablation {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let all = Rule::ALL.into_iter();
-        let missing = all.filter(|rule| self.contains(*rule));
-        f.debug_set().entries(missing).finish()
-    }
+/// These bugs keep or lose cells and hints when a node learns a step.
+fn of_cleanup(suite: &mut Suite) {
+    suite
+        .table(|bounds| dropped_unfenced(repairing(bounds, HINTED), bounds))
+        .bug(
+            "hints-not-redirected",
+            "a hint stays addressed to the replicas of its time",
+        )
+        .changes("super::database::ring_change::on_placement_change")
+        .after_step(|node| {
+            if node.state.durable.view != node.before.durable.view {
+                node.state.durable.database.hints = node.before.durable.database.hints.clone();
+            }
+        })
+        .breaks(HINTED, hinted());
+    suite
+        .table(|bounds| dropped_unfenced(model(bounds), bounds))
+        .bug(
+            "not-handed-over",
+            "a node keeps the cells that it no longer replicates",
+        )
+        .changes("steps::adopt")
+        .after_step(|node| {
+            if node.state.durable.view != node.before.durable.view {
+                node.state.volatile.cleanup = Cleanup::Done;
+            }
+        })
+        .breaks(ENDS, nodes(4).limit(factor(2)).client([join(2), put()]));
+    suite
+        .table(|bounds| dropped_unfenced(repairing(bounds, CONVERGE), bounds))
+        .bug(
+            "drops-only-copy",
+            "a node drops a write that no other node has, since it no longer replicates it",
+        )
+        .changes("super::database::hints::hand_over")
+        .after_step(|node| {
+            if node.state.durable.view != node.before.durable.view {
+                let view = node.machine.view(&node.state.durable);
+                let cells = &mut node.state.durable.database.table.cells;
+                cells.retain(|key, _| view.writers(key).all().contains(node.machine.database.me));
+            }
+        })
+        .breaks(CONVERGE, compared())
+        .with(with_late_timers);
 }
 
-/// A seeded bug.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Bug {
-    /// These rules are left out.
-    Without(Ablation),
-    /// An announced change cannot be aborted.
-    NoAbort,
-    /// A change is acknowledged when it is proposed.
-    AnsweredAtOnce,
-    /// A proposer ignores the steps that others have accepted.
-    AcceptedIgnored,
-    /// A pending replica gets no keys, and reports that it is ready.
-    NothingStreamed,
-    /// A pending replica gets the cell of each key, and no acceptor state.
-    PromisesNotStreamed,
-    /// A replica takes part in ballots of an earlier stage.
-    UnfencedBallots,
-    /// A transaction needs only a majority of the replicas that serve reads, ignoring the pending
-    /// replicas.
-    OldMajorityAlone,
-    /// A hint stays addressed to the nodes that were replicas when it was created.
-    HintsNotRedirected,
-    /// A node keeps the cells that it no longer replicates.
-    NotHandedOver,
-    /// A node drops the cells that it no longer replicates, without handing them over.
-    DropsOnlyCopy,
-    /// A node goes back to an earlier step when the message of that step arrives again.
-    OlderStep,
-    /// Nodes do not poll for lost steps.
-    NoPolls,
-    /// Lost messages of the database are not sent again.
-    NoRetries,
+fn of_transactions(suite: &mut Suite) {
+    use database::Message::{Commit, Prepare, Propose};
+    let mut table = suite.table(|bounds| dropped_unfenced(transactions::model(bounds), bounds));
+    table
+        .bug(
+            "promises-not-streamed",
+            "a pending replica gets the cell of each key, and no acceptor state",
+        )
+        .changes("super::database::ring_change::merge_streamed")
+        .on_message(|_, _, message| {
+            if let Message::Chunk { items, .. } = message {
+                for item in items {
+                    item.promise = None;
+                }
+            }
+        })
+        .breaks(LINEARIZABLE, transactions::superseded())
+        .with(transactions::after_superseding);
+    table
+        .bug(
+            "unfenced-ballots",
+            "a replica that knows of the change takes part in ballots of an earlier stage",
+        )
+        .changes("on_message")
+        .on_message(|node, from, message| {
+            admit(node, from, message, |late| {
+                matches!(late, Prepare { .. } | Propose { .. } | Commit { .. })
+            })
+        })
+        .breaks(LINEARIZABLE, transactions::continued())
+        .with(transactions::after_promise);
+    table
+        .bug(
+            "old-majority-alone",
+            "until reads switch, a transaction needs a majority of the old replicas alone",
+        )
+        .changes("super::database::placement::is_agreed")
+        .after_step(|node| {
+            assume(node, |node| {
+                answer_of_pending(node, |task| matches!(task, Task::Transact(_)))
+            });
+        })
+        .breaks(LINEARIZABLE, transactions::during_switch())
+        .with(transactions::after_stream);
 }
 
-impl Mutation<Rebalance> for Bug {
-    fn modify_input(
-        &self,
-        correct: &Rebalance,
-        state: &mut State<Rebalance>,
-        input: Input<Rebalance>,
-        out: &mut Outbox<Rebalance>,
-    ) -> Option<Input<Rebalance>> {
-        let (from, message) = match input {
-            Input::Message { from, message } => (from, message),
-            Input::Call(Call::Change { call_id, .. })
-                if *self == Self::NoAbort
-                    && correct.view(&state.durable).stage().step != Step::Settled =>
+fn of_the_log(suite: &mut Suite) {
+    let mut table = suite.table(log::model);
+    table
+        .bug("single-log", "the first member alone orders the steps")
+        .changes("steps::propose")
+        .set(cluster::log(Log::Node(NodeId(0))))
+        .breaks(CAN_CHANGE, log::replicated(4).client([join(3)]));
+    table
+        .bug("no-abort", "an announced change cannot be aborted")
+        .changes("steps::propose")
+        .on_call(|node, call| {
+            if let Call::Change { call_id, .. } = *call
+                && node.machine.view(&node.state.durable).stage().step != Step::Settled
             {
                 let refusal = Refusal::Busy;
-                out.emit(Event::Refused { call_id, refusal });
-                return None;
+                node.out.emit(Event::Refused { call_id, refusal });
+                return Handling::Ignore;
             }
-            Input::Call(Call::Change { call_id, .. }) if *self == Self::AnsweredAtOnce => {
-                let is_chosen = true;
-                out.emit(Event::Decided { call_id, is_chosen });
-                return Some(input);
-            }
-            Input::Timer(Timer::Poll) if *self == Self::NoPolls => return None,
-            Input::Timer(Timer::Database(database::Timer::Retry(_)))
-                if *self == Self::NoRetries =>
-            {
-                return None;
-            }
-            input @ (Input::Call(_) | Input::Timer(_)) => return Some(input),
-        };
-        let view = correct.view(&state.durable);
-        let known = view.stage();
-        match message {
-            Message::Learn { stage, .. } if *self == Self::OlderStep && stage < known => {
-                state.durable.view = Some(earlier_view(correct, view, stage.step));
-                out.emit(Event::Learned { stage });
-                None
-            }
-            Message::Database { stage, message } if stage < known && self.admits(&message) => {
-                let message = Message::Database {
-                    stage: known,
-                    message,
-                };
-                for output in self.handle(correct, state, from, message) {
-                    out.push(at_stage(output, stage));
-                }
-                None
-            }
-            mut message => {
-                if let (Self::AcceptedIgnored, Message::Voted { vote, .. }) = (self, &mut message) {
-                    vote.accepted
-                        .take_if(|(ballot, _)| Some(*ballot) < vote.promised);
-                }
-                if let (Self::PromisesNotStreamed, Message::Chunk { items, .. }) =
-                    (self, &mut message)
-                {
-                    for item in items {
-                        item.promise = None;
-                    }
-                }
-                Some(Input::Message { from, message })
-            }
-        }
-    }
-
-    fn modify_output(
-        &self,
-        correct: &Rebalance,
-        before: &State<Rebalance>,
-        state: &mut State<Rebalance>,
-        mut outputs: Vec<Output<Rebalance>>,
-    ) -> Vec<Output<Rebalance>> {
-        if state.durable.view != before.durable.view {
-            self.modify_cleanup(correct, before, state);
-        }
-        if self.is_without(Rule::RepairedPending) {
-            outputs.retain(|output| !is_repair_of_pending(correct, state, output));
-        }
-        while let Some((from, message)) = self.imagine(correct, state) {
-            let mut out = Outbox::default();
-            correct.on_message(state, from, message, &mut out);
-            outputs.extend(out.drain());
-        }
-        outputs
-    }
-}
-
-impl Bug {
-    fn is_without(self, rule: Rule) -> bool {
-        matches!(self, Self::Without(ablation) if ablation.contains(rule))
-    }
-
-    /// True if a node with this bug handles this message although it comes from an earlier stage.
-    fn admits(self, message: &database::Message) -> bool {
-        match message {
-            database::Message::Write { .. } => self.is_without(Rule::FencedWrites),
-            database::Message::Read { .. } => self.is_without(Rule::FencedReads),
-            database::Message::Prepare { .. }
-            | database::Message::Propose { .. }
-            | database::Message::Commit { .. } => self == Self::UnfencedBallots,
-            _ => false,
-        }
-    }
-
-    fn handle(
-        self,
-        correct: &Rebalance,
-        state: &mut State<Rebalance>,
-        from: NodeId,
-        message: Message,
-    ) -> Vec<Output<Rebalance>> {
-        let before = state.clone();
-        let mut out = Outbox::default();
-        correct.on_message(state, from, message, &mut out);
-        self.modify_output(correct, &before, state, out.drain().collect())
-    }
-
-    /// Changes how a node treats its hints, and the cells that it no longer replicates, when it
-    /// learns a step.
-    fn modify_cleanup(
-        self,
-        correct: &Rebalance,
-        before: &State<Rebalance>,
-        state: &mut State<Rebalance>,
-    ) {
-        if self == Self::HintsNotRedirected {
-            state.durable.database.hints = before.durable.database.hints.clone();
-        } else if self == Self::NotHandedOver {
-            state.volatile.cleanup = Cleanup::Done;
-        } else if self == Self::DropsOnlyCopy {
-            let me = correct.database.me;
-            let view = correct.view(&state.durable);
-            let cells = &mut state.durable.database.table.cells;
-            cells.retain(|key, _| view.writers(key).all().contains(me));
-        }
-    }
-
-    /// Implements the bugs that skip a wait. Returns a forged copy of the message that the correct
-    /// machine waits for, with its sender, so that the machine proceeds without the real one.
-    /// Returns `None` if there is no wait to skip.
-    fn imagine(self, correct: &Rebalance, state: &State<Rebalance>) -> Option<(NodeId, Message)> {
-        let view = correct.view(&state.durable);
-        let me = correct.database.me;
-        let stage = view.stage();
-        let skips_barrier = self.is_without(Rule::Barrier) && correct.log == Log::Node(me);
-        if skips_barrier && stage.step == Step::Switched {
-            let missing = view.old().members().difference(state.volatile.ready);
-            if let Some(other) = missing.iter().next() {
-                return Some((other, Message::Ready { stage }));
-            }
-        }
-        if let Stream::Pulling { complete, .. } = &state.volatile.stream {
-            let is_enough = self == Self::NothingStreamed
-                || (self.is_without(Rule::StreamedFromQuorum) && !complete.is_empty());
-            let missing = view.sources(me).difference(*complete);
-            if let (true, Some(other)) = (is_enough, missing.iter().next()) {
-                let chunk = Message::Chunk {
-                    stage,
-                    after: None,
-                    items: Vec::new(),
-                    next: None,
-                };
-                return Some((other, chunk));
-            }
-        }
-        let mut pending = state.volatile.database.pending.iter();
-        pending.find_map(|(number, pending)| {
-            let operation = OperationId {
-                incarnation: state.durable.database.incarnation,
-                number: *number,
-            };
-            let (from, message) = self.imagine_answer(&view, operation, pending)?;
-            Some((from, Message::Database { stage, message }))
+            Handling::Pass
         })
-    }
-
-    /// Forges the answer of a replica that has not answered, once enough of the replicas that serve
-    /// reads have. The operation then completes without waiting for the pending replicas.
-    fn imagine_answer(
-        self,
-        view: &View,
-        operation: OperationId,
-        pending: &Pending,
-    ) -> Option<(NodeId, database::Message)> {
-        let written = database::Message::Written { operation };
-        let wait = match &pending.task {
-            Task::Write(Write { writes, stored }) => Wait {
-                key: &writes.first()?.0,
-                done: *stored,
-                answer: written,
-                is_skipped: self.is_without(Rule::CountedPending),
-            },
-            Task::Repair(Repair { key, holders, .. }) => Wait {
-                key,
-                done: *holders,
-                answer: written,
-                is_skipped: self.is_without(Rule::RepairedPending),
-            },
-            Task::Transact(transaction) => {
-                let ballot = transaction.ballot;
-                let (done, answer) = match &transaction.phase {
-                    Phase::Wait | Phase::Recall { .. } => return None,
-                    Phase::Prepare { promised, .. } => {
-                        let answer = database::Message::Promised {
-                            operation,
-                            ballot,
-                            accepted: None,
-                            version: None,
-                            swept: None,
-                        };
-                        (*promised, answer)
-                    }
-                    Phase::Propose { accepted, .. } => {
-                        (*accepted, database::Message::Accepted { operation, ballot })
-                    }
-                    Phase::Commit { stored, .. } => {
-                        (*stored, database::Message::Committed { operation, ballot })
-                    }
-                };
-                Wait {
-                    key: &transaction.key,
-                    done,
-                    answer,
-                    is_skipped: self == Self::OldMajorityAlone,
-                }
+        .breaks(CAN_ABORT, log::dead_spare())
+        .with(log::aborting);
+    table
+        .bug(
+            "answered-at-once",
+            "a change is acknowledged when it is proposed",
+        )
+        .changes("steps::propose")
+        .on_call(|node, call| {
+            if let Call::Change { call_id, .. } = *call {
+                let is_chosen = true;
+                node.out.emit(Event::Decided { call_id, is_chosen });
             }
-            Task::Read(_) => return None,
-        };
-        let is_enough = pending.level.is_met(wait.done, view.readers(wait.key));
-        let missing = view.writers(wait.key).all().difference(wait.done);
-        let other = missing.iter().next()?;
-        (wait.is_skipped && is_enough).then_some((other, wait.answer))
-    }
+        })
+        .breaks(TRUE, log::dead_spare())
+        .with(log::aborting);
+    table
+        .bug(
+            "accepted-ignored",
+            "a proposer ignores the steps that others have accepted",
+        )
+        .changes("log::on_voted")
+        .on_message(|_, _, message| {
+            if let Message::Voted { vote, .. } = message {
+                vote.accepted
+                    .take_if(|(ballot, _)| Some(*ballot) < vote.promised);
+            }
+        })
+        .breaks(AGREE, log::race())
+        .with(log::racing);
 }
 
-/// The answers that a pending operation has received, and the answer that it still lacks.
-struct Wait<'a> {
-    key: &'a database::Key,
-    /// The replicas that have answered.
-    done: NodeSet,
-    /// The answer that a missing replica would send.
-    answer: database::Message,
-    /// True if the seeded bug does not wait for the pending replicas.
-    is_skipped: bool,
-}
-
-/// Relabels the database message in an output with the stage `theirs`, so that a node at that stage
-/// accepts it as an answer.
-fn at_stage(mut output: Output<Rebalance>, theirs: Stage) -> Output<Rebalance> {
-    if let Output::Send {
-        message: Message::Database { stage, .. },
-        ..
-    } = &mut output
-    {
-        *stage = theirs;
-    }
-    output
-}
-
-/// True if the output repairs a replica that does not serve reads yet.
-fn is_repair_of_pending(
-    correct: &Rebalance,
-    state: &State<Rebalance>,
-    output: &Output<Rebalance>,
-) -> bool {
-    let Output::Send {
-        to,
-        message:
-            Message::Database {
-                message: database::Message::Write { operation, .. },
-                ..
-            },
-    } = output
+/// Handles a message of the database although it comes from an earlier stage, if `is_admitted`.
+/// The answers carry that stage, so that the sender accepts them.
+pub(super) fn admit(
+    node: &mut Before<'_, Rebalance>,
+    from: NodeId,
+    message: &Message,
+    is_admitted: impl Fn(&database::Message) -> bool,
+) -> Handling {
+    let Message::Database {
+        stage: theirs,
+        message,
+    } = message
     else {
-        return false;
+        return Handling::Pass;
     };
-    let pending = state.volatile.database.pending.get(&operation.number);
-    match pending.map(|pending| &pending.task) {
-        Some(Task::Repair(Repair { key, .. })) => {
-            !correct.view(&state.durable).readers(key).contains(*to)
-        }
-        Some(Task::Write(_) | Task::Read(_) | Task::Transact(_)) | None => false,
+    let stage = node.machine.view(&node.state.durable).stage();
+    if *theirs >= stage || !is_admitted(message) {
+        return Handling::Pass;
     }
+    let message = message.clone();
+    let message = Message::Database { stage, message };
+    let mut outputs = node.run(Input::Message { from, message });
+    for output in &mut outputs {
+        if let Output::Send { message, .. } = output
+            && let Message::Database { stage, .. } = message
+        {
+            *stage = *theirs;
+        }
+    }
+    node.output(outputs);
+    Handling::Ignore
+}
+
+/// A message for which a node waits, with its sender.
+type Awaited = Option<(NodeId, Message)>;
+
+/// Skips a wait: the node goes on as if each message that `awaited` returns had arrived.
+pub(super) fn assume(
+    node: &mut After<'_, Rebalance>,
+    awaited: impl Fn(&After<'_, Rebalance>) -> Awaited,
+) {
+    while let Some((from, message)) = awaited(node) {
+        let mut out = Outbox::default();
+        node.machine.on_message(node.state, from, message, &mut out);
+        node.outputs.extend(out.drain());
+    }
+}
+
+/// At the log, the report of an old replica that it knows of the switch.
+pub(super) fn report_of_switch(node: &After<'_, Rebalance>) -> Awaited {
+    let view = node.machine.view(&node.state.durable);
+    let stage = view.stage();
+    let is_log = node.machine.log == Log::Node(node.machine.database.me);
+    let missing = view.old().members().difference(node.state.volatile.ready);
+    let from = missing.iter().next()?;
+    (is_log && stage.step == Step::Switched).then_some((from, Message::Ready { stage }))
+}
+
+/// An empty last chunk from a further source, once `enough` sources have sent all their keys.
+pub(super) fn end_of_stream(node: &After<'_, Rebalance>, enough: usize) -> Awaited {
+    let Stream::Pulling { complete, .. } = &node.state.volatile.stream else {
+        return None;
+    };
+    let view = node.machine.view(&node.state.durable);
+    let missing = view.sources(node.machine.database.me).difference(*complete);
+    let chunk = Message::Chunk {
+        stage: view.stage(),
+        after: None,
+        items: Vec::new(),
+        next: None,
+    };
+    (complete.len() >= enough).then_some((missing.iter().next()?, chunk))
+}
+
+/// The answer of a further replica to a task for which `is_hasty` is true, once enough of the
+/// replicas that serve reads have answered. So the task does not wait for the pending replicas.
+pub(super) fn answer_of_pending(
+    node: &After<'_, Rebalance>,
+    is_hasty: impl Fn(&Task) -> bool,
+) -> Awaited {
+    let view = node.machine.view(&node.state.durable);
+    let (stage, incarnation) = (view.stage(), node.state.durable.database.incarnation);
+    let all = node.state.volatile.database.pending.iter();
+    let mut hasty = all.filter(|(_, pending)| is_hasty(&pending.task));
+    hasty.find_map(|(&number, pending)| {
+        let (key, done, message) = wait_of(
+            pending,
+            OperationId {
+                incarnation,
+                number,
+            },
+        )?;
+        let from = view.writers(key).all().difference(done).iter().next()?;
+        let is_enough = pending.level.is_met(done, view.readers(key));
+        is_enough.then_some((from, Message::Database { stage, message }))
+    })
+}
+
+/// The key of an operation, the replicas that have answered, and the answer of a further one.
+fn wait_of(
+    pending: &Pending,
+    operation: OperationId,
+) -> Option<(&str, NodeSet, database::Message)> {
+    use database::Message::{Accepted, Committed, Promised, Written};
+    let transaction = match &pending.task {
+        Task::Write(Write { writes, stored }) => {
+            return Some((&writes.first()?.0, *stored, Written { operation }));
+        }
+        Task::Repair(Repair { key, holders, .. }) => {
+            return Some((key, *holders, Written { operation }));
+        }
+        Task::Read(_) => return None,
+        Task::Transact(transaction) => transaction,
+    };
+    let (key, ballot) = (&transaction.key, transaction.ballot);
+    match transaction.phase {
+        Phase::Wait | Phase::Recall { .. } => None,
+        Phase::Prepare { promised, .. } => {
+            let answer = Promised {
+                operation,
+                ballot,
+                accepted: None,
+                version: None,
+                swept: None,
+            };
+            Some((key, promised, answer))
+        }
+        Phase::Propose { accepted, .. } => Some((key, accepted, Accepted { operation, ballot })),
+        Phase::Commit { stored, .. } => Some((key, stored, Committed { operation, ballot })),
+    }
+}
+
+/// Drops the outputs that repair a replica which does not serve reads yet.
+pub(super) fn drop_repairs_of_pending(node: &mut After<'_, Rebalance>) {
+    let view = node.machine.view(&node.state.durable);
+    node.outputs.retain(|output| {
+        if let Output::Send { to, message } = output
+            && let Message::Database { message, .. } = message
+            && let database::Message::Write { operation, .. } = message
+            && let Some(pending) = node.state.volatile.database.pending.get(&operation.number)
+            && let Task::Repair(Repair { key, .. }) = &pending.task
+        {
+            return view.readers(key).contains(*to);
+        }
+        true
+    });
 }
 
 /// The view at an earlier step.

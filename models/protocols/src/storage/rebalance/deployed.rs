@@ -14,19 +14,16 @@
 //! for the replicas that missed it. A *fence* is a stamp up to which a replica rejects writes, so
 //! that tombstones can be collected.
 
-use quorate_checker::refinement::REFINES;
 use quorate_protocols::storage::rebalance::{Call, Durable, Event, Rebalance};
 
 use super::abstraction::refinement_after_first_boot;
 use super::history::History;
 use super::log::logged;
-use super::{
-    CONVERGE, IN_ORDER, VISIBLE, is_quiescent, new_call, ring_change, stage_on, state_view,
-};
+use super::{IN_ORDER, is_quiescent, new_call, ring_change, state_view};
 use crate::common::prelude::*;
 use crate::storage::database::KEY;
-use crate::storage::database::is_served;
-use crate::storage::database::properties::{SERVED, SERVES_UNDER_PARTITIONS};
+use crate::storage::database::cluster::is_served;
+use crate::storage::database::properties::{SERVED, VISIBLE};
 
 mod bugs;
 mod calls;
@@ -37,18 +34,14 @@ mod history;
 mod members_down;
 mod partitions;
 mod properties;
-mod regressions;
 mod sizes;
 
-use bugs::Bug;
-use calls::numbered;
-use deployment::{Deployment, Timers, nodes};
-pub(super) use feature_combinations::soundness_check;
-use history::OneMap;
-use properties::{AS_ONE_MAP, KEPT, PROMPT, RESTS};
-use regressions::Described;
-pub use regressions::Regression;
+use calls::Op;
+use deployment::{Limits, Timers};
+use history::{AS_ONE_MAP, OneMap};
+use properties::{KEPT, RESTS};
 
+type DeployedBounds = Bounds<Rebalance, Op, Limits>;
 type Model = super::Model<OneMap>;
 type State<'a> = super::State<'a, OneMap>;
 
@@ -56,17 +49,22 @@ type State<'a> = super::State<'a, OneMap>;
 /// that precedes them.
 const FAIR_SUFFIX_MAX: Duration = Duration::from_secs(20);
 
-/// A client, which may call any of the nodes in `contacts`.
-struct Client {
-    contacts: NodeSet,
-    calls: Vec<Call>,
+/// The clause with which the description of each model begins.
+const ABOUT: &str = "deployed settings";
+
+pub(super) fn add(suite: &mut Suite) {
+    feature_combinations::add(suite);
+    contention::add(suite);
+    sizes::add(suite);
+    partitions::add(suite);
+    members_down::add(suite);
+    bugs::add(suite);
 }
 
-fn client(contacts: &[u64], calls: impl IntoIterator<Item = Call>) -> Client {
-    Client {
-        contacts: nodes(contacts),
-        calls: calls.into_iter().collect(),
-    }
+/// The settings of the first node.
+fn machine_of(model: &Model) -> Rebalance {
+    let first = model.machines().next().expect("there are nodes");
+    first.machine().clone()
 }
 
 /// Returns a predicate that is true once all clients have finished their scripts.
@@ -79,70 +77,67 @@ fn scripts_ended(model: &Model) -> impl Fn(&State<'_>) -> bool + use<> {
 }
 
 /// A model with the server's settings, and with the properties that all such models have.
-fn model(
-    name: &str,
-    deployment: &Deployment,
-    clients: Vec<Client>,
-    make: Make<'_, Rebalance>,
-) -> Model {
-    let map = OneMap::after(&deployment.stored);
-    let history = History::new(deployment.nodes().len(), true, map);
-    let called = clients.iter().flat_map(|client| &client.calls);
-    let stored = deployment.stored.iter().map(|stored| stored.key.clone());
-    let draw = state_view::of_keys(called.flat_map(state_view::keys_of).chain(stored).collect());
-    let mut model = ClusterModel::new(name, deployment.machines(make), history).state_view(draw);
-    if let Some(machines) = deployment.patient_machines(make) {
+fn model(bounds: &DeployedBounds) -> Model {
+    let limits = &bounds.limits;
+    let machine = bounds.configured(deployment::machine(bounds, NodeId(0)));
+    let history = History::new(bounds.nodes, true, OneMap::after(&limits.stored));
+    let mut ids = 1..;
+    let calls = |_, script: &[Op]| {
+        let numbered = script.iter().zip(&mut ids);
+        numbered.map(|(op, id)| op.call(&machine, id)).collect()
+    };
+    let mut model = bounds.model(history, |me| deployment::variant(bounds, me), calls);
+    let called = model.clients().flat_map(|(_, calls)| calls);
+    let stored = limits.stored.iter().map(|stored| stored.key.clone());
+    let keys = called.flat_map(state_view::keys_of).chain(stored).collect();
+    model = model.state_view(state_view::of_keys(keys));
+    if let Some(machines) = deployment::patient_variants(bounds) {
         model = model.fair_suffix_machines(machines);
     }
-    let mut call_ids = 1..;
-    for Client { contacts, calls } in clients {
-        let calls = calls.into_iter().zip(&mut call_ids);
-        model = model.client_at(contacts, calls.map(|(call, id)| numbered(id, call)));
-    }
-    model = match deployment.spares {
-        0 => model.refines(refinement_after_first_boot(deployment.conflicts)),
+    model = match limits.spares {
+        0 => model.refines(refinement_after_first_boot(machine.database.conflicts)),
         _ => logged(model.refines(ring_change::refinement(vec![KEY.into()])))
             .always(observed(IN_ORDER), |seen| {
                 !seen.ghost.violations.of(IN_ORDER)
             }),
     };
-    let timers = deployment.timers.clone();
-    let keeping = deployment.machine(NodeId(0));
-    let reading = keeping.clone();
+    let timers = limits.timers.clone();
+    let (keeping, reading) = (machine.clone(), machine);
     let model = model
-        .fires_only_in_fair_suffix(&deployment.late_timers(), move |timer| {
+        .fires_only_in_fair_suffix(&limits.late_timers(), move |timer| {
             Timers::of(timer).is_none_or(|kind| !timers.contains(&kind))
         })
         .always(observed(AS_ONE_MAP), |seen| {
-            !seen.ghost.calls.has_wrong_answer
+            !seen.ghost.calls.violations.of(AS_ONE_MAP)
         })
         .always(KEPT, move |state| {
             let nodes: Vec<_> = state.nodes().collect();
-            properties::is_kept(&keeping, &nodes, &state.ghost.calls)
+            properties::kept(&keeping, &nodes, &state.ghost.calls)
         })
         .always(VISIBLE, move |state| {
             let nodes: Vec<_> = state.nodes().collect();
-            properties::is_visible(&reading, &nodes, &state.ghost.calls)
+            properties::visible(&reading, &nodes, &state.ghost.calls)
         });
-    recovering(model, deployment)
+    recovering(model, bounds)
 }
 
 /// Adds the two liveness properties that all deployed models have.
-fn recovering(model: Model, deployment: &Deployment) -> Model {
-    let all = deployment.nodes();
-    let machine = deployment.machine(NodeId(0));
+fn recovering(model: Model, bounds: &DeployedBounds) -> Model {
+    let (all, limits) = (bounds.all(), &bounds.limits);
+    let machine = machine_of(&model);
+    let (factor, conflicts) = (machine.first.factor(), machine.database.conflicts);
     let has_ended = scripts_ended(&model);
     // In the fair suffix a client request has all the time that it needs. So it may fail only if it
     // has used its retries before, or if a collection or another ballot has overtaken it.
     let causes = [Timers::Retries, Timers::Turns, Timers::Collections];
-    let may_fail = causes.iter().any(|cause| deployment.timers.contains(cause));
+    let may_fail = causes.iter().any(|cause| limits.timers.contains(cause));
     model
         .recovers_with(
             RESTS,
             FAIR_SUFFIX_MAX,
             move |snapshot| {
                 has_ended(snapshot)
-                    && !snapshot.ghost.calls.has_wrong_answer
+                    && !snapshot.ghost.calls.violations.of(AS_ONE_MAP)
                     && (may_fail || !snapshot.ghost.calls.has_failure)
                     && properties::is_at_rest(&machine, &snapshot.nodes().collect::<Vec<_>>())
             },
@@ -153,10 +148,10 @@ fn recovering(model: Model, deployment: &Deployment) -> Model {
                 .without_history()
                 .without_calls()
                 .without_messages()
-                .despite_if_any((deployment.factor - 1) / 2, all)
+                .despite_if_any((factor - 1) / 2, all)
                 .then_serves(
                     all,
-                    Call::Database(new_call(deployment.conflicts)),
+                    Call::Database(new_call(conflicts)),
                     |event| matches!(event, Event::Database(event) if is_served(event)),
                 )
         })
@@ -173,66 +168,4 @@ fn some_disk(model: Model, name: &'static str, is_so: fn(&Durable) -> bool) -> M
 fn has_collected(durable: &Durable) -> bool {
     let mut fences = durable.database.fences.values();
     fences.any(|fence| fence.swept.is_some())
-}
-
-pub(super) fn models() -> Vec<Check> {
-    let models = [
-        feature_combinations::models(),
-        contention::models(),
-        sizes::models(),
-        partitions::models(),
-        members_down::models(),
-    ];
-    models.into_iter().flatten().collect()
-}
-
-/// A check that `bug` violates `property`. The model checks no other property, since most of
-/// these bugs violate several.
-#[track_caller]
-fn seeded(
-    bug: impl Described,
-    property: Property,
-    model: impl Fn(&str, Make<'_, Rebalance>) -> Model + Send + Sync + 'static,
-) -> Check {
-    Check::violates(property, move || {
-        let model = model(&name_of(bug), &with(bug));
-        let refines = model.refined_specification().map(|_| REFINES.name);
-        let kept: Vec<&str> = refines.into_iter().chain([property.name]).collect();
-        model.only(&kept).describe(bug.description())
-    })
-}
-
-pub(super) fn bugs() -> Vec<Check> {
-    use contention::{collected_change, proposed_twice, superseded};
-    use members_down::{HINTS_FREED, LACKING};
-    let mut bugs = feature_combinations::bugs();
-    bugs.extend([
-        seeded(Regression::OwnProposalForgotten, AS_ONE_MAP, proposed_twice),
-        seeded(Bug::PromisesKept, RESTS, superseded),
-        seeded(Bug::OpenProposalCollected, RESTS, superseded),
-        seeded(Bug::CollectedChangeRepeated, KEPT, |name, make| {
-            contention::after_the_delete(collected_change(name, make))
-        }),
-        seeded(Bug::SentOnRetry, PROMPT, sizes::commands),
-        seeded(Bug::NoDescent, CONVERGE, sizes::many_keys),
-        seeded(Bug::FirstChunkOnly, VISIBLE, sizes::streams),
-        seeded(Bug::LateAnswerIgnored, HINTS_FREED, members_down::leave),
-        seeded(Bug::SilenceIgnored, LACKING, members_down::join),
-        seeded(
-            Bug::WritesWaitForAll,
-            SERVES_UNDER_PARTITIONS,
-            partitions::writes,
-        ),
-        seeded(
-            Bug::FirstReplicaCollects,
-            partitions::CLEANS_UP,
-            partitions::transactions,
-        ),
-        seeded(
-            Bug::FirstMemberAnswersPolls,
-            partitions::CHANGE_ENDS,
-            partitions::join,
-        ),
-    ]);
-    bugs
 }

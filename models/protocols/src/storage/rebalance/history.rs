@@ -1,7 +1,8 @@
 //! History of the client requests, and the steps that each node has learned.
 //!
 //! A node's *stage* is the ring's epoch together with the last step of a ring change (announced,
-//! switched or settled) that the node has learned.
+//! switched or settled) that the node has learned. A history of requests and replies has no
+//! stages.
 
 use quorate_protocols::storage::database::{self, Database};
 use quorate_protocols::storage::rebalance::{Call, Event, Rebalance, Stage, Step};
@@ -110,8 +111,12 @@ impl<G: Ghost<Variant<Database>>> Ghost<Variant<Rebalance>> for History<G> {
                     let aborts = known.step == Step::Announced
                         && known.next().and_then(Stage::next) == Some(*stage);
                     let is_next = known.next() == Some(*stage) || (may_abort && aborts);
+                    let is_next = require!(
+                        is_next,
+                        "{node} learns the stage {stage:?}, which does not follow {known:?}."
+                    );
                     *known = *stage;
-                    self.violations.note(!is_next, IN_ORDER);
+                    self.violations.check(IN_ORDER, is_next);
                 }
             }
             Event::Proposed { .. } | Event::Refused { .. } | Event::Streamed { .. } => {}

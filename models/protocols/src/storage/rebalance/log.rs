@@ -5,43 +5,43 @@
 //! The members choose each step by Paxos. A *stage* is the ring's epoch together with the last
 //! step.
 
-use quorate_checker::bounds::Bound;
+use quorate_checker::model::Draw;
 use quorate_checker::prefix::{N0, N1, N2, N3, PrefixStep, client_calls, deliver, pattern};
-use quorate_protocols::storage::database::{self, Database};
+use quorate_protocols::storage::database::{Database, Level};
 use quorate_protocols::storage::rebalance::{
-    Call, Durable, Log, Message, Proposal, Rebalance, Step, Timer, View, Volatile,
+    Call, Log, Message, Proposal, Rebalance, Step, Timer, View,
 };
 
-use super::bugs::Bug;
-use super::script::Op::{Read, Write};
-use super::script::Script;
-use super::{
-    Change, ENDS, FIRST_CHANGE, Model, OVER, ROUNDS, SERVED, Scenario, changing, is_quiescent,
-    models, scenario,
+use super::cluster::{
+    FIRST_CHANGE, OVER, RingBounds, ballots, calls_at, changing, dead, factor, get, log, proposal,
+    put, ready_is_lost,
 };
+use super::obsolete::{reduced, with_idle_deliveries};
+use super::{ENDS, Model, ROUNDS, is_quiescent, join, leave, models, stage_on};
 use crate::common::prelude::*;
 use crate::storage::database::History;
+use crate::storage::database::properties::SERVED;
+use crate::storage::database::reads_and_writes::any_call;
 
-const AGREE: Property = Property {
+pub(super) const AGREE: Property = Property {
     name: "nodes learn the same steps",
     meaning: "No two nodes learn different steps after the same stage.",
 };
-const TRUE: Property = Property {
+pub(super) const TRUE: Property = Property {
     name: "answers to changes are true",
     meaning: "A call is acknowledged if and only if its change is chosen.",
 };
-const CAN_CHANGE: Property = Property {
+pub(super) const CAN_CHANGE: Property = Property {
     name: "the ring can change",
     meaning: "Once faults end a node can join, even if a member fails permanently.",
 };
-const CAN_ABORT: Property = Property {
+pub(super) const CAN_ABORT: Property = Property {
     name: "a change can be aborted",
     meaning: "Once faults end the join of a dead node can be aborted, even if a member fails \
         permanently.",
 };
 
 const MEMBERS: NodeSet = NodeSet::first(3);
-const CALLED: NodeId = NodeId(1);
 const SPARE: NodeId = NodeId(3);
 
 /// The prefix (fixed steps) after which the models of `race` begin. At its end all nodes know of
@@ -62,130 +62,82 @@ const RACE: &[PrefixStep<Message, Timer>] = &[
     client_calls(1, N1),
 ];
 
-/// A bound on the ballot numbers that a timer may begin.
-#[derive(Debug)]
-struct Ballots(u64);
-
-impl Bound<Rebalance> for Ballots {
-    fn describe(&self) -> String {
-        format!(
-            "no timer begins a ballot of the log beyond number {}",
-            self.0
-        )
-    }
-
-    fn is_beyond(&self, state: &State<Rebalance>, timer: &Timer) -> bool {
-        let promised = state.durable.vote.promised;
-        *timer == Timer::Ballot && promised.is_some_and(|(number, _)| self.0 <= number)
-    }
+/// The members replicate the log, and each may begin one ballot in each stage.
+pub(super) fn replicated(count: usize) -> RingBounds {
+    nodes(count)
+        .set(log(Log::Members))
+        .limit(calls_at(1))
+        .limit(ballots(1))
 }
 
-/// A bound that loses all `Ready` messages, so that the steps which wait for them happen only after
-/// faults end, when liveness is checked.
-#[derive(Debug)]
-pub(super) struct ReadyIsLost;
-
-impl Bound<Rebalance> for ReadyIsLost {
-    fn describe(&self) -> String {
-        "reports that a node is ready are lost, so no new ring is settled".to_owned()
-    }
-
-    fn is_beyond(&self, _: &State<Rebalance>, _: &Timer) -> bool {
-        false
-    }
-
-    fn is_lost(&self, _: NodeId, message: &Message) -> bool {
-        matches!(message, Message::Ready { .. })
-    }
-}
-
-/// A node that never starts, not even after faults end.
-#[derive(Debug)]
-struct Dead;
-
-impl Mutation<Rebalance> for Dead {
-    fn boot(
-        &self,
-        _: &dyn Fn(&mut Durable, &mut Outbox<Rebalance>) -> Volatile,
-        _: &mut Durable,
-        _: &mut Outbox<Rebalance>,
-    ) -> Volatile {
-        Volatile::default()
-    }
-
-    fn modify_input(
-        &self,
-        _: &Rebalance,
-        _: &mut State<Rebalance>,
-        _: Input<Rebalance>,
-        _: &mut Outbox<Rebalance>,
-    ) -> Option<Input<Rebalance>> {
-        None
-    }
-}
-
-fn replicated(change: Change, clients: &'static [Script]) -> Scenario {
-    Scenario {
-        log: Some(Log::Members),
-        ..scenario(change, clients).at(CALLED.0)
-    }
-}
-
-/// A model in which node 1 may begin `ballots` ballots in each stage, and every other node one
-/// ballot.
-fn model(
-    name: &str,
-    scenario: Scenario,
-    ballots: u64,
-    make: Make<'_, Rebalance>,
-) -> Model<History> {
-    let make = |machine: Rebalance| {
-        let is_called = machine.database.me == CALLED;
-        make(machine).within(Ballots(if is_called { ballots } else { 1 }))
-    };
-    let model = if matches!(scenario.clients, [[]]) {
-        changing(name, scenario, vec![Vec::new()], History::default(), &make)
+pub(super) fn model(bounds: &RingBounds) -> Model<History> {
+    let model = if bounds.requests().all(|one| proposal(one).is_some()) {
+        changing(bounds, History::default())
     } else {
-        models::model(name, scenario, &make)
-            .never(kind!(fire Timer::Database, database::Timer::Deliver))
+        with_idle_deliveries(models::model(bounds))
     };
-    logged(can_propose(
-        scenario.reduce(model),
-        CAN_CHANGE,
-        scenario.proposals()[0],
-    ))
+    let join = bounds.requests().find_map(proposal).expect("a node joins");
+    logged(can_propose(reduced(model, bounds), CAN_CHANGE, join))
 }
 
-/// Adds the properties of the replicated log.
-pub(super) fn logged<G: Ghost<Variant<Database>>>(model: Model<G>) -> Model<G> {
+/// The changes in the scripts, by the ids of their calls.
+fn proposals<G: Ghost<Variant<Database>>>(model: &Model<G>) -> BTreeMap<CallId, Proposal> {
     let calls = model.clients().flat_map(|(_, calls)| calls);
-    let proposals: BTreeMap<CallId, Proposal> = calls
+    calls
         .filter_map(|call| match call {
             Call::Change { call_id, proposal } => Some((*call_id, *proposal)),
             Call::Database(_) => None,
         })
-        .collect();
+        .collect()
+}
+
+/// Adds the properties of the replicated log.
+pub(super) fn logged<G: Ghost<Variant<Database>>>(model: Model<G>) -> Model<G> {
+    let proposals = proposals(&model);
     model
         .always(of_nodes(AGREE), agree)
         .always(TRUE, move |state| {
-            let mut answers = state.ghost.answers.iter();
-            answers.all(|(call_id, answer)| {
-                let durable = state.node(answer.node).and_then(NodeState::durable);
-                let chosen = durable.and_then(|durable| durable.changes.get(&answer.stage));
-                answer.is_chosen == (chosen == proposals.get(call_id))
-            })
+            state
+                .ghost
+                .answers
+                .iter()
+                .try_for_each(|(call_id, answer)| {
+                    let (node, stage, asked) = (answer.node, answer.stage, proposals.get(call_id));
+                    let durable = state.node(node).and_then(NodeState::durable);
+                    let chosen = durable.and_then(|durable| durable.changes.get(&stage));
+                    require!(
+                    answer.is_chosen == (chosen == asked),
+                    "{node} answers that {} is {}, but after the stage {stage:?} its log has {}.",
+                    in_words(asked),
+                    if answer.is_chosen { "chosen" } else { "not chosen" },
+                    in_words(chosen)
+                )
+                .map_err(|why| why.with_calls([*call_id]))
+                })
         })
 }
 
-fn agree(nodes: &[&NodeState<Variant<Rebalance>>]) -> bool {
-    let disks = || nodes.iter().filter_map(|node| node.durable());
-    disks()
-        .flat_map(|durable| durable.changes.iter())
-        .all(|(stage, proposal)| {
-            disks().all(|durable| {
-                super::stage_on(durable) <= *stage || durable.changes.get(stage) == Some(proposal)
-            })
-        })
+fn agree(nodes: &[&NodeState<Variant<Rebalance>>]) -> Result<(), Evidence> {
+    let all = || (0..).map(NodeId).zip(nodes);
+    let disks = || all().filter_map(|(id, node)| Some((id, node.durable()?)));
+    for (one, durable) in disks() {
+        for (stage, proposal) in &durable.changes {
+            for (other, theirs) in disks().filter(|(_, theirs)| stage_on(theirs) > *stage) {
+                let learned = theirs.changes.get(stage);
+                require!(
+                    learned == Some(proposal),
+                    "After the stage {stage:?}, {one} has learned {proposal:?}, and {other} has \
+                     gone on with {}.",
+                    in_words(learned)
+                )?;
+            }
+        }
+    }
+    Ok(())
+}
+
+fn in_words(change: Option<&Proposal>) -> String {
+    change.map_or_else(|| "no proposal".to_owned(), |change| format!("{change:?}"))
 }
 
 /// Adds the property `name`: once faults end, `proposal` leads to a settled ring, even if one
@@ -209,22 +161,23 @@ fn can_propose(model: Model<History>, name: Property, proposal: Proposal) -> Mod
     })
 }
 
-/// A model in which the switch competes with an abort, and node 0 crashes up to `crashes` times.
-fn race(name: &str, ballots: u64, crashes: u32, make: Make<'_, Rebalance>) -> Model<History> {
-    let scenario = Scenario {
-        can_crash: NodeSet::first(1),
-        crashes,
-        ..replicated(Change::JoinAndLeave, &[&[]])
-    };
+/// A join and its abort, after which no ring is settled.
+pub(super) fn race() -> RingBounds {
+    replicated(4)
+        .limit(ready_is_lost)
+        .client([join(3)])
+        .client([leave(3)])
+}
+
+/// Begins when the switch competes with the abort.
+pub(super) fn racing(model: Model<History>) -> Model<History> {
     let answers = |history: &super::History<History>, is_chosen| {
         history
             .answers
             .get(&(FIRST_CHANGE + 1))
             .is_some_and(|answer| answer.is_chosen == is_chosen)
     };
-    model(name, scenario, ballots, &|machine| {
-        make(machine).within(ReadyIsLost)
-    })
+    model
     .begins_after(
         "the join is announced, n3 has its keys and proposes the switch, and n1 proposes to abort",
         RACE,
@@ -253,116 +206,87 @@ fn has_aborted_dead_join(snapshot: &super::State<'_, History>) -> bool {
         && is_chosen(FIRST_CHANGE + 1)
 }
 
-fn dead_spare(name: &str, make: Make<'_, Rebalance>) -> Model<History> {
-    let make = |machine: Rebalance| {
-        if machine.database.me == SPARE {
-            make(machine).bounded("the node never starts, not even once faults end", Dead)
-        } else {
-            make(machine)
-        }
-    };
-    let model = model(
-        name,
-        replicated(Change::JoinAndLeave, &[&[Write, Read]]),
-        1,
-        &make,
-    );
-    // These properties need node 3, or the abort that only an operator asks for.
-    let model = [ENDS.name, OVER, SERVED.name, CAN_CHANGE.name]
-        .into_iter()
-        .fold(model, Model::except);
+pub(super) fn dead_spare() -> RingBounds {
+    replicated(4)
+        .limit(dead(SPARE))
+        .client([join(3), put(), get()])
+        .client([leave(3)])
+}
+
+/// Adds [`CAN_ABORT`], in place of the properties that need node 3, or the abort that only an
+/// operator asks for.
+pub(super) fn aborting(model: Model<History>) -> Model<History> {
+    let model = model
+        .except(ENDS)
+        .except(OVER)
+        .except(SERVED)
+        .except(CAN_CHANGE);
     can_propose(model, CAN_ABORT, Proposal::Leave { node: SPARE })
 }
 
-pub(super) fn models() -> Vec<Check> {
-    vec![
-        Check::holds_by_subsumption(|| {
-            model(
-                "replicated",
-                replicated(Change::Join, &[&[Write, Read]]),
-                1,
-                &Variant::correct,
+/// Lets random runs read, write, and propose the changes of the scripts.
+fn with_random_calls(model: Model<History>) -> Model<History> {
+    let proposals = Vec::from_iter(proposals(&model).into_values());
+    model.random_calls(move |draw: &mut Draw| {
+        if draw.rng.one_in(4) {
+            let (call_id, proposal) = (draw.id, draw.rng.any_of(&proposals));
+            return Call::Change { call_id, proposal };
+        }
+        Call::Database(any_call(draw, Level::Quorum, Level::Quorum))
+    })
+}
+
+pub(super) fn add(suite: &mut Suite) {
+    let mut table = suite.table(model);
+    let in_one_ballot = |model: Model<History>| model.never(kind!(fire Timer::Ballot));
+    table
+        .holds("replicated", replicated(4).client([join(3), put(), get()]))
+        .with(in_one_ballot)
+        .by_subsumption();
+    table
+        .holds("race", race().limit(ballots(2)))
+        .about("the switch competes with the abort")
+        .with(racing)
+        .by_subsumption();
+    table
+        .holds("race-crash", race().crashes_of(0..1, 1))
+        .about("the switch competes with the abort")
+        .with(racing)
+        .with(in_one_ballot)
+        .with(|model| {
+            model.sometimes(
+                "an acceptor crashes with a step that it has accepted",
+                |state| crashed(state).any(|(_, durable)| durable.vote.accepted.is_some()),
             )
-            .never(kind!(fire Timer::Ballot))
-            .describe("a node joins three, which replicate the log; a client writes and reads")
-        }),
-        Check::holds_by_subsumption(|| {
-            race("race", 2, 0, &Variant::correct)
-                .describe("the switch competes with an abort, in three ballots")
-        }),
-        Check::holds(|| {
-            race("race-crash", 1, 1, &Variant::correct)
-                .never(kind!(fire Timer::Ballot))
-                .describe("the switch competes with an abort, in two ballots; an acceptor crashes")
-                .sometimes(
-                    "an acceptor crashes with a step that it has accepted",
-                    |snapshot| {
-                        crashed(snapshot).any(|(_, durable)| durable.vote.accepted.is_some())
-                    },
-                )
-        }),
-        Check::holds(|| {
-            dead_spare("dead-spare", &Variant::correct)
-                .never(kind!(fire Timer::Ballot))
-                .describe(
-                    "a node that never starts is added and removed; a client writes and reads",
-                )
-                .sometimes(
-                    "the join of the dead node is aborted",
-                    has_aborted_dead_join,
-                )
-        }),
-        Check::holds_by_subsumption(|| {
-            let scenario = scenario(Change::JoinAndLeave, &[&[Write, Read]]).at(CALLED.0);
-            let make = |machine| Variant::correct(machine).within(ReadyIsLost);
-            scenario
-                .reduce(models::model("aborted", scenario, &make))
-                .random_calls(move |draw| scenario.any_call(draw))
-                .except(OVER)
-                .never(kind!(deliver Message::Ready))
-                .describe(
-                    "a node streams its keys, and its join is aborted; a client writes and reads",
-                )
-        })
+        });
+    table
+        .holds("dead-spare", dead_spare())
+        .with(aborting)
+        .with(in_one_ballot)
+        .with(|model| {
+            model.sometimes(
+                "the join of the dead node is aborted",
+                has_aborted_dead_join,
+            )
+        });
+    let small = replicated(3).limit(factor(2)).limit(ready_is_lost);
+    let small = small.client([join(2)]).client([leave(2)]);
+    table.sound(
+        SoundnessCheck::obsolete,
+        "obsolete in the replicated log",
+        small,
+    );
+
+    let streaming = models::one_read().limit(calls_at(1)).limit(ready_is_lost);
+    suite
+        .table(|bounds| reduced(models::model(bounds), bounds))
+        .about(models::SINGLE_LOG)
+        .holds("aborted", streaming.client([leave(3)]))
+        .about("the join is aborted while the node streams its keys")
+        .with(with_random_calls)
+        .with(|model| model.except(OVER).never(kind!(deliver Message::Ready)))
+        .by_subsumption()
         // In the playground a person may abort a change, which the history variables of most other
         // models would report as a violation.
-        .for_playground(),
-    ]
-}
-
-pub(super) fn bugs() -> Vec<Check> {
-    vec![
-        Check::violates(CAN_CHANGE, || {
-            let single = Scenario {
-                log: Some(Log::Node(NodeId(0))),
-                ..replicated(Change::Join, &[&[]])
-            };
-            model("single-log", single, 1, &Variant::correct)
-                .describe("the first member alone orders the steps")
-        }),
-        Check::violates(CAN_ABORT, || {
-            dead_spare("no-abort", &with(Bug::NoAbort))
-                .describe("an announced change cannot be aborted")
-        }),
-        Check::violates(TRUE, || {
-            dead_spare("answered-at-once", &with(Bug::AnsweredAtOnce))
-                .describe("a change is acknowledged when it is proposed")
-        }),
-        Check::violates(AGREE, || {
-            race("accepted-ignored", 1, 0, &with(Bug::AcceptedIgnored))
-                .describe("a proposer ignores the steps that others have accepted")
-        }),
-    ]
-}
-
-pub(super) fn soundness_check() -> SoundnessCheck {
-    SoundnessCheck::obsolete("obsolete in the replicated log", || {
-        let two = Scenario {
-            factor: 2,
-            ..replicated(Change::JoinAndLeave, &[&[]])
-        };
-        model("", two, 1, &|machine| {
-            Variant::correct(machine).within(ReadyIsLost)
-        })
-    })
+        .for_playground();
 }

@@ -6,13 +6,48 @@
 //! replicas.
 
 use quorate_protocols::storage::database::{self, Database};
-use quorate_protocols::storage::rebalance::{Message, Rebalance, Round, Stage, Step, Stream};
+use quorate_protocols::storage::rebalance::{
+    Message, Rebalance, Round, Stage, Step, Stream, Timer,
+};
 
+use super::cluster::RingBounds;
 use super::{Model, stage_on};
 use crate::common::prelude::*;
 use crate::storage::database::obsolete::Replica;
 
 type RebalanceNode = NodeState<Variant<Rebalance>>;
+
+/// Adds the reductions that assume the correct machine.
+pub(super) fn reduced<G: Ghost<Variant<Database>>>(
+    model: Model<G>,
+    bounds: &RingBounds,
+) -> Model<G> {
+    let first = model.machines().next().map(Variant::machine);
+    let gives_up = first.is_some_and(|first| first.database.retries_max.is_some());
+    // Polls and retries only repeat messages that are already in the network.
+    let model = Droppable::with_crashes(bounds.crashes)
+        .drop_from(model, true)
+        .never(kind!(deliver Message::Poll));
+    if gives_up {
+        // The retry timer has an effect: it ends the client request.
+        return model;
+    }
+    model.never(kind!(fire Timer::Database, database::Timer::Retry))
+}
+
+/// Drops the messages that are obsolete even if nodes do not reject those of earlier stages.
+pub(super) fn dropped_unfenced<G: Ghost<Variant<Database>>>(
+    model: Model<G>,
+    bounds: &RingBounds,
+) -> Model<G> {
+    Droppable::with_crashes(bounds.crashes).drop_from(model, false)
+}
+
+/// Declares that the timer which delivers hints only resends handed-over values that are in the
+/// network.
+pub(super) fn with_idle_deliveries<G: Ghost<Variant<Database>>>(model: Model<G>) -> Model<G> {
+    model.never(kind!(fire Timer::Database, database::Timer::Deliver))
+}
 
 /// The kinds of messages that can become obsolete. They depend on the model's faults and its seeded
 /// bug.
@@ -29,7 +64,7 @@ pub(super) enum Droppable {
 
 impl Droppable {
     /// The droppable messages of a model with the given number of crashes.
-    pub(super) fn with_crashes(crashes: u32) -> Self {
+    fn with_crashes(crashes: u32) -> Self {
         match crashes {
             0 => Self::All,
             _ => Self::Steps,

@@ -17,8 +17,7 @@ use quorate_simulation::{
     SystemUnderTest, Tolerance, ms,
 };
 
-use super::bugs::Bug as Seeded;
-use super::{Regression, refinement, ring_change};
+use super::{refinement, ring_change};
 use crate::common::prelude::*;
 use crate::common::workload::ordered::{Access, Level, Observed, Order, Rule};
 use crate::common::workload::{self, KeyValues, WeakStore};
@@ -101,31 +100,33 @@ impl SystemUnderTest for SimulatedDatabase {
     }
 
     fn bugs(&self) -> Vec<Bug<Rebalance>> {
+        let suite = super::protocol();
+        let ranked = quorate_checker::check::Bug::new(
+            "ranked-by-stamp",
+            "a coordinator ranks accepted proposals by their stamp, and not by their ballot",
+        )
+        .on_message(rank_by_stamp);
         vec![
             Bug::new(
                 "promises-not-streamed",
                 "a pending replica gets the cell of each key, and no acceptor state",
-                Seeded::PromisesNotStreamed,
+                suite.seeded::<Rebalance>("promises-not-streamed"),
             ),
             Bug::new(
                 "old-majority-alone",
                 "during a change, a ballot needs only a majority of the ring that serves reads",
-                Seeded::OldMajorityAlone,
+                suite.seeded::<Rebalance>("old-majority-alone"),
             ),
-            Bug::new(
-                "ranked-by-stamp",
-                "a coordinator ranks accepted proposals by their stamp, and not by their ballot",
-                RanksByStamp,
-            ),
+            Bug::new(ranked.name(), ranked.about(), ranked),
             Bug::new(
                 "promise-across-collection",
                 "a tombstone is collected between two promises of a ballot",
-                Regression::PromiseAcrossCollection,
+                suite.seeded::<Rebalance>("promise-across-collection"),
             ),
             Bug::new(
                 "own-proposal-forgotten",
                 "a transaction remembers only its latest proposal",
-                Regression::OwnProposalForgotten,
+                suite.seeded::<Rebalance>("own-proposal-forgotten"),
             ),
         ]
     }
@@ -416,54 +417,40 @@ fn unfinished(cluster: &Simulation<Rebalance>) -> Option<String> {
 
 /// The two orders differ only once a ballot has finished the proposal of an earlier one, while a
 /// proposal in between is still open at another replica.
-#[derive(Clone, Copy, Debug)]
-struct RanksByStamp;
-
-impl Mutation<Rebalance> for RanksByStamp {
-    fn modifies_outputs(&self) -> bool {
-        false
-    }
-
-    fn modify_input(
-        &self,
-        _: &Rebalance,
-        state: &mut State<Rebalance>,
-        mut input: Input<Rebalance>,
-        _: &mut Outbox<Rebalance>,
-    ) -> Option<Input<Rebalance>> {
-        let rank = |accepted: &Accepted| -> Stamp {
-            accepted
-                .version
-                .as_ref()
-                .map_or(accepted.ballot, |version| version.stamp)
-        };
-        if let Input::Message {
-            from,
-            message: Message::Database { message, .. },
-        } = &mut input
-            && let database::Message::Promised {
-                operation,
-                ballot,
-                accepted: Some(theirs),
-                ..
-            } = message
-            && let Some(pending) = state.volatile.database.pending.get_mut(&operation.number)
-            && let Task::Transact(transaction) = &mut pending.task
-            && transaction.ballot == *ballot
-            && let Phase::Prepare {
-                promised,
-                accepted: Some(own),
-                ..
-            } = &mut transaction.phase
-            && !promised.contains(*from)
-        {
-            // The correct machine then has only one proposal to choose from.
-            if rank(theirs) > rank(own) {
-                own.clone_from(theirs);
-            } else if rank(theirs) < rank(own) {
-                theirs.clone_from(own);
-            }
+fn rank_by_stamp(node: &mut Before<'_, Rebalance>, from: NodeId, message: &mut Message) {
+    let rank = |accepted: &Accepted| -> Stamp {
+        accepted
+            .version
+            .as_ref()
+            .map_or(accepted.ballot, |version| version.stamp)
+    };
+    if let Message::Database { message, .. } = message
+        && let database::Message::Promised {
+            operation,
+            ballot,
+            accepted: Some(theirs),
+            ..
+        } = message
+        && let Some(pending) = node
+            .state
+            .volatile
+            .database
+            .pending
+            .get_mut(&operation.number)
+        && let Task::Transact(transaction) = &mut pending.task
+        && transaction.ballot == *ballot
+        && let Phase::Prepare {
+            promised,
+            accepted: Some(own),
+            ..
+        } = &mut transaction.phase
+        && !promised.contains(from)
+    {
+        // The correct machine then has only one proposal to choose from.
+        if rank(theirs) > rank(own) {
+            own.clone_from(theirs);
+        } else if rank(theirs) < rank(own) {
+            theirs.clone_from(own);
         }
-        Some(input)
     }
 }

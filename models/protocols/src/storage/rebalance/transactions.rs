@@ -7,32 +7,25 @@
 use quorate_checker::prefix::{
     N0, N1, N2, N3, Pattern, PrefixStep, client_calls, deliver, fire, pattern,
 };
-use quorate_protocols::storage::database::{self, Conflicts};
-use quorate_protocols::storage::rebalance::{Call, Log, Message, Rebalance, Step, Timer};
+use quorate_protocols::storage::database;
+use quorate_protocols::storage::rebalance::client::Request;
+use quorate_protocols::storage::rebalance::{Call, Log, Message, Step, Timer};
 
-use super::bugs::Bug;
-use super::log::ReadyIsLost;
-use super::{Change, Model, Scenario, changing, scenario};
+use super::cluster::{RingBounds, calls_at, changing, factor, get, log, ready_is_lost};
+use super::obsolete::{reduced, with_idle_deliveries};
+use super::{in_database, join};
 use crate::common::prelude::*;
-use crate::storage::database::properties::{LINEARIZABLE, SETTLED};
-use crate::storage::database::script::TransactionOp::{SerialRead, SetIfAbsent};
-use crate::storage::database::script::TransactionScript;
-use crate::storage::database::transactions::{self, History};
+use crate::common::properties::LINEARIZABLE;
+use crate::storage::database::KEY;
+use crate::storage::database::cluster::agreed;
+use crate::storage::database::properties::SETTLED;
+use crate::storage::database::transactions::History;
+
+type Model = super::Model<History>;
 
 /// The log's message that the change is announced.
 const ANNOUNCEMENT: Pattern<Message> =
     pattern!(Message::Learn { stage, .. } if stage.step == Step::Announced);
-
-/// The transactions of two clients, the node that each client calls, and the steps before the model
-/// begins.
-#[derive(Clone, Copy)]
-struct Contention {
-    clients: &'static [TransactionScript],
-    contacts: [u64; 2],
-    prefix: &'static [&'static [PrefixStep<Message, Timer>]],
-    /// The outcome of the prefix, in words.
-    beginning: &'static str,
-}
 
 /// Node 1 asks for the change, and then begins a transaction, whose ballot a majority promises.
 const PREPARED: &[PrefixStep<Message, Timer>] = &[
@@ -122,168 +115,132 @@ const SUPERSEDED: &[PrefixStep<Message, Timer>] = &[
 
 const READY: &[PrefixStep<Message, Timer>] = &[deliver(N3, N2, pattern!(Message::Ready { .. }))];
 
-/// A proposal that the old replicas have chosen, but that no client has seen, competes with
-/// transactions at the new replicas.
-const CHOSEN_BEFORE: Contention = Contention {
-    clients: &[&[SetIfAbsent("A")], &[SetIfAbsent("B"), SerialRead]],
-    contacts: [1, 3],
-    prefix: &[
-        PREPARED,
-        CHOSEN,
-        &[deliver(N1, N2, pattern!(Message::Propose { .. }))],
-        STREAMED,
-    ],
-    beginning: "n1 and n2 accept a proposal, the join is announced, and n3 streams its keys",
-};
+/// The log receives the request of node 1 for the change.
+const REQUESTED: &[PrefixStep<Message, Timer>] =
+    &[deliver(N1, N2, pattern!(Message::Propose { .. }))];
 
-/// A superseded proposal must not be finished by replicas that know nothing of the later ballot.
-const OVERTAKEN: Contention = Contention {
-    clients: &[
-        &[SetIfAbsent("A"), SerialRead],
-        &[SetIfAbsent("B"), SerialRead],
-    ],
-    contacts: [1, 2],
-    prefix: &[SUPERSEDED, STREAMED, READY],
-    beginning: "a proposal that only n2 has accepted is superseded, n3 streams its keys, and the \
-                log switches reads",
-};
-
-/// A node that knows of no change continues its transaction, while the new replicas run another
-/// transaction.
-const CONTINUES: Contention = Contention {
-    clients: &[&[SetIfAbsent("A")], &[SetIfAbsent("B")]],
-    contacts: [1, 2],
-    prefix: &[
-        PREPARED,
-        &[deliver(N1, N2, pattern!(Message::Propose { .. }))],
-        STREAMED,
-    ],
-    beginning: "n2 promises a ballot of n1, the join is announced, and n3 streams its keys",
-};
-
-/// A transaction runs when the joining node has its keys, but does not serve reads yet.
-const MEANWHILE: Contention = Contention {
-    clients: &[&[SetIfAbsent("A")], &[SerialRead]],
-    contacts: [0, 2],
-    prefix: &[PROPOSED, STREAMED, READY],
-    beginning: "the join is announced, n3 streams its keys, and the log switches reads",
-};
-
-impl Contention {
-    fn scenario(self) -> Scenario {
-        let [first, second] = self.contacts;
-        Scenario {
-            conflicts: Conflicts::Agreement,
-            log: Some(Log::Node(NodeId(2))),
-            first_contact: Some(NodeId(first)),
-            ..scenario(Change::Join, &[]).at(second)
-        }
-    }
-
-    fn correct(self, name: &str) -> Model<History> {
-        correct(name, self.scenario(), self.clients)
-            .begins_after(self.beginning, &self.prefix.concat())
-            // The change was already requested in the prefix.
-            .never(kind!(call Call::Change))
-    }
-
-    fn buggy(self, name: &str, bug: Bug) -> Model<History> {
-        let scenario = self.scenario();
-        let model = scenario.reduce_bug(model(name, scenario, self.clients, &with(bug)), bug);
-        model.begins_after(self.beginning, &self.prefix.concat())
+fn set_if_absent(value: &str) -> Request {
+    Request::CompareAndSwap {
+        key: KEY.into(),
+        expected: None,
+        new: value.into(),
     }
 }
 
-fn model(
-    name: &str,
-    scenario: Scenario,
-    clients: &[TransactionScript],
-    make: Make<'_, Rebalance>,
-) -> Model<History> {
-    let mut call_ids = 0;
-    let scripts = clients
-        .iter()
-        .map(|ops| transactions::script(ops, &mut call_ids));
-    changing(name, scenario, scripts.collect(), History::default(), make)
+/// Four nodes, and a client that calls `contact` to ask for the change and then to set the key.
+fn setter(contact: NodeId, then: Option<Request>) -> RingBounds {
+    let script = [join(3), set_if_absent("A")].into_iter().chain(then);
+    nodes(4)
+        .set(in_database(agreed))
+        .set(log(Log::Node(N2)))
+        .client_at(contact, script)
+}
+
+/// A proposal that the old replicas have chosen, but that no client has seen, competes with
+/// transactions at the new replicas.
+fn after_choice(model: Model) -> Model {
+    model.begins_after(
+        "n1 and n2 accept a proposal, the join is announced, and n3 streams its keys",
+        &[PREPARED, CHOSEN, REQUESTED, STREAMED].concat(),
+    )
+}
+
+/// A superseded proposal must not be finished by replicas that know nothing of the later ballot.
+pub(super) fn superseded() -> RingBounds {
+    setter(N1, Some(get()))
+        .limit(calls_at(2))
+        .client([set_if_absent("B"), get()])
+}
+
+pub(super) fn after_superseding(model: Model) -> Model {
+    model.begins_after(
+        "a proposal that only n2 has accepted is superseded, n3 streams its keys, and the log \
+         switches reads",
+        &[SUPERSEDED, STREAMED, READY].concat(),
+    )
+}
+
+/// A node that knows of no change continues its transaction, while the new replicas run another
+/// transaction.
+pub(super) fn continued() -> RingBounds {
+    setter(N1, None)
+        .limit(calls_at(2))
+        .client([set_if_absent("B")])
+}
+
+pub(super) fn after_promise(model: Model) -> Model {
+    model.begins_after(
+        "n2 promises a ballot of n1, the join is announced, and n3 streams its keys",
+        &[PREPARED, REQUESTED, STREAMED].concat(),
+    )
+}
+
+/// A transaction runs when the joining node has its keys, but does not serve reads yet.
+pub(super) fn during_switch() -> RingBounds {
+    setter(N0, None).limit(calls_at(2)).client([get()])
+}
+
+pub(super) fn after_stream(model: Model) -> Model {
+    model.begins_after(
+        "the join is announced, n3 streams its keys, and the log switches reads",
+        &[PROPOSED, STREAMED, READY].concat(),
+    )
+}
+
+pub(super) fn model(bounds: &RingBounds) -> Model {
+    changing(bounds, History::default())
         .always(observed(LINEARIZABLE), |seen| {
-            seen.ghost.calls.is_linearizable
+            !seen.ghost.calls.violations.of(LINEARIZABLE)
         })
-        .always(observed(SETTLED), |seen| seen.ghost.calls.is_settled)
+        .always(observed(SETTLED), |seen| {
+            !seen.ghost.calls.violations.of(SETTLED)
+        })
         .sometimes(
             observed("the ring has changed, and a transaction is decided"),
             |seen| seen.ghost.is_crossed,
         )
 }
 
-fn correct(name: &str, scenario: Scenario, clients: &[TransactionScript]) -> Model<History> {
-    let model = model(name, scenario, clients, &Variant::correct);
-    // The timer that delivers hints would only resend handed-over values that are already in the
-    // network.
-    scenario
-        .reduce(model)
-        .never(kind!(fire Timer::Database, database::Timer::Deliver))
-}
+pub(super) fn add(suite: &mut Suite) {
+    let mut table = suite.table(|bounds| {
+        // The change is requested in the prefix.
+        with_idle_deliveries(reduced(model(bounds), bounds)).never(kind!(call Call::Change))
+    });
+    let competing = setter(N1, None).limit(calls_at(3));
+    table
+        .holds(
+            "chosen-before",
+            competing.client([set_if_absent("B"), get()]),
+        )
+        .about("the old replicas alone have chosen the first transaction")
+        .with(after_choice)
+        .by_subsumption()
+        .deep();
+    table
+        .holds("superseded-proposal", superseded())
+        .about("one old replica has accepted a superseded proposal")
+        .with(after_superseding);
+    table
+        .holds("continued-transaction", continued())
+        .about("an old replica continues its transaction")
+        .with(after_promise);
+    table
+        .holds("transactions-during-switch", during_switch())
+        .about("reads are switching")
+        .with(after_stream)
+        .by_subsumption()
+        .deep();
 
-pub(super) fn models() -> Vec<Check> {
-    vec![
-        Check::holds_by_subsumption(|| {
-            CHOSEN_BEFORE
-                .correct("chosen-before")
-                .describe("a change was chosen by the old replicas alone, and another is tried")
-        })
-        .deep(),
-        Check::holds(|| {
-            OVERTAKEN
-                .correct("superseded-proposal")
-                .describe("one old replica has accepted a superseded proposal, and a client reads")
-        }),
-        Check::holds(|| {
-            CONTINUES
-                .correct("continued-transaction")
-                .describe("an old replica continues a transaction, and the new ones get another")
-        }),
-        Check::holds_by_subsumption(|| {
-            MEANWHILE.correct("transactions-during-switch").describe(
-                "one client sets a key, another reads it by a transaction, while reads switch",
-            )
-        })
-        .deep(),
-    ]
-}
-
-pub(super) fn bugs() -> Vec<Check> {
-    vec![
-        Check::violates(LINEARIZABLE, || {
-            OVERTAKEN
-                .buggy("promises-not-streamed", Bug::PromisesNotStreamed)
-                .describe("a pending replica gets the cell of each key, and no acceptor state")
-        }),
-        Check::violates(LINEARIZABLE, || {
-            CONTINUES
-                .buggy("unfenced-ballots", Bug::UnfencedBallots)
-                .describe(
-                    "a replica that knows of the change takes part in ballots of an earlier stage",
-                )
-        }),
-        Check::violates(LINEARIZABLE, || {
-            MEANWHILE
-                .buggy("old-majority-alone", Bug::OldMajorityAlone)
-                .describe(
-                    "until reads switch, a transaction needs a majority of the old replicas alone",
-                )
-        }),
-    ]
-}
-
-pub(super) fn soundness_check() -> SoundnessCheck {
-    SoundnessCheck::obsolete("obsolete in transactions", || {
-        let join = Scenario {
-            factor: 2,
-            conflicts: Conflicts::Agreement,
-            log: Some(Log::Node(NodeId(0))),
-            ..scenario(Change::Join, &[])
-        };
-        let make = |machine| Variant::correct(machine).within(ReadyIsLost);
-        join.reduce(model("", join.at(0), &[&[SetIfAbsent("A")]], &make))
-    })
+    let small = nodes(3)
+        .set(in_database(agreed))
+        .set(log(Log::Node(N0)))
+        .limit(factor(2))
+        .limit(calls_at(0))
+        .limit(ready_is_lost)
+        .client([join(2), set_if_absent("A")]);
+    suite.table(|bounds| reduced(model(bounds), bounds)).sound(
+        SoundnessCheck::obsolete,
+        "obsolete in transactions",
+        small,
+    );
 }

@@ -1,103 +1,107 @@
-//! Client requests. [`numbered`] gives them their ids and clock readings.
+//! The operations in the scripts of clients.
 
 use quorate_protocols::storage::database::{self, Level};
-use quorate_protocols::storage::rebalance::{Call, Proposal};
-use quorate_protocols::values::clock::Vector;
+use quorate_protocols::storage::rebalance::client::Request;
+use quorate_protocols::storage::rebalance::{Call, Rebalance};
 use quorate_protocols::values::kv::{Operation, RequestId};
 
+use super::deployment::stamp;
 use crate::common::prelude::*;
+use crate::storage::rebalance::{self, call_of};
+
+/// A request of the protocol's own client, or a command that this client cannot make.
+#[derive(Clone)]
+pub(super) enum Op {
+    Request(Request),
+    /// A command without a request id.
+    Bare(Operation),
+    /// A command under a new request id.
+    WithId(Operation),
+    /// The command before this one, again under its request id.
+    Retry(Operation),
+}
+
+/// The largest keys and values repeat one letter, and are printed as that letter and an ellipsis.
+impl fmt::Debug for Op {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let text = match self {
+            Self::Request(request) => format!("{request:?}"),
+            Self::Bare(operation) | Self::WithId(operation) => format!("{operation:?}"),
+            Self::Retry(_) => "Retry".to_owned(),
+        };
+        let letters: Vec<char> = text.chars().collect();
+        letters
+            .chunk_by(PartialEq::eq)
+            .try_for_each(|run| match run {
+                [letter, _, _, _, ..] => write!(f, "{letter}…"),
+                short => f.write_str(&String::from_iter(short)),
+            })
+    }
+}
+
+impl Op {
+    /// The call with this id, at a clock reading of ten times the id.
+    pub(super) fn call(&self, machine: &Rebalance, call_id: CallId) -> Call {
+        let now = 10 * call_id;
+        let (operation, first_attempt) = match self.clone() {
+            Self::Request(request) => return call_of(machine, call_id, now, request),
+            Self::Bare(operation) => (operation, None),
+            Self::WithId(operation) => (operation, Some(call_id)),
+            Self::Retry(operation) => (operation, Some(call_id - 1)),
+        };
+        let request_id = first_attempt.map(|serial| RequestId {
+            since: stamp(10 * serial - 1).moment(),
+            ..RequestId::new(0, serial)
+        });
+        Call::Database(database::Call::Transact {
+            call_id,
+            now,
+            request_id,
+            operation,
+        })
+    }
+}
 
 /// A plain write, or a delete if `value` is `None`.
-pub(super) fn write(key: &str, value: Option<&str>, level: Level) -> Call {
-    Call::Database(database::Call::Write {
-        call_id: 0,
-        now: 0,
-        writes: vec![(key.into(), value.map(String::from))],
-        level,
-        context: Vector::new(),
-    })
+pub(super) fn write(key: &str, value: Option<&str>, level: Level) -> Op {
+    let writes = vec![(key.into(), value.map(String::from))];
+    Op::Request(Request::Write { writes, level })
 }
 
-pub(super) fn read(key: &str, level: Level) -> Call {
-    Call::Database(database::Call::Read {
-        call_id: 0,
-        key: key.into(),
-        level,
-    })
+pub(super) fn read(key: &str, level: Level) -> Op {
+    let key = key.into();
+    Op::Request(Request::Read { key, level })
 }
 
-/// A command without a request id.
-pub(super) fn command(operation: Operation) -> Call {
-    Call::Database(database::Call::Transact {
-        call_id: 0,
-        now: 0,
-        request_id: None,
-        operation,
-    })
+pub(super) fn serial_read(key: &str) -> Op {
+    Op::Request(Request::Get { key: key.into() })
 }
 
-pub(super) fn serial_read(key: &str) -> Call {
-    command(Operation::Get { key: key.into() })
-}
-
-pub(super) fn compare_and_set(key: &str, expected: Option<&str>, new: &str) -> Call {
-    command(Operation::CompareAndSwap {
+pub(super) fn compare_and_set(key: &str, expected: Option<&str>, new: &str) -> Op {
+    Op::Request(Request::CompareAndSwap {
         key: key.into(),
         expected: expected.map(String::from),
         new: new.into(),
     })
 }
 
-pub(super) fn delete(key: &str) -> Call {
-    command(Operation::Delete { key: key.into() })
+pub(super) fn delete(key: &str) -> Op {
+    Op::Request(Request::Delete { key: key.into() })
 }
 
-pub(super) fn increment(key: &str) -> Call {
+pub(super) fn increment(key: &str) -> Op {
     let key = key.into();
-    command(Operation::Increment { key, by: 1 })
+    Op::Request(Request::Increment { key, by: 1 })
 }
 
-/// A command under a new request id, and its retry. They must stand next to each other in a script.
-pub(super) fn retried(command: &Call) -> [Call; 2] {
-    [0, 1].map(|attempt| {
-        let mut call = command.clone();
-        if let Call::Database(database::Call::Transact { request_id, .. }) = &mut call {
-            // Until the client request has its id, the serial number counts the earlier attempts.
-            *request_id = Some(RequestId::new(0, attempt));
-        }
-        call
-    })
+pub(super) fn retried(operation: Operation) -> [Op; 2] {
+    [Op::WithId(operation.clone()), Op::Retry(operation)]
 }
 
-pub(super) fn change(proposal: Proposal) -> Call {
-    Call::Change {
-        call_id: 0,
-        proposal,
-    }
+pub(super) fn join(node: u64) -> Op {
+    Op::Request(rebalance::join(node))
 }
 
-/// Gives the client request the id `id`, and a clock reading of ten times the id.
-pub(super) fn numbered(id: CallId, mut call: Call) -> Call {
-    match &mut call {
-        Call::Change { call_id, .. } | Call::Database(database::Call::Read { call_id, .. }) => {
-            *call_id = id;
-        }
-        Call::Database(
-            database::Call::Write { call_id, now, .. }
-            | database::Call::Transact { call_id, now, .. },
-        ) => {
-            *call_id = id;
-            *now = 10 * id;
-        }
-        Call::Database(database::Call::Suspect { .. }) => {}
-    }
-    if let Call::Database(database::Call::Transact {
-        request_id: Some(request_id),
-        ..
-    }) = &mut call
-    {
-        request_id.serial = id - request_id.serial;
-        request_id.since = super::deployment::stamp(10 * request_id.serial - 1).moment();
-    }
-    call
+pub(super) fn leave(node: u64) -> Op {
+    Op::Request(rebalance::leave(node))
 }

@@ -8,13 +8,15 @@
 
 use quorate_checker::prefix::{N0, N1, N2, N3, PrefixStep, client_calls, deliver, fire, pattern};
 use quorate_protocols::storage::database::{self, Task, Volatile};
-use quorate_protocols::storage::rebalance::{Message, Rebalance, Timer};
+use quorate_protocols::storage::rebalance::{Message, Timer};
 use quorate_protocols::values::clock::HybridTime;
 
 use super::calls::{compare_and_set, delete, serial_read};
-use super::deployment::{Deployment, Timers, stamp};
-use super::{Model, client, has_collected, model, some_disk};
+use super::deployment::{Timers, agreed, delivering, firing_if, scaled, stamp};
+use super::{ABOUT, DeployedBounds, Model, has_collected, model, some_disk};
 use crate::common::prelude::*;
+use crate::storage::database::cluster::retries;
+use crate::storage::rebalance::in_database;
 
 /// True if some ballot waits for another at this replica.
 fn is_waited_for(volatile: &Volatile) -> bool {
@@ -69,14 +71,14 @@ const PROPOSED_TWICE: &[PrefixStep<Message, Timer>] = &[
     deliver(N3, N0, database!(Promised { .. })),
 ];
 
-/// A model in which either of two proposals of one compare-and-set may be chosen.
-pub(super) fn proposed_twice(name: &str, make: Make<'_, Rebalance>) -> Model {
+/// Either of two proposals of one compare-and-set may be chosen.
+pub(super) fn proposed_twice() -> DeployedBounds {
     use database::Message::{Commit, Prepare, Propose};
-    let deployment = Deployment::agreed(4, 0)
-        .scaling("a call fails after two retries", |database| {
-            database.retries_max = Some(2);
-        })
-        .delivering(
+    nodes(4)
+        .set(agreed)
+        .set(in_database(retries(2)))
+        .limit(scaled("a call fails after two retries"))
+        .limit(delivering(
             "the read at n2 reaches nobody, n3 hears only the prepare of the second ballot of n0, \
              and n1 hears nothing of that ballot",
             |route| match (route.from, route.to, route.of_database()) {
@@ -89,23 +91,24 @@ pub(super) fn proposed_twice(name: &str, make: Make<'_, Rebalance>) -> Model {
                 ) => ballot.time != SECOND_BALLOT,
                 (_, to, _) => to != 3,
             },
-        )
-        .firing_if(
+        ))
+        .limit(firing_if(
             Timers::Turns,
             "a turn times out only while another ballot waits, and only once except at n2",
             |me, _, volatile| is_waited_for(volatile) && (me == 2 || volatile.slow.is_empty()),
-        )
-        .firing_if(
+        ))
+        .limit(firing_if(
             Timers::Retries,
             "only n0 retries, and only when it is preempted",
             |me, _, volatile| me == 0 && is_preempted(volatile),
-        );
-    let clients = vec![
-        client(&[0], [compare_and_set("a", None, "A")]),
-        client(&[2], [serial_read("a")]),
-        client(&[1], [serial_read("a")]),
-    ];
-    model(name, &deployment, clients, make)
+        ))
+        .client_at(N0, [compare_and_set("a", None, "A")])
+        .client_at(N2, [serial_read("a")])
+        .client_at(N1, [serial_read("a")])
+}
+
+pub(super) fn after_two_proposals(model: Model) -> Model {
+    model
         .begins_after(
             "only n1 accepts the change of n0, which is preempted and proposes it again",
             PROPOSED_TWICE,
@@ -114,7 +117,6 @@ pub(super) fn proposed_twice(name: &str, make: Make<'_, Rebalance>) -> Model {
             let mut disks = snapshot.durable_states();
             disks.any(|(_, disk)| disk.database.table.cell("a").stamp() == Some(stamp(10)))
         })
-        .describe("four members; a change is proposed twice, and a read may finish either proposal")
 }
 
 /// The prefix after which `collected_change` begins. Node 1 has accepted the compare-and-set of
@@ -161,13 +163,13 @@ const DELETE_CHOSEN: &[PrefixStep<Message, Timer>] = &[
     ),
 ];
 
-pub(super) fn collected_change(name: &str, make: Make<'_, Rebalance>) -> Model {
+pub(super) fn collected_change() -> DeployedBounds {
     use database::Message::{Accepted, Commit, Prepare, Propose};
-    let deployment = Deployment::agreed(3, 0)
-        .scaling("a call fails after two retries", |database| {
-            database.retries_max = Some(2);
-        })
-        .delivering(
+    nodes(3)
+        .set(agreed)
+        .set(in_database(retries(2)))
+        .limit(scaled("a call fails after two retries"))
+        .limit(delivering(
             "n0 does not reach n2, and hears neither that its change was accepted nor any ballot \
              of n1 but the commit of the delete",
             |route| match (route.from, route.to, route.of_database()) {
@@ -176,8 +178,8 @@ pub(super) fn collected_change(name: &str, make: Make<'_, Rebalance>) -> Model {
                 (1, 0, Some(Accepted { ballot, .. })) => *ballot != stamp(10),
                 _ => true,
             },
-        )
-        .firing_if(
+        ))
+        .limit(firing_if(
             Timers::Collections,
             "only n1 collects, once, after its delete",
             |me, durable, volatile| {
@@ -186,13 +188,13 @@ pub(super) fn collected_change(name: &str, make: Make<'_, Rebalance>) -> Model {
                     && durable.table.cell("x").is_tombstone()
                     && durable.fences.is_empty()
             },
-        )
-        .firing_if(
+        ))
+        .limit(firing_if(
             Timers::Turns,
             "only one turn times out, at n1",
             |me, _, volatile| me == 1 && volatile.slow.is_empty() && is_waited_for(volatile),
-        )
-        .firing_if(
+        ))
+        .limit(firing_if(
             Timers::Retries,
             "only n0 retries, once it is preempted and has heard of the delete",
             |me, durable, volatile| {
@@ -200,21 +202,17 @@ pub(super) fn collected_change(name: &str, make: Make<'_, Rebalance>) -> Model {
                     durable.table.cell("x").is_tombstone() || !durable.fences.is_empty();
                 me == 0 && is_preempted(volatile) && has_heard
             },
-        );
-    let clients = vec![
-        client(&[0], [compare_and_set("x", None, "A")]),
-        client(&[1], [serial_read("x"), delete("x")]),
-    ];
-    let model = model(name, &deployment, clients, make);
-    some_disk(model, "a tombstone is gone", has_collected)
-        .begins_after(
-            "n1 accepts the change of n0, and begins to read its value",
-            CHOSEN_UNHEARD,
-        )
-        .describe("three members; a change is chosen, deleted and collected before it is retried")
+        ))
+        .client_at(N0, [compare_and_set("x", None, "A")])
+        .client_at(N1, [serial_read("x"), delete("x")])
 }
 
-/// Extends the prefix of [`collected_change`], so that a seeded bug is found sooner.
+fn after_the_change(model: Model) -> Model {
+    let beginning = "n1 accepts the change of n0, and begins to read its value";
+    some_disk(model, "a tombstone is gone", has_collected).begins_after(beginning, CHOSEN_UNHEARD)
+}
+
+/// A longer prefix for [`collected_change`], after which a seeded bug is found sooner.
 pub(super) fn after_the_delete(model: Model) -> Model {
     model.begins_after(
         "n1 finishes the change of n0, and a delete of its value is chosen",
@@ -232,16 +230,15 @@ const GIVEN_UP: &[PrefixStep<Message, Timer>] = &[
     fire(N0, pattern!(Timer::Database(database::Timer::Retry(0)))),
 ];
 
-/// A model with an orphan: an accepted proposal whose coordinator has given up. The ballot that
-/// finishes the orphan competes with a read that supersedes the orphan, and with the garbage
+/// An orphan: the ballot that finishes it competes with a read that supersedes it, and with the
 /// collection that removes the promises of that read. A second read must agree with the first.
-pub(super) fn superseded(name: &str, make: Make<'_, Rebalance>) -> Model {
+pub(super) fn superseded() -> DeployedBounds {
     use database::Message::{Commit, Fence, Fenced, Prepare, Propose};
-    let deployment = Deployment::agreed(3, 0)
-        .scaling("a call fails after one retry", |database| {
-            database.retries_max = Some(1);
-        })
-        .delivering(
+    nodes(3)
+        .set(agreed)
+        .set(in_database(retries(1)))
+        .limit(scaled("a call fails after one retry"))
+        .limit(delivering(
             "the first read reaches only n2, the second nobody, and only the later ballots of n0 \
              reach another node, which is n1",
             |route| match (route.from, route.to, route.of_database()) {
@@ -251,8 +248,8 @@ pub(super) fn superseded(name: &str, make: Make<'_, Rebalance>) -> Model {
                 (0, 2, _) | (1, 0, Some(Prepare { .. } | Propose { .. } | Commit { .. })) => false,
                 _ => true,
             },
-        )
-        .firing_if(
+        ))
+        .limit(firing_if(
             Timers::Collections,
             "only n2 collects, at most twice, and only once it has accepted a proposal",
             |me, durable, _| {
@@ -262,18 +259,20 @@ pub(super) fn superseded(name: &str, make: Make<'_, Rebalance>) -> Model {
                     && promises.any(|promise| promise.accepted.is_some())
                     && fences.all(|fence| fence.upto.time.counter < 2)
             },
-        )
-        .firing_if(Timers::Retries, "only n0 retries", |me, _, _| me == 0)
-        .firing_if(
+        ))
+        .limit(firing_if(Timers::Retries, "only n0 retries", |me, _, _| {
+            me == 0
+        }))
+        .limit(firing_if(
             Timers::Orphans,
             "only n0 tries to finish its orphan, once",
             |me, _, volatile| me == 0 && volatile.next == 1,
-        );
-    let clients = vec![
-        client(&[0], [compare_and_set("x", None, "A")]),
-        client(&[1], [serial_read("x"), serial_read("x")]),
-    ];
-    let model = model(name, &deployment, clients, make);
+        ))
+        .client_at(N0, [compare_and_set("x", None, "A")])
+        .client_at(N1, [serial_read("x"), serial_read("x")])
+}
+
+pub(super) fn after_giving_up(model: Model) -> Model {
     let model = some_disk(model, "a promise is freed", |durable| {
         has_collected(durable) && durable.database.promises.is_empty()
     });
@@ -281,18 +280,25 @@ pub(super) fn superseded(name: &str, make: Make<'_, Rebalance>) -> Model {
         durable.database.table.has_value("x")
     })
     .begins_after("n0 alone accepts its change, and gives up", GIVEN_UP)
-    .describe("three members; an orphan is finished while another reads and a third collects")
 }
 
-pub(super) fn models() -> Vec<Check> {
-    vec![
-        Check::holds_by_subsumption(|| {
-            proposed_twice("deployed-proposed-twice", &Variant::correct)
-        }),
-        Check::holds_by_subsumption(|| {
-            collected_change("deployed-collected-change", &Variant::correct)
-                .never(kind!(fire Timer::Database, database::Timer::Turn))
-        }),
-        Check::holds_by_subsumption(|| superseded("deployed-superseded", &Variant::correct)).deep(),
-    ]
+pub(super) fn add(suite: &mut Suite) {
+    let mut table = suite.table(model).about(ABOUT);
+    table
+        .holds("deployed-proposed-twice", proposed_twice())
+        .about("a change is proposed twice, and a read may finish either proposal")
+        .with(after_two_proposals)
+        .by_subsumption();
+    table
+        .holds("deployed-collected-change", collected_change())
+        .about("a change is chosen, deleted and collected before it is retried")
+        .with(after_the_change)
+        .with(|model| model.never(kind!(fire Timer::Database, database::Timer::Turn)))
+        .by_subsumption();
+    table
+        .holds("deployed-superseded", superseded())
+        .about("an orphan is finished while another node reads and a third collects")
+        .with(after_giving_up)
+        .by_subsumption()
+        .deep();
 }

@@ -7,12 +7,13 @@ use std::sync::Arc;
 
 use quorate_checker::bounds::Bound;
 use quorate_protocols::storage::database::{
-    self, Cell, Conflicts, Database, Durable, Hint, Key, Lineage, OperationId, Stamp, Value,
-    Version, Volatile,
+    self, Cell, Conflicts, Durable, Hint, Key, Lineage, OperationId, Stamp, Value, Version,
+    Volatile,
 };
 use quorate_protocols::storage::rebalance::{self, FACTOR, Message, Rebalance, Timer};
 use quorate_protocols::values::clock::HybridTime;
 
+use super::DeployedBounds;
 use crate::common::prelude::*;
 
 /// The first stamp (timestamp) that node 0 gives at this clock reading.
@@ -24,10 +25,6 @@ pub(super) const fn stamp(physical: u64) -> Stamp {
         },
         writer: NodeId(0),
     }
-}
-
-pub(super) fn nodes(ids: &[u64]) -> NodeSet {
-    ids.iter().copied().map(NodeId).collect()
 }
 
 /// A write or delete from before the model's start, and what it has left on the disks.
@@ -84,18 +81,18 @@ impl Stored {
 }
 
 /// A write at time 1 that reached the `holders`, and whose hint has expired.
-pub(super) fn written(key: &str, value: &str, holders: NodeSet) -> Stored {
+pub(super) fn written(key: &str, value: &str, holders: impl Into<NodeSet>) -> Stored {
     Stored {
         key: key.into(),
         value: Some(value.into()),
         stamp: stamp(1),
-        holders,
+        holders: holders.into(),
         hint: None,
     }
 }
 
 /// A delete at time 2 that reached the `holders`, and whose hint has expired.
-pub(super) fn deleted(key: &str, holders: NodeSet) -> Stored {
+pub(super) fn deleted(key: &str, holders: impl Into<NodeSet>) -> Stored {
     Stored {
         value: None,
         stamp: stamp(2),
@@ -175,105 +172,41 @@ enum Filter {
     Timers(Timers, Arc<MayFire>),
 }
 
-/// The nodes of a model, their initial disks, and the bounds on messages and timers. Members come
-/// first, and the spares, which may join later, after them.
-#[derive(Clone)]
-pub(super) struct Deployment {
-    pub(super) members: usize,
+/// The spares of a model, its initial disks, and its bounds on messages and timers. By default the
+/// disks are empty, every message may arrive, and no timer fires before a fair suffix.
+#[derive(Clone, Default)]
+pub(super) struct Limits {
+    /// The number of nodes that may join later. They come after the members.
     pub(super) spares: usize,
-    /// The setting `replication_factor`.
-    pub(super) factor: usize,
-    /// The setting `writes`.
-    pub(super) conflicts: Conflicts,
-    /// Scales down the sizes in the settings. The function must change nothing else.
-    sizes: Option<(&'static str, fn(&mut Database))>,
+    /// The setting `replication_factor`, unless it is the default for the number of members.
+    factor: Option<usize>,
+    /// The description of the settings that the row scales down.
+    scaled: Option<&'static str>,
     /// The earlier writes, oldest first.
     pub(super) stored: Vec<Stored>,
     /// The description of `stored`.
-    beginning: String,
+    beginning: Vec<String>,
     /// The timers that fire before a fair suffix.
     pub(super) timers: Vec<Timers>,
     filters: Vec<(String, Filter)>,
 }
 
-impl Deployment {
-    /// A deployment with empty disks and the default settings. Every message may arrive, and no
-    /// timer fires before a fair suffix.
-    pub(super) fn new(members: usize, spares: usize) -> Self {
-        Self {
-            members,
-            spares,
-            factor: members.min(FACTOR as usize),
-            conflicts: Conflicts::LastWriterWins,
-            sizes: None,
-            stored: Vec::new(),
-            beginning: String::new(),
-            timers: Vec::new(),
-            filters: Vec::new(),
-        }
+/// The verdict states the other limits, in their own words.
+#[expect(
+    clippy::missing_fields_in_debug,
+    reason = "this text describes a model"
+)]
+impl fmt::Debug for Limits {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Limits")
+            .field("spares", &self.spares)
+            .field("factor", &self.factor)
+            .field("timers", &self.timers)
+            .finish()
     }
+}
 
-    /// Like [`Self::new`], for a cluster whose replicas agree on every command.
-    pub(super) fn agreed(members: usize, spares: usize) -> Self {
-        Self {
-            conflicts: Conflicts::Agreement,
-            ..Self::new(members, spares)
-        }
-    }
-
-    /// Scales sizes down. Here and below, `words` states the bound as a clause for the verdict.
-    pub(super) fn scaling(mut self, words: &'static str, sizes: fn(&mut Database)) -> Self {
-        self.sizes = Some((words, sizes));
-        self
-    }
-
-    /// Puts earlier writes on the disks, after those that are there.
-    pub(super) fn storing(mut self, words: &str, stored: impl IntoIterator<Item = Stored>) -> Self {
-        if !self.beginning.is_empty() {
-            self.beginning += ", and ";
-        }
-        self.beginning += words;
-        self.stored.extend(stored);
-        self
-    }
-
-    /// Loses the messages for which `arrives` is false.
-    pub(super) fn delivering(
-        mut self,
-        words: &str,
-        arrives: impl Fn(Route<'_>) -> bool + Send + Sync + 'static,
-    ) -> Self {
-        let filter = Filter::Messages(Arc::new(arrives));
-        self.filters.push((words.to_owned(), filter));
-        self
-    }
-
-    /// Loses all messages from and to `node`.
-    pub(super) fn without(self, node: u64) -> Self {
-        let words = format!("n{node} exchanges no message");
-        self.delivering(&words, move |route| !route.involves(node))
-    }
-
-    /// Lets these timers fire at any time.
-    pub(super) fn firing(mut self, timers: Timers) -> Self {
-        if !self.timers.contains(&timers) {
-            self.timers.push(timers);
-        }
-        self
-    }
-
-    /// Lets these timers fire whenever `may_fire` is true for a node's id and its state.
-    pub(super) fn firing_if(
-        mut self,
-        timers: Timers,
-        words: &str,
-        may_fire: impl Fn(u64, &Durable, &Volatile) -> bool + Send + Sync + 'static,
-    ) -> Self {
-        let filter = Filter::Timers(timers, Arc::new(may_fire));
-        self.filters.push((words.to_owned(), filter));
-        self.firing(timers)
-    }
-
+impl Limits {
     /// The timers that fire only in a fair suffix, in words.
     pub(super) fn late_timers(&self) -> String {
         let nouns: Vec<&str> = self.timers.iter().map(|timers| timers.noun()).collect();
@@ -283,79 +216,136 @@ impl Deployment {
             [others @ .., last] => format!("all but those for {} and {last}", others.join(", ")),
         }
     }
+}
 
-    pub(super) fn nodes(&self) -> NodeSet {
-        NodeSet::first(self.members + self.spares)
+pub(super) fn one_spare(limits: &mut Limits) {
+    limits.spares = 1;
+}
+
+pub(super) fn factor(factor: usize) -> impl FnOnce(&mut Limits) {
+    move |limits| limits.factor = Some(factor)
+}
+
+/// Declares that the row scales sizes down. Here and below, `words` states the bound as a clause
+/// for the verdict.
+pub(super) fn scaled(words: &'static str) -> impl FnOnce(&mut Limits) {
+    move |limits| limits.scaled = Some(words)
+}
+
+/// Puts earlier writes on the disks, after those that are there.
+pub(super) fn storing(
+    words: impl Into<String>,
+    stored: impl IntoIterator<Item = Stored>,
+) -> impl FnOnce(&mut Limits) {
+    move |limits| {
+        limits.beginning.push(words.into());
+        limits.stored.extend(stored);
     }
+}
 
-    /// The settings of a node.
-    pub(super) fn machine(&self, me: NodeId) -> Rebalance {
-        let members = NodeSet::first(self.members);
-        let spares = self.nodes().difference(members);
-        let racks = vec![self.nodes()];
-        let factor = u32::try_from(self.factor).expect("a small factor");
-        let mut machine =
-            Rebalance::in_racks(me, members, spares, factor, racks).expect("enough members");
-        if self.conflicts == Conflicts::Agreement {
-            machine = machine.with_agreement();
-        }
-        if let Some((_, sizes)) = self.sizes {
-            sizes(&mut machine.database);
-        }
-        machine
-    }
+/// Loses the messages for which `arrives` is false.
+pub(super) fn delivering(
+    words: impl Into<String>,
+    arrives: impl Fn(Route<'_>) -> bool + Send + Sync + 'static,
+) -> impl FnOnce(&mut Limits) {
+    let filter = Filter::Messages(Arc::new(arrives));
+    move |limits| limits.filters.push((words.into(), filter))
+}
 
-    pub(super) fn machines(&self, make: Make<'_, Rebalance>) -> Vec<Variant<Rebalance>> {
-        self.variants(|me| make(self.machine(me)))
-    }
+/// Loses all messages from and to `node`.
+pub(super) fn without(node: u64) -> impl FnOnce(&mut Limits) {
+    let words = format!("n{node} exchanges no message");
+    delivering(words, move |route| !route.involves(node))
+}
 
-    /// The machines with as many retries as the deployed settings allow, if the model gives them
-    /// fewer. A client request needs those retries to outlast the time for which replicas wait for
-    /// a dead coordinator's ballot.
-    pub(super) fn patient_machines(
-        &self,
-        make: Make<'_, Rebalance>,
-    ) -> Option<Vec<Variant<Rebalance>>> {
-        let deployed = Self::new(self.members, self.spares).machine(NodeId(0));
-        let retries_max = deployed.database.retries_max;
-        let patient = |me| {
-            let mut machine = self.machine(me);
-            machine.database.retries_max = retries_max;
-            make(machine)
-        };
-        let is_scaled = self.machine(NodeId(0)).database.retries_max != retries_max;
-        is_scaled.then(|| self.variants(patient))
-    }
+/// Loses the reports that a node is ready.
+pub(super) fn unsettled() -> impl FnOnce(&mut Limits) {
+    delivering("the new ring is not settled", |route| {
+        !matches!(route.message, Message::Ready { .. })
+    })
+}
 
-    /// Puts the model's bounds on the machine of each node.
-    fn variants(&self, make: impl Fn(NodeId) -> Variant<Rebalance>) -> Vec<Variant<Rebalance>> {
-        let machine = |me| {
-            let mut variant = make(me).bounded(&self.scaled(), FasterCleanup);
-            if !self.stored.is_empty() {
-                let words = format!("at the start, {}", self.beginning);
-                let disk = Disk {
-                    me,
-                    conflicts: self.conflicts,
-                    stored: self.stored.clone(),
-                };
-                variant = variant.bounded(&words, disk);
-            }
-            for (words, filter) in self.filters.clone() {
-                variant = variant.within(Filtered { me, words, filter });
-            }
-            variant
-        };
-        self.nodes().iter().map(machine).collect()
-    }
-
-    /// The differences from the deployed sizes and intervals, in words.
-    fn scaled(&self) -> String {
-        let intervals = "replicas clean up five times as often as by default";
-        match self.sizes {
-            Some((sizes, _)) => format!("{sizes}, and {intervals}"),
-            None => intervals.to_owned(),
+/// Lets these timers fire at any time.
+pub(super) fn firing(timers: Timers) -> impl FnOnce(&mut Limits) {
+    move |limits| {
+        if !limits.timers.contains(&timers) {
+            limits.timers.push(timers);
         }
     }
+}
+
+/// Lets these timers fire whenever `may_fire` is true for a node's id and its state.
+pub(super) fn firing_if(
+    timers: Timers,
+    words: impl Into<String>,
+    may_fire: impl Fn(u64, &Durable, &Volatile) -> bool + Send + Sync + 'static,
+) -> impl FnOnce(&mut Limits) {
+    let filter = Filter::Timers(timers, Arc::new(may_fire));
+    move |limits| {
+        limits.filters.push((words.into(), filter));
+        firing(timers)(limits);
+    }
+}
+
+/// The replicas agree on every command.
+pub(super) fn agreed(machine: &mut Rebalance) {
+    *machine = machine.clone().with_agreement();
+}
+
+/// A node with the default settings.
+pub(super) fn machine(bounds: &DeployedBounds, me: NodeId) -> Rebalance {
+    let members = NodeSet::first(bounds.nodes - bounds.limits.spares);
+    let spares = bounds.all().difference(members);
+    let factor = bounds
+        .limits
+        .factor
+        .unwrap_or(members.len().min(FACTOR as usize));
+    let factor = u32::try_from(factor).expect("a small factor");
+    Rebalance::in_racks(me, members, spares, factor, vec![bounds.all()]).expect("enough members")
+}
+
+/// The machine of a node, within the limits.
+pub(super) fn variant(bounds: &DeployedBounds, me: NodeId) -> Variant<Rebalance> {
+    let (variant, limits) = (bounds.variant(machine(bounds, me)), &bounds.limits);
+    let conflicts = variant.machine().database.conflicts;
+    let intervals = "replicas clean up five times as often as by default";
+    let words = Vec::from_iter(limits.scaled.into_iter().chain([intervals])).join(", and ");
+    let mut variant = variant.bounded(&words, FasterCleanup);
+    if !limits.stored.is_empty() {
+        let words = format!("at the start, {}", limits.beginning.join(", and "));
+        let stored = limits.stored.clone();
+        variant = variant.bounded(
+            &words,
+            Disk {
+                me,
+                conflicts,
+                stored,
+            },
+        );
+    }
+    for (words, filter) in limits.filters.clone() {
+        variant = variant.within(Filtered { me, words, filter });
+    }
+    variant
+}
+
+/// The machines with as many retries as the deployed settings allow, if the model gives them fewer.
+/// A client request needs those retries to outlast the time for which replicas wait for a dead
+/// coordinator's ballot.
+pub(super) fn patient_variants(bounds: &DeployedBounds) -> Option<Vec<Variant<Rebalance>>> {
+    let deployed = machine(bounds, NodeId(0));
+    let retries_max = deployed.database.retries_max;
+    let is_scaled = bounds.configured(deployed).database.retries_max != retries_max;
+    is_scaled.then(|| {
+        let patient = bounds
+            .clone()
+            .set(move |machine| machine.database.retries_max = retries_max);
+        bounds
+            .all()
+            .iter()
+            .map(|me| variant(&patient, me))
+            .collect()
+    })
 }
 
 /// A filter at one node.

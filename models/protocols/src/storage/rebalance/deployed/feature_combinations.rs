@@ -15,22 +15,26 @@
 
 use quorate_checker::prefix::client_calls;
 use quorate_protocols::storage::database::{self, Conflicts, Key, Level, Pending, Phase, Task};
-use quorate_protocols::storage::rebalance::{Call, Durable, Message, Rebalance};
+use quorate_protocols::storage::rebalance::{Durable, Message};
+use quorate_protocols::values::kv::Operation;
 
-use super::calls::{change, compare_and_set, delete, increment, read, retried, serial_read, write};
-use super::deployment::{Deployment, HINTED_EARLIER, Stored, Timers, deleted, stamp, written};
+use super::calls::{compare_and_set, delete, join, read, retried, serial_read, write};
+use super::deployment::{
+    self, HINTED_EARLIER, Stored, Timers, agreed, deleted, delivering, firing, firing_if,
+    one_spare, stamp, storing, unsettled, written,
+};
 use super::properties::{FINISHED, has_open_proposal};
-use super::{Client, FAIR_SUFFIX_MAX, Model, State, has_collected, model, stage_on};
+use super::{DeployedBounds, FAIR_SUFFIX_MAX, Model, State, has_collected};
 use crate::common::prelude::*;
+use crate::storage::rebalance::{FIRST, stage_on};
 
-mod rows;
+pub(super) mod rows;
 
-pub(in crate::storage::rebalance) use rows::soundness_check;
-pub(super) use rows::{bugs, models};
+pub(super) use rows::add;
 
 /// A mechanism, fault or setting of the full database.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Feature {
+pub(super) enum Feature {
     /// One client reads the key at QUORUM. Another writes it.
     ReadRepair,
     /// A client changes the key by a compare-and-set, or deletes it.
@@ -57,7 +61,7 @@ enum Feature {
 
 /// The origin of the tombstone that is collected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Tombstone {
+pub(super) enum Tombstone {
     /// The key was deleted before the model begins, and the last replica has missed that.
     Earlier,
     /// The plain write or the transaction deletes the key.
@@ -89,7 +93,7 @@ enum Narrowing {
 
 /// The features of one model, and its restrictions.
 #[derive(Clone, Copy)]
-struct Row {
+pub(super) struct Row {
     features: &'static [Feature],
     narrowings: &'static [Narrowing],
 }
@@ -194,8 +198,7 @@ impl Feature {
             Self::AntiEntropy => disk(row.stale())
                 .is_some_and(|durable| durable.database.table.has_value(&keys.unused)),
             Self::RingChange => state.running().any(|(_, member)| {
-                stage_on(&member.durable) > crate::storage::rebalance::FIRST
-                    && !member.volatile.database.pending.is_empty()
+                stage_on(&member.durable) > FIRST && !member.volatile.database.pending.is_empty()
             }),
             Self::Outsider => state.running().any(|(node, member)| {
                 node.0 == row.coordinator() && !member.volatile.database.pending.is_empty()
@@ -267,31 +270,41 @@ impl Row {
     }
 
     /// The nodes and their settings.
-    fn cluster(self) -> Deployment {
-        let spares = usize::from(self.has(Feature::RingChange));
+    fn cluster(self) -> DeployedBounds {
+        let has_spare = self.has(Feature::RingChange);
         // With fewer than three members, a smaller factor would be the default.
-        let mut members = self.factor().max(3);
-        if self.has(Feature::Outsider) && members + spares == self.factor() {
-            members += 1;
+        let mut count = self.factor().max(3) + usize::from(has_spare);
+        if self.has(Feature::Outsider) && count == self.factor() {
+            count += 1;
         }
-        let mut cluster = if self.has_transactions() {
-            Deployment::agreed(members, spares)
-        } else {
-            Deployment::new(members, spares)
-        };
-        cluster.factor = self.factor();
-        cluster
+        let mut bounds = nodes(count);
+        if has_spare {
+            bounds = bounds.limit(one_spare);
+        }
+        if self.has(Feature::Factor(self.factor())) {
+            bounds = bounds.limit(deployment::factor(self.factor()));
+        }
+        if self.has_transactions() {
+            bounds = bounds.set(agreed);
+        }
+        if self.has(Feature::Crash) {
+            let all = bounds.all();
+            let only = all.iter().find(|node| self.is(Narrowing::Crashing(node.0)));
+            bounds = bounds.crashes_of(only.map_or(all, NodeSet::from), 1);
+        }
+        bounds
     }
 
-    fn keys(self, cluster: &Deployment) -> Keys {
-        let machine = cluster.machine(NodeId(0));
+    fn keys(self) -> Keys {
+        let cluster = self.cluster();
+        let machine = deployment::machine(&cluster, NodeId(0));
         let replicas = NodeSet::first(self.factor());
         let before = machine.view(&Durable::default());
-        let join = machine.join(NodeId(cluster.members as u64));
+        let join = machine.join(NodeId(spare_of(&cluster)));
         let joined = before.advanced(Some(join)).expect("the node is no member");
         let fits = |key: &Key| {
             let loses = !joined.writers(key).new.contains(NodeId(0));
-            before.readers(key) == replicas && (loses || cluster.spares == 0)
+            before.readers(key) == replicas && (loses || cluster.limits.spares == 0)
         };
         let mut keys = (0..1_000).map(|number| format!("k{number}")).filter(fits);
         let mut next = || keys.next().expect("the ring places some keys so");
@@ -303,7 +316,7 @@ impl Row {
     }
 
     /// Adds the earlier writes.
-    fn with_disks(self, mut deployment: Deployment, keys: &Keys) -> Deployment {
+    fn with_disks(self, mut bounds: DeployedBounds, keys: &Keys) -> DeployedBounds {
         let all = NodeSet::first(self.factor());
         let stale = NodeId(self.stale());
         let others = all.difference(stale.into());
@@ -318,34 +331,34 @@ impl Row {
             first.holders = all;
             words = format!("{} was written", keys.shared);
         }
-        deployment = deployment.storing(&words, [first]);
+        bounds = bounds.limit(storing(words, [first]));
         if is_deleted {
             let words = format!("{stale} has missed its delete");
-            deployment = deployment.storing(&words, [deleted(&keys.shared, others)]);
+            bounds = bounds.limit(storing(words, [deleted(&keys.shared, others)]));
         }
         if self.tombstone() == Some(Tombstone::OfAnotherKey) {
             let holder = NodeId(self.second());
             let tombstone = Stored {
                 stamp: stamp(500),
-                ..deleted(&keys.deleted, holder.into())
+                ..deleted(&keys.deleted, holder)
             };
             let words = format!("{holder} has deleted {} by a fast clock", keys.deleted);
-            deployment = deployment.storing(&words, [tombstone]);
+            bounds = bounds.limit(storing(words, [tombstone]));
         }
         if self.has(Feature::AntiEntropy) {
             let words = format!("{stale} lacks {}", keys.unused);
-            deployment = deployment.storing(&words, [written(&keys.unused, "1", others)]);
+            bounds = bounds.limit(storing(words, [written(&keys.unused, "1", others)]));
         }
-        deployment
+        bounds
     }
 
     /// Lets the timers of the features fire.
-    fn with_timers(self, mut deployment: Deployment) -> Deployment {
+    fn with_timers(self, mut bounds: DeployedBounds) -> DeployedBounds {
         if self.has(Feature::Hint) {
-            deployment = deployment.firing(Timers::Hints);
+            bounds = bounds.limit(firing(Timers::Hints));
         }
         if self.has(Feature::AntiEntropy) {
-            deployment = deployment.firing(Timers::Comparisons);
+            bounds = bounds.limit(firing(Timers::Comparisons));
         }
         if self.tombstone().is_some() {
             let collector = self.is(Narrowing::FixedRoles).then_some(self.second());
@@ -353,45 +366,48 @@ impl Row {
                 Some(collector) => format!("only n{collector} collects, once"),
                 None => "a replica begins a collection only before it takes part in one".to_owned(),
             };
-            deployment =
-                deployment.firing_if(Timers::Collections, &words, move |me, durable, _| {
+            bounds = bounds.limit(firing_if(
+                Timers::Collections,
+                words,
+                move |me, durable, _| {
                     collector.is_none_or(|collector| collector == me) && durable.fences.is_empty()
-                });
+                },
+            ));
         }
         // After a tombstone collection, a replica may reject a ballot or a commit. Any other retry
         // only repeats messages.
         if self.tombstone().is_some() && self.has_transactions() {
             let words = "a transaction is retried only once, and only if a replica has rejected it";
-            deployment = deployment.firing_if(Timers::Retries, words, |_, _, volatile| {
+            bounds = bounds.limit(firing_if(Timers::Retries, words, |_, _, volatile| {
                 let mut pending = volatile.pending.values();
                 !volatile.pending.is_empty()
                     && pending.all(|call| {
                         call.retries == 0
                             && matches!(&call.task, Task::Transact(task) if task.is_preempted)
                     })
-            });
+            }));
         }
-        deployment
+        bounds
     }
 
     /// Withholds the messages and timers that the narrowings name.
-    fn narrowed(self, mut deployment: Deployment) -> Deployment {
+    fn narrowed(self, mut bounds: DeployedBounds) -> DeployedBounds {
         use database::Message::{Commit, Prepare, Propose};
         if self.has(Feature::RingChange) {
             // `rebalance/replicated` and `rebalance/race` explore the log itself.
-            deployment = deployment.delivering("only n0 and n1 vote on the steps", |route| {
+            bounds = bounds.limit(delivering("only n0 and n1 vote on the steps", |route| {
                 route.to < 2
                     || !matches!(
                         route.message,
                         Message::Prepare { .. } | Message::Accept { .. }
                     )
-            });
+            }));
         }
-        let spare = deployment.members as u64;
+        let spare = spare_of(&bounds);
         for narrowing in self.narrowings {
-            deployment = match *narrowing {
-                Narrowing::NoBallots(node) => deployment.delivering(
-                    &format!("no ballot of a transaction reaches n{node}"),
+            bounds = match *narrowing {
+                Narrowing::NoBallots(node) => bounds.limit(delivering(
+                    format!("no ballot of a transaction reaches n{node}"),
                     move |route| {
                         let message = route.of_database();
                         route.to != node
@@ -400,70 +416,65 @@ impl Row {
                                 Some(Prepare { .. } | Propose { .. } | Commit { .. })
                             )
                     },
-                ),
-                Narrowing::Comparing(node) => deployment.firing_if(
+                )),
+                Narrowing::Comparing(node) => bounds.limit(firing_if(
                     Timers::Comparisons,
-                    &format!("only n{node} begins comparisons"),
+                    format!("only n{node} begins comparisons"),
                     move |me, _, _| me == node,
-                ),
-                Narrowing::Unsettled => deployment
-                    .delivering("the new ring is not settled", |route| {
-                        !matches!(route.message, Message::Ready { .. })
-                    }),
-                Narrowing::Unswitched => {
-                    deployment.delivering("reads do not switch to the new ring", move |route| {
+                )),
+                Narrowing::Unsettled => bounds.limit(unsettled()),
+                Narrowing::Unswitched => bounds.limit(delivering(
+                    "reads do not switch to the new ring",
+                    move |route| {
                         route.from != spare || !matches!(route.message, Message::Prepare { .. })
-                    })
-                }
+                    },
+                )),
                 Narrowing::FixedRoles
                 | Narrowing::Crashing(_)
                 | Narrowing::Gathered
-                | Narrowing::NoWrite => deployment,
+                | Narrowing::NoWrite => bounds,
             };
         }
-        deployment
+        bounds
     }
 
-    fn clients(self, deployment: &Deployment, key: &str) -> Vec<Client> {
-        let earlier = deployment
+    fn with_clients(self, mut bounds: DeployedBounds, key: &str) -> DeployedBounds {
+        let earlier = bounds
+            .limits
             .stored
             .iter()
-            .rfind(|stored| stored.key == key)
-            .expect("the key was written");
+            .rfind(|stored| stored.key == key);
+        let earlier = earlier.expect("the key was written").value.clone();
         let new = (self.tombstone() != Some(Tombstone::Called)).then_some("5");
-        let mut clients = Vec::new();
-        let mut add = |contacts, calls: Vec<Call>| clients.push(Client { contacts, calls });
+        let (first, second) = (self.contacts(0), self.contacts(self.second()));
         if self.has(Feature::Transaction) {
-            let change = |new| compare_and_set(key, earlier.value.as_deref(), new);
-            add(
-                self.contacts(0),
-                vec![new.map_or_else(|| delete(key), change)],
-            );
+            let change = |new| compare_and_set(key, earlier.as_deref(), new);
+            bounds = bounds.client_at(first, [new.map_or_else(|| delete(key), change)]);
         }
         if self.has(Feature::SharedBallot) {
-            add(self.contacts(0), vec![serial_read(key)]);
-            add(self.contacts(0), vec![serial_read(key)]);
+            bounds = bounds.client_at(first, [serial_read(key)]);
+            bounds = bounds.client_at(first, [serial_read(key)]);
         }
         if self.has(Feature::RequestId) {
-            let role = if self.has(Feature::Transaction) {
-                self.second()
+            let contacts = if self.has(Feature::Transaction) {
+                second
             } else {
-                0
+                first
             };
-            add(self.contacts(role), retried(&increment(key)).into());
+            let key = key.into();
+            bounds = bounds.client_at(contacts, retried(Operation::Increment { key, by: 1 }));
         }
         if self.has(Feature::ReadRepair) {
             if !self.is(Narrowing::NoWrite) {
-                add(self.contacts(0), vec![write(key, new, Level::Quorum)]);
+                bounds = bounds.client_at(first, [write(key, new, Level::Quorum)]);
             }
-            add(self.contacts(self.second()), vec![read(key, Level::Quorum)]);
+            bounds = bounds.client_at(second, [read(key, Level::Quorum)]);
         }
         if self.has(Feature::RingChange) {
-            let spare = NodeId(deployment.members as u64);
-            let join = deployment.machine(spare).join(spare);
-            add(NodeId(1).into(), vec![change(join)]);
+            let spare = spare_of(&bounds);
+            bounds = bounds.client_at(NodeId(1), [join(spare)]);
         }
-        clients
+        bounds
     }
 
     /// Each pair of the row's features.
@@ -475,13 +486,15 @@ impl Row {
         features.iter().enumerate().flat_map(later)
     }
 
-    fn model(self, name: &str, make: Make<'_, Rebalance>) -> Model {
-        let cluster = self.cluster();
-        let keys = self.keys(&cluster);
-        let deployment = self.narrowed(self.with_timers(self.with_disks(cluster, &keys)));
-        let all = deployment.nodes();
-        let clients = self.clients(&deployment, &keys.shared);
-        let mut model = model(name, &deployment, clients, make);
+    pub(super) fn bounds(self) -> DeployedBounds {
+        let keys = self.keys();
+        let bounds = self.narrowed(self.with_timers(self.with_disks(self.cluster(), &keys)));
+        self.with_clients(bounds, &keys.shared)
+    }
+
+    /// Adds the prefix and the properties of the row to the model of its [bounds](Self::bounds).
+    pub(super) fn complete(self, mut model: Model) -> Model {
+        let (all, keys) = (NodeSet::first(model.len()), self.keys());
         if self.is(Narrowing::Gathered) {
             let node = self
                 .contacts(0)
@@ -492,10 +505,6 @@ impl Row {
                 "a read has begun, and a change and another read wait behind it",
                 &[1, 0, 2].map(|client| client_calls(client, node)),
             );
-        }
-        if self.has(Feature::Crash) {
-            let only = all.iter().find(|node| self.is(Narrowing::Crashing(node.0)));
-            model = model.crashes(only.map_or(all, NodeSet::from), 1);
         }
         if self.has_transactions() && self.has(Feature::Outsider) && self.factor() > 2 {
             model = finishing(model, all);
@@ -511,9 +520,13 @@ impl Row {
                         .all(|feature| feature.is_triggered(self, &keys, state))
             });
         }
-        let nouns: Vec<&str> = self.features.iter().map(|feature| feature.noun()).collect();
-        model.describe(&format!("{} replicas; {}", self.factor(), nouns.join(", ")))
+        model
     }
+}
+
+/// The first node that is no member.
+fn spare_of(bounds: &DeployedBounds) -> u64 {
+    (bounds.nodes - bounds.limits.spares) as u64
 }
 
 /// Adds [`FINISHED`].

@@ -9,6 +9,9 @@
 //!
 //! The database guarantees this only if all commands go through Paxos, or else if a key has one
 //! client that writes it, by a clock that does not go back.
+//!
+//! Unlike a list of requests and replies, this history tells the values that a key may have now,
+//! and forgets a request once it is answered.
 
 use quorate_checker::histories::Specification;
 use quorate_protocols::storage::database::{Call, Database, Event, Failure, Key, Value};
@@ -18,12 +21,17 @@ use super::deployment::Stored;
 use crate::common::kv::OneStore;
 use crate::common::prelude::*;
 
+pub(super) const AS_ONE_MAP: Property = Property {
+    name: "answers are those of one map",
+    meaning: "Each call is answered at most once, and as a single, unreplicated key-value map \
+        would answer it.",
+};
+
 /// The explanations of the answers so far, key by key.
 #[derive(Clone, Default, PartialEq, Eq, Hash)]
 pub(super) struct OneMap {
     keys: BTreeMap<Key, Register>,
-    /// True after an answer that has no explanation, or a second answer to a client request.
-    pub(super) has_wrong_answer: bool,
+    pub(super) violations: Violations,
     /// True once a client request has been refused or given up.
     pub(super) has_failure: bool,
 }
@@ -59,15 +67,10 @@ impl fmt::Debug for OneMap {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let mut separator = "";
         for (key, values) in self.values() {
-            let values: Vec<String> = values
-                .iter()
-                .map(|value| value.as_deref().unwrap_or("nothing"))
-                .map(|value| format!("{value:.8}"))
-                .collect();
-            write!(f, "{separator}{key:.8} is {}", values.join(" or "))?;
+            write!(f, "{separator}{key:.8} is {}", in_words(values))?;
             separator = ", ";
         }
-        if self.has_wrong_answer {
+        if self.violations.of(AS_ONE_MAP) {
             f.write_str("; an answer was wrong")?;
         }
         Ok(())
@@ -86,14 +89,16 @@ impl OneMap {
 
     /// Each key, with the values that it may have now.
     pub(super) fn values(&self) -> impl Iterator<Item = (&Key, BTreeSet<&Value>)> {
-        self.keys.iter().map(|(key, register)| {
-            let values = register
-                .explanations
-                .iter()
-                .map(|explanation| &explanation.value);
-            (key, values.collect())
-        })
+        self.keys
+            .iter()
+            .map(|(key, register)| (key, register.values()))
     }
+}
+
+/// The values as alternatives, each cut short.
+pub(super) fn in_words<'a>(values: impl IntoIterator<Item = &'a Value>) -> String {
+    let word = |value: &Value| format!("{:.8}", value.as_deref().unwrap_or("nothing"));
+    Vec::from_iter(values.into_iter().map(word)).join(" or ")
 }
 
 impl Explanation {
@@ -138,6 +143,10 @@ impl Register {
             explanations: [explanation].into(),
             open: BTreeMap::new(),
         }
+    }
+
+    fn values(&self) -> BTreeSet<&Value> {
+        self.explanations.iter().map(|one| &one.value).collect()
     }
 
     /// Opens a client request, and adds an explanation for each order in which open requests may
@@ -210,14 +219,15 @@ impl Ghost<Variant<Database>> for OneMap {
             .begin(*call_id, call);
     }
 
-    fn on_event(&mut self, _: NodeId, event: &Event) {
+    fn on_event(&mut self, node: NodeId, event: &Event) {
         let Some(call_id) = Self::finished(event) else {
             return;
         };
-        let mut registers = self.keys.values_mut();
-        let Some(register) = registers.find(|register| register.open.contains_key(&call_id)) else {
-            self.has_wrong_answer = true;
-            return;
+        let mut registers = self.keys.iter_mut();
+        let Some((key, register)) = registers.find(|(_, one)| one.open.contains_key(&call_id))
+        else {
+            let again = format!("{node} answers call {call_id}, which has its answer already.");
+            return self.violations.check(AS_ONE_MAP, Err(again.into()));
         };
         self.has_failure |= matches!(event, Event::Refused { .. } | Event::Failed { .. });
         let answer = match event {
@@ -240,6 +250,16 @@ impl Ghost<Variant<Database>> for OneMap {
                 event.clone().into_reply()
             }
         };
-        self.has_wrong_answer |= !register.end(call_id, answer.as_ref());
+        let is_explained = require!(
+            register.end(call_id, answer.as_ref()),
+            "{node} answers call {call_id} with {}, which no order of the calls explains: \
+             {key:.8} is {}.",
+            answer.map_or_else(|| "a refusal".to_owned(), |reply| format!("{reply:?}")),
+            in_words(register.values())
+        );
+        self.violations.check(
+            AS_ONE_MAP,
+            is_explained.map_err(|why| why.with_calls([call_id])),
+        );
     }
 }

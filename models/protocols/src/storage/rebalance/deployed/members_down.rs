@@ -1,14 +1,15 @@
 //! Models in which an operator changes the ring while up to two nodes are down permanently.
 
 use quorate_protocols::storage::database::Level;
-use quorate_protocols::storage::rebalance::{Call, Proposal, Rebalance, Step};
+use quorate_protocols::storage::rebalance::Step;
 
-use super::calls::{change, numbered, write};
-use super::deployment::Deployment;
+use super::calls::{Op, join, leave, write};
+use super::deployment::{delivering, one_spare};
 use super::properties::Nodes;
-use super::{FAIR_SUFFIX_MAX, Model, client, is_quiescent, stage_on};
+use super::{ABOUT, DeployedBounds, FAIR_SUFFIX_MAX, Model, machine_of, model};
 use crate::common::prelude::*;
-use crate::storage::rebalance::VISIBLE;
+use crate::storage::database::properties::VISIBLE;
+use crate::storage::rebalance::{is_quiescent, stage_on};
 
 pub(super) const LACKING: Property = Property {
     name: "changes that lack members are refused",
@@ -51,24 +52,27 @@ fn has_fate(nodes: &Nodes<'_>, fate: Fate) -> bool {
     })
 }
 
-fn operator_call(proposal: Proposal) -> Call {
-    numbered(900, change(proposal))
+/// The id of the operator's call.
+const NEW_CALL: CallId = 900;
+
+/// Four members and a spare. The first member is a replica of the key, and misses the write.
+pub(super) fn missed_write() -> DeployedBounds {
+    nodes(5)
+        .limit(one_spare)
+        .limit(delivering(
+            "only n2 exchanges messages with others",
+            |route| route.involves(2),
+        ))
+        .client_at(1..2, [write("f", Some("A"), Level::One)])
 }
 
-/// A model of four members and a spare node that may join. `fate` returns the required outcome of
-/// the proposal, given the nodes that are down.
-fn model(
-    name: &str,
-    proposal: Proposal,
-    fate: fn(NodeSet) -> Fate,
-    make: Make<'_, Rebalance>,
-) -> Model {
-    // The first member is a replica of the key, and misses the write.
-    let deployment = Deployment::new(4, 1)
-        .delivering("only n2 exchanges messages with others", |route| {
-            route.involves(2)
-        });
-    let clients = vec![client(&[1], [write("f", Some("A"), Level::One)])];
+/// Adds [`LACKING`]. `fate` returns the required outcome of the change, given the nodes that are
+/// down.
+fn changing(model: Model, change: &Op, fate: fn(NodeSet) -> Fate) -> Model {
+    let (all, call) = (
+        NodeSet::first(model.len()),
+        change.call(&machine_of(&model), NEW_CALL),
+    );
     let is_right = move |nodes: &Nodes<'_>| {
         let down = (0..)
             .map(NodeId)
@@ -77,19 +81,19 @@ fn model(
         has_fate(nodes, fate(down.collect()))
     };
     // A majority need not have a write at ONE.
-    let model = super::model(name, &deployment, clients, make).except(VISIBLE);
+    let model = model.except(VISIBLE);
     model.recovers_with(LACKING, FAIR_SUFFIX_MAX, is_quiescent, |suffix| {
         suffix
             .without_history()
             .without_calls()
             .without_messages()
-            .despite(2, deployment.nodes())
+            .despite(2, all)
             .then_keeps(SILENCE, |_| ())
-            .then_reaches(MEMBERS, operator_call(proposal), is_right)
+            .then_reaches(MEMBERS, call, is_right)
     })
 }
 
-pub(super) fn join(name: &str, make: Make<'_, Rebalance>) -> Model {
+pub(super) fn joining(model: Model) -> Model {
     // For any two nodes, some key that moves has both among its old replicas or both among its new
     // replicas. So with two nodes down that key lacks a quorum, and the join must be refused.
     let fate = |down: NodeSet| match down.len() {
@@ -97,12 +101,10 @@ pub(super) fn join(name: &str, make: Make<'_, Rebalance>) -> Model {
         _ if down.contains(SPARE) => Fate::Waits,
         _ => Fate::Ends,
     };
-    let proposal = Deployment::new(4, 1).machine(SPARE).join(SPARE);
-    model(name, proposal, fate, make)
-        .describe("a spare is added to four members while any two nodes, or fewer, are down")
+    changing(model, &join(SPARE.0), fate)
 }
 
-pub(super) fn leave(name: &str, make: Make<'_, Rebalance>) -> Model {
+pub(super) fn leaving(model: Model) -> Model {
     // Each member that stays gains keys, so all of these members must be running.
     let fate = |down: NodeSet| {
         if down.iter().all(|node| node == LEAVING || node == SPARE) {
@@ -115,8 +117,9 @@ pub(super) fn leave(name: &str, make: Make<'_, Rebalance>) -> Model {
         let mut running = nodes.iter().filter_map(|node| node.up());
         running.all(|state| state.durable.database.hints.is_empty())
     };
-    let proposal = Proposal::Leave { node: LEAVING };
-    model(name, proposal, fate, make)
+    let change = leave(LEAVING.0);
+    let call = change.call(&machine_of(&model), NEW_CALL);
+    changing(model, &change, fate)
         .sometimes("a hint waits for the member that will leave", |state| {
             let mut hints = state
                 .durable_states()
@@ -129,14 +132,18 @@ pub(super) fn leave(name: &str, make: Make<'_, Rebalance>) -> Model {
                 .without_calls()
                 .without_messages()
                 .despite(1, NodeSet::from_iter([LEAVING]))
-                .then_reaches(MEMBERS, operator_call(proposal), has_no_hints)
+                .then_reaches(MEMBERS, call, has_no_hints)
         })
-        .describe("one of four members is removed while any two nodes, or fewer, are down")
 }
 
-pub(super) fn models() -> Vec<Check> {
-    vec![
-        Check::holds(|| join("deployed-join-needs-members", &Variant::correct)),
-        Check::holds(|| leave("deployed-leave-needs-members", &Variant::correct)),
-    ]
+pub(super) fn add(suite: &mut Suite) {
+    let mut table = suite.table(model).about(ABOUT);
+    table
+        .holds("deployed-join-needs-members", missed_write())
+        .about("then the spare is added while any two nodes, or fewer, are down")
+        .with(joining);
+    table
+        .holds("deployed-leave-needs-members", missed_write())
+        .about("then a member is removed while any two nodes, or fewer, are down")
+        .with(leaving);
 }

@@ -2,15 +2,18 @@
 //! cannot receive, cannot send, or is isolated.
 
 use quorate_protocols::storage::database::{self, Level};
-use quorate_protocols::storage::rebalance::{Call, Event, Message, Proposal, Rebalance, Step};
+use quorate_protocols::storage::rebalance::{Event, Message, Step};
 
-use super::calls::{change, compare_and_set, increment, numbered, read, write};
-use super::deployment::{Deployment, deleted, nodes, written};
+use super::calls::{Op, compare_and_set, increment, join, leave, read, write};
+use super::deployment::{
+    agreed, deleted, delivering, one_spare, storing, unsettled, without, written,
+};
 use super::properties::{has_open_proposal, has_tombstone};
-use super::{FAIR_SUFFIX_MAX, Model, client, model};
+use super::{ABOUT, DeployedBounds, FAIR_SUFFIX_MAX, Model, machine_of, model};
 use crate::common::prelude::*;
-use crate::storage::database::properties::SERVES_UNDER_PARTITIONS;
-use crate::storage::database::{UNDER_A_PARTITION, worst_placed};
+use crate::common::properties::SERVES_WHILE_PARTITION;
+use crate::storage::database::reads_and_writes::{UNDER_A_PARTITION, worst_placed};
+use crate::storage::rebalance::stage_on;
 
 pub(super) const CLEANS_UP: Property = Property {
     name: "cleans up while a partition lasts",
@@ -41,11 +44,14 @@ fn is_success(event: &Event) -> bool {
 }
 
 /// Adds the property that, at each member that reaches a majority, the client requests in progress
-/// end and `call` then succeeds.
-fn serving(model: Model, call: Call) -> Model {
-    let call = numbered(NEW_CALL, call);
+/// end and `op` then succeeds.
+fn serving(model: Model, op: &Op) -> Model {
+    let call = op.call(&machine_of(&model), NEW_CALL);
     model.tolerates_partitions(
-        SERVES_UNDER_PARTITIONS,
+        SERVES_WHILE_PARTITION.means(
+            "While a partition lasts, every node that reaches a majority ends its calls and \
+             serves a new one.",
+        ),
         UNDER_A_PARTITION,
         Partition::partial(MEMBERS),
         |snapshot, partition| {
@@ -62,62 +68,53 @@ fn serving(model: Model, call: Call) -> Model {
     )
 }
 
-pub(super) fn writes(name: &str, make: Make<'_, Rebalance>) -> Model {
-    let deployment = Deployment::new(3, 0).without(2);
-    let clients = vec![
-        client(&[0], [write("x", Some("A"), Level::Quorum)]),
-        client(&[1], [read("x", Level::Quorum)]),
-    ];
-    let model = model(name, &deployment, clients, make);
-    serving(model, write("x", Some("B"), Level::Quorum)).describe(
-        "three members; a partition begins during a write and a read, and a write follows",
+pub(super) fn writes() -> DeployedBounds {
+    nodes(3)
+        .limit(without(2))
+        .client_at(0..1, [write("x", Some("A"), Level::Quorum)])
+        .client_at(1..2, [read("x", Level::Quorum)])
+}
+
+pub(super) fn serving_writes(model: Model) -> Model {
+    serving(model, &write("x", Some("B"), Level::Quorum))
+}
+
+pub(super) fn transactions() -> DeployedBounds {
+    nodes(3)
+        .set(agreed)
+        .limit(storing("only n1 has a tombstone", [deleted("b", 1..2)]))
+        .limit(without(2))
+        .crashes_of(0..1, 1)
+        .client_at(0..1, [increment("a")])
+}
+
+/// Adds [`CLEANS_UP`], and that transactions are served.
+pub(super) fn cleaning_up(model: Model) -> Model {
+    serving(model, &compare_and_set("a", Some("1"), "B")).tolerates_partitions(
+        CLEANS_UP,
+        FAIR_SUFFIX_MAX,
+        Partition::partial(MEMBERS),
+        |snapshot, partition| {
+            let able = partition.with_majority(MEMBERS);
+            let disks = || {
+                snapshot
+                    .durable_states()
+                    .filter(|(node, _)| able.contains(*node))
+            };
+            disks().all(|(_, durable)| {
+                disks().all(|(_, other)| other.database.table == durable.database.table)
+                    && !has_open_proposal(durable)
+                    && (able != MEMBERS || !has_tombstone(durable))
+            })
+        },
+        |suffix, _| suffix.without_history(),
     )
 }
 
-pub(super) fn transactions(name: &str, make: Make<'_, Rebalance>) -> Model {
-    let deployment = Deployment::agreed(3, 0)
-        .storing("only n1 has a tombstone", [deleted("b", nodes(&[1]))])
-        .without(2);
-    let clients = vec![client(&[0], [increment("a")])];
-    let model = model(name, &deployment, clients, make);
-    serving(model, compare_and_set("a", Some("1"), "B"))
-        .crashes(nodes(&[0]), 1)
-        .tolerates_partitions(
-            CLEANS_UP,
-            FAIR_SUFFIX_MAX,
-            Partition::partial(MEMBERS),
-            |snapshot, partition| {
-                let able = partition.with_majority(MEMBERS);
-                let disks = || {
-                    snapshot
-                        .durable_states()
-                        .filter(|(node, _)| able.contains(*node))
-                };
-                disks().all(|(_, durable)| {
-                    disks().all(|(_, other)| other.database.table == durable.database.table)
-                        && !has_open_proposal(durable)
-                        && (able != MEMBERS || !has_tombstone(durable))
-                })
-            },
-            |suffix, _| suffix.without_history(),
-        )
-        .describe(
-            "three members; a partition begins during an increment, whose coordinator may crash",
-        )
-}
-
-/// A model in which node 1 proposes a ring change, which must end while a partition lasts.
-fn changing(
-    name: &str,
-    deployment: &Deployment,
-    proposal: Proposal,
-    make: Make<'_, Rebalance>,
-) -> Model {
-    let all = deployment.nodes();
-    let clients = vec![client(&[1], [change(proposal)])];
-    let model = model(name, deployment, clients, make);
-    let machine = deployment.machine(NodeId(0));
-    let call = numbered(NEW_CALL, write("x", Some("B"), Level::Quorum));
+/// Adds [`CHANGE_ENDS`].
+pub(super) fn ending_changes(model: Model) -> Model {
+    let (all, machine) = (NodeSet::first(model.len()), machine_of(&model));
+    let call = write("x", Some("B"), Level::Quorum).call(&machine, NEW_CALL);
     model.tolerates_partitions(
         CHANGE_ENDS,
         UNDER_A_PARTITION,
@@ -126,7 +123,7 @@ fn changing(
             let able = partition.with_majority(all);
             let running = || snapshot.running().filter(|(node, _)| able.contains(*node));
             let stages: BTreeSet<_> = running()
-                .map(|(_, state)| super::stage_on(&state.durable))
+                .map(|(_, state)| stage_on(&state.durable))
                 .collect();
             stages.len() == 1
                 && running().all(|(_, state)| {
@@ -154,33 +151,40 @@ fn changing(
     )
 }
 
-pub(super) fn join(name: &str, make: Make<'_, Rebalance>) -> Model {
-    let deployment = Deployment::new(3, 1)
-        .storing("all members have a key", [written("x", "A", MEMBERS)])
-        .without(2)
-        .delivering("the new ring is not settled", |route| {
-            !matches!(route.message, Message::Ready { .. })
-        });
-    let proposal = deployment.machine(NodeId(0)).join(NodeId(3));
-    changing(name, &deployment, proposal, make).describe(
-        "a partition begins while a spare joins three members, before or after the switch",
-    )
+pub(super) fn joining() -> DeployedBounds {
+    nodes(4)
+        .limit(one_spare)
+        .limit(storing(
+            "all members have a key",
+            [written("x", "A", MEMBERS)],
+        ))
+        .limit(without(2))
+        .limit(unsettled())
+        .client_at(1..2, [join(3)])
 }
 
-fn leave(name: &str) -> Model {
-    let deployment = Deployment::new(4, 1).delivering("no message arrives", |_| false);
-    let proposal = Proposal::Leave { node: NodeId(0) };
-    changing(name, &deployment, proposal, &Variant::correct)
-        .describe("one of four members leaves while a partition lasts; there is a spare")
-}
-
-pub(super) fn models() -> Vec<Check> {
-    vec![
-        Check::holds(|| writes("deployed-partition-writes", &Variant::correct)),
-        Check::holds(|| transactions("deployed-partition-transactions", &Variant::correct)),
-        Check::holds(|| {
-            join("deployed-partition-join", &Variant::correct).never(kind!(deliver Message::Ready))
-        }),
-        Check::holds(|| leave("deployed-partition-leave").never(kind!(deliver Message::Prepare))),
-    ]
+pub(super) fn add(suite: &mut Suite) {
+    let mut table = suite.table(model).about(ABOUT);
+    table
+        .holds("deployed-partition-writes", writes())
+        .about("then any partition lasts, and a write follows")
+        .with(serving_writes);
+    table
+        .holds("deployed-partition-transactions", transactions())
+        .about("then any partition lasts, and a transaction follows")
+        .with(cleaning_up);
+    table
+        .holds("deployed-partition-join", joining())
+        .about("any partition begins before or after the switch, and lasts")
+        .with(|model| ending_changes(model).never(kind!(deliver Message::Ready)));
+    let silent = nodes(5)
+        .limit(one_spare)
+        .limit(delivering("no message arrives", |_| false));
+    table
+        .holds(
+            "deployed-partition-leave",
+            silent.client_at(1..2, [leave(0)]),
+        )
+        .about("the member leaves while any partition lasts")
+        .with(|model| ending_changes(model).never(kind!(deliver Message::Prepare)));
 }

@@ -8,14 +8,9 @@ use quorate_protocols::storage::database::{Cell, Cleanup, Key, Tombstones, Value
 use quorate_protocols::storage::rebalance::{Durable, Rebalance, Step, Stream, View};
 use quorate_protocols::values::ring::Token;
 
-use super::history::OneMap;
+use super::history::{OneMap, in_words};
 use crate::common::prelude::*;
 
-pub(super) const AS_ONE_MAP: Property = Property {
-    name: "answers are those of one map",
-    meaning: "Each call is answered at most once, and as a single, unreplicated key-value map \
-        would answer it.",
-};
 pub(super) const KEPT: Property = Property {
     name: "nothing is lost or comes back",
     meaning: "The newest version of a key on any disk is the last acknowledged one, or a later \
@@ -47,14 +42,14 @@ fn value_of(cell: &Cell) -> Value {
     cell.version().and_then(|version| version.value.clone())
 }
 
-/// True if the newest cell of each key has a value that the answers allow.
-pub(super) fn is_kept(machine: &Rebalance, nodes: &Nodes<'_>, map: &OneMap) -> bool {
+/// The newest cell of each key has a value that the answers allow.
+pub(super) fn kept(machine: &Rebalance, nodes: &Nodes<'_>, map: &OneMap) -> Result<(), Evidence> {
     let disks = || {
         nodes
             .iter()
             .filter_map(|node| Some(&node.durable()?.database))
     };
-    map.values().all(|(key, values)| {
+    map.values().try_for_each(|(key, values)| {
         let mut cells: Vec<&Cell> = disks()
             .filter_map(|disk| disk.table.cells.get(key))
             .collect();
@@ -72,29 +67,40 @@ pub(super) fn is_kept(machine: &Rebalance, nodes: &Nodes<'_>, map: &OneMap) -> b
             );
         }
         let newest = cells.into_iter().max_by_key(|cell| cell.stamp());
-        values.contains(&newest.and_then(value_of))
+        let newest = newest.and_then(value_of);
+        require!(
+            values.contains(&newest),
+            "By the answers to the clients, {key:.8} is {}, but by the newest cell on any disk it \
+             is {}.",
+            in_words(values),
+            in_words([&newest])
+        )
     })
 }
 
-/// True if every majority of the replicas of a key includes a replica that has an allowed value.
+/// Every majority of the replicas of a key includes a replica that has an allowed value.
 ///
 /// The replicas are those of the latest view of the ring. During a change, the new ring counts as
 /// soon as the nodes that gain the key have streamed it, since reads may switch to them at any
 /// moment.
-pub(super) fn is_visible(machine: &Rebalance, nodes: &Nodes<'_>, map: &OneMap) -> bool {
+pub(super) fn visible(
+    machine: &Rebalance,
+    nodes: &Nodes<'_>,
+    map: &OneMap,
+) -> Result<(), Evidence> {
     let views = nodes.iter().filter_map(|node| node.durable());
     let Some(view) = views
         .map(|durable| machine.view(durable))
         .max_by_key(View::stage)
     else {
-        return true;
+        return Ok(());
     };
     let node = |id: NodeId| nodes.get(usize::try_from(id.0).ok()?);
     let has_streamed = |id| {
         let state = node(id).and_then(|node| node.up());
         state.is_some_and(|state| state.volatile.stream == Stream::Done)
     };
-    map.values().all(|(key, values)| {
+    map.values().try_for_each(|(key, values)| {
         let token = Token::of(key.as_bytes());
         let next = view.next().replica_set(token);
         let mut pending = next.difference(view.old().replica_set(token)).iter();
@@ -109,7 +115,13 @@ pub(super) fn is_visible(machine: &Rebalance, nodes: &Nodes<'_>, map: &OneMap) -
                 !values.contains(&value_of(&durable.database.table.cell(key)))
             })
         };
-        replicas.iter().filter(is_stale).count() < replicas.majority()
+        let stale: NodeSet = replicas.iter().filter(is_stale).collect();
+        require!(
+            stale.len() < replicas.majority(),
+            "By the answers to the clients, {key:.8} is {}, but {stale} have no such value, and \
+             they are a majority of its replicas {replicas}.",
+            in_words(values)
+        )
     })
 }
 

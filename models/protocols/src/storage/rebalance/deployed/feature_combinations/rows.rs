@@ -1,5 +1,5 @@
-//! The table of feature combinations, with one row for each model, the check that it covers every
-//! pair of features, and the seeded bugs that it catches.
+//! The table of feature combinations, with one row for each model, and the check that it covers
+//! every pair of features.
 //!
 //! A row has as few restrictions as the running time of `cargo test -- --ignored` allows. No row
 //! combines tombstone collection with a join, because a ring that can change collects nothing. No
@@ -18,10 +18,7 @@ use super::Narrowing::{
 use super::Row;
 use super::Tombstone::{Called, Earlier, OfAnotherKey};
 use crate::common::prelude::*;
-use crate::storage::rebalance::VISIBLE;
-use crate::storage::rebalance::deployed::bugs::Bug;
-use crate::storage::rebalance::deployed::properties::{AS_ONE_MAP, FINISHED, KEPT, RESTS};
-use crate::storage::rebalance::deployed::regressions::{Described, Regression};
+use crate::storage::rebalance::deployed::{ABOUT, model};
 
 const fn row(features: &'static [Feature], narrowings: &'static [Narrowing]) -> Row {
     Row {
@@ -30,17 +27,23 @@ const fn row(features: &'static [Feature], narrowings: &'static [Narrowing]) -> 
     }
 }
 
-/// The row of the first [`Regression`], in which an increment brought a deleted value back.
-const INCREMENT: Row = row(
+/// A part of a row, in which the shortest trace of a seeded bug is found sooner.
+pub(in super::super) const fn part(features: &'static [Feature]) -> Row {
+    row(features, &[FixedRoles, NoWrite])
+}
+
+/// The row in which a faulty increment could bring a deleted value back.
+pub(in super::super) const INCREMENT: Row = row(
     &[RequestId, Collection(Earlier), Outsider],
     &[FixedRoles, NoBallots(0)],
 );
 
-/// The row of the third [`Regression`], in which a read missed a key that was never deleted.
-const OTHER_KEY: Row = row(&[ReadRepair, Collection(OfAnotherKey)], &[FixedRoles]);
+/// The row in which a faulty read could miss a key that was never deleted.
+pub(in super::super) const OTHER_KEY: Row =
+    row(&[ReadRepair, Collection(OfAnotherKey)], &[FixedRoles]);
 
 /// The row in which a collection may overtake the commit of a transaction.
-const LATE_COMMIT: Row = row(
+pub(in super::super) const LATE_COMMIT: Row = row(
     &[Transaction, Collection(OfAnotherKey)],
     &[FixedRoles, NoBallots(1)],
 );
@@ -120,26 +123,31 @@ const ROWS: &[(&str, Row)] = &[
     )),
 ];
 
-pub(in crate::storage::rebalance::deployed) fn models() -> Vec<Check> {
-    let check = |&(name, row): &(&'static str, Row)| {
-        Check::holds_by_subsumption(move || {
-            let mut model = row.model(&format!("deployed-{name}"), &Variant::correct);
-            if row.is(Unsettled) {
-                model = model.never(kind!(deliver Message::Ready));
-            }
-            if row.is(Gathered) {
-                model = model.never(kind!(call Call::Database, database::Call::Transact));
-            }
-            model
-        })
-    };
-    ROWS.iter().map(check).collect()
+pub(in super::super) fn add(suite: &mut Suite) {
+    let mut table = suite.table(model).about(ABOUT);
+    for &(name, row) in ROWS {
+        let nouns: Vec<&str> = row.features.iter().map(|feature| feature.noun()).collect();
+        table
+            .holds(format!("deployed-{name}").leak(), row.bounds())
+            .about(nouns.join(", ").leak())
+            .with(move |mut model| {
+                if row.is(Unsettled) {
+                    model = model.never(kind!(deliver Message::Ready));
+                }
+                if row.is(Gathered) {
+                    model = model.never(kind!(call Call::Database, database::Call::Transact));
+                }
+                row.complete(model)
+            })
+            .by_subsumption();
+    }
+    suite.soundness_checks.push(coverage());
 }
 
 /// The check that each pair of features shares a row. That row must have three replicas, unless the
 /// pair is about the replication factor: with two replicas a quorum includes both, which hides most
 /// bugs.
-pub(in crate::storage::rebalance) fn soundness_check() -> SoundnessCheck {
+fn coverage() -> SoundnessCheck {
     SoundnessCheck::new("each pair of features shares a deployed model", || {
         let all = row(&Feature::ALL, &[]);
         for pair in all.pairs() {
@@ -159,36 +167,4 @@ pub(in crate::storage::rebalance) fn soundness_check() -> SoundnessCheck {
         }
         Ok(())
     })
-}
-
-#[track_caller]
-fn seeded(bug: impl Described, property: Property, row: Row) -> Check {
-    crate::storage::rebalance::deployed::seeded(bug, property, move |name, make| {
-        row.model(name, make)
-    })
-}
-
-/// Most bugs are seeded into a part of a row, in which their shortest trace is found sooner.
-pub(in crate::storage::rebalance::deployed) fn bugs() -> Vec<Check> {
-    let part = |features| row(features, &[FixedRoles, NoWrite]);
-    let orphan = part(&[Transaction, Outsider]);
-    let compared = part(&[Collection(Earlier), AntiEntropy]);
-    let hinted = part(&[Factor(2), Collection(Earlier), Hint]);
-    let read = part(&[ReadRepair, Collection(Earlier), Outsider]);
-    vec![
-        seeded(Regression::PromiseAcrossCollection, AS_ONE_MAP, INCREMENT),
-        seeded(Regression::AbsentTakenForDeleted, AS_ONE_MAP, OTHER_KEY),
-        seeded(Bug::RejectedCommitCounted, VISIBLE, LATE_COMMIT),
-        seeded(Bug::DroppedUnfenced, KEPT, hinted),
-        seeded(Bug::OldEntriesStored, KEPT, compared),
-        seeded(Bug::CollectedInSilence, RESTS, compared),
-        seeded(Bug::CollectedValueRead, KEPT, read),
-        seeded(Bug::OrphanLeft, FINISHED, orphan),
-        seeded(Bug::OnlyOwnOrphans, FINISHED, orphan),
-        seeded(
-            Bug::TurnNeverEnds,
-            RESTS,
-            part(&[Transaction, Outsider, Crash]),
-        ),
-    ]
 }
